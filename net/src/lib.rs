@@ -159,6 +159,9 @@ impl CoreListeners {
         let callers = &router.shared.gate.callers;
         callers.node.apply(&gateway.stopper().status().intent());
         spawn_local(Rc::clone(callers).run(Rc::clone(&router.shared.server)));
+        if let Some(operator) = &config.operator {
+            operator.core_threads.register(gateway.core());
+        }
         if let Some(operator) = config.operator.filter(|_| gateway.core() == 0) {
             operator::report(&gateway, operator.clone(), config.exposition.history());
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));

@@ -39,6 +39,7 @@ use model::error::Code;
 use model::health::Cause;
 use model::ids::GroupId;
 use node::{Gateway, NodeLiveness, NodeStatus, Readiness, SettingsFile};
+use overview::cores::CoreThreads;
 use peer::Links;
 use runtime::rt;
 use serde_json::{Map, Value, json};
@@ -128,6 +129,7 @@ pub struct Operator {
     notices: Vec<(Cause, Notices)>,
     bounds: Bounds,
     other_archive: OtherArchive,
+    pub(crate) core_threads: CoreThreads,
 }
 
 impl Operator {
@@ -140,6 +142,7 @@ impl Operator {
             notices: Vec::new(),
             bounds: Bounds { session_store_bytes: u64::MAX, fills_disk: false },
             other_archive: OtherArchive::default(),
+            core_threads: CoreThreads::default(),
         }
     }
 

@@ -1,5 +1,7 @@
 //! The overview of the cluster: each node with its state and problems, and a summary for operators.
 
+pub(super) mod cores;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -13,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::archive::archives;
 use super::members::{Share, place, shares};
-use super::problems::judge;
+use super::problems::{find, judge};
 use super::session_store::SessionStore;
 use super::start::start;
 use super::{Operator, name_of};
@@ -32,10 +34,13 @@ pub(crate) fn reason(readiness: Readiness) -> Option<&'static str> {
 
 /// Makes the node answer requests for its state.
 pub(crate) fn report(gateway: &Gateway, operator: Operator, history: History) {
-    let stopper = gateway.stopper();
+    let (stopper, cores) = (gateway.stopper(), gateway.cores());
     stopper.status().set_reporter(move |status, readiness| {
         let mut report = own_report(&operator, status, readiness);
-        report["minutes"] = history.shown();
+        report["minutes"] = history.minutes();
+        report["ten_seconds"] = history.steps();
+        report["core_loads"] = operator.core_threads.loads(status, cores);
+        report["uptime_ms"] = json!(status.uptime().as_millis());
         Bytes::from(report.to_string())
     });
 }
@@ -136,11 +141,15 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
     let nodes: Vec<Value> = listed.map(node).collect();
     let leaderless = rows.iter().filter(|row| row.is_none()).count();
     let (verdict, problems) = judge(&nodes, (leaderless, rows.len()));
+    let causes = find(&nodes, (leaderless, rows.len())).into_iter().map(|(cause, text)| {
+        json!({"problem": text, "cause": cause.name(), "verdict": cause.verdict().name()})
+    });
     let leader = |row: &Option<GroupRow>| row.as_ref().map(|row| name_of(&known, row.leader.tag()));
     json!({
         "node": cluster.own.as_str(),
         "verdict": verdict.name(),
         "problems": problems,
+        "causes": causes.collect::<Value>(),
         "nodes": nodes,
         "archives": archives(&nodes),
         "deletions_pending": deletions_pending(&nodes, cluster.factor),

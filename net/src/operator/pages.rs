@@ -3,15 +3,12 @@
 
 use std::sync::LazyLock;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::{Reply, reply};
 use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue, LOCATION, REFERRER_POLICY,
 };
-use ring::digest::{SHA256, digest};
 
 const CLIENT: &str = include_str!("../../../tools/clients/typescript/starcite.js");
 /// Allows a page its own scripts, and connections to this server alone.
@@ -23,35 +20,48 @@ const CHAT_POLICY: HeaderValue = HeaderValue::from_static(
 /// from the server itself.
 const SERVER: &str = "http://127.0.0.1:4000";
 
-/// The operators' page, which needs their token.
-pub(crate) static OPERATORS: LazyLock<Page> =
-    LazyLock::new(|| Page::new(include_str!("pages/overview.html")));
+/// The console holds the operator's token and shows users' text. So the browser also refuses every
+/// call that would parse a string as markup.
+const CONSOLE_POLICY: HeaderValue = HeaderValue::from_static(
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
+     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+     require-trusted-types-for 'script'",
+);
 
-pub(crate) struct Page {
-    text: &'static str,
-    policy: HeaderValue,
+macro_rules! files {
+    ($($folder:literal: $($name:literal)*;)*) => {
+        &[$($(($name, include_str!(concat!("pages/", $folder, "/", $name)))),*),*]
+    };
 }
 
-impl Page {
-    /// Allows only the page's own script, and connections to this server only.
-    fn new(text: &'static str) -> Page {
-        let script = text.split_once("<script>").and_then(|(_, rest)| rest.split_once("</script>"));
-        let (script, _) = script.expect("the page has a script");
-        let hash = BASE64_STANDARD.encode(digest(&SHA256, script.as_bytes()));
-        let policy = format!(
-            "default-src 'none'; script-src 'sha256-{hash}'; style-src 'unsafe-inline'; \
-             connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-        );
-        Page { text, policy: HeaderValue::from_str(&policy).expect("it is ASCII") }
-    }
+/// The files below `/console/`, by name.
+const CONSOLE_FILES: &[(&str, &str)] = files! {
+    "console": "console.css" "main.js" "api.js" "dom.js" "format.js" "overview.js" "problems.js"
+        "charts.js" "nodes.js" "callers.js" "feeds.js" "sessions.js" "session.js" "excerpt.js"
+        "conversation.js" "turns.js" "chunks.js" "messages.js" "parts.js";
+    "chat": "markdown.js";
+    "uplot": "uPlot.iife.min.js" "uPlot.min.css" "LICENSE";
+};
 
-    /// The response. Its connection is closed after it: it counts towards the same limit as those
-    /// of health checks.
-    pub(crate) fn reply(&self) -> Reply {
-        let mut reply = html(self.text, self.policy.clone());
-        reply::end_connection(&mut reply);
-        reply
-    }
+/// The console's page. The connection ends with each of the console's responses, because it counts
+/// towards the same limit as those of health checks.
+pub(crate) fn console() -> Reply {
+    let mut reply = html(include_str!("pages/console/index.html"), CONSOLE_POLICY);
+    reply::end_connection(&mut reply);
+    reply
+}
+
+pub(crate) fn console_file(path: &str) -> Option<Reply> {
+    let name = path.strip_prefix("/console/")?;
+    let (_, text) = CONSOLE_FILES.iter().find(|(known, _)| *known == name)?;
+    let body = Bytes::from_static(text.as_bytes());
+    let mut reply = match name.rsplit_once('.') {
+        Some((_, "js")) => reply::script(body),
+        Some((_, "css")) => reply::style(body),
+        _ => reply::text(StatusCode::OK, body),
+    };
+    reply::end_connection(&mut reply);
+    Some(reply)
 }
 
 fn html(text: &'static str, policy: HeaderValue) -> Reply {

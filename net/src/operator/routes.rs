@@ -32,7 +32,8 @@ sessions::routes! {
     Live GET "/health/live" Open OpsStatus "Tell whether the process is alive";
     Ready GET "/health/ready" Open OpsStatus "Tell whether the node takes requests";
     Metrics GET "/metrics" Open OpsStatus "Read the metrics as Prometheus text";
-    Page GET "/" Open OpsStatus "Open the operator's page";
+    Page GET "/" Open OpsStatus "Open the console";
+    PageFile GET "/console/{file}" Open OpsStatus "Load a file of the console";
     Demo GET "/demo" Open Unknown "Open a chat to try";
     DemoFile GET "/demo/{file}" Open Unknown "Load a file of its page";
     Status GET "/ops/status" Operator OpsStatus "Read the node's state";
@@ -41,6 +42,7 @@ sessions::routes! {
     Group GET "/ops/groups/{number}" Operator OpsStatus "List the nodes that hold a group";
     Members GET "/ops/members" Operator OpsStatus "List the members of the cluster";
     AnyEvents GET "/ops/events/{id}" Operator SessionRead "Read a page of any session's events";
+    AnySession GET "/ops/sessions/{id}" Operator SessionRead "Read a session of any tenant";
     AnySessions GET "/ops/sessions" Operator SessionList "List the sessions of all tenants";
     Overview GET "/ops/overview" Operator OpsStatus "Read the state of the whole cluster";
     Import POST "/ops/import" Operator OpsImport "Import a part of a session";
@@ -116,11 +118,16 @@ pub(crate) async fn serve(
             let text = ops.exposition.render().await.ok_or(Code::InternalError)?;
             Ok(reply::text(StatusCode::OK, Bytes::from(text)))
         }
-        Operation::Page if ops.operator.is_some() => Ok(pages::OPERATORS.reply()),
+        Operation::Page if ops.operator.is_some() => Ok(pages::console()),
+        Operation::PageFile if ops.operator.is_some() => {
+            pages::console_file(request.uri().path()).ok_or_else(|| Code::NotFound.into())
+        }
         Operation::Demo | Operation::DemoFile if ops.serves_demo => {
             pages::chat(request.uri().path()).ok_or_else(|| Code::NotFound.into())
         }
-        Operation::Page | Operation::Demo | Operation::DemoFile => Err(Code::NotFound.into()),
+        Operation::Page | Operation::PageFile | Operation::Demo | Operation::DemoFile => {
+            Err(Code::NotFound.into())
+        }
         _ => asked(connection, ops, route, request).await,
     }
 }
@@ -165,6 +172,7 @@ async fn handle(
             let group = operator.group(status, route.parameter().unwrap_or_default())?;
             operator.holders(&shared.gateway, group).await
         }
+        Operation::AnySession => return one_session(shared, route.session()?).await,
         Operation::AnyEvents => return events(connection, route.session()?, &request).await,
         Operation::AnySessions => return sessions(shared, &request).await,
         Operation::Overview => operator::overview(operator, &shared.gateway).await,
@@ -201,6 +209,14 @@ async fn events(connection: &Connection, id: SessionId, request: &Request) -> Ha
     let query = session::events(&input::query(request)?)?;
     let (page, _) = query.read(&connection.server.gateway, id).await?;
     let mut reply = reply::json(StatusCode::OK, render::events(&page));
+    reply::end_connection(&mut reply);
+    Ok(reply)
+}
+
+async fn one_session(shared: &Shared, id: SessionId) -> Handled {
+    let found = shared.gateway.ask(Query::Session(id).into()).await?;
+    let api::Reply::Session(row) = found else { return Err(unexpected()) };
+    let mut reply = reply::json(StatusCode::OK, render::session(&row));
     reply::end_connection(&mut reply);
     Ok(reply)
 }

@@ -1,12 +1,12 @@
 //! Several nodes: failures, changes of members, and what operators see.
 
+mod console;
 mod divided;
 mod dns;
 mod doubling;
 mod fate;
 mod members;
 mod nodes;
-mod operator_page;
 mod ops;
 mod runs_drill;
 mod status;

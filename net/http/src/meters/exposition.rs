@@ -10,7 +10,7 @@ use model::metric::{Kind, Metric, OLDER_NAMES, Unit};
 use runtime::rt;
 
 use crate::meters::core_cells::CoreCells;
-use crate::meters::last_hour::{History, MINUTE};
+use crate::meters::last_hour::{History, STEP};
 use crate::meters::tenant_labels::{TenantLabels, TenantRecorder};
 
 /// Interval between drains of the histograms, which keep every sample until then.
@@ -155,11 +155,12 @@ fn with_older_names(text: &str) -> String {
 fn serve(handle: &PrometheusHandle, cells: &CoreCells, pages: &Receiver<Page>, history: &History) {
     let mut kept_at = Instant::now();
     loop {
-        if MINUTE <= kept_at.elapsed() {
+        if STEP <= kept_at.elapsed() {
             kept_at = Instant::now();
             history.add(&cells.with_histograms(handle.render()));
         }
-        let asked = pages.recv_timeout(UPKEEP);
+        // A step that ended late would overstate its rate.
+        let asked = pages.recv_timeout(UPKEEP.min(STEP.saturating_sub(kept_at.elapsed())));
         cells.collect();
         match asked {
             Ok(page) => {

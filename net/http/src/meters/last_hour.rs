@@ -1,5 +1,5 @@
-//! How many events a node has taken in each minute of the last hour, how long that took, and how
-//! many readers were too slow, for the operator's page.
+//! How many events a node has taken in each interval of the last hour, how long that took, and how
+//! many readers were too slow, for the console.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,25 +8,34 @@ use std::time::Duration;
 use model::metric::Metric;
 use serde_json::{Value, json};
 
-pub(crate) const MINUTE: Duration = Duration::from_secs(60);
-/// Minutes that are kept.
-const MINUTES: usize = 60;
+/// The time between two samples of the metrics.
+pub(crate) const STEP: Duration = Duration::from_secs(10);
+const STEPS_PER_MINUTE: u64 = 60 / STEP.as_secs();
+/// Intervals that a series keeps.
+const INTERVALS_MAX: usize = 60;
 
-/// The minutes of the last hour. Clones share them.
+/// The last hour by minutes, and the last ten minutes by steps. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct History(Arc<Mutex<Kept>>);
 
 #[derive(Debug, Default)]
 struct Kept {
-    minutes: VecDeque<Minute>,
-    /// The counters at the end of the last minute.
+    samples: u64,
+    steps: Series,
+    minutes: Series,
+}
+
+#[derive(Debug, Default)]
+struct Series {
+    intervals: VecDeque<Interval>,
+    /// The counters at the end of the last interval.
     last: Counters,
 }
 
 /// Events appended, and the time below which half and 99 % of the appends were answered; `None`
 /// without appends. Also tails that ended because their client did not read.
 #[derive(Debug, Clone, PartialEq)]
-struct Minute {
+struct Interval {
     events: u64,
     slow_tails: u64,
     milliseconds: Option<[f64; 2]>,
@@ -67,7 +76,7 @@ impl Counters {
     }
 
     /// What has happened since earlier ones.
-    fn since(&self, earlier: &Counters) -> Minute {
+    fn since(&self, earlier: &Counters) -> Interval {
         let added = |(edge, count): (&String, &u64)| {
             let before = earlier.below.get(edge).copied().unwrap_or(0);
             Some((edge.parse::<f64>().ok()?, count.saturating_sub(before)))
@@ -86,33 +95,49 @@ impl Counters {
         let milliseconds = (0 < all).then(|| [quantile(50), quantile(99)]);
         let events = self.events.saturating_sub(earlier.events);
         let slow_tails = self.slow_tails.saturating_sub(earlier.slow_tails);
-        Minute { events, slow_tails, milliseconds }
+        Interval { events, slow_tails, milliseconds }
     }
 }
 
 impl History {
-    /// Adds the minute that ends now.
-    pub fn add(&self, metrics: &str) {
+    /// Adds the step that ends now.
+    pub(crate) fn add(&self, metrics: &str) {
         let counters = Counters::read(metrics);
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let minute = counters.since(&kept.last);
-        kept.last = counters;
-        kept.minutes.push_back(minute);
-        if MINUTES < kept.minutes.len() {
-            kept.minutes.pop_front();
+        kept.samples += 1;
+        if kept.samples.is_multiple_of(STEPS_PER_MINUTE) {
+            kept.minutes.add(counters.clone());
         }
+        kept.steps.add(counters);
     }
 
     /// The minutes, the newest last: events, the milliseconds of half and 99 % of the appends, and
     /// slow tails.
-    pub fn shown(&self) -> Value {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let minutes = kept.minutes.iter().map(|Minute { events, slow_tails, milliseconds }| {
-            let [half, most] =
-                milliseconds.map_or([None; 2], |[half, most]| [Some(half), Some(most)]);
+    pub fn minutes(&self) -> Value {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).minutes.to_json()
+    }
+
+    /// The steps, in the form of the minutes.
+    pub fn steps(&self) -> Value {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).steps.to_json()
+    }
+}
+
+impl Series {
+    fn add(&mut self, counters: Counters) {
+        self.intervals.push_back(counters.since(&self.last));
+        self.last = counters;
+        if INTERVALS_MAX < self.intervals.len() {
+            self.intervals.pop_front();
+        }
+    }
+
+    fn to_json(&self) -> Value {
+        let rows = self.intervals.iter().map(|Interval { events, slow_tails, milliseconds }| {
+            let [half, most] = milliseconds.map_or([None; 2], |both| both.map(Some));
             json!([events, half, most, slow_tails])
         });
-        minutes.collect()
+        rows.collect()
     }
 }
 
@@ -120,7 +145,7 @@ impl History {
 mod tests {
     use serde_json::json;
 
-    use super::{History, MINUTES};
+    use super::{History, INTERVALS_MAX};
 
     fn metrics(events: u64, counts: [u64; 3]) -> String {
         let [one, ten, all] = counts;
@@ -140,13 +165,13 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_has_what_was_added_in_it() {
+    fn a_step_has_what_was_added_in_it() {
         let history = History::default();
         history.add(&metrics(100, [90, 100, 100]));
         history.add(&metrics(100, [90, 100, 100]));
         history.add(&metrics(150, [91, 150, 150]));
         assert_eq!(
-            history.shown(),
+            history.steps(),
             json!([[100, 1.0, 10.0, 100], [0, null, null, 0], [50, 10.0, 10.0, 50]])
         );
     }
@@ -155,17 +180,17 @@ mod tests {
     fn what_took_longer_than_is_measured_is_shown() {
         let history = History::default();
         history.add(&metrics(10, [1, 2, 10]));
-        assert_eq!(history.shown(), json!([[10, 10.0, 10.0, 10]]));
+        assert_eq!(history.steps(), json!([[10, 10.0, 10.0, 10]]));
     }
 
     #[test]
     fn an_hour_is_kept() {
         let history = History::default();
-        for minute in 1..=100 {
-            history.add(&metrics(minute * minute, [0, 0, 0]));
+        for step in 1..=601 {
+            history.add(&metrics(step * step, [0, 0, 0]));
         }
-        let shown = history.shown();
-        assert_eq!(shown.as_array().map(Vec::len), Some(MINUTES));
-        assert_eq!(shown[59], json!([100 * 100 - 99 * 99, null, null, 0]));
+        let shown = history.minutes();
+        assert_eq!(shown.as_array().map(Vec::len), Some(INTERVALS_MAX));
+        assert_eq!(shown[59], json!([600 * 600 - 594 * 594, null, null, 0]));
     }
 }

@@ -114,8 +114,8 @@ pub(crate) fn usable(config: &ServeConfig) -> Result<(), Failure> {
 fn summary(config: &ServeConfig) -> Vec<String> {
     let cluster = &config.cluster;
     let health = match config.ops_listen {
-        Some(address) => format!("; health, metrics and the status page at {address}"),
-        None => ", with health, metrics and the status page".to_owned(),
+        Some(address) => format!("; health, metrics and the console at {address}"),
+        None => ", with health, metrics and the console".to_owned(),
     };
     let tls = if config.tls.is_some() { " in TLS" } else { "" };
     let who = match &config.auth {

@@ -83,14 +83,14 @@ fn page_and_table_are_right_while_a_disk_fills_and_nodes_die() {
     }
     let mut cluster = cluster.started();
     let mut browser = Browser::open(&format!("{}/", left(&cluster.nodes[0], "ops-address")));
-    browser.await_true("document.getElementById('main').hidden");
+    browser.await_true("!document.getElementById('login').hidden");
     browser.value(&log_in(&left(&cluster.nodes[0], "ops-token")));
     let state = |row: usize, state: &str| {
         let cell = format!("document.querySelector('#nodes tr:nth-child({row}) td:nth-child(2)')");
         format!("{cell} !== null && {cell}.textContent === '{state}'")
     };
     (1..=3).for_each(|row| browser.await_true(&state(row, "ready")));
-    browser.await_true("document.querySelectorAll('#groups li').length === 0");
+    browser.await_true(&says("view", "16 / 16"));
     browser.picture("1-well");
 
     if let Ok(disk) = &disk {
@@ -111,15 +111,16 @@ fn page_and_table_are_right_while_a_disk_fills_and_nodes_die() {
     cluster.kill(2);
     browser.await_true(&state(3, "suspect"));
     browser.await_true(&says("problems", "c gives no sign of life"));
+    browser.await_true(&says("problems", "What to do: Start it"));
     // Other nodes take over its groups soon.
-    browser.await_true("document.querySelectorAll('#groups li').length === 0");
+    browser.await_true(&says("view", "16 / 16"));
     browser.await_true(&says("verdict", "degraded"));
     browser.picture("3-node-dead");
 
     cluster.kill(1);
     browser.await_true(&says("verdict", "unavailable"));
     browser.await_true(&says("problems", "have no leader: their sessions take no appends"));
-    browser.await_true("document.querySelectorAll('#groups li.error').length > 0");
+    browser.await_true(&says("view", "Groups without a leader"));
     browser.await_true(&state(1, "starting (raft_sync)"));
     browser.picture("4-quorum-lost");
     assert!(run(&cluster.nodes[0], &["status"]).1.contains("unavailable: 3 nodes, 16 groups"));
@@ -127,9 +128,8 @@ fn page_and_table_are_right_while_a_disk_fills_and_nodes_die() {
     cluster.restart(1);
     browser.await_true(&says("verdict", "degraded"));
     cluster.kill(0);
-    browser.await_true(&says("trouble", "No answer"));
-    browser.await_true(&says("verdict", "a does not answer"));
-    assert_eq!(browser.value("document.getElementById('verdict').className"), "unavailable");
+    browser.await_true(&says("offline", "Node a does not respond"));
+    browser.await_true(&says("verdict", "unknown"));
     browser.picture("5-no-answer");
 }
 
@@ -266,7 +266,7 @@ fn the_page_shows_users_text_as_text() {
     browser.await_true("document.getElementById('trouble').textContent.includes('token')");
     browser.value(&log_in(&left(&server, "ops-token")));
     browser.await_true("document.getElementById('verdict').textContent !== ''");
-    browser.await_true("document.querySelectorAll('#groups li').length === 0");
+    browser.await_true(&says("view", "16 / 16"));
     browser
         .await_true("document.getElementById('figures').textContent.includes('appends a second')");
 

@@ -316,7 +316,8 @@ fn a_check_names_the_lines_that_systemd_drops() {
     let server = stopped();
     let file = server.directory().join("starcite.env");
     fs::write(&file, "\u{feff}STARCITE_BIND=127.0.0.1\n# one \\\nSTARCITE_CORES=1\n").unwrap();
-    let output = server.command().args(["--check", "--env-file"]).arg(file).output().unwrap();
+    let mut command = crate::harness::server::serve(server.data(), server.address().port());
+    let output = command.args(["--check", "--env-file"]).arg(file).output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
     for line in ["line 1: STARCITE_BIND", "line 3: STARCITE_CORES"] {
         assert!(text.contains(&format!("{line} is used here, but systemd ignores")), "{text}");

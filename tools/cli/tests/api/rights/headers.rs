@@ -46,7 +46,7 @@ fn every_response_with_users_bytes_is_sandboxed() {
     }
     let page = server.api().get("/");
     let policy = page.header("content-security-policy").expect("the page has a policy");
-    assert!(policy.contains("script-src 'sha256-") && !policy.contains("sandbox"), "{policy}");
+    assert!(policy.contains("script-src 'self';") && !policy.contains("sandbox"), "{policy}");
 }
 
 #[test]
