@@ -1,6 +1,7 @@
 //! Unit tests, with a bucket in memory where they need one.
 
 mod chunk;
+mod conditions;
 mod copying;
 mod deletions;
 mod event;

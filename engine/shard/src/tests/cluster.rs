@@ -5,6 +5,7 @@ mod cleanup;
 mod doubling;
 mod erasure;
 mod leadership;
+mod log;
 pub(crate) mod operators;
 mod pulses;
 mod route;
@@ -15,14 +16,17 @@ mod waiting;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 
+use histories::dice::noise;
 use model::api::{Appended, Reply, TailMessage, TailOpen};
 use model::ask::{Ask, Query};
-use model::cluster::{MemberId, NameTag, PROTOCOL_5};
+use model::cluster::{MemberId, NameTag, PEER_PROTOCOLS};
 use model::command::Command;
 use model::ids::{Micros, Now, Placement, Seq, ShardId};
 use raft::{Body, NodeId, Role};
 
-use super::world::{FakeClients, FakeDisk, SEGMENT_BYTES, append, create, id, open};
+use super::world::{
+    FakeClients, FakeDisk, SCRUB_INTERVAL_MICROS, SEGMENT_BYTES, append, create, id, open,
+};
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::timing::Timing;
@@ -60,6 +64,8 @@ pub(super) struct Net {
     pub(super) held: Vec<(NodeId, NodeId, PeerMessage)>,
     now: Now,
     next: u64,
+    /// The protocol that the cluster has recorded. All targets carry it.
+    pub(super) protocol: u16,
 }
 
 pub(super) fn node(name: u32, life: u32) -> NodeId {
@@ -83,6 +89,7 @@ pub(super) fn options(own: NodeId, groups: u32, hot_bytes_max: u64) -> Options {
     Options {
         segment_bytes: SEGMENT_BYTES,
         log_kept_bytes: 32 * 1024,
+        scrub_interval_micros: Some(SCRUB_INTERVAL_MICROS),
         ..Options::new(Placement::new(groups, 1), ShardId(0), own.0, 1, hot_bytes_max, cluster)
     }
 }
@@ -93,8 +100,17 @@ impl Net {
         let nodes = BTreeMap::new();
         let (wire, held) = (VecDeque::new(), Vec::new());
         let cut = BTreeSet::new();
-        let mut net =
-            Net { nodes, wire, cut, holds: |_| false, held, now, next: 1, most_new_sessions: 0 };
+        let mut net = Net {
+            nodes,
+            wire,
+            cut,
+            holds: |_| false,
+            held,
+            now,
+            next: 1,
+            most_new_sessions: 0,
+            protocol: PEER_PROTOCOLS.1,
+        };
         for own in founders() {
             net.add(options(own, groups, hot_bytes_max), FakeDisk::default());
         }
@@ -107,18 +123,11 @@ impl Net {
         let machine =
             Machine { shard: Some(shard), disk, clients: FakeClients::default(), options };
         self.nodes.insert(own, machine);
+        self.give(own, Input::Targets(OperatorTargets::of(&self.nodes[&own].options.cluster)));
         let up: Vec<NodeId> = self.alive().filter(|other| *other != own).collect();
         for other in up {
-            self.give(own, Input::Link { node: other, protocol: Some(PROTOCOL_5) });
-            self.give(other, Input::Link { node: own, protocol: Some(PROTOCOL_5) });
-        }
-    }
-
-    /// Has all nodes record protocol 5.
-    pub(super) fn upgrade(&mut self) {
-        for own in self.alive().collect::<Vec<NodeId>>() {
-            let targets = OperatorTargets::of(&self.nodes[&own].options.cluster);
-            self.give(own, Input::Targets(OperatorTargets { protocol: PROTOCOL_5, ..targets }));
+            self.give(own, Input::Link { node: other, protocol: Some(PEER_PROTOCOLS.1) });
+            self.give(other, Input::Link { node: own, protocol: Some(PEER_PROTOCOLS.1) });
         }
     }
 
@@ -142,7 +151,10 @@ impl Net {
         self.add(options, disk);
     }
 
-    pub(super) fn give(&mut self, node: NodeId, input: Input) {
+    pub(super) fn give(&mut self, node: NodeId, mut input: Input) {
+        if let Input::Targets(targets) = &mut input {
+            targets.protocol = self.protocol;
+        }
         let now = self.now;
         if let Some(shard) = &mut self.nodes.get_mut(&node).unwrap().shard {
             shard.step(input, now);
@@ -169,6 +181,10 @@ impl Net {
                     quiet = false;
                     shard.step(Input::Disk(done), self.now);
                 }
+                assert!(
+                    outbox.0.iter().all(|(to, _)| *to != own),
+                    "a node sends nothing to itself"
+                );
                 let messages = outbox.0.into_iter().map(|(to, message)| (own, to, message));
                 self.wire.extend(messages);
             }
@@ -330,6 +346,19 @@ impl Net {
         texts
     }
 
+    fn shard(&self, at: NodeId) -> &Shard {
+        self.nodes[&at].shard.as_ref().unwrap()
+    }
+
+    fn disk(&mut self, at: NodeId) -> &mut FakeDisk {
+        &mut self.nodes.get_mut(&at).unwrap().disk
+    }
+
+    /// A founder that does not lead the first group.
+    fn follower(&self) -> NodeId {
+        founders().into_iter().find(|id| *id != self.leaders()[&0]).unwrap()
+    }
+
     pub(super) fn gauges(&self, at: NodeId) -> crate::effect::Gauges {
         self.nodes[&at].shard.as_ref().unwrap().gauges()
     }
@@ -434,7 +463,7 @@ fn a_node_far_behind_is_brought_up_by_a_snapshot() {
     }
     let behind = founders()[2];
     net.kill(behind);
-    let text = "x".repeat(700);
+    let text = noise(1, 700);
     for number in 0..400 {
         let name = ["a", "b", "c", "d"][number % 4];
         net.append(name, &format!("{text}{number}"));

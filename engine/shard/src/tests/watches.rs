@@ -1,5 +1,6 @@
 //! Watches: which changes they get, once each, and when they end.
 
+use histories::dice::noise;
 use model::api::{SessionChange, TailEnd, TailMessage, Watch};
 use model::command::{Command, Create, Patch, Principal, SetHidden, TitleChange};
 use model::context::{Action, Change, Kind, Put};
@@ -154,7 +155,7 @@ fn a_watch_ends_where_a_snapshot_takes_the_place_of_changes() {
     net.cut.insert(behind);
     net.call(&create("unseen"));
     for _ in 0..200 {
-        net.append("s", &"x".repeat(700));
+        net.append("s", &noise(1, 700));
     }
     net.cut.clear();
     net.pass(2_000);

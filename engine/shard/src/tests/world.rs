@@ -29,6 +29,8 @@ use crate::wal::end;
 pub(super) const OLD_FILES: u16 = 0;
 
 pub(super) const SEGMENT_BYTES: u64 = 64 * 1024;
+/// A server's default.
+pub(super) const SCRUB_INTERVAL_MICROS: u64 = 7 * 24 * 3_600 * 1_000_000;
 /// Requests that wait for the archiver. It refuses more.
 const ARCHIVER_QUEUE: usize = 300;
 
@@ -52,9 +54,10 @@ pub(super) struct FakeDisk {
     pub(super) unreadable_tables: bool,
     /// Log writes are held back while set.
     pub(super) hold_log: bool,
-    /// The same for the erasure of blocks, and for the publication of files.
+    /// The same for the erasure of blocks, the publication of files, and reads.
     pub(super) hold_erasures: bool,
     pub(super) hold_files: bool,
+    pub(super) hold_reads: bool,
     held: Vec<Completion>,
     pub(super) log_writes: u64,
     pub(super) reads: u64,
@@ -100,6 +103,13 @@ impl FakeDisk {
     /// Completions that the shard has not got yet.
     pub(super) fn take_done(&mut self) -> Vec<Completion> {
         self.done.drain(..).collect()
+    }
+
+    /// Whether any file has a text, packed or not.
+    pub(super) fn has_text(&self, text: &str) -> bool {
+        let mut files =
+            self.files.values().chain(self.segments.values()).chain(self.temporary.values());
+        files.any(|file| histories::stored_text::find(file, text).is_some())
     }
 
     /// What a published file holds.
@@ -219,6 +229,9 @@ impl Disk for FakeDisk {
                 let fails = if is_table { self.unreadable_tables } else { self.unreadable };
                 let is_lost = fails || content.is_none();
                 let result = if is_lost { Err("EIO".to_owned()) } else { Ok(buffer) };
+                if self.hold_reads {
+                    return self.held.push(Completion::FileRead { read, result });
+                }
                 Completion::FileRead { read, result }
             }
             DiskOp::ArchiveRead(ask) => {
@@ -309,6 +322,7 @@ pub(super) fn options(groups: u32, hot_bytes_max: u64) -> Options {
     Options {
         segment_bytes: SEGMENT_BYTES,
         log_kept_bytes: 1 << 20,
+        scrub_interval_micros: Some(SCRUB_INTERVAL_MICROS),
         ..Options::new(Placement::new(groups, 1), ShardId(0), 7, 1, hot_bytes_max, cluster)
     }
 }
@@ -373,7 +387,8 @@ impl World {
             let quiet = effects.is_empty();
             for effect in &effects {
                 if let Effect::Disk(DiskOp::LogWrite(_)) = effect {
-                    assert!(self.disk.held.is_empty(), "one batch in flight");
+                    let is_batch = |it: &Completion| matches!(it, Completion::LogDurable { .. });
+                    assert!(!self.disk.held.iter().any(is_batch), "one batch in flight");
                 }
             }
             perform(&mut effects, &mut self.disk, &mut self.clients, &mut NoPeers);

@@ -1,5 +1,6 @@
 //! Groups that leave a node, and come back.
 
+use histories::dice::noise;
 use histories::stored_text;
 use model::api::Reply;
 use model::ask::Query;
@@ -36,7 +37,7 @@ fn moved_with(hot_bytes: u64) -> (Net, NodeId) {
     net.pass(1_500);
     net.call(&create("s"));
     for number in 0..EVENTS {
-        net.append("s", &format!("{number} {}", SECRET.repeat(20)));
+        net.append("s", &format!("{number} {SECRET} {}", noise(number as u64, 440)));
     }
     net.tell_all(&targets(1, &[2, 3, 4]));
     let left = founders()[0];
@@ -167,8 +168,8 @@ fn a_node_erases_a_group_although_all_members_that_it_knows_are_gone() {
         }
         net.pass(1_500);
         net.call(&create("s"));
-        for _ in 0..EVENTS {
-            net.append("s", &SECRET.repeat(20));
+        for number in 0..EVENTS {
+            net.append("s", &format!("{SECRET} {}", noise(number as u64, 440)));
         }
         net.call(&create("other"));
         net.call(&delete("other"));

@@ -8,12 +8,12 @@ use model::cluster::{NameTag, replicas};
 use model::command::{Append, Command};
 use model::doubling::Doublings;
 use model::ids::{GroupId, Placement, Seq};
-use raft::NodeId;
 
 use crate::cluster::operator_targets::OperatorTargets;
+use crate::cluster::peer::PeerMessage;
 use crate::effect::Input;
 use crate::tests::cluster::operators::targets;
-use crate::tests::cluster::{Net, founders, node, options};
+use crate::tests::cluster::{Net, node, options};
 use crate::tests::state::ending::delete;
 use crate::tests::world::{FakeDisk, World, append, create, id};
 
@@ -68,10 +68,6 @@ fn cluster(hot_bytes_max: u64) -> Net {
         net.append(&name, "before");
     }
     net
-}
-
-fn follower(net: &Net) -> NodeId {
-    founders().into_iter().find(|id| *id != net.leaders()[&0]).unwrap()
 }
 
 #[test]
@@ -209,7 +205,7 @@ fn the_childs_next_leader_knows_what_became_of_an_append_to_the_parent() {
 #[test]
 fn members_that_missed_the_division_cannot_begin_the_child() {
     let mut net = cluster(1 << 30);
-    let (leader, behind) = (net.leaders()[&0], follower(&net));
+    let (leader, behind) = (net.leaders()[&0], net.follower());
     net.cut.insert(behind);
     net.double();
     let moved = session_of(1, 0);
@@ -225,7 +221,7 @@ fn members_that_missed_the_division_cannot_begin_the_child() {
 #[test]
 fn a_member_far_behind_gets_both_halves_by_snapshots() {
     let mut net = cluster(64 * 1024);
-    let behind = follower(&net);
+    let behind = net.follower();
     net.kill(behind);
     net.double();
     for number in 0..200 {
@@ -268,4 +264,23 @@ fn copies_move_only_when_all_groups_have_divided() {
     for group in 0..2 * GROUPS {
         assert_eq!(net.voters(group), placed(group), "group {group}");
     }
+}
+
+#[test]
+fn a_pass_erases_a_session_of_a_child_that_the_node_lacks() {
+    let mut net = cluster(64 * 1024);
+    let (behind, [stays, moves]) = (net.follower(), two_sessions());
+    net.kill(behind);
+    net.double();
+    (0..200).for_each(|number| _ = net.append(&stays, &format!("{number:0500}")));
+    net.holds = |message| matches!(message, PeerMessage::Snapshot { group: GroupId(1), .. });
+    net.restart(behind);
+    net.pass(3_000);
+    let shard = net.nodes.get_mut(&behind).unwrap().shard.as_mut().unwrap();
+    assert_eq!(shard.facts().snapshots_installed, 1);
+    assert!(!shard.machine.divisions.exists(GroupId(1)));
+    shard.machine.unerased.add(id(&moves));
+    net.now.monotonic += shard.options.erase_pause_micros;
+    net.pass(5_000);
+    assert!(net.shard(behind).machine.unerased.is_empty());
 }

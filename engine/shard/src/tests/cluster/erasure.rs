@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use histories::dice::noise;
 use histories::stored_text;
-use model::ids::Seq;
+use model::command::Command;
+use model::ids::{GroupId, Seq};
 use model::redaction::Redact;
 use raft::NodeId;
 
@@ -11,7 +13,7 @@ use crate::effect::{FileName, SegmentNumber};
 use crate::shard::Shard;
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{create, id};
+use crate::tests::world::{append, create, id};
 
 const PAUSE_MS: u64 = 3_000;
 
@@ -32,7 +34,6 @@ fn with_deleted_id() -> Net {
         net.restart(own);
     }
     net.pass(2_000);
-    net.upgrade();
     // The pass for this deletion delays the next one.
     add_stored(&mut net, "earlier", "text");
     net.call(&delete("earlier"));
@@ -143,4 +144,39 @@ fn a_log_without_room_for_a_commit_record_stops_no_erasure() {
         let mut files = net.nodes[&full].disk.files.values();
         assert!(files.all(|bytes| stored_text::find(bytes, "<deleted>").is_none()), "{appends}");
     }
+}
+
+#[test]
+fn an_uncommitted_entry_delays_no_erasure() {
+    let mut net = with_deleted_id();
+    net.call(&create("other"));
+    let own = net.leaders()[&0];
+    net.cut.insert(own);
+    assert_eq!(net.ask(own, Command::Append(append("other", None, "uncommitted"))), None);
+    assert!(net.disk(own).has_text("<first life>"));
+    net.pass(4 * PAUSE_MS);
+    let status = net.shard(own).status(GroupId(0));
+    assert!(status.applied < status.last);
+    assert!(!net.disk(own).has_text("<first life>"));
+}
+
+#[test]
+fn events_that_a_slow_disk_writes_during_the_pass_are_erased() {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(2_000);
+    net.call(&create("s"));
+    let slow = net.follower();
+    net.disk(slow).hold_log = true;
+    // These need segments that do not exist when the pass begins.
+    for number in 0..6 {
+        net.append("s", &format!("<deleted>{}", noise(number, 30_000)));
+    }
+    net.call(&delete("s"));
+    net.pass(500);
+    assert_eq!(net.gauges(slow).deletions_pending, 1);
+    net.disk(slow).hold_log = false;
+    net.disk(slow).release();
+    net.pass(3_000);
+    assert_eq!(net.gauges(slow).deletions_pending, 0);
+    assert!(!net.disk(slow).has_text("<deleted>"));
 }

@@ -1,6 +1,7 @@
 //! When leaderships are handed over: by a node whose disk is full, by one that operators drain, and
 //! to whom.
 
+use histories::dice::noise;
 use model::api::Reply;
 use model::cluster::{NameTag, replicas};
 use model::command::Command;
@@ -88,7 +89,7 @@ fn spread() -> Net {
 #[test]
 fn a_node_without_room_for_its_log_hands_over_what_it_leads() {
     let mut net = spread();
-    let text = "x".repeat(700);
+    let text = noise(1, 700);
     let full = founders().into_iter().find(|own| 0 < net.led(*own)).unwrap();
     let led = net.led(full);
     net.set_full(full, true);
@@ -124,7 +125,7 @@ fn a_node_without_room_for_its_log_hands_over_what_it_leads() {
 #[test]
 fn nodes_that_are_all_full_keep_what_they_lead() {
     let mut net = spread();
-    let text = "x".repeat(700);
+    let text = noise(1, 700);
     founders().into_iter().for_each(|own| net.set_full(own, true));
     let mut rounds = 0;
     while net.append_all(&text) < GROUPS as usize * 4 {

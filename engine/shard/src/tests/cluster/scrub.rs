@@ -1,7 +1,9 @@
 //! The scrub finds and repairs damaged blocks that nobody reads.
 
+use histories::dice::noise;
 use histories::stored_text;
 use model::api::TailOpen;
+use model::ask::Query;
 use model::ids::Seq;
 use raft::NodeId;
 
@@ -24,7 +26,7 @@ fn filled() -> Net {
     }
     for number in 0..150 {
         for name in SESSIONS {
-            net.append(name, &format!("<text of {name}>{number:0500}"));
+            net.append(name, &format!("<text of {name}>{}", noise(number, 500)));
         }
     }
     net.pass(500);
@@ -43,7 +45,11 @@ impl Net {
         self.nodes[&own].shard.as_ref().unwrap().facts()
     }
 
-    fn extents(&self, own: NodeId) -> Vec<Extent> {
+    fn extents(&mut self, own: NodeId) -> Vec<Extent> {
+        // A start leaves the sessions in the tables.
+        for name in SESSIONS {
+            self.ask(own, Query::Session(id(name)));
+        }
         let sessions = &self.nodes[&own].shard.as_ref().unwrap().machine.sessions;
         sessions.after(None).flat_map(|(_, slot)| sessions.get(slot).extents.clone()).collect()
     }
@@ -66,7 +72,7 @@ fn the_scrub_reads_each_block_once_in_an_interval() {
     net.pass(3 * INTERVAL_MS);
     let facts = net.facts_of(own);
     assert_eq!((facts.blocks_scrubbed - before, facts.chunk_read_failures), (3 * blocks, 0));
-    assert_eq!(net.facts_of(founders()[0]).blocks_scrubbed, 0, "its scrub is off");
+    assert_eq!(net.facts_of(founders()[0]).blocks_scrubbed, 0, "its scrub takes a week");
 }
 
 #[test]
@@ -74,8 +80,8 @@ fn the_scrub_repairs_every_block_before_the_other_copies_rot() {
     let mut net = filled();
     let [first, rotten, third] = founders()[..] else { unreachable!("three nodes") };
     let whole = SESSIONS.map(|name| net.events(first, name));
-    net.restart_with_scrub(rotten);
     let damaged = net.extents(rotten);
+    net.restart_with_scrub(rotten);
     damaged.iter().for_each(|extent| net.damage(rotten, *extent));
     net.pass(2 * INTERVAL_MS);
     assert_eq!(net.facts_of(rotten).chunk_blocks_repaired, damaged.len() as u64);
@@ -90,12 +96,12 @@ fn the_scrub_repairs_every_block_before_the_other_copies_rot() {
 fn the_scrub_names_a_block_that_no_replica_has_and_goes_on() {
     let mut net = filled();
     let own = founders()[1];
-    net.restart_with_scrub(own);
     for node in founders() {
         let first = net.extents(node)[0];
         assert_eq!(first.first, Seq(1));
         net.damage(node, first);
     }
+    net.restart_with_scrub(own);
     net.pass(3 * INTERVAL_MS);
     let (facts, lost) = (net.facts_of(own), net.extents(own)[0]);
     assert!(2 * net.extents(own).len() as u64 <= facts.blocks_scrubbed);
@@ -122,8 +128,7 @@ fn a_repair_that_ends_after_a_deletion_stores_no_text() {
     }
     net.call(&delete("a"));
     net.pass(100);
-    let newest = |net: &Net| net.extents(own).iter().map(|extent| extent.chunk).max().unwrap();
-    let before = newest(&net);
+    let before = net.extents(own).iter().map(|extent| extent.chunk).max().unwrap();
     net.holds = |_| false;
     let [(from, _, message)] = std::mem::take(&mut net.held).try_into().unwrap();
     net.give(own, Input::Peer { from, message });

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use histories::dice::noise;
 use model::api::{EventsPage, Reply, TailEnd, TailMessage, TailOpen};
 use model::ask::Query;
 use model::command::{Command, MoveTenant};
@@ -13,6 +14,7 @@ use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{Facts, FileName, Input, TailId, ToShard};
 use crate::files::chunk;
 use crate::tests::cluster::{Net, founders, node, options};
+use crate::tests::state::ending::delete;
 use crate::tests::world::{FakeDisk, append, create, id};
 
 fn facts(net: &Net, at: NodeId) -> Facts {
@@ -100,7 +102,7 @@ fn a_follower_of_a_busy_group_is_brought_up_by_one_snapshot() {
     let leader = net.leaders()[&0];
     let behind = founders().into_iter().find(|id| *id != leader).unwrap();
     net.kill(behind);
-    let text = "x".repeat(500);
+    let text = noise(1, 500);
     let mut count = 0;
     while count < 300 {
         net.append("a", &text);
@@ -165,7 +167,6 @@ fn many_sessions_of_a_snapshot_come_in_bounded_turns() {
 fn replace_node_of_idle_sessions(sessions: usize, harm: fn(&mut Net, NodeId)) -> Facts {
     let mut net = without_one();
     net.holds = |_| false;
-    net.upgrade();
     let names: Vec<String> = (0..sessions).map(|number| format!("s{number}")).collect();
     for name in &names {
         net.call(&create(name));
@@ -350,7 +351,7 @@ fn a_snapshot_may_say_that_a_session_has_moved() {
 #[test]
 fn a_group_does_not_wait_for_ever_for_a_learner_that_never_catches_up() {
     let mut net = without_one();
-    let text = "x".repeat(4_000);
+    let text = noise(1, 4_000);
     // Half a minute's worth of parts.
     for number in 0..256 {
         let mut large = create(&format!("large-{number}"));
@@ -382,7 +383,7 @@ fn a_group_does_not_wait_for_ever_for_a_learner_that_never_catches_up() {
 fn a_busy_group_waits_for_a_learner_that_it_outruns() {
     let mut net = without_one();
     let new = new_member(&net);
-    let text = "x".repeat(4_000);
+    let text = noise(1, 4_000);
     let (mut count, mut rounds) = (0, 0);
     let votes = |net: &Net| {
         let shard = net.nodes[&net.leaders()[&0]].shard.as_ref().unwrap();
@@ -497,7 +498,7 @@ fn many_small_blocks_come_together() {
     }
     let behind = founders()[2];
     net.kill(behind);
-    let text = "x".repeat(700);
+    let text = noise(1, 700);
     for name in &names {
         net.append(name, &text);
     }
@@ -549,7 +550,7 @@ fn a_snapshot_survives_late_and_repeated_responses_with_many_blocks() {
     let mut net = without_one();
     for name in (0..200).map(|number| format!("s{number}")) {
         net.call(&create(&name));
-        net.append(&name, &"x".repeat(500));
+        net.append(&name, &noise(1, 500));
     }
     let (leader, new) = (net.leaders()[&0], new_member(&net));
     net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Events { .. }, .. });
@@ -568,4 +569,54 @@ fn a_snapshot_survives_late_and_repeated_responses_with_many_blocks() {
         node.shard.as_ref().unwrap().digest(GroupId(0), &node.disk).unwrap()
     });
     assert_eq!(copy, original);
+}
+
+#[test]
+fn a_second_snapshot_keeps_the_chunk_of_the_first() {
+    let mut net = Net::new(1, 4 << 20);
+    net.pass(1_500);
+    net.call(&create("s"));
+    let behind = net.follower();
+    for _ in 0..2 {
+        net.cut.insert(behind);
+        net.pass(1_000);
+        (0..40).for_each(|number| _ = net.append("s", &noise(number, 3_600)));
+        net.cut.clear();
+        net.pass(2_000);
+    }
+    let Facts { snapshots_installed, checkpoints, .. } = facts(&net, behind);
+    assert_eq!((snapshots_installed, checkpoints), (2, 0));
+    net.kill(behind);
+    net.restart(behind);
+    net.pass(1_000);
+    assert_eq!(net.events(behind, "s").len(), 80);
+    assert_eq!(facts(&net, behind).chunk_read_failures, 0);
+}
+
+#[test]
+fn a_deletion_during_a_snapshot_waits_for_no_archive() {
+    let mut net = Net::new(1, 4 << 20);
+    net.pass(1_500);
+    net.call(&create("s"));
+    let (leader, behind) = (net.leaders()[&0], net.follower());
+    net.kill(behind);
+    net.pass(1_000);
+    (0..40).for_each(|number| _ = net.append("s", &noise(number, 3_600)));
+    net.holds =
+        |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::PullEvents { .. }, .. });
+    net.restart(behind);
+    net.pass(500);
+    assert!(!net.held.is_empty(), "the receiver has the session, and lacks its events");
+    net.call(&delete("s"));
+    // The receiver's own record of the deletion decides once that node leads.
+    net.holds = |it| matches!(it, PeerMessage::Erased { .. });
+    pass_slowly(&mut net, 10);
+    net.pass(2_000);
+    assert_eq!(facts(&net, behind).snapshots_installed, 1);
+    let deletions = &net.shard(behind).machine.deletions;
+    let (_, key) = deletions.pending_of(GroupId(0), Index(0)).next().unwrap();
+    assert!(deletions.get(key).unwrap().archives.is_empty());
+    net.holds = |_| false;
+    net.pass(3_000);
+    assert_eq!(net.gauges(leader).deletions_pending, 0);
 }

@@ -11,6 +11,7 @@ use raft::NodeId;
 use crate::effect::{EvictionOrder, FileName, Input, TailId};
 use crate::shard::Shard;
 use crate::tests::cluster::{Net, founders, node, options};
+use crate::tests::state::ending::delete;
 use crate::tests::world::{FakeArchive, FakeDisk, World, append, create, id};
 
 const ARCHIVE: u64 = 7;
@@ -278,13 +279,10 @@ fn a_new_replica_joins_while_the_archive_is_away() {
     let new = replace(&mut net, lost, FakeDisk::default());
     net.pass_until_counted(10_000, new);
     assert!(256 <= evicted(net.nodes[&new].shard.as_ref().unwrap(), "s"));
-    // Its checkpoint has the form that the first release refuses.
     for number in 0..250 {
         net.append("s", &format!("{number:0300}"));
     }
-    let files = &net.nodes[&new].disk.files;
-    let checkpoint = files.iter().find(|(name, _)| matches!(name, FileName::Checkpoint(_)));
-    assert_eq!(checkpoint.expect("it was flushed").1[16..18], [3, 0]);
+    assert!(0 < net.nodes[&new].shard.as_ref().unwrap().facts().checkpoints);
     // The archive comes back, and all is there; also after a restart.
     for machine in net.nodes.values_mut() {
         machine.disk.archive = Some(archive.clone());
@@ -381,4 +379,22 @@ fn an_eviction_that_is_cut_short_loses_nothing_and_the_next_one_ends_it() {
         }
     }
     assert!(0 < partial, "no eviction ended early");
+}
+
+#[test]
+fn a_pass_of_erasure_cuts_a_slow_eviction_short() {
+    let mut world = filled(2_100);
+    archive(&mut world);
+    world.disk.hold_reads = true;
+    evict(&mut world);
+    world.answer(delete("short"));
+    for _ in 0..3 {
+        world.pass(world.options.erase_pause_micros);
+    }
+    assert_eq!(world.shard.facts().erased_bytes, 0, "the pass waits for the eviction");
+    world.disk.hold_reads = false;
+    world.disk.release();
+    world.pass(1_000_000);
+    assert!(evicted(&world.shard, "s") < 2_000);
+    assert!(0 < world.shard.facts().erased_bytes);
 }

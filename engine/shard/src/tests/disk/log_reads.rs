@@ -1,5 +1,6 @@
 //! A start with less memory than the log has bytes.
 
+use histories::dice::noise;
 use model::api::Reply;
 use raft::NodeId;
 
@@ -13,7 +14,7 @@ const EVENTS: u64 = 80;
 
 /// With what stands around it, it fills the block that a batch has at least.
 fn text(n: u64) -> String {
-    format!("{n:04}").repeat(900)
+    noise(n, 3_600)
 }
 
 /// A shard that has all its events in memory and in its log, in four sessions.

@@ -10,7 +10,8 @@ use model::error::Code;
 use model::limits::SEGMENTS_MAX;
 use proptest::prelude::*;
 
-use crate::effect::{FileName, Ticket};
+use crate::base::aligned::AlignedBuffer;
+use crate::effect::{Disk, DiskOp, FileName, Ticket};
 use crate::tests::world::{World, append, create, id};
 
 fn texts(world: &mut World, name: &str) -> Vec<String> {
@@ -359,4 +360,20 @@ proptest! {
     fn random_lives_lose_nothing(steps in steps()) {
         live(steps);
     }
+}
+
+/// The write creates the file again after the shard has removed it.
+#[test]
+fn a_file_is_removed_again_if_its_write_ends_after_it_was_abandoned() {
+    let (mut world, file) = (World::new(1, 1 << 20), FileName::Chunk(1));
+    world.create("s");
+    world.append(append("s", None, "text")).unwrap();
+    world.disk.full_for_checkpoints = true;
+    world.shard.flush_now();
+    world.run();
+    assert!(world.shard.no_space());
+    world.disk.submit(DiskOp::FileWrite { file, offset: 0, buffer: AlignedBuffer::zeroed(4_096) });
+    assert!(world.disk.temporary.contains_key(&file));
+    world.run();
+    assert!(world.disk.temporary.is_empty());
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use histories::dice::{Dice, Salt};
 use model::api::{List, Reply, Visibility};
 use model::ask::Query;
 use model::command::Command;
@@ -97,11 +98,8 @@ fn session(metadata: &str) -> Session {
 
 #[test]
 fn lists_are_right_while_the_index_is_built() {
-    let mut seed = 3_u64;
-    let mut draw = |below: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (seed >> 33) % below
-    };
+    let mut dice = Dice::new(3, Salt(0));
+    let mut draw = |end| dice.below(end);
     let mut sessions = Sessions::default();
     sessions.index_later();
     let mut known: BTreeMap<String, u64> = BTreeMap::new();

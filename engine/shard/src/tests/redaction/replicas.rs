@@ -2,13 +2,11 @@
 
 use model::api::Reply;
 use model::ask::Query;
-use model::cluster::PROTOCOL_5;
 use model::ending::Holder;
 use model::redaction::Receipt;
 use raft::NodeId;
 
 use super::{command, on_disk, text};
-use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{FileName, Input};
 use crate::shard::Options;
 use crate::tests::cluster::operators::targets;
@@ -20,10 +18,6 @@ const PAUSE_MS: u64 = 3_000;
 const PROBES: [u64; 4] = [4, 5, 30, 31];
 const NEIGHBOURS: [u64; 2] = [4, 31];
 
-fn upgraded(seq: u64, write: &[u32]) -> OperatorTargets {
-    OperatorTargets { protocol: PROTOCOL_5, ..targets(seq, write) }
-}
-
 /// Three members and a spare node, with most events of the session `s` in chunks.
 fn cluster() -> Net {
     let mut net = Net::new(1, HOT_BYTES);
@@ -33,7 +27,7 @@ fn cluster() -> Net {
         net.add(options, FakeDisk::default());
     }
     net.pass(1_500);
-    net.tell_all(&upgraded(1, &[1, 2, 3]));
+    net.tell_all(&targets(1, &[1, 2, 3]));
     net.call(&create("s"));
     for seq in 1..=100 {
         net.append("s", &format!("{}{}", text(seq), histories::dice::noise(seq, 300)));
@@ -62,7 +56,7 @@ fn the_receipt_waits_for_a_member_that_is_down() {
     net.call(&command("s", 5, 30));
     assert_eq!(receipt(&mut net).waiting_for, [Holder::Node(model::cluster::MemberId(down.0))]);
     net.restart(down);
-    net.give(down, Input::Targets(upgraded(1, &[1, 2, 3])));
+    net.give(down, Input::Targets(targets(1, &[1, 2, 3])));
     assert!(receipt(&mut net).erased_at.is_some());
     founders().into_iter().for_each(|at| assert_is_clean(&mut net, at));
 }
@@ -72,20 +66,20 @@ fn a_node_that_comes_back_with_old_blocks_erases_what_was_redacted_meanwhile() {
     for restarts in [false, true] {
         let (mut net, left) = (cluster(), founders()[0]);
         net.kill(left);
-        net.tell_all(&upgraded(2, &[2, 3, 4]));
+        net.tell_all(&targets(2, &[2, 3, 4]));
         net.pass(8_000);
         net.call(&command("s", 5, 30));
         assert!(receipt(&mut net).erased_at.is_some());
         assert_eq!(on_disk(&net.nodes[&left].disk, &PROBES), PROBES);
         net.restart(left);
-        net.tell_all(&upgraded(3, &[1, 2, 3]));
+        net.tell_all(&targets(3, &[1, 2, 3]));
         while net.nodes[&left].shard.as_ref().unwrap().facts().snapshots_installed == 0 {
             net.pass(10);
         }
         if restarts {
             net.kill(left);
             net.restart(left);
-            net.give(left, Input::Targets(upgraded(3, &[1, 2, 3])));
+            net.give(left, Input::Targets(targets(3, &[1, 2, 3])));
         }
         net.pass(4 * PAUSE_MS);
         assert_is_clean(&mut net, left);

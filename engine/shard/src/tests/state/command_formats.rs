@@ -243,7 +243,8 @@ fn nothing_new_is_proposed_before_all_members_know_it() {
     let leader = net.leaders()[&0];
     let mut all_speak = |protocol| {
         let targets = OperatorTargets::of(&net.nodes[&leader].options.cluster);
-        net.give(leader, Input::Targets(OperatorTargets { protocol, ..targets }));
+        net.protocol = protocol;
+        net.give(leader, Input::Targets(targets));
         let shard = net.nodes[&leader].shard.as_ref().unwrap();
         [PROTOCOL_5, PROTOCOL_6].map(|it| shard.all_nodes_speak(it))
     };

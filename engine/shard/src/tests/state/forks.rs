@@ -13,6 +13,7 @@ use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq};
 use model::life::Life;
 use model::limits::FORK_DEPTH_MAX;
+use model::redaction::Redact;
 
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
@@ -300,4 +301,38 @@ fn sharers_are_found_through_deleted_sessions() {
     assert_eq!(sharers(&world, &chat), ["early", "short"]);
     assert_eq!(sharers(&world, &between), ["short"]);
     assert_eq!(sharers(&world, &next), ["other"]);
+}
+
+#[test]
+fn a_keeper_gets_more_events_than_a_segment_holds() {
+    let mut world = World::new(1, 4 << 20);
+    world.create("chat");
+    (0..50)
+        .for_each(|number| _ = world.append(append("chat", None, &noise(number, 4_000))).unwrap());
+    let chat = world.shown("chat");
+    world.fork("chat", "fork", 50);
+    world.erase("chat");
+    assert!(world.restart().shown("fork") == chat);
+}
+
+/// The time of a keeper's redactions follows from this one, and an archive spares younger events.
+#[test]
+fn a_keeper_takes_the_time_of_events_that_came_during_its_copy() {
+    let (mut world, _) = with_chat();
+    world.fork("chat", "fork", 300);
+    let row = world.answer(Query::Session(id("chat")));
+    world.ask(Redact { session: id("chat"), from: Seq(1), to: Seq(1), notice: None, at: 0 });
+    let chat = world.shard.machine.sessions.find("chat").unwrap();
+    let keeper = loop {
+        assert!(!world.run_some(1), "the fork needs a keeper");
+        if let Some(keeper) = world.shard.machine.keeper_of(chat) {
+            break keeper;
+        }
+    };
+    world.now.wall.0 += 60_000_000;
+    world.ask(Command::Append(append("chat", None, "younger")));
+    world.answer(fork_of(row, "later", 301));
+    let [chat, keeper] = [chat, keeper].map(|slot| world.shard.machine.sessions.get(slot));
+    assert_eq!(keeper.last_seq, Seq(301));
+    assert!(chat.last_at <= keeper.last_at);
 }

@@ -335,7 +335,6 @@ fn every_replica_returns_the_same_record() {
     net.pass(1_500);
     net.call(&create("s"));
     net.append("s", "one");
-    net.upgrade();
     let query = || Query::Record(ARCHIVE, id("s"));
     let records = founders().into_iter().map(|own| match net.ask(own, query()) {
         Some(Reply::Unarchived(mut page)) => page.rows.remove(0).record.unwrap(),

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use histories::dice::{Dice, Salt};
 use model::api::{Event, List, ListOrder, RecentPlace, Reply, SessionRow, Visibility};
 use model::ask::Query;
 use model::command::{Append, Command, Create, Dedupe, Patch, Principal, SetHidden, TitleChange};
@@ -443,11 +444,8 @@ fn a_list_without_an_index_does_not_block_a_turn() {
 #[test]
 fn lists_agree_with_a_look_at_every_session() {
     let mut world = World::new(4, 1 << 30);
-    let mut seed = 7_u64;
-    let mut draw = |below: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (seed >> 33) % below
-    };
+    let mut dice = Dice::new(7, Salt(0));
+    let mut draw = |end| dice.below(end);
     let mut known: BTreeMap<String, (bool, BTreeMap<String, String>)> = BTreeMap::new();
     for round in 0..4 {
         for _ in 0..1_500 {

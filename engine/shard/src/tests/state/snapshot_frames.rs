@@ -11,6 +11,7 @@ use crate::state::encoding::{Contents, put_session, take_contents};
 use crate::state::machine::{Machine, Place};
 use crate::state::session::Extent;
 use crate::state::snapshot_frames::spans::Spans;
+use crate::tests::state::ending::delete;
 use crate::tests::world::{append, create};
 
 const GROUPS: u32 = 2;
@@ -207,4 +208,18 @@ fn blocks_are_read_with_their_neighbours_only_where_that_pays() {
     ] {
         assert_eq!(spans.region(block), region, "{case}");
     }
+}
+
+#[test]
+fn frames_omit_a_later_deletion() {
+    let mut replica = Replica::new();
+    replica.create(0);
+    replica.machine.begin_frames(7, at(0));
+    delete(&name(0)).encode(&mut replica.scratch);
+    let later = Place { index: Index(1), ..at(0) };
+    replica.machine.apply(later, &Decoder::default().decode(&replica.scratch).unwrap());
+    assert!(replica.machine.deletions.has_pending());
+    let mut contents = Contents::default();
+    take_contents(&replica.machine.next_frames(7).unwrap(), &mut contents).unwrap();
+    assert_eq!((contents.sessions.len(), contents.deletions.len()), (1, 0));
 }
