@@ -12,9 +12,6 @@ use crate::runner::try_run;
 
 /// Looks for one bug, or for all. Returns whether each was found.
 pub(crate) fn run(plan: &Plan, name: &str) -> bool {
-    // None of the bugs concerns the archive, and runs without one are shorter.
-    let changes = ["archive=none".to_owned()].into_iter().chain(plan.changes.clone()).collect();
-    let plan = &Plan { changes, ..plan.clone() };
     let mut missed = 0;
     let (mut found, mut worst) = (0, 0);
     for sabotage in Sabotage::all() {
@@ -25,7 +22,9 @@ pub(crate) fn run(plan: &Plan, name: &str) -> bool {
         if name != "all" && name != called {
             continue;
         }
-        match find(plan, sabotage) {
+        let changes = options_for(sabotage).split(' ').map(str::to_owned);
+        let changes = changes.chain(plan.changes.clone()).collect();
+        match find(&Plan { changes, ..plan.clone() }, sabotage) {
             Some((seed, what)) => {
                 found += 1;
                 worst = worst.max(seed + 1 - plan.first);
@@ -39,6 +38,19 @@ pub(crate) fn run(plan: &Plan, name: &str) -> bool {
     }
     say(&format!("{found} found within {worst} seeds each, {missed} missed"));
     missed == 0 && 0 < found
+}
+
+/// Only the features that a bug needs, since runs without the others are shorter.
+fn options_for(sabotage: Sabotage) -> &'static str {
+    match sabotage {
+        Sabotage::SkipNewestChunk | Sabotage::KeepEarlierRecords => "extras=none deletions=on",
+        Sabotage::MergeKeepsOldest | Sabotage::RemoveMergedEarly => {
+            "extras=none cache=on faults=kill"
+        }
+        Sabotage::SkipLastUnarchived => "extras=none archive=on",
+        Sabotage::KeepDeletedObjects => "extras=none archive=on deletions=on",
+        _ => "features=none",
+    }
 }
 
 /// The first seed that finds the bug, and the error that it reports.

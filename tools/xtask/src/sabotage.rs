@@ -12,7 +12,7 @@ pub(crate) const BUILD: &str = "build::sabotage";
 pub(crate) const PREFIX: &str = "sabotage::";
 /// The bugs that most seeds reveal. `cargo sabotage all` also looks for the rare ones, which take
 /// hundreds of seeds.
-const BUGS: [&str; 10] = [
+const BUGS: [&str; 16] = [
     "VoteBeforeDurable",
     "AcceptBeforeDurable",
     "CountOwnBeforeDurable",
@@ -23,6 +23,12 @@ const BUGS: [&str; 10] = [
     "BelieveBeforeDurable",
     "AnswerWithoutRound",
     "ForgetProducers",
+    "SkipNewestChunk",
+    "KeepEarlierRecords",
+    "MergeKeepsOldest",
+    "RemoveMergedEarly",
+    "SkipLastUnarchived",
+    "KeepDeletedObjects",
 ];
 /// A search ends at the first seed that reveals its bug.
 const SEEDS: &str = "0..100";

@@ -29,11 +29,23 @@ pub enum Sabotage {
     /// A receiver of a snapshot fetches only events that it has not applied. Those in its memory
     /// are on no disk once the log restarts after the snapshot.
     TrustMemory,
+    /// A pass of erasure omits the newest chunk.
+    SkipNewestChunk,
+    /// A pass of erasure leaves the earlier versions of records in the tables.
+    KeepEarlierRecords,
+    /// A merge of tables keeps the oldest version of each key.
+    MergeKeepsOldest,
+    /// The inputs of a merge are removed before a durable checkpoint names its output.
+    RemoveMergedEarly,
+    /// The archiver does not learn of a session that lacks only one event in the archive.
+    SkipLastUnarchived,
+    /// A deletion stops the archiver's writes, and removes no object.
+    KeepDeletedObjects,
 }
 
 impl Sabotage {
     /// All invariants of the shard itself.
-    pub const OWN: [Sabotage; 11] = [
+    pub const OWN: [Sabotage; 17] = [
         Sabotage::SayBeforeDurable,
         Sabotage::BelieveBeforeDurable,
         Sabotage::AnswerReplaced,
@@ -45,6 +57,12 @@ impl Sabotage {
         Sabotage::RepeatSnapshotNumbers,
         Sabotage::ForgetProducers,
         Sabotage::TrustMemory,
+        Sabotage::SkipNewestChunk,
+        Sabotage::KeepEarlierRecords,
+        Sabotage::MergeKeepsOldest,
+        Sabotage::RemoveMergedEarly,
+        Sabotage::SkipLastUnarchived,
+        Sabotage::KeepDeletedObjects,
     ];
 
     /// All that can be detected in a whole cluster. `CutBehindSnapshot` is tested in `raft` alone.

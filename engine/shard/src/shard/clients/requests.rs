@@ -130,6 +130,14 @@ impl Shard {
             let led = |group: GroupId| groups.binary_search(&group).is_ok();
             let page = self.machine.unarchived(ask, led);
             self.add_archive(ask.archive, &page, now);
+            #[cfg(feature = "sabotage")]
+            let page = {
+                let mut page = page;
+                if self.options.sabotage == Some(Sabotage::SkipLastUnarchived) {
+                    page.rows.retain(|it| it.archived_seq.next() != it.row.last_seq);
+                }
+                page
+            };
             self.turn.replies.push((ticket, Reply::Unarchived(Box::new(page))));
         }
     }

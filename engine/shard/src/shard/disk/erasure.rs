@@ -424,6 +424,15 @@ impl Shard {
             return;
         }
         let earlier = |chunk: &u64| *chunk < pass.files;
+        #[cfg(feature = "sabotage")]
+        let next = match self.options.sabotage
+            == Some(crate::base::sabotage::Sabotage::SkipNewestChunk)
+        {
+            true if self.flush.chunks().filter(|it| earlier(it) && next <= *it).count() == 1 => {
+                pass.files
+            }
+            _ => next,
+        };
         let Some(chunk) = self.flush.chunks().filter(earlier).find(|chunk| next <= *chunk) else {
             let chunks = self.flush.chunks().filter(earlier).collect();
             self.look_for_unused(chunks, now);
@@ -585,6 +594,16 @@ impl Shard {
 
     /// Sends a request to the archiver, and returns its number.
     pub(super) fn ask_to_forget(&mut self, life: NumberedLife, what: Forget) -> u64 {
+        #[cfg(feature = "sabotage")]
+        let what = match what {
+            Forget::Objects { .. } | Forget::All { .. }
+                if self.options.sabotage
+                    == Some(crate::base::sabotage::Sabotage::KeepDeletedObjects) =>
+            {
+                Forget::Writes
+            }
+            what => what,
+        };
         self.erasure.newest += 1;
         let number = self.erasure.newest;
         self.turn.ops.push(DiskOp::ArchiveForget(ArchiveForget { number, life, what }));

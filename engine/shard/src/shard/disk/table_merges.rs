@@ -98,6 +98,14 @@ impl Shard {
         }
         let (file, page_bytes) =
             ((self.options.identity(), self.flush.take_number()), self.page_bytes());
+        #[cfg(feature = "sabotage")]
+        let tables = &{
+            let mut tables = tables.clone();
+            if self.options.sabotage == Some(crate::base::sabotage::Sabotage::MergeKeepsOldest) {
+                tables[places.clone()].reverse();
+            }
+            tables
+        };
         self.table_merges.running = Some(Merge::new(file, tables, places, page_bytes));
         self.turn.more_work = true;
     }
@@ -120,6 +128,11 @@ impl Shard {
         let merges = &mut self.table_merges;
         merges.is_in_flush = merges.merged.is_some();
         if let Some((places, output)) = merges.merged.clone() {
+            #[cfg(feature = "sabotage")]
+            if self.options.sabotage == Some(crate::base::sabotage::Sabotage::RemoveMergedEarly) {
+                let inputs = earlier[places.clone()].iter();
+                self.turn.ops.extend(inputs.map(|table| DiskOp::FileRemove { file: table.file() }));
+            }
             earlier.splice(places, output);
         }
         let (page_bytes, key_bytes_max) = (self.page_bytes(), self.flush_key_bytes());

@@ -55,6 +55,10 @@ impl Shard {
         if !self.machine.residency.is_converted {
             return Step::Memory;
         }
+        #[cfg(feature = "sabotage")]
+        if self.options.sabotage == Some(crate::base::sabotage::Sabotage::KeepEarlierRecords) {
+            return Step::Memory;
+        }
         let placement = self.options.placement;
         let left = self.machine.leftovers.in_chunk(0).into_iter();
         pass.records.ranges = left.map(|range| KeyRange::records(placement, range)).collect();
