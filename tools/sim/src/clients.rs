@@ -6,7 +6,7 @@ pub(crate) mod client;
 pub(crate) mod eraser;
 pub(crate) mod forker;
 pub(crate) mod ground;
-mod key_window;
+pub(crate) mod key_window;
 mod librarian;
 pub(crate) mod scripts;
 mod tailer;

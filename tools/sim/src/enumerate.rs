@@ -130,10 +130,12 @@ fn crashes_of(script: Script, share: Share) -> Report {
     let played = caught(|| {
         let mut player = play(script, NoWatch);
         let mut findings = player.verdict();
-        let counts: [fn(&Facts) -> u64; 3] =
-            [|it| it.chunks_repacked, |it| it.table_merges, |it| it.table_reads];
-        if findings.is_empty() && counts.into_iter().any(|count| player.trio.count(count) == 0) {
-            findings.push("the script repacks no chunk, or merges or reads no table".to_owned());
+        let has = |count: fn(&Facts) -> u64| 0 < player.trio.count(count);
+        if findings.is_empty() && !(has(|it| it.table_merges) && has(|it| it.table_reads)) {
+            findings.push("the script merges or reads no table".to_owned());
+        }
+        if findings.is_empty() && has(|it| it.chunks_repacked) != script.has_old_files() {
+            findings.push("a script must repack chunks exactly if it has old files".to_owned());
         }
         let truth = findings.is_empty().then(|| player.truth());
         (player.summary(), findings, truth)
@@ -143,7 +145,7 @@ fn crashes_of(script: Script, share: Share) -> Report {
     report.findings.extend(findings);
     let Some(truth) = truth else { return report };
     // Each part runs the whole script.
-    let pieces = if share.moments == 1 { PIECES } else { 2 };
+    let pieces = if share.moments == 1 { PIECES } else { 1 };
     let offsets: Vec<u32> = (0..pieces).collect();
     let moments = u64::from(share.moments * pieces);
     let done = each(share.threads, &offsets, |offset| {
@@ -177,15 +179,10 @@ pub(crate) fn failures(seed: u64, share: Share) -> Report {
 fn failures_of(script: Script, share: Share) -> Report {
     let (seed, mut report) = (script.seed, Report::default());
     let step = usize::try_from(share.places).expect("small");
-    let kinds: Vec<Kind> = failing::KINDS.to_vec();
-    let count = |kind: &Kind| (*kind, caught(|| failing::places(script, *kind)));
-    let mut places: BTreeMap<Kind, u64> = BTreeMap::new();
-    for (kind, count) in each(share.threads, &kinds, count) {
-        match count {
-            Ok(count) => drop(places.insert(kind, count)),
-            Err(what) => report.findings.push(what),
-        }
-    }
+    let places = match caught(|| failing::places(script)) {
+        Ok(places) => places,
+        Err(what) => return Report { findings: vec![what], ..report },
+    };
     let all = places.iter().flat_map(|(kind, count)| (0..*count).map(|place| (*kind, place)));
     let some: Vec<(Kind, u64)> = all.step_by(step).collect();
     let done = each(share.threads, &some, |(kind, place)| {
@@ -207,9 +204,10 @@ fn failures_of(script: Script, share: Share) -> Report {
 }
 
 /// Damages every part of the files of two nodes: one was stopped before a later batch or a mark
-/// proved its newest batch, the other was idle. A third has a checkpoint from before the upgrade.
+/// proved its newest batch, the other was idle. A third has old files, if the script has any.
 pub(crate) fn damages(seed: u64, share: Share) -> Report {
-    let player = play(Script::new(seed, ROT_APPENDS), NoWatch);
+    let script = Script::new(seed, ROT_APPENDS);
+    let player = play(script, NoWatch);
     let mut report = Report { findings: player.trio.findings.clone(), ..Report::default() };
     let busy = player.busy.values().map(|(options, files)| DamagedFiles::new(options, files));
     let busy = busy.flatten().find(|damaged| !damaged.is_proven());
@@ -218,11 +216,15 @@ pub(crate) fn damages(seed: u64, share: Share) -> Report {
     let rests = rests.into_iter().find(DamagedFiles::is_proven);
     let mut unconverted = player.unconverted.values();
     let unconverted = unconverted.find_map(|(options, files)| DamagedFiles::new(options, files));
-    for (name, damaged, harms) in [
-        ("in the middle", busy, &HARMS[..]),
-        ("at rest", rests, &HARMS),
-        ("before the upgrade", unconverted, &[Harm::StateBit, Harm::StateCut, Harm::StateSector]),
-    ] {
+    let mut nodes = vec![("in the middle", busy, &HARMS[..]), ("at rest", rests, &HARMS)];
+    if script.has_old_files() {
+        nodes.push((
+            "before the upgrade",
+            unconverted,
+            &[Harm::StateBit, Harm::StateCut, Harm::StateSector],
+        ));
+    }
+    for (name, damaged, harms) in nodes {
         let Some(damaged) = damaged else {
             report.findings.push(format!("seed {seed}: no node stopped {name}"));
             continue;

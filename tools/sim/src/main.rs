@@ -46,6 +46,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments == ["--help"] {
+        say(command::USAGE);
+        return ExitCode::SUCCESS;
+    }
     match command::parse(&arguments) {
         Ok(plan) if plan.enumerate && enumerate::run(&plan) => ExitCode::SUCCESS,
         Ok(plan) if !plan.enumerate && carry_out(&plan) => ExitCode::SUCCESS,

@@ -2,9 +2,11 @@
 //! line. Each seed enables only a part of the faults, so that those happen often and together.
 
 pub(crate) mod command;
+mod features;
 pub(crate) mod scenes;
 pub(crate) mod theme;
 
+use model::cluster::PEER_PROTOCOLS;
 use shard::timing::Timing;
 
 use crate::base::acts::Act;
@@ -36,6 +38,8 @@ pub(crate) struct Options {
     pub(crate) log_kept_bytes: usize,
     /// Ticks of an election timeout.
     pub(crate) election_ticks: u32,
+    /// Microseconds between the ticks of a shard that waits for time to pass.
+    pub(crate) busy_tick: u64,
     /// The behaviour of the network.
     pub(crate) weather: Weather,
     /// Minimum and maximum microseconds of a write.
@@ -64,16 +68,19 @@ pub(crate) struct Options {
     pub(crate) redactions: bool,
     /// How often an operator doubles the groups, at most.
     pub(crate) doublings: u8,
-    /// After how many thousandths of the safety phase the nodes learn that all of them speak
-    /// protocol 5, unless a doubling comes first. `None` for the first order of an operator.
+    /// After how many thousandths of the safety phase the cluster records the newest protocol;
+    /// `None` for a cluster that begins with it.
     pub(crate) upgrade: Option<u64>,
-    /// Whether an archive gets the layout `packed` with the upgrade.
+    /// The protocol until then.
+    pub(crate) old_protocol: u16,
+    /// Whether an archive gets the layout `packed`.
     pub(crate) is_packed: bool,
     /// Whether a second cluster competes for the archive, and a third restores a packed archive.
     pub(crate) drill: bool,
     /// Whether a client leaves sessions that expire.
     pub(crate) expiries: bool,
-    /// Whether the nodes scrub their blocks and merge small chunks, every few seconds.
+    /// Whether the nodes scrub their blocks and merge small chunks every few seconds, and not at
+    /// a server's pace.
     pub(crate) upkeep: bool,
     /// Bytes of sessions from which on idle ones leave memory; `None` if they all fit.
     pub(crate) cache: Option<u64>,
@@ -129,64 +136,31 @@ pub(crate) struct Archiving {
 }
 
 pub(crate) const TICK: u64 = 25 * MILLI;
-/// The most nodes that a seed chooses.
-const NODES_MAX: usize = 7;
-/// The latest upgrade that a seed chooses, in thousandths of the safety phase. Restores need the
-/// upgrade, and should still meet faults.
-const UPGRADE_LATEST: u64 = 600;
-/// What `features=some` chooses from, beside the size of the cache.
-const FEATURES: [&str; 14] = [
-    "archive=on",
-    "deletions=on",
-    "runs=on",
-    "zones=on",
-    "forks=on",
-    "doublings=on",
-    "contexts=on",
-    "imports=on",
-    "reuse=on",
-    "packed=on",
-    "redactions=on",
-    "drill=on",
-    "expiries=on",
-    "upkeep=on",
-];
+/// The share of long runs under a high load, which alone fill queues and outrun learners.
+const HEAVY_PERMILLE: u32 = 10;
 
 impl Options {
+    /// The options of a seed: its cluster, its faults, and a random subset of the features.
     pub(crate) fn of(seed: u64) -> Options {
-        let mut options = Options::without_archive(seed);
-        if Dice::new(seed, Concern::Archive).permille(250) {
-            options.archive();
+        let mut options = Options::without_features(seed);
+        options.add_some_features();
+        if !Dice::new(seed, Concern::Pace).permille(HEAVY_PERMILLE) {
+            options.lighten();
         }
-        let mut dice = Dice::new(seed, Concern::Deletions);
-        if dice.permille(400) {
-            options.erasers = dice.pick(&[1, 2, 4]);
-        }
-        let mut dice = Dice::new(seed, Concern::Runs);
-        if dice.permille(400) {
-            options.workers = dice.pick(&[2, 4]);
-        }
-        let mut dice = Dice::new(seed, Concern::Zones);
-        if dice.permille(300) {
-            options.zones = dice.pick(&[2, 3]);
-        }
-        options.forks = Dice::new(seed, Concern::Forks).permille(300);
-        let mut dice = Dice::new(seed, Concern::Doublings);
-        if dice.permille(300) {
-            options.doublings = dice.pick(&[1, 1, 2]);
-        }
-        let mut dice = Dice::new(seed, Concern::Scripts);
-        options.contexts = dice.permille(300);
-        options.imports = dice.permille(300);
-        options.reuse = dice.permille(300);
-        options.redactions = dice.permille(300);
-        let mut dice = Dice::new(seed, Concern::Upgrade);
-        options.upgrade = dice.permille(850).then(|| dice.below(UPGRADE_LATEST));
-        options.is_packed = dice.permille(600);
-        let mut dice = Dice::new(seed, Concern::Drill);
-        options.drill = dice.permille(500);
-        options.expiries = options.archive.is_some() && dice.permille(500);
         options
+    }
+
+    /// Most CPU time goes to ordinary requests and ticks between the faults. A light run has few.
+    fn lighten(&mut self) {
+        self.safety = (self.safety / 3).max(8 * SECOND);
+        self.arrival = self.arrival.min(self.safety);
+        self.calm = self.calm.min(250 * MILLI);
+        self.think_max = (self.think_max * 10).clamp(150 * MILLI, 400 * MILLI);
+        self.busy_tick = TICK;
+        // The fewer events must still cause snapshots and flushes.
+        self.log_kept_bytes = self.log_kept_bytes.div_ceil(4);
+        self.hot_bytes_max = self.hot_bytes_max.min(32 * 1024);
+        self.shards.iter_mut().for_each(|shards| *shards = shards.div_ceil(2));
     }
 
     /// The source of the random faults that these options allow.
@@ -203,46 +177,6 @@ impl Options {
         }
     }
 
-    /// The options of a seed with a random subset of all features. Few features leave each other
-    /// time to reach their rare states, and many features meet each other.
-    fn with_some_features(seed: u64) -> Options {
-        let mut options = Options::without_archive(seed);
-        let mut dice = Dice::new(seed, Concern::Features);
-        let share = dice.pick(&[250, 500, 750]);
-        let cache = format!("cache={}", dice.pick(&[3_000, 6_000, 20_000]));
-        for feature in FEATURES.into_iter().chain([cache.as_str()]) {
-            if dice.permille(share) {
-                options.set(feature).expect("it is an option");
-            }
-        }
-        options.expiries &= options.archive.is_some();
-        // Most clusters write the current formats for most of their lives.
-        options.upgrade = Some(if dice.permille(750) { 0 } else { dice.below(UPGRADE_LATEST) });
-        options
-    }
-
-    /// Adds every workload that the seed has left out. Its faults stay, and members change too.
-    fn add_all_features(&mut self) {
-        let mut dice = Dice::new(self.seed, Concern::Features);
-        if self.archive.is_none() {
-            self.archive();
-        }
-        if !self.acts.contains(&Act::Members) {
-            self.acts.push(Act::Members);
-            let spare_nodes = dice.pick(&[0, 1, 1, 2]).min(NODES_MAX.saturating_sub(self.nodes));
-            self.spare_nodes += spare_nodes;
-            self.resize(self.nodes + spare_nodes);
-        }
-        self.erasers = self.erasers.max(1);
-        self.workers = self.workers.max(dice.pick(&[2, 4]));
-        self.zones = self.zones.max(dice.pick(&[2, 3]));
-        self.doublings = self.doublings.max(1);
-        self.upgrade.get_or_insert(dice.below(UPGRADE_LATEST));
-        (self.forks, self.contexts, self.imports, self.reuse) = (true, true, true, true);
-        (self.redactions, self.expiries) = (true, true);
-        self.cache = self.cache.or(dice.pick(&[Some(3_000), Some(6_000), Some(20_000), None]));
-    }
-
     /// Microseconds from the start until the planned upgrade; 0 if there is none.
     pub(crate) fn upgrade_micros(&self) -> u64 {
         self.safety * self.upgrade.unwrap_or(0) / 1_000
@@ -254,60 +188,8 @@ impl Options {
         0 < self.erasers || self.forks || has_scripts
     }
 
-    /// Leaves out a part of the load, and all parts that were added after it. So an old seed gives
-    /// its old run.
-    fn leave_out(&mut self, part: &str) {
-        type Part = (&'static str, fn(&mut Options));
-        let parts: [Part; _] = [
-            ("deletions", |options| options.erasers = 0),
-            ("runs", |options| options.workers = 0),
-            ("zones", |options| options.zones = 0),
-            ("forks", |options| options.forks = false),
-            ("doublings", |options| options.doublings = 0),
-            ("contexts", |options| options.contexts = false),
-            ("imports", |options| options.imports = false),
-            ("reuse", |options| options.reuse = false),
-            ("upgrade", |options| options.upgrade = None),
-            ("packed", |options| options.is_packed = false),
-            ("redactions", |options| options.redactions = false),
-            ("drill", |options| options.drill = false),
-            ("expiries", |options| options.expiries = false),
-        ];
-        parts.iter().skip_while(|(name, _)| *name != part).for_each(|(_, leave)| leave(self));
-    }
-
-    /// The options of a seed without an archive.
-    fn without_archive(seed: u64) -> Options {
-        let mut options = Options::extended(seed);
-        // The newest themes have a random stream of their own, and replace no other theme.
-        let mut dice = Dice::new(seed, Concern::Rare);
-        if options.theme.is_none() && dice.permille(500) {
-            dice.pick(Theme::RARE).apply(&mut options, &mut dice);
-        }
-        options
-    }
-
-    /// Adds an archive. Sessions grow beyond many objects, and disks can hold only a small part of
-    /// them.
-    fn archive(&mut self) {
-        let mut dice = Dice::new(self.seed, Concern::Archiving);
-        self.archive = Some(Archiving {
-            interval: dice.pick(&[20, 100, 500]) * MILLI,
-            disk_bytes_max: dice.pick(&[1, 64, 256]) * 1024,
-            keeps_conditions: dice.permille(850),
-        });
-        let acts = [Act::ArchiveOutage, Act::ArchiveLosses, Act::ArchiveSlow, Act::ArchiveExchange];
-        self.acts.extend(acts.into_iter().filter(|_| dice.permille(400)));
-        self.sessions = self.sessions.min(dice.pick(&[1, 2, 4]));
-        self.clients = self.clients.max(12);
-        self.think_max = self.think_max.min(dice.pick(&[5, 20]) * MILLI);
-        self.padding_max = self.padding_max.min(1_000);
-        self.hot_bytes_max = dice.pick(&[32, 64]) * 1024;
-        self.safety = self.safety.max(20 * SECOND);
-    }
-
-    /// The options of a seed without archives and the newest themes.
-    fn extended(seed: u64) -> Options {
+    /// The plain options with patches, lists and operators, and often with a theme.
+    fn without_features(seed: u64) -> Options {
         let mut options = Options::plain(seed);
         let mut dice = Dice::new(seed, Concern::Extras);
         options.librarians = dice.pick(&[0, 1, 2, 3]);
@@ -317,9 +199,8 @@ impl Options {
             options.spare_nodes = dice.pick(&[0, 1, 1, 2]);
             options.resize(options.nodes + options.spare_nodes);
         }
-        if dice.permille(600) {
-            let theme = dice.pick(Theme::DRAWN);
-            theme.apply(&mut options, &mut dice);
+        if dice.permille(700) {
+            dice.pick(Theme::DRAWN).apply(&mut options, &mut dice);
         }
         options
     }
@@ -345,6 +226,7 @@ impl Options {
             weather: weather(&mut dice),
             write_micros: dice.pick(&[(50, 150), (100, 1_000), (500, 5_000), (100, 30_000)]),
             log_times: 1,
+            busy_tick: 5 * MILLI,
             drift_max: dice.pick(&[0, 100, 10_000, 50_000]),
             sessions: dice.pick(&[2, 4, 8]),
             clients: dice.pick(&[6, 12, 20]),
@@ -359,6 +241,7 @@ impl Options {
             zones: 0,
             doublings: 0,
             upgrade: None,
+            old_protocol: PEER_PROTOCOLS.0,
             is_packed: false,
             drill: false,
             expiries: false,
@@ -413,31 +296,11 @@ impl Options {
                 self.factor = u32::try_from(nodes).map_err(|error| error.to_string())?;
             }
             "extras" if value == "none" => *self = Options::plain(self.seed),
-            "extras" if value == "old" => *self = Options::extended(self.seed),
-            "archive" if value == "none" => *self = Options::without_archive(self.seed),
-            "archive" if value == "on" => self.archive(),
-            "packed" if value == "on" => self.is_packed = true,
-            "deletions" | "runs" | "zones" | "forks" | "doublings" | "contexts" | "imports"
-            | "reuse" | "upgrade" | "packed" | "redactions" | "drill" | "expiries"
-                if value == "none" =>
-            {
-                self.leave_out(name)
-            }
+            "features" if value == "none" => *self = Options::without_features(self.seed),
+            "features" if value == "some" => *self = Options::of(self.seed),
             "features" if value == "all" => self.add_all_features(),
-            "features" if value == "some" => *self = Options::with_some_features(self.seed),
-            "contexts" if value == "on" => self.contexts = true,
-            "imports" if value == "on" => self.imports = true,
-            "reuse" if value == "on" => self.reuse = true,
-            "redactions" if value == "on" => self.redactions = true,
-            "drill" if value == "on" => self.drill = true,
-            "expiries" if value == "on" => self.expiries = true,
             "cache" if value.parse::<u64>().is_ok() => self.cache = value.parse().ok(),
-            "upkeep" if value == "on" => self.upkeep = true,
-            "forks" if value == "on" => self.forks = true,
-            "deletions" if value == "on" => self.erasers = 2,
-            "runs" if value == "on" => self.workers = 4,
-            "zones" if value == "on" => self.zones = 3,
-            "doublings" if value == "on" => self.doublings = 2,
+            "files" if value == "old" => self.begin_with_old_files(),
             "upgrade" => self.upgrade = Some(number()?.min(1_000)),
             "theme" => {
                 let found = Theme::ALL.iter().find(|theme| theme.name() == value);
@@ -450,6 +313,8 @@ impl Options {
             "clients" => {
                 self.clients = usize::try_from(number()?).map_err(|error| error.to_string())?;
             }
+            "load" if value == "light" => self.lighten(),
+            "think" => self.think_max = number()?.max(1) * MILLI,
             "calm" => self.calm = number()?.max(1) * MILLI,
             "weather" if value == "calm" => self.weather = Weather::calm(),
             "faults" => self.acts = acts(value)?,
@@ -463,6 +328,7 @@ impl Options {
                 self.scenario = Some(scenario);
                 self.acts.clear();
             }
+            _ if matches!(value, "on" | "none") && self.set_feature(name, value == "on") => {}
             _ => return Err(format!("{text}: no such option")),
         }
         Ok(())

@@ -336,7 +336,7 @@ impl World {
 
     fn link(&mut self, to: usize, node: NodeId, up: bool) {
         for shard in 0..self.nodes[to].shards {
-            let protocol = up.then_some(model::cluster::PROTOCOL_5);
+            let protocol = up.then_some(model::cluster::PEER_PROTOCOLS.1);
             self.input(to, shard, Input::Link { node, protocol });
         }
     }
@@ -351,7 +351,7 @@ impl World {
         }
         self.input(node, shard, Input::Tick);
         let busy = self.nodes[node].running(shard).is_some_and(|running| running.shard.busy());
-        let gap = if busy { 5 * MILLI } else { TICK };
+        let gap = if busy { self.options.busy_tick } else { TICK };
         let at = self.now() + self.nodes[node].clock.lasts(gap);
         self.queue.plan(at, Event::Tick { node, shard, life });
     }
@@ -429,7 +429,7 @@ impl World {
         let (id, log_id) = (self.nodes[node].id(), self.nodes[node].log_id);
         let disk = &mut self.nodes[node].disks[shard as usize];
         if disk.health.stuck {
-            return self.queue.plan(now + MILLI, Event::Disk { node, shard, life, op });
+            return self.queue.plan(now + 5 * MILLI, Event::Disk { node, shard, life, op });
         }
         let identity = LogIdentity { log_id, shard: ShardId(shard) };
         let durable = disk.log_write(op).map(|write| Durable::read(identity, write));

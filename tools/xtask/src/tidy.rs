@@ -51,7 +51,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("services", &[]),
     ("cli", &["archive", "net", "node", "runtime", "shard", "model", "histories", "services"]),
     ("bench", &["archive", "net", "runtime", "shard", "model", "services"]),
-    ("sim", &["objects", "shard", "raft", "model", "histories"]),
+    ("sim", &["objects", "shard", "raft", "model", "histories", "services"]),
     ("xtask", &["model", "services"]),
 ];
 /// Markers of unfinished work, each written in two parts, so that this file passes its own rule.

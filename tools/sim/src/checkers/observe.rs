@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use model::command::{ArchivedCommand as C, decode, unpack};
+use model::command::{ArchivedCommand as C, decode};
 use model::expiry::ArchivedExpiryStep;
 use model::limits::BLOCK_BYTES;
 use raft::{Body, Content, Entry, Index, Message, NodeId, Term};
@@ -37,8 +37,9 @@ pub(crate) fn said(
                         Ok(C::CreateSession(_)) => counters.reach(Reached::CreatedInFormat4),
                         Ok(C::Create(_)) => counters.reach(Reached::CreatedInOlderFormat),
                         Ok(C::Append(_)) => counters.reach(Reached::PlainCommand),
-                        Err(_) if unpack(payload).is_ok() => counters.reach(Reached::PackedCommand),
-                        Ok(_) | Err(_) => {}
+                        // The receiver and each start validate the packed form.
+                        Err(_) => counters.reach(Reached::PackedCommand),
+                        Ok(_) => {}
                     }
                 }
                 if let Content::Membership(members) = &entry.content {

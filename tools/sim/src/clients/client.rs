@@ -262,7 +262,6 @@ impl Client {
             let near = head.saturating_sub(self.dice.below(20));
             let far = self.dice.below(head + 1);
             let cursor = self.dice.pick(&[near, far]);
-            // No draw chooses the kind of read, so the draws of earlier seeds stay the same.
             return Some(match self.number % 7 {
                 0 => What::Blocks { place: Place::After(Seq(cursor)) },
                 1 => What::Blocks { place: Place::Before(Seq(cursor + 1)) },

@@ -2,6 +2,8 @@
 //! first use, its second use, and so on. Each time the script must finish, every acknowledged event
 //! must exist, and all nodes must agree.
 
+use std::collections::BTreeMap;
+
 use raft::NodeId;
 use shard::effect::DiskOp;
 
@@ -73,7 +75,7 @@ pub(crate) enum Way {
 pub(crate) type Kind = (Operation, Way);
 
 /// All combinations that exist.
-pub(crate) const KINDS: [Kind; 22] = [
+const KINDS: [Kind; 22] = [
     (Operation::LogWrite, Way::Write),
     (Operation::LogWrite, Way::Short),
     (Operation::LogWrite, Way::Sync),
@@ -144,18 +146,30 @@ impl Striker {
     }
 }
 
-/// How often a script reaches an operation of this kind.
-pub(crate) fn places(script: Script, kind: Kind) -> u64 {
-    let mut player = play(script, Striker::new(script, kind, u64::MAX / 2));
+/// Counts the operations.
+impl Watch for BTreeMap<Operation, u64> {
+    fn look(&mut self, _: Moment, _: NodeId, _: &Member) {}
+
+    fn strike(&mut self, _: NodeId, op: &DiskOp) -> Option<Strike> {
+        *self.entry(Operation::of(op)).or_default() += 1;
+        None
+    }
+}
+
+/// How often a script reaches the operation of each kind.
+pub(crate) fn places(script: Script) -> BTreeMap<Kind, u64> {
+    let mut player = play(script, BTreeMap::new());
     let findings = player.verdict();
     assert!(findings.is_empty(), "a script without failures comes to its end: {findings:?}");
-    player.trio.watch.seen
+    KINDS.map(|kind| (kind, player.trio.watch.get(&kind.0).copied().unwrap_or(0))).into()
 }
 
 /// The errors found when the operation at a place fails.
 pub(crate) fn fail(script: Script, kind: Kind, place: u64) -> Vec<String> {
     let mut player = play(script, Striker::new(script, kind, place));
-    player.verdict()
+    let findings = player.verdict();
+    assert!(place < player.trio.watch.seen, "the script reaches the place");
+    findings
 }
 
 impl Striker {

@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use model::api::{TailMessage, TailOpen};
+use model::cluster::PEER_PROTOCOLS;
 use model::ids::{GroupId, Now, Seq, SessionId};
 use raft::{Body, Entry, Index, Message, NodeId, Term};
 use shard::effect::{DiskOp, Effect, FromShard, Input, TailId, ToShard};
+use shard::operator_targets::OperatorTargets;
 use shard::peer::PeerMessage;
 use shard::shard::{Options, Shard};
 
@@ -44,7 +46,9 @@ impl Puppet {
     }
 
     /// Takes over a shard that was just opened.
-    pub(crate) fn with(shard: Shard, files: Files, options: &Options, now: Now) -> Puppet {
+    pub(crate) fn with(mut shard: Shard, files: Files, options: &Options, now: Now) -> Puppet {
+        let targets = OperatorTargets::of(&options.cluster);
+        shard.step(Input::Targets(OperatorTargets { protocol: PEER_PROTOCOLS.1, ..targets }), now);
         let store = Store::new(files, options.segment_bytes);
         let own = options.cluster.own;
         Puppet { shard, store, said: Vec::new(), own, now, tails: BTreeMap::new(), next: 1 }

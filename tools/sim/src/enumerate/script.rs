@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use histories::history::{Op, digest, fragment};
 use model::api::{EventsPage, Reply};
 use model::ask::{Ask, Query};
+use model::cluster::PEER_PROTOCOLS;
 use model::command::{Append, Create, Dedupe, Principal, Producer};
 use model::error::Code;
 use model::ids::{Placement, Seq, SessionId};
@@ -18,6 +19,7 @@ use crate::enumerate::ledger::{Fold, Ledger};
 use crate::enumerate::trio::{Size, Trio, Watch, dawn, founders, node, options};
 use crate::enumerate::truth::Truth;
 use crate::machines::files::Files;
+use crate::machines::node::OLD_FILES;
 
 /// Number of sessions in a script, and of producers for each.
 const SESSIONS: usize = 12;
@@ -61,6 +63,11 @@ impl Script {
         script.size.sabotage = Some(sabotage);
         script
     }
+
+    /// Whether the nodes write the files of 0.2.0 in the first half.
+    pub(crate) fn has_old_files(self) -> bool {
+        self.seed.is_multiple_of(2)
+    }
 }
 
 /// An operation between the appends.
@@ -83,8 +90,8 @@ enum Operation {
     Replace,
     /// Wait until the new node is a full member.
     Join,
-    /// Record that all nodes speak protocol 5: they pack commands, repack their chunks, and
-    /// convert their checkpoints to tables.
+    /// Record the newest protocol. Nodes with old files repack their chunks, and convert their
+    /// checkpoints to tables.
     Upgrade,
 }
 
@@ -147,7 +154,7 @@ pub(crate) struct Player<W> {
     acked: Vec<Acked>,
     /// The nodes' files when the last append was acknowledged.
     pub(crate) busy: BTreeMap<NodeId, (Options, Files)>,
-    /// The same before the upgrade, when checkpoints held all sessions.
+    /// The same before the upgrade.
     pub(crate) unconverted: BTreeMap<NodeId, (Options, Files)>,
 }
 
@@ -172,6 +179,9 @@ impl<W: Watch> Player<W> {
     fn new(script: Script, watch: W) -> Player<W> {
         let turns = Dice::new(script.seed, Concern::Turns);
         let mut trio = Trio::new(watch, turns, dawn());
+        if script.has_old_files() {
+            trio.record_protocol(OLD_FILES);
+        }
         for own in founders() {
             trio.add(options(own, script.size), Files::default(), Ledger::default());
         }
@@ -309,7 +319,7 @@ impl<W: Watch> Player<W> {
             Operation::Join => self.wait(Player::has_members),
             Operation::Upgrade => {
                 self.unconverted = self.files();
-                self.trio.upgrade();
+                self.trio.record_protocol(PEER_PROTOCOLS.1);
             }
             Operation::Heal => self.trio.cut.clear(),
             Operation::CutLast => drop(self.trio.cut.insert(self.last_node())),

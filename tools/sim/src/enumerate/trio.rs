@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::{Reply, TailMessage};
 use model::ask::Ask;
-use model::cluster::{MemberId, NameTag, PROTOCOL_5};
+use model::cluster::{MemberId, NameTag, PEER_PROTOCOLS};
 use model::ids::{Micros, Now, Placement, ShardId};
 use raft::{Body, NodeId, Role};
 use shard::cluster::Cluster;
@@ -20,6 +20,7 @@ use crate::enumerate::opening::{self, Opened};
 use crate::enumerate::store::{Done, Store};
 use crate::enumerate::truth::Ears;
 use crate::machines::files::Files;
+use crate::machines::node::{MERGE_PAUSE, SERVER_SCRUB_INTERVAL};
 
 /// Microseconds between two ticks.
 const STEP: u64 = 10_000;
@@ -107,8 +108,8 @@ pub(crate) struct Trio<W> {
     pub(crate) cut: BTreeSet<NodeId>,
     /// Nodes whose process ends at their next log write, and how many sectors of it land.
     pub(crate) doomed: BTreeMap<NodeId, usize>,
-    /// Whether the cluster has recorded that all nodes speak protocol 5.
-    is_upgraded: bool,
+    /// The protocol that the cluster has recorded.
+    protocol: u16,
     /// The counts of the processes that have ended.
     ended: Vec<Facts>,
     pub(crate) now: Now,
@@ -150,8 +151,8 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         in_use_micros: 0,
         lost_archives: Vec::new(),
         erase_pause_micros: u64::MAX,
-        scrub_interval_micros: None,
-        merge_pause_micros: None,
+        scrub_interval_micros: Some(SERVER_SCRUB_INTERVAL),
+        merge_pause_micros: Some(MERGE_PAUSE),
         expired_kept_micros: u64::MAX,
         has_archive: false,
         cluster: Cluster {
@@ -183,7 +184,7 @@ impl<W: Watch> Trio<W> {
             wire: VecDeque::new(),
             cut: BTreeSet::new(),
             doomed: BTreeMap::new(),
-            is_upgraded: false,
+            protocol: PEER_PROTOCOLS.1,
             ended: Vec::new(),
             now: at,
             next: 1,
@@ -227,24 +228,20 @@ impl<W: Watch> Trio<W> {
             Err(what) => return self.findings.push(format!("{own} cannot open: {what}")),
         }
         for other in self.alive().into_iter().filter(|other| *other != own) {
-            self.give(own, Input::Link { node: other, protocol: Some(PROTOCOL_5) });
-            self.give(other, Input::Link { node: own, protocol: Some(PROTOCOL_5) });
+            self.give(own, Input::Link { node: other, protocol: Some(PEER_PROTOCOLS.1) });
+            self.give(other, Input::Link { node: own, protocol: Some(PEER_PROTOCOLS.1) });
         }
-        self.tell_upgrade(own);
+        self.give_targets(own);
     }
 
-    /// Lets all nodes pack their commands and chunks from now on, repack their plain chunks, and
-    /// write tables.
-    pub(crate) fn upgrade(&mut self) {
-        self.is_upgraded = true;
-        self.alive().into_iter().for_each(|own| self.tell_upgrade(own));
+    pub(crate) fn record_protocol(&mut self, protocol: u16) {
+        self.protocol = protocol;
+        self.alive().into_iter().for_each(|own| self.give_targets(own));
     }
 
-    fn tell_upgrade(&mut self, own: NodeId) {
-        if self.is_upgraded {
-            let targets = OperatorTargets::of(&self.nodes[&own].options.cluster);
-            self.give(own, Input::Targets(OperatorTargets { protocol: PROTOCOL_5, ..targets }));
-        }
+    fn give_targets(&mut self, own: NodeId) {
+        let targets = OperatorTargets::of(&self.nodes[&own].options.cluster);
+        self.give(own, Input::Targets(OperatorTargets { protocol: self.protocol, ..targets }));
     }
 
     /// The sum of a count over all processes.

@@ -191,15 +191,23 @@ impl ArchiveStore {
                 Given::Deleted
             }
             Asked::List(prefix, after) => {
-                let after = after.unwrap_or_default();
-                let mut names =
-                    store.keys().filter(|key| key.starts_with(&prefix) && after < **key);
+                let mut names = listed(store, &prefix, after.as_deref());
                 let count = PAGE_NAMES_MIN.max(names.clone().count() * 3 / 4);
                 let page = names.by_ref().take(count).cloned().collect();
                 Given::Names(page, names.next().is_some())
             }
         }
     }
+}
+
+fn listed<'a>(
+    store: &'a BTreeMap<String, (Bytes, u64)>,
+    prefix: &'a str,
+    after: Option<&'a str>,
+) -> impl Iterator<Item = &'a String> + Clone {
+    let keys = store.range(prefix.to_owned()..).map(|(key, _)| key);
+    keys.take_while(move |key| key.starts_with(prefix))
+        .filter(move |key| after < Some(key.as_str()))
 }
 
 struct Frozen<'a>(&'a BTreeMap<String, (Bytes, u64)>);
@@ -210,8 +218,7 @@ impl Bucket for Frozen<'_> {
     }
 
     async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
-        let is_listed = |key: &&String| key.starts_with(prefix) && after < Some(key.as_str());
-        Ok(Listing { keys: self.0.keys().filter(is_listed).cloned().collect(), more: false })
+        Ok(Listing { keys: listed(self.0, prefix, after).cloned().collect(), more: false })
     }
 
     async fn put(&self, key: &str, _: Bytes, _: &Only) -> Result<Put, Trouble> {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use model::cluster::{MemberId, NameTag};
 use model::ids::{Placement, ShardId};
+use model::limits::MERGE_PAUSE_MICROS;
 use raft::{Index, NodeId, Term};
 use shard::cluster::Cluster;
 use shard::effect::{Input, TailId, Ticket};
@@ -187,8 +188,16 @@ impl Frame {
             lost_archives: Vec::new(),
             erase_pause_micros: ERASE_PAUSE,
             expired_kept_micros: EXPIRED_KEPT,
-            scrub_interval_micros: self.has_upkeep.then_some(SCRUB_INTERVAL),
-            merge_pause_micros: self.has_upkeep.then_some(MERGE_PAUSE),
+            scrub_interval_micros: Some(if self.has_upkeep {
+                SCRUB_INTERVAL
+            } else {
+                SERVER_SCRUB_INTERVAL
+            }),
+            merge_pause_micros: Some(if self.has_upkeep {
+                MERGE_PAUSE
+            } else {
+                MERGE_PAUSE_MICROS
+            }),
             has_archive: self.has_archive,
             cluster: self.cluster.clone(),
             #[cfg(feature = "sabotage")]
@@ -203,8 +212,11 @@ const EXPIRED_KEPT: u64 = 5_000_000;
 const ERASE_PAUSE: u64 = 500_000;
 /// Microseconds within which the scrub reads each block.
 const SCRUB_INTERVAL: u64 = 2_000_000;
+pub(crate) const SERVER_SCRUB_INTERVAL: u64 = 7 * 24 * 3_600 * 1_000_000;
 /// Microseconds between two surveys for small chunks.
-const MERGE_PAUSE: u64 = 300_000;
+pub(crate) const MERGE_PAUSE: u64 = 300_000;
+/// The protocol with which a shard writes the files of 0.2.0.
+pub(crate) const OLD_FILES: u16 = 0;
 
 /// The id of the logs that a node makes on empty disks.
 pub(crate) fn log_id(own: NodeId) -> u64 {

@@ -12,11 +12,25 @@ cargo sim --seeds FROM..TO [OPTION=VALUE ...] [--twice] [--threads N] [--minutes
 cargo sim SEED scene=outage|resize|restarts|all [nodes=N] [shards=N] [groups=N] [sessions=N] [rate=N]
 cargo sim --enumerate [--seeds FROM..TO] [--threads N]
 cargo sabotage NAME|all --seeds FROM..TO
-  options: nodes=N seconds=N clients=N calm=MILLISECONDS weather=calm pulses=few
-           faults=all|none|NAME,NAME... without=NAME,NAME... scenario=NAME theme=NAME extras=none|old
-           archive=none|on deletions=none|on runs=none|on zones=none|on forks=none|on
-           doublings=none|on contexts=none|on imports=none|on reuse=none|on packed=none|on
-           redactions=none|on drill=none|on expiries=none|on upkeep=on cache=BYTES features=all|some";
+
+Options apply from left to right, to those that the seed has chosen.
+  features=some|none      starts again: with the seed's subset of the features, or with none
+  extras=none             starts again, also without theme, patches, lists, operators and ambushes
+  theme=NAME              starts again, with faults that concentrate on one situation
+  features=all            every feature, membership changes, and the newest protocol from the start
+  FEATURE=on|none         archive packed drill deletions runs zones forks doublings contexts
+                          imports reuse redactions expiries upkeep cache
+  cache=BYTES             the memory for idle sessions
+  upgrade=N               the oldest peer protocol for N thousandths of the safety phase
+  files=old               the files of 0.2.0 until that upgrade
+  nodes=N clients=N       the size of the cluster, and the number of ordinary clients
+  load=light              a short run with few requests and dense faults, as most seeds choose
+  seconds=N               the length of the safety phase
+  think=MS calm=MS        a client's longest pause, and the mean time between two faults
+  faults=all|none|NAME,.. the kinds of faults; without=NAME,.. excludes some
+  scenario=NAME           a fixed plan of faults
+  weather=calm            no lost or duplicated messages
+  pulses=few              infrequent pulses between nodes that share no group";
 
 /// The parsed command line.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -63,9 +63,6 @@ impl Theme {
         Theme::Sundered,
     ];
 
-    /// Themes for some of the seeds that have no other theme.
-    pub(crate) const RARE: &[Theme] = &[Theme::Sundered, Theme::Trickle, Theme::Trickle];
-
     /// Themes that a seed chooses from. Those that need many runs to reach their states are listed
     /// more than once.
     pub(crate) const DRAWN: &[Theme] = &[
@@ -87,6 +84,11 @@ impl Theme {
         Theme::Exchange,
         Theme::Diverged,
         Theme::Diverged,
+        Theme::Sundered,
+        Theme::Sundered,
+        Theme::Trickle,
+        Theme::Trickle,
+        Theme::Trickle,
     ];
 
     /// The name on the command line.

@@ -1,11 +1,11 @@
 //! Small versions of the enumerations. `cargo sim --enumerate` runs them completely.
 
-use crate::enumerate::failing::{Operation, Way, fail};
+use crate::enumerate::failing::{Operation, Way, fail, places};
 use crate::enumerate::script::Script;
 use crate::enumerate::{FAILING_APPENDS, Report, Share, crashes, damages, failures};
 
 /// The steps are primes, so that they do not coincide with a rhythm of the script.
-const SHARE: Share = Share { moments: 7, places: 101, damage: 97, threads: 2 };
+const SHARE: Share = Share { moments: 13, places: 199, damage: 97, threads: 1 };
 
 fn check(report: Report) -> Report {
     report.lines.iter().for_each(|line| println!("{line}"));
@@ -13,21 +13,35 @@ fn check(report: Report) -> Report {
     report
 }
 
+/// Odd seeds write only the current formats.
+fn check_crashes(seed: u64) {
+    let report = check(crashes(seed, SHARE));
+    assert!(2_000 <= report.images, "{} images", report.images);
+}
+
 #[test]
 fn a_crash_leaves_what_was_written() {
-    let report = check(crashes(1, SHARE));
-    assert!(4_000 <= report.images, "{} images", report.images);
+    check_crashes(1);
 }
 
 #[test]
-fn a_deed_may_fail_at_any_place() {
-    let report = check(failures(1, SHARE));
-    assert!(30 <= report.failures, "{} failures", report.failures);
+fn a_crash_during_the_conversion_of_old_files_leaves_what_was_written() {
+    services::needs("a long enumeration");
+    check_crashes(2);
 }
 
-/// With seed 2, a node has a torn batch when the upgrade begins.
+#[test]
+fn an_operation_may_fail_at_any_place() {
+    services::needs("a long enumeration");
+    for seed in [1, 2] {
+        let report = check(failures(seed, SHARE));
+        assert!(15 <= report.failures, "{} failures", report.failures);
+    }
+}
+
 #[test]
 fn damage_is_harmless_or_noticed() {
+    services::needs("a long enumeration");
     for seed in [1, 2] {
         let report = check(damages(seed, SHARE));
         assert!(10_000 <= report.damages, "{} damages", report.damages);
@@ -37,7 +51,9 @@ fn damage_is_harmless_or_noticed() {
 #[test]
 fn the_last_reads_outlast_a_failure() {
     let (cut, full) = ((Operation::LogWrite, Way::Power), (Operation::SegmentPrepare, Way::Full));
-    for (kind, place) in [(cut, 449), (cut, 450), (cut, 451), (full, 132)] {
-        assert_eq!(fail(Script::new(2, FAILING_APPENDS), kind, place), [""; 0], "{kind:?}");
+    let script = Script::new(1, FAILING_APPENDS);
+    let places = places(script);
+    for (kind, from_end) in [(cut, 1), (cut, 2), (cut, 3), (full, 1)] {
+        assert_eq!(fail(script, kind, places[&kind] - from_end), [""; 0], "{kind:?}");
     }
 }

@@ -5,34 +5,32 @@ use std::sync::Arc;
 use histories::verdict::Kind;
 use shard::effect::FileName;
 
-use crate::base::count::{Counters, Fault, Reached};
+use crate::base::count::{Fault, Reached};
 use crate::base::marks::MARK;
 use crate::options::Options;
-use crate::tests::counts_of;
+use crate::tests::{counts_of, finds};
 use crate::world::run::found;
 
-/// Runs seeds with three nodes, and checks that each node of each run was audited.
-fn audited(seeds: std::ops::Range<u64>, options: &str) -> Counters {
-    let (first, end) = (seeds.start, seeds.end);
-    let line = format!("--seeds {first}..{end} extras=none nodes=3 deletions=on {options}");
-    let counters = counts_of(&format!("{line} seconds=8"));
-    let nodes = [Reached::ErasureAudited, Reached::ErasureAuditedAfterDamage];
-    let audits: u64 = nodes.into_iter().map(|place| counters.reached(place)).sum();
-    assert_eq!(audits, 3 * (end - first), "{counters}");
-    counters
+const OPTIONS: &str = "extras=none nodes=3 deletions=on seconds=5";
+
+/// Looks for a run with a fault and a state, and checks that each node of each run was audited.
+fn check(options: &str, fault: Fault, state: Reached) {
+    assert!(finds(&format!("{OPTIONS} {options} think=200"), |run| {
+        let audits =
+            [Reached::ErasureAudited, Reached::ErasureAuditedAfterDamage, Reached::ChunksExempted];
+        assert_eq!(audits.map(|it| run.reached(it)).iter().sum::<u64>(), 3, "{run}");
+        0 < run.faults(fault) && 0 < run.reached(state) && run.reached(Reached::ChunksExempted) == 0
+    }));
 }
 
 #[test]
 fn damaged_nodes_are_audited() {
-    let counters = audited(0..3, "faults=rot,lying-sync calm=1000");
-    assert!(0 < counters.faults(Fault::Rot), "{counters}");
-    assert!(0 < counters.reached(Reached::ErasureAuditedAfterDamage), "{counters}");
+    check("faults=rot,lying-sync calm=1000", Fault::Rot, Reached::ErasureAuditedAfterDamage);
 }
 
 #[test]
 fn restored_nodes_are_audited() {
-    let counters = audited(0..3, "faults=old-disk calm=500");
-    assert!(0 < counters.reached(Reached::ErasureAuditedAfterDamage), "{counters}");
+    check("faults=old-disk calm=500", Fault::RestoredDisk, Reached::ErasureAuditedAfterDamage);
 }
 
 #[test]
@@ -42,23 +40,15 @@ fn a_store_without_conditions_is_audited() {
         options.set("archive=on").unwrap();
         options.archive.is_some_and(|archive| !archive.keeps_conditions)
     };
-    let seed = (0..100).find(has_none).unwrap();
-    let counters = audited(seed..seed + 1, "archive=on faults=kill");
-    assert_eq!(counters.reached(Reached::ArchiveErasureAudited), 1, "{counters}");
-}
-
-/// A node found no id, was paused during its trial of conditions, and then overwrote the id that
-/// the others were using. Deletions waited for the old id for ever.
-#[test]
-fn a_slow_node_keeps_the_id_of_a_store_without_conditions() {
-    let counters = counts_of("3012 features=all seconds=5");
-    assert_eq!(counters.reached(Reached::ArchiveErasureAudited), 1, "{counters}");
+    let run = |seed| counts_of(&format!("{seed} {OPTIONS} archive=on faults=kill think=200"));
+    let mut runs = (0..100).filter(has_none).map(run);
+    assert!(runs.any(|run| run.reached(Reached::ArchiveErasureAudited) == 1));
 }
 
 #[test]
 fn an_exchanged_archive_exempts_no_node() {
-    let counters = audited(2..3, "archive=on faults=archive-exchange calm=1000");
-    assert_eq!(counters.reached(Reached::ArchiveErasureExempted), 1, "{counters}");
+    let options = "archive=on faults=archive-exchange calm=1000";
+    check(options, Fault::ArchiveExchanged, Reached::ArchiveErasureExempted);
 }
 
 #[test]

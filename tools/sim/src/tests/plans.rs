@@ -34,37 +34,42 @@ fn seeds_differ_and_switch_everything_on() {
     assert!(nodes.is_superset(&BTreeSet::from([3, 5])) && nodes.iter().all(|nodes| *nodes < 8));
 }
 
+fn features(it: &Options) -> [bool; 17] {
+    [
+        it.archive.is_some(),
+        0 < it.erasers,
+        0 < it.workers,
+        0 < it.zones,
+        it.forks,
+        0 < it.doublings,
+        it.contexts,
+        it.imports,
+        it.reuse,
+        it.is_packed,
+        it.redactions,
+        it.drill,
+        it.upkeep,
+        it.cache.is_some(),
+        it.upgrade.is_none(),
+        it.acts.contains(&Act::Members),
+        it.expiries,
+    ]
+}
+
+#[test]
+fn all_features_are_all() {
+    let plan = parse(&words("0 features=all")).unwrap();
+    for seed in 0..20 {
+        assert_eq!(features(&plan.options(seed).unwrap()), [true; _], "seed {seed}");
+    }
+}
+
 #[test]
 fn some_features_come_in_every_combination_of_two() {
-    let plan = parse(&words("0 features=some")).unwrap();
-    let features = |seed| {
-        let it = plan.options(seed).unwrap();
-        [
-            it.archive.is_some(),
-            0 < it.erasers,
-            0 < it.workers,
-            0 < it.zones,
-            it.forks,
-            0 < it.doublings,
-            it.contexts,
-            it.imports,
-            it.reuse,
-            it.is_packed,
-            it.redactions,
-            it.drill,
-            it.upkeep,
-            it.cache.is_some(),
-            it.upgrade == Some(0),
-            it.acts.contains(&Act::Members),
-            it.expiries,
-        ]
-    };
-    let runs: Vec<_> = (0..200).map(features).collect();
-    let (archive, expiries) = (0, runs[0].len() - 1);
-    for (a, b) in (0..=expiries).flat_map(|b| (0..b).map(move |a| (a, b))) {
+    let runs: Vec<_> = (0..200).map(|seed| features(&Options::of(seed))).collect();
+    for (a, b) in (0..runs[0].len()).flat_map(|b| (0..b).map(move |a| (a, b))) {
         let seen: BTreeSet<_> = runs.iter().map(|run| (run[a], run[b])).collect();
-        let possible = if (a, b) == (archive, expiries) { 3 } else { 4 };
-        assert_eq!(seen.len(), possible, "features {a} and {b}");
+        assert_eq!(seen.len(), 4, "features {a} and {b}");
     }
 }
 
@@ -164,7 +169,7 @@ fn command_lines_are_understood() {
     let plan = parse(&words("--seeds 3..9 scenario=all-links-of-three")).unwrap();
     assert_eq!((plan.first, plan.end), (3, 9));
     assert_eq!(plan.options(3).unwrap().nodes, 3);
-    for bad in ["", "x", "1 nodes=0", "1 faults=no", "--seeds 3", "--seeds 3..3", "1 a=b"] {
+    for bad in ["", "x", "1 nodes=0", "1 faults=no", "--seeds 3", "--seeds 3..3", "1 a=on"] {
         assert!(parse(&words(bad)).is_err(), "{bad}");
     }
 }

@@ -216,7 +216,37 @@ const FORGERIES_OF_RAFT: [(Kind, Forgery); 17] = [
 ];
 
 /// Runs that look like violations and are correct.
-const TRUTHS_OF_RAFT: [Forgery; 6] = [
+const TRUTHS_OF_RAFT: [Forgery; 9] = [
+    |dice, run| {
+        // One batch has an entry and its replacement, and the first acknowledgement follows it.
+        let (term, node) = (run.term, run.another());
+        let replaced = run.hand_out(dice.bits());
+        run.log.pop();
+        run.elect(Term(term.0 + 1), run.leader);
+        run.extend(dice.bits());
+        run.checker.accepts(0, term, node, replaced.index);
+    },
+    |dice, run| {
+        // A paused leader transfers to a node that lacks only what a later leader has committed.
+        let (term, lagging) = (run.term, run.another());
+        let third = nodes().into_iter().find(|id| ![run.leader, lagging].contains(id)).unwrap();
+        let holders = [run.leader, third];
+        run.elect(Term(term.0 + 1), third);
+        let entry = run.hand_out(dice.bits());
+        holders.iter().for_each(|node| run.checker.wrote(0, *node, &entry));
+        run.checker.append(0, (run.term, third), run.last(), (&[], entry.index));
+        assert_eq!(run.checker.committed(0), entry.index);
+        run.checker.hands_over(0, term, lagging);
+    },
+    |dice, run| {
+        // A process dies while a snapshot of another history replaces its durable entries.
+        let (node, next) = (run.another(), Term(run.term.0 + 1));
+        let entries = [run.hand_out(dice.bits()), run.hand_out(dice.bits())];
+        entries.iter().for_each(|entry| run.checker.wrote(0, node, entry));
+        let empty = FoundLog::of(BTreeMap::new(), (next, None));
+        let found = FoundLog { floor: entries[0].index, floor_term: next, ..empty };
+        run.checker.reopened(0, node, found, true);
+    },
     |dice, run| {
         // The next leader commits the last leader's entry together with one of its own.
         let previous = run.last();
@@ -347,4 +377,18 @@ fn every_broken_promise_is_noticed() {
             assert!(findings.has(kind), "seed {seed}, {kind:?} in {findings:?}");
         }
     }
+}
+
+/// The leader may still count the acknowledgement, so no other disk may be damaged yet.
+#[test]
+fn a_disk_that_has_lost_an_uncommitted_entry_is_not_intact() {
+    let mut run = run(&mut Dice::new(0, Concern::Forgery));
+    let committed = run.log.iter().map(|entry| (entry.index, entry.term)).collect();
+    let (node, entry) = (run.another(), run.hand_out(1));
+    run.checker.wrote(0, node, &entry);
+    run.checker.accepts(0, run.term, node, entry.index);
+    assert!(run.checker.holds_what_it_acknowledged(0, node));
+    run.checker.reopened(0, node, FoundLog::of(committed, (run.term, Some(run.leader))), false);
+    assert!(run.checker.holds(0, node, run.checker.committed(0)));
+    assert!(!run.checker.holds_what_it_acknowledged(0, node));
 }

@@ -5,6 +5,7 @@ use model::api::{Reply, TailMessage, TailOpen};
 use model::ask::Ask;
 use shard::effect::{Input, TailId, Ticket, ToShard};
 
+use crate::base::count::Reached;
 use crate::clients::client::{Move, names_table};
 use crate::machines::node::Caller;
 use crate::machines::tasks::TaskReply;
@@ -145,6 +146,7 @@ impl World {
         let Reply::Refused(refusal) = reply else { return };
         let this = &self.nodes[node];
         let has_fault = this.rotten || this.disks.iter().any(|it| BAD_READS_MIN <= it.bad_reads);
+        self.counters.reach_times(Reached::TableRefusal, names_table(refusal).into());
         if names_table(refusal) && !has_fault {
             let text = format!("node {node} has intact disks, but says: {}", refusal.message);
             self.findings.add(Kind::WrongRefusal, text);

@@ -2,6 +2,7 @@
 
 use histories::verdict::Kind;
 
+use crate::base::count::Reached;
 use crate::clients::eraser::FIRST;
 use crate::clients::forker::CLIENT;
 use crate::machines::node::Caller;
@@ -70,6 +71,7 @@ impl World {
         if std::mem::replace(&mut running.groups_dropped, count) == count {
             return;
         }
+        self.counters.reach(Reached::GroupDropped);
         let dropped: Vec<_> = running.shard.dropped().collect();
         for (group, status) in running.shard.statuses().filter(|(id, _)| dropped.contains(id)) {
             self.checker.dropped(group.0, id, status.applied);

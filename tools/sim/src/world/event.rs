@@ -90,7 +90,7 @@ pub(crate) enum Event {
     FaultEnd(FaultEnd),
     /// An operator doubles the groups, or a node checks whether all have divided.
     Double,
-    /// The cluster records that all nodes speak protocol 5.
+    /// The cluster records the newest protocol.
     Upgrade,
     /// A node receives the operators' targets.
     Intent {

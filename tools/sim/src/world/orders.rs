@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use histories::verdict::Kind;
-use model::cluster::{DataNode, NameTag, PROTOCOL_5, ZoneTag, replicas};
+use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, ZoneTag, replicas};
 use model::ids::GroupId;
 use raft::NodeId;
 use shard::effect::Input;
@@ -125,8 +125,7 @@ impl World {
 
     /// Sends the operators' current targets to a node.
     pub(crate) fn tell_intent(&mut self, node: usize) {
-        let is_upgraded =
-            self.options.upgrade_micros() <= self.now().0 || 0 < self.doubler.doublings.ordered;
+        let is_upgraded = self.options.upgrade_micros() <= self.now().0;
         let targets = OperatorTargets {
             number: self.intent,
             seq: self.intent,
@@ -135,9 +134,9 @@ impl World {
             draining: self.draining.iter().map(|node| self.nodes[*node].tag).collect(),
             preferred: Vec::new(),
             doublings: self.doubler.doublings,
-            protocol: if is_upgraded { PROTOCOL_5 } else { 0 },
+            protocol: if is_upgraded { PEER_PROTOCOLS.1 } else { self.options.old_protocol },
         };
-        let process = self.nodes[node].process.as_ref().filter(|_| is_upgraded);
+        let process = self.nodes[node].process.as_ref();
         if let Some(archiver) = process.and_then(|process| process.archiver.as_ref()) {
             archiver.upgrade();
         }

@@ -12,7 +12,7 @@ use crate::machines::disk::Disk;
 use crate::machines::disk::End;
 use crate::machines::node::verify_tables;
 use crate::machines::node::{
-    Caller, FoundLog, FoundLogs, Frame, NodeCopy, Process, log_id, names_others, open,
+    Caller, FoundLog, FoundLogs, Frame, NodeCopy, OLD_FILES, Process, log_id, names_others, open,
 };
 use crate::options::TICK;
 use crate::world::World;
@@ -91,7 +91,10 @@ impl World {
         }
         self.queue.plan(now + 3 * MILLI, Event::LandLate { node });
         self.begin_archiving(node);
-        if 0 < self.intent {
+        if self.options.old_protocol == OLD_FILES {
+            // Without targets, a shard writes the files of protocol 5.
+            self.tell_intent(node);
+        } else {
             self.queue.plan(now + 2 * MILLI, Event::Intent { node });
         }
     }

@@ -204,7 +204,7 @@ fn client(options: &Options, id: usize) -> Client {
 }
 
 impl World {
-    pub(super) fn start_nodes(&mut self) {
+    pub(crate) fn start_nodes(&mut self) {
         (0..self.nodes.len()).for_each(|node| self.queue.plan(Time(0), Event::Start { node }));
         self.queue.plan(Time(MILLI), Event::Dial);
     }
@@ -533,6 +533,8 @@ impl World {
         self.drill.iter().for_each(|drill| counters.add(&drill.contest.counters.borrow()));
         counters.reach_times(Reached::LeaderChanged, self.checker.terms_led());
         counters.reach_times(Reached::EntriesReplaced, self.checker.replaced);
+        counters
+            .reach_times(Reached::SnapshotAfterRestart, self.checker.snapshots_after_restarts());
         Report {
             micros: self.now().0,
             digest: self.digest.value(),

@@ -21,10 +21,6 @@ const AUDIT: u64 = 20 * SECOND;
 
 impl World {
     pub(crate) fn start_scripts(&mut self) {
-        if self.options.imports || self.options.redactions {
-            // Both need the operators' targets, which record the cluster's protocol.
-            self.spread_intent();
-        }
         for place in 0..self.scripts.len() {
             self.queue.plan(self.now() + SECOND, Event::Wake { client: FIRST + place });
         }

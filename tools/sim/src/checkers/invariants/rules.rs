@@ -57,6 +57,13 @@ impl RaftChecker {
             self.findings.add(Kind::SnapshotNamedTwice, text);
         }
     }
+
+    /// How often a node has sent a group's next snapshot from another process.
+    pub(crate) fn snapshots_after_restarts(&self) -> u64 {
+        let senders = || self.snapshots.iter().map(|((group, id, _), life)| ((group, id), life));
+        let pairs = senders().zip(senders().skip(1));
+        pairs.filter(|(one, next)| one.0 == next.0 && one.1 != next.1).count() as u64
+    }
 }
 
 impl Group {
