@@ -54,7 +54,7 @@ pub(super) struct FakeDisk {
     pub(super) unreadable_tables: bool,
     /// Log writes are held back while set.
     pub(super) hold_log: bool,
-    /// The same for the erasure of blocks, the publication of files, and reads.
+    /// The same for the erasure of blocks, the publication of files, and reads of events.
     pub(super) hold_erasures: bool,
     pub(super) hold_files: bool,
     pub(super) hold_reads: bool,
@@ -229,7 +229,7 @@ impl Disk for FakeDisk {
                 let fails = if is_table { self.unreadable_tables } else { self.unreadable };
                 let is_lost = fails || content.is_none();
                 let result = if is_lost { Err("EIO".to_owned()) } else { Ok(buffer) };
-                if self.hold_reads {
+                if self.hold_reads && !is_table {
                     return self.held.push(Completion::FileRead { read, result });
                 }
                 Completion::FileRead { read, result }

@@ -127,6 +127,7 @@ names! {
         HistoriesDiverged "restore refused for two histories",
         SessionAttached "session attached after the loss of all nodes",
         ExpiryTakenBack "expiry taken back",
+        RestoredTtlRenewed "TTL of a session in the layout v1 renewed by its last event",
         ExpiredPassedBy "expired session passed by in a restore",
         EvictedBytes "bytes of events that left a disk",
         EvictionRefused "block kept since the archive differs",

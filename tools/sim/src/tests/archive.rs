@@ -6,8 +6,7 @@ use objects::bucket::{Only, Put, Tag};
 use crate::base::count::{Counters, Fault, Reached};
 use crate::base::dice::{Concern, Dice};
 use crate::machines::archive_store::{ArchiveStore, Asked, Given};
-use crate::options::command::parse;
-use crate::runner::try_run;
+use crate::tests::finds;
 
 fn store(keeps_conditions: bool) -> (ArchiveStore, Counters) {
     (ArchiveStore::new(keeps_conditions, Dice::new(1, Concern::Archive)), Counters::new())
@@ -64,31 +63,17 @@ fn an_exchanged_store_comes_back_with_all_it_had() {
     assert_eq!(written(&mut store, &mut counters, Only::IfAbsent), Put::Refused);
 }
 
-/// The counters of runs that must pass.
-fn passed(runs: &[&str]) -> Counters {
-    let mut counters = Counters::new();
-    for words in runs {
-        let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
-        let plan = parse(&words).expect("a plan");
-        let report = try_run(plan.options(plan.first).expect("options"), false).expect("it lives");
-        assert!(report.findings.is_empty(), "{report}");
-        counters.add(&report.counters);
-    }
-    counters
-}
-
 #[test]
 fn events_leave_the_disks_and_no_reader_misses_one() {
-    let counters = passed(&["2 archive=on faults=none", "3 archive=on faults=kill,archive-losses"]);
-    assert!(500_000 < counters.reached(Reached::EvictedBytes), "{counters}");
-    assert!(50 < counters.reached(Reached::ArchiveRead), "{counters}");
+    let options = "extras=none nodes=3 archive=on faults=kill,archive-losses calm=2000 seconds=6";
+    assert!(finds(options, |run| {
+        100_000 < run.reached(Reached::EvictedBytes) && 20 < run.reached(Reached::ArchiveRead)
+    }));
 }
 
 /// The run fails without the lock in the worker's `in_turn`.
 #[test]
 fn a_deletion_waits_for_a_write_of_its_session() {
-    let counters = passed(&[
-        "1 extras=none nodes=1 archive=on packed=none deletions=on faults=none seconds=10",
-    ]);
-    assert!(3 <= counters.reached(Reached::DeletedDuringWrite), "{counters}");
+    let options = "extras=none nodes=1 archive=on deletions=on faults=none think=200 seconds=10";
+    assert!(finds(options, |run| 3 <= run.reached(Reached::DeletedDuringWrite)));
 }

@@ -85,6 +85,8 @@ fn a_second_cluster_competes_for_the_archive_and_a_third_restores_it() {
             Reached::RivalRejected,
             Reached::RivalTookOver,
             Reached::RivalForced,
+            Reached::CopyRejected,
+            Reached::StrayReusedId,
             Reached::HistoriesDiverged,
             Reached::SessionAttached,
         ],

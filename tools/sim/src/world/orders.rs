@@ -136,7 +136,7 @@ impl World {
             doublings: self.doubler.doublings,
             protocol: if is_upgraded { PEER_PROTOCOLS.1 } else { self.options.old_protocol },
         };
-        let process = self.nodes[node].process.as_ref();
+        let process = self.nodes[node].process.as_ref().filter(|_| is_upgraded);
         if let Some(archiver) = process.and_then(|process| process.archiver.as_ref()) {
             archiver.upgrade();
         }

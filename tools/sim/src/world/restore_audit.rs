@@ -69,6 +69,8 @@ impl World {
             // A restore counts a TTL from the last event, which no document has.
             let renewed = row.ttl_seconds.zip(row.last_event_at);
             let renewed = renewed.map(|(ttl, at)| Micros(at.0 + u64::from(ttl) * 1_000_000));
+            let is_renewed = archived.as_ref().is_some_and(|it| it.expires_at < renewed);
+            self.counters.reach_times(Reached::RestoredTtlRenewed, is_renewed.into());
             let archived =
                 archived.map(|it| SessionRow { expires_at: it.expires_at.max(renewed), ..it });
             let state =

@@ -172,6 +172,8 @@ fn events_that_a_slow_disk_writes_during_the_pass_are_erased() {
         net.append("s", &format!("<deleted>{}", noise(number, 30_000)));
     }
     net.call(&delete("s"));
+    // The next entry tells the follower of the commit.
+    net.call(&create("other"));
     net.pass(500);
     assert_eq!(net.gauges(slow).deletions_pending, 1);
     net.disk(slow).hold_log = false;

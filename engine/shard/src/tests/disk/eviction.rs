@@ -387,6 +387,7 @@ fn a_pass_of_erasure_cuts_a_slow_eviction_short() {
     archive(&mut world);
     world.disk.hold_reads = true;
     evict(&mut world);
+    assert!(world.shard.eviction.unplaced().is_some());
     world.answer(delete("short"));
     for _ in 0..3 {
         world.pass(world.options.erase_pause_micros);

@@ -332,6 +332,7 @@ fn a_keeper_takes_the_time_of_events_that_came_during_its_copy() {
     world.now.wall.0 += 60_000_000;
     world.ask(Command::Append(append("chat", None, "younger")));
     world.answer(fork_of(row, "later", 301));
+    (0..20).for_each(|_| world.pass(1_000_000));
     let [chat, keeper] = [chat, keeper].map(|slot| world.shard.machine.sessions.get(slot));
     assert_eq!(keeper.last_seq, Seq(301));
     assert!(chat.last_at <= keeper.last_at);

@@ -146,6 +146,5 @@ fn the_leader_decides_for_replicas_with_less_memory() {
     }
     assert_eq!(refusal(&net.call(&large("s", 1_000))), None);
     net.pass(1_000);
-    let held = |node: NodeId| net.gauges(node).session_bytes;
-    assert!(others.iter().all(|node| held(*node) == held(leader)), "all have the same sessions");
+    assert!(net.alive().all(|node| net.gauges(node).sessions == 1), "all have the session");
 }
