@@ -37,7 +37,8 @@ const SEEDS: &str = "0..100";
 pub(crate) fn tests(root: &Path) -> Vec<Test> {
     let test = |bug: &&str| {
         let mut command = Command::new(place(root).join("debug/starcite-sim"));
-        command.args(["--sabotage", bug, "--seeds", SEEDS]).current_dir(root);
+        command.args(["--sabotage", bug, "--seeds", SEEDS, "--threads", "1", "load=light"]);
+        command.current_dir(root);
         let test = Test::of_command(&format!("{PREFIX}{bug}"), command, Lane::Idle);
         Test { after: Some(BUILD), ..test }
     };

@@ -41,7 +41,6 @@ fn an_operation_may_fail_at_any_place() {
 
 #[test]
 fn damage_is_harmless_or_noticed() {
-    services::needs("a long enumeration");
     for seed in [1, 2] {
         let report = check(damages(seed, SHARE));
         assert!(10_000 <= report.damages, "{} damages", report.damages);

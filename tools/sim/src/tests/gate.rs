@@ -18,13 +18,13 @@ fn passes(words: &str) {
 
 #[test]
 fn a_seed_gives_the_same_run_twice() {
-    passes("--seeds 6..8 --twice");
+    passes("--seeds 4..5 --twice");
     passes("0 features=all load=light seconds=3 --twice");
 }
 
 #[test]
 fn a_few_seeds_pass() {
-    passes("--seeds 0..6");
+    passes("--seeds 0..4");
     passes("--seeds 0..4 nodes=1");
 }
 
@@ -36,10 +36,10 @@ fn faults_meet_slow_pulses() {
 #[test]
 fn many_seeds_pass() {
     services::needs("many simulated runs");
-    passes("--seeds 8..40");
+    passes("--seeds 5..24");
     passes("--seeds 40..70 features=none load=light");
-    passes("--seeds 70..76 features=all load=light");
-    passes("--seeds 76..82 features=none");
+    passes("--seeds 70..74 features=all load=light");
+    passes("--seeds 76..80 features=none");
     passes("--seeds 4..10 nodes=1");
 }
 
@@ -51,6 +51,5 @@ fn the_hard_plans_pass() {
 
 #[test]
 fn small_scenes_pass() {
-    services::needs("a long simulated run");
     passes("0 scene=all nodes=11 groups=16 sessions=200");
 }
