@@ -75,5 +75,5 @@ fn events_leave_the_disks_and_no_reader_misses_one() {
 #[test]
 fn a_deletion_waits_for_a_write_of_its_session() {
     let options = "extras=none nodes=1 archive=on deletions=on faults=none think=200 seconds=10";
-    assert!(finds(options, |run| 3 <= run.reached(Reached::DeletedDuringWrite)));
+    assert!(finds(options, |run| 0 < run.reached(Reached::DeletedDuringWrite)));
 }

@@ -28,8 +28,9 @@ const RESTORE_INTERVAL: u64 = 500 * MILLI;
 pub(super) struct Checks {
     /// The lives whose deletion has reached the worker, and whether it has confirmed a step.
     deleted: RefCell<BTreeMap<NumberedLife, bool>>,
-    /// The lives that are being written.
-    writing: RefCell<BTreeSet<NumberedLife>>,
+    /// The lives that are being written, each with the number of its job.
+    writing: RefCell<BTreeSet<(NumberedLife, u64)>>,
+    jobs: Cell<u64>,
     races: Cell<u64>,
     /// The last lives of reused ids that were written, each with its archive and its first event.
     written: RefCell<VecDeque<(ArchiveId, NumberedLife, Line)>>,
@@ -46,13 +47,13 @@ impl Archiver {
     /// Runs a job, and checks its result.
     pub(super) async fn perform(&self, job: Job) -> JobOutcome {
         let contest = self.setup.contest.as_ref().map(|contest| (contest, contest.now.get()));
-        self.checks.begin(&job);
+        let number = self.checks.begin(&job);
         let outcome = Box::pin(self.worker.perform(job.clone())).await;
         if let Some((contest, began)) = contest.filter(|_| has_acted_as_owner(&job, &outcome)) {
             let is_shared = contest.has_rival_owned_since(self.setup.holder, began);
             assert!(!is_shared, "two servers own the archive");
         }
-        self.checks.end(job, &outcome);
+        self.checks.end(number, job, &outcome);
         outcome
     }
 
@@ -100,21 +101,37 @@ impl Archiver {
 }
 
 impl Checks {
-    fn begin(&self, job: &Job) {
-        self.writing.borrow_mut().extend(written_life(job).cloned());
+    /// Returns the job's number.
+    fn begin(&self, job: &Job) -> u64 {
+        let number = self.jobs.replace(self.jobs.get() + 1);
+        self.writing.borrow_mut().extend(written_life(job).map(|life| (life.clone(), number)));
         if let Some(life) = deleted_life(job) {
             self.deleted.borrow_mut().entry(life.clone()).or_default();
-            self.races.set(self.races.get() + u64::from(self.writing.borrow().contains(life)));
         }
+        // This step sends no request, so only the lock can make it wait.
+        if let Job::Forget { life, what: Forget::Writes } = job {
+            self.races.set(self.races.get() + u64::from(self.has_write_before(life, number)));
+        }
+        number
     }
 
-    fn end(&self, job: Job, outcome: &JobOutcome) {
+    fn has_write_before(&self, life: &NumberedLife, number: u64) -> bool {
+        self.writing.borrow().iter().any(|write| write.0 == *life && write.1 < number)
+    }
+
+    fn end(&self, number: u64, job: Job, outcome: &JobOutcome) {
+        if let Job::Forget { life, .. } = &job {
+            assert!(
+                !self.has_write_before(life, number),
+                "an erasure of {life:?} overtook a write"
+            );
+        }
         let mut deleted = self.deleted.borrow_mut();
         if let Some(life) = deleted_life(&job).filter(|_| *outcome == JobOutcome::Forgotten) {
             deleted.insert(life.clone(), true);
         }
         if let Some(life) = written_life(&job) {
-            self.writing.borrow_mut().remove(life);
+            self.writing.borrow_mut().remove(&(life.clone(), number));
             let is_late = deleted.get(life) == Some(&true) && has_acted_as_owner(&job, outcome);
             assert!(!is_late, "{life:?} was written after the worker had confirmed its deletion");
         }
