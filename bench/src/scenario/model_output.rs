@@ -4,6 +4,8 @@
 //! rest follows Zipf's law. It has no phrases, so it compresses no better than real prose. The same
 //! number always gives the same answer.
 
+use histories::dice::Dice;
+
 use crate::options::Form;
 
 const COMMON: &str = "the of and to a in is that it for you with as on be this are or can by not \
@@ -51,11 +53,11 @@ impl Form {
 impl Answer {
     /// An answer of 900 to 1,500 tokens.
     pub(crate) fn typical(form: Form, number: usize) -> Answer {
-        Answer::new(form, number, 900 + Random(!(number as u64)).below(601))
+        Answer::new(form, number, 900 + Random::new(!(number as u64)).below(601))
     }
 
     pub(crate) fn new(form: Form, number: usize, tokens: usize) -> Answer {
-        let mut random = Random(number as u64);
+        let mut random = Random::new(number as u64);
         let id = random.characters(29);
         let common: Vec<&str> = COMMON.split(' ').collect();
         let words: Vec<String> = (0..tokens).map(|_| token(&common, &mut random)).collect();
@@ -88,20 +90,21 @@ fn token(common: &[&str], random: &mut Random) -> String {
     if let Some(word) = common.get(rank - 1) {
         return format!(" {word}");
     }
-    let mut letters = Random(rank as u64);
+    let mut letters = Random::new(rank as u64);
     let parts = [&ONSETS[..], &VOWELS, &ONSETS, &VOWELS, &ENDINGS];
     parts.iter().fold(" ".to_owned(), |word, part| word + part[letters.below(part.len())])
 }
 
-/// The SplitMix64 generator.
-struct Random(u64);
+/// The random choices of one answer or word.
+struct Random(Dice);
 
 impl Random {
+    fn new(seed: u64) -> Random {
+        Random(Dice::unsalted(seed))
+    }
+
     fn next(&mut self) -> u32 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed >> 32) as u32
+        (self.0.bits() >> 32) as u32
     }
 
     fn below(&mut self, end: usize) -> usize {

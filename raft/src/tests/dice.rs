@@ -3,18 +3,16 @@
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
 
-/// splitmix64.
 #[derive(Debug)]
-pub(super) struct Dice(pub(super) u64);
+pub(super) struct Dice(histories::dice::Dice);
 
 impl Dice {
+    pub(super) fn new(seed: u64) -> Dice {
+        Dice(histories::dice::Dice::unsalted(seed))
+    }
+
     pub(super) fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        let drawn = (mixed ^ (mixed >> 31)) % end as u64;
-        usize::try_from(drawn).expect("below a usize")
+        self.0.index(end)
     }
 
     pub(super) fn percent(&mut self, chance: usize) -> bool {
@@ -22,7 +20,7 @@ impl Dice {
     }
 
     pub(super) fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())]
+        self.0.pick(choices)
     }
 }
 

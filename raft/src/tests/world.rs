@@ -121,7 +121,7 @@ impl World {
         often: &'static [(Act, usize)],
         adjust: impl Fn(&mut Config),
     ) -> World {
-        let mut dice = Dice(seed);
+        let mut dice = Dice::new(seed);
         let count = dice.one_of(&[1, 2, 3, 3, 3, 4, 5, 5]);
         let changes = dice.percent(50);
         let loses = changes && 3 <= count && dice.percent(40);

@@ -15,6 +15,11 @@ impl Dice {
         Dice(mix(seed ^ mix(concern.into().0)))
     }
 
+    /// The only stream of a seed, for a caller with one concern.
+    pub fn unsalted(seed: u64) -> Dice {
+        Dice(seed)
+    }
+
     /// The next 64 bits.
     pub fn bits(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);

@@ -28,25 +28,21 @@ fn cases(count: u64, each: impl Fn(&mut Dice)) {
     }
 }
 
-/// The random choices of one case (SplitMix64).
-struct Dice(u64);
+/// The random choices of one case.
+struct Dice(histories::dice::Dice);
 
 impl Dice {
     fn new(seed: u64) -> Dice {
-        Dice(seed)
+        Dice(histories::dice::Dice::unsalted(seed))
     }
 
     fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.bits()
     }
 
     /// A number in `[0, end)`.
     fn below(&mut self, end: usize) -> usize {
-        usize::try_from(self.next() % end as u64).unwrap()
+        self.0.index(end)
     }
 
     /// True once in `times` calls, on average.
