@@ -8,8 +8,13 @@ use crate::cargo;
 
 /// The commit of 0.3.0, whose nodes serve together with today's.
 pub(crate) const COMMIT: &str = "43ea15b6";
-/// The test profile optimizes these crates. That takes longer than it saves in two drills.
-const UNOPTIMIZED: [&str; 2] = [
+/// The changes to the release's test profile.
+const OVERRIDES: [&str; 5] = [
+    // With today's levels, these and their dependents are compiled already.
+    "--config=profile.dev.package.base64.opt-level=1",
+    "--config=profile.dev.package.tiktoken-rs.opt-level=1",
+    "--config=profile.dev.package.zlib-rs.opt-level=1",
+    // Optimizing these takes longer than it saves in a few drills.
     "--config=profile.dev.package.starcite-model.opt-level=0",
     "--config=profile.dev.package.starcite-shard.opt-level=0",
 ];
@@ -35,7 +40,7 @@ pub(crate) struct Released {
 pub(crate) fn prepare(root: &Path, profile: Profile) -> Result<Option<Released>, String> {
     let place = cargo::target(root).join(format!("released-{COMMIT}"));
     let (directory, flags) = match profile {
-        Profile::Debug => ("debug", &UNOPTIMIZED[..]),
+        Profile::Debug => ("debug", &OVERRIDES[..]),
         Profile::Release => ("release", &["--release"][..]),
     };
     let binary = place.join(directory).join("starcite");

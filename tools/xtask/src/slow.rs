@@ -7,7 +7,6 @@ use std::time::Duration;
 const LEFT_TO_FULL: &[&str] = &[
     "doc::",
     "it::api::auth::table::",
-    "it::api::compressed::compressing_a_page",
     "it::api::contexts::sockets::no_message_is_missed",
     "it::api::contexts::the_examples_hold_on_three",
     "it::api::contexts::tokens_are_counted",
