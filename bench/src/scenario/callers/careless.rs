@@ -17,7 +17,11 @@ use crate::workload::{create_sessions, once_each};
 
 /// The round trip of a client in the same data centre, after each refusal.
 const ROUND_TRIP: Duration = Duration::from_millis(1);
+/// After a refused batch, so that new sockets do not use up the open files.
+const BATCH_PAUSE: Duration = Duration::from_millis(10);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Reads or joins in flight. One at a time would not reach a bound on a busy machine.
+const IN_FLIGHT: usize = 50;
 /// The chats that a slow list scans.
 const CHATS_LISTED: usize = 100_000;
 
@@ -36,7 +40,7 @@ pub(super) fn setting(kind: Careless) -> Option<(&'static str, &'static str)> {
     match kind {
         Careless::Connections => Some((config::MAX_CONNECTIONS.name, "500")),
         Careless::Memory => Some((config::SESSION_STORE_MAX_SIZE.name, "64MB")),
-        Careless::Rate => Some((config::TENANT_REQUESTS_PER_SECOND.name, "2000")),
+        Careless::Rate => Some((config::TENANT_REQUESTS_PER_SECOND.name, "1000")),
         Careless::Tails | Careless::Lists | Careless::Feeds => None,
     }
 }
@@ -79,7 +83,7 @@ impl Caller {
         })
     }
 
-    /// Tries to take one more.
+    /// Tries to take more.
     pub(super) fn step(&mut self) -> Result<(), String> {
         self.steps += 1;
         let is_served = match self.kind {
@@ -91,10 +95,11 @@ impl Caller {
                 let line = format!("PUT /v1/stream/__ds/subscriptions/feed-{}", self.steps);
                 self.client.exchange(&self.target.request(&line, FEED))?.0 == 201
             }
-            Careless::Rate => self.client.exchange(&self.target.get(0))?.0 == 200,
+            Careless::Rate => self.read()?,
         };
         if !is_served {
-            thread::sleep(ROUND_TRIP);
+            let is_batch = matches!(self.kind, Careless::Tails | Careless::Rate);
+            thread::sleep(if is_batch { BATCH_PAUSE } else { ROUND_TRIP });
         }
         Ok(())
     }
@@ -108,14 +113,31 @@ impl Caller {
 
     fn join(&mut self) -> Result<bool, String> {
         // A socket allows few messages between two pings, so refused joins also need new ones.
-        let topic = (self.steps - 1) % CHANNEL_TOPICS_MAX;
-        if topic == 0 {
+        let first = (self.steps - 1) * IN_FLIGHT % CHANNEL_TOPICS_MAX;
+        if first == 0 {
             self.sockets.push(websocket(&self.target, "/v1/socket/websocket?vsn=2.0.0&token")?);
         }
         let socket = self.sockets.last_mut().expect("the first step opens one");
-        let join = format!(r#"["1","1","tail:{}","phx_join",{{}}]"#, self.target.session(topic));
-        let reply = socket.send(Message::text(join)).and_then(|()| socket.read());
-        Ok(reply.map_err(|error| format!("a join: {error}"))?.to_string().contains(r#""ok""#))
+        let failed = |error: tungstenite::Error| format!("a join: {error}");
+        for session in (first..first + IN_FLIGHT).map(|topic| self.target.session(topic)) {
+            let join = format!(r#"["1","1","tail:{session}","phx_join",{{}}]"#);
+            socket.write(Message::text(join)).map_err(failed)?;
+        }
+        socket.flush().map_err(failed)?;
+        let mut is_served = true;
+        for _ in 0..IN_FLIGHT {
+            is_served &= socket.read().map_err(failed)?.to_string().contains(r#""ok""#);
+        }
+        Ok(is_served)
+    }
+
+    fn read(&mut self) -> Result<bool, String> {
+        self.client.write(&self.target.get(0).repeat(IN_FLIGHT))?;
+        let mut is_served = true;
+        for _ in 0..IN_FLIGHT {
+            is_served &= self.client.exchange(&[])?.0 == 200;
+        }
+        Ok(is_served)
     }
 
     /// Starts a list, and aborts the oldest one if there are more than the node admits.
