@@ -50,6 +50,26 @@ impl Fence {
 }
 
 impl Creators {
+    /// What [`Creators::owner`] accepts.
+    pub const OWNER_RULE: &str = "`user:ID`, `agent:ID` or `service:ID`";
+
+    /// Parses one principal, written as `TYPE:ID`.
+    pub fn owner(text: &str) -> Option<Creators> {
+        let (kind, id) = text.split_once(':')?;
+        (matches!(kind, "user" | "agent" | "service") && !id.is_empty()).then(|| Creators {
+            kind: kind.into(),
+            id: id.into(),
+            others: Vec::new(),
+        })
+    }
+
+    /// Whether all principals of `inner` are among these.
+    pub fn includes(&self, inner: &Creators) -> bool {
+        let is_own = self.kind == inner.kind && self.id == inner.id;
+        (is_own || self.others.contains(&inner.id))
+            && inner.others.iter().all(|id| self.others.contains(id))
+    }
+
     pub fn has(&self, creator: &Principal) -> bool {
         let is_own = self.kind == creator.kind && self.id == creator.id;
         is_own || self.others.contains(&creator.id)

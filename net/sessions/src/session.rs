@@ -267,7 +267,17 @@ pub fn list(params: &Params) -> Result<List, Problem> {
         },
     };
     let metadata = filters::filters(params)?;
-    Ok(List { cursor, limit, visibility, metadata, forked_from, order, ..List::default() })
+    let creators = filters::owner(params)?.map(Box::new);
+    Ok(List {
+        cursor,
+        limit,
+        visibility,
+        metadata,
+        creators,
+        forked_from,
+        order,
+        ..List::default()
+    })
 }
 
 /// Whether each row of a list is to have its newest event.

@@ -24,6 +24,7 @@ pub(crate) fn list_parameters() -> Vec<Value> {
         parameter("forked_from", "Forks of this session alone", &text()),
         parameter("metadata.user", "Sessions whose metadata has this text as `user`", &string()),
         filters(),
+        parameter("owner", "Sessions of this owner alone, as in `user:ann`", &text()),
     ]
 }
 

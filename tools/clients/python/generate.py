@@ -98,6 +98,9 @@ def types(server: str) -> str:
     for name, (path, without) in PARAMETERS.items():
         parameters = description["paths"][path]["get"]["parameters"]
         fields = {one["name"]: one["schema"] for one in parameters if one["name"] not in without}
+        if "owner" in fields:
+            # A list takes the owner in the same form as `create`.
+            fields["owner"] = {"$ref": "Owner"}
         text += typed_dict(name, "TypedDict, total=False", fields)
     return tidy(text)
 

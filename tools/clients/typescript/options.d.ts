@@ -96,6 +96,8 @@ export interface ListOptions extends Cancel {
   archived?: boolean | "all"
   /** Only forks of this session. `undefined` or `null` is an error. */
   forkedFrom?: string
+  /** Only sessions of this owner. `undefined` or `null` is an error. */
+  owner?: OpenOptions["owner"]
   /** `last_event` gives each session its newest event. */
   include?: "last_event"
   /** Sessions in one request; the list goes on all the same. */

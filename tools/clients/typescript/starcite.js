@@ -1326,7 +1326,11 @@ export class Starcite {
    */
   async *list({ order, archived, include, limit, signal, ...filters } = {}) {
     const wanted = { order, archived, include, limit, ...listFilters(filters) }
-    for (let page; page?.next_cursor !== null; yield* page.sessions) {
+    const { owner } = filters
+    // A server of 0.3.0 ignores `owner`.
+    const isOwned = (/** @type {SessionRecord} */ { creator_principal: { tenant_id, type, id } }) =>
+      !owner || (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
+    for (let page; page?.next_cursor !== null; yield* page.sessions.filter(isOwned)) {
       const query = { ...wanted, cursor: page?.next_cursor }
       page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
     }
@@ -1378,6 +1382,12 @@ function listFilters({ metadata = {}, ...others }) {
   const named = Object.entries(Object(metadata)).map(([key, value]) => [`metadata.${key}`, value])
   /** @type {Record<string, string>} */ const query = {}
   for (const [name, value] of [...named, ...Object.entries(others)]) {
+    if (name === "owner") {
+      const parts = [value?.type, value?.id]
+      if (!parts.every(part => typeof part === "string")) throw invalid(name, "must have the strings `type` and `id`")
+      query.owner = parts.join(":")
+      continue
+    }
     if (name !== "forkedFrom" && !name.startsWith("metadata.")) throw invalid(name, "does not exist")
     // The server reads such a name as a nested parameter.
     if (/\[.*\]$/s.test(name)) throw invalid(name, "cannot end in brackets")

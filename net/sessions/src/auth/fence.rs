@@ -20,8 +20,14 @@ pub(super) async fn list(
     if !only.is_empty() {
         return some(gateway, fence, only, list).await;
     }
+    // A filter by owner only narrows the caller's reach.
+    let creators = match (list.creators, &fence.creators) {
+        (Some(owner), Some(reached)) if !reached.includes(&owner) => return page(Vec::new(), 0),
+        (Some(owner), _) => Some(owner),
+        (None, reached) => reached.clone().map(Box::new),
+    };
     // The shards leave out what the caller does not reach.
-    let (tenant, creators) = (Some(fence.tenant_id.clone()), fence.creators.clone().map(Box::new));
+    let tenant = Some(fence.tenant_id.clone());
     gateway.call(Query::List(List { tenant, creators, ..list })).await
 }
 
@@ -68,5 +74,6 @@ fn shows(list: &List, row: &SessionRow) -> bool {
         .forked_from
         .as_ref()
         .is_none_or(|origin| row.forked_from.as_ref().is_some_and(|from| from.session == *origin));
-    visible && is_after_cursor && is_fork && has_members(&row.metadata, &list.metadata)
+    let is_owned = list.creators.as_ref().is_none_or(|owner| owner.has(&row.creator));
+    visible && is_after_cursor && is_fork && is_owned && has_members(&row.metadata, &list.metadata)
 }

@@ -1,10 +1,11 @@
-//! The metadata filters of a list. Callers delete what a list returns, so a filter that cannot be
-//! used is refused: ignoring it would widen the list.
+//! The filters of a list by metadata and owner. Callers delete what a list returns, so a filter
+//! that cannot be used is refused: ignoring it would widen the list.
 
 use std::collections::BTreeMap;
 
 use http::{Excerpt, Params, Problem, params};
 use model::error::Code;
+use model::fence::Creators;
 use serde_json::Value;
 
 const NAME: &str = "metadata";
@@ -15,12 +16,18 @@ type Filter = (Box<str>, Box<str>);
 /// Decodes the query string of a list.
 ///
 /// # Errors
-/// Those of [`params::decode`]; `InvalidMetadata` if a later parameter would replace a filter.
+/// Those of [`params::decode`]; `InvalidMetadata` or `InvalidListQuery` if a later parameter would
+/// replace a filter.
 pub fn list_params(query: &str) -> Result<Params, Problem> {
     let all = params::decode(query)?;
+    let last_owner = owner(&all)?;
     let mut seen = BTreeMap::new();
     for pair in query.split('&') {
         let alone = params::decode(pair)?;
+        if owner(&alone)?.is_some_and(|owner| Some(owner) != last_owner) {
+            let cause = "`owner` has two values; a list takes one";
+            return Err(Problem::because(Code::InvalidListQuery, cause));
+        }
         let has_brackets = alone.contains_key(NAME);
         for (key, text) in filters(&alone)? {
             let earlier = seen.insert((has_brackets, key.clone()), text.clone());
@@ -61,6 +68,20 @@ pub(super) fn filters(params: &Params) -> Result<Vec<Filter>, Problem> {
         filters.insert(key, text);
     }
     Ok(filters.into_iter().map(|(key, text)| (key.into(), text.into())).collect())
+}
+
+/// Reads `owner=TYPE:ID`.
+///
+/// # Errors
+/// `InvalidListQuery`, also for a form such as `owner.id`.
+pub(super) fn owner(params: &Params) -> Result<Option<Creators>, Problem> {
+    if let Some(name) = params.keys().find(|name| name.starts_with("owner.")) {
+        let cause = format!("`{}` is not a filter; use `owner=TYPE:ID`", Excerpt(name));
+        return Err(Problem::because(Code::InvalidListQuery, cause));
+    }
+    let Some(value) = params.get("owner") else { return Ok(None) };
+    let wrong = || super::parameter(Code::InvalidListQuery, "owner", value, Creators::OWNER_RULE);
+    value.as_str().and_then(Creators::owner).map(Some).ok_or_else(wrong)
 }
 
 fn unusable(name: &str, value: &Value) -> Problem {

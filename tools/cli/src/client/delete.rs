@@ -1,4 +1,4 @@
-//! `starcite delete`: deletes sessions, one by one or all with some metadata.
+//! `starcite delete`: deletes sessions, one by one, or all with an owner or some metadata.
 
 mod search;
 
@@ -7,6 +7,7 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use clap::Args;
 use model::error::{Code, Fatal};
+use model::fence::Creators;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -20,8 +21,16 @@ use search::Search;
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// The sessions' ids.
-    #[arg(required_unless_present_any = ["metadata", "from"], value_name = "SESSION")]
+    #[arg(required_unless_present_any = ["owner", "metadata", "from"], value_name = "SESSION")]
     sessions: Vec<String>,
+    /// Delete all sessions of this owner, including hidden sessions. Forks of other owners are kept
+    /// and named.
+    #[arg(long, value_name = "TYPE:ID", value_parser = owner, conflicts_with_all = ["sessions", "metadata", "from"])]
+    owner: Option<Creators>,
+    /// The owner's tenant. Needed only if the server has no authentication, and several tenants
+    /// have such an owner.
+    #[arg(long, requires = "owner", conflicts_with_all = ["sessions", "metadata", "from"])]
+    tenant: Option<String>,
     /// Delete all sessions whose metadata has this text or number, including hidden sessions, and
     /// their forks that lack the key. If the flag is repeated, a session must match every pair.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with_all = ["sessions", "from"])]
@@ -34,11 +43,15 @@ pub(crate) struct Delete {
     /// they are an error.
     #[arg(long)]
     ignore_missing: bool,
-    /// Delete the sessions that match the metadata without a confirmation.
+    /// Delete the sessions that match the owner or the metadata without a confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     server: Server,
+}
+
+fn owner(text: &str) -> Result<Creators, String> {
+    Creators::owner(text).ok_or_else(|| format!("it must be {}", Creators::OWNER_RULE))
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {
@@ -58,10 +71,11 @@ struct Target {
 impl Delete {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.server)?;
+        let is_search = self.owner.is_some() || !self.metadata.is_empty();
         let targets = match &self.from {
             Some(file) => read(file, "a JSON object with an id")?,
-            None if self.metadata.is_empty() => self.named(&client)?,
-            None => self.found(&client)?,
+            None if is_search => self.found(&client)?,
+            None => self.named(&client)?,
         };
         let progress = Progress::new("delete");
         let (mut failed, mut missing) = (0, 0);
@@ -82,7 +96,7 @@ impl Delete {
                 targets.len()
             ));
         }
-        if !self.metadata.is_empty() {
+        if is_search {
             targets.iter().try_for_each(|target| self.name_keepers(&client, target))?;
         }
         if failed == 0 {
@@ -105,11 +119,15 @@ impl Delete {
         self.sessions.iter().map(target).collect()
     }
 
-    /// All sessions with the metadata, if the user agrees.
+    /// All sessions with the owner or the metadata, if the user agrees.
     fn found(&self, client: &Client) -> Result<Vec<Target>, Failure> {
-        let targets = Search { client, server: &self.server, wanted: &self.metadata }.targets()?;
+        let search = Search { client, server: &self.server };
+        let (targets, what) = match &self.owner {
+            Some(owner) => (search.by_owner(owner, self.tenant.as_deref())?, "owner"),
+            None => (search.by_metadata(&self.metadata)?, "metadata"),
+        };
         if targets.is_empty() {
-            output::note("no session has this metadata");
+            output::note(&format!("no session has this {what}"));
         }
         if !self.yes && !targets.is_empty() {
             agree(targets.len())?;

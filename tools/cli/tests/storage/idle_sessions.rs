@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
-use crate::harness::operator::metric;
+use crate::harness::operator::{metric, run};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::{Api, loose};
@@ -38,6 +38,19 @@ fn newest_of_a_user(api: &Api) -> Vec<String> {
     rows.map(|row| row["id"].as_str().unwrap().to_owned()).collect()
 }
 
+fn damage_title(server: &Server, title: &[u8]) {
+    for entry in fs::read_dir(server.data().join("shard-0000")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.file_name().unwrap().to_string_lossy().starts_with("table-") {
+            let mut bytes = fs::read(&path).unwrap();
+            while let Some(place) = bytes.windows(title.len()).position(|it| it == title) {
+                bytes[place] ^= 1;
+            }
+            fs::write(&path, bytes).unwrap();
+        }
+    }
+}
+
 #[test]
 fn a_node_serves_erases_and_backs_up_more_sessions_than_its_memory_holds() {
     let mut server = Server::start_with(&SETTINGS);
@@ -67,6 +80,30 @@ fn a_node_serves_erases_and_backs_up_more_sessions_than_its_memory_holds() {
 }
 
 #[test]
+fn deleting_an_owner_and_moving_a_tenant_read_no_other_chats() {
+    let mut server = Server::start_with(&SETTINGS);
+    for (tenant, user) in [("service", "7"), ("small", "8")] {
+        let owner = json!({"tenant_id": tenant, "type": "user", "id": user});
+        server.api().post("/v1/sessions", &json!({"id": user, "owner": owner})).expect(201);
+    }
+    fill(&server.api());
+    server.kill();
+    // Any list that reads all chats now fails.
+    damage_title(&server, b"<title 7>");
+    server.replace_environment(AT_ONCE.0, "1day");
+    server.run();
+    let (api, url) = (server.api(), format!("http://{}", server.address()));
+    api.get("/v1/sessions").refused(503, "archive_read_unavailable");
+    let moving = ["ops", "move-sessions", "--from", "small", "--to", "renamed"];
+    for words in [moving, ["delete", "--owner", "user:7", "--yes", "--url", &url]] {
+        let (status, text) = run(&server, &words);
+        assert_eq!(status, 0, "{text}");
+    }
+    api.get("/v1/sessions/7").refused(404, "session_not_found");
+    assert_eq!(api.row("8")["tenant_id"], "renamed");
+}
+
+#[test]
 fn a_node_that_was_away_gets_the_sessions_on_disk() {
     let mut cluster = Cluster::stopped(3);
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&SETTINGS));
@@ -86,16 +123,7 @@ fn a_damaged_table_is_named_to_the_client_and_to_the_operator() {
     let mut server = Server::start_with(&SETTINGS);
     fill(&server.api());
     server.kill();
-    for entry in fs::read_dir(server.data().join("shard-0000")).unwrap() {
-        let path = entry.unwrap().path();
-        if path.file_name().unwrap().to_string_lossy().starts_with("table-") {
-            let (mut bytes, title) = (fs::read(&path).unwrap(), b"<title 7>");
-            while let Some(place) = bytes.windows(title.len()).position(|it| it == title) {
-                bytes[place] ^= 1;
-            }
-            fs::write(&path, bytes).unwrap();
-        }
-    }
+    damage_title(&server, b"<title 7>");
     server.run();
     let api = server.api();
     let refused = api.get(&format!("/v1/sessions/{}", id(7)));

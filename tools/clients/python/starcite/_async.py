@@ -136,12 +136,13 @@ class AsyncStarcite:
         while limit is None or limit > 0:
             wanted["limit"] = str(min(limit or 100, 100))
             page = await self._request("GET", session_path(), query=wanted)
-            for session in page["sessions"]:
+            sessions = [session for session in page["sessions"] if core.is_owned(session, filters.get("owner"))]
+            for session in sessions:
                 yield session
             if page["next_cursor"] is None:
                 return
             wanted["cursor"] = page["next_cursor"]
-            limit = limit and limit - len(page["sessions"])
+            limit = limit and limit - len(sessions)
 
     def changes(self) -> AsyncGenerator[dict[str, Any], None]:
         """What happens to all sessions, each change with its `kind`. `open` comes first, and again after each break:

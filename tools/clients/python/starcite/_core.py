@@ -303,6 +303,11 @@ def list_parameters(metadata: object, options: Mapping[str, object]) -> dict[str
         if name in ("order", "include", "archived", "cursor"):
             if value is None:
                 continue
+        elif name == "owner":
+            if not (isinstance(value, Mapping) and all(isinstance(value.get(key), str) for key in ("type", "id"))):
+                raise invalid(name, "must have the strings `type` and `id`")
+            query[name] = f"{value['type']}:{value['id']}"
+            continue
         elif name != "forked_from" and not name.startswith("metadata."):
             raise invalid(name, "does not exist")
         elif "[" in name and name.endswith("]"):
@@ -312,6 +317,12 @@ def list_parameters(metadata: object, options: Mapping[str, object]) -> dict[str
             raise invalid(name, f"must be a string, not {value!r:.100}")
         query[name] = str(value)
     return query
+
+
+def is_owned(session: Mapping[str, Any], owner: Mapping[str, object] | None) -> bool:
+    """Whether a list by owner includes a session. A server of 0.3.0 ignores that filter."""
+    keys = ("tenant_id", "type", "id")
+    return owner is None or all(owner.get(key) in (None, session["creator_principal"][key]) for key in keys)
 
 
 def scanned_seq(page: EventPage) -> int:

@@ -130,11 +130,12 @@ class Starcite:
         while limit is None or limit > 0:
             wanted["limit"] = str(min(limit or 100, 100))
             page = self._request("GET", session_path(), query=wanted)
-            yield from page["sessions"]
+            sessions = [session for session in page["sessions"] if core.is_owned(session, filters.get("owner"))]
+            yield from sessions
             if page["next_cursor"] is None:
                 return
             wanted["cursor"] = page["next_cursor"]
-            limit = limit and limit - len(page["sessions"])
+            limit = limit and limit - len(sessions)
 
     def changes(self) -> Generator[dict[str, Any], None, None]:
         """What happens to all sessions, each change with its `kind`. `open` comes first, and again after each break:

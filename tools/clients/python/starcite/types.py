@@ -184,6 +184,7 @@ class SessionFilters(TypedDict, total=False):
     include: Literal["last_event"]
     archived: Literal["false", "true", "all"]
     forked_from: str
+    owner: Owner
 
 
 class PageParameters(TypedDict, total=False):

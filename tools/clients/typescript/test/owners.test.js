@@ -21,6 +21,22 @@ test("a backend creates chats and forks that belong to a user", async () => {
   await assert.rejects(user.create({ owner }), { code: "forbidden", status: 403 })
 })
 
+test("a list by owner has no other sessions, even if the server ignores the filter", async t => {
+  const owner = { type: "user", id: "idp:7" }
+  const chat = await backend.create({ owner })
+  await backend.create({ owner: { ...owner, type: "agent" } })
+  const listed = async owner => (await take(backend.list({ owner }))).map(({ id }) => id)
+  assert.deepEqual(await listed(owner), [chat.id])
+  assert.deepEqual(await listed({ ...owner, tenant_id: "other" }), [])
+  for (const bad of [undefined, null, "user:ann", { type: "user" }, { type: "user", id: "" }]) {
+    await assert.rejects(listed(bad), { code: "invalid_list_query" })
+  }
+  const send = fetch
+  const { mock } = t.mock.method(globalThis, "fetch", (url, init) => send(String(url).replace("owner=", "unknown="), init))
+  assert.deepEqual(await listed(owner), [chat.id])
+  assert.match(String(mock.calls[0].arguments[0]), /owner=user%3Aidp%3A7/)
+})
+
 test("`removeMetadata` removes keys, and `null` is a value", async () => {
   const chat = await backend.create({ metadata: { folderId: "work", pinned: true } })
   const { metadata } = await chat.update({ removeMetadata: ["folderId"], metadata: { pinned: null } })

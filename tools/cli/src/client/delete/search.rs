@@ -1,7 +1,9 @@
-//! Finds the sessions that have some metadata, and their forks.
+//! Finds the sessions that have an owner or some metadata, and their forks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::error::Fatal;
+use model::fence::Creators;
 use serde::Deserialize;
 use serde_json::Number;
 use serde_json::value::RawValue;
@@ -19,8 +21,6 @@ const EXACT_MAX: f64 = 9_007_199_254_740_991.0;
 pub(super) struct Search<'a> {
     pub(super) client: &'a Client,
     pub(super) server: &'a Server,
-    /// Keys and values of the metadata.
-    pub(super) wanted: &'a [(String, String)],
 }
 
 #[derive(Deserialize)]
@@ -33,20 +33,70 @@ struct Page {
 struct Row {
     id: String,
     created_at: String,
+    creator_principal: Owner,
     metadata: BTreeMap<String, Box<RawValue>>,
 }
 
+#[derive(Clone, PartialEq, Deserialize)]
+struct Owner {
+    tenant_id: String,
+    #[serde(rename = "type")]
+    kind: String,
+    id: String,
+}
+
 impl Search<'_> {
-    /// The sessions to delete, each before the session that it is a fork of: a repeated command
-    /// then still finds what is left. Names the forks that are kept.
-    pub(super) fn targets(&self) -> Result<Vec<Target>, Failure> {
+    /// The sessions of one owner in one tenant.
+    pub(super) fn by_owner(
+        &self,
+        owner: &Creators,
+        tenant: Option<&str>,
+    ) -> Result<Vec<Target>, Failure> {
+        let name = format!("{}:{}", owner.kind, owner.id);
+        // A server of 0.3.0 ignores the filter, and lists everybody's sessions.
+        let is_owned = |row: &Row| {
+            let Owner { tenant_id, kind, id } = &row.creator_principal;
+            **kind == *owner.kind && **id == *owner.id && tenant.is_none_or(|it| it == tenant_id)
+        };
+        let found = self.list(&format!("&owner={}", escape(&name)), is_owned)?;
+        // Only a token limits a list to one tenant.
+        let tenants: BTreeSet<&str> =
+            found.iter().map(|row| &*row.creator_principal.tenant_id).collect();
+        if 1 < tenants.len() {
+            let tenants = Vec::from_iter(tenants).join(", ");
+            let why = format!("several tenants have a {name}; --tenant must be one of {tenants}");
+            return Err(Failure::new(Fatal::Configuration, why));
+        }
+        let owner = found.first().map(|row| row.creator_principal.clone());
+        self.with_forks(found, |fork| {
+            let other @ Owner { tenant_id, kind, id } = &fork.creator_principal;
+            (Some(other) != owner.as_ref())
+                .then(|| format!("belongs to {kind}:{id} of {tenant_id}"))
+        })
+    }
+
+    /// The sessions with some keys and values in their metadata, and forks without another value.
+    pub(super) fn by_metadata(&self, wanted: &[(String, String)]) -> Result<Vec<Target>, Failure> {
         // A list matches only texts, so other values are compared here.
-        let texts = self.wanted.iter().filter(|(_, value)| !is_scalar(value));
+        let texts = wanted.iter().filter(|(_, value)| !is_scalar(value));
         let filter = |(key, value): &(String, String)| {
             format!("&metadata.{}={}", escape(key), escape(value))
         };
-        let has_all = |row: &Row| self.values(row).all(|is_same| is_same == Some(true));
-        let mut found = self.list(&texts.map(filter).collect::<String>(), has_all)?;
+        let has_all = |row: &Row| values(wanted, row).all(|is_same| is_same == Some(true));
+        let found = self.list(&texts.map(filter).collect::<String>(), has_all)?;
+        self.with_forks(found, |fork| {
+            let differs = values(wanted, fork).any(|is_same| is_same == Some(false));
+            differs.then(|| "has another value".to_owned())
+        })
+    }
+
+    /// The sessions to delete, each before the session that it is a fork of: a repeated command
+    /// then still finds what is left. Names the forks that are kept.
+    fn with_forks(
+        &self,
+        mut found: Vec<Row>,
+        why_kept: impl Fn(&Row) -> Option<String>,
+    ) -> Result<Vec<Target>, Failure> {
         let mut seen: BTreeSet<String> = found.iter().map(|row| row.id.clone()).collect();
         let mut next = 0;
         while let Some(parent) = found.get(next) {
@@ -55,9 +105,9 @@ impl Search<'_> {
             let is_new = |row: &Row| created_at <= row.created_at && !seen.contains(&row.id);
             for fork in self.list(&format!("&forked_from={}", escape(&id)), is_new)? {
                 seen.insert(fork.id.clone());
-                if self.values(&fork).any(|is_same| is_same == Some(false)) {
+                if let Some(why) = why_kept(&fork) {
                     let fork = fork.id;
-                    output::note(&format!("{fork}, a fork of {id}, has another value and is kept"));
+                    output::note(&format!("{fork}, a fork of {id}, {why} and is kept"));
                 } else {
                     found.push(fork);
                 }
@@ -67,14 +117,6 @@ impl Search<'_> {
         found.sort_by(|a, b| b.created_at.cmp(&a.created_at));
         let target = |row: Row| Target { id: row.id, created_at: Some(row.created_at) };
         Ok(found.into_iter().map(target).collect())
-    }
-
-    /// For each key, whether a session has the wanted value; `None` if it has no value.
-    fn values(&self, row: &Row) -> impl Iterator<Item = Option<bool>> {
-        self.wanted.iter().map(|(key, wanted)| {
-            let json = row.metadata.get(key).map(|json| json.get()).filter(|json| *json != "null");
-            json.map(|json| is_same(json, wanted))
-        })
     }
 
     fn list(&self, filters: &str, keeps: impl Fn(&Row) -> bool) -> Result<Vec<Row>, Failure> {
@@ -92,6 +134,14 @@ impl Search<'_> {
             }
         }
     }
+}
+
+/// For each key, whether a session has the wanted value; `None` if it has no value.
+fn values(wanted: &[(String, String)], row: &Row) -> impl Iterator<Item = Option<bool>> {
+    wanted.iter().map(|(key, wanted)| {
+        let json = row.metadata.get(key).map(|json| json.get()).filter(|json| *json != "null");
+        json.map(|json| is_same(json, wanted))
+    })
 }
 
 /// Whether metadata may have a value as something else than a text.
