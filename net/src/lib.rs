@@ -56,7 +56,7 @@ pub use operator::{
 };
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
 pub use sessions::Notices;
-pub use sessions::auth::Auth;
+pub use sessions::auth::{Auth, BackendRequest, BackendTokens};
 pub use sessions::meters::AppendMeters;
 pub use sessions::session::PlainChat;
 pub use subscriptions::Webhooks;

@@ -205,6 +205,11 @@ impl Problem {
     fn new(text: String) -> Problem {
         Problem(text)
     }
+
+    /// Adds the permitted values.
+    fn permitting(self, values: &str) -> Problem {
+        Problem(format!("{self} ({values})"))
+    }
 }
 
 impl fmt::Display for Problem {
@@ -239,7 +244,7 @@ impl ServeConfig {
         let ports: Vec<u16> = [port].into_iter().chain(ops_port).collect();
         let config = ServeConfig {
             listen: SocketAddr::new(bind, port),
-            ops_listen: ops_port.map(|port| SocketAddr::new(bind, port)),
+            ops_listen: reader.ops_listen(bind, ops_port)?,
             tls: reader.server_tls()?,
             data_dir: reader.data_dir()?,
             groups,
@@ -305,6 +310,15 @@ pub fn data_dir(environment: &Environment) -> Result<PathBuf, Problem> {
 /// If the value is invalid.
 pub fn io(environment: &Environment) -> Result<IoSetting, Problem> {
     Reader(environment).io()
+}
+
+/// The settings of authentication alone, for signing a token without a server.
+///
+/// # Errors
+/// The first of them that is invalid.
+pub fn tokens(environment: &Environment) -> Result<(AuthMode, Option<TokenSettings>), Problem> {
+    let reader = Reader(environment);
+    Ok((reader.auth()?, reader.own_tokens()?))
 }
 
 /// Settings that have no effect and need none, one line each.
@@ -386,8 +400,16 @@ impl<'a> Reader<'a> {
     }
 
     fn bind(&self) -> Result<IpAddr, Problem> {
-        let value = self.get(&BIND).unwrap_or("0.0.0.0");
-        value.trim().parse().map_err(|_| parse::invalid("address", &BIND, value))
+        parse::address(&BIND, self.get(&BIND).unwrap_or("0.0.0.0"))
+    }
+
+    fn ops_listen(&self, bind: IpAddr, port: Option<u16>) -> Result<Option<SocketAddr>, Problem> {
+        let own = self.get(&OPS_BIND).map(|value| parse::address(&OPS_BIND, value)).transpose()?;
+        // The public port would serve what the operator wants to keep private.
+        if own.is_some() && port.is_none() {
+            return Err(Problem::new(format!("{} needs {}", OPS_BIND.name, OPS_PORT.name)));
+        }
+        Ok(port.map(|port| SocketAddr::new(own.unwrap_or(bind), port)))
     }
 
     fn ops_port(&self, port: u16) -> Result<Option<u16>, Problem> {

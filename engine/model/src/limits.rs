@@ -40,6 +40,10 @@ pub const TENANT_LABEL_BYTES_MAX: usize = 256;
 pub const PRINCIPAL_TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Most scopes, sessions or principals in such a token.
 pub const PRINCIPAL_TOKEN_LIST_MAX: usize = 100;
+/// Bytes of the tenant and of the name in a backend token, which must fit a request's head.
+pub const BACKEND_TOKEN_NAME_BYTES_MAX: usize = 255;
+/// The longest lifetime of a backend token: ten years.
+pub const BACKEND_TOKEN_SECONDS_MAX: u64 = 10 * 31_557_600;
 /// Largest key set (JWKS) of an issuer, in bytes.
 pub const JWKS_BYTES_MAX: u64 = 1024 * 1024;
 /// Timeout for fetching it, in seconds.
@@ -566,6 +570,8 @@ pub const GROUPS_DEFAULT: u32 = 256;
 pub const GROUPS_DEFAULT_MAX: u32 = 4096;
 /// Between those, groups for each data node. Ten times as many nodes lead eight groups each.
 pub const GROUPS_PER_FOUNDER: u32 = 80;
+/// Groups for each core of a cluster. With fewer, some cores lead far more groups than others.
+pub const GROUPS_PER_CORE: u32 = 8;
 /// Most Raft groups in one cluster.
 pub const GROUPS_MAX: u32 = 65_536;
 /// Groups that a shard divides at the same time. Requests for the sessions that move wait

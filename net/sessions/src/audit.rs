@@ -12,8 +12,9 @@ use http::params::percent_decode;
 use http::{Connection, Link, Problem};
 use model::audit::AuditClass;
 use model::error::{CarriedOut, Code};
-use model::ids::SessionId;
+use model::ids::{Micros, SessionId};
 use model::limits::AUDIT_FIELD_BYTES_MAX;
+use serde_json::Value;
 use tracing::Level;
 
 use crate::auth::Caller;
@@ -109,6 +110,27 @@ pub fn answered<'a>(outcome: Outcome, describe: impl FnOnce() -> (Actor<'a>, Ent
 pub fn rejected(connection: &Connection, code: Code, describe: impl FnOnce() -> Entry) {
     if is_denial(code) {
         describe().write(Actor::unknown(connection), Some(Err(code)));
+    }
+}
+
+/// Logs a request for a token, with what the token allows and without the token.
+pub fn token_issued(actor: Actor<'_>, issued: &Result<Value, Problem>) {
+    let entry = issued.as_ref().map(grant).unwrap_or_default();
+    Entry { action: Action::TokenIssue, ..entry }.begin(actor).end(outcome(issued));
+}
+
+fn grant(issued: &Value) -> Entry {
+    let principal = |field: &str| issued["principal"][field].as_str().unwrap_or_default();
+    let list = |field: &str| issued[field].is_array().then(|| issued[field].to_string());
+    let time = |seconds: u64| Micros(seconds.saturating_mul(1_000_000)).to_string();
+    Entry {
+        tenant: Some(principal("tenant_id").to_owned()),
+        issued_to: Some(format!("{}:{}", principal("type"), principal("id"))),
+        scopes: list("scopes"),
+        sessions: list("session_ids"),
+        owners: list("owner_principal_ids"),
+        expires_at: issued["expires_at"].as_u64().map(time),
+        ..Entry::default()
     }
 }
 

@@ -5,12 +5,15 @@
 //!
 //! `head` finds the token. `token` parses an issuer's JWT, `key` verifies its signature and
 //! `claims` reads its claims; `keys` holds the issuer's keys (JWKS), which `fetch` fetches and
-//! `kept_keys` keeps on disk. `principal` signs and verifies this server's own tokens. `gate`
-//! caches verified tokens. `rights` decides what a caller may do, `expiry` who may let a session
-//! expire, and `fence` restricts lists to the sessions that their caller may see. `refusals`
-//! throttles repeated refusals, and [`callers`] limits what each caller takes.
+//! `kept_keys` keeps on disk. `principal` and `backend` issue and verify the cluster's own tokens,
+//! which `seal` signs.
+//!
+//! `gate` caches verified tokens. `rights` decides what a caller may do, `expiry` who may let a
+//! session expire, and `fence` restricts lists to the sessions that their caller may see.
+//! `refusals` throttles repeated refusals, and [`callers`] limits what each caller takes.
 
 pub(crate) mod api_key;
+mod backend;
 pub mod callers;
 mod claims;
 mod expiry;
@@ -25,6 +28,7 @@ mod principal;
 mod recent;
 mod refusals;
 mod rights;
+mod seal;
 mod token;
 
 use std::cell::OnceCell;
@@ -50,6 +54,7 @@ use rights::{Role, contexts_need_key};
 use crate::changes::Audience;
 use crate::identity::Identity;
 
+pub use backend::{BackendRequest, BackendTokens};
 pub use gate::Auth;
 pub(crate) use gate::Gate;
 pub(crate) use head::Head;
@@ -64,8 +69,10 @@ enum Source {
     Operator,
     /// By a token of an issuer (JWT).
     Issuer,
-    /// By a token that this server signed.
+    /// By a token that the cluster signed for a user or an agent.
     Server,
+    /// By a token that the cluster signed for a backend.
+    Backend,
 }
 
 /// The principal that a request acts for, passed along from the listener to the shards. Made once
@@ -160,6 +167,11 @@ impl Caller {
         }
     }
 
+    /// The caller of a backend token.
+    fn backend(claims: Claims, token: Digest, refusals: &Rc<Refusals>) -> Caller {
+        Caller { source: Source::Backend, ..Caller::of(claims, Reach::Tenant, token, refusals) }
+    }
+
     /// The caller of a token of this server.
     fn granted(grant: &Grant, token: Digest, refusals: &Rc<Refusals>) -> Caller {
         let principal = grant.principal();
@@ -209,6 +221,7 @@ impl Caller {
             Source::Operator => Some("ops_token"),
             Source::Issuer => Some("jwt"),
             Source::Server => Some("issued_token"),
+            Source::Backend => Some("backend_token"),
         }
     }
 

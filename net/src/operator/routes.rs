@@ -16,6 +16,7 @@ use model::intent::OperatorCommand;
 use node::{Readiness, StartStep};
 use serde_json::{Value, json};
 use sessions::audit::{Actor, Entry};
+use sessions::auth::{BackendRequest, BackendTokens};
 use sessions::openapi::Details;
 use sessions::{AsksShards, Route, Shared, audit, input, render, session, unexpected};
 
@@ -58,6 +59,7 @@ sessions::routes! {
     Feeds GET "/ops/feeds" Operator OpsStatus "List the subscriptions of all tenants";
     Suspend POST "/ops/suspend" Operator OpsSuspend "Suspend a tenant or a principal";
     Resume POST "/ops/resume" Operator OpsResume "End a suspension";
+    Token POST "/ops/tokens" Operator TokenIssue "Issue a token for a backend";
     Drain POST "/ops/drain" Operator OpsDrain "Drain a node";
     Undrain POST "/ops/undrain" Operator OpsUndrain "Let a drained node lead again";
     Transfer POST "/ops/transfer" Operator OpsTransfer "Have a node lead a group";
@@ -182,6 +184,11 @@ async fn handle(
             callers::change(connection, shared, route.action, &input::query(&request)?).await?
         }
         Operation::Members => members::members(operator, &shared.gateway).await,
+        Operation::Token => {
+            let issued = backend_token(shared, &input::query(&request)?);
+            audit::token_issued(Actor::operator(connection), &issued);
+            issued?
+        }
         Operation::Import => import::part(connection, operator, request).await?,
         Operation::ImportBatch => import::batch(connection, operator, request).await?,
         Operation::ImportPositions => import::positions(connection, request).await?,
@@ -230,6 +237,16 @@ async fn sessions(shared: &Shared, request: &Request) -> Handled {
     let mut reply = reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order).await);
     reply::end_connection(&mut reply);
     Ok(reply)
+}
+
+fn backend_token(shared: &Shared, params: &Params) -> Result<Value, Problem> {
+    let disabled = || Problem::because(Code::InvalidIssueRequest, BackendTokens::DISABLED);
+    let tokens = shared.gate.backend_tokens().ok_or_else(disabled)?;
+    let param = |name: &str| params.get(name).and_then(Value::as_str).unwrap_or_default();
+    let [tenant, name, scopes] = ["tenant", "name", "scopes"].map(param);
+    let ttl_seconds = param("ttl_seconds").parse().unwrap_or(0);
+    let issued = tokens.issue(BackendRequest { tenant, name, scopes, ttl_seconds });
+    issued.map_err(|cause| Problem::because(Code::InvalidIssueRequest, cause))
 }
 
 /// Carries out an operator's command that changes the cluster, and writes its audit line.

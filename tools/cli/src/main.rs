@@ -3,12 +3,12 @@
 //! Each folder imports only from the folders below it:
 //!
 //! ```text
-//! server     serve, dev, demo, doctor; `server::serve` starts a server
+//! server     init, serve, dev, demo, doctor; `server::serve` starts a server
 //! data       inspect, backup, export, import, archive, deletions, redactions, repeat
-//! operate    ops, rpc, status
+//! operate    ops, rpc, status, token
 //! client     create, append, run, tail, delete, redact
 //! settings   a server's variables and flags
-//! base       input, output, failures
+//! base       arguments, input, output, failures
 //! ```
 #![forbid(unsafe_code)]
 
@@ -28,11 +28,12 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use runtime::allocator::Allocator;
 
+use crate::base::arguments;
 use crate::base::failure::Failure;
 use crate::client::{delete, redact, remote, run, tail};
 use crate::data::{archive, backup, deletions, export, import, inspect, redactions, repeat};
-use crate::operate::{ops, status};
-use crate::server::{demo, doctor, serve};
+use crate::operate::{ops, status, token};
+use crate::server::{demo, doctor, init, serve};
 use crate::settings::env_flag;
 
 #[global_allocator]
@@ -48,6 +49,10 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Write the settings, the secret and the certificates for a new cluster.
+    Init(init::Init),
+    /// Print a token for a backend, signed by the cluster.
+    Token(token::Token),
     /// Run a server; flags override environment variables.
     Serve(serve::Serve),
     /// Run a local development server, without authentication.
@@ -102,6 +107,8 @@ enum Command {
 impl Command {
     fn run(self) -> Result<(), Failure> {
         match self {
+            Command::Init(init) => init.run(),
+            Command::Token(token) => token.run(),
             Command::Serve(serve) => serve.run(),
             Command::Dev(dev) => dev.run(),
             Command::Demo(demo) => demo.run(),
@@ -133,13 +140,12 @@ fn command_line() -> clap::Command {
     env_flag::add(Arguments::command())
 }
 
+fn run() -> Result<(), Failure> {
+    let Some(matches) = arguments::parse(command_line())? else { return Ok(()) };
+    env_flag::apply(&matches)?;
+    Arguments::from_arg_matches(&matches).map_err(Failure::failed)?.command.run()
+}
+
 fn main() -> ExitCode {
-    let matches = command_line().try_get_matches();
-    let outcome = match matches.and_then(|it| Ok((Arguments::from_arg_matches(&it)?, it))) {
-        Ok((arguments, matches)) => {
-            env_flag::apply(&matches).and_then(|()| arguments.command.run())
-        }
-        Err(error) => Failure::arguments(&error),
-    };
-    outcome.map_or_else(|failure| failure.exit_code(), |()| ExitCode::SUCCESS)
+    run().map_or_else(|failure| failure.exit_code(), |()| ExitCode::SUCCESS)
 }

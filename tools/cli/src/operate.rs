@@ -2,3 +2,4 @@
 
 pub(crate) mod ops;
 pub(crate) mod status;
+pub(crate) mod token;

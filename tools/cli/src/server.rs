@@ -11,6 +11,7 @@ pub(crate) mod demo;
 pub(crate) mod disk_budget;
 pub(crate) mod disk_watch;
 pub(crate) mod doctor;
+pub(crate) mod init;
 pub(crate) mod listeners;
 pub(crate) mod logging;
 pub(crate) mod machine;

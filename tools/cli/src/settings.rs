@@ -24,7 +24,7 @@ pub(crate) const DEV_DATA_DIR: &str = "starcite-data";
 
 /// The values of flags, under the names of their variables.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ServeFlags(Environment);
+pub(crate) struct ServeFlags(pub(crate) Environment);
 
 impl ServeFlags {
     /// The environment, overridden by the flags.
@@ -61,6 +61,17 @@ impl ServeFlags {
     /// Those of `over`.
     pub(crate) fn over_process(&self) -> Result<Environment, Failure> {
         self.over(env::vars_os())
+    }
+
+    /// Adds the flag to a failure that names only the flag's variable.
+    pub(crate) fn explain(&self, failure: Failure) -> Failure {
+        let text = failure.to_string();
+        let mut words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+        let given = words.find(|word| self.0.contains_key(*word));
+        match with_flag().find(|variable| Some(variable.name) == given) {
+            Some(variable) => failure.of_option(variable.flag),
+            None => failure,
+        }
     }
 }
 
@@ -141,7 +152,7 @@ pub(crate) fn server_data_dir(named: Option<PathBuf>) -> Result<PathBuf, Failure
 
 /// Converts an environment to its current form: replaces older names, and removes quotes around
 /// values. Returns warnings for the operator.
-fn translate(environment: &mut Environment) -> Result<Vec<String>, Failure> {
+pub(crate) fn translate(environment: &mut Environment) -> Result<Vec<String>, Failure> {
     let mut notices = config::translate(environment, has_data)?;
     notices.extend(quotes::take_off(environment, Path::exists));
     Ok(notices)

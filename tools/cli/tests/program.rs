@@ -3,9 +3,11 @@
 mod command_input;
 mod commands;
 mod config;
+mod init;
 mod logging;
 mod migration;
 mod ops;
+mod options;
 mod pinning;
 mod ready;
 mod released_names;

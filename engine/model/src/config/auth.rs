@@ -30,6 +30,8 @@ pub enum AuthMode {
     None,
     /// By JSON Web Tokens, whose claims limit what a client may do.
     Jwt(Box<JwtSettings>),
+    /// Only by tokens that the cluster signs: the mode `jwt` without an issuer.
+    OwnTokens { leeway_seconds: u64 },
 }
 
 /// Which tokens are accepted.
@@ -66,14 +68,14 @@ impl AuthMode {
     pub fn name(&self) -> &'static str {
         match self {
             AuthMode::None => "none",
-            AuthMode::Jwt(_) => "jwt",
+            AuthMode::Jwt(_) | AuthMode::OwnTokens { .. } => "jwt",
         }
     }
 
     /// A warning about settings that allow more than operators may expect.
     pub fn warning(&self) -> Option<&'static str> {
         match self {
-            AuthMode::None => None,
+            AuthMode::None | AuthMode::OwnTokens { .. } => None,
             AuthMode::Jwt(settings) => settings.claims.reach_warning(),
         }
     }
@@ -90,6 +92,8 @@ pub struct TokenSettings {
     pub ttl_seconds: u64,
     /// The longest lifetime in seconds; not less than `ttl_seconds`.
     pub ttl_seconds_max: u64,
+    /// Whether backend tokens are issued and accepted. The two lifetimes do not apply to them.
+    pub has_backend_tokens: bool,
 }
 
 impl Reader<'_> {
@@ -109,10 +113,25 @@ impl Reader<'_> {
             return Err(Problem::new(text));
         }
         let secret = self.get(&SECRET_KEY_BASE).map(str::trim);
-        let Some(secret) = secret.filter(|_| self.weak_secret().is_none()) else { return Ok(None) };
+        let has_backend_tokens = self.has_backend_tokens()?;
+        let Some(secret) = secret.filter(|_| self.weak_secret().is_none()) else {
+            if has_backend_tokens {
+                return Err(Problem::new(format!(
+                    "{} needs a {} of {SIGNING_SECRET_BYTES_MIN} bytes or more that is not from an \
+                     example; generate one with `openssl rand -hex 32`",
+                    AUTH_BACKEND_TOKENS.name, SECRET_KEY_BASE.name
+                )));
+            }
+            return Ok(None);
+        };
         let salt = self.get(&AUTH_PRINCIPAL_TOKEN_SALT).unwrap_or(SALT_DEFAULT);
         let [secret, salt] = [secret, salt].map(|text| Secret::new(text.as_bytes()));
-        Ok(Some(TokenSettings { secret, salt, ttl_seconds, ttl_seconds_max }))
+        Ok(Some(TokenSettings { secret, salt, ttl_seconds, ttl_seconds_max, has_backend_tokens }))
+    }
+
+    fn has_backend_tokens(&self) -> Result<bool, Problem> {
+        let value = self.get(&AUTH_BACKEND_TOKENS);
+        value.map_or(Ok(false), |value| parse::boolean(&AUTH_BACKEND_TOKENS, value))
     }
 
     /// Why the server signs no tokens although there is a secret.
@@ -131,36 +150,48 @@ impl Reader<'_> {
     }
 
     pub(super) fn auth(&self) -> Result<AuthMode, Problem> {
-        let name = AUTH_MODE.name;
+        let (name, backend) = (AUTH_MODE.name, AUTH_BACKEND_TOKENS.name);
+        let has_backend_tokens = self.has_backend_tokens()?;
         let given = self.get(&AUTH_MODE).filter(|value| !value.trim().is_empty());
         let why = match given.map(|value| parse::word(&AUTH_MODE, value, &["none", "jwt"])) {
+            Some(Ok("none")) if has_backend_tokens => {
+                return Err(Problem::new(format!("{backend} needs {name}=jwt, not none")));
+            }
             Some(Ok("none")) => return Ok(AuthMode::None),
             Some(Err(problem)) => return Err(problem),
             Some(Ok(_)) => "is jwt",
             // A client with that key may do everything.
-            None if self.get(&FASTPACA_API_KEY).is_some() => return Ok(AuthMode::None),
+            None if !has_backend_tokens && self.get(&FASTPACA_API_KEY).is_some() => {
+                return Ok(AuthMode::None);
+            }
             None => "is not set, which means jwt",
         };
+        let leeway_seconds = self.bounded(&AUTH_JWT_LEEWAY_SECONDS, 0, LEEWAY_SECONDS_MAX)?;
+        let leeway_seconds = leeway_seconds.unwrap_or(LEEWAY_SECONDS_DEFAULT);
         let needed = [AUTH_JWT_ISSUER, AUTH_JWT_AUDIENCE, AUTH_JWKS_URL];
         let [Some(issuer), Some(audience), Some(jwks_url)] =
             needed.map(|variable| self.get(&variable).map(str::trim))
         else {
             let missing = needed.iter().filter(|variable| self.get(variable).is_none());
             let missing: Vec<&str> = missing.map(|variable| variable.name).collect();
-            return Err(Problem::new(format!(
-                "{name} {why}, but {} must specify which tokens to accept; or set {name}=none to let \
-                 everyone who reaches the port do everything",
-                missing.join(" and ")
-            )));
+            if has_backend_tokens && missing.len() == needed.len() {
+                return Ok(AuthMode::OwnTokens { leeway_seconds });
+            }
+            let missing = missing.join(" and ");
+            return Err(Problem::new(if has_backend_tokens {
+                format!("the settings of the issuer lack {missing}")
+            } else {
+                format!(
+                    "{name} {why}, but {missing} must specify which tokens to accept; or set \
+                     {backend}=true, as `starcite init` does; or set {name}=none to let everyone \
+                     who reaches the port do everything"
+                )
+            }));
         };
         if !["http://", "https://"].iter().any(|scheme| jwks_url.starts_with(scheme)) {
             let name = AUTH_JWKS_URL.name;
             return Err(Problem::new(format!("{name} must begin with http:// or https://")));
         }
-        let leeway = match self.get(&AUTH_JWT_LEEWAY_SECONDS) {
-            Some(value) => parse::bounded(&AUTH_JWT_LEEWAY_SECONDS, value, 0, LEEWAY_SECONDS_MAX)?,
-            None => LEEWAY_SECONDS_DEFAULT,
-        };
         let refresh_ms = self.bounded(&AUTH_JWKS_REFRESH_MS, 1, REFRESH_MS_MAX)?;
         let refresh_ms = refresh_ms.unwrap_or(REFRESH_MS_DEFAULT);
         let hard_expiry_ms = self.bounded(&AUTH_JWKS_HARD_EXPIRY_MS, 1, REFRESH_MS_MAX)?;
@@ -176,7 +207,7 @@ impl Reader<'_> {
             audience: audience.into(),
             claims: self.claims()?,
             jwks_url: jwks_url.into(),
-            leeway_seconds: leeway,
+            leeway_seconds,
             refresh_ms,
             hard_expiry_ms,
         })))

@@ -25,6 +25,8 @@ const NAME_ALONE: &str = "starcite";
 const SECRET_BYTES_MIN: usize = 16;
 /// Most bytes of a node's name, and of a host.
 const WORD_BYTES_MAX: usize = 255;
+const NAME_RULE: &str = "letters, digits and - _ .";
+const NODE_RULE: &str = "name or name@host, of letters, digits and - _ .";
 /// Most nodes of one cluster.
 pub const NODES_MAX: usize = 128;
 
@@ -361,12 +363,14 @@ impl Reader<'_> {
         let query = query.trim();
         let basename = self.get(&DNS_CLUSTER_NODE_BASENAME).map_or(DNS_BASENAME_DEFAULT, str::trim);
         if !is_name(basename) {
-            return Err(parse::invalid("name", &DNS_CLUSTER_NODE_BASENAME, basename));
+            return Err(
+                parse::invalid("name", &DNS_CLUSTER_NODE_BASENAME, basename).permitting(NAME_RULE)
+            );
         }
         Ok(Discovery {
-            query: host(query)
-                .map(|_| query.into())
-                .ok_or_else(|| parse::invalid("name", &DNS_CLUSTER_QUERY, query))?,
+            query: host(query).map(|_| query.into()).ok_or_else(|| {
+                parse::invalid("name", &DNS_CLUSTER_QUERY, query).permitting(NAME_RULE)
+            })?,
             basename: basename.into(),
             poll_ms: self
                 .bounded(&DNS_POLL_INTERVAL_MS, 1, DNS_POLL_MS_MAX)?
@@ -390,7 +394,7 @@ impl Reader<'_> {
     fn zone(&self) -> Result<Option<Box<str>>, Problem> {
         let Some(zone) = self.get(&ZONE).map(str::trim) else { return Ok(None) };
         if !is_name(zone) {
-            return Err(parse::invalid("name", &ZONE, zone));
+            return Err(parse::invalid("name", &ZONE, zone).permitting(NAME_RULE));
         }
         Ok(Some(zone.into()))
     }
@@ -488,9 +492,7 @@ impl Reader<'_> {
         let own = nodes.iter().find(|node| node.name == *own).expect("this node is one of them");
         let port = self.bounded(&PEER_PORT, 1, u16::MAX)?.unwrap_or(own.port);
         let address = match (self.get(&PEER_BIND), &own.host) {
-            (Some(value), _) => {
-                value.trim().parse().map_err(|_| parse::invalid("address", &PEER_BIND, value))?
-            }
+            (Some(value), _) => parse::address(&PEER_BIND, value)?,
             (None, Host::Address(address)) => *address,
             (None, Host::Name(_)) => bind,
         };
@@ -597,11 +599,14 @@ fn reference(variable: &Variable, text: &str) -> Result<Reference, Problem> {
         Err(_) => split_port(place).and_then(|(place, _)| host(place)),
     };
     let host = match place {
-        Some(place) => Some(read(place).ok_or_else(|| parse::invalid("node", variable, text))?),
+        Some(place) => Some(
+            read(place)
+                .ok_or_else(|| parse::invalid("node", variable, text).permitting(NODE_RULE))?,
+        ),
         None => None,
     };
     if !is_name(name) {
-        return Err(parse::invalid("node", variable, text));
+        return Err(parse::invalid("node", variable, text).permitting(NODE_RULE));
     }
     Ok(Reference { name: name.into(), host })
 }

@@ -1,5 +1,7 @@
 //! Parses the values of settings. The rules and error texts are part of the public API.
 
+use std::net::IpAddr;
+
 use super::Problem;
 use super::variables::Variable;
 
@@ -10,7 +12,9 @@ use super::variables::Variable;
 pub(super) fn integer(variable: &Variable, value: &str, min: u64) -> Result<u64, Problem> {
     match value.trim().parse::<u64>() {
         Ok(number) if min <= number => Ok(number),
-        Ok(_) | Err(_) => Err(invalid("integer", variable, value)),
+        Ok(_) | Err(_) => {
+            Err(invalid("integer", variable, value).permitting(&format!("{min} or more")))
+        }
     }
 }
 
@@ -38,6 +42,9 @@ where
 /// # Errors
 /// `invalid size for NAME: "..."`, also for zero and for a size beyond 64 bits.
 pub fn size(variable: &Variable, value: &str) -> Result<u64, Problem> {
+    let invalid = || {
+        invalid("size", variable, value).permitting("a positive integer with B, KB, MB, GB or TB")
+    };
     let trimmed = value.trim();
     let digits = trimmed.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = trimmed.split_at(digits);
@@ -47,11 +54,11 @@ pub fn size(variable: &Variable, value: &str) -> Result<u64, Problem> {
         "" | "M" | "MB" | "MIB" => 20,
         "G" | "GB" | "GIB" => 30,
         "T" | "TB" | "TIB" => 40,
-        _ => return Err(invalid("size", variable, value)),
+        _ => return Err(invalid()),
     };
     match number.parse::<u64>().ok().and_then(|number| number.checked_mul(1 << shift)) {
         Some(bytes) if 0 < bytes => Ok(bytes),
-        Some(_) | None => Err(invalid("size", variable, value)),
+        Some(_) | None => Err(invalid()),
     }
 }
 
@@ -62,7 +69,7 @@ pub fn size(variable: &Variable, value: &str) -> Result<u64, Problem> {
 pub(super) fn fraction(variable: &Variable, value: &str) -> Result<f64, Problem> {
     match value.trim().parse::<f64>() {
         Ok(fraction) if (0.01..=0.99).contains(&fraction) => Ok(fraction),
-        Ok(_) | Err(_) => Err(invalid("fraction", variable, value)),
+        Ok(_) | Err(_) => Err(invalid("fraction", variable, value).permitting("0.01 to 0.99")),
     }
 }
 
@@ -74,7 +81,7 @@ pub(super) fn boolean(variable: &Variable, value: &str) -> Result<bool, Problem>
     match value.trim().to_ascii_lowercase().as_str() {
         "1" | "true" | "yes" | "on" => Ok(true),
         "0" | "false" | "no" | "off" => Ok(false),
-        _ => Err(invalid("boolean", variable, value)),
+        _ => Err(invalid("boolean", variable, value).permitting("true or false")),
     }
 }
 
@@ -89,9 +96,17 @@ pub(super) fn word<'a>(
 ) -> Result<&'a str, Problem> {
     let given = value.trim().to_ascii_lowercase();
     words.iter().find(|word| **word == given).copied().ok_or_else(|| {
-        let name = variable.name;
-        Problem::new(format!("invalid value for {name}: {value:?} (one of {})", words.join(", ")))
+        invalid("value", variable, value).permitting(&format!("one of {}", words.join(", ")))
     })
+}
+
+/// Parses an address to listen at.
+///
+/// # Errors
+/// `invalid address for NAME: "..."`.
+pub(super) fn address(variable: &Variable, value: &str) -> Result<IpAddr, Problem> {
+    let invalid = |_| invalid("address", variable, value).permitting("an IPv4 or IPv6 address");
+    value.trim().parse().map_err(invalid)
 }
 
 /// The error text for an invalid value, as the public API defines it.

@@ -142,9 +142,11 @@ settings! {
     PORT "PORT" "port" Integer, "`4000`"
         "Port of REST, WebSocket and, without an operator's port, health and metrics.";
     BIND "STARCITE_BIND" "bind" Text, "`0.0.0.0`"
-        "Address all ports are bound to; `::` for IPv6 and IPv4.";
+        "Address of all ports that have no address setting of their own; `::` for IPv6 and IPv4.";
     OPS_PORT "STARCITE_OPS_PORT" "ops-port" Integer, "`STARCITE_PPROF_PORT`, else none"
         "Separate port for health checks and metrics; if set, `PORT` no longer serves them.";
+    OPS_BIND "STARCITE_OPS_BIND" "ops-bind" Text, "the value of `STARCITE_BIND`"
+        "Address of `STARCITE_OPS_PORT`; `127.0.0.1` keeps that port to this machine.";
     TLS_CERT "STARCITE_TLS_CERT" "tls-cert" Text, "none"
         "PEM file of the certificate chain for clients at `PORT`. With the chain and its key, the port accepts only TLS. The server reloads both files when they change.";
     TLS_KEY "STARCITE_TLS_KEY" "tls-key" Text, "none"
@@ -186,10 +188,12 @@ settings! {
     ENABLE_TELEMETRY "STARCITE_ENABLE_TELEMETRY" "enable-telemetry" Boolean, "`true`"
         "Whether metrics are collected and shown.";
     AUTH_MODE "STARCITE_AUTH_MODE" "auth-mode" Word(&["none", "jwt"]), "jwt"
-        "`jwt` requires a token from your issuer; `none` gives full access to every client that reaches the port.";
-    AUTH_JWT_ISSUER "STARCITE_AUTH_JWT_ISSUER" "auth-jwt-issuer" Text, "required in `jwt` mode"
+        "`jwt` requires a token from your issuer or from the cluster; `none` gives full access to every client that reaches the port.";
+    AUTH_BACKEND_TOKENS "STARCITE_AUTH_BACKEND_TOKENS" "" Boolean, "`false`"
+        "Whether the node issues and accepts the tokens of `starcite token`. With them, `jwt` mode needs no issuer.";
+    AUTH_JWT_ISSUER "STARCITE_AUTH_JWT_ISSUER" "auth-jwt-issuer" Text, "required for an issuer"
         "Required value of a token's `iss` claim.";
-    AUTH_JWT_AUDIENCE "STARCITE_AUTH_JWT_AUDIENCE" "auth-jwt-audience" Text, "required in `jwt` mode"
+    AUTH_JWT_AUDIENCE "STARCITE_AUTH_JWT_AUDIENCE" "auth-jwt-audience" Text, "required for an issuer"
         "Value that a token's `aud` claim must equal or contain.";
     AUTH_JWT_AUDIENCE_CLAIM "STARCITE_AUTH_JWT_AUDIENCE_CLAIM" "" Text, "`aud`"
         "Claim of a token that is compared with `STARCITE_AUTH_JWT_AUDIENCE`. Here and below, `realm_access.roles` means `roles` within `realm_access`.";
@@ -209,7 +213,7 @@ settings! {
         "The scopes of all tokens, where no claim names any, as in `session:read,session:append`.";
     AUTH_JWT_SESSION_CLAIM "STARCITE_AUTH_JWT_SESSION_CLAIM" "" Text, "`session_id`"
         "Claim that names the one session a token reaches; `none` if no claim does.";
-    AUTH_JWKS_URL "STARCITE_AUTH_JWKS_URL" "auth-jwks-url" Text, "required in `jwt` mode"
+    AUTH_JWKS_URL "STARCITE_AUTH_JWKS_URL" "auth-jwks-url" Text, "required for an issuer"
         "URL of the public keys of the issuer that signs tokens, a JSON Web Key Set.";
     AUTH_JWT_LEEWAY_SECONDS "STARCITE_AUTH_JWT_LEEWAY_SECONDS" "" IntegerOrZero, "`1`"
         "Tolerated skew of the issuer's clock, in seconds.";
@@ -246,7 +250,7 @@ settings! {
     WRITE_REPLICATION_FACTOR "STARCITE_WRITE_REPLICATION_FACTOR" "write-replication-factor" Integer, "3; 1 for a single node"
         "Nodes that hold each event; at most the number of data nodes.";
     SECRET_KEY_BASE "SECRET_KEY_BASE" "" Secret, "required with more than one node"
-        "The cluster's secret, at least 16 bytes, with which nodes authenticate each other. A secret of 32 bytes or more also signs the tokens of `POST /v1/auth/issue`.";
+        "The cluster's secret, at least 16 bytes, with which nodes authenticate each other. A secret of 32 bytes or more also signs the tokens of `starcite token` and `POST /v1/auth/issue`.";
     PEER_TLS_CERT "STARCITE_PEER_TLS_CERT" "peer-tls-cert" Text, "none"
         "PEM file of the certificate chain that this node presents to other nodes. With the chain, its key and the authorities, nodes use TLS with each other. Either all nodes use TLS, or none.";
     PEER_TLS_KEY "STARCITE_PEER_TLS_KEY" "peer-tls-key" Text, "none"

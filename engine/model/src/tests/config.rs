@@ -173,9 +173,9 @@ fn integers() {
     for text in
         ["", " ", "0", "-1", "4000x", "4 000", "4_000", "0x10", "1.0", "99999999999999999999"]
     {
-        refuses(&[("PORT", text)], &format!("invalid integer for PORT: {text:?}"));
+        refuses(&[("PORT", text)], &format!("invalid integer for PORT: {text:?} (1 or more)"));
     }
-    refuses(&[("PORT", "a\"b")], "invalid integer for PORT: \"a\\\"b\"");
+    refuses(&[("PORT", "a\"b")], "invalid integer for PORT: \"a\\\"b\" (1 or more)");
     refuses(&[("PORT", "65536")], "PORT must be at most 65535, not 65536");
     refuses(
         &[("STARCITE_NUM_GROUPS", "65537")],
@@ -204,7 +204,7 @@ fn every_variable_holds_its_form() {
             config::Kind::Word(_) | config::Kind::Text | config::Kind::Secret => continue,
         };
         for text in bad {
-            refuses(&[(name, text)], &format!("invalid {kind} for {name}: {text:?}"));
+            refuses_with(&[(name, text)], &[&format!("invalid {kind} for {name}: {text:?} (")]);
         }
         for text in good {
             reads(&[(name, text)]);
@@ -242,7 +242,8 @@ fn sizes() {
     let bad =
         ["", "0", "0GB", "GB", "1 GB", "1.5GB", "-1GB", "1P", "1GBs", "16777216T", "1_0", "+1"];
     for text in bad {
-        let problem = format!("invalid size for STARCITE_EVENT_STORE_MAX_SIZE: {text:?}");
+        let rule = "a positive integer with B, KB, MB, GB or TB";
+        let problem = format!("invalid size for STARCITE_EVENT_STORE_MAX_SIZE: {text:?} ({rule})");
         refuses(&[("STARCITE_EVENT_STORE_MAX_SIZE", text)], &problem);
     }
 }
@@ -325,6 +326,28 @@ fn words() {
 }
 
 #[test]
+fn backend_tokens_need_a_secret_and_no_issuer() {
+    let (on, unset) = (("STARCITE_AUTH_BACKEND_TOKENS", "true"), ("STARCITE_AUTH_MODE", ""));
+    let secret = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");
+    for key in ["", "key"] {
+        let config = reads(&[on, unset, secret, ("FASTPACA_API_KEY", key)]);
+        assert_eq!(config.auth, AuthMode::OwnTokens { leeway_seconds: 1 });
+    }
+    refuses_with(&[on, secret], &[on.0, "STARCITE_AUTH_MODE=jwt"]);
+    refuses_with(&[on, unset, (secret.0, "short")], &[on.0, secret.0]);
+    refuses_with(&[on, unset, secret, ("STARCITE_AUTH_JWT_ISSUER", "i")], &["JWKS_URL"]);
+}
+
+#[test]
+fn the_operators_port_may_have_its_own_address() {
+    let bind = ("STARCITE_OPS_BIND", "127.0.0.1");
+    let config = reads(&[bind, ("STARCITE_OPS_PORT", "4001")]);
+    assert_eq!(config.ops_listen, "127.0.0.1:4001".parse().ok());
+    assert!(config.listen.ip().is_unspecified());
+    refuses(&[bind], "STARCITE_OPS_BIND needs STARCITE_OPS_PORT");
+}
+
+#[test]
 fn authentication_must_be_switched_off_in_words() {
     let name = "STARCITE_AUTH_MODE";
     for text in ["none", "None", " none "] {
@@ -392,7 +415,10 @@ fn ports() {
         &[("STARCITE_OPS_PORT", "70000")],
         "STARCITE_OPS_PORT must be at most 65535, not 70000",
     );
-    refuses(&[("STARCITE_BIND", "here")], "invalid address for STARCITE_BIND: \"here\"");
+    refuses(
+        &[("STARCITE_BIND", "here")],
+        "invalid address for STARCITE_BIND: \"here\" (an IPv4 or IPv6 address)",
+    );
     assert_eq!(reads(&[("STARCITE_BIND", "")]).listen.to_string(), "0.0.0.0:4000");
 }
 

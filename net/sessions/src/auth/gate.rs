@@ -19,6 +19,7 @@ use node::NodeStatus;
 use serde_json::Value;
 
 use super::Caller;
+use super::backend::{self, BackendTokens};
 use super::callers::{Account, Callers, CoreCallers};
 use super::claims::{Claims, Flaw};
 use super::head::Head;
@@ -42,11 +43,18 @@ pub struct Auth {
 
 #[derive(Clone)]
 struct Tokens {
+    issuer: Option<Issuer>,
+    backends: Option<Arc<BackendTokens>>,
+    leeway_seconds: u64,
+}
+
+#[derive(Clone)]
+struct Issuer {
     settings: Arc<JwtSettings>,
     keys: Arc<KeySet>,
 }
 
-impl Tokens {
+impl Issuer {
     fn reach(&self) -> Reach {
         self.settings.claims.reach.unwrap_or(Reach::Tenant)
     }
@@ -70,14 +78,19 @@ impl Auth {
         rates: RateSettings,
         data_dir: &Path,
     ) -> io::Result<Auth> {
+        let backends = BackendTokens::new(mode, own_tokens).map(Arc::new);
         let tokens = match mode {
             AuthMode::None => None,
+            AuthMode::OwnTokens { leeway_seconds } => {
+                Some(Tokens { issuer: None, backends, leeway_seconds: *leeway_seconds })
+            }
             AuthMode::Jwt(settings) => {
                 let keys = KeySet::start(settings, data_dir)?;
-                Some(Tokens { settings: Arc::new((**settings).clone()), keys })
+                let issuer = Some(Issuer { settings: Arc::new((**settings).clone()), keys });
+                Some(Tokens { issuer, backends, leeway_seconds: settings.leeway_seconds })
             }
         };
-        let signer = own_tokens.map(|own| Arc::new(Signer::new(own, mode.name())));
+        let signer = own_tokens.map(|own| Arc::new(Signer::new(own, mode)));
         Ok(Auth { tokens, signer, callers: Arc::new(Callers::new(rates)) })
     }
 
@@ -88,8 +101,12 @@ impl Auth {
 
     /// Warnings for operators about the issuer's keys and the reach of its tokens.
     pub fn notices(&self) -> Notices {
-        let Some(Tokens { settings, keys }) = &self.tokens else { return Notices::default() };
+        let Some(Issuer { settings, keys }) = self.issuer() else { return Notices::default() };
         keys.notices().with_advice(settings.claims.reach_warning())
+    }
+
+    fn issuer(&self) -> Option<&Issuer> {
+        self.tokens.as_ref()?.issuer.as_ref()
     }
 }
 
@@ -116,8 +133,9 @@ struct Known {
 }
 
 impl Known {
-    fn is_valid(&self, keys: &KeySet, now: u64) -> bool {
-        now <= self.last && self.revision.is_none_or(|revision| keys.revision() == Some(revision))
+    fn is_valid(&self, tokens: &Tokens, now: u64) -> bool {
+        let current = || tokens.issuer.as_ref()?.keys.revision();
+        now <= self.last && self.revision.is_none_or(|revision| current() == Some(revision))
     }
 }
 
@@ -127,11 +145,11 @@ struct LastToken(RefCell<Option<(Box<[u8]>, Known)>>);
 
 impl LastToken {
     /// The caller, if a request has the same header and the token is still valid.
-    fn caller(&self, head: &Head<'_>, keys: &KeySet) -> Option<Rc<Caller>> {
+    fn caller(&self, head: &Head<'_>, tokens: &Tokens) -> Option<Rc<Caller>> {
         let last = self.0.borrow();
         let (header, known) = last.as_ref()?;
         // The users of a proxy share its connections, so the time must not reveal a common prefix.
-        (constant_time_eq(header, head.authorization()?) && known.is_valid(keys, seconds()))
+        (constant_time_eq(header, head.authorization()?) && known.is_valid(tokens, seconds()))
             .then(|| Rc::clone(&known.caller))
     }
 }
@@ -156,14 +174,15 @@ impl Gate {
     /// Whether a subscription may go on that this principal created. Earlier versions let an
     /// issuer's users and agents create them, and a subscription sees its whole tenant.
     pub fn allows_subscription_of(&self, creator: &Principal) -> bool {
-        let is_fenced = self.auth.tokens.as_ref().is_some_and(|it| it.reach() == Reach::Own);
+        let is_fenced =
+            self.takes_tokens() && self.auth.issuer().is_none_or(|it| it.reach() == Reach::Own);
         !is_fenced || *creator.kind == *"service"
     }
 
     /// Makes the node's readiness wait until the issuer's keys have been there once: before that,
     /// no token can be verified.
     pub fn report_keys(&self, status: &NodeStatus) {
-        if let Some(Tokens { keys, .. }) = &self.auth.tokens {
+        if let Some(Issuer { keys, .. }) = self.auth.issuer() {
             status.set_keyed(keys.has_had_keys());
         }
     }
@@ -190,13 +209,13 @@ impl Gate {
     ) -> Result<Rc<Caller>, Problem> {
         let caller = match &self.auth.tokens {
             None => Rc::clone(&self.anonymous),
-            Some(Tokens { keys, .. }) => {
+            Some(tokens) => {
                 let last: &LastToken = connection.memory();
-                if let Some(caller) = last.caller(&head, keys) {
+                if let Some(caller) = last.caller(&head, tokens) {
                     caller
                 } else {
                     // Boxed, so that other requests keep no room for it.
-                    let known = Box::pin(self.find(&head, keys)).await?;
+                    let known = Box::pin(self.find(&head, tokens)).await?;
                     last.0.replace(head.authorization().map(|it| (it.into(), known.clone())));
                     known.caller
                 }
@@ -206,12 +225,12 @@ impl Gate {
     }
 
     /// Finds a request's token in the core's cache, or verifies it.
-    async fn find(&self, head: &Head<'_>, keys: &KeySet) -> Result<Known, Problem> {
+    async fn find(&self, head: &Head<'_>, tokens: &Tokens) -> Result<Known, Problem> {
         let token = head.token()?.ok_or(Challenge::Missing)?;
         let hash = *blake3::hash(token.as_bytes()).as_bytes();
         let now = seconds();
         let known = self.known.borrow_mut().get(&hash);
-        if let Some(known) = known.filter(|known| known.is_valid(keys, now)) {
+        if let Some(known) = known.filter(|known| known.is_valid(tokens, now)) {
             return Ok(known);
         }
         self.refusals.check(&hash, b"")?;
@@ -235,15 +254,23 @@ impl Gate {
     async fn verify(&self, token: &str, hash: Digest, now: u64) -> Result<Known, Problem> {
         let invalid = |flaw: Flaw| Problem::from(Challenge::Invalid(flaw));
         let tokens = self.auth.tokens.as_ref().expect("a token was asked for");
-        let Tokens { settings, keys } = tokens;
-        let leeway = settings.leeway_seconds;
+        let leeway = tokens.leeway_seconds;
         let (mut caller, revision, expires_at) = if Signer::is_own(token) {
             let signer = self.auth.signer.as_ref();
             let signer = signer.ok_or("This server takes no tokens of its own");
             let grant = signer.and_then(|signer| signer.read(token, now, leeway));
             let grant = grant.map_err(|flaw| invalid(flaw.into()))?;
             (Caller::granted(&grant, hash, &self.refusals), None, grant.exp)
+        } else if token.starts_with(backend::PREFIX) {
+            let backends = self.backend_tokens().ok_or(BackendTokens::DISABLED);
+            let claims = backends.and_then(|backends| backends.read(token, now, leeway));
+            let claims = claims.map_err(|flaw| invalid(flaw.into()))?;
+            let expires_at = claims.expires_at;
+            (Caller::backend(claims, hash, &self.refusals), None, expires_at)
         } else {
+            let Some(issuer @ Issuer { settings, keys }) = &tokens.issuer else {
+                return Err(invalid("This cluster accepts only tokens that it has signed".into()));
+            };
             let Jwt { kid, algorithm, signed, signature, claims } =
                 Jwt::parse(token).map_err(invalid)?;
             let found = keys.find(&kid, algorithm).await;
@@ -264,10 +291,15 @@ impl Gate {
                 Lack::Unavailable(why) => Problem::because(Code::IssuerUnavailable, why),
             })?;
             let expires_at = claims.expires_at;
-            (Caller::of(claims, tokens.reach(), hash, &self.refusals), Some(revision), expires_at)
+            (Caller::of(claims, issuer.reach(), hash, &self.refusals), Some(revision), expires_at)
         };
         caller.bound(&self.callers);
         Ok(Known { caller: Rc::new(caller), revision, last: expires_at.saturating_add(leeway) })
+    }
+
+    /// `None` unless the settings enable backend tokens.
+    pub fn backend_tokens(&self) -> Option<&BackendTokens> {
+        self.auth.tokens.as_ref()?.backends.as_deref()
     }
 
     /// Issues a token for a user or an agent.

@@ -1,34 +1,26 @@
 //! Tokens that this server signs itself. A service requests one for each user or agent of its
 //! tenant. Clients treat them as opaque. A token contains its permissions, and is valid on every
 //! node that knows the cluster's secret.
-//!
-//! ```text
-//!  scp1. | base64 of the claims as JSON | . | base64 of their HMAC-SHA-256
-//! ```
 
 use std::fmt;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Problem;
 use model::claims::Scope;
 use model::command::Principal;
-use model::config::TokenSettings;
+use model::config::{AuthMode, TokenSettings};
 use model::error::Code;
 use model::fence::{Creators, Fence};
 use model::ids::SessionId;
 use model::intent::is_private;
 use model::limits::{PRINCIPAL_TOKEN_BYTES_MAX, PRINCIPAL_TOKEN_LIST_MAX};
-use ring::{hkdf, hmac};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::Caller;
+use super::seal::Seal;
 
 /// The prefix of every such token.
 const PREFIX: &str = "scp1.";
-/// Separates this key from others that are derived from the same secret.
-const PURPOSE: &[u8] = b"starcite principal tokens 1";
 
 /// The contents of a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +38,7 @@ pub(super) struct Grant {
 
 /// Signs and verifies these tokens.
 pub(super) struct Signer {
-    key: hmac::Key,
+    seal: Seal,
     settings: TokenSettings,
 }
 
@@ -57,15 +49,8 @@ impl fmt::Debug for Signer {
 }
 
 impl Signer {
-    /// Derives a key for this purpose from the cluster's secret. Each `mode` has its own key: a
-    /// server without authentication signs tokens for every caller, and a server that takes tokens
-    /// must not accept those.
-    pub(super) fn new(settings: &TokenSettings, mode: &'static str) -> Signer {
-        let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, settings.salt.expose());
-        let secret = salt.extract(settings.secret.expose());
-        let info = [PURPOSE, mode.as_bytes()];
-        let key = secret.expand(&info, hmac::HMAC_SHA256).expect("a key is short enough");
-        Signer { key: key.into(), settings: settings.clone() }
+    pub(super) fn new(settings: &TokenSettings, mode: &AuthMode) -> Signer {
+        Signer { seal: Seal::new(PREFIX, settings, mode), settings: settings.clone() }
     }
 
     /// Whether a text has the format of these tokens.
@@ -73,25 +58,12 @@ impl Signer {
         token.starts_with(PREFIX)
     }
 
-    fn sign(&self, grant: &Grant) -> String {
-        let claims = serde_json::to_vec(grant).expect("texts and numbers can be written");
-        let signed = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(claims));
-        let tag = hmac::sign(&self.key, signed.as_bytes());
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(tag))
-    }
-
     /// Verifies a token.
     ///
     /// # Errors
     /// What is wrong with it.
     pub(super) fn read(&self, token: &str, now: u64, leeway: u64) -> Result<Grant, &'static str> {
-        const FORGED: &str = "The token was not signed by this cluster";
-        let (signed, tag) = token.rsplit_once('.').ok_or(FORGED)?;
-        let tag = URL_SAFE_NO_PAD.decode(tag).map_err(|_| FORGED)?;
-        hmac::verify(&self.key, signed.as_bytes(), &tag).map_err(|_| FORGED)?;
-        let claims = signed.strip_prefix(PREFIX).ok_or(FORGED)?;
-        let claims = URL_SAFE_NO_PAD.decode(claims).map_err(|_| FORGED)?;
-        let grant: Grant = serde_json::from_slice(&claims).map_err(|_| FORGED)?;
+        let grant: Grant = self.seal.verify(token)?;
         let oldest = now.saturating_sub(self.settings.ttl_seconds_max + leeway);
         if grant.exp.saturating_add(leeway) < now || grant.iat < oldest {
             return Err("The token has expired");
@@ -124,7 +96,7 @@ impl Signer {
             let cause = format!("giving {} needs it, or auth:issue", scope.name());
             return Err(Problem::because(Code::ForbiddenScope, cause));
         }
-        let token = self.sign(&grant);
+        let token = self.seal.sign(&grant);
         if PRINCIPAL_TOKEN_BYTES_MAX < token.len() {
             return Err(invalid(format_args!(
                 "it says too much for {PRINCIPAL_TOKEN_BYTES_MAX} bytes"

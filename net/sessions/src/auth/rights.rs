@@ -119,16 +119,18 @@ impl Caller {
                 Err(Challenge::Invalid("A token that was issued here issues no others".into())
                     .into())
             }
-            Source::Issuer if self.role != Role::Service => {
+            Source::Issuer | Source::Backend if self.role != Role::Service => {
                 because(Code::Forbidden, "only a service may have tokens issued")
             }
-            Source::Issuer if !self.only.is_empty() => {
+            Source::Issuer | Source::Backend if !self.only.is_empty() => {
                 because(Code::ForbiddenSession, "a token for one session issues no others")
             }
-            Source::Issuer if !self.has(Scope::Issue) && !self.has(Scope::Create) => {
+            Source::Issuer | Source::Backend
+                if !self.has(Scope::Issue) && !self.has(Scope::Create) =>
+            {
                 because(Code::ForbiddenScope, "issuing needs auth:issue or session:create")
             }
-            Source::Issuer => Ok(()),
+            Source::Issuer | Source::Backend => Ok(()),
         }
     }
 

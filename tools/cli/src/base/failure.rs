@@ -30,11 +30,9 @@ impl Failure {
         Failure { end, message: None }
     }
 
-    /// Handles clap's result: help, or invalid arguments.
-    pub(crate) fn arguments(error: &clap::Error) -> Result<(), Failure> {
-        // If the help cannot be printed, there is nothing else to do.
-        let _ = error.print();
-        if error.use_stderr() { Err(Failure::reported(Fatal::Configuration)) } else { Ok(()) }
+    /// Names the option that caused the failure.
+    pub(crate) fn of_option(self, option: &str) -> Failure {
+        Failure { message: self.message.map(|message| format!("--{option}: {message}")), ..self }
     }
 
     /// Logs the failure instead of printing it, for a server with structured logs.

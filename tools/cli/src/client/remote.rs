@@ -107,6 +107,7 @@ impl Server {
 
     fn unusable(&self, why: &str) -> Failure {
         Failure::new(Fatal::Configuration, format!("cannot use {}: {why}", self.url))
+            .of_option("url")
     }
 }
 

@@ -119,7 +119,13 @@ fn summary(config: &ServeConfig) -> Vec<String> {
     };
     let tls = if config.tls.is_some() { " in TLS" } else { "" };
     let who = match &config.auth {
+        AuthMode::Jwt(jwt)
+            if config.own_tokens.as_ref().is_some_and(|it| it.has_backend_tokens) =>
+        {
+            format!("with a token of {} or of `starcite token`", jwt.issuer)
+        }
         AuthMode::Jwt(jwt) => format!("with a token of {}", jwt.issuer),
+        AuthMode::OwnTokens { .. } => "with a token of `starcite token`".to_owned(),
         AuthMode::None if config.contexts.api_key.is_some() => "with the API key".to_owned(),
         AuthMode::None => {
             "no authentication: every client that reaches the port has full access".to_owned()

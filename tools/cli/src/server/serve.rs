@@ -75,10 +75,12 @@ impl Serve {
         let file = self.env_file.as_deref().map(env_file::read).transpose()?;
         let file = file.into_iter().flatten().map(|(name, value)| (name.into(), value.into()));
         let environment = self.flags.over(env::vars_os().chain(file))?;
-        if self.check {
-            return check::run(environment);
-        }
-        run(environment, Audience::Everyone, |_, _| Ok(()))
+        let outcome = if self.check {
+            check::run(environment)
+        } else {
+            run(environment, Audience::Everyone, |_, _| Ok(()))
+        };
+        outcome.map_err(|failure| self.flags.explain(failure))
     }
 }
 

@@ -1,7 +1,9 @@
 //! Who may do what: one table for all kinds of tokens, operations and APIs.
 
+mod backends;
 mod expiry;
 mod headers;
+mod owner_filter;
 mod owners;
 mod reach;
 mod texts;
@@ -16,19 +18,24 @@ use crate::harness::session::unique;
 use crate::harness::tokens::{start, with};
 
 const SECRET: (&str, &str) = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");
+const BACKENDS: (&str, &str) = ("STARCITE_AUTH_BACKEND_TOKENS", "true");
 const REACH: &str = "STARCITE_AUTH_JWT_REACH";
 /// All scopes for sessions. The last one deletes.
 const SCOPES: [&str; 4] = ["session:create", "session:read", "session:append", "session:delete"];
 
 /// What each kind of token may do with a session that the backend created. A token has all scopes
 /// for sessions, unless `delete` says no. `names` says whether it names that session. `create`
-/// creates that session, and `new` one whose id the request leaves open.
+/// creates that session, and `new` one whose id the request leaves open. `ops` signs backend
+/// tokens. `foreign` and `ops-far` sign for another tenant.
 const TABLE: &str = "
 signer  type     names  delete  reach   | use expire erase create new fork list subscribe follow issue
 issuer  service  no     yes     any     | +   +      +     +      +   +    +    +         +      +
 issuer  service  no     no      any     | +   +      -     +      +   +    +    +         +      +
 issuer  service  yes    yes     any     | +   +      +     +      +   -    +    -         -      -
 foreign service  no     yes     any     | -   -      -     +      +   -    -    +         +      -
+ops     service  no     yes     own     | +   +      +     +      +   +    +    +         +      +
+ops     service  no     no      tenant  | +   +      -     +      +   +    +    +         +      +
+ops-far service  no     yes     tenant  | -   -      -     +      +   -    -    +         +      -
 issuer  user     no     yes     tenant  | +   +      +     +      +   +    +    -         -      -
 issuer  user     no     no      tenant  | +   -      -     +      +   +    +    -         -      -
 issuer  user     no     yes     own     | -   -      -     +      +   -    -    -         -      -
@@ -94,6 +101,7 @@ fn operations(id: &str) -> Vec<(&'static str, Attempt)> {
         ("fork", send("POST", "/v1/sessions", fork)),
         ("list", Attempt::List(Request::get(&format!("/v1/sessions?metadata.id={id}")))),
         ("list", Attempt::List(Request::get("/v1/sessions?order=recent"))),
+        ("list", Attempt::List(Request::get("/v1/sessions?order=recent&owner=service:backend"))),
         (
             "issue",
             send("POST", "/v1/auth/issue", json!({"principal": user, "scopes": [SCOPES[1]]})),
@@ -145,8 +153,9 @@ struct Deployment {
 impl Deployment {
     fn start(settings: &[(&str, &str)]) -> Deployment {
         let issuer = Issuer::start();
-        let server = start(&issuer, &[&[SECRET], settings].concat());
-        let backend = issuer.token("acme", &json!({"scopes": SCOPES, "exp": now() + 3_600}));
+        let server = start(&issuer, &[&[SECRET, BACKENDS], settings].concat());
+        let claims = json!({"sub": "service:backend", "scopes": SCOPES, "exp": now() + 3_600});
+        let backend = issuer.token("acme", &claims);
         Deployment { issuer, server, backend }
     }
 
@@ -160,6 +169,13 @@ impl Deployment {
         let [signer, principal, names, delete, ..] = kind else { panic!("a row is short") };
         let scopes = if *delete == "yes" { &SCOPES[..] } else { &SCOPES[..3] };
         let named = (*names == "yes").then_some(session);
+        if signer.starts_with("ops") {
+            let tenant = if *signer == "ops" { "acme" } else { "other" };
+            let (name, scopes) = (unique("backend"), scopes.join(","));
+            let query = format!("tenant={tenant}&name={name}&scopes={scopes}&ttl_seconds=3600");
+            let issued = backends::request(&self.server, &query).expect(200);
+            return issued["token"].as_str().expect("a token").to_owned();
+        }
         if *signer != "server" {
             let claims = json!({
                 "sub": format!("{principal}:p1"), "scopes": scopes, "session_id": named,

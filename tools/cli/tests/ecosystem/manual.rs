@@ -322,9 +322,8 @@ fn an_agent_in_python_survives_its_process() {
 
 #[test]
 fn users_reach_their_own_chats() {
-    let [port, keys, backend] = [free_port(), free_port(), free_port()];
-    let reader =
-        Reader::new("guides/users.md", &[("4000", port), ("8000", keys), ("3000", backend)]);
+    let [port, backend] = [free_port(), free_port()];
+    let reader = Reader::new("guides/users.md", &[("4000", port), ("3000", backend)]);
     let binary = Path::new(env!("CARGO_BIN_EXE_starcite")).parent().expect("a folder");
     let path = std::env::var("PATH").expect("there is one");
     let mut shell = Command::new("sh");

@@ -106,7 +106,8 @@ fn a_node_finds_itself() {
     let other = [("CLUSTER_NODES", "a@h"), ("RELEASE_NODE", "b@h")];
     cluster_refuses(&other, "RELEASE_NODE is \"b@h\", which is none of a");
     for bad in ["@h", "a b", "a@", "a@h h", "a@[::1"] {
-        let text = format!("invalid node for NODE_NAME: {bad:?}");
+        let rule = "name or name@host, of letters, digits and - _ .";
+        let text = format!("invalid node for NODE_NAME: {bad:?} ({rule})");
         cluster_refuses(&[THREE, ("NODE_NAME", bad)], &text);
     }
 }
@@ -242,7 +243,7 @@ fn where_other_nodes_are_listened_for() {
     let own = ("NODE_NAME", "a");
     cluster_refuses(
         &[THREE, own, ("STARCITE_PEER_BIND", "here")],
-        "invalid address for STARCITE_PEER_BIND: \"here\"",
+        "invalid address for STARCITE_PEER_BIND: \"here\" (an IPv4 or IPv6 address)",
     );
     for (variable, port) in [("PORT", "4100"), ("STARCITE_OPS_PORT", "4100")] {
         cluster_refuses(

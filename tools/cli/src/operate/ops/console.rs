@@ -12,20 +12,19 @@ use std::time::{Duration, Instant};
 use model::command::Command;
 use model::config::Secret;
 use model::life::Life;
-use net::{ClientTls, MarkedLife, MarkedRange, Position, PositionQuery};
+use net::{BackendRequest, ClientTls, MarkedLife, MarkedRange, Position, PositionQuery};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::Agent;
 
 use crate::base::failure::Failure;
-use crate::base::tls;
+use crate::base::{secret, tls};
 use crate::client::remote::escape;
 
 const TOKEN_FILE: &str = "ops-token";
 const ADDRESS_FILE: &str = "ops-address";
 const CERTIFICATE_FILE: &str = "ops-certificate";
 const TOKEN_HEADER: &str = "x-starcite-ops-token";
-const TOKEN_BYTES: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest response is the list of an archive's deletion marks.
 const RESPONSE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
@@ -49,10 +48,7 @@ pub(crate) enum Imported {
 /// # Errors
 /// If no random numbers are available, or the token cannot be written.
 pub(crate) fn write_token(data_dir: &Path) -> Result<Secret, Failure> {
-    let mut random = [0; TOKEN_BYTES];
-    getrandom::fill(&mut random)
-        .map_err(|error| Failure::failed(format!("no random number: {error}")))?;
-    let token: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+    let token = secret::generate()?;
     leave(data_dir, TOKEN_FILE, &token)?;
     Ok(Secret::new(token.into_bytes()))
 }
@@ -216,6 +212,15 @@ impl Console {
             let Some(next) = step["cursor"].as_str() else { return Ok(moved) };
             cursor = format!("&cursor={}", escape(next));
         }
+    }
+
+    /// Has the node issue a backend token. The node may still be starting.
+    pub(crate) fn backend_token(&self, request: BackendRequest<'_>) -> Result<Value, Trouble> {
+        let BackendRequest { tenant, name, scopes, ttl_seconds } = request;
+        let [tenant, name, scopes] = [tenant, name, scopes].map(escape);
+        let query =
+            format!("tenant={tenant}&name={name}&scopes={scopes}&ttl_seconds={ttl_seconds}");
+        patiently(|| self.ask("POST", &format!("/ops/tokens?{query}")))
     }
 
     /// The number of groups. A doubling counts once all groups have divided.

@@ -11,12 +11,12 @@ use model::error::Fatal;
 use super::Audience;
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::settings::DEV_DATA_DIR;
+use crate::settings::{DEV_DATA_DIR, ServeFlags};
 
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
     /// The port to serve at [env: PORT] [default: 4000]
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// The address to listen at. A container needs 0.0.0.0, which gives full access to every client
     /// that reaches the port.
@@ -62,7 +62,8 @@ impl Dev {
         .into();
         environment.extend(port.map(|port| (config::PORT.name.to_owned(), port)));
         environment.extend(io.map(|io| (config::IO.name.to_owned(), io)));
-        super::run(environment, Audience::ThisMachine, when_up)
+        let flags = ServeFlags([(config::LOG_LEVEL.name.into(), self.log_level.clone())].into());
+        super::run(environment, Audience::ThisMachine, when_up).map_err(|it| flags.explain(it))
     }
 
     /// The server's URL for programs on this machine.

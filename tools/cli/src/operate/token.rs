@@ -1,0 +1,75 @@
+//! `starcite token`: issues a backend token, with the operator's token or with the secret.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use model::claims::Scope;
+use model::config;
+use model::error::Fatal;
+use model::ids::Micros;
+use model::limits::BACKEND_TOKEN_SECONDS_MAX;
+use net::{BackendRequest, BackendTokens};
+use serde_json::Value;
+
+use crate::base::failure::Failure;
+use crate::base::output;
+use crate::operate::ops::LocalServer;
+use crate::settings::{self, ServeFlags, env_file};
+
+#[derive(Debug, Args)]
+pub(crate) struct Token {
+    /// The tenant whose sessions the token reaches.
+    #[arg(long, value_parser = BackendTokens::name)]
+    tenant: String,
+    /// The backend's name. The token acts as `service:NAME`, and is revoked by that name.
+    #[arg(long, value_parser = BackendTokens::name)]
+    name: String,
+    /// What the token allows, separated by commas; everything if omitted.
+    #[arg(long, value_delimiter = ',', value_parser = Scope::ALL.map(Scope::name),
+          default_values = Scope::ALL.map(Scope::name), hide_default_value = true)]
+    scopes: Vec<String>,
+    /// The token's lifetime, such as `12h` or `1year`.
+    #[arg(long, default_value = "90days", value_name = "DURATION", value_parser = seconds)]
+    expires_in: u64,
+    /// Sign with the secret in this file of a node's settings. No server needs to run, and none
+    /// logs the token.
+    #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
+    env_file: Option<PathBuf>,
+    #[command(flatten)]
+    server: LocalServer,
+}
+
+impl Token {
+    /// Prints the token alone on standard output.
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let (tenant, name, scopes) = (&self.tenant, &self.name, &self.scopes.join(","));
+        let request = BackendRequest { tenant, name, scopes, ttl_seconds: self.expires_in };
+        let issued = match &self.env_file {
+            Some(file) => sign(file, request)?,
+            None => self.server.console()?.backend_token(request)?,
+        };
+        let parts = issued["token"].as_str().zip(issued["expires_at"].as_u64());
+        let (token, end) = parts.ok_or_else(|| Failure::failed("the server sent no token"))?;
+        let end = Micros(end.saturating_mul(1_000_000));
+        output::note(&format!("the token of service:{name} in tenant {tenant} expires at {end}"));
+        output::line(token)
+    }
+}
+
+/// Reads the settings as `serve --env-file` does, so that both derive the same key.
+fn sign(file: &Path, request: BackendRequest<'_>) -> Result<Value, Failure> {
+    let mut environment = ServeFlags::default().over_process()?;
+    environment.extend(env_file::read(file)?);
+    settings::translate(&mut environment)?;
+    let (mode, settings) = config::tokens(&environment)?;
+    let tokens = BackendTokens::new(&mode, settings.as_ref());
+    let tokens = tokens.ok_or_else(|| format!("{}: {}", file.display(), BackendTokens::DISABLED));
+    let issued = tokens.and_then(|tokens| tokens.issue(request));
+    issued.map_err(|why| Failure::new(Fatal::Configuration, why))
+}
+
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let seconds = humantime::parse_duration(text).ok().map(|duration| duration.as_secs());
+    let seconds = seconds.filter(|seconds| (1..=BACKEND_TOKEN_SECONDS_MAX).contains(seconds));
+    seconds.ok_or("it must be a duration from 1s to 10years, such as 12h or 90days")
+}

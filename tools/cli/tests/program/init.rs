@@ -1,0 +1,139 @@
+//! `starcite init`, and the page that leads from it to a first append.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use crate::harness::directory::Directory;
+use crate::harness::server::{free_port, starcite};
+use crate::harness::wait::until;
+
+const PAGE: &str = include_str!("../../../../docs/start/production.md");
+const BINARY: &str = env!("CARGO_BIN_EXE_starcite");
+
+#[track_caller]
+fn succeeds(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn shell(directory: &Path, script: &str) -> Command {
+    let programs = Path::new(BINARY).parent().unwrap().display();
+    let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).current_dir(directory).env_clear().env("PATH", path);
+    shell.env("STARCITE_DATA_DIR", "data").stdin(Stdio::null());
+    shell
+}
+
+/// A machine of the page: a directory with its own `etc/starcite`, and its own ports.
+struct Machine {
+    root: PathBuf,
+    port: u16,
+    server: Child,
+}
+
+impl Machine {
+    /// Runs the page's commands for a node. The unit's own command stands in for systemd.
+    fn start(site: &Path, name: &str, commands: &str) -> Machine {
+        let root = site.join(name);
+        fs::create_dir_all(root.join("etc/starcite")).unwrap();
+        let install = commands.strip_suffix("systemctl enable --now starcite").unwrap();
+        let install = install.replace("-o starcite ", "").replace("/etc/", "etc/");
+        succeeds(&mut shell(&root, &install.replace(" a/", &format!(" ../cluster/{name}/"))));
+        succeeds(&mut shell(&root, "sed -i s,=/etc/,=etc/, etc/starcite/starcite.env"));
+        let (port, ops_port) = (free_port(), free_port());
+        let serve = format!(
+            "exec starcite serve --env-file etc/starcite/starcite.env --bind 127.0.0.1 \
+             --port {port} --ops-port {ops_port} --cores 1 --log-level error --audit off"
+        );
+        let server = shell(&root, &serve).spawn().unwrap();
+        Machine { root, port, server }
+    }
+
+    fn shell(&self, commands: &str) -> Command {
+        let commands = commands.replace(":4000", &format!(":{}", self.port));
+        shell(&self.root, &commands.replace("/etc/", "etc/"))
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        let _ = self.server.kill();
+        let _ = self.server.wait();
+    }
+}
+
+fn follow_the_page(names: &[&str]) {
+    let blocks = PAGE.split("```sh\n").skip(1).map(|it| it.split_once("\n```").unwrap().0);
+    let [init, start, append] = blocks.collect::<Vec<_>>()[..] else { panic!("three blocks") };
+    assert!([init, start, append].join("\n").replace("\\\n", "").lines().count() <= 5);
+    let site = Directory::for_server();
+    let nodes: Vec<_> = names.iter().map(|it| format!("{it}@127.0.0.1:{}", free_port())).collect();
+    let init = format!("{}--nodes {}", init.split_once("--nodes ").unwrap().0, nodes.join(","));
+    let printed = succeeds(&mut shell(site.path(), &init));
+    assert!(start.lines().chain(append.lines()).all(|line| printed.contains(line)), "{printed}");
+
+    let machines: Vec<_> = names.iter().map(|it| Machine::start(site.path(), it, start)).collect();
+    for machine in &machines {
+        let mut wait = machine.shell("starcite ops wait-ready");
+        until("the node is ready", || wait.output().unwrap().status.success());
+    }
+    for (machine, count) in machines.iter().zip(1..) {
+        let script = format!("{append}\nstarcite tail first --no-follow");
+        let events = succeeds(&mut machine.shell(&script));
+        let is_hello = |line: &&str| line.contains("Hello") && line.contains("service:backend");
+        assert_eq!(events.lines().filter(is_hello).count(), count, "{events}");
+    }
+    let anonymous =
+        machines[0].shell(&append.replace("STARCITE_TOKEN", "UNUSED")).output().unwrap();
+    assert!(String::from_utf8_lossy(&anonymous.stderr).contains("401"), "{anonymous:?}");
+}
+
+#[test]
+fn the_page_leads_to_an_append_on_three_nodes() {
+    follow_the_page(&["a", "b", "c"]);
+}
+
+#[test]
+fn the_page_leads_to_an_append_on_one_node() {
+    follow_the_page(&["a"]);
+}
+
+#[test]
+fn the_files_are_private_and_never_overwritten() {
+    let site = Directory::for_server();
+    let keys = "STARCITE_S3_ACCESS_KEY_ID=id\nSTARCITE_S3_SECRET_ACCESS_KEY='a \"$b\\'\n";
+    fs::write(site.path().join("keys.env"), keys).unwrap();
+    let words = "init out --nodes a@a.test,b@b.test,c@[::1] --cores 64 --archive s3://bucket/chats \
+                 --env-file keys.env";
+    let mut init = starcite();
+    let printed = succeeds(init.args(words.split(' ')).current_dir(site.path()));
+    let out = site.path().join("out");
+    let read = |name: &str| fs::read_to_string(out.join(name)).unwrap();
+    let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    let (settings, key) = (read("b/starcite.env"), read("ca.key"));
+    assert_eq!([mode(&out), mode(&out.join("ca.key"))], [0o700, 0o600]);
+    for file in ["a", "b", "c"].iter().flat_map(|node| out.join(node).read_dir().unwrap()) {
+        let path = file.unwrap().path();
+        assert!(mode(&path) == 0o600 && !fs::read_to_string(&path).unwrap().contains(&key));
+    }
+    for line in [
+        "NODE_NAME=b",
+        "STARCITE_BIND=::",
+        "STARCITE_OPS_BIND=127.0.0.1",
+        "STARCITE_NUM_GROUPS=2048",
+        "STARCITE_ARCHIVE_LAYOUT=packed",
+        "STARCITE_S3_PREFIX=chats",
+        r#"STARCITE_S3_SECRET_ACCESS_KEY="a \"\$b\\""#,
+    ] {
+        assert!(settings.lines().any(|it| it == line), "{line}: {settings}");
+    }
+    let secret = settings.lines().find_map(|line| line.strip_prefix("SECRET_KEY_BASE=")).unwrap();
+    assert!(secret.len() == 64 && !printed.contains(secret));
+
+    assert_eq!(init.output().unwrap().status.code(), Some(1));
+    assert_eq!((read("b/starcite.env"), read("ca.key")), (settings, key));
+}
