@@ -1,6 +1,7 @@
 //! Runs the copier of a packed archive. One core does that for the whole node, so that the node
 //! writes one pack a flush interval.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join;
@@ -26,13 +27,16 @@ const OBJECTS_PAUSE_MAX: Duration = Duration::from_secs(5);
 struct Packing<'a, N> {
     node: &'a N,
     archive: ArchiveId,
+    /// Whether one of the two loops has ended. The other may have missed a short loss of the
+    /// archive during its work, and must end too, since they only restart together.
+    has_ended: Cell<bool>,
 }
 
 /// Copies to each packed archive that this cluster owns, until the server stops.
 pub(super) async fn run(node: &impl Node, pace: Pace) {
     while !node.is_stopping() {
         if let Some(archive) = packed_archive(node) {
-            let ends = Packing { node, archive };
+            let ends = Packing { node, archive, has_ended: Cell::new(false) };
             let copier = Copier::new(pace);
             let packs = ends.repeat(pace.interval, async || {
                 copier.write_packs(&ends).await;
@@ -58,7 +62,10 @@ impl<N: Node> Packing<'_, N> {
     /// work returns true.
     async fn repeat(&self, interval: Duration, work: impl AsyncFn() -> bool) {
         let mut next = self.node.now();
-        while !self.node.is_stopping() && packed_archive(self.node) == Some(self.archive) {
+        while !self.has_ended.get()
+            && !self.node.is_stopping()
+            && packed_archive(self.node) == Some(self.archive)
+        {
             let now = self.node.now();
             if now < next {
                 self.node.sleep(STOP_POLL.min(next - now)).await;
@@ -66,6 +73,7 @@ impl<N: Node> Packing<'_, N> {
                 next = now + interval;
             }
         }
+        self.has_ended.set(true);
     }
 }
 
