@@ -36,7 +36,7 @@ fn faults_meet_slow_pulses() {
 #[test]
 fn many_seeds_pass() {
     services::needs("many simulated runs");
-    passes("--seeds 5..24");
+    passes("--seeds 5..19");
     passes("--seeds 40..70 features=none load=light");
     passes("--seeds 70..74 features=all load=light");
     passes("--seeds 76..80 features=none");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use histories::dice::noise;
 use histories::stored_text;
 use model::command::Command;
 use model::ids::{GroupId, Seq};
@@ -157,4 +158,26 @@ fn an_uncommitted_entry_delays_no_erasure() {
     let status = net.shard(own).status(GroupId(0));
     assert!(status.applied < status.last);
     assert!(!net.disk(own).has_text("<first life>"));
+}
+
+#[test]
+fn events_that_a_slow_disk_writes_during_the_pass_are_erased() {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(2_000);
+    net.call(&create("s"));
+    // The followers are a quorum, so the leader applies what its own disk lacks.
+    let slow = net.leaders()[&0];
+    net.disk(slow).hold_log = true;
+    // These need segments that do not exist when the pass begins.
+    for number in 0..6 {
+        net.append("s", &format!("<deleted>{}", noise(number, 30_000)));
+    }
+    net.call(&delete("s"));
+    net.pass(100);
+    assert_eq!(net.gauges(slow).deletions_pending, 1);
+    net.disk(slow).hold_log = false;
+    net.disk(slow).release();
+    net.pass(3_000);
+    assert_eq!(net.gauges(slow).deletions_pending, 0);
+    assert!(!net.disk(slow).has_text("<deleted>"));
 }
