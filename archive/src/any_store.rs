@@ -20,6 +20,7 @@ use objects::packed::packs::PackWatch;
 use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
+use objects::store::evidence::{Counted, Counter, Holding};
 use objects::store::{Identity, Listed, Store, Stored, Trouble};
 
 use crate::directory::Directory;
@@ -182,5 +183,8 @@ impl Store for AnyStore {
         browse(session: &SessionId, first: Seq, last: Seq) -> Vec<Line>;
         sessions(after: Option<&str>) -> Listed;
         bounds(session: &SessionId) -> Option<(Seq, Seq)>;
+        holding(life: &NumberedLife) -> Holding;
+        counter(node: &str) -> Option<Counted>;
+        replace_counter(node: &str, found: u64, new: &Counter) -> bool;
     }
 }

@@ -20,7 +20,7 @@ pub use archiver::Archiver;
 pub use browse::{Attachment, Attachments, Browser, Packed, Refused, Repacked, Sessions};
 pub use clock::SystemClock;
 pub use objects::archiver::{
-    Clock, Done, Job, JobOutcome, Node, Rejected, Status, StatusBoard, tasks,
+    Clock, Done, Job, JobOutcome, Node, Rejected, Status, StatusBoard, reconcile, tasks,
 };
 pub use objects::context::{ContextDocument, StateDocument};
 pub use objects::deletion::DeletionMark;

@@ -11,6 +11,7 @@ mod batches;
 pub(crate) mod columns;
 mod deletions;
 mod events;
+mod evidence;
 mod pool;
 mod redactions;
 mod schema;
@@ -35,6 +36,7 @@ use objects::ownership::OwnerNote;
 use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
+use objects::store::evidence::{Counted, Counter, Holding};
 use objects::store::{Identity, Layout, Listed, Store, Stored, Trouble};
 use pool::Pool;
 use schema::Schema;
@@ -118,8 +120,9 @@ impl Store for Postgres {
         let mut schema = Schema::read(&self.pool).await?;
         let found = if schema.has_id { schema::id(&self.pool).await } else { Ok(None) };
         let is_known = |id| known.is_some_and(|known| known.id == id);
+        let is_current = schema.is_complete() && schema.has_counters;
         let id = match found {
-            Ok(Some(id)) if !self.migrate || (is_known(id) && schema.is_complete()) => id,
+            Ok(Some(id)) if !self.migrate || (is_known(id) && is_current) => id,
             Ok(_) | Err(Trouble::Lasting(_) | Trouble::Vanished(_)) if self.migrate => {
                 let id = schema::make(&self.pool).await?;
                 schema = Schema::read(&self.pool).await?;
@@ -336,5 +339,22 @@ impl Store for Postgres {
 
     async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble> {
         self.select_bounds(&key(session)).await
+    }
+
+    async fn holding(&self, life: &NumberedLife) -> Result<Holding, Trouble> {
+        self.select_holding(life).await
+    }
+
+    async fn counter(&self, node: &str) -> Result<Option<Counted>, Trouble> {
+        self.select_counter(node).await
+    }
+
+    async fn replace_counter(
+        &self,
+        node: &str,
+        found: u64,
+        new: &Counter,
+    ) -> Result<bool, Trouble> {
+        self.update_counter(node, found, new).await
     }
 }

@@ -19,6 +19,7 @@ mod members;
 mod overview;
 pub(crate) mod pages;
 mod problems;
+mod reconciliation;
 pub(crate) mod routes;
 mod session_store;
 mod start;
@@ -57,6 +58,7 @@ pub(crate) use members::shares;
 pub(crate) use overview::{overview, reason, report, says_ready};
 #[cfg(test)]
 pub(crate) use problems::judge;
+pub use reconciliation::Reconciliation;
 pub(crate) use start::{start, starting_overview};
 pub(crate) use upgrade::record_upgrade;
 pub(crate) use zone::record_zone;
@@ -130,6 +132,7 @@ pub struct Operator {
     bounds: Bounds,
     other_archive: OtherArchive,
     pub(crate) core_threads: CoreThreads,
+    reconciliation: Reconciliation,
 }
 
 impl Operator {
@@ -143,6 +146,7 @@ impl Operator {
             bounds: Bounds { session_store_bytes: u64::MAX, fills_disk: false },
             other_archive: OtherArchive::default(),
             core_threads: CoreThreads::default(),
+            reconciliation: Reconciliation::default(),
         }
     }
 

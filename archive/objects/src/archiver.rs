@@ -9,7 +9,7 @@
 //!
 //! The [`tasks`] decide what is copied and when. The [`Worker`] runs each [`Job`] with locks and
 //! retries, and keeps the [`Status`]. In a server the tasks run on the cores, and the worker has a
-//! thread of its own.
+//! thread of its own. [`reconcile`] notices when the node or the archive goes back in time.
 
 mod backend;
 mod cache;
@@ -19,6 +19,7 @@ mod deleted;
 pub mod inventory;
 mod job;
 mod node;
+pub mod reconcile;
 mod status;
 pub mod tasks;
 mod worker;

@@ -82,7 +82,14 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
         let left = u32::try_from(row.last_seq.0 - cursor.0).ok().filter(|_| record.is_some());
         let limit = left.map_or(PAGE_EVENTS, |left| left.min(PAGE_EVENTS));
         let page = EventsPage { session: row.id.clone(), cursor, limit };
-        let Some(events) = ends.read(&row.life(), kind, page).await else { break };
+        let Some(events) = ends.read(&row.life(), kind, page).await else {
+            // The archive may have lost evicted events, which must not keep new ones from it.
+            if cursor < done && ends.begins_anywhere() {
+                exact = true;
+                continue;
+            }
+            break;
+        };
         let Some(last) = events.last().map(|event| event.seq) else { break };
         if last <= done {
             // With large events the page ends before the first missing event.

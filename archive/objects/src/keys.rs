@@ -14,6 +14,7 @@
 //! | a pack | `packs/v2/<time>-<hash>.ndjson.zst` |
 //! | the archive's id and layout | `archive.json` |
 //! | the owner, in the layout `v1` | `owner.json` |
+//! | a node's counter | `counters/v1/<cluster>-<node>.json` |
 //! | whether the store supports conditional writes | `conditions/<hash of the place>.json` |
 //!
 //! `<session>` is the session's id in URL-safe Base64. If that is too long for a file name, it is
@@ -48,6 +49,7 @@ const CONTEXTS: &str = "context-states/v1/";
 const RECORDS: &str = "records/v1/";
 const CHECKSUMS: &str = "checksums/v1/";
 pub const OWNER: &str = "owner.json";
+pub const COUNTERS: &str = "counters/v1/";
 pub const MARKS: &str = "deletions/v1/";
 pub const REDACTIONS: &str = "redactions/v1/";
 /// The prefix of sessions' objects in the layout `packed`.

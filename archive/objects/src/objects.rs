@@ -3,7 +3,9 @@
 
 pub(crate) mod checksums;
 mod conditions;
+mod counters;
 mod erasure;
+mod holdings;
 mod identity;
 mod listing;
 mod reading;
@@ -36,6 +38,7 @@ use crate::packed::folder::{self, Folder};
 use crate::record::RecordDocument;
 use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
+use crate::store::evidence::{Counted, Counter, Holding};
 use crate::store::{Identity, Layout, Listed, Store, Stored, Trouble};
 use crate::{keys, marks, packed};
 
@@ -84,7 +87,10 @@ impl<B: Bucket> Objects<B> {
 
     /// The layout that the archive names now. This method writes nothing.
     pub async fn layout(&self) -> Result<Layout, Trouble> {
-        Ok(identity::label(&self.bucket).await?.map_or(Layout::V1, |label| label.layout))
+        match identity::label(&self.bucket).await? {
+            Some(label) => Ok(label.layout),
+            None => Ok(identity::layout_of_objects(&self.bucket).await?.unwrap_or(Layout::V1)),
+        }
     }
 
     /// The faults of a session's objects in the layout `v1` that reading its events does not show.
@@ -314,7 +320,7 @@ impl<B: Bucket> Store for Objects<B> {
     }
 
     async fn owner(&self) -> Result<Option<OwnerNote>, Trouble> {
-        identity::owner(&self.bucket).await
+        identity::owner(&self.bucket, self.known_layout().is_some()).await
     }
 
     async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {
@@ -398,5 +404,22 @@ impl<B: Bucket> Store for Objects<B> {
         let first = reading::object(&self.bucket, &folder, *first).await?;
         let last = reading::object(&self.bucket, &folder, *last).await?;
         Ok(first.first().zip(last.last()).map(|(first, last)| (first.seq, last.seq)))
+    }
+
+    async fn holding(&self, life: &NumberedLife) -> Result<Holding, Trouble> {
+        self.read_holding(life).await
+    }
+
+    async fn counter(&self, node: &str) -> Result<Option<Counted>, Trouble> {
+        counters::read(self.bucket(), node).await.map(Some)
+    }
+
+    async fn replace_counter(
+        &self,
+        node: &str,
+        found: u64,
+        new: &Counter,
+    ) -> Result<bool, Trouble> {
+        counters::replace(self.bucket(), node, found, new).await
     }
 }

@@ -1,5 +1,7 @@
 //! The interface of every kind of archive.
 
+pub mod evidence;
+
 use std::fmt;
 
 use model::api::SessionRow;
@@ -15,6 +17,7 @@ use crate::ownership::OwnerNote;
 use crate::record::RecordDocument;
 use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
+use crate::store::evidence::{Counted, Counter, Holding};
 
 /// An archive. All operations are idempotent. An archive tells lives apart by `created_at` and
 /// `generation`, and does not store their `number`.
@@ -152,6 +155,17 @@ pub trait Store {
 
     /// The seqs of a session's first and last event.
     async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble>;
+
+    /// What the archive holds of a life in any layout. Later writes rely on nothing that was cached
+    /// of the life.
+    async fn holding(&self, life: &NumberedLife) -> Result<Holding, Trouble>;
+
+    /// A node's counter; `None` if the store has no place for counters.
+    async fn counter(&self, node: &str) -> Result<Option<Counted>, Trouble>;
+
+    /// Replaces a node's counter if its count is still `found`, and returns whether it was.
+    async fn replace_counter(&self, node: &str, found: u64, new: &Counter)
+    -> Result<bool, Trouble>;
 }
 
 /// How a bucket or a directory holds sessions. PostgreSQL counts as `V1`.

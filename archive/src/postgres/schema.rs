@@ -6,6 +6,7 @@
 
 use model::ids::ArchiveId;
 use objects::store::Trouble;
+use objects::store::evidence::Counter;
 use tokio_postgres::types::Type;
 
 use super::columns::Parameter;
@@ -19,7 +20,7 @@ struct Table {
     later: &'static [(&'static str, &'static str)],
 }
 
-const TABLES: [Table; 5] = [
+const TABLES: [Table; 6] = [
     Table {
         name: "events",
         create: "create table if not exists events (
@@ -77,6 +78,12 @@ const TABLES: [Table; 5] = [
             mark_json text not null, primary key (session_id, life, redaction))",
         later: &[],
     },
+    Table {
+        name: "starcite_counters",
+        create: "create table if not exists starcite_counters (
+            node text primary key, count bigint not null, counter_json text not null)",
+        later: &[],
+    },
 ];
 
 /// What the database has. With `MIGRATE_ON_BOOT` off, and for commands, any of it may be missing.
@@ -90,6 +97,7 @@ pub(super) struct Schema {
     pub(super) has_contexts: bool,
     /// All that 0.2.0 lacks: checksums, records, marks and the owner.
     pub(super) has_lives: bool,
+    pub(super) has_counters: bool,
 }
 
 impl Schema {
@@ -103,6 +111,7 @@ impl Schema {
             has_events: has("events", "seq"),
             has_exact: has("events", "event_json") && has("sessions", "session_json"),
             has_contexts: has("sessions", "context_json"),
+            has_counters: has("starcite_counters", "count"),
             has_lives: has("events", "checksum")
                 && has("sessions", "record_json")
                 && has("sessions", "erasing")
@@ -159,7 +168,7 @@ pub(super) async fn advice(pool: &Pool) -> Result<Option<String>, Trouble> {
         let changes: Vec<&str> = changes.split_whitespace().collect();
         format!(
             "MIGRATE_ON_BOOT is off and the tables are outdated, so the archive may lack checksums, \
-             records, deletion marks and an owner; run: {}",
+             records, deletion marks, counters and an owner; run: {}",
             changes.join(" ")
         )
     });
@@ -200,9 +209,24 @@ pub(super) async fn make(pool: &Pool) -> Result<ArchiveId, Trouble> {
     if let Some(id) = id(pool).await? {
         return Ok(id);
     }
-    let drawn = ArchiveId(random().max(1)).to_string();
-    let insert = "insert into starcite_archive (id) values ($1::text) on conflict do nothing";
-    let parameters: [Parameter<'_>; 1] = [(&drawn, Type::TEXT)];
+    // The newest counter remembers a lost identity, unless the sessions have gone too.
+    let select = "select counter_json from starcite_counters where exists (select from sessions)";
+    let rows = pool.query(select, &[]).await?;
+    let counters = rows.iter().filter_map(|row| Counter::parse(row.get::<_, &str>(0).as_bytes()));
+    let (number, owner) = match counters.max_by_key(|counter| counter.written_at) {
+        Some(counter) => {
+            tracing::warn!("the row of table starcite_archive is missing, and is written again");
+            (counter.archive, counter.owner.map(|note| note.json()))
+        }
+        None => (random().max(1), None),
+    };
+    // Other rows may have gone with the identity. Without its counter, each node compares.
+    let insert = "with inserted as (
+            insert into starcite_archive (id, owner_json) values ($1::text, $2::text)
+            on conflict do nothing returning id)
+        delete from starcite_counters where exists (select from inserted)";
+    let text = ArchiveId(number).to_string();
+    let parameters: [Parameter<'_>; 2] = [(&text, Type::TEXT), (&owner, Type::TEXT)];
     pool.run(async |client| client.execute_typed(insert, &parameters).await).await?;
     id(pool).await?.ok_or_else(|| Trouble::Vanished("the archive's id".to_owned()))
 }

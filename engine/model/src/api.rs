@@ -21,6 +21,7 @@ use crate::history::ContextState;
 use crate::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId};
 use crate::limits::LIST_LIMIT_DEFAULT;
 use crate::packed::Block;
+use crate::reconcile::Inventory;
 use crate::redaction::{Ranges, Receipt};
 use crate::run::{LinesReply, RunRecord, RunReply};
 use crate::stream::{StreamReply, StreamSettings};
@@ -322,6 +323,8 @@ pub enum Reply {
     Context(Box<ContextReply>),
     /// Sessions that are not completely archived.
     Unarchived(Box<UnarchivedPage>),
+    /// What an archive must hold.
+    Inventory(Box<Inventory>),
     /// The session is deleted; its receipt.
     Deletion(Box<Deletion>),
     /// The redactions of a session.
@@ -365,6 +368,7 @@ impl Reply {
                 Reply::Context(answer) => answer.bytes(),
                 Reply::Unarchived(page) => page.rows.iter().map(UnarchivedRow::bytes).sum(),
                 Reply::Deletion(deletion) => deletion.session.as_str().len(),
+                Reply::Inventory(page) => page.bytes(),
                 Reply::Redactions(receipt) => receipt.bytes(),
                 Reply::Appended(_) | Reply::Lines(_) | Reply::Stream(_) => 0,
                 Reply::NotLeader { .. } => 0,

@@ -21,6 +21,7 @@ use crate::fork::Fork;
 use crate::history::{Import, ImportWith};
 use crate::ids::{ArchiveId, Micros, SessionId};
 use crate::life::Life;
+use crate::reconcile::Reconcile;
 use crate::redaction::Redact;
 use crate::run::{AppendWith, ChangeRun, RunId};
 
@@ -98,6 +99,8 @@ pub enum Query {
     /// The redactions of a session; answered by
     /// [`Reply::Redactions`](crate::api::Reply::Redactions).
     Redactions(SessionId),
+    /// A step in comparing a node with its archive, for one of the node's own shards.
+    Reconcile(Box<Reconcile>),
 }
 
 /// A query about a context or a conversation.
@@ -213,7 +216,9 @@ impl Query {
             Query::Sharers(life) => (Some(&life.session), PROTOCOL_5),
             Query::Blocks(page) => (Some(&page.session), PROTOCOL_5),
             Query::Record(_, session) | Query::Redactions(session) => (Some(session), PROTOCOL_5),
-            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => (None, PROTOCOL_5),
+            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) | Query::Reconcile(_) => {
+                (None, PROTOCOL_5)
+            }
         };
         Properties { session, retry_safety: RetrySafety::ReadOnly, needs_session: false, since }
     }
@@ -230,7 +235,7 @@ impl Query {
                 Query::Session(_) | Query::Events(_) | Query::EventsBefore(_) => 0,
                 Query::Context(_) | Query::Sharers(_) | Query::Blocks(_) | Query::Record(..) => 0,
                 Query::Groups(_) | Query::Unarchived(_) | Query::Deletion(..) => 0,
-                Query::Redactions(_) => 0,
+                Query::Redactions(_) | Query::Reconcile(_) => 0,
             }
     }
 }

@@ -69,6 +69,9 @@ causes! {
     ArchiveNotOwned     "archive_not_owned"     Degraded;
     ArchiveNotRestored  "archive_not_restored"  Healthy;
     ArchivesDiffer      "archives_differ"       Degraded;
+    ArchiveIncomplete   "archive_incomplete"    Degraded;
+    ArchiveEventsLost   "archive_events_lost"   Degraded;
+    BehindArchive       "behind_archive"        Degraded;
     CertificateExpires  "certificate_expires"   Degraded;
     IssuerKeys          "issuer_keys_missing"   Degraded;
     Subscriptions       "subscriptions_fail"    Degraded;

@@ -40,4 +40,6 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-pub use session::{archived, ending, expiry, fork, history, life, redaction, run, stream};
+pub use session::{
+    archived, ending, expiry, fork, history, life, reconcile, redaction, run, stream,
+};

@@ -712,6 +712,10 @@ pub const IN_USE_SECONDS: u64 = 24 * 60 * 60;
 pub const ARCHIVE_OPEN_OBJECTS_MAX: usize = 128 * 1024;
 /// Sessions that are listed because the archive has other events of them.
 pub const ARCHIVE_CONFLICTS_SHOWN_MAX: usize = 100;
+/// Sessions that a comparison with the archive remembers as lost, or as newer in the archive.
+pub const ARCHIVE_FINDINGS_MAX: usize = 10_000;
+/// Sessions or deletions that a node compares with its archive in one step.
+pub const ARCHIVE_INVENTORY_PAGE: usize = 64;
 
 const _: () = assert!(BATCH_BYTES.is_multiple_of(BLOCK_BYTES));
 const _: () = assert!(SEGMENT_BYTES.is_multiple_of(BLOCK_BYTES as u64));

@@ -6,6 +6,7 @@ pub mod expiry;
 pub mod fork;
 pub mod history;
 pub mod life;
+pub mod reconcile;
 pub mod redaction;
 pub mod run;
 pub mod stream;

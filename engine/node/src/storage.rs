@@ -6,8 +6,10 @@
 //! start, [`offline`] reads one without a server, a [`dry_run`] finds out whether a start would
 //! succeed, and [`backup`] copies the directory of a running server. A `settings_file` keeps the
 //! settings that operators have changed, and [`log_end`] how far each log reaches.
+//! [`archive_memory`] keeps what the node knows of its archive.
 
 pub mod archive;
+pub mod archive_memory;
 pub mod backup;
 pub mod data_dir;
 pub(crate) mod disk;

@@ -151,7 +151,8 @@ pub(super) fn troubles(archive: &Value) -> Vec<(Cause, String)> {
             if refused == 1 { "a session".to_owned() } else { format!("{refused} sessions") };
         let more = if (named.len() as u64) < refused { ", ..." } else { "" };
         let text = format!(
-            "does not archive {sessions} of which the archive holds other events: {}{more}",
+            "does not archive {sessions} of which the archive holds other events: {}{more}; \
+             `starcite archive verify` names the objects",
             named.join(", ")
         );
         troubles.push((Cause::ArchiveConflict, text));

@@ -13,6 +13,7 @@ use model::ask::Query;
 use model::error::Code;
 use model::ids::SessionId;
 use model::intent::OperatorCommand;
+use model::reconcile::Order;
 use node::{Readiness, StartStep};
 use serde_json::{Value, json};
 use sessions::audit::{Actor, Entry};
@@ -64,6 +65,10 @@ sessions::routes! {
     Undrain POST "/ops/undrain" Operator OpsUndrain "Let a drained node lead again";
     Transfer POST "/ops/transfer" Operator OpsTransfer "Have a node lead a group";
     Release POST "/ops/release" Operator OpsRelease "Let any node lead a group";
+    AcceptLoss POST "/ops/archive/accept-loss" Operator OpsAcceptLoss
+        "Accept that evicted events are lost";
+    SkipComparison POST "/ops/archive/skip-comparison" Operator OpsSkipComparison
+        "Serve the node's state although its archive may be newer";
     DoubleGroups POST "/ops/groups/double" Operator OpsDoubleGroups "Double the number of groups";
     MoveSessions POST "/ops/sessions/move" Operator OpsMoveSessions
         "Move sessions to another tenant";
@@ -283,6 +288,8 @@ async fn change(
         }
         Operation::Transfer => commands::prefer(operator, gateway, group()?, name).await,
         Operation::Release => commands::release(gateway, group()?).await,
+        Operation::AcceptLoss => operator.overrule(Order::AcceptLoss).await,
+        Operation::SkipComparison => operator.overrule(Order::SkipComparison).await,
         Operation::AddMember => {
             commands::change_members(gateway, "add", |intent| operator.new_member(intent, name))
                 .await

@@ -168,6 +168,11 @@ impl Seaweed {
         }
     }
 
+    /// The port at which plain HTTP reaches the objects, as `/buckets/BUCKET/KEY`.
+    pub fn filer_port(&self) -> u16 {
+        self.ports.filer
+    }
+
     /// Deletes all objects of a folder in a bucket, without informing its clients.
     ///
     /// # Panics

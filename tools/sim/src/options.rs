@@ -119,6 +119,8 @@ pub(crate) struct Options {
     pub(crate) rate: u64,
     /// See [`Timing::spare_pulses`].
     pub(crate) spare_pulses: usize,
+    /// Whether the archive, or a single node, goes back in time after the audits.
+    pub(crate) rollback: bool,
     /// The deliberate bug in every node, if any.
     #[cfg(feature = "sabotage")]
     pub(crate) sabotage: Option<shard::Sabotage>,
@@ -263,6 +265,7 @@ impl Options {
             scene: None,
             rate: 0,
             spare_pulses: Timing::DEFAULT.spare_pulses,
+            rollback: false,
             #[cfg(feature = "sabotage")]
             sabotage: None,
         }
@@ -286,6 +289,7 @@ impl Options {
                 *self = scene.options(self.seed);
             }
             "pulses" if value == "few" => self.spare_pulses = 1,
+            "rollback" if value == "on" => self.rollback = true,
             "nodes" => {
                 let nodes = usize::try_from(number()?).map_err(|error| error.to_string())?;
                 if !(1..=9).contains(&nodes) {

@@ -13,6 +13,7 @@ mod operations;
 mod orders;
 mod processes;
 mod restore_audit;
+mod rollback_audit;
 pub(crate) mod run;
 mod script_traffic;
 pub(crate) mod stage;

@@ -1,22 +1,23 @@
 //! Lists all sessions of an archive with little memory, also several of one id. A session may
-//! appear more than once. Damaged ones are left to `archive verify`.
+//! appear more than once.
 
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use model::api::SessionRow;
 use model::ending::NumberedLife;
-use model::ids::{Micros, Seq};
+use model::ids::Micros;
+use model::reconcile::Tip;
 
 use crate::Objects;
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE};
+use crate::event::Members;
 use crate::keys;
 use crate::packed::catalog::list_folders;
 use crate::packed::folder::Folder;
 use crate::packed::history::History;
 use crate::packed::name::Name;
 use crate::packed::packs;
-use crate::packed::part::State;
 use crate::store::{Store, Trouble};
 
 /// Where a page begins. Sessions move only to a later place, so a listing misses none.
@@ -27,10 +28,11 @@ pub enum Cursor {
     Folders(Option<String>),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Each with the time at which it expires.
-    pub lives: Vec<(NumberedLife, Option<Micros>)>,
+    pub lives: Vec<(NumberedLife, Tip)>,
+    /// Descriptions of what could not be read.
+    pub damaged: Vec<String>,
     pub next: Option<Cursor>,
 }
 
@@ -38,8 +40,18 @@ pub struct Page {
 pub async fn of_rows(store: &impl Store, cursor: &Cursor) -> Result<Page, Trouble> {
     let Cursor::V1(after) = cursor else { unreachable!("rows have only their own cursors") };
     let listed = store.sessions(after.as_deref()).await?;
-    let lives = listed.rows.iter().map(|(row, generation)| entry(row, *generation)).collect();
-    Ok(Page { lives, next: listed.next.map(|next| Cursor::V1(Some(next))) })
+    let next = listed.next.map(|next| Cursor::V1(Some(next)));
+    let mut page = Page { lives: Vec::new(), damaged: listed.damaged, next };
+    for some in listed.rows.chunks(REQUESTS_AT_ONCE) {
+        let rows = join_all(some.iter().map(|(row, _)| with_last_event(store, row.clone())));
+        for (row, (_, generation)) in rows.await.into_iter().zip(some) {
+            match row {
+                Err(Trouble::Broken(why)) => page.damaged.push(why),
+                row => page.add(Ok(row?), *generation),
+            }
+        }
+    }
+    Ok(page)
 }
 
 pub(super) async fn of_objects(
@@ -60,9 +72,14 @@ async fn of_pack(bucket: &impl Bucket, after: Option<&str>) -> Result<Page, Trou
     let Some(key) = bucket.list(keys::PACKS, after).await?.keys.into_iter().next() else {
         return of_folders(bucket, None).await;
     };
-    let frames = packs::get(bucket, &key).await?.frames;
-    let lives = frames.iter().filter_map(|frame| of_state(&frame.part().ok()?.state)).collect();
-    Ok(Page { lives, next: Some(Cursor::Packs(Some(key))) })
+    let pack = packs::get(bucket, &key).await?;
+    let mut page = Page { next: Some(Cursor::Packs(Some(key))), ..Page::default() };
+    page.damaged.extend(pack.damage);
+    for frame in pack.frames {
+        let row = frame.state().and_then(|it| it.document.row(frame.name.end.seq));
+        page.add(row, frame.life.generation);
+    }
+    Ok(page)
 }
 
 async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> Result<Page, Trouble> {
@@ -75,24 +92,42 @@ async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> Result<Page, T
             found.push(Folder::new(folder.clone(), names));
         }
     }
-    let (mut found, mut lives) = (found.into_iter().peekable(), Vec::new());
+    let (mut found, mut page) = (found.into_iter().peekable(), Page::default());
     while found.peek().is_some() {
         let some = found.by_ref().take(REQUESTS_AT_ONCE);
         for read in join_all(some.map(|folder| History::read(bucket, folder, &[]))).await {
             match read {
-                Ok(history) => lives.extend(history.and_then(|it| of_state(&it.state))),
-                Err(Trouble::Broken(_)) => {}
+                Ok(Some(it)) => page.add(it.state.document.row(it.last()), it.life.generation),
+                Ok(None) => {}
+                Err(Trouble::Broken(why)) => page.damaged.push(why),
                 Err(trouble) => return Err(trouble),
             }
         }
     }
-    Ok(Page { lives, next: next.map(|next| Cursor::Folders(Some(next))) })
+    Ok(Page { next: next.map(|next| Cursor::Folders(Some(next))), ..page })
 }
 
-fn of_state(state: &State) -> Option<(NumberedLife, Option<Micros>)> {
-    Some(entry(&state.document.row(Seq(0)).ok()?, state.document.generation))
+/// An archived row is not written again for an event, although the event renews a TTL.
+async fn with_last_event(store: &impl Store, mut row: SessionRow) -> Result<SessionRow, Trouble> {
+    let Some((_, last)) = store.bounds(&row.id).await? else { return Ok(row) };
+    row.last_seq = last;
+    if let Some(seconds) = row.ttl_seconds
+        && let Some(line) = store.browse(&row.id, last, last).await?.pop()
+        && let Ok(at) = Members::read(&line.json).and_then(|members| members.at())
+    {
+        row.expires_at = row.expires_at.max(Some(Micros(at.0 + u64::from(seconds) * 1_000_000)));
+    }
+    Ok(row)
 }
 
-fn entry(row: &SessionRow, generation: u64) -> (NumberedLife, Option<Micros>) {
-    (NumberedLife::of(row, 0).with_generation(generation), row.expires_at)
+impl Page {
+    fn add(&mut self, row: Result<SessionRow, String>, generation: u64) {
+        let row = match row {
+            Ok(row) => row,
+            Err(why) => return self.damaged.push(why),
+        };
+        let life = NumberedLife::of(&row, 0).with_generation(generation);
+        let SessionRow { id: session, created_at, last_seq, updated_at, expires_at, .. } = row;
+        self.lives.push((life, Tip { session, created_at, last_seq, updated_at, expires_at }));
+    }
 }

@@ -9,6 +9,7 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
 
+use super::reconcile::requests::{Request, Response};
 use crate::archiver::inventory::{Cursor, Page};
 use crate::keys;
 use crate::packed::jobs::{PackedJob, PackedOutcome};
@@ -85,6 +86,8 @@ pub enum Job {
     },
     /// Takes a step in a deletion or a redaction; answered by [`JobOutcome::Forgotten`].
     Forget { life: NumberedLife, what: Forget },
+    /// Answered by [`JobOutcome::Reconciled`].
+    Reconcile { archive: ArchiveId, request: Request },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,6 +119,7 @@ pub enum JobOutcome {
     Same,
     /// Nothing of the deleted session will be written, and nothing is left if that was requested.
     Forgotten,
+    Reconciled(Response),
     /// The archive holds another event, another session, or nothing at this seq. No event of the
     /// session may be marked as archived or evicted. `seq` is 0 for the session itself.
     Conflict {
@@ -170,6 +174,18 @@ impl Job {
         Job::Read { archive: Some(archive), life, stored, first, last, ahead }
     }
 
+    /// Whether a mark or a receipt may come to rely on what the job writes.
+    pub(super) fn is_relied_on(&self) -> bool {
+        match self {
+            Job::Write { .. } | Job::Session { .. } | Job::EndTurn { .. } => true,
+            Job::Packed { job, .. } => {
+                matches!(job, PackedJob::PutPack { .. } | PackedJob::PutObject(_))
+            }
+            Job::Forget { what, .. } => what.archive().is_some(),
+            _ => false,
+        }
+    }
+
     /// The approximate memory that the job uses.
     pub fn bytes(&self) -> usize {
         const FIXED: usize = 256;
@@ -184,7 +200,7 @@ impl Job {
                 }
                 Job::EndTurn { record, .. } => record.as_ref().map_or(0, |it| it.record.len()),
                 Job::Packed { job, .. } => job.bytes(),
-                Job::Sweep { .. } | Job::Redactions { .. } => 0,
+                Job::Sweep { .. } | Job::Redactions { .. } | Job::Reconcile { .. } => 0,
                 Job::CheckOwner | Job::Inventory { .. } | Job::EndInheritance => 0,
                 Job::Read { life, .. } | Job::Forget { life, .. } | Job::IsDeleted(life) => {
                     life.session().as_str().len()

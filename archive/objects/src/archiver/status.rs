@@ -5,7 +5,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use model::ending::NumberedLife;
-use model::ids::{ArchiveId, SessionId};
+use model::ids::{ArchiveId, Micros, SessionId};
+use model::life::Life;
 use model::limits::{
     ARCHIVE_CONFLICTS_SHOWN_MAX, ARCHIVE_DATABASE_WRITES_AT_ONCE, ARCHIVE_WRITES_AT_ONCE,
 };
@@ -93,6 +94,11 @@ struct Inner {
     differing: BTreeSet<NumberedLife>,
     /// Sessions that the archive cannot store.
     rejected: BTreeSet<NumberedLife>,
+    has_new_difference: bool,
+    /// An operator has accepted the losses of sessions that were created before this time.
+    loss_accepted_at: Micros,
+    /// Counts the jobs that have changed the archive.
+    changes: u64,
 }
 
 /// The kinds of operations. An archive may allow reads and refuse writes.
@@ -104,6 +110,8 @@ pub(crate) enum ArchiveOperation {
     Owner,
     Write,
     Read,
+    /// Reading for a comparison with the node.
+    Reconcile,
 }
 
 impl StatusBoard {
@@ -136,6 +144,9 @@ impl StatusBoard {
             conflicts,
             differing,
             rejected,
+            has_new_difference: false,
+            loss_accepted_at: Micros(0),
+            changes: 0,
         }))
     }
 
@@ -143,7 +154,7 @@ impl StatusBoard {
         let inner = self.inner();
         Status {
             error: inner.errors.values().next().cloned(),
-            refuses_writes: inner.errors.keys().any(|it| *it != ArchiveOperation::Read),
+            refuses_writes: inner.errors.keys().any(|it| *it < ArchiveOperation::Read),
             conflicts: inner.conflicting().cloned().collect(),
             ..inner.status.clone()
         }
@@ -366,8 +377,47 @@ impl StatusBoard {
                 session = life.session().as_str(),
                 "archived events of this session are missing or differ; they are kept on this node"
             );
+            inner.has_new_difference = true;
             inner.count_conflicts();
         }
+    }
+
+    /// A read or an eviction has missed archived events.
+    pub(crate) fn is_unreadable(&self, life: &NumberedLife) {
+        if self.inner().loss_accepted_at <= life.life.created_at {
+            self.differs(life);
+        }
+    }
+
+    /// Whether another session has come to differ since the last call.
+    pub(crate) fn take_new_difference(&self) -> bool {
+        std::mem::take(&mut self.inner().has_new_difference)
+    }
+
+    /// The archive has the events of some sessions again.
+    pub(crate) fn agrees(&self, has_events: impl Fn(&Life) -> bool) {
+        let mut inner = self.inner();
+        inner.differing.retain(|it| !has_events(&it.life));
+        inner.count_conflicts();
+    }
+
+    pub(crate) fn accept_losses(&self, at: Micros) {
+        if std::mem::replace(&mut self.inner().loss_accepted_at, at) != at {
+            self.agrees(|life| life.created_at < at);
+        }
+    }
+
+    pub(crate) fn is_rejected(&self) -> bool {
+        let ownership = self.inner().status.ownership;
+        matches!(ownership, Ownership::Rejected { .. } | Ownership::RejectedCopy { .. })
+    }
+
+    pub(crate) fn count_change(&self) {
+        self.inner().changes += 1;
+    }
+
+    pub(crate) fn changes(&self) -> u64 {
+        self.inner().changes
     }
 
     /// The sessions that the archive conflicts with or rejects.

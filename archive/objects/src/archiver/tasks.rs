@@ -9,7 +9,7 @@
 mod conflicts;
 mod inheritance;
 mod packing;
-mod redactions;
+pub(super) mod redactions;
 mod rounds;
 mod sweeping;
 

@@ -24,6 +24,7 @@ use crate::archiver::clock::{Clock, backoff};
 use crate::archiver::counting::count_write;
 use crate::archiver::deleted::DeletedSessions;
 use crate::archiver::job::{Job, JobOutcome};
+use crate::archiver::reconcile::requests::Request;
 use crate::archiver::status::{ArchiveOperation, StatusBoard};
 use crate::event::Line;
 use crate::packed::jobs::{PackedJob, PackedOutcome};
@@ -128,6 +129,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     /// Runs a job without reading ahead.
     pub async fn perform(&self, job: Job) -> JobOutcome {
+        let is_relied_on = job.is_relied_on();
         let done = match job {
             Job::Write { row, life, first, events } => {
                 let seqs = (first.0..).map(Seq);
@@ -189,7 +191,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                     self.check_archive(archive).await?;
                     let events = self.read((&life, stored), first, last).await;
                     if matches!(events, Err(Trouble::Conflict(_) | Trouble::Broken(_))) {
-                        self.board.differs(&life);
+                        self.board.is_unreadable(&life);
                     }
                     let events = events?;
                     // The archive may have been replaced in the meantime.
@@ -207,7 +209,11 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 self.redact(&life, &redactions, step).await
             }
             Job::Forget { life, what } => self.forget(&life, what).await,
+            Job::Reconcile { archive, request } => self.reconcile(archive, &request).await,
         };
+        if is_relied_on && !matches!(done, Err(_) | Ok(JobOutcome::Unavailable(_))) {
+            self.board.count_change();
+        }
         done.unwrap_or_else(|trouble| match trouble {
             Trouble::Conflict(seq) => JobOutcome::Conflict { seq },
             other => JobOutcome::Unavailable(other.to_string()),
@@ -367,12 +373,28 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect();
         let compare = async |_| comparing::first_to_keep(&self.store, life, stored, &lines).await;
         if let Some(seq) = self.attempt_read((life, stored), lines[0].seq, compare).await? {
-            self.board.differs(life);
+            self.board.is_unreadable(life);
             return Err(Trouble::Conflict(seq));
         }
         // The disk copies will be deleted for good, so the events must be in this archive.
         self.confirm_archive(archive).await?;
         self.must_own().await.map(|()| JobOutcome::Same)
+    }
+
+    async fn reconcile(
+        &self,
+        archive: ArchiveId,
+        request: &Request,
+    ) -> Result<JobOutcome, Trouble> {
+        let run = async |found| match found == archive {
+            true => request.run(&self.store, archive, self.clock.wall()).await,
+            false => Err(Trouble::Broken("the archive was replaced meanwhile".to_owned())),
+        };
+        let response = match request {
+            Request::Raise { .. } => self.change(run).await,
+            _ => self.attempts(ArchiveOperation::Reconcile, run).await,
+        };
+        response.map(JobOutcome::Reconciled)
     }
 
     fn report_conflict(&self, life: &NumberedLife, trouble: Option<&Trouble>) {

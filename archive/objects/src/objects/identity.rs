@@ -3,8 +3,8 @@
 use model::ids::ArchiveId;
 use serde::{Deserialize, Serialize};
 
-use super::conditions;
-use crate::bucket::{Bucket, Only, put_if};
+use super::{conditions, counters};
+use crate::bucket::{Bucket, Only, delete_all, list_all, put_if};
 use crate::keys;
 use crate::ownership::OwnerNote;
 use crate::store::{Identity, Layout, Trouble};
@@ -76,9 +76,6 @@ pub(super) async fn find(
         return Ok(Identity { layout: label.layout, ..known });
     }
     let conditional = conditions::are_kept(bucket).await?;
-    // The test of conditions takes long. A store without conditions would let this node overwrite
-    // an id that another node has created meanwhile.
-    let found = if found.is_none() { label(bucket).await? } else { found };
     let Label { id, layout, .. } = match found {
         Some(label) => label,
         None => create(bucket).await?,
@@ -99,8 +96,35 @@ fn parse(json: &[u8]) -> Result<Label, Trouble> {
     Label::parse(json).map_err(|why| Trouble::Lasting(format!("object {} {why}", keys::ARCHIVE)))
 }
 
+/// The layout that the sessions in a bucket have; `None` if it has none.
+pub(super) async fn layout_of_objects(bucket: &impl Bucket) -> Result<Option<Layout>, Trouble> {
+    let has = async |prefix| bucket.list(prefix, None).await.map(|page| !page.keys.is_empty());
+    Ok(match (has(keys::SESSIONS).await?, has(keys::PACKS).await? || has(keys::PACKED).await?) {
+        (false, false) => None,
+        (true, false) => Some(Layout::V1),
+        (true, true) => Some(Layout::Mixed),
+        (false, true) => Some(Layout::Packed),
+    })
+}
+
+/// Writes the label of a new archive, or a lost label as the newest counter remembers it.
 async fn create(bucket: &impl Bucket) -> Result<Label, Trouble> {
-    let new = Label { id: ArchiveId(bucket.random().max(1)), layout: Layout::V1, owner: None };
+    let counters = list_all(bucket, keys::COUNTERS).await?;
+    let counter = counters::newest(bucket, &counters).await?;
+    let layout = layout_of_objects(bucket).await?;
+    // A store without conditions would let this node overwrite an id that another node has created
+    // meanwhile.
+    if let Some(label) = label(bucket).await? {
+        return Ok(label);
+    }
+    let (id, owner) = match counter.filter(|_| layout.is_some()) {
+        Some(counter) => {
+            tracing::warn!("object {} is missing, and is written again", keys::ARCHIVE);
+            (counter.archive, counter.owner)
+        }
+        None => (bucket.random().max(1), None),
+    };
+    let new = Label { id: ArchiveId(id), layout: layout.unwrap_or(Layout::V1), owner };
     match put_if(bucket, keys::ARCHIVE, new.json().into(), &Only::IfAbsent).await {
         // Another node is writing it now.
         Ok(_) | Err(Trouble::Throttled(_)) => {}
@@ -108,7 +132,9 @@ async fn create(bucket: &impl Bucket) -> Result<Label, Trouble> {
     }
     // Another node may have been faster. Without conditional writes the last one wins, and nodes
     // that read an earlier id notice it at their next check.
-    label(bucket).await?.ok_or_else(vanished)
+    let label = label(bucket).await?.ok_or_else(vanished)?;
+    // Other objects may have gone with the label. Without its counter, each node compares.
+    delete_all(bucket, &counters).await.map(|()| label)
 }
 
 /// Changes the label, unless another writer changes it meanwhile: the caller's next check shows
@@ -125,10 +151,14 @@ pub(super) async fn change(
 
 /// Reads the label each time. Another node may have switched the layout, which leaves an outdated
 /// note in the object of `v1`.
-pub(super) async fn owner(bucket: &impl Bucket) -> Result<Option<OwnerNote>, Trouble> {
-    match label(bucket).await?.filter(|label| label.layout != Layout::V1) {
-        Some(label) => Ok(label.owner),
-        None => owner_in_v1(bucket).await,
+pub(super) async fn owner(
+    bucket: &impl Bucket,
+    had_label: bool,
+) -> Result<Option<OwnerNote>, Trouble> {
+    match label(bucket).await? {
+        Some(label) if label.layout != Layout::V1 => Ok(label.owner),
+        None if had_label => Err(vanished()),
+        Some(_) | None => owner_in_v1(bucket).await,
     }
 }
 

@@ -338,7 +338,7 @@ enum Storing {
 
 /// Where a session's history continues in packs and in its objects. It begins after the events that
 /// only another archive has.
-fn progress(session: &UnarchivedRow) -> PackedProgress {
+pub(crate) fn progress(session: &UnarchivedRow) -> PackedProgress {
     let PackedProgress { packed, stored } = session.progress.unwrap_or_default();
     let origin = Point { seq: session.elsewhere, digest: 0 };
     let from = |point: Point| if point.seq < origin.seq { origin } else { point };

@@ -52,7 +52,7 @@ impl Folder {
         Ok(Folder::new(prefix, names))
     }
 
-    pub(super) fn names(&self) -> &[Name] {
+    pub(crate) fn names(&self) -> &[Name] {
         &self.names
     }
 
@@ -153,7 +153,10 @@ impl Folder {
         };
         let chain = self.chain(name.end.digest);
         // An object that reaches the mark and is not in the mark's chain may be another history.
-        if stored.is_some_and(|stored| stored.seq <= name.end.seq) {
+        if let Some(stored) = stored.filter(|stored| stored.seq <= name.end.seq)
+            && name.end != stored
+            && self.passes(bucket, &chain, stored).await? != Some(true)
+        {
             return Ok(Vec::new());
         }
         self.must_agree(bucket, name, &chain).await?;

@@ -12,6 +12,7 @@ use model::ending::{LifeMark, mark_archived};
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, ShardId};
 use model::limits::{ARCHIVE_SESSIONS_PER_SCAN, GROUPS_PAGE_MAX};
+use model::reconcile::Reconcile;
 use runtime::rt;
 use shard::effect::EvictionOrder;
 use shard::route::{TIMEOUT_WITH_QUORUM_MICROS, TIMEOUT_WITHOUT_QUORUM_MICROS};
@@ -201,6 +202,11 @@ impl Gateway {
         .await
     }
 
+    /// Has one of this node's shards take a step in a comparison with the archive.
+    pub async fn reconcile(&self, shard: ShardId, step: Reconcile) -> Reply {
+        self.hub().start(shard, Query::Reconcile(Box::new(step))).await
+    }
+
     /// Divides an order to free disk space among the shards of this core.
     pub fn evict(&self, order: EvictionOrder) {
         let hub = self.hub();
@@ -225,6 +231,7 @@ impl Gateway {
                 | Reply::Appended(_)
                 | Reply::AppendedBatch(_)
                 | Reply::Unarchived(_)
+                | Reply::Inventory(_)
                 | Reply::Events { .. }
                 | Reply::Blocks { .. }
                 | Reply::Groups(_)

@@ -155,6 +155,7 @@ pub struct NodeStatus {
     /// What the data directory was when the node started, as long as the node lacks something that
     /// others have.
     provenance: Mutex<Provenance>,
+    held_back: AtomicBool,
 }
 
 /// Makes a node's status report.
@@ -223,6 +224,7 @@ impl NodeStatus {
             divided: AtomicBool::new(false),
             keyed: OnceLock::new(),
             provenance: Mutex::new(Provenance::Original),
+            held_back: AtomicBool::new(false),
         };
         status.look_at_majority();
         status
@@ -286,6 +288,11 @@ impl NodeStatus {
         self.keyed.get_or_init(|| keyed);
     }
 
+    /// Says whether the shards refuse clients until they are compared with the archive.
+    pub fn set_held_back(&self, is_held_back: bool) {
+        self.held_back.store(is_held_back, Ordering::Release);
+    }
+
     /// Says what the data directory was when the node started.
     pub fn set_provenance(&self, provenance: Provenance) {
         *lock(&self.provenance) = provenance;
@@ -305,7 +312,7 @@ impl NodeStatus {
     fn groups_not_ready(&self) -> u64 {
         let failing: u64 =
             self.shards().map(|shard| shard.map_or(1, |s| s.gauges.groups_not_ready)).sum();
-        failing.max(u64::from(self.write_timed_out()))
+        failing.max(u64::from(self.write_timed_out() || self.held_back.load(Ordering::Acquire)))
     }
 
     /// The last report of each shard; `None` for a shard without one.

@@ -9,4 +9,5 @@ mod imports;
 pub(crate) mod keeper_copies;
 pub(crate) mod parked;
 pub(crate) mod proposals;
+mod reconciling;
 pub(crate) mod requests;

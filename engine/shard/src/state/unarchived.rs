@@ -422,7 +422,7 @@ impl Session {
     }
 
     /// No request can read a session that has ended, or a fork that is still being copied.
-    fn is_owed_to_archive(&self) -> bool {
+    pub(crate) fn is_owed_to_archive(&self) -> bool {
         !self.has_ended() && !self.is_unfinished_copy()
     }
 

@@ -161,6 +161,7 @@ impl<'a> WireReply<'a> {
                 None => WireReply::Stream(*reply),
             },
             Reply::Unarchived(page) => WireReply::Record(page),
+            Reply::Inventory(_) => unreachable!("validation refuses its query"),
         }
     }
 }

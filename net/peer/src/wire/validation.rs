@@ -49,6 +49,6 @@ fn is_query(query: &Query) -> bool {
         Query::Groups(GroupsPage { first, count }) => {
             first.0 < GROUPS_MAX && (1..=GROUPS_PAGE_MAX).contains(count)
         }
-        Query::Unarchived(_) => false,
+        Query::Unarchived(_) | Query::Reconcile(_) => false,
     }
 }

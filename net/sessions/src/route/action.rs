@@ -55,6 +55,8 @@ actions! {
     OpsSuspend "ops.suspend";
     OpsResume "ops.resume";
     OpsMoveSessions "ops.move_sessions";
+    OpsAcceptLoss "ops.accept_loss";
+    OpsSkipComparison "ops.skip_comparison";
     OpsDoubleGroups "ops.double_groups";
     OpsAddMember "ops.add_member";
     OpsRemoveMember "ops.remove_member";

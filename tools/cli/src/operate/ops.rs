@@ -125,6 +125,11 @@ enum Action {
         #[command(subcommand)]
         action: Option<GroupsAction>,
     },
+    /// Overrule this node's comparison with its archive.
+    Archive {
+        #[command(subcommand)]
+        action: ArchiveAction,
+    },
     /// Print the nodes that should hold a group, its preferred leader first.
     GroupReplicas {
         /// The group's number.
@@ -179,6 +184,15 @@ enum GroupsAction {
     },
 }
 
+#[derive(Debug, Subcommand)]
+enum ArchiveAction {
+    /// Accept that the evicted events which `starcite status` reports as missing are lost.
+    AcceptLoss,
+    /// Serve this node's data although the archive may be newer. Erased text can return, and seqs
+    /// can be given to other events.
+    SkipComparison,
+}
+
 impl Ops {
     /// Runs the action and prints its result.
     pub(crate) fn run(self) -> Result<(), Failure> {
@@ -218,6 +232,12 @@ impl Ops {
             Action::Groups { action: None } => format!("groups={}", console.groups()?),
             Action::Groups { action: Some(GroupsAction::Double { from, milliseconds }) } => {
                 double_groups(&console, from, milliseconds)?
+            }
+            Action::Archive { action: ArchiveAction::AcceptLoss } => {
+                format!("loss_accepted={}", console.overrule("accept-loss")?)
+            }
+            Action::Archive { action: ArchiveAction::SkipComparison } => {
+                format!("comparison_skipped={}", console.overrule("skip-comparison")?)
             }
             Action::GroupReplicas { id } => {
                 format!("group_replicas={}", console.replicas(&id)?.join(","))

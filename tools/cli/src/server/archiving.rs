@@ -1,13 +1,13 @@
 //! Connects the archiver's tasks on a core to the shards and to the archive's thread.
 
 pub(crate) mod directory;
+pub(crate) mod reconciling;
 
-use std::collections::BTreeSet;
 use std::sync::mpsc::{TryRecvError, sync_channel};
 use std::time::Duration;
 
 use archive::tasks::{self, STOP_POLL, Schedule};
-use archive::{Archiver, Clock, Job, JobOutcome, Node, StatusBoard, SystemClock};
+use archive::{Archiver, Clock, Job, JobOutcome, Node, StatusBoard, SystemClock, reconcile};
 use model::api::{Reply, Unarchived, UnarchivedPage};
 use model::archived::PackedMark;
 use model::ask::Ask;
@@ -18,6 +18,7 @@ use runtime::rt;
 use shard::effect::EvictionOrder;
 
 use crate::server::disk_budget::DiskBudget;
+use reconciling::Reconciling;
 
 /// The first and the longest pause between checks for the result of a job.
 const POLL: Duration = Duration::from_millis(2);
@@ -30,44 +31,29 @@ pub(crate) struct Archiving {
     pub(crate) schedule: Schedule,
     /// The limit of the node's disk usage.
     pub(crate) budget: DiskBudget,
-    /// The archives that hold the only copy of events of this node, as of its start.
-    pub(crate) needed: BTreeSet<ArchiveId>,
+    pub(crate) reconciling: Reconciling,
 }
 
+#[derive(Clone)]
 struct Core {
     gateway: Gateway,
     archiver: Archiver,
     budget: DiskBudget,
+    reconciling: Reconciling,
 }
 
 impl Archiving {
     /// Archives events until the server stops.
     pub(crate) async fn run(self, gateway: Gateway) {
-        let Archiving { archiver, schedule, budget, needed } = self;
-        if gateway.core() == 0 {
-            rt::spawn_local(log_missing_archives(needed, gateway.clone(), archiver.clone()));
+        let Archiving { archiver, schedule, budget, reconciling } = self;
+        let core = Core { gateway, archiver, budget, reconciling };
+        if core.core() == 0 {
+            core.gateway.stopper().status().set_held_back(core.reconciling.start.memory.is_copy);
+            let (host, start) = (core.clone(), core.reconciling.start.clone());
+            rt::spawn_local(async move { reconcile::run(&host, start).await });
         }
-        tasks::run(&Core { gateway, archiver, budget }, schedule).await;
+        tasks::run(&core, schedule).await;
     }
-}
-
-/// Logs which required archives are not configured, once the configured archive's id is known.
-async fn log_missing_archives(needed: BTreeSet<ArchiveId>, gateway: Gateway, archiver: Archiver) {
-    while !gateway.stopping() {
-        if let Some(id) = archiver.status().id {
-            let missing = needed.iter().filter(|archive| **archive != id);
-            return missing.for_each(|archive| log_missing(*archive));
-        }
-        rt::sleep(STOP_POLL).await;
-    }
-}
-
-/// Logs that the events of an archive cannot be read until that archive is configured.
-pub(crate) fn log_missing(archive: ArchiveId) {
-    tracing::error!(
-        %archive,
-        "events of this node are in an archive that is not configured; they cannot be read"
-    );
 }
 
 impl Clock for Core {

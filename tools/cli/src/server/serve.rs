@@ -4,7 +4,6 @@ mod dev;
 
 pub(crate) use dev::Dev;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +18,7 @@ use model::config::{self, Adapter, AuthMode, Environment, Secret, ServeConfig};
 use model::doubling::groups_default;
 use model::error::Fatal;
 use model::health::Cause;
-use model::ids::{ArchiveId, ShardId};
+use model::ids::ShardId;
 use model::intent::Intent;
 use model::limits::{ERASE_PASSES, SEGMENT_BYTES};
 use model::metric::Metric;
@@ -41,7 +40,8 @@ use crate::base::memory;
 use crate::data::export_format;
 use crate::operate::ops;
 use crate::server::archive_access::ArchiveAccess;
-use crate::server::archiving::{Archiving, directory, log_missing};
+use crate::server::archiving::reconciling::{self, Reconciling};
+use crate::server::archiving::{Archiving, directory};
 use crate::server::backlog::Backlog;
 use crate::server::disk_budget::DiskBudget;
 use crate::server::disk_watch::DiskWatch;
@@ -159,6 +159,7 @@ fn serve_configured(
     notifier.ready();
     notifier.follow(progress.clone());
     let is_copy = data_dir.provenance() != Provenance::Original;
+    let memory = reconciling::recall(&data_dir, &config);
     let membership = cluster::join(&mut data_dir, &mut config, &progress)?;
     record_constants(&config, cores);
     let groups = groups_now(&data_dir, &intent);
@@ -171,10 +172,11 @@ fn serve_configured(
     let cluster = membership.for_shards(&config, &intent);
     let core_count = Some(usize::try_from(cores).expect("a number of 32 bits"));
     let threads = Cores::threads(core_count)?;
-    let shards = open_shards(&data_dir, &threads, &config, &cluster, &progress)?;
-    let needed = shards.iter().flat_map(|(_, shard)| shard.archives()).collect();
+    let mut shards = open_shards(&data_dir, &threads, &config, &cluster, &progress)?;
+    let place = (membership.cluster(), cluster.is_alone());
+    let reconciling = Reconciling::prepare(&config, &data_dir, place, memory, &mut shards);
     let archiving =
-        start_archiver(&config, data_dir.path(), membership.cluster(), is_copy, needed)?;
+        start_archiver(&config, data_dir.path(), membership.cluster(), is_copy, &reconciling)?;
     let archive = archiving.as_ref().map(|archiving| archiving.archiver.clone());
     let settings = Settings {
         data_dir: data_dir.path().to_owned(),
@@ -208,6 +210,7 @@ fn serve_configured(
     let operator = operator
         .with_archive(backlog.as_ref().map(Backlog::watch))
         .with_archive_lookup(export_format::archive_lookup(&config.archive))
+        .with_reconciliation(reconciling.operator)
         .with_bounds(Bounds {
             session_store_bytes: config.session_store_bytes,
             fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
@@ -299,12 +302,11 @@ fn start_archiver(
     data_dir: &Path,
     cluster: u64,
     is_copy: bool,
-    needed: BTreeSet<ArchiveId>,
+    reconciling: &Reconciling,
 ) -> Result<Option<Archiving>, Failure> {
     let settings = &config.archive;
     tracing::info!(archive = %settings.adapter, reason = %settings.reason, "archive chosen");
     if settings.adapter == Adapter::None {
-        needed.into_iter().for_each(log_missing);
         return Ok(None);
     }
     let archiver = Archiver::start(settings).map_err(Failure::failed)?;
@@ -320,7 +322,7 @@ fn start_archiver(
         archiver,
         schedule,
         budget: DiskBudget::start(data_dir, settings.disk_max_bytes).map_err(Failure::failed)?,
-        needed,
+        reconciling: reconciling.clone(),
     }))
 }
 

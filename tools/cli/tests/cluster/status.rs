@@ -162,8 +162,8 @@ fn operators_see_the_archive_with_its_backlog_and_conflicts() {
     let server = Server::start_with(&settings);
     server.api().post("/v1/sessions", &json!({"id": "twice"})).expect(201);
     said(&server, "another");
-    let refused =
-        "starcite does not archive a session of which the archive holds other events: twice";
+    let refused = "starcite does not archive a session of which the archive holds other \
+         events: twice; `starcite archive verify` names the objects";
     until("the session is refused", || problems(&overview(&server)) == [refused]);
     let status: Value =
         serde_json::from_str(&run(&server, &["ops", "status"]).1).expect("it prints JSON");

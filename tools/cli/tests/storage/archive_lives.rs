@@ -68,6 +68,8 @@ fn a_restored_backup_shows_no_events_of_a_later_session() {
     fill(&server.api(), &id, 1, 3);
     until("it is archived", || is_archived(&archive, "of the later chat"));
     server.kill();
+    // Without this file, the node takes the backup for its own directory.
+    fs::remove_file(backup.join("backup")).unwrap();
     server.set_data(backup);
     server.run();
     let page = server.api().get(&format!("/v1/sessions/{id}/events?cursor=0&limit=1"));

@@ -165,7 +165,7 @@ fn another_archive_than_the_one_with_the_events_is_said() {
     let api = server.api();
     let cold = api.get(&format!("/v1/sessions/{id}/events?cursor=0&limit=10"));
     cold.refused(503, "archive_read_unavailable");
-    until("it is logged", || server.log().contains("are in an archive that is not configured"));
+    until("it is logged", || server.log().contains("cannot read evicted events of 1 session"));
     // The new archive gets the events that are still on the node.
     fill(&api, &id, 1_201, 1_210);
     until("it starts again", || other.join("events").exists());

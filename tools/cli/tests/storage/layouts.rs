@@ -4,9 +4,11 @@ mod copies;
 mod deleting;
 mod evicting;
 mod owners;
+mod reconciling;
 mod redacting;
 mod released;
 mod scheduling;
+mod snapshots;
 mod stores;
 mod switching;
 
@@ -55,8 +57,9 @@ struct Archive {
 enum Place {
     Directory(Directory),
     Bucket(MemoryStore),
+    /// The name of a bucket in a real S3 server.
+    S3Server(String),
     Database(&'static str),
-    S3Server,
 }
 
 impl Archive {
@@ -74,7 +77,7 @@ impl Archive {
     fn s3_server(bucket: &str, layout: &str) -> Archive {
         let bucket = Seaweed::shared().bucket(bucket);
         let environment = s3(&bucket).map(|(name, value)| (name, value.to_owned())).to_vec();
-        Archive::new(environment, layout, Place::S3Server)
+        Archive::new(environment, layout, Place::S3Server(bucket.name))
     }
 
     /// A database has no layouts, so the server ignores that setting.
@@ -112,7 +115,9 @@ impl Archive {
             Place::Bucket(store) => {
                 store.bodies().iter().any(|it| histories::stored_text::find(it, text).is_some())
             }
-            Place::S3Server => panic!("its objects cannot be searched"),
+            Place::S3Server(_) => {
+                self.snapshot().values().any(|it| histories::stored_text::find(it, text).is_some())
+            }
             Place::Database(database) => {
                 let tables = "select query_to_xml(format('select t::text from %I t', tablename), \
                               true, false, '') from pg_tables where schemaname = 'public'";

@@ -69,6 +69,7 @@ names! {
         Triggered "ambush sprung",
         ArchiveSilent "archive did not answer",
         ArchiveAnswerLost "answer of the archive lost",
+        ArchiveRolledBack "archive went back in time",
         ArchiveExchanged "archive exchanged for an empty one",
     }
 }
@@ -167,6 +168,8 @@ names! {
         ErasureAuditedAfterDamage "erasure audited on a damaged or restored node",
         ChunksExempted "erasure audited on a node, but for chunks that cannot be erased",
         ArchiveErasureExempted "archive exempt from the audit of erasure",
+        ArchiveLossReported "evicted events reported as lost",
+        HeldBehindArchive "append refused by a node that is older than its archive",
         ArchiveErasureAudited "erasure audited in the archive",
     }
 }

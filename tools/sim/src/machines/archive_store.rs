@@ -53,11 +53,14 @@ impl Given {
     }
 }
 
+/// The objects of a store, with their versions.
+pub(crate) type Snapshot = BTreeMap<String, (Bytes, u64)>;
+
 /// The store, and those that replaced it for a while.
 #[derive(Debug)]
 pub(crate) struct ArchiveStore {
     /// The first one holds the nodes' events.
-    stores: Vec<BTreeMap<String, (Bytes, u64)>>,
+    stores: Vec<Snapshot>,
     open: usize,
     newest: u64,
     /// Whether it supports conditional writes. Otherwise it ignores the conditions.
@@ -119,6 +122,15 @@ impl ArchiveStore {
     /// Takes the objects of another cluster's store.
     pub(crate) fn copy_from(&mut self, other: &ArchiveStore) {
         (self.stores, self.newest) = (vec![other.stores[0].clone()], other.newest);
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        self.stores[0].clone()
+    }
+
+    /// Puts an earlier state of the first store back.
+    pub(crate) fn roll_back(&mut self, snapshot: Snapshot) {
+        self.stores[0] = snapshot;
     }
 
     /// Whether the first store is in place.

@@ -2,6 +2,7 @@
 //! `transport` reaches the shards. `checks` watches its jobs.
 
 mod checks;
+mod host;
 mod transport;
 mod way;
 
@@ -13,8 +14,9 @@ use std::time::Duration;
 
 use model::cluster::{PROTOCOL_5, PROTOCOL_6};
 use model::config::ReadCacheSettings;
-use model::ids::Placement;
+use model::ids::{Micros, Placement};
 use objects::Objects;
+use objects::archiver::reconcile::{self, Start};
 use objects::archiver::tasks::{self, Schedule};
 use objects::archiver::{Job, JobOutcome, StatusBoard, Worker, WorkerSettings};
 use objects::ownership::Holder;
@@ -26,6 +28,7 @@ use crate::base::queue::MILLI;
 use crate::machines::rival::{CLUSTER, Contest, directory};
 use crate::machines::tasks::{Tasks, Word};
 use checks::Checks;
+pub(crate) use host::Reconciled;
 use transport::Core;
 pub(crate) use way::Way;
 
@@ -43,6 +46,8 @@ const READ_CACHE: ReadCacheSettings = ReadCacheSettings {
 #[derive(Debug)]
 pub(crate) struct Setup {
     pub(crate) holder: Holder,
+    pub(crate) reconciled: Rc<Reconciled>,
+    pub(crate) is_alone: bool,
     pub(crate) placement: Placement,
     /// The most doublings of the run.
     pub(crate) doublings: u8,
@@ -100,6 +105,16 @@ impl Archiver {
             let core = Core { archiver: Rc::clone(&archiver), shard };
             tasks.begin(async move { tasks::run(&core, schedule).await });
         }
+        let start = Start {
+            name: archiver.setup.holder.node.to_string(),
+            memory: archiver.setup.reconciled.memory.get(),
+            needed: Vec::new(),
+            created_at: Micros(0),
+            is_alone: archiver.setup.is_alone,
+            pause: Duration::from_micros(RECHECK),
+        };
+        let core = Core { archiver: Rc::clone(&archiver), shard: 0 };
+        tasks.begin(async move { reconcile::run(&core, start).await });
         tasks.begin(Rc::clone(&archiver).read_earlier_lives());
         if archiver.setup.is_packed {
             tasks.begin(Rc::clone(&archiver).restore_promised());

@@ -14,7 +14,7 @@ use shard::shard::{Options, Shard};
 use shard::wal::{Record, RecordKind};
 
 use crate::base::queue::Time;
-use crate::machines::archiver::Archiver;
+use crate::machines::archiver::{Archiver, Reconciled};
 use crate::machines::clock::Clock;
 use crate::machines::disk::Disk;
 use crate::machines::files::Files;
@@ -110,6 +110,7 @@ pub(crate) struct Node {
     pub(crate) rotten: bool,
     /// Whether its present disks began as an older copy.
     pub(crate) was_restored: bool,
+    pub(crate) reconciled: Rc<Reconciled>,
     /// The configuration that its process was started with.
     pub(crate) config: u64,
     /// The process during which its disk was last damaged.

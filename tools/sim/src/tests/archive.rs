@@ -71,6 +71,14 @@ fn events_leave_the_disks_and_no_reader_misses_one() {
     }));
 }
 
+#[test]
+fn an_archive_or_a_single_node_goes_back_in_time() {
+    let options = "extras=none archive=on deletions=on rollback=on faults=none seconds=6";
+    let (cluster, single) = (format!("{options} nodes=3 packed=on"), format!("{options} nodes=1"));
+    assert!(finds(&cluster, |run| run.faults(Fault::ArchiveRolledBack) == 1));
+    assert!(finds(&single, |run| 0 < run.reached(Reached::HeldBehindArchive)));
+}
+
 /// The run fails without the lock in the worker's `in_turn`.
 #[test]
 fn a_deletion_waits_for_a_write_of_its_session() {

@@ -47,6 +47,8 @@ impl World {
         }
         let setup = Setup {
             holder,
+            reconciled: Rc::clone(&self.nodes[node].reconciled),
+            is_alone: self.nodes.len() == 1,
             placement: self.placement(node),
             doublings: self.options.doublings,
             interval: archiving.interval,
@@ -55,6 +57,9 @@ impl World {
             contest: self.drill.as_ref().map(|drill| Rc::clone(&drill.contest)),
         };
         let Some(process) = &mut self.nodes[node].process else { return };
+        if setup.reconciled.memory.get().is_copy {
+            process.shards.iter_mut().for_each(|running| running.shard.hold_back());
+        }
         let way = Way::new(process.tasks.desk().clone(), randoms);
         process.archiver = Some(Archiver::start(&mut process.tasks, way, setup));
         self.go_on(node);
@@ -253,7 +258,7 @@ impl World {
     }
 
     /// The events that a restore finds of a session, in whichever layout has more.
-    fn restored(&self, session: usize) -> Result<Vec<Stored>, String> {
+    pub(super) fn restored(&self, session: usize) -> Result<Vec<Stored>, String> {
         let (bucket, catalog) = (self.archive_store.frozen(), Catalog::default());
         let (id, mut events) = (&self.ground.names[session], Vec::new());
         let read = async {

@@ -244,7 +244,7 @@ impl World {
     }
 
     /// Copies a node's disks, unless they may be damaged.
-    fn copy_disk(&mut self, node: usize, marked: bool) {
+    pub(super) fn copy_disk(&mut self, node: usize, marked: bool) {
         let this = &mut self.nodes[node];
         let is_good =
             !this.scarred && this.broken.is_none() && !this.disks.iter().any(Disk::may_forget);

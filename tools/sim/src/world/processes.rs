@@ -188,6 +188,7 @@ impl World {
         this.broken = None;
         (this.scarred, this.rotten, this.is_copy) = (false, false, false);
         this.was_restored = false;
+        this.reconciled = Default::default();
         this.disks.iter_mut().for_each(crate::machines::disk::Disk::empty);
     }
 
@@ -200,6 +201,7 @@ impl World {
         let this = &mut self.nodes[node];
         (this.log_id, this.is_copy) = (log_id, !marked);
         this.was_restored = true;
+        this.reconciled = Default::default();
         for (disk, copy) in this.disks.iter_mut().zip(disks) {
             disk.restore(copy);
         }

@@ -112,6 +112,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     if world.options.upgrade.is_some() {
         world.queue.plan(Time(world.options.upgrade_micros()), Event::Upgrade);
     }
+    let past = world.keep_past(safety.saturating_sub(world.options.hush.unwrap_or(0)));
     if let Some(hush) = world.options.hush {
         world.run_until(Time(safety.saturating_sub(hush)));
         world.hush();
@@ -131,6 +132,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     world.audit_deletions();
     world.audit_erasure();
     world.audit_restore();
+    world.audit_rollback(past);
     world.report(&logs, recovery)
 }
 
@@ -168,6 +170,7 @@ pub(crate) fn found(options: Options) -> World {
                 scarred: false,
                 rotten: false,
                 was_restored: false,
+                reconciled: Default::default(),
                 config: 0,
                 hurt_in: 0,
             }

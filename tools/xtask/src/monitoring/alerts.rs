@@ -43,6 +43,24 @@ fn condition(cause: Cause) -> String {
         Cause::DiskFull => any(Metric::NoSpace),
         Cause::ShortOfCpu => any(Metric::Slow),
         // The metric is zero if the certificate has no end date.
+        Cause::ArchiveIncomplete => (
+            "StarciteArchiveIncomplete",
+            WARNING,
+            "5m",
+            "The archive went back in time; keep the node running while it copies again.",
+        ),
+        Cause::ArchiveEventsLost => (
+            "StarciteArchiveEventsLost",
+            CRITICAL,
+            "1m",
+            "The archive lacks evicted events; put them back, or accept the loss.",
+        ),
+        Cause::BehindArchive => (
+            "StarciteBehindArchive",
+            CRITICAL,
+            "5m",
+            "The archive is newer than the node; `starcite status` names the remedy.",
+        ),
         Cause::CertificateExpires => {
             format!("({} > 0) < time() + 14 * 86400", Metric::TlsCertificateExpiry.name())
         }

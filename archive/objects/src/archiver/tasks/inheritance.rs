@@ -9,6 +9,7 @@ use model::ending::NumberedLife;
 use model::error::Code;
 use model::ids::{ArchiveId, Micros, SessionId};
 use model::intent::is_private;
+use model::reconcile::Tip;
 
 use super::STOP_POLL;
 use crate::archiver::inventory::{Cursor, Page};
@@ -67,7 +68,7 @@ impl Search {
             self.page = Some((page, node.now()));
         }
         let (page, mut named) = (&mut self.page.as_mut()?.0, Vec::<SessionId>::new());
-        while let Some((life, expires_at)) =
+        while let Some((life, Tip { expires_at, .. })) =
             page.lives.get(named.len()).filter(|_| named.len() < NAMED_MAX)
         {
             if is_missing(node, self.archive, life, *expires_at).await? {

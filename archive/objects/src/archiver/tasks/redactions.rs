@@ -39,7 +39,7 @@ pub(super) async fn run(node: &impl Node, erase_within: Duration) {
 }
 
 /// Returns whether all sessions could be compared.
-async fn repeat_all(node: &impl Node, archive: ArchiveId) -> bool {
+pub(crate) async fn repeat_all(node: &impl Node, archive: ArchiveId) -> bool {
     let (mut after, mut is_done) = (None, true);
     loop {
         let Some(JobOutcome::Redactions(marks, next)) =
@@ -86,7 +86,7 @@ async fn repeat(
                 continue;
             }
             // An event that tells readers would begin another history than the archive's.
-            let redact = Redact { session: life.session.clone(), from, to, notice: None, at: 0 };
+            let redact = Redact { session: life.session.clone(), from, to, notice: None, at: at.0 };
             let Reply::Redactions(_) = node.call(life.ask(redact)).await else { return None };
             let (session, from, to) = (life.session.as_str(), from.0, to.0);
             tracing::warn!(
@@ -108,6 +108,10 @@ async fn last_until(
     (from, to): (Seq, Seq),
     at: Micros,
 ) -> Option<Seq> {
+    // That holds for a backup, whose events cannot be read until this is done.
+    if session.row.last_event_at.is_some_and(|last| last <= at) {
+        return Some(to);
+    }
     let (life, mut cursor) = (session.row.life(), Seq(from.0 - 1));
     while cursor < to {
         let limit =

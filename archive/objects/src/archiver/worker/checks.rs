@@ -140,7 +140,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             return identity;
         }
         let (before, began) = (self.known.borrow().identity, self.clock.now());
-        let found = self.store.identify(before).await;
+        let found = self.identify(before).await;
         let mut known = self.known.borrow_mut();
         known.looked = Some(began);
         match &found {
@@ -160,6 +160,14 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             }
         }
         found
+    }
+
+    /// A rejected server leaves a lost identity to the owner.
+    async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble> {
+        if self.board.is_rejected() && self.store.id().await?.is_none() {
+            return Err(Trouble::Vanished("the archive's identity".to_owned()));
+        }
+        self.store.identify(known).await
     }
 
     fn identity_known(&self, since: Duration) -> Option<Result<Identity, Trouble>> {

@@ -32,6 +32,11 @@ impl Shard {
             if self.machine.sessions.is_gone(slot) {
                 continue;
             }
+            // The archive may have the run's later events, or a later expiry.
+            if self.is_behind_archive(self.machine.sessions.id(slot)) {
+                self.machine.times.set(slot, now.monotonic + AGAIN_MICROS);
+                continue;
+            }
             let next = [self.look_at_run(slot, now), self.look_at_expiry(slot, now)];
             if let Some(next) = next.into_iter().flatten().min() {
                 self.machine.times.set(slot, next);

@@ -120,6 +120,8 @@ impl Shard {
     fn time_of_change(&self, command: &Command, now: Now) -> Micros {
         let is_of_state = |change: &Change| !matches!(change.action, Action::Append(_));
         let changes_only_state = match command {
+            // It repeats an archive's mark. A new time would hide the archive's later changes.
+            Command::Redact(redact) if 0 < redact.at => return Micros(redact.at),
             Command::SetHidden(_) | Command::Close(_) | Command::MoveTenant(_) => true,
             Command::Context(change) => is_of_state(change),
             Command::NumberedContext(numbered) => is_of_state(&numbered.change),

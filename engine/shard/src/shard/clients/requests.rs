@@ -15,6 +15,7 @@ use model::fence::Fence;
 use model::ids::{ArchiveId, GroupId, Micros, Now, SessionId};
 use model::intent::is_reserved;
 use model::limits::ANSWER_SECONDS;
+use model::reconcile::{Hold, Reconcile};
 use raft::NodeId;
 
 #[cfg(feature = "sabotage")]
@@ -50,6 +51,9 @@ pub(crate) struct Queries {
     archivers: VecDeque<(Ticket, Unarchived)>,
     /// Whether they wait for pages of tables.
     archivers_wait: bool,
+    /// Steps of the node's comparison that wait for pages of tables. It takes one at a time.
+    pub(super) inventories: Vec<(Ticket, Reconcile)>,
+    pub(super) hold: Hold,
 }
 
 impl Queries {
@@ -63,6 +67,8 @@ impl Queries {
             lists: Lists::default(),
             archivers: VecDeque::new(),
             archivers_wait: false,
+            inventories: Vec::new(),
+            hold: Hold::NONE,
         }
     }
 
@@ -113,6 +119,9 @@ impl Shard {
 
     /// Answers archivers once there are events to archive.
     pub(crate) fn answer_archivers(&mut self, now: Now) {
+        for (ticket, step) in std::mem::take(&mut self.queries.inventories) {
+            self.reconcile(ticket, step);
+        }
         while let Some((ticket, ask)) = self.queries.archivers.pop_front() {
             let is_crowded = self.is_crowded();
             let groups = self.groups_that(Group::is_serving);
@@ -160,7 +169,11 @@ impl Shard {
     }
 
     pub(crate) fn ask(&mut self, ticket: Ticket, ask: Ask, now: Now) {
+        if let Some(refusal) = self.refusal_until_compared(&ask) {
+            return self.turn.replies.push((ticket, refusal.into()));
+        }
         match ask.what {
+            What::See(Query::Reconcile(step)) => self.reconcile(ticket, *step),
             What::See(Query::List(list)) => {
                 let groups = self.groups_that(|group| self.is_listed(group.id));
                 let reply = self.queries.lists.open(ticket, list, groups, &self.machine);
@@ -220,6 +233,9 @@ impl Shard {
 
     pub(crate) fn follow(&mut self, tail: TailId, what: Follow, now: Now) {
         self.tails.begin(tail);
+        if self.is_tail_held_back(&what) && self.tails.opened(tail) {
+            return self.tails.refuse(tail, Code::ArchiveReadUnavailable);
+        }
         let read = match what {
             Follow::Events(open) => Read::Tail(tail, open),
             Follow::Changes(watch) => Read::Watch(tail, watch),
@@ -282,6 +298,9 @@ impl Shard {
         }
         if let Err(unread) = self.load_requested(ask.session(), Reach::of(&ask)) {
             return self.park(Read::Ask(ticket, Box::new(ask)), Resume::Command, unread);
+        }
+        if let Some(refusal) = self.refusal_while_behind(&ask) {
+            return self.turn.replies.push((ticket, refusal.into()));
         }
         #[cfg(feature = "sabotage")]
         if self.options.sabotage == Some(Sabotage::RefuseWithoutRound)
@@ -544,7 +563,7 @@ impl Shard {
                     None => self.receipt(slot, (&session, created_at), fence.as_deref(), now),
                 })
             }
-            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) => {
+            Query::List(_) | Query::Groups(_) | Query::Unarchived(_) | Query::Reconcile(_) => {
                 unreachable!("every shard answers these without a round")
             }
         };

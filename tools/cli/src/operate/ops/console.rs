@@ -223,6 +223,11 @@ impl Console {
         patiently(|| self.ask("POST", &format!("/ops/tokens?{query}")))
     }
 
+    /// Overrules the node's comparison with its archive. Returns whether that changed anything.
+    pub(crate) fn overrule(&self, order: &str) -> Result<bool, Trouble> {
+        Ok(self.ask("POST", &format!("/ops/archive/{order}"))?["changed"] == true)
+    }
+
     /// The number of groups. A doubling counts once all groups have divided.
     pub(crate) fn groups(&self) -> Result<u64, Trouble> {
         Ok(self.status()?["num_groups"].as_u64().unwrap_or_default())

@@ -44,6 +44,11 @@ impl Archiver {
         self.checks.races.get()
     }
 
+    /// The store has gone back in time, and breaks the promises of earlier packs.
+    pub(crate) fn forget_promises(&self) {
+        self.checks.promised.take();
+    }
+
     /// Runs a job, and checks its result.
     pub(super) async fn perform(&self, job: Job) -> JobOutcome {
         let contest = self.setup.contest.as_ref().map(|contest| (contest, contest.now.get()));

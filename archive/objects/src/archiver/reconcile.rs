@@ -1,0 +1,172 @@
+//! Keeps a node and its archive in agreement, although either may go back in time.
+//!
+//! ```text
+//!  counting --the archive's counter is lower--> audit: erases and copies again, names losses
+//!      |
+//!      +--it is higher, or the node is a copy--> catch_up: holds back what the archive has more of
+//! ```
+//!
+//! Each node raises a counter in the archive after its writes, and keeps the count in its
+//! [`Memory`]. While the two agree, only a rare sample of sessions is compared. No mark goes back
+//! and nothing is replicated: each node repairs the archive from its own replicas (`repair`), and
+//! reports its own `findings`.
+
+mod audit;
+mod catch_up;
+mod counting;
+mod findings;
+mod memory;
+mod repair;
+pub(super) mod requests;
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use futures_util::future::join4;
+use model::api::Reply;
+use model::health::Cause;
+use model::ids::{ArchiveId, Micros, ShardId};
+use model::reconcile::{Hold, Order, Reconcile};
+use tokio::sync::Mutex;
+
+use super::Node;
+use super::tasks::STOP_POLL;
+use findings::Findings;
+pub use memory::Memory;
+
+/// What reconciliation needs of a node beyond [`Node`].
+#[expect(async_fn_in_trait, reason = "a task stays on its core")]
+pub trait Host: Node {
+    fn shards(&self) -> u32;
+
+    /// Whether the node's replicas have applied what their groups had at its start.
+    fn has_caught_up(&self) -> bool;
+
+    async fn ask_shard(&self, shard: ShardId, step: Reconcile) -> Reply;
+
+    /// Stores the memory durably, and returns whether that succeeded.
+    async fn save(&self, memory: Memory) -> bool;
+
+    /// Takes the operator's order, if one waits.
+    fn take_order(&self) -> Option<Order>;
+
+    /// Shows the state to operators. The orders that were taken are in effect.
+    fn publish(&self, report: Report);
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Report {
+    /// Each text follows the node's name.
+    pub problems: Vec<(Cause, String)>,
+    /// Whether the shards refuse all clients.
+    pub is_held_back: bool,
+}
+
+/// What a node knows when it starts.
+#[derive(Debug, Clone)]
+pub struct Start {
+    /// The name of its counter.
+    pub name: String,
+    /// If it says that the node is a copy, the shards must begin with [`Hold::All`].
+    pub memory: Memory,
+    /// The archives that hold evicted events, except those that the settings declare lost.
+    pub needed: Vec<ArchiveId>,
+    /// When its data directory was created. Older sessions that it lacks are a former owner's.
+    pub created_at: Micros,
+    pub is_alone: bool,
+    /// The time between two checks of the counter.
+    pub pause: Duration,
+}
+
+struct Reconciler<'a, H> {
+    host: &'a H,
+    start: Start,
+    findings: RefCell<Findings>,
+    saved: Mutex<Memory>,
+}
+
+/// Reconciles until the server stops. One core does that for the whole node.
+pub async fn run(host: &impl Host, start: Start) {
+    let (findings, saved) = (RefCell::new(Findings::new(start.memory)), Mutex::new(start.memory));
+    let it = Reconciler { host, start, findings, saved };
+    join4(it.count(), it.catch_up(), it.audit(), it.enforce()).await;
+}
+
+impl<H: Host> Reconciler<'_, H> {
+    /// Passes the findings on to the shards, the disk and the operator.
+    async fn enforce(&self) {
+        let mut held = Some(self.findings.borrow().hold());
+        let mut logged = Vec::new();
+        while !self.host.is_stopping() {
+            if let Some(order) = self.host.take_order() {
+                tracing::warn!(?order, "an operator has overruled the comparison with the archive");
+                self.findings.borrow_mut().obey(order, self.host.wall());
+            }
+            let (hold, problems) = {
+                let findings = self.findings.borrow();
+                (findings.hold(), findings.problems())
+            };
+            if held.as_ref() != Some(&hold) {
+                // The result of a copy's comparison has the same cause as the wait for it.
+                logged.retain(|_| held != Some(Hold::All));
+                held = self.tell_shards(&hold).await.then_some(hold);
+            }
+            self.save().await;
+            self.host.board().accept_losses(Micros(self.memory().loss_accepted_at));
+            for (cause, text) in problems.iter().filter(|(cause, _)| !logged.contains(cause)) {
+                tracing::warn!(cause = cause.name(), "this node {text}");
+            }
+            logged = problems.iter().map(|(cause, _)| *cause).collect();
+            if let Some(held) = &held {
+                self.host.publish(Report { problems, is_held_back: *held == Hold::All });
+            }
+            self.host.sleep(STOP_POLL).await;
+        }
+    }
+
+    async fn tell_shards(&self, hold: &Hold) -> bool {
+        let mut all_know = true;
+        for shard in (0..self.host.shards()).map(ShardId) {
+            let reply = self.host.ask_shard(shard, Reconcile::Hold(hold.clone())).await;
+            all_know &= matches!(reply, Reply::Inventory(_));
+        }
+        all_know
+    }
+
+    /// A full disk must not stop the counter. An outdated memory costs a comparison after a start.
+    async fn save(&self) {
+        let mut saved = self.saved.lock().await;
+        let memory = self.memory();
+        if *saved != memory && self.host.save(memory).await {
+            *saved = memory;
+        }
+    }
+
+    fn memory(&self) -> Memory {
+        self.findings.borrow().memory
+    }
+
+    /// The present archive, once its counter was read.
+    fn archive(&self) -> Option<ArchiveId> {
+        self.findings.borrow().counted_in.filter(|it| self.host.status().id == Some(*it))
+    }
+
+    /// Sleeps for a time, or until the findings need the caller.
+    async fn pause(&self, time: Duration, is_needed: impl Fn(&Findings) -> bool) {
+        let end = self.host.now() + time;
+        loop {
+            self.host.sleep(STOP_POLL).await;
+            if end <= self.host.now()
+                || self.host.is_stopping()
+                || is_needed(&self.findings.borrow())
+            {
+                return;
+            }
+        }
+    }
+
+    /// The pause before a comparison is repeated that has failed so often.
+    fn retry_pause(&self, failures: u32) -> Duration {
+        STOP_POLL.saturating_mul(2_u32.saturating_pow(failures)).min(60 * self.start.pause)
+    }
+}

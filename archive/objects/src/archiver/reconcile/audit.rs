@@ -1,0 +1,230 @@
+//! Goes through what the archive must hold for the node's replicas: all of it after a doubt, and
+//! otherwise a rare sample, which finds losses that leave the counter as it is.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use model::api::Reply;
+use model::ids::{ArchiveId, ShardId};
+use model::life::Life;
+use model::limits::{ARCHIVE_FINDINGS_MAX, ARCHIVE_INVENTORY_PAGE};
+use model::reconcile::{Cursor, Inventory, Reconcile};
+
+use super::findings::{Losses, describe};
+use super::memory::Doubt;
+use super::repair::Depth;
+use super::{Host, Reconciler};
+use crate::archiver::job::{Job, JobOutcome};
+use crate::archiver::tasks::STOP_POLL;
+use crate::bucket::REQUESTS_AT_ONCE;
+use crate::packed::jobs::{PackedJob, PackedOutcome};
+use crate::store::Layout;
+
+/// Checks of the counter between two samples.
+const CHECKS_PER_SAMPLE: u32 = 60;
+const FIRST_PAGES: [Cursor; 2] = [Cursor::Deletions(None), Cursor::Sessions(None)];
+
+/// The result of comparing some pages.
+#[derive(Default)]
+struct Tally {
+    /// Sessions and deletions that the archive lacked something of.
+    repaired: u64,
+    losses: Losses,
+    failure: Option<String>,
+}
+
+impl<H: Host> Reconciler<'_, H> {
+    pub(super) async fn audit(&self) {
+        let sample_pause = CHECKS_PER_SAMPLE * self.start.pause;
+        let (mut failures, mut sample_at) = (0, self.host.now() + sample_pause);
+        let mut places = FIRST_PAGES.map(|cursor| (ShardId(0), cursor));
+        while !self.host.is_stopping() {
+            let Some(archive) = self.writable_archive() else {
+                self.host.sleep(STOP_POLL).await;
+                continue;
+            };
+            if self.findings.borrow().audit.is_due() {
+                // Marks of writes from before the rollback may still be on their way.
+                self.pause(self.start.pause.max(self.retry_pause(failures)), |_| false).await;
+                failures = if self.compare_archive(archive).await { 0 } else { failures + 1 };
+                continue;
+            }
+            self.recheck_losses(archive).await;
+            if sample_at <= self.host.now() {
+                self.sample(archive, &mut places).await;
+                sample_at = self.host.now() + sample_pause;
+            }
+            self.pause(self.start.pause, |findings| findings.audit.is_due()).await;
+        }
+    }
+
+    fn writable_archive(&self) -> Option<ArchiveId> {
+        let can_read = self.host.has_caught_up() && !self.findings.borrow().is_uncompared;
+        self.archive().filter(|_| can_read && self.host.status().is_owner())
+    }
+
+    /// Returns whether all sessions were compared.
+    async fn compare_archive(&self, archive: ArchiveId) -> bool {
+        let (requested, mut tally) = (self.findings.borrow().audit.requested, Tally::default());
+        let [deletions, sessions] = FIRST_PAGES;
+        // A deleted session that has returned is in the way of its id's next one.
+        let walked = async {
+            self.walk(archive, deletions, &mut tally).await?;
+            self.adopt_packs(archive).await?;
+            self.walk(archive, sessions, &mut tally).await
+        };
+        let walked = walked.await;
+        let mut findings = self.findings.borrow_mut();
+        if walked.is_ok() {
+            tally.losses.sessions.retain(|(session, _)| !findings.is_accepted(session));
+            let lost: BTreeSet<&Life> = tally.losses.sessions.iter().map(|it| &it.0.life).collect();
+            let before: BTreeSet<&Life> =
+                findings.losses.sessions.iter().map(|it| &it.0.life).collect();
+            self.host.board().agrees(|life| before.contains(life) && !lost.contains(life));
+            findings.losses = tally.losses;
+        }
+        findings.audit.failure = walked.err().or(tally.failure);
+        if let Some(error) = &findings.audit.failure {
+            tracing::warn!(error, "the comparison with the archive has failed, and is repeated");
+            return false;
+        }
+        tracing::info!(repaired = tally.repaired, "all sessions were compared with the archive");
+        findings.audit.settled = requested;
+        true
+    }
+
+    async fn walk(
+        &self,
+        archive: ArchiveId,
+        first: Cursor,
+        tally: &mut Tally,
+    ) -> Result<(), String> {
+        for shard in (0..self.host.shards()).map(ShardId) {
+            let mut next = Some(first.clone());
+            while let Some(cursor) = next {
+                let page = self.inventory(archive, shard, cursor).await?;
+                let failures = self.compare_page(archive, &page, Depth::Full, tally).await;
+                if 0 < tally.repaired || !tally.losses.sessions.is_empty() {
+                    self.findings.borrow_mut().memory.doubt = Doubt::Certain;
+                }
+                // Single sessions must not keep the others from the archive, but an outage does.
+                if let Some(why) = tally.failure.take_if(|_| ARCHIVE_INVENTORY_PAGE / 2 < failures)
+                {
+                    return Err(why);
+                }
+                next = page.next;
+            }
+        }
+        Ok(())
+    }
+
+    /// Packs that have returned may hold erased text, and the only copy of evicted events.
+    async fn adopt_packs(&self, archive: ArchiveId) -> Result<(), String> {
+        while self.host.status().layout != Some(Layout::V1) {
+            let job = PackedJob::Adopt { now: self.host.wall(), age: 0 };
+            match self.perform(Job::Packed { archive, job }).await? {
+                JobOutcome::Packed(PackedOutcome::Adopted(adopted)) if adopted.has_more => {}
+                _ => break,
+            }
+        }
+        Ok(())
+    }
+
+    async fn inventory(
+        &self,
+        archive: ArchiveId,
+        shard: ShardId,
+        cursor: Cursor,
+    ) -> Result<Inventory, String> {
+        let step = Reconcile::Inventory(archive, cursor);
+        self.with_retries(async || match self.host.ask_shard(shard, step.clone()).await {
+            Reply::Inventory(page) => Ok(*page),
+            Reply::Refused(refusal) => Err(refusal.message.to_string()),
+            _ => Err(format!("shard {} has stopped", shard.0)),
+        })
+        .await
+    }
+
+    /// Returns the number of failures.
+    async fn compare_page(
+        &self,
+        archive: ArchiveId,
+        page: &Inventory,
+        depth: Depth,
+        tally: &mut Tally,
+    ) -> usize {
+        let mut results = Vec::new();
+        for some in page.deletions.chunks(REQUESTS_AT_ONCE) {
+            let erased = some.iter().map(|(life, at)| self.erase_again(archive, life, *at, depth));
+            results.extend(some.iter().map(|it| it.0.session()).zip(join_all(erased).await));
+        }
+        for some in page.sessions.chunks(REQUESTS_AT_ONCE) {
+            let repairs = join_all(some.iter().map(|it| self.repair(archive, it, depth))).await;
+            for (session, repair) in some.iter().zip(repairs) {
+                let lost = repair.as_ref().ok().and_then(|it| it.lost.clone());
+                results.push((&session.life.session, repair.map(|it| it.was_needed)));
+                let Some(lost) = lost.filter(|_| !self.findings.borrow().is_accepted(session))
+                else {
+                    continue;
+                };
+                tracing::error!(session = describe(session, &lost), "evicted events are missing");
+                if tally.losses.sessions.len() < ARCHIVE_FINDINGS_MAX {
+                    tally.losses.sessions.push_back((session.clone(), lost));
+                } else {
+                    tally.losses.more += 1;
+                }
+            }
+        }
+        let mut failures = 0;
+        for (id, result) in results {
+            match result {
+                Ok(was_needed) => tally.repaired += u64::from(was_needed),
+                Err(why) => {
+                    tally.failure = Some(format!("session {id}: {why}"));
+                    failures += 1;
+                }
+            }
+        }
+        failures
+    }
+
+    /// Compares the next page of deletions and of sessions.
+    async fn sample(&self, archive: ArchiveId, places: &mut [(ShardId, Cursor); 2]) {
+        let mut tally = Tally::default();
+        for ((shard, cursor), first) in places.iter_mut().zip(FIRST_PAGES) {
+            let Ok(page) = self.inventory(archive, *shard, cursor.clone()).await else { continue };
+            self.compare_page(archive, &page, Depth::Sample, &mut tally).await;
+            shard.0 = (shard.0 + u32::from(page.next.is_none())) % self.host.shards();
+            *cursor = page.next.unwrap_or(first);
+        }
+        let mut findings = self.findings.borrow_mut();
+        if !tally.losses.sessions.is_empty() && findings.losses.sessions.is_empty() {
+            findings.doubt_archive(Doubt::Certain);
+        } else if self.host.board().take_new_difference() || 0 < tally.repaired {
+            findings.doubt_archive(Doubt::Possible);
+        }
+    }
+
+    /// Forgets losses of sessions that were deleted, or whose events are back. It stops at the
+    /// first one that remains, and begins with the next one the next time.
+    async fn recheck_losses(&self, archive: ArchiveId) {
+        loop {
+            let first = self.findings.borrow().losses.sessions.front().cloned();
+            let Some((session, _)) = first else { break };
+            let repair = self.repair(archive, &session, Depth::Sample).await;
+            let sessions = &mut self.findings.borrow_mut().losses.sessions;
+            let first = sessions.pop_front();
+            if !repair.is_ok_and(|it| it.lost.is_none()) {
+                return sessions.extend(first);
+            }
+            self.host.board().agrees(|life| *life == session.life);
+        }
+        let mut findings = self.findings.borrow_mut();
+        if 0 < findings.losses.more {
+            findings.doubt_archive(Doubt::Certain);
+        } else if !findings.audit.is_due() {
+            // Until now, a restart had to find the losses again.
+            findings.memory.doubt = Doubt::None;
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Finds what the archive has and the node lacks. This only reads the archive, so a copy that does
+//! not own the archive can do it too.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use model::ask::Query;
+use model::ending::Delete;
+use model::fork::is_keeper;
+use model::ids::{ArchiveId, SessionId};
+use model::limits::{ARCHIVE_FINDINGS_MAX, ARCHIVE_INVENTORY_PAGE};
+use model::reconcile::Tip;
+
+use super::findings::Behind;
+use super::requests::{Request, Response, UNEXPECTED};
+use super::{Host, Reconciler};
+use crate::archiver::inventory::Cursor;
+use crate::archiver::job::{Job, JobOutcome};
+use crate::archiver::tasks::{STOP_POLL, redactions};
+use crate::bucket::REQUESTS_AT_ONCE;
+
+impl<H: Host> Reconciler<'_, H> {
+    pub(super) async fn catch_up(&self) {
+        let (mut failures, mut retry_at) = (0, self.host.now());
+        while !self.host.is_stopping() {
+            let is_due = self.findings.borrow().catch_up.is_due() && retry_at <= self.host.now();
+            match self.archive().filter(|_| self.host.has_caught_up()) {
+                Some(archive) if is_due => {
+                    failures = if self.compare_node(archive).await { 0 } else { failures + 1 };
+                    retry_at = self.host.now() + self.retry_pause(failures);
+                }
+                Some(archive) => self.drop_resolved(archive).await,
+                None => {}
+            }
+            self.host.sleep(STOP_POLL).await;
+        }
+    }
+
+    /// Returns whether all sessions were compared.
+    async fn compare_node(&self, archive: ArchiveId) -> bool {
+        let (requested, mut behind) =
+            (self.findings.borrow().catch_up.requested, Behind::default());
+        let compared = async {
+            self.find_deleted(archive, &mut behind).await?;
+            let damage = self.find_newer(archive, &mut behind).await?;
+            let are_repeated = redactions::repeat_all(self.host, archive).await;
+            are_repeated.then_some(damage).ok_or("some redactions could not be repeated".to_owned())
+        };
+        let compared = compared.await;
+        let mut findings = self.findings.borrow_mut();
+        // An operator has waived it meanwhile.
+        if requested <= findings.catch_up.settled {
+            return true;
+        }
+        // One damaged session must not keep all others from clients.
+        if compared.is_ok() {
+            (findings.behind, findings.is_uncompared) = (behind, false);
+        }
+        findings.catch_up.failure = compared.unwrap_or_else(Some);
+        if findings.catch_up.failure.is_none() {
+            findings.catch_up.settled = requested;
+        }
+        findings.catch_up.failure.is_none()
+    }
+
+    /// Only a known copy repeats deletions. Any other node may be an original whose archive a copy
+    /// has used, and then has the last events of those sessions.
+    async fn find_deleted(&self, archive: ArchiveId, behind: &mut Behind) -> Result<(), String> {
+        let mut after = None;
+        loop {
+            let page = self.request(archive, Request::AllDeletions(after)).await?;
+            let Response::Deletions(marks, next) = page else { return Err(UNEXPECTED.to_owned()) };
+            for life in marks.into_iter().map(|mark| mark.life) {
+                let session = life.session().clone();
+                // A keeper goes with its last fork.
+                if is_keeper(session.as_str()) || !self.serves(archive, &life).await? {
+                    continue;
+                }
+                tracing::warn!(%session, "the archive has a deletion mark of this session");
+                if self.memory().is_copy {
+                    let created_at = Some(life.life.created_at.0);
+                    self.call(Delete { session, created_at, life: 0, at: 0 }.into()).await?;
+                } else if behind.undeleted.len() == ARCHIVE_FINDINGS_MAX {
+                    behind.has_more = true;
+                } else if behind.undeleted.last() != Some(&life) {
+                    behind.undeleted.push(life);
+                }
+            }
+            let Some(next) = next else { return Ok(()) };
+            after = Some(next);
+        }
+    }
+
+    /// Returns the first damage that has kept a session from the comparison.
+    async fn find_newer(
+        &self,
+        archive: ArchiveId,
+        behind: &mut Behind,
+    ) -> Result<Option<String>, String> {
+        let (mut after, mut damage) = (Cursor::V1(None), None);
+        let mut newest: BTreeMap<SessionId, Tip> = BTreeMap::new();
+        loop {
+            let page = self.perform(Job::Inventory { after }).await?;
+            let JobOutcome::Inventory(page) = page else { return Err(UNEXPECTED.to_owned()) };
+            damage = damage.or(page.damaged.into_iter().next());
+            for some in page.lives.chunks(REQUESTS_AT_ONCE) {
+                let are_newer = some.iter().map(async |(life, tip)| {
+                    let lacks = self.lacks(archive, tip).await?;
+                    Ok::<_, String>(lacks && self.marks(archive, life).await?.is_empty())
+                });
+                for (is_newer, (_, tip)) in join_all(are_newer).await.into_iter().zip(some) {
+                    let order = |tip: &Tip| (tip.created_at, tip.last_seq, tip.updated_at);
+                    if is_newer?
+                        && newest.get(&tip.session).is_none_or(|it| order(it) <= order(tip))
+                    {
+                        newest.insert(tip.session.clone(), tip.clone());
+                    }
+                }
+            }
+            if page.next.is_none() || ARCHIVE_FINDINGS_MAX < newest.len() {
+                newest.retain(|_, tip| !self.has_expired(tip));
+            }
+            match page.next {
+                Some(next) if newest.len() <= ARCHIVE_FINDINGS_MAX => after = next,
+                next => {
+                    behind.has_more |= next.is_some();
+                    behind.tips = newest.into_values().collect();
+                    return Ok(damage);
+                }
+            }
+        }
+    }
+
+    /// Whether the cluster lacks a state of a session that it has not ended.
+    async fn lacks(&self, archive: ArchiveId, tip: &Tip) -> Result<bool, String> {
+        if is_keeper(tip.session.as_str()) {
+            return Ok(false);
+        }
+        if let Some(row) = self.session(archive, &tip.session).await?.map(|it| it.row) {
+            return Ok(
+                row.created_at == tip.created_at && tip.is_ahead_of(row.last_seq, row.updated_at)
+            );
+        }
+        let deletion = Query::Deletion(tip.session.clone(), Some(tip.created_at));
+        Ok(self.start.created_at <= tip.created_at && self.call(deletion.into()).await?.is_none())
+    }
+
+    /// A restore skips such a session.
+    fn has_expired(&self, tip: &Tip) -> bool {
+        tip.expires_at.is_some_and(|at| at <= self.host.wall())
+    }
+
+    /// Forgets sessions that were restored or deleted since. It asks only the groups, and stops
+    /// after a page of sessions that are still behind.
+    async fn drop_resolved(&self, archive: ArchiveId) {
+        let mut kept = 0;
+        while kept < ARCHIVE_INVENTORY_PAGE {
+            let Some(tip) = self.findings.borrow().behind.tips.get(kept).cloned() else { break };
+            if self.has_expired(&tip) || self.lacks(archive, &tip).await == Ok(false) {
+                let tips = &mut self.findings.borrow_mut().behind.tips;
+                // A waiver may have emptied the list meanwhile.
+                if kept < tips.len() {
+                    tips.remove(kept);
+                }
+            } else {
+                kept += 1;
+            }
+        }
+        loop {
+            let Some(life) = self.findings.borrow().behind.undeleted.last().cloned() else { break };
+            if self.serves(archive, &life).await != Ok(false) {
+                return;
+            }
+            self.findings.borrow_mut().behind.undeleted.pop();
+        }
+        let mut findings = self.findings.borrow_mut();
+        if findings.catch_up.is_due() || !findings.behind.tips.is_empty() {
+            return;
+        }
+        if findings.behind.has_more {
+            findings.catch_up.requested += 1;
+        } else {
+            (findings.memory.is_copy, findings.memory.may_be_behind) = (false, false);
+        }
+    }
+}

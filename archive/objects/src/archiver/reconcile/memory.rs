@@ -1,0 +1,50 @@
+//! What a node remembers of its archive across restarts.
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::hex;
+use crate::sealed::{seal, unseal};
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Memory {
+    /// The archive that has the counter; 0 before the first one was reached.
+    #[serde(with = "hex")]
+    pub(super) archive: u64,
+    /// The count that the archive has confirmed.
+    pub(super) confirmed: u64,
+    /// The highest count that the node may have written.
+    pub(super) attempted: u64,
+    /// See [`Counted::store_run`](crate::store::evidence::Counted::store_run).
+    pub(super) store_run: u64,
+    /// Whether a single node has started on a backup or copy, and has not caught up yet.
+    pub is_copy: bool,
+    /// Whether the archive may have what the node lacks.
+    pub(super) may_be_behind: bool,
+    /// Whether the archive lacks what the node has written to it.
+    pub(super) doubt: Doubt,
+    /// An operator has accepted the losses of sessions that were created before this time.
+    pub(super) loss_accepted_at: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Doubt {
+    #[default]
+    None,
+    /// The node compares, and stays healthy until it finds a difference.
+    Possible,
+    Certain,
+}
+
+impl Memory {
+    pub fn json(&self) -> String {
+        seal(self)
+    }
+
+    /// # Errors
+    /// If the document is damaged.
+    pub fn parse(json: &[u8]) -> Result<Memory, String> {
+        unseal(json)
+    }
+}

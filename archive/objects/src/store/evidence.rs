@@ -1,0 +1,75 @@
+//! What an archive shows a node that compares itself with it.
+
+use model::api::SessionRow;
+use model::ending::NumberedLife;
+use model::ids::Seq;
+use model::redaction::Ranges;
+use serde::{Deserialize, Serialize};
+
+use crate::digest::hex;
+use crate::ownership::OwnerNote;
+use crate::packed::name::Name;
+use crate::sealed::{seal, unseal};
+use crate::store::{Store, Trouble};
+
+/// A number that one node raises after it has changed the archive. The other fields let any node
+/// write a lost identity again.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Counter {
+    pub count: u64,
+    #[serde(with = "hex")]
+    pub archive: u64,
+    pub owner: Option<OwnerNote>,
+    /// In wall-clock microseconds.
+    pub written_at: u64,
+}
+
+/// The result of reading a counter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Counted {
+    /// 0 if the counter is missing or damaged.
+    pub count: u64,
+    /// Changes when the store restarts or fails over; 0 if the store does not tell.
+    pub store_run: u64,
+}
+
+/// What an archive holds of one life, outside packs.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Holding {
+    pub events: Ranges,
+    /// Its objects in the layout `packed`.
+    pub names: Vec<Name>,
+    /// Its newest state. The `last_seq` is that of the record.
+    pub row: Option<SessionRow>,
+    pub record: Option<Box<[u8]>>,
+}
+
+impl Counter {
+    pub fn json(&self) -> String {
+        seal(self)
+    }
+
+    /// `None` if the document is damaged.
+    pub fn parse(json: &[u8]) -> Option<Counter> {
+        unseal(json).ok()
+    }
+
+    /// See [`Counted::count`].
+    pub fn count_in(json: Option<&[u8]>) -> u64 {
+        json.and_then(Counter::parse).map_or(0, |counter| counter.count)
+    }
+}
+
+impl Holding {
+    /// The state of a life in the layout `v1` or in PostgreSQL, without its events.
+    pub async fn of_documents(store: &impl Store, life: &NumberedLife) -> Result<Holding, Trouble> {
+        let Some(document) = store.session(life.session()).await?.filter(|it| it.is_of(life))
+        else {
+            return Ok(Holding::default());
+        };
+        let record = store.record(life.session()).await?.filter(|it| it.is_of(life));
+        let row = document.row(record.as_ref().map_or(Seq(0), |it| it.last_seq));
+        let (row, record) = (Some(row.map_err(Trouble::Broken)?), record.map(|it| it.record));
+        Ok(Holding { row, record, ..Holding::default() })
+    }
+}

@@ -1,0 +1,97 @@
+//! What a node asks its own shards when it compares itself with its archive. None of this is stored
+//! or sent to another node.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::ending::NumberedLife;
+use crate::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use crate::life::Life;
+use crate::redaction::Ranges;
+
+/// Answered by [`Reply::Inventory`](crate::api::Reply::Inventory).
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub enum Reconcile {
+    /// A page of what an archive must hold for the shard's replicas.
+    Inventory(ArchiveId, Cursor),
+    /// Replaces the shard's hold. The reply is an empty page.
+    Hold(Hold),
+}
+
+/// Where a page of the inventory begins. `None` is the first page of its kind.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub enum Cursor {
+    Deletions(Option<(GroupId, SessionId, u64)>),
+    Sessions(Option<Box<[u8]>>),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Inventory {
+    /// Deleted sessions, and when they were deleted.
+    pub deletions: Vec<(NumberedLife, Micros)>,
+    pub sessions: Vec<Reliance>,
+    /// `None` after the last page of its kind.
+    pub next: Option<Cursor>,
+}
+
+/// How one replica of a session relies on archives.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reliance {
+    pub life: Life,
+    /// Whether the session's marks refer to the archive.
+    pub is_marked: bool,
+    /// Its own events that the replica has evicted to the archive.
+    pub evicted: Ranges,
+    /// The replica can read all later events without an archive, also those that a fork shares.
+    pub local_after: Seq,
+    /// Another archive to which it has evicted events, unless the settings declare that one lost.
+    pub absent: Option<ArchiveId>,
+}
+
+/// What a node refuses because its archive may be newer than its data directory.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub enum Hold {
+    /// All reads and writes.
+    All,
+    /// All writes, since too many sessions are behind to name them.
+    Writes,
+    /// Writes to these sessions, until each has reached its tip. They are sorted by id.
+    Sessions(Vec<Tip>),
+}
+
+/// The newest state that an archive has of a session.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct Tip {
+    pub session: SessionId,
+    pub created_at: Micros,
+    pub last_seq: Seq,
+    pub updated_at: Micros,
+    pub expires_at: Option<Micros>,
+}
+
+/// How an operator overrules a comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    /// The evicted events that the archive lacks are gone for good.
+    AcceptLoss,
+    /// The node continues from its own state, whatever the archive has.
+    SkipComparison,
+}
+
+impl Hold {
+    pub const NONE: Hold = Hold::Sessions(Vec::new());
+}
+
+impl Tip {
+    /// Whether a state of the session lacks events or changes that the archive has.
+    pub fn is_ahead_of(&self, last_seq: Seq, updated_at: Micros) -> bool {
+        last_seq < self.last_seq || updated_at < self.updated_at
+    }
+}
+
+impl Inventory {
+    pub(crate) fn bytes(&self) -> usize {
+        let deleted = self.deletions.iter().map(|(life, _)| life.session());
+        let ids = deleted.chain(self.sessions.iter().map(|it| &it.life.session));
+        ids.map(|id| size_of::<Reliance>() + id.as_str().len()).sum()
+    }
+}

@@ -1,0 +1,36 @@
+//! The file in which a node keeps what it knows of its archive. The archiver defines the content.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::Path;
+
+use crate::storage::layout;
+
+pub const FILE: &str = "archive-counter";
+const FILE_TEMPORARY: &str = "archive-counter.tmp";
+const BYTES_MAX: u64 = 4096;
+
+/// The content; `None` if there is no file.
+///
+/// # Errors
+/// If the operating system refuses.
+pub fn read(data_dir: &Path) -> io::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    match File::open(data_dir.join(FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        file => file?.take(BYTES_MAX).read_to_end(&mut bytes).map(|_| Some(bytes)),
+    }
+}
+
+/// Replaces the content, durably. Blocks.
+///
+/// # Errors
+/// If the operating system refuses; the old content is kept then.
+pub fn write(data_dir: &Path, content: &str) -> io::Result<()> {
+    let temporary = data_dir.join(FILE_TEMPORARY);
+    let mut file = layout::create(&temporary)?;
+    file.write_all(content.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&temporary, data_dir.join(FILE))?;
+    layout::sync_dir(data_dir)
+}

@@ -1,0 +1,158 @@
+//! The shard's part in a comparison with the archive: it lists what the archive must hold, and
+//! holds back what the archive may have a newer state of.
+
+use model::api::{Follow, Reply};
+use model::ask::{Ask, Query, What};
+use model::command::Command;
+use model::error::{Code, Refusal};
+use model::ids::{ArchiveId, Seq, SessionId};
+use model::intent::INTENT_SESSION;
+use model::life::Life;
+use model::limits::ARCHIVE_INVENTORY_PAGE;
+use model::reconcile::{Cursor, Hold, Inventory, Reconcile, Reliance};
+
+use crate::effect::Ticket;
+use crate::shard::Shard;
+use crate::state::ending::deletions::Key;
+use crate::state::residency::walk::Walk;
+use crate::state::sessions::Slot;
+use crate::state::unarchived::left_to_others;
+use crate::tables::Unread;
+use crate::tables::keys::{KeyRange, Section};
+
+const UNCOMPARED: &str = "the node started on a copy, and has yet to compare it with the archive";
+const BEHIND: &str = "the archive is newer than the node; an operator must restore from it";
+
+impl Shard {
+    /// Holds all sessions back, until [`Reconcile::Hold`] says otherwise.
+    pub fn hold_back(&mut self) {
+        self.queries.hold = Hold::All;
+    }
+
+    /// The refusal of a request that must wait for the comparison.
+    pub(super) fn refusal_until_compared(&self, ask: &Ask) -> Option<Refusal> {
+        if !matches!(self.queries.hold, Hold::All) {
+            return None;
+        }
+        let shows_no_event = match &ask.what {
+            What::Do(command) => matches!(command, Command::Delete(_) | Command::Redact(_)),
+            What::See(query) => matches!(
+                query,
+                Query::Reconcile(_) | Query::Record(..) | Query::Deletion(..) | Query::Groups(_)
+            ),
+        };
+        let is_free = shows_no_event || ask.session().is_some_and(is_never_archived);
+        (!is_free).then(|| Refusal::because(Code::ArchiveReadUnavailable, UNCOMPARED))
+    }
+
+    pub(super) fn is_tail_held_back(&self, what: &Follow) -> bool {
+        matches!(self.queries.hold, Hold::All)
+            && matches!(what, Follow::Events(open) if !is_never_archived(&open.session))
+    }
+
+    /// The refusal of a command that would begin a second history. Its session is loaded.
+    pub(super) fn refusal_while_behind(&self, ask: &Ask) -> Option<Refusal> {
+        if matches!(&self.queries.hold, Hold::Sessions(tips) if tips.is_empty()) {
+            return None;
+        }
+        let What::Do(command) = &ask.what else { return None };
+        let is_free = match command {
+            Command::Restore(_) | Command::Delete(_) => true,
+            // A restore asks with this command whether a session is complete.
+            Command::Import(part) => self.machine.is_complete(&part.session),
+            Command::MarkArchived(_) | Command::MarkLives(_) | Command::MarkPacked(_) => true,
+            // The notice is an event.
+            Command::Redact(redact) => redact.notice.is_none(),
+            _ => false,
+        };
+        (!is_free && self.is_behind_archive(ask.session()?))
+            .then(|| Refusal::because(Code::ArchiveReadUnavailable, BEHIND))
+    }
+
+    /// Whether the archive may have a newer state of an id that is loaded.
+    pub(super) fn is_behind_archive(&self, id: &SessionId) -> bool {
+        let Hold::Sessions(tips) = &self.queries.hold else { return !is_never_archived(id) };
+        let Ok(place) = tips.binary_search_by(|tip| tip.session.cmp(id)) else { return false };
+        let sessions = &self.machine.sessions;
+        let found = sessions.find(id.as_str()).map(|slot| sessions.get(slot));
+        found.is_none_or(|it| tips[place].is_ahead_of(it.last_seq, it.updated_at))
+    }
+
+    /// Answers a step, or keeps it until pages of tables are read.
+    pub(super) fn reconcile(&mut self, ticket: Ticket, step: Reconcile) {
+        let page = match &step {
+            Reconcile::Hold(hold) => {
+                self.queries.hold = hold.clone();
+                Ok(Inventory::default())
+            }
+            Reconcile::Inventory(_, Cursor::Deletions(after)) => {
+                Ok(self.deletions_after(after.as_ref()))
+            }
+            Reconcile::Inventory(archive, Cursor::Sessions(from)) => {
+                self.reliances_from(*archive, from.as_deref())
+            }
+        };
+        let reply = match page {
+            Ok(page) => Reply::Inventory(Box::new(page)),
+            Err(Unread::Pending) => return self.queries.inventories.push((ticket, step)),
+            Err(Unread::Damaged(damage)) => {
+                Refusal::because(Code::ArchiveReadUnavailable, damage.to_string()).into()
+            }
+        };
+        self.turn.replies.push((ticket, reply));
+    }
+
+    fn deletions_after(&self, after: Option<&Key>) -> Inventory {
+        let mut page = Inventory::default();
+        for (key, record) in self.machine.deletions.after(after).take(ARCHIVE_INVENTORY_PAGE) {
+            page.deletions.push((record.life(key), record.deleted_at));
+            page.next = Some(Cursor::Deletions(Some(key.clone())));
+        }
+        page.next.take_if(|_| page.deletions.len() < ARCHIVE_INVENTORY_PAGE);
+        page
+    }
+
+    fn reliances_from(
+        &mut self,
+        archive: ArchiveId,
+        from: Option<&[u8]>,
+    ) -> Result<Inventory, Unread> {
+        let all = KeyRange::section(Section::Records);
+        let start = from.map_or(all.start, Into::into);
+        // A damaged table has its own report, and must not keep other sessions from the archive.
+        let mut walk = Walk::over(KeyRange { start, ..all }).past_damage();
+        let slots = self.machine.walk(&mut self.pages, &mut walk)?;
+        walk.first_damaged = None;
+        Ok(Inventory {
+            deletions: Vec::new(),
+            sessions: slots.into_iter().filter_map(|slot| self.reliance(slot, archive)).collect(),
+            next: walk.first_unvisited().map(|key| Cursor::Sessions(Some(key))),
+        })
+    }
+
+    fn reliance(&self, slot: Slot, archive: ArchiveId) -> Option<Reliance> {
+        let sessions = &self.machine.sessions;
+        let (id, session) = (sessions.id(slot), sessions.get(slot));
+        let extents = session.extents.iter().enumerate();
+        let evicted = extents.filter(|(_, extent)| extent.archive() == Some(archive));
+        let evicted = evicted.map(|(place, it)| (it.first, Seq(session.end_of(place).0 - 1)));
+        // Archive 0 stands for events of deleted sessions.
+        let is_absent = |it: &ArchiveId| {
+            it.0 != 0 && *it != archive && !self.options.lost_archives.contains(it)
+        };
+        let reliance = Reliance {
+            life: Life { session: id.clone(), created_at: session.created_at },
+            is_marked: session.is_marked_in(archive),
+            evicted: evicted.collect(),
+            local_after: left_to_others(sessions, slot, ArchiveId(0)),
+            absent: session.extents.iter().filter_map(|it| it.archive()).find(is_absent),
+        };
+        let relies =
+            reliance.is_marked || Seq(0) < reliance.local_after || !session.redacted().is_empty();
+        (relies && session.is_owed_to_archive()).then_some(reliance)
+    }
+}
+
+fn is_never_archived(id: &SessionId) -> bool {
+    id.as_str() == INTENT_SESSION
+}
