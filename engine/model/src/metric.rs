@@ -265,7 +265,7 @@ metrics! {
     TableMergedBytes "starcite_table_merged_bytes_total" Counter, Bytes, ["shard"],
         "Bytes of tables that merges have written.";
     ChunksToRepack "starcite_chunks_to_repack" Gauge, Count, ["shard"],
-        "Chunks of the format before 0.3.0. The node rewrites them once all nodes are upgraded.";
+        "Chunks of the format before 0.3.0. The node rewrites them in the background.";
     ChunksRepacked "starcite_chunks_repacked_total" Counter, Count, ["shard"],
         "Chunks of the format before 0.3.0 that were rewritten.";
     RequestsWaiting "starcite_requests_waiting" Gauge, Count, ["shard"],

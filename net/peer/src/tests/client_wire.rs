@@ -509,7 +509,7 @@ fn the_largest_messages_fit_a_frame() {
 #[test]
 fn the_layout_does_not_change() {
     let digest = blake3::hash(&encoded(&samples())).to_hex();
-    expect!["8548d2287f782d73b18046e6756d4f9ba15b677de05b02c2fc55a363a52eda50"].assert_eq(&digest);
+    expect!["50afd76634e89c57d19c6f308be9ebfb96b6f7177334ada30888fff1dae5ec89"].assert_eq(&digest);
     let hex = |message: ClientMessage| {
         encoded(&[message]).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
     };

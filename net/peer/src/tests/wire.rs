@@ -229,7 +229,7 @@ fn a_session_has_a_name() {
 #[test]
 fn the_layout_does_not_change() {
     let digest = blake3::hash(&encoded(&samples_before_lives())).to_hex();
-    expect!["e9054f12dc21a6ed1207d40ab4f93576989246cc3b0dfbdeb5f0dfa9eceb98b0"].assert_eq(&digest);
+    expect!["97aadccd80c06e2e9369e7498bcf02d6154a5f2ded592625c8e59d6d1146f809"].assert_eq(&digest);
     let hex = |message: PeerMessage| {
         encoded(&[message]).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
     };

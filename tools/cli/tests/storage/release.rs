@@ -13,21 +13,27 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::harness::TIMEOUT;
+use crate::harness::cluster::Cluster;
 use crate::harness::directory::Directory;
 use crate::harness::operator::{metric, run, says};
-use crate::harness::server::Server;
+use crate::harness::server::{Server, free_port};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
 
 const SESSIONS: usize = 6;
 
-/// Unpacks the directory of a version; returns a stopped server on it.
-fn unpacked(version: &str) -> Server {
+fn unpack(version: &str) -> Arc<Directory> {
     let directory = Arc::new(Directory::for_server());
     let archive = format!("{}/tests/storage/release/{version}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let mut tar = Command::new("tar");
     tar.args(["--no-same-owner", "-xzf", &archive, "-C"]).arg(directory.path());
     assert!(tar.status().expect("there is a tar").success(), "{archive} can be unpacked");
+    directory
+}
+
+/// Unpacks the directory of a version; returns a stopped server on it.
+fn unpacked(version: &str) -> Server {
+    let directory = unpack(version);
     let data = directory.path().join("data");
     let mut server = Server::stopped(directory, data);
     server.set_environment(&[("STARCITE_NUM_GROUPS", "8")]);
@@ -156,6 +162,24 @@ fn a_data_directory_of_the_third_release_is_complete_and_usable() {
 #[test]
 fn a_data_directory_of_the_fourth_release_is_complete_and_usable() {
     is_complete_and_usable("0.3.0", 36);
+}
+
+#[test]
+fn a_stopped_cluster_that_never_recorded_a_protocol_is_complete_and_usable() {
+    let directory = unpack("0.2.0-cluster");
+    let node = |name: &str| {
+        let server = Server::stopped(Arc::clone(&directory), directory.path().join(name));
+        (name.to_owned(), ([127, 0, 0, 1], free_port()).into(), server)
+    };
+    let cluster = Cluster::of(["a", "b", "c"].map(node).into()).started();
+    for node in &cluster.nodes {
+        assert_eq!(check_features(node), 16);
+        repeat(&node.api(), "old-1", &node.api().events("old-1")[0]);
+        until("it has repacked", || metric(&node.api(), "starcite_chunks_to_repack") == 0.0);
+    }
+    let api = cluster.nodes[0].api();
+    api.post("/v1/sessions/old-1/redact", &json!({"from": 1, "to": 1})).expect(202);
+    assert_eq!(api.events("old-1")[0]["payload"].get("fill"), None);
 }
 
 /// The names and sizes of the first shard's files that begin with a word.
