@@ -60,6 +60,22 @@ pub(crate) enum Found {
     OpenAi,
 }
 
+impl Found {
+    /// A name for the log.
+    fn name(&self) -> &'static str {
+        match self {
+            Found::Native(route) => route.action.name(),
+            Found::Phoenix(_) => "channels",
+            Found::Operator(_) => "operator",
+            Found::Own(_) => "description",
+            Found::Streams => "streams",
+            Found::Subscriptions => "subscriptions",
+            Found::Contexts(_) => "contexts",
+            Found::OpenAi => "conversations",
+        }
+    }
+}
+
 /// No path belongs to two APIs, so the order only favours appends.
 ///
 /// # Errors
@@ -95,6 +111,7 @@ impl Handler for Router {
         let wants_events =
             method == Method::GET && summary.has_other_accept && sse::is_wanted(request.headers());
         let found = find(&method, request.uri().path());
+        rt::name_work(found.as_ref().map_or("", Found::name));
         let is_stream = matches!(found, Ok(Found::Streams | Found::Subscriptions));
         // Open routes have no caller, and are not charged to the last one of their connection.
         let is_read =

@@ -7,7 +7,8 @@
 //! the reactor. A [`channel`] connects two cores. [`log_writer`] waits for
 //! the batches that [`log_io`] writes through a `ring` or a `log_thread`. [`direct`] writes other
 //! files, as fast as [`write_priority`] allows. The [`watchdog`] ends a process whose core hangs,
-//! and [`fatal`] one whose disk fails. [`allocator`] provides the memory.
+//! and [`fatal`] one whose disk fails. [`allocator`] provides the memory. `stalls` names a task
+//! that holds its core for too long.
 
 pub mod allocator;
 pub mod channel;
@@ -24,6 +25,7 @@ mod ring;
 pub mod rt;
 mod run_queue;
 mod sockets;
+mod stalls;
 mod timers;
 pub mod watchdog;
 pub mod write_priority;

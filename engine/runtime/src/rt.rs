@@ -40,6 +40,11 @@ where
     run_queue::spawn(future);
 }
 
+/// Says what the calling task works on from now on. The log names that if the task stalls its core.
+pub fn name_work(work: &'static str) {
+    run_queue::name_work(work);
+}
+
 /// Sleeps for at least this long; some tens of microseconds longer in practice.
 pub async fn sleep(time: Duration) {
     if !time.is_zero() {

@@ -43,6 +43,7 @@ use rustix::event::{EventfdFlags, eventfd};
 
 use crate::reactor::Reactor;
 use crate::reactor::socket_ring::SocketRing;
+use crate::stalls::{STALL, StallLog, TaskName};
 use crate::timers::{Sleep, Timers};
 
 /// How long tasks run before timers and sockets are checked.
@@ -60,7 +61,7 @@ const INTAKE_WITHIN: Duration = Duration::from_millis(8);
 const LONG_TASKS: usize = 3;
 /// Polls that follow a reading of the clock without one of their own, if more than [`LONG_QUEUE`]
 /// tasks are runnable and the reading before is at most [`QUICK`] ago.
-const UNTIMED_POLLS: u32 = 3;
+const UNTIMED_POLLS: usize = 3;
 const LONG_QUEUE: usize = 8;
 const QUICK: Duration = Duration::from_micros(50);
 /// The address of no ticket.
@@ -75,7 +76,12 @@ thread_local! {
 /// # Panics
 /// Outside of [`run`].
 pub(crate) fn spawn(future: impl Future<Output = ()> + 'static) {
-    with(|here| here.add(Box::pin(future)));
+    with(|here| here.add(std::any::type_name_of_val(&future), Box::pin(future)));
+}
+
+/// Says what the calling task works on from now on.
+pub(crate) fn name_work(work: &'static str) {
+    with(|here| here.tasks.borrow_mut().slots[here.running.get()].name.work = work);
 }
 
 /// Sleeps until a point in time.
@@ -158,6 +164,8 @@ where
         priority: Cell::default(),
         has_own_wake: Cell::new(false),
         now: Cell::new(Instant::now()),
+        running: Cell::new(0),
+        stalls: StallLog::default(),
         timers: Rc::default(),
         reactor,
     });
@@ -192,6 +200,9 @@ struct RunQueue {
     has_own_wake: Cell<bool>,
     /// The last reading of the clock.
     now: Cell<Instant>,
+    /// The place of the task that is polled, or was polled last.
+    running: Cell<usize>,
+    stalls: StallLog,
     timers: Rc<Timers>,
     reactor: Rc<Reactor>,
 }
@@ -216,6 +227,7 @@ struct Slot {
     /// The priority that the task set when it was last polled.
     priority: Priority,
     is_queued: bool,
+    name: TaskName,
 }
 
 struct Task {
@@ -260,7 +272,7 @@ impl Tasks {
 }
 
 impl RunQueue {
-    fn add(&self, future: Pin<Box<dyn Future<Output = ()>>>) {
+    fn add(&self, name: &'static str, future: Pin<Box<dyn Future<Output = ()>>>) {
         let mut tasks = self.tasks.borrow_mut();
         let place = tasks.free.pop().unwrap_or_else(|| {
             tasks.slots.push(Slot::default());
@@ -271,6 +283,7 @@ impl RunQueue {
         tasks.slots[place] = Slot {
             ticket: Arc::as_ptr(&ticket).addr(),
             task: Some(Task { future, waker: ticket.into() }),
+            name: TaskName { future: name, work: "" },
             ..Slot::default()
         };
         tasks.push(place);
@@ -290,21 +303,26 @@ impl RunQueue {
     /// Runs tasks until none is left or the slice is over. The clock is read after the last one.
     fn turn(&self) {
         let (end, low_priority_end) = (self.now.get() + SLICE, self.now.get() + LOW_PRIORITY_SLICE);
-        let mut untimed = 0;
+        let (mut polled, mut count, mut untimed) = ([0; UNTIMED_POLLS + 1], 0, 0);
         while self.poll_next() {
-            if 0 < untimed {
-                untimed -= 1;
+            polled[count] = self.running.get();
+            count += 1;
+            if count <= untimed {
                 continue;
             }
             let (now, tasks) = (Instant::now(), self.tasks.borrow());
             let (before, runnable) = (self.now.replace(now), tasks.runnable());
             let is_busy = tasks.queues[Priority::Low as usize].len() < runnable;
             if (if is_busy { end } else { low_priority_end }) <= now {
+                if before + STALL < now {
+                    let names = polled.map(|place| tasks.slots[place].name);
+                    drop(tasks);
+                    self.stalls.note(&names[..count], now - before, now);
+                }
                 return;
             }
-            if LONG_QUEUE < runnable && now <= before + QUICK {
-                untimed = UNTIMED_POLLS;
-            }
+            let is_quick = LONG_QUEUE < runnable && now <= before + QUICK;
+            (count, untimed) = (0, if is_quick { UNTIMED_POLLS } else { 0 });
         }
     }
 
@@ -312,6 +330,7 @@ impl RunQueue {
     fn poll_next(&self) -> bool {
         let next = self.tasks.borrow_mut().pop(self.now.get());
         let Some((place, mut task)) = next else { return false };
+        self.running.set(place);
         let outcome = task.future.as_mut().poll(&mut Context::from_waker(&task.waker));
         let (priority, is_woken) = (self.priority.take(), self.has_own_wake.take());
         let mut tasks = self.tasks.borrow_mut();

@@ -9,4 +9,5 @@ mod pinning;
 mod reactor;
 mod run_queue;
 mod sockets;
+mod stalls;
 mod waking;
