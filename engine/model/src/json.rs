@@ -1,12 +1,13 @@
 //! Functions on JSON texts that must not be altered: the check of the depth before parsing, and
 //! merges and filters of metadata.
 
+pub mod sliced_merge;
 pub mod surrogates;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use memchr::{memchr, memchr2};
+use memchr::memchr2;
 
 use crate::limits::JSON_DEPTH_MAX;
 
@@ -52,6 +53,14 @@ const fn steps() -> [i32; 256] {
 /// The position after a string whose first character is at `at`. Most of a text is in strings, so
 /// they are searched many bytes at once.
 pub(crate) fn string_end(text: &[u8], mut at: usize) -> usize {
+    /// A name ends before such a search has paid for its start.
+    const SHORT: usize = 12;
+    let mut head = text.get(at..).unwrap_or_default().iter().take(SHORT);
+    if let Some(found) = head.position(|byte| matches!(byte, b'"' | b'\\'))
+        && text[at + found] == b'"'
+    {
+        return at + found + 1;
+    }
     while let Some(found) = text.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
         at += found + 1;
         if text[at - 1] == b'"' {
@@ -107,7 +116,10 @@ fn value_end(text: &[u8], mut at: usize) -> usize {
             b']' | b'}' => (depth, at) = (depth - 1, at + 1),
             // A number or a literal, or the bytes between two values.
             _ => {
-                let ends = |byte: &u8| b" \t\r\n,:\"[]{}".contains(byte);
+                let ends = |byte: &u8| {
+                    byte.is_ascii_whitespace()
+                        || matches!(byte, b',' | b':' | b'"' | b'[' | b']' | b'{' | b'}')
+                };
                 at += text[at..].iter().position(ends).unwrap_or(text.len() - at).max(1);
             }
         }
@@ -120,7 +132,7 @@ fn value_end(text: &[u8], mut at: usize) -> usize {
 /// The text of a JSON string; `None` for any other value, and for a string that is not valid text.
 fn text_of(json: &str) -> Option<Cow<'_, str>> {
     let inside = json.strip_prefix('"')?.strip_suffix('"')?;
-    if memchr(b'\\', inside.as_bytes()).is_none() {
+    if !inside.as_bytes().contains(&b'\\') {
         return Some(Cow::Borrowed(inside));
     }
     serde_json::from_str(json).ok().map(Cow::Owned)
@@ -141,16 +153,24 @@ pub fn lossy_text(json: &str) -> Option<Cow<'_, str>> {
 /// # Panics
 /// If one of the two is not a JSON object: the HTTP layer refuses such metadata.
 pub fn merge(old: &str, patch: &str, removed: &[Box<str>]) -> String {
+    merge_members(members(old).chain(members(patch)), removed)
+}
+
+/// The text of a field's name.
+fn name_of(json: &str) -> Cow<'_, str> {
+    text_of(json).expect("requests with such a name are refused")
+}
+
+fn merge_members<'a>(
+    members: impl Iterator<Item = (&'a str, &'a str)>,
+    removed: &[Box<str>],
+) -> String {
     let removed: BTreeSet<&str> = removed.iter().map(|name| &**name).collect();
-    let named =
-        |(name, value)| (text_of(name).expect("requests with such a name are refused"), value);
-    let mut merged: Vec<(Cow<'_, str>, &str)> =
-        members(old).chain(members(patch)).map(named).collect();
+    let mut merged: Vec<_> = members.map(|(name, value)| (name_of(name), value)).collect();
     merged.retain(|(name, _)| !removed.contains(&**name));
     // Fields with the same name keep their order: the last one counts.
     merged.sort_by(|(a, _), (b, _)| a.cmp(b));
-    let mut out = String::with_capacity(old.len() + patch.len());
-    out.push('{');
+    let mut out = String::from("{");
     for (place, (name, value)) in merged.iter().enumerate() {
         if merged.get(place + 1).is_some_and(|(next, _)| next == name) {
             continue;
@@ -181,21 +201,37 @@ pub fn patched(old: &str, patch: Option<&str>, removed: &[Box<str>]) -> Option<S
     changes.then(|| merge(old, patch.unwrap_or("{}"), removed))
 }
 
+/// About how many bytes a patch makes metadata longer; negative if it becomes shorter. Only
+/// the fields that the patch names are merged for that.
+///
+/// # Panics
+/// As [`merge`].
+pub fn growth(old: &str, patch: &str, removed: &[Box<str>]) -> isize {
+    let mut names: BTreeSet<Cow<'_, str>> = members(patch).map(|(name, _)| name_of(name)).collect();
+    names.extend(removed.iter().map(|name| Cow::Borrowed(&**name)));
+    if names.is_empty() {
+        return 0;
+    }
+    let bytes = |(name, value): (&str, &str)| name.len() + value.len() + ":,".len();
+    let replaced = members(old).filter(|(name, _)| names.contains(&name_of(name)));
+    let added: usize = members(&merge("{}", patch, removed)).map(bytes).sum();
+    added.cast_signed() - replaced.map(bytes).sum::<usize>().cast_signed()
+}
+
 /// A text as a JSON string.
 pub fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a text is JSON")
 }
 
-/// Visits each top-level field of `metadata` that is a string, with its name.
+/// The top-level fields of `metadata` that are strings, with their names.
 ///
 /// # Panics
 /// If `metadata` is not a JSON object.
-pub fn each_text(metadata: &str, mut visit: impl FnMut(&str, &str)) {
-    for (name, value) in members(metadata) {
-        if let (Some(value), Some(name)) = (text_of(value), text_of(name)) {
-            visit(&name, &value);
-        }
-    }
+pub fn texts(metadata: &str) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
+    members(metadata).filter_map(|(name, value)| {
+        let value = text_of(value)?;
+        Some((text_of(name)?, value))
+    })
 }
 
 /// Whether every named top-level field of `metadata` is a string equal to the given one.

@@ -15,6 +15,7 @@ pub(crate) mod hot;
 mod import;
 pub(crate) mod index;
 pub(crate) mod machine;
+mod patch;
 pub mod record;
 pub(crate) mod redaction;
 pub(crate) mod residency;

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use serde_json::value::RawValue;
 
-use crate::json::{each_text, has_members, lossy_text, merge, too_deep};
+use crate::json::sliced_merge::SlicedMerge;
+use crate::json::{self, growth, has_members, lossy_text, merge, too_deep};
 use crate::limits::JSON_DEPTH_MAX;
 
 /// The deepest level of a text that need not be valid.
@@ -95,13 +96,31 @@ proptest! {
     }
 
     #[test]
+    fn a_merge_in_slices_has_the_same_result(
+        (old, patch) in (object(), object()),
+        removed in "[a-c]{0,2}",
+        bytes in 1..60_usize,
+    ) {
+        let (removed, mut sliced) = ([removed.into()], SlicedMerge::default());
+        let merged = (0..10_000).find_map(|_| sliced.step((&old, &patch, &removed), bytes));
+        prop_assert_eq!(merged, Some(merge(&old, &patch, &removed)));
+    }
+
+    #[test]
+    fn growth_is_exact_but_for_a_comma(old in object(), patch in object(), gone in "[a-c]{0,2}") {
+        let (old, removed) = (merge(&old, "{}", &[]), [gone.into()]);
+        let expected = old.len().saturating_add_signed(growth(&old, &patch, &removed));
+        prop_assert!(merge(&old, &patch, &removed).len().abs_diff(expected) <= 1);
+    }
+
+    #[test]
     fn texts_are_found_by_name(object in object(), name in "[a-c]{0,2}", value in "[a-c]{0,2}") {
         let texts: BTreeMap<String, String> = parsed(&object)
             .into_iter()
             .filter_map(|(name, value)| Some((name, serde_json::from_str(value.get()).ok()?)))
             .collect();
-        let mut seen = Vec::new();
-        each_text(&object, |name, value| seen.push((name.to_owned(), value.to_owned())));
+        let seen: Vec<(String, String)> =
+            json::texts(&object).map(|(name, value)| (name.into(), value.into())).collect();
         prop_assert!(texts.iter().all(|(name, value)| seen.contains(&(name.clone(), value.clone()))));
         let asked = texts.iter().next().map_or((name, value), |(n, v)| (n.clone(), v.clone()));
         for (name, value) in [asked, ("a".to_owned(), "b".to_owned())] {

@@ -4,10 +4,7 @@
 use std::collections::BTreeMap;
 
 use model::api::Appended;
-use model::command::{
-    ArchivedCommand, ArchivedPatch, ArchivedPatchRemoving, ArchivedTitleChange, Create, Decoded,
-    owned,
-};
+use model::command::{ArchivedCommand, Create, Decoded, owned};
 use model::context::{ContextReply, Kind, NumberedChange};
 use model::creation::CreateSession;
 use model::ending::Deletion;
@@ -16,8 +13,6 @@ use model::expiry::CreateExpiring;
 use model::fork::Fork;
 use model::history::ImportWith;
 use model::ids::{GroupId, Micros, Placement, SessionId};
-use model::json;
-use model::limits::BODY_BYTES_MAX;
 use model::limits::shares::{Holder, Ledger};
 use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
@@ -35,6 +30,7 @@ use crate::state::forks::keepers::id_is_not_free;
 use crate::state::group_lists::GroupLists;
 use crate::state::hot::HotBytes;
 use crate::state::index::list_keys::Keys;
+use crate::state::patch::PendingMerge;
 use crate::state::redaction::pending::PendingTexts;
 use crate::state::residency::Residency;
 use crate::state::session::Session;
@@ -74,6 +70,8 @@ pub(crate) struct Machine {
     pub(crate) forks: Forks,
     /// Appends and changes whose replies may have been lost.
     pub(crate) recent: RecentAppends,
+    /// The merges for the next entries of groups.
+    pub(crate) merges: BTreeMap<GroupId, PendingMerge>,
     /// The life of an id that begins with the present command.
     life: u64,
     /// The entry with the present command.
@@ -398,48 +396,6 @@ impl Machine {
         self.recount(slot);
         self.note_times(slot);
         slot
-    }
-
-    fn patch_removing(&mut self, change: &ArchivedPatchRemoving) -> Applied {
-        let removed: Vec<Box<str>> = owned(&change.keys);
-        match change.expiry.as_ref() {
-            Some(expiry) => self.patch_expiry(&change.patch, &removed, expiry.as_ref()),
-            None => self.patch(&change.patch, &removed),
-        }
-    }
-
-    /// Changes title and metadata. `removed` are keys that the metadata loses.
-    pub(crate) fn patch(&mut self, patch: &ArchivedPatch, removed: &[Box<str>]) -> Applied {
-        let id = patch.session.as_str();
-        let Some(slot) = self.find(id, None) else {
-            return Code::SessionNotFound.into();
-        };
-        let version = self.sessions.get(slot).version;
-        if let Some(expected) = patch.expected_version.as_ref()
-            && expected.to_native() != version
-        {
-            let refusal = Refusal::expected_version(expected.to_native(), version);
-            return Applied::Refused(Box::new(refusal));
-        }
-        let metadata = patch.metadata.as_ref().map(|metadata| &**metadata);
-        let merged = json::patched(self.sessions.get(slot).metadata(), metadata, removed);
-        // Without a bound, merging could let metadata grow with every patch.
-        if merged.as_ref().is_some_and(|merged| BODY_BYTES_MAX < merged.len()) {
-            return Code::InvalidMetadata.into();
-        }
-        let session = self.change(id, slot);
-        match &patch.title {
-            ArchivedTitleChange::Keep => {}
-            ArchivedTitleChange::Clear => session.title = None,
-            ArchivedTitleChange::Set(title) => session.title = Some((**title).into()),
-        }
-        if let Some(merged) = merged {
-            session.set_metadata(&merged);
-        }
-        session.version += 1;
-        session.updated_at = later(session.updated_at, patch.at.to_native());
-        self.note_row(id, slot);
-        Applied::Session(slot)
     }
 }
 

@@ -19,6 +19,7 @@ use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use model::limits::LIST_LIMIT_MAX;
 use node::Gateway;
+use runtime::rt;
 
 use super::bridge::bridged;
 use crate::system::now;
@@ -152,6 +153,7 @@ impl Search<'_> {
                 self.enqueue(origin.life(), Sharers::Known);
             }
             self.add(row, Sharers::Known);
+            rt::yield_now().await;
         }
         Ok(())
     }

@@ -81,10 +81,9 @@ impl Shard {
             TitleChange::Keep => title_before,
             TitleChange::Clear => 0,
         };
-        let before = session.metadata();
-        let merged = json::patched(before, patch.metadata.as_deref(), removed);
-        let after = title + merged.map_or(before.len(), |merged| merged.len());
-        after.saturating_sub(title_before + before.len()) as u64
+        let growth =
+            json::growth(session.metadata(), patch.metadata.as_deref().unwrap_or("{}"), removed);
+        title.saturating_add_signed(growth - title_before.cast_signed()) as u64
     }
 
     /// Refuses a command that would exceed the budget.

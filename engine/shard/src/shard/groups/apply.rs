@@ -55,6 +55,14 @@ impl Shard {
                 self.wait_for_load(slot, entry, &mut decoder);
                 break;
             }
+            if let Some(Decoded::Other(other)) = &command
+                && self.machine.merge_ahead(self.groups[slot].id, entry.index, other)
+            {
+                drop(command);
+                self.groups[slot].postpone(entry);
+                *room = 0;
+                break;
+            }
             *room = room.saturating_sub(self.apply(slot, &entry, command.as_ref(), now));
             last = Some(entry.index);
         }
@@ -249,6 +257,8 @@ impl Shard {
             self.drop_exports(slot, now);
         }
         let outcome = self.machine.apply(at, &Decoded::Other(command));
+        // A refused patch has not used its merge.
+        self.machine.merges.remove(&group);
         if let Applied::Divided(Divided::Made(child)) = outcome {
             self.begin_child(slot, child, counts, now);
         }

@@ -395,6 +395,11 @@ impl Group {
         !self.is_replaced && !self.is_loading && !self.committed.is_empty()
     }
 
+    /// Takes the next entry back until a later turn.
+    pub(crate) fn postpone(&mut self, entry: Entry) {
+        self.committed.push_front(entry);
+    }
+
     /// Takes the next entry back, since its sessions are not in memory yet.
     pub(crate) fn wait_for_load(&mut self, entry: Entry) {
         self.committed.push_front(entry);

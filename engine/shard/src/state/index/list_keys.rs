@@ -16,6 +16,8 @@ pub(crate) type Key = u32;
 
 /// Bytes of memory for a key: four here, eight in the index, and the index's spare room.
 const KEY_BYTES: usize = 16;
+/// Texts of a session that get a key. Each change of the session computes its keys in one step.
+const KNOWN_TEXTS_MAX: usize = 16 * LIST_TEXTS_PER_SESSION;
 
 /// The visibility of a session, for a list that visits all names without a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,11 +50,17 @@ impl Shown {
 }
 
 /// The keys of one session, ascending.
-#[derive(Debug, Default, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Keys {
     indexed: Box<[Key]>,
-    /// Keys of its texts, if there are too many for the index.
-    others: Box<[Key]>,
+    /// Keys of its texts, if there are too many for the index; `None` if it may have any text.
+    others: Option<Box<[Key]>>,
+}
+
+impl Default for Keys {
+    fn default() -> Keys {
+        Keys { indexed: Box::default(), others: Some(Box::default()) }
+    }
 }
 
 impl Keys {
@@ -61,10 +69,10 @@ impl Keys {
         if shown == Shown::Never {
             return Keys::default();
         }
-        let mut texts = Vec::new();
-        json::each_text(session.metadata(), |name, value| {
-            texts.push(key(shown, Property::Text(name, value)));
-        });
+        let texts = json::texts(session.metadata()).take(KNOWN_TEXTS_MAX);
+        let texts: Vec<Key> =
+            texts.map(|(name, value)| key(shown, Property::Text(&name, &value))).collect();
+        let has_unknown = texts.len() == KNOWN_TEXTS_MAX;
         let has_many = LIST_TEXTS_PER_SESSION < texts.len();
         let (mut indexed, others) = if has_many {
             (vec![key(shown, Property::ManyTexts)], texts)
@@ -93,7 +101,7 @@ impl Keys {
             keys.dedup();
             keys.into()
         });
-        Keys { indexed, others }
+        Keys { indexed, others: (!has_unknown).then_some(others) }
     }
 
     /// The keys under which tables have a session, ascending. They have no other order by id or by
@@ -108,7 +116,7 @@ impl Keys {
 
     /// Bytes of memory that they use here and in the index.
     pub(crate) fn held_bytes(&self) -> usize {
-        self.indexed.len() * KEY_BYTES + size_of_val(&*self.others)
+        self.indexed.len() * KEY_BYTES + self.others.as_deref().map_or(0, size_of_val)
     }
 
     pub(crate) fn indexed(&self) -> impl ExactSizeIterator<Item = Key> {
@@ -121,7 +129,7 @@ impl Keys {
     }
 
     fn has(&self, key: Key) -> bool {
-        self.is_indexed(key) || self.others.binary_search(&key).is_ok()
+        self.is_indexed(key) || self.others.as_ref().is_none_or(|it| it.binary_search(&key).is_ok())
     }
 }
 

@@ -136,6 +136,33 @@ fn patch(title: TitleChange, metadata: Option<&str>, expected_version: Option<u6
 }
 
 #[test]
+fn large_metadata_is_merged_in_several_turns_and_is_still_found() {
+    let mut world = World::new(1, 1 << 26);
+    let fields: Vec<String> = (0..40_000).rev().map(|n| format!(r#""k{n}":"v""#)).collect();
+    let (old, new) = (format!("{{{}}}", fields.join(",")), r#"{"k7":"w"}"#);
+    let Command::Create(mut creation) = create("s") else { unreachable!() };
+    creation.metadata = old.as_str().into();
+    world.answer(creation);
+    world.ask(patch(TitleChange::Keep, Some(r#"{"refused":1}"#), Some(9)));
+    world.ask(patch(TitleChange::Keep, Some(new), None));
+    let mut merging_turns = 0;
+    for _ in 0..100 {
+        world.run_some(1);
+        merging_turns += world.shard.machine.merges.len();
+    }
+    assert!(4 < merging_turns && world.shard.machine.merges.is_empty(), "{merging_turns}");
+    let merged = row(world.answer(Query::Session(id("s")))).metadata;
+    assert!(*merged == *model::json::merge(&old, new, &[]));
+    for (name, value, count) in [("k7", "w", 1), ("k9999", "v", 1), ("k9999", "w", 0)] {
+        let list = List { metadata: vec![(name.into(), value.into())], ..List::default() };
+        let Reply::Sessions { rows, .. } = world.answer(Query::List(list)) else { panic!() };
+        assert_eq!(rows.len(), count, "{name}");
+    }
+    let digest = world.digest();
+    assert_eq!(world.restart().digest(), digest);
+}
+
+#[test]
 fn a_patch_merges_and_counts() {
     let mut world = world();
     let set = TitleChange::Set("A".into());

@@ -10,6 +10,7 @@ use model::life::Life;
 use model::limits::PAGE_LIMIT_MAX;
 use model::redaction::{Ranges, is_redacted, redact};
 use node::Gateway;
+use runtime::rt;
 
 use super::receipt;
 use crate::client::Client;
@@ -40,20 +41,11 @@ pub(super) async fn forks<'a>(
     forks: &'a [KeepingFork],
     events: &Ranges,
 ) -> Result<Vec<(&'a KeepingFork, Ranges)>, Problem> {
-    let by_id: BTreeMap<&SessionId, _> = forks.iter().map(|it| (&it.life.session, it)).collect();
     let mut found = Vec::new();
-    for fork in forks {
-        let (mut last, mut child, mut is_traced) = (events.last(), fork, false);
-        // The bound ends a cycle, which reused ids of streams can form.
-        for _ in 0..forks.len() {
-            let Some(parent) = &child.parent else { break };
-            last = last.min(parent.shared_seq);
-            is_traced = parent.is(origin);
-            match by_id.get(&parent.session).filter(|it| !is_traced && parent.is(&it.life)) {
-                Some(parent) => child = parent,
-                None => break,
-            }
-        }
+    for (fork, Descent { shared_seq, is_traced }) in forks.iter().zip(descents(origin, forks)) {
+        // A session may have thousands of forks, and of redacted ranges.
+        rt::yield_now().await;
+        let mut last = events.last().min(shared_seq);
         if !is_traced && events.overlaps(Seq(1), last) {
             last = last_common(gateway, [origin, &fork.life], last).await?;
         }
@@ -61,6 +53,44 @@ pub(super) async fn forks<'a>(
         found.extend((!common.is_empty()).then_some((fork, common)));
     }
     Ok(found)
+}
+
+/// The way from a fork through its parents, as far as they still exist.
+#[derive(Debug, Clone, Copy)]
+struct Descent {
+    /// The last event that all of them share.
+    shared_seq: Seq,
+    /// Whether the way reaches the origin.
+    is_traced: bool,
+}
+
+/// The descent of each fork. Each is computed once, from that of its parent.
+fn descents(origin: &Life, forks: &[KeepingFork]) -> Vec<Descent> {
+    let by_id: BTreeMap<&SessionId, usize> =
+        forks.iter().enumerate().map(|(place, it)| (&it.life.session, place)).collect();
+    let own = |fork: &KeepingFork| Descent {
+        shared_seq: fork.parent.as_ref().map_or(Seq(u64::MAX), |parent| parent.shared_seq),
+        is_traced: fork.parent.as_ref().is_some_and(|parent| parent.is(origin)),
+    };
+    let parent = |fork: &KeepingFork| {
+        let parent = fork.parent.as_ref().filter(|parent| !parent.is(origin))?;
+        by_id.get(&parent.session).copied().filter(|place| parent.is(&forks[*place].life))
+    };
+    let mut descents: Vec<Descent> = forks.iter().map(own).collect();
+    let mut parents: Vec<Option<usize>> = forks.iter().map(parent).collect();
+    for mut child in 0..forks.len() {
+        // Taking each link also ends a cycle, which reused ids of streams can form.
+        let mut links = Vec::new();
+        while let Some(parent) = parents[child].take() {
+            links.push((child, parent));
+            child = parent;
+        }
+        for (child, parent) in links.into_iter().rev() {
+            let shared_seq = descents[child].shared_seq.min(descents[parent].shared_seq);
+            descents[child] = Descent { shared_seq, ..descents[parent] };
+        }
+    }
+    descents
 }
 
 /// The sessions from which a fork has some of these events, as far as they still exist. The fork's
