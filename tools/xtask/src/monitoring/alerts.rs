@@ -43,24 +43,6 @@ fn condition(cause: Cause) -> String {
         Cause::DiskFull => any(Metric::NoSpace),
         Cause::ShortOfCpu => any(Metric::Slow),
         // The metric is zero if the certificate has no end date.
-        Cause::ArchiveIncomplete => (
-            "StarciteArchiveIncomplete",
-            WARNING,
-            "5m",
-            "The archive went back in time; keep the node running while it copies again.",
-        ),
-        Cause::ArchiveEventsLost => (
-            "StarciteArchiveEventsLost",
-            CRITICAL,
-            "1m",
-            "The archive lacks evicted events; put them back, or accept the loss.",
-        ),
-        Cause::BehindArchive => (
-            "StarciteBehindArchive",
-            CRITICAL,
-            "5m",
-            "The archive is newer than the node; `starcite status` names the remedy.",
-        ),
         Cause::CertificateExpires => {
             format!("({} > 0) < time() + 14 * 86400", Metric::TlsCertificateExpiry.name())
         }
@@ -112,6 +94,12 @@ fn alert(cause: Cause) -> Alert {
             "Another server owns the archive, so this node archives nothing; see `starcite status`."),
         Cause::ArchiveNotRestored => ("StarciteArchiveNotRestored", WARNING, "15m",
             "The archive holds sessions that this cluster lacks; restore or discard them."),
+        Cause::ArchiveIncomplete => ("StarciteArchiveIncomplete", WARNING, "5m",
+            "The archive went back in time; keep the node running while it copies again."),
+        Cause::ArchiveEventsLost => ("StarciteArchiveEventsLost", CRITICAL, "1m",
+            "The archive lacks evicted events; put them back, or accept the loss."),
+        Cause::BehindArchive => ("StarciteBehindArchive", CRITICAL, "5m",
+            "The archive is newer than the node; `starcite status` names the remedy."),
         Cause::ArchivesDiffer => ("StarciteArchivesDiffer", WARNING, "15m",
             "Nodes use different archives; give all nodes the same archive settings."),
         Cause::CertificateExpires => ("StarciteCertificateExpires", WARNING, "1h",
