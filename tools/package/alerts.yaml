@@ -134,7 +134,14 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Another cluster owns the archive, so this node archives nothing; stop one of them."
+          summary: "Another server owns the archive, so this node archives nothing; see `starcite status`."
+      - alert: StarciteArchiveNotRestored
+        expr: "starcite_problem{cause='archive_not_restored'} > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive holds sessions that this cluster lacks; restore or discard them."
       - alert: StarciteArchivesDiffer
         expr: "starcite_problem{cause='archives_differ'} > 0"
         for: 15m
@@ -142,6 +149,27 @@ groups:
           severity: warning
         annotations:
           summary: "Nodes use different archives; give all nodes the same archive settings."
+      - alert: StarciteArchiveIncomplete
+        expr: "starcite_problem{cause='archive_incomplete'} > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive went back in time; keep the node running while it copies again."
+      - alert: StarciteArchiveEventsLost
+        expr: "starcite_problem{cause='archive_events_lost'} > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The archive lacks evicted events; put them back, or accept the loss."
+      - alert: StarciteBehindArchive
+        expr: "starcite_problem{cause='behind_archive'} > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The archive is newer than the node; `starcite status` names the remedy."
       - alert: StarciteCertificateExpires
         expr: "(starcite_tls_certificate_expiry_timestamp_seconds > 0) < time() + 14 * 86400 or on (instance) starcite_problem{cause='certificate_expires'} > 0"
         for: 1h
@@ -177,6 +205,13 @@ groups:
           severity: warning
         annotations:
           summary: "A feed is five minutes behind; `starcite status` names it. Check its worker."
+      - alert: StarciteClientsRefused
+        expr: "starcite_problem{cause='clients_refused'} > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A caller is at a limit; `starcite ops callers` names it."
       - alert: StarciteUnreachable
         expr: "up == 0 and on (job, instance) max_over_time(starcite_build_info[7d])"
         for: 2m

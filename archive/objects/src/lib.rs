@@ -3,8 +3,8 @@
 //!
 //! In reading order: [`store`] is the interface of every archive, and [`Objects`] implements it
 //! with a [`bucket`]. [`event`] defines a line, [`chunk`] an object, [`keys`] its name, [`session`]
-//! and [`context`] the data apart from events, [`timestamp`] their times. `open_objects` caches the
-//! objects that are still growing. `paced` delays writes of objects that the store throttles.
+//! and [`context`] the data apart from events, [`timestamp`] their times. `paced` delays writes of
+//! objects that the store throttles.
 //! [`copying`] copies sessions from a node to the archive, with their [`record`]. [`packed`] is the
 //! second layout. [`forgetting`] deletes a session and leaves a [`deletion`] mark, and
 //! [`ownership`] says which cluster may do that. [`redacting`] replaces single events and leaves a
@@ -25,7 +25,6 @@ pub mod forgetting;
 pub mod keys;
 mod marks;
 mod objects;
-mod open_objects;
 pub mod ownership;
 mod paced;
 pub mod packed;

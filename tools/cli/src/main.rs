@@ -81,7 +81,7 @@ enum Command {
     Status(status::Status),
     /// Query and operate a running server and its cluster.
     Ops(ops::Ops),
-    /// Evaluate an expression from runbooks of the reference implementation: one call of
+    /// Evaluate an expression from runbooks of the Elixir Starcite: one call of
     /// `Starcite.ControlPlane.Ops`.
     Rpc(ops::Rpc),
     /// Show the contents of a data directory's files; read-only, without a server.

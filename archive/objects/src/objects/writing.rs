@@ -14,7 +14,7 @@ use super::checksums::{self, Checksum};
 use super::{Objects, identity};
 use crate::bucket::{Bucket, Only, Put, Tag};
 use crate::event::Line;
-use crate::open_objects::OpenObject;
+use crate::objects::open_objects::OpenObject;
 use crate::store::{Stored, Trouble};
 use crate::{chunk, keys};
 

@@ -389,10 +389,10 @@ without_effect! {
     "STARCITE_RA_WAL_WRITE_STRATEGY" Text, Warn "`STARCITE_LOG_SYNC` chooses; no choice weakens durability.";
     "STARCITE_RA_WAL_SYNC_METHOD" Text, Warn "`STARCITE_LOG_SYNC` chooses; no choice weakens durability.";
     "STARCITE_EVENT_STORE_CAPACITY_CHECK_INTERVAL" Integer, Debug "Capacity is checked before every append.";
-    "STARCITE_SESSION_STORE_TTL_MS" Integer, Debug "Sessions stay in memory.";
-    "STARCITE_SESSION_STORE_PURGE_INTERVAL_MS" Integer, Debug "Sessions stay in memory.";
-    "STARCITE_SESSION_STORE_COMPRESSED" Boolean, Debug "Sessions stay in memory.";
-    "STARCITE_SESSION_STORE_TOUCH_ON_READ" Boolean, Debug "Sessions stay in memory.";
+    "STARCITE_SESSION_STORE_TTL_MS" Integer, Debug "Idle sessions move to disk by themselves.";
+    "STARCITE_SESSION_STORE_PURGE_INTERVAL_MS" Integer, Debug "Idle sessions move to disk by themselves.";
+    "STARCITE_SESSION_STORE_COMPRESSED" Boolean, Debug "Idle sessions move to disk by themselves.";
+    "STARCITE_SESSION_STORE_TOUCH_ON_READ" Boolean, Debug "Idle sessions move to disk by themselves.";
     "STARCITE_PPROF_TIMEOUT_MS" Integer, Debug "There is no profile to fetch.";
     "STARCITE_PAYLOAD_PLANE" Word(&["legacy", "dual_write"]), Debug "There is one way to store payloads.";
     "STARCITE_TAIL_SOURCE" Word(&["legacy", "ets"]), Debug "There is one source of tails.";

@@ -78,9 +78,9 @@ fn descents(origin: &Life, forks: &[KeepingFork]) -> Vec<Descent> {
     };
     let mut descents: Vec<Descent> = forks.iter().map(own).collect();
     let mut parents: Vec<Option<usize>> = forks.iter().map(parent).collect();
-    for mut child in 0..forks.len() {
+    for first in 0..forks.len() {
         // Taking each link also ends a cycle, which reused ids of streams can form.
-        let mut links = Vec::new();
+        let (mut child, mut links) = (first, Vec::new());
         while let Some(parent) = parents[child].take() {
             links.push((child, parent));
             child = parent;
