@@ -14,21 +14,20 @@ mod retrying;
 mod runs;
 mod values;
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use archive::Browser;
 use model::config::ArchiveSettings;
 use model::ids::SessionId;
 use serde_json::{Value, json};
 
-use crate::harness::TIMEOUT;
 use crate::harness::archive::{borrowed, local};
 use crate::harness::directory::Directory;
 use crate::harness::operator::metric;
 use crate::harness::server::{Server, starcite};
+use crate::harness::wait::until;
 
 const FAST: (&str, &str) = ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100");
 
@@ -108,7 +107,7 @@ impl Archive {
         for id in ids {
             let last = server.api().row(id)["last_seq"].as_u64();
             let id = SessionId::new(*id).unwrap();
-            await_that("the record is archived", || {
+            until("the record is archived", || {
                 let browser = self.browser();
                 let bounds = browser.bounds(&id).ok().map(|it| it.map_or(0, |(_, last)| last.0));
                 bounds == last && browser.record(&id).is_ok_and(|it| it.map(|it| it.0.0) == last)
@@ -119,7 +118,7 @@ impl Archive {
     /// Waits until the own objects of some sessions hold all that the packed archive has of them.
     fn await_objects(&self, ids: &[&str]) {
         for id in ids.iter().map(|id| SessionId::new(*id).unwrap()) {
-            await_that("the session has its own objects", || {
+            until("the session has its own objects", || {
                 let found = self.browser().attachment(&id).ok().flatten();
                 found.and_then(|it| it.packed).is_some_and(|packed| packed.tail.is_empty())
             });
@@ -141,7 +140,7 @@ impl Archive {
     /// Waits until it has a session's events up to `last`, and the server has nothing left to
     /// write.
     fn await_events(&self, server: &Server, id: &str, last: usize) {
-        await_that("the events are archived", || {
+        until("the events are archived", || {
             let events = Ended::of(starcite().args(["archive", "cat", id]).envs(self.settings()));
             events.output.lines().count() == last
                 && metric(&server.api(), "starcite_archive_pending_rows") == 0.0
@@ -150,7 +149,7 @@ impl Archive {
 
     /// Waits until its list of sessions shows a text.
     fn await_row(&self, text: &str) {
-        await_that("the row is archived", || {
+        until("the row is archived", || {
             Ended::of(starcite().args(["archive", "ls"]).envs(self.settings()))
                 .output
                 .contains(text)
@@ -218,13 +217,4 @@ fn append_many(server: &Server, id: &str, count: usize) {
 /// What clients see of a session.
 fn seen(server: &Server, id: &str) -> (Value, Vec<Value>) {
     (server.api().row(id), server.api().events(id))
-}
-
-#[track_caller]
-fn await_that(what: &str, is_so: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < TIMEOUT, "{what}");
-        thread::sleep(Duration::from_millis(100));
-    }
 }

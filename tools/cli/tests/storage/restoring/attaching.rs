@@ -3,10 +3,7 @@
 use serde_json::json;
 use services::{MemoryStore, Rules};
 
-use super::{
-    Archive, append_many, await_that, backup, create, export, exported, import, seen,
-    stop_archiving,
-};
+use super::{Archive, append_many, backup, create, export, exported, import, seen, stop_archiving};
 use crate::harness::archive::{CRAMPED, fill, marker, prolong_next_claim};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
@@ -15,6 +12,7 @@ use crate::harness::http::Request;
 use crate::harness::operator::{ask, left, metric, run};
 use crate::harness::server::Server;
 use crate::harness::session::loose;
+use crate::harness::wait::until;
 
 pub(super) fn in_bucket(store: &MemoryStore, layout: &str) -> Archive {
     Archive { directory: Directory::new(), settings: Vec::new() }
@@ -26,7 +24,7 @@ pub(super) fn in_bucket(store: &MemoryStore, layout: &str) -> Archive {
 }
 
 pub(super) fn await_ownership(server: &Server, ownership: &str) {
-    await_that(ownership, || ask(server, "/ops/status")["archive"]["ownership"] == ownership);
+    until(ownership, || ask(server, "/ops/status")["archive"]["ownership"] == ownership);
 }
 
 #[test]
@@ -68,11 +66,11 @@ fn events_of_objects_stay_in_the_archive_and_those_of_packs_go_to_the_disks() {
     for new in &cluster.nodes {
         ids[..4].iter().for_each(|id| assert!(seen(new, id) == seen(&old, id), "{id}"));
         // A quorum needs only two of the nodes.
-        await_that("the pack's event is on the disk", || has_text(new.data(), "only in a pack"));
+        until("the pack's event is on the disk", || has_text(new.data(), "only in a pack"));
         assert!(!has_text(new.data(), &marker(1)));
     }
     let new = &cluster.nodes[1];
-    await_that("the run ends", || 3 <= new.api().events("running").len());
+    until("the run ends", || 3 <= new.api().events("running").len());
     let kinds: Vec<_> = new.api().events("running").iter().map(|it| it["type"].clone()).collect();
     assert_eq!(kinds, ["run.started", "error", "run.ended"]);
     fill(&new.api(), "cold", 3, 4);
@@ -108,7 +106,7 @@ fn a_running_owner_keeps_its_archive_until_it_is_taken_over() {
     archive.restore(&new, &["--take-over"]).says(0, "attached=1");
     assert_eq!(seen(&new, "s"), seen(&old, "s"));
     await_ownership(&old, "rejected");
-    await_that("the new owner is healthy", || run(&new, &["status"]).0 == 0);
+    until("the new owner is healthy", || run(&new, &["status"]).0 == 0);
 }
 
 /// A named session costs no request for the others, and a repetition reads no long session again.
@@ -121,7 +119,7 @@ fn check_requests(layout: &str) {
     ids.iter().for_each(|id| create(&old, id));
     append_many(&old, "long", 2_500);
     archive.await_records(&old, &ids);
-    await_that("the packs are gone", || store.keys("packs/").is_empty());
+    until("the packs are gone", || store.keys("packs/").is_empty());
     old.kill();
 
     let new = Server::start();
@@ -183,7 +181,7 @@ fn a_backup_and_a_packed_archive_work_in_both_orders() {
     let ids = ["cold", "later", "behind"];
     create(&old, "cold");
     fill(&old.api(), "cold", 1, 700);
-    await_that("events leave the disk", || {
+    until("events leave the disk", || {
         0.0 < metric(&old.api(), "starcite_archive_evicted_bytes_total")
     });
     create(&old, "behind");

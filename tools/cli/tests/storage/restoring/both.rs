@@ -2,14 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::{
-    Archive, append_many, await_that, backup, create, export, exported, import, seen,
-    stop_archiving,
-};
+use super::{Archive, append_many, backup, create, export, exported, import, seen, stop_archiving};
 use crate::harness::archive::{evicted, fill};
 use crate::harness::http::Request;
 use crate::harness::server::Server;
 use crate::harness::session::{loose, numbered};
+use crate::harness::wait::until;
 
 #[test]
 fn evicted_events_come_from_the_archive() {
@@ -39,9 +37,7 @@ fn evicted_events_come_from_the_archive() {
 
     // The next session with the id is another one.
     old.api().call(&Request::new("DELETE", &format!("/v1/sessions/{id}"))).expect(200);
-    await_that("the id is free", || {
-        old.api().post("/v1/sessions", &json!({"id": id})).status == 201
-    });
+    until("the id is free", || old.api().post("/v1/sessions", &json!({"id": id})).status == 201);
     append_many(&old, &id, 1_300);
     archive.await_events(&old, &id, 1_300);
     let later = export(&monday, &archive.settings()).says(0, "was not exported: it was deleted at");

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use super::{Archive, append_many, await_that, create, seen};
+use super::{Archive, append_many, create, seen};
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::server::Server;
 use crate::harness::session::loose;
+use crate::harness::wait::until;
 
 const IDS: [&str; 2] = ["s", "t"];
 
@@ -98,7 +99,7 @@ fn repack_converts_an_archive_beside_its_server() {
     old.kill();
     old.add_environment(&[("STARCITE_ARCHIVE_LAYOUT", "packed")]);
     old.run();
-    await_that("the layout changes", || archive.command(&["status"]).output.contains("mixed"));
+    until("the layout changes", || archive.command(&["status"]).output.contains("mixed"));
     assert_shows(&archive, &events);
 
     let object = archive.path("events/v1/dA/1.ndjson");

@@ -8,10 +8,11 @@ use model::fork::is_keeper;
 use model::ids::SessionId;
 use serde_json::json;
 
-use super::{Archive, Ended, await_that, backup, create, exported, import_command, seen};
+use super::{Archive, Ended, backup, create, exported, import_command, seen};
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::loose;
+use crate::harness::wait::until;
 
 fn chat(server: &Server, id: &str, text: &str) {
     create(server, id);
@@ -105,7 +106,7 @@ fn check_keepers(archive: &Archive) {
         let page = archive.browser().sessions(None).unwrap();
         page.rows.iter().any(|row| is_keeper(row.id.as_str()))
     };
-    await_that("the keeper is archived", has_keeper);
+    until("the keeper is archived", has_keeper);
     archive.restore(&old, &[]).says(0, "already_there=1");
     assert!(has_keeper(), "a cluster keeps its own keepers");
     let wanted = old.api().events(fork);
@@ -116,9 +117,9 @@ fn check_keepers(archive: &Archive) {
     assert!(!has_keeper() && new.api().events(fork) == wanted);
     let has_secret = || has_text(archive.directory.path(), SECRET);
     // A search can miss text that moves from a pack to an object.
-    await_that("the fork has the text", || has_secret() || !archive.path("").exists());
+    until("the fork has the text", || has_secret() || !archive.path("").exists());
     erase(&new, fork);
-    await_that("the text is gone", || !has_secret());
+    until("the text is gone", || !has_secret());
 }
 
 #[test]

@@ -5,11 +5,12 @@ use std::fs;
 use model::ids::SessionId;
 use serde_json::{Value, json};
 
-use super::{Archive, Ended, await_that, backup, create, export, exported, import, import_command};
+use super::{Archive, Ended, backup, create, export, exported, import, import_command};
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::http::Request;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::loose;
+use crate::harness::wait::until;
 
 const SECRET: &str = "the key that was pasted";
 
@@ -54,13 +55,13 @@ fn check_older_backup(archive: &Archive, has_secret: impl Fn() -> bool) {
     let mut old = archive.server_with(&[AT_ONCE]);
     fill(&old);
     archive.await_records(&old, &["s"]);
-    await_that("the window is archived", || {
+    until("the window is archived", || {
         let context = archive.browser().context(&SessionId::new("c").unwrap());
         context.is_ok_and(|it| it.is_some_and(|it| it.json().contains(SECRET)))
     });
     let ((monday, _), before) = (backup(&old, "monday"), exported(&old, "before"));
     // A search can miss text that moves from a pack to an object.
-    await_that("the archive has the secret", &has_secret);
+    until("the archive has the secret", &has_secret);
     assert!(before.contains(SECRET));
     redact(&old);
     assert!(!has_secret());

@@ -2,12 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::{
-    Archive, Ended, await_that, create, exported, import, import_command, seen, stop_archiving,
-};
+use super::{Archive, Ended, create, exported, import, import_command, seen, stop_archiving};
 use crate::harness::http::Request;
 use crate::harness::operator::metric;
 use crate::harness::server::Server;
+use crate::harness::wait::until;
 
 /// Creates the session `s` with a run that has written one event.
 fn begin(server: &Server) -> Value {
@@ -115,7 +114,7 @@ fn a_restore_ends_a_cut_run_unless_a_backup_continues_it() {
 
     let new = Server::start();
     archive.restore(&new, &["--run-wait", "1"]).says(0, "1 runs were cut off");
-    await_that("the run ends", || kinds(&new, "s") == "run.started token error run.ended");
+    until("the run ends", || kinds(&new, "s") == "run.started token error run.ended");
     let (row, events) = seen(&new, "s");
     assert_eq!(
         (&events[3]["payload"]["status"], &row["expires_at"]),
