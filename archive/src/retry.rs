@@ -1,7 +1,6 @@
 //! Retries with exponential backoff and jitter.
 
-use std::cell::Cell;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use objects::archiver::clock::backoff;
@@ -24,7 +23,7 @@ pub(crate) enum User {
 #[derive(Debug)]
 pub(crate) struct Retries {
     user: User,
-    state: Cell<StoreState>,
+    state: Mutex<StoreState>,
 }
 
 /// A command waits only for a store that is `Up`. Otherwise a wrong address would cost a minute,
@@ -39,13 +38,14 @@ enum StoreState {
 
 impl Retries {
     pub(crate) fn new(user: User) -> Retries {
-        Retries { user, state: Cell::new(StoreState::Unreached) }
+        Retries { user, state: Mutex::new(StoreState::Unreached) }
     }
 
     /// Notes a response that proves the store's address, even if it is an error.
     pub(crate) fn note_reached(&self) {
-        if self.state.get() == StoreState::Unreached {
-            self.state.set(StoreState::Up);
+        let mut state = self.state();
+        if *state == StoreState::Unreached {
+            *state = StoreState::Up;
         }
     }
 
@@ -55,25 +55,35 @@ impl Retries {
         request: impl AsyncFn() -> T,
         is_transient: impl Fn(&T) -> bool,
     ) -> T {
-        let (began, mut failed) = (Instant::now(), 0);
+        let (began, mut attempts) = (Instant::now(), 0);
         loop {
             let outcome = request().await;
-            if !is_transient(&outcome) {
-                self.state.set(StoreState::Up);
+            attempts += 1;
+            if !self.is_retried(is_transient(&outcome), attempts, began) {
                 return outcome;
             }
-            failed += 1;
-            let is_retried = if (self.user, self.state.get()) == (User::Command, StoreState::Up) {
-                failed < QUICK_TRIES || began.elapsed() < COMMAND_TIME
-            } else {
-                failed < QUICK_TRIES && began.elapsed() < QUICK_TIME
-            };
-            if !is_retried {
-                self.state.set(StoreState::Down);
-                return outcome;
-            }
-            pause(failed).await;
+            pause(attempts).await;
         }
+    }
+
+    /// Notes the outcome of a request's last attempt, and decides whether another one follows.
+    pub(crate) fn is_retried(&self, is_transient: bool, attempts: u32, began: Instant) -> bool {
+        let mut state = self.state();
+        let has_time = if (self.user, *state) == (User::Command, StoreState::Up) {
+            attempts < QUICK_TRIES || began.elapsed() < COMMAND_TIME
+        } else {
+            attempts < QUICK_TRIES && began.elapsed() < QUICK_TIME
+        };
+        if !is_transient {
+            *state = StoreState::Up;
+        } else if !has_time {
+            *state = StoreState::Down;
+        }
+        is_transient && has_time
+    }
+
+    fn state(&self) -> MutexGuard<'_, StoreState> {
+        self.state.lock().expect("a panic would have ended the process")
     }
 }
 

@@ -63,7 +63,7 @@ impl S3Bucket {
         } else {
             (format!("{}.{host}", settings.bucket), String::new())
         };
-        let credentials = Credentials::new(&settings.credentials)?;
+        let credentials = Credentials::new(&settings.credentials, user)?;
         let region = Region::Custom {
             name: settings.region.to_string(),
             endpoint: format!("{scheme}://{host}"),

@@ -21,7 +21,7 @@ use objects::store::Trouble;
 use source::Source;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-use crate::retry;
+use crate::retry::{self, User};
 
 /// The shortest time between two renewals that the store causes. It may refuse every key.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
@@ -54,9 +54,9 @@ impl Credentials {
     ///
     /// # Errors
     /// If a file of the source cannot be used, or its service needs TLS that is unavailable.
-    pub(super) fn new(settings: &S3Credentials) -> Result<Credentials, String> {
+    pub(super) fn new(settings: &S3Credentials, user: User) -> Result<Credentials, String> {
         let state = State { keys: None, due: Some(Instant::now()), failed: None, refused: None };
-        let (source, state) = (Source::new(settings)?, Mutex::new(state));
+        let (source, state) = (Source::new(settings, user)?, Mutex::new(state));
         Ok(Credentials(Arc::new(Inner { source, state, renewing: Arc::default() })))
     }
 

@@ -2,7 +2,7 @@
 //! token reaches only the configured host.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -10,12 +10,12 @@ use hyper::{Request, Response};
 use model::config::ServiceUrl;
 use serde_json::Value;
 
-use crate::retry;
+use crate::retry::{self, Retries, User};
 use crate::s3::response::{WORDS_MAX, element, redact};
 use crate::s3::wire::Wire;
 
-/// Attempts of a request that fails in a way that may pass. Commands do not retry otherwise.
-const TRIES: u32 = 3;
+/// The least attempts of a request whose failure may pass, however long each of them takes.
+const TRIES_MIN: u32 = 3;
 /// The time for one attempt.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Credentials have some kilobytes.
@@ -24,6 +24,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct Service {
     url: ServiceUrl,
     wire: Wire,
+    retries: Retries,
 }
 
 /// A request to a service.
@@ -41,8 +42,9 @@ pub(super) struct Call<'a> {
 impl Service {
     /// # Errors
     /// If the URL needs TLS and the system has no CA certificates.
-    pub(super) fn new(url: &ServiceUrl) -> Result<Service, String> {
-        Ok(Service { url: url.clone(), wire: Wire::new(url.secure, &url.authority)? })
+    pub(super) fn new(url: &ServiceUrl, user: User) -> Result<Service, String> {
+        let wire = Wire::new(url.secure, &url.authority)?;
+        Ok(Service { url: url.clone(), wire, retries: Retries::new(user) })
     }
 
     /// The body of a successful response.
@@ -50,15 +52,21 @@ impl Service {
     /// # Errors
     /// The cause, in one line without secrets.
     pub(super) async fn call(&self, call: Call<'_>) -> Result<String, String> {
-        let mut failed = 0;
+        let (began, mut attempts) = (Instant::now(), 0);
         let response = loop {
             let response = self.attempt(&call).await;
             let status = response.as_ref().map(|response| response.status().as_u16());
-            failed += 1;
-            if failed == TRIES || !matches!(status, Ok(429 | 500..) | Err(_)) {
+            if status.is_ok() {
+                self.retries.note_reached();
+            }
+            attempts += 1;
+            let is_transient = matches!(status, Ok(429 | 500..) | Err(_));
+            let is_retried = (is_transient && attempts < TRIES_MIN)
+                || self.retries.is_retried(is_transient, attempts, began);
+            if !is_retried {
                 break response.map_err(|error| format!("{self} cannot be reached: {error}"))?;
             }
-            retry::pause(failed).await;
+            retry::pause(attempts).await;
         };
         let text = String::from_utf8_lossy(response.body());
         let status = response.status().as_u16();

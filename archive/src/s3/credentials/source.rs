@@ -11,6 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::service::{Call, Service};
 use super::{Keys, file};
+use crate::retry::User;
 
 /// The shortest time between two renewals, and the time after which a file is read again.
 const RENEWAL_WAIT_MIN: Duration = Duration::from_secs(1);
@@ -33,7 +34,7 @@ impl Source {
     ///
     /// # Errors
     /// If the file cannot be used, or the service needs TLS that is unavailable.
-    pub(super) fn new(settings: &S3Credentials) -> Result<Source, String> {
+    pub(super) fn new(settings: &S3Credentials, user: User) -> Result<Source, String> {
         Ok(match settings {
             S3Credentials::Keys(keys) => Source::Fixed(Keys {
                 id: keys.access_key_id.to_string(),
@@ -43,7 +44,7 @@ impl Source {
             }),
             S3Credentials::WebIdentity(identity) => {
                 file::token(&AWS_WEB_IDENTITY_TOKEN_FILE, &identity.token_file)?;
-                Source::WebIdentity(Service::new(&identity.sts)?, identity.clone())
+                Source::WebIdentity(Service::new(&identity.sts, user)?, identity.clone())
             }
             S3Credentials::File(settings) => {
                 file::profile(settings)?;
@@ -53,9 +54,12 @@ impl Source {
                 if let ContainerAuthorization::File(path) = &container.authorization {
                     file::token(&AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE, path)?;
                 }
-                Source::Container(Service::new(&container.url)?, container.authorization.clone())
+                Source::Container(
+                    Service::new(&container.url, user)?,
+                    container.authorization.clone(),
+                )
             }
-            S3Credentials::Instance(url) => Source::Instance(Service::new(url)?),
+            S3Credentials::Instance(url) => Source::Instance(Service::new(url, user)?),
         })
     }
 

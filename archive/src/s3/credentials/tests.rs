@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use model::config::{Adapter, ArchiveSettings};
 use services::{KeyIssuer, MemoryStore, TempDir};
 use time::OffsetDateTime;
@@ -26,13 +26,14 @@ struct World {
     issuer: KeyIssuer,
     store: MemoryStore,
     directory: TempDir,
+    user: User,
 }
 
 impl World {
     fn new() -> World {
         let issuer = KeyIssuer::start(TOKEN);
         let store = MemoryStore::start_for(&issuer);
-        let world = World { issuer, store, directory: TempDir::in_memory() };
+        let world = World { issuer, store, directory: TempDir::in_memory(), user: User::Server };
         world.write("token", &format!("{TOKEN}\n"));
         world
     }
@@ -72,7 +73,7 @@ impl World {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let environment = variables.iter().chain(more).map(owned).collect();
         match ArchiveSettings::read(&environment).unwrap().adapter {
-            Adapter::S3(settings) => S3Bucket::new(&settings, User::Server),
+            Adapter::S3(settings) => S3Bucket::new(&settings, self.user),
             other => panic!("{other}"),
         }
     }
@@ -286,6 +287,20 @@ async fn bad_responses_are_named_without_their_secrets() {
         assert!(error.contains(expected) && error.contains(&world.issuer.url), "{error}");
         assert_eq!(world.store.refusals(), 0, "no request is sent without keys");
     }
+}
+
+#[tokio::test]
+async fn a_command_waits_for_a_busy_source() {
+    let world = World { user: User::Command, ..World::new() };
+    world.issuer.set_fault(Some(("503 Busy", "")));
+    let bucket = world.open("container");
+    let recover = async {
+        while world.issuer.requests() < 4 && bucket.credentials.failure().is_none() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        world.issuer.set_fault(None);
+    };
+    assert_eq!(join(get(&bucket), recover).await.0, Ok(()));
 }
 
 #[tokio::test]
