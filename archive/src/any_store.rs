@@ -20,7 +20,7 @@ use objects::packed::packs::PackWatch;
 use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
-use objects::store::evidence::{Counted, Counter, Holding};
+use objects::store::evidence::{Counted, Counter, Holding, Remains};
 use objects::store::{Identity, Listed, Store, Stored, Trouble};
 
 use crate::directory::Directory;
@@ -158,6 +158,8 @@ impl Store for AnyStore {
 
     delegate! {
         identify(known: Option<Identity>) -> Identity;
+        remains() -> Remains;
+        create_identity(proven: Option<ArchiveId>) -> ();
         write(life: &NumberedLife, row: &SessionRow, lines: &[Line]) -> Stored;
         write_session(life: &NumberedLife, row: &SessionRow) -> ();
         write_context(life: &NumberedLife, row: &SessionRow, state: &ContextState) -> ();

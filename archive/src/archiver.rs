@@ -57,6 +57,17 @@ impl Archiver {
     /// # Errors
     /// If no archive is configured, or its settings are invalid.
     pub fn start(settings: &ArchiveSettings) -> Result<Archiver, String> {
+        Archiver::start_for(settings, None)
+    }
+
+    /// The same for a node, whose cluster and directory decide already what the first check writes.
+    ///
+    /// # Errors
+    /// As [`Archiver::start`].
+    pub fn start_for(
+        settings: &ArchiveSettings,
+        node: Option<(u64, NodeDirectory)>,
+    ) -> Result<Archiver, String> {
         let store = AnyStore::new(&settings.adapter)?;
         if let Adapter::S3(s3) = &settings.adapter {
             let (source, reason) = (&s3.credentials, &s3.credentials_reason);
@@ -66,6 +77,9 @@ impl Archiver {
         let runtime = runtime.map_err(|error| format!("cannot start the archiver: {error}"))?;
         let board =
             Arc::new(StatusBoard::new(settings.adapter.name(), settings.adapter.to_string()));
+        if let Some((cluster, directory)) = node {
+            board.upgrade(cluster, Some(directory));
+        }
         let (queue, received) = unbounded_channel();
         let load = Arc::new(Mutex::new(Load::default()));
         let check = Arc::new(Notify::new());
@@ -123,8 +137,8 @@ impl Archiver {
     }
 
     /// See [`StatusBoard::upgrade`].
-    pub fn upgrade(&self, cluster: u64, directory: Option<NodeDirectory>) {
-        self.board.upgrade(cluster, directory);
+    pub fn upgrade(&self, cluster: u64) {
+        self.board.upgrade(cluster, None);
         self.check.notify_one();
     }
 

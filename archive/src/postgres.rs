@@ -36,7 +36,7 @@ use objects::ownership::OwnerNote;
 use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
-use objects::store::evidence::{Counted, Counter, Holding};
+use objects::store::evidence::{Counted, Counter, Holding, Remains};
 use objects::store::{Identity, Layout, Listed, Store, Stored, Trouble};
 use pool::Pool;
 use schema::Schema;
@@ -123,8 +123,12 @@ impl Store for Postgres {
         let is_current = schema.is_complete() && schema.has_counters;
         let id = match found {
             Ok(Some(id)) if !self.migrate || (is_known(id) && is_current) => id,
+            Ok(None) if known.is_some() => {
+                return Err(Trouble::Vanished("the archive's id".to_owned()));
+            }
             Ok(_) | Err(Trouble::Lasting(_) | Trouble::Vanished(_)) if self.migrate => {
-                let id = schema::make(&self.pool).await?;
+                schema::make(&self.pool).await?;
+                let id = schema::create_id(&self.pool, None).await?;
                 schema = Schema::read(&self.pool).await?;
                 id
             }
@@ -141,6 +145,24 @@ impl Store for Postgres {
             self.advised.set(schema);
         }
         Ok(Identity { id, conditional: true, layout: Layout::V1 })
+    }
+
+    async fn remains(&self) -> Result<Remains, Trouble> {
+        let schema = Schema::read(&self.pool).await?;
+        let any = "select from sessions limit 1";
+        if !schema.has_sessions || self.pool.query(any, &[]).await?.is_empty() {
+            return Ok(Remains::NoSession);
+        }
+        let has_counter =
+            schema.has_counters && schema::newest_counter(&self.pool).await?.is_some();
+        Ok(if has_counter { Remains::Counter } else { Remains::Sessions })
+    }
+
+    async fn create_identity(&self, proven: Option<ArchiveId>) -> Result<(), Trouble> {
+        if self.migrate {
+            schema::make(&self.pool).await?;
+        }
+        schema::create_id(&self.pool, proven).await.map(drop)
     }
 
     fn upgrade(&self) {

@@ -39,7 +39,7 @@ use crate::packed::folder::{self, Folder};
 use crate::record::RecordDocument;
 use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
-use crate::store::evidence::{Counted, Counter, Holding};
+use crate::store::evidence::{Counted, Counter, Holding, Remains};
 use crate::store::{Identity, Layout, Listed, Store, Stored, Trouble};
 use crate::{keys, marks, packed};
 
@@ -178,6 +178,14 @@ impl<B: Bucket> Store for Objects<B> {
             self.open.borrow_mut().forget_all();
         }
         Ok(identity)
+    }
+
+    async fn remains(&self) -> Result<Remains, Trouble> {
+        identity::remains(self.bucket()).await
+    }
+
+    async fn create_identity(&self, proven: Option<ArchiveId>) -> Result<(), Trouble> {
+        identity::create(self.bucket(), proven).await.map(drop)
     }
 
     fn upgrade(&self) {

@@ -53,6 +53,8 @@ pub struct NodeDirectory {
     pub is_alone: bool,
     /// Whether the directory is known to be a backup or a copy. A volume snapshot is not.
     pub is_copy: bool,
+    /// Whether a server may have archived from the directory, or from its original.
+    pub has_archived: bool,
     pub rejections: Arc<dyn Rejections>,
 }
 

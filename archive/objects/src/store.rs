@@ -17,15 +17,20 @@ use crate::ownership::OwnerNote;
 use crate::record::RecordDocument;
 use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
-use crate::store::evidence::{Counted, Counter, Holding};
+use crate::store::evidence::{Counted, Counter, Holding, Remains};
 
 /// An archive. All operations are idempotent. An archive tells lives apart by `created_at` and
 /// `generation`, and does not store their `number`.
 #[expect(async_fn_in_trait, reason = "all archive operations run on one thread")]
 pub trait Store {
-    /// Returns the identity of the archive, and creates an archive if there is none. Cheap if it is
-    /// still the known one.
+    /// Returns the identity of the archive. Cheap if it is still the known one. A missing identity
+    /// is created, unless one is known: that is [`Trouble::Vanished`].
     async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble>;
+
+    async fn remains(&self) -> Result<Remains, Trouble>;
+
+    /// Writes a missing identity: that of the newest counter, or else `proven`, or else a new one.
+    async fn create_identity(&self, proven: Option<ArchiveId>) -> Result<(), Trouble>;
 
     /// Tells that all nodes of the cluster speak protocol 5. Only then may the store write
     /// checksums, and look for deletion marks when it writes.

@@ -1,5 +1,6 @@
 //! Unit tests, with a bucket in memory where they need one.
 
+mod checks;
 mod chunk;
 mod conditions;
 mod copying;

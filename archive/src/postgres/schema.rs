@@ -190,8 +190,8 @@ async fn view_advice(pool: &Pool) -> Result<Option<String>, Trouble> {
     }))
 }
 
-/// Creates whatever is missing, including the archive's id, and returns the id.
-pub(super) async fn make(pool: &Pool) -> Result<ArchiveId, Trouble> {
+/// Creates the missing tables, columns and views.
+pub(super) async fn make(pool: &Pool) -> Result<(), Trouble> {
     let changes = changes(pool).await?;
     if !changes.is_empty() {
         let script = format!("{BEGIN}{};\ncommit;", changes.join(";\n"));
@@ -206,19 +206,31 @@ pub(super) async fn make(pool: &Pool) -> Result<ArchiveId, Trouble> {
     if !has(pool, "messages").await? {
         pool.run(async |client| client.batch_execute(MESSAGES).await).await?;
     }
-    if let Some(id) = id(pool).await? {
-        return Ok(id);
-    }
-    // The newest counter remembers a lost identity, unless the sessions have gone too.
+    Ok(())
+}
+
+/// The counter that remembers a lost identity, unless the sessions have gone too.
+pub(super) async fn newest_counter(pool: &Pool) -> Result<Option<Counter>, Trouble> {
     let select = "select counter_json from starcite_counters where exists (select from sessions)";
     let rows = pool.query(select, &[]).await?;
     let counters = rows.iter().filter_map(|row| Counter::parse(row.get::<_, &str>(0).as_bytes()));
-    let (number, owner) = match counters.max_by_key(|counter| counter.written_at) {
+    Ok(counters.max_by_key(|counter| counter.written_at))
+}
+
+/// Writes the archive's id if it is missing, and returns it.
+pub(super) async fn create_id(
+    pool: &Pool,
+    proven: Option<ArchiveId>,
+) -> Result<ArchiveId, Trouble> {
+    if let Some(id) = id(pool).await? {
+        return Ok(id);
+    }
+    let (number, owner) = match newest_counter(pool).await? {
         Some(counter) => {
             tracing::warn!("the row of table starcite_archive is missing, and is written again");
             (counter.archive, counter.owner.map(|note| note.json()))
         }
-        None => (random().max(1), None),
+        None => (proven.map_or_else(|| random().max(1), |id| id.0), None),
     };
     // Other rows may have gone with the identity. Without its counter, each node compares.
     let insert = "with inserted as (

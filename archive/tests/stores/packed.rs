@@ -35,7 +35,7 @@ fn open(place: &TestArchive) -> Client {
     let mut settings = place.settings();
     settings.layout = model::config::ArchiveLayout::Packed;
     let client = Client(archive::Archiver::start(&settings).unwrap());
-    client.0.upgrade(CLUSTER, None);
+    client.0.upgrade(CLUSTER);
     until("it has switched", || client.status().layout.is_some_and(|it| it != Layout::V1));
     client
 }

@@ -96,7 +96,7 @@ impl TestArchive {
     pub(crate) fn start(&self, cluster: Option<u64>) -> Client {
         let archiver = Archiver::start(&self.settings()).expect("the settings can be used");
         if let Some(cluster) = cluster {
-            archiver.upgrade(cluster, None);
+            archiver.upgrade(cluster);
         }
         Client(archiver)
     }

@@ -8,6 +8,7 @@ use model::archived::{Forget, Point};
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
+use model::redaction::Ranges;
 
 use super::reconcile::requests::{Request, Response};
 use crate::archiver::inventory::{Cursor, Page};
@@ -53,6 +54,14 @@ pub enum Job {
     Redactions { after: Option<String> },
     /// Checks the archive's owner at once; answered by [`JobOutcome::Done`].
     CheckOwner,
+    /// Writes a lost identity again, if a counter or evicted events prove it; answered by
+    /// [`JobOutcome::Done`].
+    RestoreIdentity {
+        /// Events that the node has evicted, each with the id that their archive had.
+        evicted: Vec<(ArchiveId, NumberedLife, Ranges)>,
+        /// Whether the archive gets a new id if nothing proves the former one.
+        is_last_attempt: bool,
+    },
     /// Lists a page of sessions; answered by [`JobOutcome::Inventory`].
     Inventory { after: Cursor },
     /// Looks for an erasable deletion mark; answered by [`JobOutcome::IsDeleted`].
@@ -200,6 +209,7 @@ impl Job {
                 }
                 Job::EndTurn { record, .. } => record.as_ref().map_or(0, |it| it.record.len()),
                 Job::Packed { job, .. } => job.bytes(),
+                Job::RestoreIdentity { evicted, .. } => evicted.len() * FIXED,
                 Job::Sweep { .. } | Job::Redactions { .. } | Job::Reconcile { .. } => 0,
                 Job::CheckOwner | Job::Inventory { .. } | Job::EndInheritance => 0,
                 Job::Read { life, .. } | Job::Forget { life, .. } | Job::IsDeleted(life) => {

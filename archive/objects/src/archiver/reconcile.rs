@@ -9,12 +9,13 @@
 //! Each node raises a counter in the archive after its writes, and keeps the count in its
 //! [`Memory`]. While the two agree, only a rare sample of sessions is compared. No mark goes back
 //! and nothing is replicated: each node repairs the archive from its own replicas (`repair`), and
-//! reports its own `findings`.
+//! reports its own `findings`. If the archive has lost its `identity`, a node writes that again.
 
 mod audit;
 mod catch_up;
 mod counting;
 mod findings;
+mod identity;
 mod memory;
 mod repair;
 pub(super) mod requests;
@@ -22,7 +23,7 @@ pub(super) mod requests;
 use std::cell::RefCell;
 use std::time::Duration;
 
-use futures_util::future::join4;
+use futures_util::future::join5;
 use model::api::Reply;
 use model::health::Cause;
 use model::ids::{ArchiveId, Micros, ShardId};
@@ -78,6 +79,14 @@ pub struct Start {
     pub pause: Duration,
 }
 
+impl Start {
+    /// The archives that the node is known to have used. One may appear twice.
+    pub fn archives(&self) -> impl Iterator<Item = ArchiveId> {
+        let last = ArchiveId(self.memory.archive);
+        self.needed.iter().copied().chain([last]).filter(|it| it.0 != 0)
+    }
+}
+
 struct Reconciler<'a, H> {
     host: &'a H,
     start: Start,
@@ -89,7 +98,7 @@ struct Reconciler<'a, H> {
 pub async fn run(host: &impl Host, start: Start) {
     let (findings, saved) = (RefCell::new(Findings::new(start.memory)), Mutex::new(start.memory));
     let it = Reconciler { host, start, findings, saved };
-    join4(it.count(), it.catch_up(), it.audit(), it.enforce()).await;
+    join5(it.restore_identity(), it.count(), it.catch_up(), it.audit(), it.enforce()).await;
 }
 
 impl<H: Host> Reconciler<'_, H> {

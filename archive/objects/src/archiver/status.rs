@@ -95,6 +95,8 @@ struct Inner {
     /// Sessions that the archive cannot store.
     rejected: BTreeSet<NumberedLife>,
     has_new_difference: bool,
+    /// Whether the last check has found no identity, and has written none.
+    lacks_identity: bool,
     /// An operator has accepted the losses of sessions that were created before this time.
     loss_accepted_at: Micros,
     /// Counts the jobs that have changed the archive.
@@ -145,6 +147,7 @@ impl StatusBoard {
             differing,
             rejected,
             has_new_difference: false,
+            lacks_identity: false,
             loss_accepted_at: Micros(0),
             changes: 0,
         }))
@@ -247,6 +250,14 @@ impl StatusBoard {
         if let Some(known) = known {
             tracing::warn!(id = %identity.id, before = %known, "the archive was emptied or replaced");
         }
+    }
+
+    pub(crate) fn lacks_identity(&self) -> bool {
+        self.inner().lacks_identity
+    }
+
+    pub(crate) fn set_lacks_identity(&self, lacks_identity: bool) {
+        self.inner().lacks_identity = lacks_identity;
     }
 
     /// Records advice to the operator.

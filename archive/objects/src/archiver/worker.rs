@@ -173,6 +173,10 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 page.map(|(marks, next)| JobOutcome::Redactions(marks, next))
             }
             Job::CheckOwner => self.ownership(Duration::ZERO).await.map(|_| JobOutcome::Done),
+            Job::RestoreIdentity { evicted, is_last_attempt } => {
+                let restore = Box::pin(self.restore_identity(&evicted, is_last_attempt));
+                restore.await.map(|()| JobOutcome::Done)
+            }
             Job::Inventory { after } => {
                 let list = async |_| self.store.inventory(&after).await;
                 self.attempts(ArchiveOperation::Read, list).await.map(JobOutcome::Inventory)

@@ -7,6 +7,7 @@ use super::{conditions, counters};
 use crate::bucket::{Bucket, Only, delete_all, list_all, put_if};
 use crate::keys;
 use crate::ownership::OwnerNote;
+use crate::store::evidence::Remains;
 use crate::store::{Identity, Layout, Trouble};
 
 /// The content of `archive.json`.
@@ -75,10 +76,13 @@ pub(super) async fn find(
     {
         return Ok(Identity { layout: label.layout, ..known });
     }
+    if known.is_some() && found.is_none() {
+        return Err(vanished());
+    }
     let conditional = conditions::are_kept(bucket).await?;
     let Label { id, layout, .. } = match found {
         Some(label) => label,
-        None => create(bucket).await?,
+        None => create(bucket, None).await?,
     };
     Ok(Identity { id, conditional, layout })
 }
@@ -107,8 +111,19 @@ pub(super) async fn layout_of_objects(bucket: &impl Bucket) -> Result<Option<Lay
     })
 }
 
-/// Writes the label of a new archive, or a lost label as the newest counter remembers it.
-async fn create(bucket: &impl Bucket) -> Result<Label, Trouble> {
+pub(super) async fn remains(bucket: &impl Bucket) -> Result<Remains, Trouble> {
+    if layout_of_objects(bucket).await?.is_none() {
+        return Ok(Remains::NoSession);
+    }
+    let counter = counters::newest(bucket, &list_all(bucket, keys::COUNTERS).await?).await?;
+    Ok(if counter.is_some() { Remains::Counter } else { Remains::Sessions })
+}
+
+/// See [`Store::create_identity`](crate::store::Store::create_identity).
+pub(super) async fn create(
+    bucket: &impl Bucket,
+    proven: Option<ArchiveId>,
+) -> Result<Label, Trouble> {
     let counters = list_all(bucket, keys::COUNTERS).await?;
     let counter = counters::newest(bucket, &counters).await?;
     let layout = layout_of_objects(bucket).await?;
@@ -122,7 +137,7 @@ async fn create(bucket: &impl Bucket) -> Result<Label, Trouble> {
             tracing::warn!("object {} is missing, and is written again", keys::ARCHIVE);
             (counter.archive, counter.owner)
         }
-        None => (bucket.random().max(1), None),
+        None => (proven.map_or_else(|| bucket.random().max(1), |id| id.0), None),
     };
     let new = Label { id: ArchiveId(id), layout: layout.unwrap_or(Layout::V1), owner };
     match put_if(bucket, keys::ARCHIVE, new.json().into(), &Only::IfAbsent).await {

@@ -33,6 +33,15 @@ pub struct Counted {
     pub store_run: u64,
 }
 
+/// What is left in a place that has no identity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Remains {
+    NoSession,
+    Sessions,
+    /// Sessions, and a counter that remembers the identity.
+    Counter,
+}
+
 /// What an archive holds of one life, outside packs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Holding {

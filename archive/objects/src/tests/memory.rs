@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -14,6 +15,7 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 
 use crate::Objects;
+use crate::archiver::Clock;
 use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use crate::digest;
 use crate::event::Line;
@@ -112,6 +114,27 @@ impl Bucket for Memory {
 
     fn random(&self) -> u64 {
         7
+    }
+}
+
+/// A sleep advances the time, and lets other work run once.
+impl Clock for Memory {
+    fn now(&self) -> Duration {
+        self.now.get()
+    }
+
+    fn wall(&self) -> Micros {
+        Micros(1)
+    }
+
+    async fn sleep(&self, time: Duration) {
+        self.now.update(|now| now + time);
+        let mut first = Some(Poll::Pending);
+        poll_fn(|_| first.take().unwrap_or(Poll::Ready(()))).await;
+    }
+
+    fn random(&self) -> u64 {
+        Bucket::random(self)
     }
 }
 

@@ -17,7 +17,7 @@ use crate::store::Store;
 type Archive = Objects<Memory>;
 
 #[derive(Debug, Default)]
-struct Record(AtomicBool);
+pub(super) struct Record(AtomicBool);
 
 impl Rejections for Record {
     fn contains(&self, _: ArchiveId) -> bool {
@@ -39,7 +39,13 @@ struct Server {
 impl Server {
     fn of(cluster: u64, node: u32, directory: u64) -> Server {
         let (holder, rejections) = (Holder { node, directory }, Arc::new(Record::default()));
-        let directory = NodeDirectory { holder, is_alone: false, is_copy: false, rejections };
+        let directory = NodeDirectory {
+            holder,
+            is_alone: false,
+            is_copy: false,
+            has_archived: false,
+            rejections,
+        };
         Server { cluster, directory, has_seats: true, claim: None }
     }
 

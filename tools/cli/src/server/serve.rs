@@ -309,8 +309,9 @@ fn start_archiver(
     if settings.adapter == Adapter::None {
         return Ok(None);
     }
-    let archiver = Archiver::start(settings).map_err(Failure::failed)?;
-    archiver.upgrade(cluster, Some(directory::describe(config, is_copy)));
+    let directory = directory::describe(config, is_copy, &reconciling.start);
+    let archiver =
+        Archiver::start_for(settings, Some((cluster, directory))).map_err(Failure::failed)?;
     let schedule = Schedule {
         pace: Pace::new(Duration::from_millis(settings.flush_interval_ms), config.erase_within),
         linger: Duration::from_millis(settings.linger_ms),

@@ -93,6 +93,7 @@ pub(crate) fn directory(holder: Holder) -> NodeDirectory {
         holder,
         is_alone: false,
         is_copy: false,
+        has_archived: false,
         rejections: Arc::new(RejectedBy::default()),
     }
 }

@@ -130,7 +130,7 @@ impl<H: Host> Reconciler<'_, H> {
         Ok(())
     }
 
-    async fn inventory(
+    pub(super) async fn inventory(
         &self,
         archive: ArchiveId,
         shard: ShardId,

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use model::ending::NumberedLife;
 use model::ids::ArchiveId;
+use model::redaction::Ranges;
 
 use super::Worker;
 use crate::archiver::backend::Backend;
 use crate::archiver::clock::{Clock, backoff};
 use crate::archiver::status::ArchiveOperation;
 use crate::ownership::{self, Claim, Claimant, OwnerNote, Ownership};
+use crate::store::evidence::Remains;
 use crate::store::{Identity, Layout, Trouble};
 
 /// The time between two checks while a claim is open.
@@ -140,7 +143,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             return identity;
         }
         let (before, began) = (self.known.borrow().identity, self.clock.now());
-        let found = self.identify(before).await;
+        let found = Box::pin(self.identify(before)).await;
+        self.board.set_lacks_identity(matches!(found, Err(Trouble::Vanished(_))));
         let mut known = self.known.borrow_mut();
         known.looked = Some(began);
         match &found {
@@ -162,12 +166,62 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         found
     }
 
-    /// A rejected server leaves a lost identity to the owner.
+    /// A rejected server leaves a lost identity to the owner. A node whose sessions may be there
+    /// leaves it to [`Worker::restore_identity`].
     async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble> {
-        if self.board.is_rejected() && self.store.id().await?.is_none() {
+        if known.is_some() {
+            match self.store.identify(known).await {
+                Err(Trouble::Vanished(_)) => {}
+                found => return found,
+            }
+        }
+        let is_rejected = self.board.is_rejected();
+        let has_archived =
+            self.board.directory().is_some_and(|it| it.has_archived || known.is_some());
+        if (is_rejected || has_archived)
+            && self.store.id().await?.is_none()
+            && (is_rejected || self.store.remains().await? != Remains::NoSession)
+        {
             return Err(Trouble::Vanished("the archive's identity".to_owned()));
         }
-        self.store.identify(known).await
+        self.store.identify(None).await
+    }
+
+    pub(super) async fn restore_identity(
+        &self,
+        evicted: &[(ArchiveId, NumberedLife, Ranges)],
+        is_last_attempt: bool,
+    ) -> Result<(), Trouble> {
+        if self.store.id().await?.is_none() {
+            let needs_proof = self.store.remains().await? == Remains::Sessions;
+            let proven = if needs_proof { self.proven_id(evicted).await? } else { None };
+            if needs_proof && proven.is_none() && !is_last_attempt {
+                return Ok(());
+            }
+            self.store.create_identity(proven).await?;
+        }
+        self.known.borrow_mut().failed = None;
+        self.identity_since(self.clock.now()).await?;
+        // The note about the owner may be lost too, and the first server to notice that writes it.
+        self.ownership(Duration::ZERO).await.map(drop)
+    }
+
+    /// Newer events prove nothing: the node may have written them after the place was emptied.
+    async fn proven_id(
+        &self,
+        evicted: &[(ArchiveId, NumberedLife, Ranges)],
+    ) -> Result<Option<ArchiveId>, Trouble> {
+        for (archive, life, events) in evicted {
+            match self.store.holding(life).await {
+                Ok(holding) if events.without(&holding.events).is_empty() => {
+                    tracing::warn!(%archive, "the archive's identity is missing, and is written again");
+                    return Ok(Some(*archive));
+                }
+                Ok(_) | Err(Trouble::Broken(_) | Trouble::Vanished(_)) => {}
+                Err(trouble) => return Err(trouble),
+            }
+        }
+        Ok(None)
     }
 
     fn identity_known(&self, since: Duration) -> Option<Result<Identity, Trouble>> {

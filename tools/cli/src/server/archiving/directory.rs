@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use archive::reconcile::Start;
 use archive::{Clock, Holder, NodeDirectory, Rejections, SystemClock};
 use model::config::ServeConfig;
 use model::ids::ArchiveId;
@@ -18,13 +19,14 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 struct RejectionFiles(PathBuf);
 
 /// Describes the directory that this process has locked.
-pub(crate) fn describe(config: &ServeConfig, is_copy: bool) -> NodeDirectory {
+pub(crate) fn describe(config: &ServeConfig, is_copy: bool, start: &Start) -> NodeDirectory {
     // A number that changes needlessly costs only the wait for a claim.
     let directory = identify(&config.data_dir).unwrap_or_else(|_| SystemClock.random()).max(1);
     NodeDirectory {
         holder: Holder { node: config.cluster.own.tag().0, directory },
         is_alone: config.cluster.is_alone(),
         is_copy,
+        has_archived: is_copy || start.archives().next().is_some(),
         rejections: Arc::new(RejectionFiles(config.data_dir.clone())),
     }
 }

@@ -162,13 +162,21 @@ fn a_lost_identity_is_written_again(archive: &Archive) {
     raise_counter(&server, "cold");
     let identity = archive.says(&["status"]);
     server.kill();
-    archive.remove(|key| key.ends_with("/archive.json") || key == "starcite_archive");
+    let is_identity = |key: &str| key.ends_with("/archive.json") || key == "starcite_archive";
+    archive.remove(is_identity);
     assert_ne!(archive.says(&["status"]), identity);
     assert!(archive.events("cold") == events, "commands need no identity");
     server.run();
     assert!(read(&server.api(), "cold") == events);
     assert_eq!(archive.says(&["status"]), identity);
     until("all is compared", || server.log().contains("all sessions were compared"));
+    await_agreement(&server);
+
+    // Without a counter, the evicted events prove which archive this is.
+    server.kill();
+    archive.remove(|key| is_identity(key) || key.contains("counters"));
+    server.run();
+    assert!(read(&server.api(), "cold") == events);
     await_agreement(&server);
 }
 

@@ -1,0 +1,81 @@
+//! Decides who writes the lost identity of an archive that still has sessions, and when.
+//!
+//! The owner does that at once. A server that has not checked its ownership may run on a copy, so
+//! it waits until a running owner would have acted. A new id cuts off all evicted events, so a node
+//! without proof of the former id also waits for its peers.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use model::ending::NumberedLife;
+use model::ids::{ArchiveId, ShardId};
+use model::limits::ARCHIVE_INVENTORY_PAGE;
+use model::reconcile::{Cursor, Reliance};
+use model::redaction::Ranges;
+
+use super::memory::Doubt;
+use super::{Host, Reconciler};
+use crate::archiver::job::{Job, JobOutcome};
+use crate::archiver::tasks::STOP_POLL;
+
+impl<H: Host> Reconciler<'_, H> {
+    pub(super) async fn restore_identity(&self) {
+        let patience = 2 * self.start.pause + Duration::from_secs(1);
+        let (board, mut since) = (self.host.board(), self.host.now());
+        while !self.host.is_stopping() {
+            self.host.sleep(STOP_POLL).await;
+            if !board.lacks_identity() || board.is_rejected() {
+                since = self.host.now();
+                continue;
+            }
+            let (status, waited) = (self.host.status(), self.host.now() - since);
+            if !status.is_owner() && waited < patience {
+                continue;
+            }
+            let mut is_last_attempt =
+                self.host.has_caught_up() && (self.start.is_alone || 2 * patience <= waited);
+            let mut evicted = Vec::new();
+            for archive in self.start.archives().chain(status.id).collect::<BTreeSet<_>>() {
+                let replicas = self.some_evicted(archive).await;
+                is_last_attempt &= replicas.is_ok();
+                let proofs = replicas.into_iter().flatten().map(|it| self.proof(archive, it));
+                evicted.extend(join_all(proofs).await);
+            }
+            let job = Job::RestoreIdentity { evicted, is_last_attempt };
+            if let Some(JobOutcome::Unavailable(error)) = self.host.perform(job).await {
+                tracing::warn!(error, "cannot write the archive's identity again");
+            }
+            // Other objects may have gone too, and there may have been no counter to show that.
+            self.findings.borrow_mut().doubt_archive(Doubt::Possible);
+            self.pause(self.start.pause, |_| false).await;
+        }
+    }
+
+    /// About a page of the replicas that have evicted events to an archive.
+    async fn some_evicted(&self, archive: ArchiveId) -> Result<Vec<Reliance>, String> {
+        let mut found = Vec::new();
+        for shard in (0..self.host.shards()).map(ShardId) {
+            let mut next = Some(Cursor::Sessions(None));
+            while let Some(cursor) = next.filter(|_| found.len() < ARCHIVE_INVENTORY_PAGE) {
+                let page = self.inventory(archive, shard, cursor).await?;
+                found.extend(page.sessions.into_iter().filter(|it| !it.evicted.is_empty()));
+                next = page.next;
+            }
+        }
+        Ok(found)
+    }
+
+    /// A session may be unavailable until the archive is back. Most have the first generation.
+    async fn proof(
+        &self,
+        archive: ArchiveId,
+        replica: Reliance,
+    ) -> (ArchiveId, NumberedLife, Ranges) {
+        let Reliance { life, evicted, .. } = replica;
+        let session = self.session(archive, &life.session).await.ok().flatten();
+        let generation = session.map_or(0, |it| it.generation);
+        let life = NumberedLife::new(life.session, life.created_at, 0).with_generation(generation);
+        (archive, life, evicted)
+    }
+}

@@ -1,0 +1,66 @@
+//! A worker's checks of the archive's identity and owner.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::config::ReadCacheSettings;
+use model::ids::{ArchiveId, Seq};
+use model::redaction::Ranges;
+
+use super::memory::{Memory, done, lines, session};
+use super::ownership::Record;
+use crate::archiver::{Job, Status, StatusBoard, Worker, WorkerSettings};
+use crate::ownership::{Holder, NodeDirectory, Ownership};
+use crate::store::Store;
+use crate::{Objects, keys};
+
+/// Starts the worker of a node's directory. The result runs a job after some seconds.
+fn start(bucket: &Memory, directory: u64) -> impl Fn(u64, Job) -> Status {
+    let (holder, rejections) = (Holder { node: 1, directory }, Arc::new(Record::default()));
+    let directory =
+        NodeDirectory { holder, is_alone: false, is_copy: false, has_archived: true, rejections };
+    let board = Arc::new(StatusBoard::new("s3", String::new()));
+    board.upgrade(1, Some(directory));
+    board.begin_seats();
+    let read_cache = ReadCacheSettings {
+        bytes_max: 0,
+        reclaim_permille: 250,
+        compressed: false,
+        ttl_ms: 100,
+        cleanup_interval_ms: 100,
+    };
+    let (check_pause, identity_age_max) = (Duration::from_secs(5), Duration::ZERO);
+    let settings =
+        WorkerSettings { wants_packed: false, check_pause, identity_age_max, read_cache };
+    let store = Objects::new(bucket.clone(), 4);
+    let worker = Worker::new(store, bucket.clone(), settings, Arc::clone(&board));
+    move |seconds, job| {
+        bucket.now.update(|now| now + Duration::from_secs(seconds));
+        done(Box::pin(worker.perform(job)));
+        board.status()
+    }
+}
+
+#[test]
+fn only_evicted_events_prove_a_lost_identity() {
+    let (former, new) = (ArchiveId(99), ArchiveId(7));
+    // The second in which the node's session was created, and its last evicted event.
+    for (second, last, is_last_attempt, expected) in [
+        (1, 3, false, Some(former)),
+        (1, 4, false, None),
+        (2, 3, false, None),
+        (2, 3, true, Some(new)),
+    ] {
+        let (bucket, (life, row)) = (Memory::default(), session("a", 1));
+        done(bucket.node().write(&life, &row, &lines(&life, 1, 3, "text"))).unwrap();
+        bucket.objects.borrow_mut().remove(keys::ARCHIVE);
+        let (before, run) = (bucket.keys(""), start(&bucket, 1));
+        assert!(run(1, Job::CheckOwner).error.is_some());
+        assert_eq!(bucket.keys(""), before, "the server may run on a copy");
+
+        let evicted = vec![(former, session("a", second).0, Ranges::of(Seq(1), Seq(last)))];
+        let status = run(1, Job::RestoreIdentity { evicted, is_last_attempt });
+        assert_eq!(status.id, expected);
+        assert_eq!(status.ownership == Ownership::Owner, expected.is_some());
+    }
+}
