@@ -107,6 +107,13 @@ impl Claim {
         self.is_inherited && self.ownership == Ownership::Owner
     }
 
+    /// The state after a failed check. The store may have failed for the owner too, so the wait for
+    /// its rejection begins again.
+    #[must_use]
+    pub fn interrupted(self) -> Claim {
+        Claim { open: self.open.map(|(claim, _)| (claim, None)), ..self }
+    }
+
     /// Reads the note, and writes what the note requires.
     ///
     /// # Errors

@@ -64,3 +64,18 @@ fn only_evicted_events_prove_a_lost_identity() {
         assert_eq!(status.ownership == Ownership::Owner, expected.is_some());
     }
 }
+
+#[test]
+fn an_outage_of_the_store_gives_no_copy_the_seat() {
+    let bucket = Memory::default();
+    let (original, copy) = (start(&bucket, 1), start(&bucket, 2));
+    assert_eq!(original(1, Job::CheckOwner).ownership, Ownership::Owner);
+    let claims = || copy(1, Job::CheckOwner).ownership == Ownership::Claiming { owner: 1 };
+    assert!(claims() && claims());
+    bucket.flip(keys::OWNER, 0);
+    assert!(copy(60, Job::CheckOwner).error.is_some());
+    bucket.flip(keys::OWNER, 0);
+    assert!(claims() && claims());
+    assert_eq!(original(1, Job::CheckOwner).ownership, Ownership::Owner);
+    assert_eq!(copy(1, Job::CheckOwner).ownership, Ownership::RejectedCopy { owner: 1 });
+}

@@ -1,5 +1,6 @@
 //! Checks which archive is at the configured place, and whether this cluster owns it.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use model::ending::NumberedLife;
@@ -98,9 +99,12 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let check_ms =
             u64::try_from(self.settings.check_pause.as_millis()).expect("it is some seconds");
         let (directory, has_seats) = (self.board.directory(), self.board.has_seats());
+        let first_attempt = Cell::new(*known);
+        *known = known.map(|(archive, claim, at)| (archive, claim.interrupted(), at));
         let check = async |archive| {
             let (random, directory) = (self.clock.random().max(1), directory.as_ref());
             let own = Claimant { cluster, check_ms, random, directory, has_seats };
+            let known = first_attempt.take().or(*known);
             let claim = known.filter(|known| known.0 == archive).map(|known| known.1);
             let claim = claim.unwrap_or_else(|| Claim::new(own, archive));
             Ok((archive, claim.check((&self.store, archive), own, || self.clock.now()).await?))
