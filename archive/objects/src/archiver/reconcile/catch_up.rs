@@ -171,7 +171,11 @@ impl<H: Host> Reconciler<'_, H> {
             if self.serves(archive, &life).await != Ok(false) {
                 return;
             }
-            self.findings.borrow_mut().behind.undeleted.pop();
+            let mut findings = self.findings.borrow_mut();
+            // These sessions may have hidden later ones with the same ids.
+            if findings.behind.undeleted.pop().is_some() && findings.behind.undeleted.is_empty() {
+                findings.catch_up.requested += 1;
+            }
         }
         let mut findings = self.findings.borrow_mut();
         if findings.catch_up.is_due() || !findings.behind.tips.is_empty() {

@@ -6,6 +6,7 @@ use model::ids::ArchiveId;
 use super::memory::Doubt;
 use super::requests::{Request, Response};
 use super::{Host, Reconciler};
+use crate::archiver::status::ArchiveOperation;
 use crate::archiver::tasks::STOP_POLL;
 use crate::store::evidence::Counted;
 
@@ -16,8 +17,11 @@ impl<H: Host> Reconciler<'_, H> {
         while !self.host.is_stopping() {
             let status = self.host.status();
             let may_write = status.is_owner() && PROTOCOL_6 <= self.host.protocol();
+            // Such an error stops evictions, and only another request of its kind ends it.
+            let has_failed = self.host.board().has_failed(ArchiveOperation::Reconcile);
             // The counter of a copy moves for as long as the original runs.
-            let Some(archive) = status.id.filter(|_| may_write || self.archive().is_none()) else {
+            let is_wanted = may_write || has_failed || self.archive().is_none();
+            let Some(archive) = status.id.filter(|_| is_wanted) else {
                 self.host.sleep(STOP_POLL).await;
                 continue;
             };

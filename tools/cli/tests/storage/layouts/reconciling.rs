@@ -264,12 +264,17 @@ fn an_undetected_snapshot_is_reported_and_deletes_nothing() {
     fs::remove_file(older.join("backup")).unwrap();
     fs::copy(server.data().join("archive-counter"), older.join("archive-counter")).unwrap();
     tuesday(&archive, &server);
+    create(&server.api(), "deleted");
+    append(&server.api(), "deleted", 1, "reused");
+    archive.await_events("deleted", &read(&server.api(), "deleted"));
     server.kill();
     server.set_data(older);
     server.run();
     await_problem(&server, "the deletion of 1 session: deleted;");
     server.api().append("busy", &loose("another third")).refused(503, HELD);
     assert_eq!(read(&server.api(), "deleted").len(), 2);
+    server.api().delete("deleted");
+    await_problem(&server, "sessions: busy, deleted, ");
 }
 
 #[test]
