@@ -11,4 +11,5 @@ mod memory;
 mod ownership;
 mod paced;
 mod packed;
+mod packing;
 mod redactions;

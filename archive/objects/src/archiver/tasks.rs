@@ -8,7 +8,7 @@
 
 mod conflicts;
 mod inheritance;
-mod packing;
+pub(crate) mod packing;
 pub(super) mod redactions;
 mod rounds;
 mod sweeping;

@@ -33,7 +33,7 @@ struct Packing<'a, N> {
 }
 
 /// Copies to each packed archive that this cluster owns, until the server stops.
-pub(super) async fn run(node: &impl Node, pace: Pace) {
+pub(crate) async fn run(node: &impl Node, pace: Pace) {
     while !node.is_stopping() {
         if let Some(archive) = packed_archive(node) {
             let ends = Packing { node, archive, has_ended: Cell::new(false) };
