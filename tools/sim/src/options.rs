@@ -289,7 +289,6 @@ impl Options {
                 *self = scene.options(self.seed);
             }
             "pulses" if value == "few" => self.spare_pulses = 1,
-            "rollback" if value == "on" => self.rollback = true,
             "nodes" => {
                 let nodes = usize::try_from(number()?).map_err(|error| error.to_string())?;
                 if !(1..=9).contains(&nodes) {
