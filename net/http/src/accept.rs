@@ -72,7 +72,11 @@ pub async fn serve(
 async fn sweep(server: Rc<Server>) {
     while !server.draining() || 0 < server.links.count() {
         runtime::rt::sleep(SWEEP).await;
-        server.links.sweep(Instant::now());
+        let (now, bound) = (Instant::now(), server.connections);
+        if 0 < bound.reserve && bound.common < server.clients() as u64 {
+            server.links.dismiss_anonymous(now);
+        }
+        server.links.sweep(now);
     }
 }
 
@@ -237,7 +241,7 @@ async fn secure(
     let mut wire = TlsWire::new(stream, accept());
     let agreed = poll_fn(|cx| {
         link.watch(cx.waker());
-        if server.ends_unused.get() {
+        if server.ends_unused.get() || link.lacks_token() {
             return Poll::Ready(None);
         }
         wire.poll_agree(cx).map(Some)
@@ -275,6 +279,9 @@ async fn serve_one<H: Handler>(
     }
     let server = handler.server();
     let (counted, link) = CountedConnection::take(server, listener);
+    if listener == Listener::Public {
+        link.await_token(Instant::now());
+    }
     let tls = server.tls(listener);
     if may_move && listener == Listener::Public && tls.is_none() && 1 < server.gateway.cores() {
         match first_request::settle::<H>(server, &link, stream).await {

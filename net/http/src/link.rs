@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use model::limits::{HEAD_SECONDS, TAIL_WRITE_SECONDS, WRITE_BYTES_PER_SECOND, WRITE_SECONDS};
 use runtime::rt::{self, Priority};
 
-use self::owner::Dismissal;
+use self::owner::{Dismissal, TOKEN_WAIT};
 
 pub use owner::Owner;
 
@@ -78,6 +78,8 @@ pub struct Link {
     has_finished: Cell<bool>,
     client: Cell<Option<IpAddr>>,
     owner: RefCell<Option<Rc<dyn Owner>>>,
+    /// When a client connected that has not sent a valid token yet.
+    anonymous_since: Cell<Option<Instant>>,
     dismissal: Cell<Option<Dismissal>>,
     /// Whether a part of some long work was done in this turn of the connection's task.
     has_worked: Cell<bool>,
@@ -175,6 +177,9 @@ impl Link {
         let (due, what) = match self.phase.get() {
             // While a response is being sent, the write deadline applies instead.
             Phase::Idle(_) if self.blocked.get().is_some() => return None,
+            Phase::Idle(since) | Phase::Head(since) if self.lacks_token() => {
+                (since + TOKEN_WAIT, Overdue::Idle)
+            }
             Phase::Idle(since) => (since + self.clock.idle, Overdue::Idle),
             Phase::Head(since) => (since + Duration::from_secs(HEAD_SECONDS), Overdue::Head),
             Phase::Handler(due) => (due?, Overdue::Handler),
@@ -333,6 +338,7 @@ impl Links {
             has_finished: Cell::new(false),
             client: Cell::new(None),
             owner: RefCell::default(),
+            anonymous_since: Cell::new(None),
             dismissal: Cell::new(None),
             has_worked: Cell::new(false),
             poked: Cell::new(false),

@@ -2,8 +2,12 @@
 
 use std::fmt::Debug;
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use super::{Link, Links};
+
+/// How long a client may take to send a token while the reserve of connections is in use.
+pub(super) const TOKEN_WAIT: Duration = Duration::from_secs(3);
 
 pub trait Owner: Debug {
     /// One of its connections has closed, or has another owner.
@@ -19,6 +23,7 @@ pub trait Owner: Debug {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dismissal {
     Refused,
+    Anonymous,
     Suspended,
 }
 
@@ -33,11 +38,23 @@ impl Link {
     }
 
     pub fn set_owner(&self, owner: Option<Rc<dyn Owner>>) {
+        // The users of a proxy share its connections, and must not inherit a suspension.
+        self.dismissal.set(None);
+        self.anonymous_since.set(None);
         if let Some(former) = self.owner.replace(owner) {
-            // The users of a proxy share its connections, and must not inherit a suspension.
-            self.dismissal.set(None);
             former.release();
         }
+    }
+
+    /// A client has connected.
+    pub(crate) fn await_token(&self, now: Instant) {
+        self.anonymous_since.set(Some(now));
+    }
+
+    /// Whether the connection must make room, because its client has sent no token in time.
+    #[inline]
+    pub(crate) fn lacks_token(&self) -> bool {
+        self.dismissal.get() == Some(Dismissal::Anonymous)
     }
 
     /// Charges bytes of a body to the owner.
@@ -67,6 +84,16 @@ impl Link {
 }
 
 impl Links {
+    /// Ends the connections without a token, which no caller's share limits.
+    pub(crate) fn dismiss_anonymous(&self, now: Instant) {
+        for link in self.open.borrow().values() {
+            if link.anonymous_since.get().is_some_and(|since| since + TOKEN_WAIT <= now) {
+                link.dismissal.set(Some(Dismissal::Anonymous));
+                link.poke();
+            }
+        }
+    }
+
     /// Ends the streams and connections of suspended owners.
     pub fn dismiss_suspended(&self) {
         for link in self.open.borrow().values() {

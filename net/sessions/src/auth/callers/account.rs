@@ -121,7 +121,9 @@ impl Account {
     fn take_connection(self: &Rc<Self>, connection: &Connection) -> Result<(), Refusal> {
         let Connection { server, link, carrier, .. } = connection;
         if connection.is_in_reserve() {
-            let share = self.core.connections.borrow().share(self.holder, 1);
+            let mut share = self.core.connections.borrow().share(self.holder, 1);
+            // Connections without a token are not in the ledger, and count as those of others.
+            share.all = share.all.max(connection.level());
             if server.connections.ceiling(share) < connection.level() {
                 connection.dismiss();
                 server.meters.refused.increment(1);

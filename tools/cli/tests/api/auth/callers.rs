@@ -107,6 +107,20 @@ fn one_user_does_not_take_all_connections() {
 }
 
 #[test]
+fn connections_without_a_token_make_room() {
+    let service = Service::start(&[
+        ("STARCITE_MAX_CONNECTIONS", "18"),
+        ("STARCITE_IDLE_TIMEOUT_MS", "3600000"),
+    ]);
+    let open = |_| Connection::open(service.server.address()).unwrap();
+    let mut anonymous: Vec<Connection> = (0..18).map(open).collect();
+    let mut owned = service.send(read());
+    owned.receive("GET").unwrap().expect(200);
+    assert_eq!(anonymous[0].read_to_end().unwrap(), b"");
+    owned.call(&with(&service.ann, read())).unwrap().expect(200);
+}
+
+#[test]
 fn one_tab_does_not_use_its_tenants_rate() {
     let service = Service::start(&[("STARCITE_TENANT_REQUESTS_PER_SECOND", "5")]);
     service.repeat_until_refused(&read()).refused(429, "tenant_rate_limited");
