@@ -45,6 +45,7 @@ use model::command::{Command, Principal};
 use model::error::{Code, Refusal};
 use model::fence::{Creators, Fence};
 use model::ids::{Seq, SessionId};
+use model::intent::CallerName;
 use model::life::Life;
 use node::{Gateway, Tail};
 use principal::Grant;
@@ -189,8 +190,10 @@ impl Caller {
     }
 
     /// Subjects the caller to the node's limits and suspensions.
-    fn bound(&mut self, callers: &Rc<CoreCallers>) {
-        self.account = Some(Rc::new(Account::new(callers, &self.identity.principal)));
+    fn bound(&mut self, callers: &Rc<CoreCallers>, issued_by: Option<CallerName>) {
+        let mut account = Account::new(callers, &self.identity.principal);
+        account.issued_by = issued_by;
+        self.account = Some(Rc::new(account));
     }
 
     /// Takes a tail or a list from the caller's share.

@@ -1,11 +1,14 @@
 //! Shows a node's callers to operators, and suspends and resumes callers in the cluster.
 
+use std::time::Duration;
+
 use http::{Connection, Params, Problem};
 use model::cluster::PROTOCOL_6;
 use model::error::Code;
 use model::intent::{CallerName, OperatorCommand};
-use model::limits::{SUSPENDED_NAME_BYTES_MAX, SUSPENSIONS_MAX};
+use model::limits::{ANSWER_SECONDS, SUSPENDED_NAME_BYTES_MAX, SUSPENSIONS_MAX};
 use node::Gateway;
+use runtime::rt;
 use serde_json::{Value, json};
 use sessions::Shared;
 use sessions::audit::{self, Action, Actor, Entry};
@@ -15,6 +18,7 @@ use super::commands::say;
 
 const LIMIT_DEFAULT: usize = 20;
 const LIMIT_MAX: usize = 1_000;
+const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) fn list(
     shared: &Shared,
@@ -33,6 +37,7 @@ pub(super) fn list(
 pub(super) async fn change(
     connection: &Connection,
     shared: &Shared,
+    operator: &Operator,
     action: Action,
     params: &Params,
 ) -> Result<Value, Problem> {
@@ -41,12 +46,17 @@ pub(super) async fn change(
     let subject = name.principal.as_deref().map(str::to_owned);
     let entry = Entry { action, tenant, subject, ..Entry::default() };
     let audited = entry.begin(Actor::operator(connection));
-    let recorded = record(&shared.gateway, action, name).await;
+    let recorded = record(&shared.gateway, operator, action, name).await;
     audited.end(audit::outcome(&recorded));
     recorded.map(|()| json!({"suspended": shared.gate.callers.node.suspensions()}))
 }
 
-async fn record(gateway: &Gateway, action: Action, name: CallerName) -> Result<(), Problem> {
+async fn record(
+    gateway: &Gateway,
+    operator: &Operator,
+    action: Action,
+    name: CallerName,
+) -> Result<(), Problem> {
     if gateway.protocol() < PROTOCOL_6 {
         return Err(Code::ClusterUpgrading.into());
     }
@@ -59,8 +69,14 @@ async fn record(gateway: &Gateway, action: Action, name: CallerName) -> Result<(
         let cause = format!("{SUSPENSIONS_MAX} callers are suspended already; resume one first");
         return Err(Problem::because(Code::InvalidParameter, cause));
     };
-    say(gateway, command, None).await?;
-    Ok(())
+    let seq = say(gateway, command, None).await?;
+    // After a restart, the node admits callers by its copy until it has read the log.
+    let written = async {
+        while operator.config.keeper.as_ref().is_some_and(|copy| !copy.has_written(seq)) {
+            rt::sleep(WRITE_POLL_INTERVAL).await;
+        }
+    };
+    Ok(rt::timeout(Duration::from_secs(ANSWER_SECONDS), written).await.ok_or(Code::RaftTimeout)?)
 }
 
 fn name(params: &Params) -> Result<CallerName, Problem> {

@@ -186,7 +186,8 @@ async fn handle(
         Operation::Callers => callers::list(shared, operator, &input::query(&request)?)?,
         Operation::Feeds => subscriptions::list_all(shared).await?,
         Operation::Suspend | Operation::Resume => {
-            callers::change(connection, shared, route.action, &input::query(&request)?).await?
+            callers::change(connection, shared, operator, route.action, &input::query(&request)?)
+                .await?
         }
         Operation::Members => members::members(operator, &shared.gateway).await,
         Operation::Token => {

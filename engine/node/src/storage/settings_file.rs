@@ -11,10 +11,12 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
+use model::ids::Seq;
 use model::intent::Intent;
 
 use crate::storage::layout;
@@ -33,6 +35,8 @@ pub struct SettingsFile(Arc<Shared>);
 struct Shared {
     /// The commands to write next. Newer ones replace it.
     next: Mutex<Option<Intent>>,
+    /// The last command whose write has ended.
+    written: AtomicU64,
     /// Wakes the thread, which ends when this sender is dropped.
     bell: SyncSender<()>,
 }
@@ -44,21 +48,26 @@ impl SettingsFile {
     /// If no thread can be started.
     pub fn start(data_dir: &Path) -> io::Result<SettingsFile> {
         let (bell, rung) = sync_channel(1);
-        let shelf = Arc::new(Shared { next: Mutex::default(), bell });
+        let shelf = Arc::new(Shared { next: Mutex::default(), written: AtomicU64::new(0), bell });
         let (data_dir, weak) = (data_dir.to_owned(), Arc::downgrade(&shelf));
         let work = move || {
             while rung.recv().is_ok() {
                 let Some(shelf) = weak.upgrade() else { return };
                 let next = shelf.next.lock().unwrap_or_else(PoisonError::into_inner).take();
-                if let Some(intent) = next
-                    && let Err(error) = keep_intent(&data_dir, &intent)
-                {
+                let Some(intent) = next else { continue };
+                if let Err(error) = keep_intent(&data_dir, &intent) {
                     tracing::warn!(%error, "cannot save operator settings");
                 }
+                shelf.written.store(intent.seq().0, Ordering::Release);
             }
         };
         thread::Builder::new().name("keeper".to_owned()).spawn(work)?;
         Ok(SettingsFile(shelf))
+    }
+
+    /// Whether the write of a new command has ended. A failure is in the log.
+    pub fn has_written(&self, seq: Seq) -> bool {
+        seq.0 <= self.0.written.load(Ordering::Acquire)
     }
 
     /// Writes the commands soon. Does not block.

@@ -159,7 +159,7 @@ impl Gate {
         let refusals = Rc::new(Refusals::new());
         let mut anonymous = Caller::anonymous(&refusals);
         let callers = CoreCallers::new(Arc::clone(&auth.callers));
-        anonymous.bound(&callers);
+        anonymous.bound(&callers, None);
         let account = Some(Rc::new(Account::without_rate(&callers, &Principal::service())));
         let key_holder = Rc::new(Caller { account, ..Caller::with_key(&refusals) });
         let (anonymous, known) = (Rc::new(anonymous), RefCell::new(Recent::new(TOKENS_PER_CORE)));
@@ -255,11 +255,13 @@ impl Gate {
         let invalid = |flaw: Flaw| Problem::from(Challenge::Invalid(flaw));
         let tokens = self.auth.tokens.as_ref().expect("a token was asked for");
         let leeway = tokens.leeway_seconds;
+        let mut issued_by = None;
         let (mut caller, revision, expires_at) = if Signer::is_own(token) {
             let signer = self.auth.signer.as_ref();
             let signer = signer.ok_or("This server takes no tokens of its own");
             let grant = signer.and_then(|signer| signer.read(token, now, leeway));
             let grant = grant.map_err(|flaw| invalid(flaw.into()))?;
+            issued_by = grant.issued_by();
             (Caller::granted(&grant, hash, &self.refusals), None, grant.exp)
         } else if token.starts_with(backend::PREFIX) {
             let backends = self.backend_tokens().ok_or(BackendTokens::DISABLED);
@@ -293,7 +295,7 @@ impl Gate {
             let expires_at = claims.expires_at;
             (Caller::of(claims, issuer.reach(), hash, &self.refusals), Some(revision), expires_at)
         };
-        caller.bound(&self.callers);
+        caller.bound(&self.callers, issued_by);
         Ok(Known { caller: Rc::new(caller), revision, last: expires_at.saturating_add(leeway) })
     }
 

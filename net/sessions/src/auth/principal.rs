@@ -11,7 +11,7 @@ use model::config::{AuthMode, TokenSettings};
 use model::error::Code;
 use model::fence::{Creators, Fence};
 use model::ids::SessionId;
-use model::intent::is_private;
+use model::intent::{CallerName, is_private};
 use model::limits::{PRINCIPAL_TOKEN_BYTES_MAX, PRINCIPAL_TOKEN_LIST_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -32,6 +32,9 @@ pub(super) struct Grant {
     scopes: Vec<Box<str>>,
     session_ids: Option<Vec<Box<str>>>,
     owner_principal_ids: Option<Vec<Box<str>>>,
+    /// The id of the service that requested the token. Nodes of 0.3.0 ignore and omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    by: Option<Box<str>>,
     iat: u64,
     pub(super) exp: u64,
 }
@@ -80,7 +83,7 @@ impl Signer {
     /// `InvalidIssueRequest`, or the permission that the caller lacks.
     pub(super) fn issue(&self, caller: &Caller, body: &[u8], now: u64) -> Result<Value, Problem> {
         caller.may_issue()?;
-        let grant = self.grant(body, now)?;
+        let mut grant = self.grant(body, now)?;
         if caller.fence.as_ref().is_some_and(|fence| fence.tenant_id != grant.tenant_id) {
             let cause = "a token may be issued for the caller's own tenant alone";
             return Err(Problem::because(Code::ForbiddenTenant, cause));
@@ -96,14 +99,15 @@ impl Signer {
             let cause = format!("giving {} needs it, or auth:issue", scope.name());
             return Err(Problem::because(Code::ForbiddenScope, cause));
         }
-        let token = self.seal.sign(&grant);
-        if PRINCIPAL_TOKEN_BYTES_MAX < token.len() {
+        // The limit covers only what the request has chosen.
+        if PRINCIPAL_TOKEN_BYTES_MAX < self.seal.sign(&grant).len() {
             return Err(invalid(format_args!(
                 "it says too much for {PRINCIPAL_TOKEN_BYTES_MAX} bytes"
             )));
         }
+        grant.by = Some(caller.identity.principal.id.clone());
         Ok(json!({
-            "token": token,
+            "token": self.seal.sign(&grant),
             "token_type": "Bearer",
             "expires_at": grant.exp,
             "expires_in": grant.exp - grant.iat,
@@ -155,6 +159,7 @@ impl Signer {
             scopes,
             session_ids,
             owner_principal_ids: texts(&body, "owner_principal_ids", 0)?,
+            by: None,
             iat: now,
             exp: now + ttl,
         })
@@ -191,6 +196,11 @@ impl Grant {
     pub(super) fn principal(&self) -> Principal {
         let Grant { tenant_id, sub, principal_type, .. } = self;
         Principal { tenant_id: tenant_id.clone(), id: sub.clone(), kind: principal_type.clone() }
+    }
+
+    pub(super) fn issued_by(&self) -> Option<CallerName> {
+        let principal = Some(format!("{}:{}", Principal::SERVICE, self.by.as_ref()?).into());
+        Some(CallerName { tenant_id: self.tenant_id.clone(), principal })
     }
 
     /// What the token allows.

@@ -27,6 +27,8 @@ pub struct Account {
     core: Rc<CoreCallers>,
     /// The principal and its tenant.
     names: [CallerName; 2],
+    /// The service that requested the token. Its suspension includes the token.
+    pub(in crate::auth) issued_by: Option<CallerName>,
     holder: Holder,
     rate: Option<Rate>,
     /// A revision of the suspensions that does not name this caller.
@@ -59,6 +61,7 @@ impl Account {
         Account {
             core: Rc::clone(core),
             names: CallerName::of(principal),
+            issued_by: None,
             holder: Holder::of(principal),
             rate: None,
             cleared_at: Cell::new(0),
@@ -186,8 +189,11 @@ impl Owner for Account {
 
     #[inline]
     fn is_suspended(&self) -> bool {
-        let revision = self.core.node.revision();
-        if self.cleared_at.get() != revision && self.core.node.is_suspended(&self.names) {
+        let node = &self.core.node;
+        let revision = node.revision();
+        if self.cleared_at.get() != revision
+            && (node.is_suspended(&self.names) || node.is_suspended(self.issued_by.as_slice()))
+        {
             return true;
         }
         self.cleared_at.set(revision);

@@ -224,6 +224,26 @@ fn a_suspension_ends_open_streams_and_blocks_issued_tokens() {
 }
 
 #[test]
+fn a_backends_suspension_includes_the_tokens_that_it_issued_and_survives_a_crash() {
+    let mut service = Service::start(&[]);
+    let query = format!("access_token={}", service.ann);
+    let mut tail = Tail::open(service.server.address(), "s", &query).unwrap();
+    let order = |server: &Server, verb| {
+        let words = ["ops", verb, "--tenant", "acme", "--principal", "service:api"];
+        until("the order is recorded", || run(server, &words).0 == 0);
+    };
+    order(&service.server, "suspend");
+    let copy = std::fs::read_to_string(service.server.data().join("intent")).unwrap();
+    assert!(copy.contains("service:api"), "{copy}");
+    assert_eq!(tail.closed(), (4003, "caller_suspended".into()));
+    service.server.kill();
+    service.server.run();
+    service.call(&service.ann, read()).refused(403, "caller_suspended");
+    order(&service.server, "resume");
+    service.call(&service.ann, read()).expect(200);
+}
+
+#[test]
 fn a_suspension_reaches_all_nodes_and_survives_restarts() {
     let issuer = Issuer::start();
     let mut cluster = issuer.cluster();
