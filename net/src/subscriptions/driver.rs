@@ -21,7 +21,7 @@ use http::Problem;
 use metrics::gauge;
 use model::api::SessionChange;
 use model::doubling::HashRange;
-use model::intent::{CallerName, is_private};
+use model::intent::is_private;
 use model::metric::Metric;
 use runtime::rt;
 use sessions::Shared;
@@ -32,7 +32,7 @@ use super::Subscriptions;
 use super::duty::Driven;
 use super::feed::backlog::Backlog;
 use super::feed::cleanup::remove_orphans;
-use super::store::{self, Record, Store};
+use super::store::{self, Store};
 use super::webhook::WebhookClient;
 
 /// Between looks for subscriptions that this node does not know of.
@@ -181,11 +181,6 @@ impl Driver {
         self.is_cleaning.set(false);
     }
 
-    /// Whether an operator has suspended the subscription's creator or tenant.
-    pub(super) fn is_suspended(&self, record: &Record) -> bool {
-        self.shared.gate.callers.node.is_suspended(&CallerName::of(&record.creator))
-    }
-
     pub(super) fn drives(&self, driven: &Driven) -> bool {
         let all = self.driven.borrow();
         all.get(&driven.record.borrow().id).is_some_and(|known| std::ptr::eq(&**known, driven))
@@ -212,7 +207,7 @@ impl Driver {
             self.has_others.set(has_some);
         }
         let (mut records, groups) = listed?;
-        records.retain(|record| !self.is_suspended(record));
+        records.retain(|record| !record.is_paused(&self.shared));
         *led = groups;
         let gate = &self.shared.gate;
         let (records, suspended): (Vec<_>, Vec<_>) =

@@ -253,7 +253,7 @@ impl Driver {
     async fn try_work(&self, driven: &Driven) -> Result<(), Problem> {
         let is_due = || driven.due.get().is_some_and(|due| due <= now().0);
         while driven.has_news.take() || is_due() {
-            if self.is_suspended(&driven.record.borrow()) {
+            if driven.record.borrow().is_paused(&self.shared) {
                 return Err(Code::CallerSuspended.into());
             }
             driven.due.set(None);
@@ -451,13 +451,15 @@ impl Driver {
     ) -> Result<Event, Problem> {
         let signer = self.state.signer(&self.store).await?;
         let signer = signer.ok_or(Code::InternalError)?;
+        let token =
+            signer.token(&record.id, &wake, &record.creator, self.shared.gateway.protocol());
         let body = json!({
             "subscription_id": record.id,
             "wake_id": wake.id,
             "generation": wake.generation,
             "streams": woken(&record.subscription),
             "callback_url": callback_url(&record.subscription, &record.id),
-            "callback_token": signer.token(&record.id, &wake),
+            "callback_token": token,
         });
         let body = match record.subscription.feed {
             Some(_) => with_changes(&self.store, &record.subscription, &body).await?,

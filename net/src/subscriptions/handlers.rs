@@ -14,7 +14,7 @@ use model::ending::Delete;
 use model::error::Code;
 use model::history::{ImportedSession, OptionalFields};
 use model::ids::SessionId;
-use model::intent::is_private;
+use model::intent::{CallerName, is_private};
 use model::limits::{BODY_BYTES_SMALL, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS_MAX};
 use model::stream::{JSON, StreamSettings};
 use serde_json::{Map, Value, json};
@@ -301,8 +301,9 @@ impl<'a> Control<'a> {
         let worker = body.get("worker").and_then(Value::as_str);
         let worker = worker.filter(|name| (1..=SUBSCRIPTION_TEXT_BYTES_MAX).contains(&name.len()));
         let worker = worker.ok_or_else(|| invalid("`worker` must be a name"))?.into();
+        let holder = &client.caller.identity.principal;
         if seen.subscription.feed.is_some() {
-            return self.claim_batch(&seen, worker, &body).await;
+            return self.claim_batch(&seen, holder, worker, &body).await;
         }
         let (record, effect) = self.store.apply(id, &Event::Claim { worker }).await?;
         let wake = record.subscription.wake_name().filter(|_| effect == Effect::Claimed);
@@ -312,7 +313,7 @@ impl<'a> Control<'a> {
         let response = json!({
             "wake_id": wake.id,
             "generation": wake.generation,
-            "token": signer.token(id, &wake),
+            "token": signer.token(id, &wake, holder, client.shared.gateway.protocol()),
             "streams": woken(&record.subscription),
             "lease_ttl_ms": record.subscription.settings.lease_ms,
         });
@@ -331,7 +332,15 @@ impl<'a> Control<'a> {
         request: &Request,
     ) -> Result<Option<WakeName>, Refusal> {
         let signer = self.signer().await?;
-        Ok(bearer(request.headers()).and_then(|token| signer.read_token(token, id)))
+        let read = bearer(request.headers()).and_then(|token| signer.read_token(token, id));
+        let Some((wake, holder)) = read else { return Ok(None) };
+        if let Some(holder) = holder {
+            let tenant = CallerName { principal: None, ..holder.clone() };
+            if self.state.shared.gate.callers.node.is_suspended(&[holder, tenant]) {
+                return Err(Problem::from(Code::CallerSuspended).into());
+            }
+        }
+        Ok(Some(wake))
     }
 
     /// Applies a worker's acknowledgement of its `proven` wake, or its release.

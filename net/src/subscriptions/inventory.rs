@@ -29,19 +29,15 @@ pub(crate) async fn list_all(shared: &Shared) -> Result<Value, Problem> {
 }
 
 /// Omits a webhook's URL, which can contain a secret.
-fn summary(
-    shared: &Shared,
-    Record { id, subscription, creator, created_at, .. }: &Record,
-) -> Value {
+fn summary(shared: &Shared, record: &Record) -> Value {
+    let Record { id, subscription, creator, created_at, .. } = record;
     let (names, feed) = (CallerName::of(creator), subscription.feed.as_ref());
     let kind = match (feed, &subscription.settings.delivery) {
         (Some(_), _) | (None, Delivery::Poll) => "feed",
         (None, Delivery::Webhook(_)) => "webhook",
         (None, Delivery::Pull(_)) => "pull-wake",
     };
-    let gate = &shared.gate;
-    let is_suspended =
-        gate.callers.node.is_suspended(&names) || !gate.allows_subscription_of(creator);
+    let is_suspended = record.is_paused(shared) || !shared.gate.allows_subscription_of(creator);
     json!({
         "id": id,
         "tenant_id": creator.tenant_id,

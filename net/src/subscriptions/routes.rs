@@ -68,7 +68,9 @@ async fn handle(
     let id = percent_decode(id).filter(|id| id.len() <= SUBSCRIPTION_TEXT_BYTES_MAX);
     let id = &*id.ok_or_else(invalid_id)?;
     if matches!(row.operation, O::AcknowledgeWork | O::AcknowledgeCall | O::ReleaseWork) {
-        let Some(wake) = control.proven(id, &request).await? else {
+        let proven = control.proven(id, &request).await;
+        let proven = proven.inspect_err(|it| audit::rejected(connection, it.code(), entry))?;
+        let Some(wake) = proven else {
             audit::rejected(connection, Code::Unauthorized, entry);
             let message = "It needs the token that came with the wake";
             return Err(Refusal::new(401, "TOKEN_INVALID", message));

@@ -5,9 +5,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Problem;
+use model::cluster::PROTOCOL_6;
+use model::command::Principal;
 use model::error::Code;
 use model::ids::SessionId;
-use model::intent::SUBSCRIPTION_STATE;
+use model::intent::{CallerName, SUBSCRIPTION_STATE};
 use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
@@ -92,26 +94,50 @@ impl Signer {
         format!("t={now},kid={},ed25519={signature}", self.kid)
     }
 
-    /// The token of the worker that has a wake.
-    pub(super) fn token(&self, subscription: &str, wake: &WakeName) -> String {
-        let mac = URL_SAFE_NO_PAD.encode(self.mac(subscription, wake).as_bytes());
-        format!("{}.{}.{mac}", wake.generation, wake.id)
+    /// The token of the worker that has a wake. From protocol 6 on it ends in the name of its
+    /// holder, so that a suspension includes it.
+    pub(super) fn token(
+        &self,
+        subscription: &str,
+        wake: &WakeName,
+        holder: &Principal,
+        protocol: u16,
+    ) -> String {
+        let [name, _] = CallerName::of(holder);
+        let holder =
+            (PROTOCOL_6 <= protocol).then(|| URL_SAFE_NO_PAD.encode(name.to_json().to_string()));
+        let mac =
+            URL_SAFE_NO_PAD.encode(self.mac(subscription, wake, holder.as_deref()).as_bytes());
+        let holder = holder.map(|holder| format!(".{holder}")).unwrap_or_default();
+        format!("{}.{}.{mac}{holder}", wake.generation, wake.id)
     }
 
-    /// The wake for which a worker of a subscription got its token; `None` if this server has not
-    /// made the token.
-    pub(super) fn read_token(&self, token: &str, subscription: &str) -> Option<WakeName> {
-        let mut parts = token.splitn(3, '.');
+    /// The wake and the holder of a worker's token; `None` if this server has not made the token.
+    pub(super) fn read_token(
+        &self,
+        token: &str,
+        subscription: &str,
+    ) -> Option<(WakeName, Option<CallerName>)> {
+        let mut parts = token.splitn(4, '.');
         let generation = parts.next()?.parse().ok()?;
         let wake = WakeName { id: parts.next()?.into(), generation };
         let mac: [u8; 32] = URL_SAFE_NO_PAD.decode(parts.next()?).ok()?.try_into().ok()?;
+        let holder = parts.next();
         // Digests are compared in constant time.
-        (self.mac(subscription, &wake) == blake3::Hash::from(mac)).then_some(wake)
+        if self.mac(subscription, &wake, holder) != blake3::Hash::from(mac) {
+            return None;
+        }
+        let Some(holder) = holder else { return Some((wake, None)) };
+        let holder = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(holder).ok()?).ok()?;
+        Some((wake, CallerName::from_json(&holder)))
     }
 
-    fn mac(&self, subscription: &str, wake: &WakeName) -> blake3::Hash {
-        let about = json!([subscription, wake.id, wake.generation]).to_string();
-        blake3::keyed_hash(&self.tokens, about.as_bytes())
+    fn mac(&self, subscription: &str, wake: &WakeName, holder: Option<&str>) -> blake3::Hash {
+        let about = match holder {
+            Some(holder) => json!([subscription, wake.id, wake.generation, holder]),
+            None => json!([subscription, wake.id, wake.generation]),
+        };
+        blake3::keyed_hash(&self.tokens, about.to_string().as_bytes())
     }
 }
 

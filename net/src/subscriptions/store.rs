@@ -16,7 +16,7 @@ use model::doubling::HashRange;
 use model::ending::Delete;
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
-use model::intent::{SUBSCRIPTION_STATE, is_private};
+use model::intent::{CallerName, SUBSCRIPTION_STATE, is_private};
 use model::limits::{ANSWER_SECONDS, LIST_LIMIT_MAX, PAGE_LIMIT_MAX};
 use node::Gateway;
 use runtime::rt;
@@ -25,7 +25,7 @@ use sessions::creation::inserted_at;
 use sessions::system::now;
 use sessions::{AsksShards, Shared, system, unexpected};
 
-use super::state::{Effect, Event, Link, Moment, Refused, Subscription, Tail, Tails};
+use super::state::{Delivery, Effect, Event, Link, Moment, Refused, Subscription, Tail, Tails};
 
 /// What the ids of these sessions begin with, after [`SUBSCRIPTION_STATE`].
 const FOLDER: &str = "subscriptions/";
@@ -88,6 +88,17 @@ pub(super) fn encode(subscription: &Subscription) -> Box<str> {
 }
 
 impl Record {
+    /// Whether a suspension stops the deliveries. A worker claims with a token of its own, so the
+    /// successor of a revoked backend can go on with that backend's feeds.
+    pub(super) fn is_paused(&self, shared: &Shared) -> bool {
+        let ([creator, tenant], callers) =
+            (CallerName::of(&self.creator), &shared.gate.callers.node);
+        match self.subscription.settings.delivery {
+            Delivery::Webhook(_) => callers.is_suspended(&[creator, tenant]),
+            Delivery::Pull(_) | Delivery::Poll => callers.is_suspended(&[tenant]),
+        }
+    }
+
     fn of(row: &SessionRow) -> Option<Record> {
         // Clients of 0.1.0 could give a session such an id, but not make a stream.
         let id = id_of(&row.id).filter(|_| row.stream.is_some())?;

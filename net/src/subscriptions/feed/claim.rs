@@ -7,6 +7,7 @@ use futures_lite::future::or;
 use http::{Problem, Reply, reply};
 use hyper::StatusCode;
 use model::api::{TailMessage, Watch};
+use model::command::Principal;
 use model::error::Code;
 use model::ids::SessionId;
 use model::limits::FEED_WAIT_MS_MAX;
@@ -46,6 +47,7 @@ impl Control<'_> {
     pub(in crate::subscriptions) async fn claim_batch(
         &self,
         seen: &Record,
+        holder: &Principal,
         worker: Box<str>,
         body: &Map<String, Value>,
     ) -> Result<Reply, Refusal> {
@@ -81,7 +83,7 @@ impl Control<'_> {
         let lease = json!({
             "wake_id": wake.id,
             "generation": wake.generation,
-            "token": self.signer().await?.token(id, &wake),
+            "token": self.signer().await?.token(id, &wake, holder, gateway.protocol()),
             "lease_ttl_ms": record.subscription.settings.lease_ms,
         });
         let body = with_changes(&self.store, &record.subscription, &lease).await?;

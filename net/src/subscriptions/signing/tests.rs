@@ -6,8 +6,13 @@ use super::*;
 fn a_token_is_for_one_wake_of_one_subscription() {
     let signer = Signer::new(&[7; 32]).expect("a seed has 32 bytes");
     let wake = WakeName { id: "w_1".into(), generation: 3 };
-    let token = signer.token("a", &wake);
-    assert_eq!(signer.read_token(&token, "a"), Some(wake));
+    let holder = Principal::service();
+    let [older, token] =
+        [5, PROTOCOL_6].map(|protocol| signer.token("a", &wake, &holder, protocol));
+    let [name, _] = CallerName::of(&holder);
+    assert_eq!(signer.read_token(&older, "a"), Some((wake.clone(), None)));
+    assert_eq!(signer.read_token(&token, "a"), Some((wake, Some(name))));
+    assert_eq!(signer.read_token(token.rsplit_once('.').unwrap().0, "a"), None);
     assert_eq!(signer.read_token(&token, "b"), None);
     assert_eq!(signer.read_token(&token.replace("3.w_1", "4.w_1"), "a"), None);
     assert_eq!(signer.read_token(&token.replace("w_1", "w_2"), "a"), None);

@@ -2,11 +2,12 @@
 
 use serde_json::json;
 
-use super::{Webhook, allowed, path, put};
+use super::{Webhook, allowed, is_refused, path, put, report};
+use crate::harness::http::Request;
 use crate::harness::issuer::Issuer;
 use crate::harness::operator::{ask, metric, run, says};
 use crate::harness::server::Server;
-use crate::harness::tokens::with;
+use crate::harness::tokens::{start, with};
 use crate::harness::wait::until;
 
 #[test]
@@ -41,4 +42,40 @@ fn webhooks_pause_during_a_suspension_and_lose_nothing() {
     says(&server, &order("resume"), "no caller is suspended");
     assert_eq!(paused[0].next().1["changes"][0]["session_id"], "s");
     assert_eq!(paused[1].next().1["streams"][0]["path"], "s");
+}
+
+#[test]
+fn a_suspended_worker_loses_its_lease_and_its_successor_gets_the_feed() {
+    let issuer = Issuer::start();
+    let server = start(&issuer, &[]);
+    let api = server.api();
+    let call = |name: &str, request| {
+        api.call(&with(&issuer.token("acme", &json!({"sub": format!("svc:{name}")})), request))
+    };
+    let claim = |name| {
+        let request =
+            Request::post(&path("f", "/claim")).json(&json!({"worker": name, "wait_ms": 500}));
+        let response = call(name, request);
+        (response.status == 200).then(|| response.expect(200))
+    };
+    let create = |id| call("new", Request::post("/v1/sessions").json(&json!({"id": id})));
+    create("before").expect(201);
+    call("old", put(&path("f", ""), &json!({"type": "feed", "lease_ttl_ms": 1_000}))).expect(201);
+    let mut lease = None;
+    until("the first worker has a batch", || {
+        lease = claim("old");
+        lease.is_some()
+    });
+    let order = ["ops", "suspend", "--tenant", "acme", "--principal", "service:old"];
+    until("it is suspended", || run(&server, &order).0 == 0);
+    let done = json!({"done": true});
+    is_refused(&api.call(&report("f", "/ack", &lease.unwrap(), &done)), 403, "CALLER_SUSPENDED");
+
+    create("afterwards").expect(201);
+    until("the successor gets new changes", || {
+        claim("new").is_some_and(|lease| {
+            api.call(&report("f", "/ack", &lease, &done));
+            lease["changes"].to_string().contains("afterwards")
+        })
+    });
 }
