@@ -6,6 +6,7 @@ use model::ask::Query;
 use model::error::Code;
 use model::ids::SessionId;
 use model::life::Life;
+use sessions::auth::callers::Pool;
 use sessions::deletion::{Reach, delete_forks, delete_session, keeping_forks, receipt};
 use sessions::{Client, input, render, session};
 
@@ -39,6 +40,7 @@ pub(super) async fn read(
     let deletion = receipt(client, Query::Deletion(session, None)).await?;
     let shared = client.shared;
     let origin = Life { session: deletion.session.clone(), created_at: deletion.created_at };
+    let _permit = client.caller.hold(Pool::Lists)?;
     let forks = keeping_forks::find(&shared.gateway, origin).await?.forks;
     let forks: Vec<SessionId> = forks.into_iter().map(|fork| fork.life.session).collect();
     let name = |member| Some(operator?.member_name(&shared.gateway, member));

@@ -8,6 +8,7 @@ use model::ids::{Seq, SessionId};
 use model::life::Life;
 use model::redaction::Receipt;
 use serde_json::{Value, json};
+use sessions::auth::callers::Pool;
 use sessions::deletion::redaction::{self, Report};
 use sessions::json::Fields;
 use sessions::{Client, Input, input, render, session};
@@ -52,6 +53,8 @@ pub(super) async fn read(
     session: SessionId,
     operator: Option<&Operator>,
 ) -> Handled {
+    // The report lists the forks.
+    let _permit = client.caller.hold(Pool::Lists)?;
     respond(client, redaction::receipt(client, session, None).await?, operator).await
 }
 
