@@ -4,9 +4,9 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use model::api::{List, Reply, Visibility};
+use model::api::{List, Reply, SessionRow, Visibility};
 use model::ask::{Ask, Query};
-use model::command::MoveTenant;
+use model::command::{MoveTenant, Principal};
 use model::error::{Code, Refusal};
 use model::fence::Fence;
 use model::ids::SessionId;
@@ -60,12 +60,17 @@ async fn step(
 ) -> Result<(usize, Option<Box<str>>), Refusal> {
     let (began, mut moved) = (Instant::now(), 0);
     loop {
-        let (limit, visibility, tenant) = (LIST_LIMIT_MAX, Visibility::All, Some(from.into()));
+        let (limit, visibility) = (LIST_LIMIT_MAX, Visibility::All);
+        // The default tenant has no index. A filter would scan all sessions in one request.
+        let tenant = (from != Principal::SERVICE).then(|| from.into());
         let list = List { cursor: cursor.clone(), limit, visibility, tenant, ..List::default() };
         let Reply::Sessions { rows, more, .. } = ask(gateway, Query::List(list)).await? else {
             return Err(Code::RaftUnavailable.into());
         };
-        for some in rows.chunks(AT_ONCE) {
+        let last: Option<Box<str>> = rows.last().map(|row| row.id.as_str().into());
+        let wanted: Vec<SessionRow> =
+            rows.into_iter().filter(|row| *row.creator.tenant_id == *from).collect();
+        for some in wanted.chunks(AT_ONCE) {
             let each = some.iter().map(|row| move_one(gateway, row.id.clone(), Some(from), to));
             for outcome in join_all(each).await {
                 match outcome {
@@ -82,8 +87,12 @@ async fn step(
                 return Ok((moved, cursor));
             }
         }
-        if !more || rows.is_empty() {
+        cursor = last;
+        if !more || cursor.is_none() {
             return Ok((moved, None));
+        }
+        if STEP <= began.elapsed() {
+            return Ok((moved, cursor));
         }
     }
 }

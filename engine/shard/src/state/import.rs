@@ -95,6 +95,7 @@ impl Machine {
             let session = self.change(id, slot);
             session.set_creator(creator);
             session.updated_at = later(session.updated_at, command.at.to_native());
+            self.charge_owner(id, slot);
             self.note_row(id, slot);
         }
         Applied::Session(slot)

@@ -390,6 +390,7 @@ impl Machine {
         self.pending_texts.remove(slot, known);
         self.pending_texts.add(slot, &session);
         *known = session;
+        self.charge_owner(id.as_str(), slot);
         self.index_sharing(slot);
         self.sessions.mark(id.as_str());
         self.note_events(id.as_str(), slot);

@@ -83,7 +83,7 @@ pub struct Session {
     pub(crate) born: u64,
     /// Bytes counted for it in the budget for sessions, without its fixed part.
     pub(crate) counted_bytes: u64,
-    /// To whom its bytes are charged: its creator when it entered memory.
+    /// To whom its bytes are charged.
     pub(crate) holder: Holder,
     /// Fields that few sessions need.
     pub(crate) extras: Option<Box<Extras>>,

@@ -5,6 +5,7 @@
 //! only, never on capacities, so a restart counts the same.
 
 use model::command::Principal;
+use model::limits::shares::Holder;
 
 use crate::base::allocation::{allocated, allocated_for};
 use crate::base::sort_key::SortKey;
@@ -65,6 +66,15 @@ impl Machine {
     /// Bytes of the fields that lists filter by or find a session by.
     pub(crate) fn searched_bytes(&self, slot: Slot) -> usize {
         self.sessions.get(slot).text_bytes() + self.sessions.key_bytes(slot)
+    }
+
+    /// Charges a session's bytes to its owner, whose tenant may have changed.
+    pub(crate) fn charge_owner(&mut self, id: &str, slot: Slot) {
+        let session = self.sessions.get_mut(slot);
+        let bytes = fixed_bytes(id) + session.counted_bytes;
+        self.owners.remove(session.holder, bytes);
+        session.holder = session.creator.as_deref().map(Holder::of).unwrap_or_default();
+        self.owners.add(session.holder, bytes);
     }
 
     /// Updates the counted bytes and the time of activity of a session that may have changed.

@@ -1,9 +1,10 @@
 //! Sessions that hold as much memory as they may.
 
 use model::api::Reply;
-use model::command::{Command, Create, Patch, Principal, TitleChange};
+use model::command::{Command, Create, MoveTenant, Patch, Principal, TitleChange};
 use model::error::Code;
 use model::limits::RUN_LOST_BYTES_SMALL;
+use model::limits::shares::Holder;
 use model::run::{RunChange, RunReply, StartRun};
 use raft::NodeId;
 
@@ -120,6 +121,17 @@ fn one_owner_gets_nine_tenths() {
     assert_eq!(refusal(&world.answer(of("acme", "bob", 0))), None);
     assert_eq!(refusal(&world.answer(of("other", "cy", 0))), None);
     assert_eq!(refusal(&world.answer(note("cy0", &"x".repeat(2_000)))), None);
+}
+
+#[test]
+fn a_moved_session_counts_for_its_new_tenant() {
+    let mut world = World::new(4, 1 << 30);
+    world.shard.options.session_cache_bytes = Some(1 << 30);
+    assert_eq!(refusal(&world.answer(large("s", 10_000))), None);
+    let to = MoveTenant { session: id("s"), tenant_id: "moved".into(), at: 0 };
+    let Reply::Session(row) = world.answer(Command::MoveTenant(Box::new(to))) else { panic!() };
+    let share = world.shard.machine.owners.share(Holder::of(&row.creator), 0);
+    assert!(10_000 < share.tenant && share.tenant == share.all, "{share:?}");
 }
 
 #[test]
