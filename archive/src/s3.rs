@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub(crate) use credentials::Credentials;
-use model::config::S3Settings;
+use model::config::{S3Credentials, S3Settings};
 use model::metric::Metric;
 use objects::store::Trouble;
 use response::S3Response;
@@ -47,22 +47,46 @@ impl std::fmt::Debug for S3Bucket {
     }
 }
 
+/// Checks the addresses of a bucket and of its source of keys. Reads no file.
+///
+/// # Errors
+/// If one of them is malformed.
+pub fn check_s3_addresses(settings: &S3Settings) -> Result<(), String> {
+    let (scheme, host) = scheme_and_host(settings)?;
+    Wire::parse(scheme == "https", &host)?;
+    let service = match &settings.credentials {
+        S3Credentials::Keys(_) | S3Credentials::File(_) => return Ok(()),
+        S3Credentials::WebIdentity(identity) => &identity.sts,
+        S3Credentials::Container(container) => &container.url,
+        S3Credentials::Instance(url) => url,
+    };
+    Wire::parse(service.secure, &service.authority).map(drop)
+}
+
+fn endpoint(settings: &S3Settings) -> String {
+    let amazon = || {
+        let china = if settings.region.starts_with("cn-") { ".cn" } else { "" };
+        format!("https://s3.{}.amazonaws.com{china}", settings.region)
+    };
+    settings.endpoint.as_deref().map_or_else(amazon, str::to_owned)
+}
+
+fn scheme_and_host(settings: &S3Settings) -> Result<(String, String), String> {
+    let endpoint = endpoint(settings);
+    let (scheme, host) = endpoint.split_once("://").ok_or("the endpoint has no scheme")?;
+    let host =
+        if settings.path_style { host.to_owned() } else { format!("{}.{host}", settings.bucket) };
+    Ok((scheme.to_owned(), host))
+}
+
 impl S3Bucket {
     /// # Errors
     /// If the endpoint needs TLS and the system has no CA certificates, or a file with
     /// credentials cannot be used.
     pub(crate) fn new(settings: &S3Settings, user: User) -> Result<S3Bucket, String> {
-        let amazon = || {
-            let china = if settings.region.starts_with("cn-") { ".cn" } else { "" };
-            format!("https://s3.{}.amazonaws.com{china}", settings.region)
-        };
-        let endpoint = settings.endpoint.as_deref().map_or_else(amazon, str::to_owned);
-        let (scheme, host) = endpoint.split_once("://").ok_or("the endpoint has no scheme")?;
-        let (host, in_path) = if settings.path_style {
-            (host.to_owned(), settings.bucket.to_string())
-        } else {
-            (format!("{}.{host}", settings.bucket), String::new())
-        };
+        let endpoint = endpoint(settings);
+        let (scheme, host) = scheme_and_host(settings)?;
+        let in_path = if settings.path_style { settings.bucket.to_string() } else { String::new() };
         let credentials = Credentials::new(&settings.credentials, user)?;
         let region = Region::Custom {
             name: settings.region.to_string(),
@@ -70,7 +94,7 @@ impl S3Bucket {
         };
         let wire = Wire::new(scheme == "https", &host)?;
         let place = Place {
-            endpoint: endpoint.clone(),
+            endpoint,
             bucket: settings.bucket.to_string(),
             prefix: settings.prefix.to_string(),
         };

@@ -51,19 +51,24 @@ impl Wire {
     /// # Errors
     /// If the host is malformed, or TLS is unavailable.
     pub(super) fn new(secure: bool, address: &str) -> Result<Wire, String> {
+        let (host, port, name) = Wire::parse(secure, address)?;
+        let tls = name.map(|name| tls::connector().map(|tls| (tls, name))).transpose()?;
+        Ok(Wire(Arc::new(Inner { host, port, tls, idle: Mutex::default() })))
+    }
+
+    /// The host and the port of an address, and its name for TLS.
+    pub(super) fn parse(
+        secure: bool,
+        address: &str,
+    ) -> Result<(String, u16, Option<ServerName<'static>>), String> {
         let bad = || format!("{address:?} is not a host name");
         let (host, port) = match address.rsplit_once(':') {
             Some((host, port)) if !port.ends_with(']') => (host, port.parse().map_err(|_| bad())?),
             Some(_) | None => (address, if secure { 443 } else { 80 }),
         };
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let tls = if secure {
-            let name = ServerName::try_from(host.clone()).map_err(|_| bad())?;
-            Some((tls::connector()?, name))
-        } else {
-            None
-        };
-        Ok(Wire(Arc::new(Inner { host, port, tls, idle: Mutex::default() })))
+        let name = secure.then(|| ServerName::try_from(host.clone()).map_err(|_| bad()));
+        Ok((host, port, name.transpose()?))
     }
 
     /// Sends a request as it is, and reads a response of at most this size.

@@ -10,6 +10,7 @@ use model::config::{
     self, Adapter, ArchiveLayout, ArchiveSettings, AuthMode, Environment, Kind, ServeConfig,
     Variable,
 };
+use model::error::Fatal;
 use net::{Credentials, ServerTls};
 use node::DataDir;
 use node::storage::dry_run;
@@ -95,9 +96,12 @@ fn dry_run(config: &ServeConfig) -> Result<&'static str, Failure> {
 /// address. A server runs the same check first, so it refuses the same settings as `serve --check`.
 ///
 /// # Errors
-/// The first unusable setting, with an exit status after which systemd restarts the server. At
-/// boot, another program may still have to create, fill or hand over one of the files.
+/// The first unusable setting. For a file, the exit status lets systemd restart the server: at
+/// boot, another program may still have to create, fill or hand over the file.
 pub(crate) fn usable(config: &ServeConfig) -> Result<(), Failure> {
+    if let Adapter::S3(s3) = &config.archive.adapter {
+        archive::check_s3_addresses(s3).map_err(|why| Failure::new(Fatal::Configuration, why))?;
+    }
     Credentials::load(&config.cluster).map_err(Failure::failed)?;
     if let Some(files) = &config.tls {
         ServerTls::load(files, Box::new(|_| {})).map_err(Failure::failed)?;

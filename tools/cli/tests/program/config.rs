@@ -312,6 +312,17 @@ fn a_start_and_its_check_refuse_the_same_files_and_addresses() {
 }
 
 #[test]
+fn a_malformed_endpoint_is_an_invalid_setting() {
+    let line = refused(&[
+        ("STARCITE_ARCHIVE_ADAPTER", "s3"),
+        ("STARCITE_S3_BUCKET", "events"),
+        ("STARCITE_S3_ENDPOINT", "http://127.0.0.1:port"),
+        ("AWS_SHARED_CREDENTIALS_FILE", "/absent"),
+    ]);
+    assert!(line.contains("is not a host name"), "{line}");
+}
+
+#[test]
 fn a_check_names_the_lines_that_systemd_drops() {
     let server = stopped();
     let file = server.directory().join("starcite.env");
