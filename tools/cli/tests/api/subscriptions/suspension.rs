@@ -69,7 +69,8 @@ fn a_suspended_worker_loses_its_lease_and_its_successor_gets_the_feed() {
     let order = ["ops", "suspend", "--tenant", "acme", "--principal", "service:old"];
     until("it is suspended", || run(&server, &order).0 == 0);
     let done = json!({"done": true});
-    is_refused(&api.call(&report("f", "/ack", &lease.unwrap(), &done)), 403, "CALLER_SUSPENDED");
+    let refusal = server.api().call(&report("f", "/ack", &lease.unwrap(), &done));
+    is_refused(&refusal, 403, "CALLER_SUSPENDED");
 
     create("afterwards").expect(201);
     until("the successor gets new changes", || {
