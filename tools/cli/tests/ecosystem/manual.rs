@@ -1,7 +1,8 @@
-//! The examples of the manual's pages for application developers, run as they stand there, with the
-//! providers' own packages and a small server in place of their models.
+//! The programs of the guides, from their pages and from `docs/examples`. They run with the
+//! providers' own packages, and a small server in place of the models.
 
 mod feed;
+mod lint;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -39,6 +40,40 @@ fn examples(page: &str) -> Vec<(&str, &str)> {
         .collect()
 }
 
+/// Writes the programs of a guide to a folder, with other ports. The short ones are on the guide's
+/// page, and the long ones in the folder of `docs/examples` that has the guide's name.
+fn write_programs(guide: &str, folder: &Path, ports: &[(&str, u16)]) {
+    let page = source(&format!("../../docs/guides/{guide}.md"));
+    let page = fs::read_to_string(page).expect("there is such a page");
+    for (name, text) in examples(&page) {
+        fs::write(folder.join(name), with_ports(text, ports)).expect("it can be written");
+    }
+    let Ok(entries) = fs::read_dir(source("../../docs/examples").join(guide)) else { return };
+    for entry in entries {
+        let entry = entry.expect("it can be read");
+        if entry.path().is_file() {
+            let text = with_ports(&fs::read_to_string(entry.path()).expect("it is text"), ports);
+            fs::write(folder.join(entry.file_name()), text).expect("it can be written");
+        }
+    }
+}
+
+fn provider_packages() -> PathBuf {
+    node_packages(&[
+        "openai@7.74.1",
+        "@anthropic-ai/sdk@1.23.0",
+        "ai@7.1.5",
+        "@ai-sdk/openai@4.0.133",
+        "@ai-sdk/react@4.0.192",
+        "react@19.3.1",
+        "react-dom@19.3.1",
+        "zod@4.6.7",
+        "assistant-stream@0.3.58",
+        "@modelcontextprotocol/sdk@1.32.3",
+        "tsx@4.23.16",
+    ])
+}
+
 /// A program that is killed in the end, with those that it has started.
 struct Program(Child);
 
@@ -71,20 +106,8 @@ struct Reader {
 
 impl Reader {
     /// Writes the examples of a page to files, with other ports.
-    fn new(page: &str, ports: &[(&str, u16)]) -> Reader {
-        let packages = node_packages(&[
-            "openai@7.74.1",
-            "@anthropic-ai/sdk@1.23.0",
-            "ai@7.1.5",
-            "@ai-sdk/openai@4.0.133",
-            "@ai-sdk/react@4.0.192",
-            "react@19.3.1",
-            "react-dom@19.3.1",
-            "zod@4.6.7",
-            "assistant-stream@0.3.58",
-            "@modelcontextprotocol/sdk@1.32.3",
-            "tsx@4.23.16",
-        ]);
+    fn new(guide: &str, ports: &[(&str, u16)]) -> Reader {
+        let packages = provider_packages();
         let folder = Directory::new();
         // Node looks for packages here, and then in the folder above.
         symlink(&packages, folder.path().join("node_modules")).expect("there is none yet");
@@ -95,11 +118,7 @@ impl Reader {
                 .expect("it is there");
         }
         fs::write(app.join("package.json"), r#"{"type": "module"}"#).expect("it can be written");
-        let page = source("../../docs").join(page);
-        let page = fs::read_to_string(page).expect("there is such a page");
-        for (name, text) in examples(&page) {
-            fs::write(app.join(name), with_ports(text, ports)).expect("it can be written");
-        }
+        write_programs(guide, &app, ports);
         let mut model = Command::new("node");
         model.arg("provider.mjs").env("WORDS", WORDS.to_string()).current_dir(&app);
         let (_model, model) = serve(&mut model);
@@ -177,7 +196,7 @@ fn counted(words: u32) -> String {
 #[test]
 fn each_provider_answers_into_a_session() {
     let mut server = Server::start_with(&[]);
-    let reader = Reader::new("guides/models.md", &[("4000", server.address().port())]);
+    let reader = Reader::new("models", &[("4000", server.address().port())]);
     let events = "/v1/sessions/ses_sky/events?join=text&last=100&types=message,token,run.ended";
     // What has followed the last question: the answer, and the end of its run.
     let answer = |server: &Server| -> Vec<Value> {
@@ -235,7 +254,7 @@ fn each_provider_answers_into_a_session() {
 #[test]
 fn a_chat_of_the_ai_sdk_resumes() {
     let server = Server::start_with(&[]);
-    let reader = Reader::new("guides/use-chat.md", &[("4000", server.address().port())]);
+    let reader = Reader::new("use-chat", &[("4000", server.address().port())]);
     let bundled = Command::new("node")
         .arg(reader.packages.join("esbuild/bin/esbuild"))
         .args(["main.jsx", "--bundle", "--format=esm", "--jsx=automatic", "--outfile=page.js"])
@@ -284,7 +303,7 @@ fn a_chat_of_the_ai_sdk_resumes() {
 /// The first worker is killed while it waits for a person. The second one goes on.
 fn survives(program: &str) {
     let server = Server::start_with(&[]);
-    let reader = Reader::new("guides/agents.md", &[("4000", server.address().port())]);
+    let reader = Reader::new("agents", &[("4000", server.address().port())]);
     let api = server.api();
     let steps = || -> Vec<Value> {
         let page = api.get("/v1/sessions/ses_trip/events?types=step&view=payload").expect(200);
@@ -298,7 +317,7 @@ fn survives(program: &str) {
     let message = json!({"type": "message", "payload": {"text": "Or in Bergen"}});
     api.append("ses_trip", &message).expect(201);
     let _second = reader.start(program);
-    reader.run("approve.ts");
+    assert!(Program::start(reader.command("approve.ts").arg("call_7")).has_succeeded());
     let said = "Booked a hotel in Oslo as call_7. (2 messages)";
     until("it has booked", || {
         steps().last().is_some_and(|item| item["content"][0]["text"] == said)
@@ -323,7 +342,7 @@ fn an_agent_in_python_survives_its_process() {
 #[test]
 fn users_reach_their_own_chats() {
     let [port, backend] = [free_port(), free_port()];
-    let reader = Reader::new("guides/users.md", &[("4000", port), ("3000", backend)]);
+    let reader = Reader::new("users", &[("4000", port), ("3000", backend)]);
     let binary = Path::new(env!("CARGO_BIN_EXE_starcite")).parent().expect("a folder");
     let path = std::env::var("PATH").expect("there is one");
     let mut shell = Command::new("sh");

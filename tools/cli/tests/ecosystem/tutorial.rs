@@ -2,7 +2,7 @@
 //! ports.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::json;
@@ -18,6 +18,8 @@ use crate::harness::sources::sources;
 use crate::harness::wait::until;
 
 const TUTORIAL: &str = include_str!("../../../../docs/start/tutorial.md");
+const AGENT_TS: &str = include_str!("../../../../docs/examples/tutorial/agent.ts");
+const AGENT_PY: &str = include_str!("../../../../docs/examples/tutorial/agent.py");
 
 /// The code blocks of a language, in their order.
 fn blocks(language: &str) -> Vec<&'static str> {
@@ -87,14 +89,6 @@ fn say(page: &mut Browser, text: &str) {
 }
 
 #[test]
-fn the_demo_is_what_the_tutorial_builds() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../net/src/operator/pages/chat");
-    let read = |name| fs::read_to_string(page.join(name)).expect("the demo's page is there");
-    assert_eq!(format!("{}\n", blocks("html").join("\n")), read("index.html"));
-    assert_eq!(format!("{}\n", blocks("js").join("\n\n")), read("chat.js"));
-}
-
-#[test]
 fn the_tutorial_leads_to_a_chat() {
     let tutorial = Tutorial::begin();
     let [_, load, _, run_agent] = blocks("sh")[..] else { panic!("four blocks of commands") };
@@ -115,7 +109,7 @@ fn the_tutorial_leads_to_a_chat() {
     let mut second = Browser::open(address.as_str().expect("a text"));
 
     // The agent answers what was asked before it began, in both tabs, and through a reload.
-    tutorial.write("agent.ts", blocks("ts")[0]);
+    tutorial.write("agent.ts", AGENT_TS);
     assert_eq!(run_agent, "node agent.ts");
     // Node 22 runs TypeScript by itself.
     let tsx: PathBuf = node_packages(&["tsx@4.23.16"]).join("tsx/dist/loader.mjs");
@@ -129,15 +123,16 @@ fn the_tutorial_leads_to_a_chat() {
     drop((agent, second));
 
     // The agent in Python does the same.
-    tutorial.write("agent.py", blocks("python")[0]);
+    tutorial.write("agent.py", AGENT_PY);
     let client = sources("python");
     let packages = python_requirements(&client.join("requirements-dev.txt"));
     let packages = std::env::join_paths([client, packages]);
     let mut agent = Command::new("python3");
     let _agent = tutorial.spawn(agent.arg("agent.py").env("PYTHONPATH", packages.expect("paths")));
-    // The list is added, and a question edited.
-    tutorial.write("chat.js", &blocks("js").join("\n\n"));
-    page.reload();
+    // The demo's page lists the same chat, and edits its question.
+    drop(page);
+    let mut page = Browser::open(&tutorial.with_ports("http://127.0.0.1:4000/demo/#tutorial"));
+    page.await_true("document.querySelector('.user button') !== null");
     page.await_true("document.querySelectorAll('#chats li').length === 1");
     page.value("document.querySelector('.user button').click()");
     say(&mut page, "Bye");

@@ -32,9 +32,9 @@ def unique() -> str:
     return secrets.token_hex(6)
 
 
-def example(page: str, url: str, place: int = 0) -> str:
-    """A Python program of a guide, for the server at this address."""
-    text = (TOOLS.parent / "docs" / "guides" / page).read_text()
+def example(heading: str, url: str, place: int = 0) -> str:
+    """A Python program from a framework's section of the guide, for the server at this address."""
+    text = (TOOLS.parent / "docs" / "guides" / "frameworks.md").read_text().split(f"\n## {heading}\n")[1]
     program: str = re.findall(r"```python\n(.+?)```", text, re.DOTALL)[place]
     return program.replace("http://127.0.0.1:4000", url)
 

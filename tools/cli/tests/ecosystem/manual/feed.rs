@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::json;
 use services::python_package;
 
-use super::{Program, examples, source, with_ports};
+use super::{Program, source, write_programs};
 use crate::harness::directory::Directory;
 use crate::harness::server::Server;
 use crate::harness::session::Api;
@@ -27,11 +27,7 @@ export async function charge({ key, user }) {
 
 fn write_examples(server: &Server) -> Directory {
     let folder = Directory::new();
-    let page = fs::read_to_string(source("../../docs/guides/feed.md")).expect("it is there");
-    for (name, text) in examples(&page) {
-        let text = with_ports(text, &[("4000", server.address().port())]);
-        fs::write(folder.path().join(name), text).expect("it can be written");
-    }
+    write_programs("feed", folder.path(), &[("4000", server.address().port())]);
     folder
 }
 

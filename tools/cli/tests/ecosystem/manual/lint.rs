@@ -1,0 +1,27 @@
+//! The linters and type checkers of `docs/examples`.
+
+use std::process::Command;
+
+use services::{node_packages, node_project, python_requirements};
+
+use super::{provider_packages, source};
+use crate::harness::directory::Directory;
+use crate::harness::sources::sources;
+
+#[test]
+fn the_examples_pass_their_linters_and_type_checkers() {
+    let folder = Directory::new();
+    let output = Command::new("sh")
+        .arg(source("tests/ecosystem/manual/lint.sh"))
+        .env("REPOSITORY", source("../.."))
+        .env("PROVIDER_MODULES", provider_packages())
+        .env("CLIENT_MODULES", node_project(&sources("typescript")))
+        .env("LINTER_MODULES", node_packages(&["oxlint@1.99.0"]))
+        .env("PYTHONPATH", python_requirements(&sources("python").join("requirements-dev.txt")))
+        .current_dir(folder.path())
+        .output()
+        .expect("there is a shell");
+    let findings = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{findings}\n{errors}");
+}

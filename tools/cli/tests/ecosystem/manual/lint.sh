@@ -1,0 +1,19 @@
+#!/bin/sh
+# Checks a copy of docs/examples in the working directory. lint.rs sets the variables.
+set -eu
+cp -r "$REPOSITORY/docs/examples" .
+ln -s "$PROVIDER_MODULES" node_modules
+cd examples
+
+node "$LINTER_MODULES/oxlint/bin/oxlint" --deny-warnings ./*.mjs ./*/*.mjs ./*/*.jsx ./*/*.ts
+mkdir -p node_modules/starcite
+client=$REPOSITORY/tools/clients/typescript
+cp "$client/package.json" "$client"/*.d.ts node_modules/starcite
+node "$CLIENT_MODULES/typescript7/bin/tsc" -p . --typeRoots "$CLIENT_MODULES/@types"
+
+python3 -m ruff check ./*.py ./*/*.py
+python3 -m ruff format --check ./*.py ./*/*.py
+export MYPYPATH="$REPOSITORY/tools/clients/python"
+# Two folders have a module named `agent`.
+python3 -m mypy tutorial
+python3 -m mypy --exclude '^tutorial/' .
