@@ -9,14 +9,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-static LEFTOVERS: Mutex<Leftovers> = Mutex::new(Leftovers { servers: vec![], folders: vec![] });
+static LEFTOVERS: Mutex<Leftovers> =
+    Mutex::new(Leftovers { servers: vec![], folders: vec![], last_step: None });
 /// The exit status that shells report for an interrupted program.
 const STATUS_INTERRUPTED: i32 = 130;
 
-#[derive(Debug)]
 struct Leftovers {
     servers: Vec<Pid>,
     folders: Vec<PathBuf>,
+    last_step: Option<Box<dyn FnOnce() + Send>>,
 }
 
 fn leftovers() -> MutexGuard<'static, Leftovers> {
@@ -44,6 +45,11 @@ pub(crate) fn folder_gone(path: &PathBuf) {
     leftovers().folders.retain(|known| known != path);
 }
 
+/// Registers what an interrupted run does last.
+pub(crate) fn before_exit(step: impl FnOnce() + Send + 'static) {
+    leftovers().last_step = Some(Box::new(step));
+}
+
 /// On SIGINT and SIGTERM: kills the servers, deletes the directories, and exits.
 ///
 /// # Errors
@@ -52,7 +58,9 @@ pub(crate) fn remove_on_signals() -> Result<(), String> {
     let mut signals = Signals::new([SIGINT, SIGTERM]).map_err(|error| error.to_string())?;
     thread::spawn(move || {
         if signals.forever().next().is_some() {
-            remove();
+            // While this lock is held, the scenario cannot continue with its next server.
+            let mut leftovers = leftovers();
+            remove(&mut leftovers);
             exit();
         }
     });
@@ -60,8 +68,7 @@ pub(crate) fn remove_on_signals() -> Result<(), String> {
 }
 
 /// Kills the servers and deletes the directories.
-fn remove() {
-    let leftovers = leftovers();
+fn remove(leftovers: &mut Leftovers) {
     for pid in &leftovers.servers {
         // It may have ended by itself.
         let _gone = kill_process(*pid, Signal::KILL);
@@ -69,6 +76,9 @@ fn remove() {
     for path in &leftovers.folders {
         // If this fails, the directory stays.
         let _left = fs::remove_dir_all(path);
+    }
+    if let Some(step) = leftovers.last_step.take() {
+        step();
     }
 }
 

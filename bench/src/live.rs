@@ -13,7 +13,6 @@ pub(crate) mod tally;
 pub(crate) mod timetable;
 
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
@@ -22,6 +21,7 @@ use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, Event, EventFlags};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::address::Address;
 use crate::live::protocol::{Kind, Protocol, Reading, Receipts};
 use crate::live::socket::Socket;
 use crate::live::tally::Tally;
@@ -51,10 +51,10 @@ pub(crate) trait Load {
     fn finish(self: Box<Self>) -> Tally;
 }
 
-/// The connections of all answers, without TLS.
+/// The connections of all answers, without HTTP/2.
 pub(crate) struct Generator<'a> {
     protocol: &'a Protocol,
-    nodes: &'a [SocketAddr],
+    nodes: &'a [Address],
     timetable: Timetable,
     epoll: OwnedFd,
     events: Vec<Event>,
@@ -106,7 +106,7 @@ impl<'a> Generator<'a> {
     /// If a connection fails, or a token does not arrive.
     pub(crate) fn open(
         protocol: &'a Protocol,
-        nodes: &'a [SocketAddr],
+        nodes: &'a [Address],
         timetable: Timetable,
     ) -> Result<Generator<'a>, String> {
         rustix::thread::set_current_timer_slack(NonZeroU64::new(1)).map_err(system)?;

@@ -130,6 +130,8 @@ struct Client {
     connection: Connection,
     /// The intended time of that request.
     meant: Option<Instant>,
+    /// When its last request ended.
+    free_since: Instant,
     /// Whether epoll waits until the socket is writable.
     blocked: bool,
 }
@@ -167,7 +169,12 @@ impl<W: Workload> Driver<W> {
         };
         for client in 0..clients {
             let connection = Connection::open(address).map_err(Failure::Connect)?;
-            driver.clients.push(Client { connection, meant: None, blocked: false });
+            driver.clients.push(Client {
+                connection,
+                meant: None,
+                free_since: Instant::now(),
+                blocked: false,
+            });
             driver.watch(client)?;
         }
         Ok(driver)
@@ -242,6 +249,7 @@ impl<W: Workload> Driver<W> {
             let Some(client) = self.idle.pop_front() else { return Ok(sent) };
             if moments.begin <= meant {
                 self.outcome.lateness.record(now - meant);
+                self.outcome.lags.record(now - meant.max(self.clients[client].free_since));
             }
             self.send(client, meant, moments)?;
             sent += 1;
@@ -308,6 +316,7 @@ impl<W: Workload> Driver<W> {
             return self.lost(client, &Lost::Malformed(Malformed::Behind), moments);
         };
         self.under_way -= 1;
+        state.free_since = now;
         let body = state.connection.body(reply);
         let verdict = self.workload.answered(client, reply.status, body);
         match verdict {
@@ -353,6 +362,7 @@ impl<W: Workload> Driver<W> {
         let state = &mut self.clients[client];
         state.connection.reopen(self.address).map_err(Failure::Connect)?;
         state.blocked = false;
+        state.free_since = Instant::now();
         self.watch(client)
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct LoadResult {
     /// In an open loop: how much later than intended requests were sent. This part of the latency
     /// is caused by the generator, or by a lack of free clients.
     pub(crate) lateness: Latencies,
+    /// The part of the lateness during which a client was free. The generator alone causes it.
+    pub(crate) lags: Latencies,
     /// Requests completed in the measured time, whatever their intended time.
     pub(crate) done: u64,
     /// Requests completed in the whole run, including warm-up and drain.
@@ -46,6 +48,7 @@ impl LoadResult {
     pub(crate) fn merge(&mut self, other: &LoadResult) {
         self.latencies.merge(&other.latencies);
         self.lateness.merge(&other.lateness);
+        self.lags.merge(&other.lags);
         self.done += other.done;
         self.done_ever += other.done_ever;
         self.unanswered += other.unanswered;

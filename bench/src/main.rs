@@ -3,19 +3,20 @@
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
 //! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`footprint`], [`disk`],
 //! [`log`], [`cores`], [`restart`], [`archive`], [`archive_cost`], [`idle_chats`], [`callers`] and
-//! [`upgrade`] are the scenarios, and [`smoke`] runs all but the last four briefly.
+//! [`upgrade`] are the scenarios, and [`smoke`] runs all but the last four briefly. [`survey`] is
+//! the command `report`, which combines several of them.
 //!
 //! [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`], over a
 //! [`client`] for each connection to an [`address`], with the bytes of a [`request`]. [`follow`]
 //! reads tails, [`server`] starts the server as a [`process`], [`relay`] slows an archive down,
-//! [`filler`] writes to one, [`null_disk`] stands below a shard without IO, [`hog`] uses CPU time,
+//! [`filler`] writes to one, [`hog`] uses CPU time,
 //! [`scratch`] creates temporary directories, [`leftovers`] cleans up after an interrupted run,
 //! [`report`] summarizes the results, and [`cpu`] measures other programs.
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 
 use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
@@ -34,7 +35,6 @@ mod leftovers;
 mod live;
 mod load;
 mod load_result;
-mod null_disk;
 mod options;
 mod pace;
 mod peer;
@@ -46,16 +46,25 @@ mod request;
 mod scenario;
 mod scratch;
 mod server;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod workload;
+
+const STATUS_USAGE: u8 = 2;
 
 /// The server's allocator, which the threads of `cores` share.
 #[global_allocator]
 static ALLOCATOR: runtime::allocator::Allocator = runtime::allocator::Allocator;
 
 fn main() -> ExitCode {
-    let options = Options::parse();
+    let options = match Options::read(&std::env::args_os().collect::<Vec<_>>()) {
+        Ok(options) => options,
+        Err(line) => {
+            complain(&line);
+            return ExitCode::from(STATUS_USAGE);
+        }
+    };
     match leftovers::remove_on_signals().and_then(|()| run(&options)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => {
@@ -74,15 +83,15 @@ fn run(options: &Options) -> Result<bool, String> {
     match (&options.scenario, options.common.smoke) {
         (None, false) => Err(format!("name a scenario, or --smoke\n\n{}", usage())),
         (None, true) => smoke::all(&options.common, &mut show),
-        (Some(scenario), _) => one(scenario, &options.common).map(|report| {
-            show(&report, &options.common);
-            report.sound()
-        }),
+        (Some(scenario), _) => one(scenario, &options.common),
     }
 }
 
-fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
-    match scenario {
+fn one(scenario: &Scenario, common: &Common) -> Result<bool, String> {
+    let report = match scenario {
+        Scenario::Report(options) => {
+            return survey::run(options, common, &std::env::var_os("PATH").unwrap_or_default());
+        }
         Scenario::Answers(options) => answers::run(options, common),
         Scenario::Append(options) => append::run(options, common),
         Scenario::Tail(options) => tail::run(options, common),
@@ -100,7 +109,9 @@ fn one(scenario: &Scenario, common: &Common) -> Result<Report, String> {
         Scenario::Upgrade(options) => upgrade::run(options, common),
         Scenario::Archive(options) => archive::run(options, common),
         Scenario::ArchiveCost(options) => archive_cost::run(options, common),
-    }
+    }?;
+    show(&report, common);
+    Ok(report.sound())
 }
 
 fn usage() -> String {

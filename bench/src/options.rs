@@ -1,11 +1,17 @@
 //! The command line.
 
+#[path = "../../tools/cli/src/base/arguments/refusal.rs"]
+mod refusal;
+
+use std::ffi::OsString;
 use std::fmt;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum, value_parser};
 use model::limits::BATCH_EVENTS_MAX;
+
+const SECONDS_MAX: f64 = 1e6;
 
 /// Benchmark a Starcite server, its log and its disk.
 #[derive(Debug, Parser)]
@@ -15,6 +21,32 @@ pub(crate) struct Options {
     pub(crate) common: Common,
     #[command(subcommand)]
     pub(crate) scenario: Option<Scenario>,
+}
+
+impl Options {
+    /// Parses a command line. Exits after printing the help or the version that it requests.
+    ///
+    /// # Errors
+    /// One line that names the bad option and its permitted values.
+    pub(crate) fn read(words: &[OsString]) -> Result<Options, String> {
+        let mut program = refusal::with_negative_numbers(Options::command());
+        let matches = program.try_get_matches_from_mut(words);
+        matches.and_then(|it| Options::from_arg_matches(&it)).map_err(|error| {
+            if !error.use_stderr() {
+                error.exit();
+            }
+            refusal::line(&error, program, words.iter().cloned())
+        })
+    }
+}
+
+fn seconds(text: &str) -> Result<f64, String> {
+    seconds_from(0.0, text)
+}
+
+fn seconds_from(least: f64, text: &str) -> Result<f64, String> {
+    let seconds = text.parse().ok().filter(|it| (least..=SECONDS_MAX).contains(it));
+    seconds.ok_or_else(|| format!("it must be a number of seconds from {least} to {SECONDS_MAX}"))
 }
 
 /// The options of every scenario.
@@ -42,6 +74,8 @@ pub(crate) struct Common {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scenario {
+    /// Measure this machine or a running cluster in about ten minutes, and write an HTML page.
+    Report(Survey),
     /// Measure many live answers, each written token by token and followed by one reader.
     Answers(Answers),
     /// Measure the latency and the rate of acknowledged appends.
@@ -80,6 +114,45 @@ pub(crate) enum Scenario {
 }
 
 #[derive(Debug, Clone, Args)]
+pub(crate) struct Survey {
+    /// A new or empty directory for the results; by default `starcite-report-` and the time.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
+    /// Measure a running cluster through this node, as https://host:port or http://host:port. Its
+    /// feeds and its archive receive the report's sessions.
+    #[arg(long, value_name = "URL", requires = "max_rate")]
+    pub(crate) url: Option<String>,
+    /// A bearer token for the cluster; by default the one in `STARCITE_TOKEN`.
+    #[arg(long, requires = "url")]
+    pub(crate) token: Option<String>,
+    /// The highest load, in events a second. A running cluster requires it.
+    #[arg(long, value_name = "EVENTS_A_SECOND", value_parser = value_parser!(u32).range(50..=10_000_000))]
+    pub(crate) max_rate: Option<u32>,
+    /// The loads of appends, in appends a second.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "1000,5000,10000,20000,40000,80000,160000,320000"
+    )]
+    pub(crate) rates: Vec<NonZeroU32>,
+    /// The loads of live answers, each with 50 tokens a second.
+    #[arg(long, value_delimiter = ',', default_value = "100,300,600,1000,2000,4000,8000")]
+    pub(crate) answers: Vec<NonZeroU32>,
+    /// The most connections for appends, each with its own session and one request in flight.
+    #[arg(long, default_value = "256")]
+    pub(crate) clients: NonZeroU32,
+    /// The measured time of each round, in seconds.
+    #[arg(long, default_value_t = 2.0, value_parser = |text: &str| seconds_from(0.1, text))]
+    pub(crate) seconds: f64,
+    /// The warm-up before it, in seconds.
+    #[arg(long, default_value_t = 0.5, value_parser = seconds)]
+    pub(crate) warmup: f64,
+    /// After three runs, omit the runs that would end later than this many minutes.
+    #[arg(long, default_value_t = 11)]
+    pub(crate) minutes: u32,
+}
+
+#[derive(Debug, Clone, Args)]
 pub(crate) struct Answers {
     /// The loads to measure, as numbers of simultaneous answers.
     #[arg(long, value_delimiter = ',', default_value = "100,300,600,800,1000,2000")]
@@ -88,10 +161,10 @@ pub(crate) struct Answers {
     #[arg(long, default_value = "50")]
     pub(crate) rate: NonZeroU32,
     /// The measured time of each load, in seconds.
-    #[arg(long, default_value_t = 5.0)]
+    #[arg(long, default_value_t = 5.0, value_parser = seconds)]
     pub(crate) seconds: f64,
     /// The warm-up before it, in seconds.
-    #[arg(long, default_value_t = 2.0)]
+    #[arg(long, default_value_t = 2.0, value_parser = seconds)]
     pub(crate) warmup: f64,
     /// How tokens are written to Starcite; several ways are measured in turns.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "pipe")]
@@ -220,10 +293,10 @@ pub(crate) struct Append {
     #[arg(long)]
     pub(crate) closed: bool,
     /// The measured time of each round, in seconds.
-    #[arg(long, default_value_t = 10.0)]
+    #[arg(long, default_value_t = 10.0, value_parser = seconds)]
     pub(crate) seconds: f64,
     /// The warm-up before it, in seconds.
-    #[arg(long, default_value_t = 2.0)]
+    #[arg(long, default_value_t = 2.0, value_parser = seconds)]
     pub(crate) warmup: f64,
     /// The size of the payload's JSON in bytes; the request's body has about 110 more.
     #[arg(long, default_value_t = 256)]
@@ -275,10 +348,10 @@ pub(crate) struct Tail {
     #[arg(long, default_value = "100")]
     pub(crate) rate: NonZeroU32,
     /// The measured time of each round, in seconds.
-    #[arg(long, default_value_t = 10.0)]
+    #[arg(long, default_value_t = 10.0, value_parser = seconds)]
     pub(crate) seconds: f64,
     /// The warm-up before it, in seconds.
-    #[arg(long, default_value_t = 1.0)]
+    #[arg(long, default_value_t = 1.0, value_parser = seconds)]
     pub(crate) warmup: f64,
     /// The size of the payload's JSON in bytes, at least 49.
     #[arg(long, default_value_t = 256)]
@@ -291,7 +364,7 @@ pub(crate) struct Tail {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Callers {
     /// How long the quiet tenant is measured in each case.
-    #[arg(long, default_value = "5")]
+    #[arg(long, default_value = "5", value_parser = seconds)]
     pub(crate) seconds: f64,
     /// Measure only these kinds of careless caller.
     #[arg(long, value_delimiter = ',')]
@@ -333,7 +406,7 @@ pub(crate) struct Pipe {
     #[arg(long, default_value = "60")]
     pub(crate) rate: NonZeroU32,
     /// The length of each measurement, in seconds.
-    #[arg(long, default_value_t = 10.0)]
+    #[arg(long, default_value_t = 10.0, value_parser = seconds)]
     pub(crate) seconds: f64,
     /// The size of the payload's JSON in bytes, at least 49.
     #[arg(long, default_value_t = 64)]
@@ -409,7 +482,7 @@ pub(crate) enum Store {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Disk {
     /// The time of each round, in seconds.
-    #[arg(long, default_value_t = 2.0)]
+    #[arg(long, default_value_t = 2.0, value_parser = seconds)]
     pub(crate) seconds: f64,
 }
 
@@ -419,7 +492,7 @@ pub(crate) struct Cores {
     #[arg(long)]
     pub(crate) threads: Option<NonZeroUsize>,
     /// The time of each round, in seconds.
-    #[arg(long, default_value_t = 1.0)]
+    #[arg(long, default_value_t = 1.0, value_parser = seconds)]
     pub(crate) seconds: f64,
     /// The size of an event's payload in bytes.
     #[arg(long, default_value_t = 256)]
@@ -432,7 +505,7 @@ pub(crate) struct Log {
     #[arg(long, value_delimiter = ',', default_value = "1,8,64,512")]
     pub(crate) writers: Vec<NonZeroU32>,
     /// The time of each round, in seconds.
-    #[arg(long, default_value_t = 1.0)]
+    #[arg(long, default_value_t = 1.0, value_parser = seconds)]
     pub(crate) seconds: f64,
     /// The size of a record's payload in bytes.
     #[arg(long, default_value_t = 256)]
@@ -552,7 +625,7 @@ pub(crate) struct ArchiveCost {
     #[arg(long, default_value = "50")]
     pub(crate) rate: NonZeroU32,
     /// The time in which all answers are written, in seconds.
-    #[arg(long, default_value_t = 60.0)]
+    #[arg(long, default_value_t = 60.0, value_parser = seconds)]
     pub(crate) seconds: f64,
     /// The added latency of each request to the store, in milliseconds.
     #[arg(long, default_value_t = 30)]

@@ -10,6 +10,8 @@ use crate::process::Process;
 use crate::redis;
 use crate::scratch::Scratch;
 
+pub(crate) const DURABLE_STREAMS: &str = "durable-streams-server";
+
 /// A server process. It is killed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct PeerServer {
@@ -32,7 +34,7 @@ impl PeerServer {
             Peer::Redis => redis::start(redis::REDIS, address, scratch.path())?,
             Peer::Valkey => redis::start(redis::VALKEY, address, scratch.path())?,
             Peer::DurableStreams => {
-                let mut command = Command::new("durable-streams-server");
+                let mut command = Command::new(DURABLE_STREAMS);
                 command.args(["--host", &address.ip().to_string()]);
                 command.args(["--port", &address.port().to_string()]);
                 command.arg("--data-dir").arg(scratch.path());

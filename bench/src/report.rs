@@ -1,6 +1,7 @@
 //! The results of a scenario: figures of several rounds, summarized by minimum, median and maximum.
 //! Means are not used, and percentiles only with enough samples.
 
+pub(crate) mod histogram_log;
 pub(crate) mod plot;
 
 use std::fmt::{self, Write as _};
@@ -16,7 +17,7 @@ const FORMAT: u32 = 1;
 /// The longest latency that is recorded exactly, in nanoseconds: ten minutes.
 const LATENCY_NANOS_MAX: u64 = 600_000_000_000;
 /// If other programs used more CPUs than this, the machine was not idle.
-const CPUS_QUIET: f64 = 0.1;
+pub(crate) const CPUS_QUIET: f64 = 0.1;
 /// The percentiles of a latency, with the samples each needs: at least one of them must be beyond
 /// it.
 const PERCENTILES: [(&str, f64, u64); 5] = [
@@ -66,6 +67,14 @@ impl Latencies {
             return None;
         }
         Some(micros(self.0.value_at_percentile(*percentile)))
+    }
+
+    /// The percentiles from p50 to p99.99 that have enough samples. Each is a pair of its number of
+    /// nines, such as 2 for p99, and microseconds.
+    pub(crate) fn curve(&self) -> Vec<(f64, f64)> {
+        let nines = (3..=40).map(|tenths| f64::from(tenths) / 10.0);
+        let known = nines.filter(|nines| 10_f64.powf(*nines).round() <= self.count() as f64);
+        known.map(|it| (it, micros(self.0.value_at_quantile(1.0 - 10_f64.powf(-it))))).collect()
     }
 
     /// Percentiles and maximum as figures whose names begin with `prefix`.

@@ -223,7 +223,7 @@ pub(crate) fn digits(field: &mut [u8], mut number: u64, fill: u8) {
 pub(crate) fn payload(bytes: usize) -> Result<String, String> {
     const FRAME: &str = "{\"text\":\"\"}";
     let Some(text) = bytes.checked_sub(FRAME.len()) else {
-        return Err(format!("a payload has at least {} bytes", FRAME.len()));
+        return Err(format!("--bytes is {bytes}; a payload has at least {} bytes", FRAME.len()));
     };
     Ok(format!("{{\"text\":\"{}\"}}", "x".repeat(text)))
 }

@@ -6,7 +6,7 @@ pub(crate) mod archive;
 pub(crate) mod archive_cost;
 pub(crate) mod callers;
 pub(crate) mod chats;
-mod contender;
+pub(crate) mod contender;
 pub(crate) mod cores;
 pub(crate) mod create;
 pub(crate) mod disk;
@@ -49,6 +49,18 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(250);
 /// How long to wait for responses after the end of a round.
 pub(crate) const DRAIN: Duration = Duration::from_secs(5);
+/// The share of a CPU at which the generator or a client library is the limit.
+const CPU_SHARE_MAX: f64 = 0.9;
+/// The name of the figure that is 1 if the generator was the limit, and otherwise 0.
+pub(crate) const LIMITED: &str = "generator was the limit";
+/// The p99 up to which a server copes with a load, in microseconds.
+pub(crate) const P99_MICROS_MAX: f64 = 100_000.0;
+
+/// Whether the source of a load was the limit: it used nearly a whole CPU, or its own lag was half
+/// of the latency, both at p99.
+pub(crate) fn is_limit(cpu_share: f64, lag: Option<f64>, latency: Option<f64>) -> bool {
+    CPU_SHARE_MAX <= cpu_share || lag.zip(latency).is_some_and(|(lag, all)| all <= 2.0 * lag)
+}
 
 /// An option in seconds.
 ///

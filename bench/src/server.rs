@@ -85,7 +85,7 @@ impl Server {
         address: Address,
         environment: &[(&str, String)],
     ) -> Result<Server, String> {
-        Server::spawn(program, dir, address, environment)?.when_ready()
+        Server::spawn(Command::new(program), dir, address, environment)?.when_ready()
     }
 
     /// Starts a cluster with its data below `dir`, or a single node, and waits until it is ready.
@@ -93,18 +93,20 @@ impl Server {
     /// # Errors
     /// Those of `start`.
     pub(crate) fn start_nodes(
-        program: &Path,
+        command: impl Fn() -> Command,
         dir: &Path,
         nodes: usize,
     ) -> Result<Vec<Server>, String> {
         if nodes == 1 {
-            return Ok(vec![Server::start(program, dir)?]);
+            let node = Server::spawn(command(), dir, free_address().into(), &[])?;
+            return Ok(vec![node.when_ready()?]);
         }
         // A node becomes ready only after the others have started.
-        Server::spawn_cluster(program, dir, nodes, &[])?
-            .into_iter()
-            .map(Server::when_ready)
-            .collect()
+        let spawn =
+            |it: &Member| Server::spawn(command(), &it.dir, it.address.into(), &it.environment);
+        let nodes: Result<Vec<_>, _> =
+            Member::of_cluster(dir, nodes, &[]).iter().map(spawn).collect();
+        nodes?.into_iter().map(Server::when_ready).collect()
     }
 
     /// Starts the nodes of a cluster without waiting. Each has a directory with its name in `dir`.
@@ -121,12 +123,11 @@ impl Server {
     }
 
     fn spawn(
-        program: &Path,
+        mut command: Command,
         dir: &Path,
         address: Address,
         environment: &[(&str, String)],
     ) -> Result<Server, String> {
-        let mut command = Command::new(program);
         command
             .arg("serve")
             .env(config::DATA_DIR.name, dir.join("data"))
@@ -208,7 +209,7 @@ impl Member {
     /// # Errors
     /// If it cannot be run.
     pub(crate) fn spawn(&self, program: &Path) -> Result<Server, String> {
-        Server::spawn(program, &self.dir, self.address.into(), &self.environment)
+        Server::spawn(Command::new(program), &self.dir, self.address.into(), &self.environment)
     }
 }
 

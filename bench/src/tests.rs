@@ -15,4 +15,5 @@ mod report;
 mod request;
 mod server;
 mod smoke;
+mod survey;
 mod upgrade;

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::process::Process;
 use crate::scenario::until;
 
+pub(crate) const PROGRAM: &str = "nats-server";
 /// The first line of every connection.
 pub(super) const CONNECT: &str = "CONNECT {\"verbose\":false}\r\n";
 /// A cluster without a leader ignores requests, so a request is retried after this time.
@@ -45,7 +46,7 @@ pub(crate) fn start(dir: &Path, nodes: usize) -> Result<Vec<(SocketAddr, Process
             config["cluster"] = json!({ "name": "bench", "listen": listen, "routes": routes });
         }
         fs::write(&file, format!("{config:#}")).map_err(|error| error.to_string())?;
-        let mut process = Process::start(Command::new("nats-server").arg("-c").arg(file), &data)?;
+        let mut process = Process::start(Command::new(PROGRAM).arg("-c").arg(file), &data)?;
         process.wait_until(|| TcpStream::connect(address).is_ok())?;
         Ok((address, process))
     };

@@ -13,6 +13,7 @@ use memchr::memmem::{self, Finder};
 use memchr::{memchr_iter, memrchr};
 
 use crate::live::nats;
+use crate::request::Target;
 use crate::{client, redis};
 
 const TOKEN_START: &str = r#"{"type":"text-delta","id":"t0","delta":""#;
@@ -26,6 +27,8 @@ static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(MARKER))
 pub(crate) struct Protocol {
     pub(crate) kind: Kind,
     pub(crate) names: Vec<String>,
+    /// The bearer token of streamed appends and of readers.
+    pub(crate) bearer: Option<String>,
 }
 
 #[derive(Debug)]
@@ -69,6 +72,11 @@ pub(crate) enum Reading {
 }
 
 impl Protocol {
+    pub(crate) fn of_sessions(kind: Kind, target: &Target, answers: usize) -> Protocol {
+        let names = (0..answers).map(|answer| target.session(answer)).collect();
+        Protocol { kind, names, bearer: target.token.clone() }
+    }
+
     pub(crate) fn receipts(&self) -> Receipts {
         match self.kind {
             Kind::Pipe { .. } | Kind::Run { .. } | Kind::Library => Receipts::OnFailure,
@@ -106,6 +114,7 @@ impl Protocol {
         }
         put(out, format_args!("POST {} HTTP/1.1\r\n", self.pipe_path(answer)));
         out.extend(b"host: bench\r\ncontent-type: application/x-ndjson\r\n");
+        self.authorize(out);
         out.extend(b"transfer-encoding: chunked\r\n\r\n");
     }
 
@@ -200,6 +209,7 @@ impl Protocol {
         };
         // With `close`, the end of the response is the end of the connection.
         put(out, format_args!("GET /v1/{path} HTTP/1.1\r\nhost: bench\r\nconnection: close\r\n"));
+        self.authorize(out);
         out.extend(b"accept: text/event-stream\r\n\r\n");
     }
 
@@ -233,6 +243,12 @@ impl Protocol {
             }
         }
         Ok(lines.len())
+    }
+
+    fn authorize(&self, out: &mut Vec<u8>) {
+        if let Some(bearer) = &self.bearer {
+            put(out, format_args!("authorization: Bearer {bearer}\r\n"));
+        }
     }
 
     /// What follows the start of a response; [`Reading::Head`] while the start is incomplete.

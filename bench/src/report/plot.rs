@@ -1,80 +1,195 @@
-//! A plot of delay against load, as SVG. It has no background, and its colors are legible on both
-//! light and dark pages.
+//! Plots of latency, as SVG. They have no background, and their colors are legible on both light
+//! and dark pages.
 
 const COLORS: [&str; 8] =
     ["#2f81f7", "#e5534b", "#2da44e", "#bf8700", "#a371f7", "#1b9aaa", "#db61a2", "#a0785a"];
 const GRAY: &str = "#778089";
-/// The edges of the area of the curves.
+pub(crate) const WIDE: f64 = 720.0;
+/// The width for a phone, and for several plots in a row.
+pub(crate) const NARROW: f64 = 360.0;
+/// The margins around the area of the curves.
 const LEFT: f64 = 64.0;
-const RIGHT: f64 = 690.0;
+const RIGHT: f64 = 30.0;
 const TOP: f64 = 36.0;
-const BOTTOM: f64 = 300.0;
-const LEGEND_COLUMNS: u32 = 3;
+/// An estimate, since the viewer chooses the font.
+const CHARACTER_WIDTH: f64 = 7.5;
+const SOLID: &str = r#"stroke-width="2.5""#;
+const DASHED: &str = r#"stroke-width="1.5" stroke-dasharray="5 4""#;
+
+pub(crate) const ANSWERS: Labels =
+    Labels { title: "Delay until a reader has a token", load: "live answers" };
+pub(crate) const APPENDS: Labels =
+    Labels { title: "Latency of an acknowledged append", load: "appends a second" };
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Labels {
+    title: &'static str,
+    pub(crate) load: &'static str,
+}
 
 /// The results of one server.
 #[derive(Debug)]
-pub(crate) struct Series {
+pub(crate) struct Series<P> {
     pub(crate) name: String,
-    pub(crate) points: Vec<Point>,
+    /// An index, so that a server has the same color in every plot.
+    pub(crate) color: usize,
+    pub(crate) points: Vec<P>,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Point {
-    pub(crate) answers: u32,
-    pub(crate) p50_millis: f64,
-    pub(crate) p99_millis: f64,
+    pub(crate) load: u32,
+    pub(crate) p50_micros: f64,
+    pub(crate) p99_micros: f64,
+    /// Whether the generator was the limit.
+    pub(crate) is_limited: bool,
 }
 
-/// Draws p99 and p50 of each series, on a logarithmic scale of whole decades.
-pub(crate) fn svg(all: &[Series]) -> String {
+/// Draws p99 and p50 of each series against the load.
+pub(crate) fn against_load(labels: Labels, all: &[Series<Point>], width: f64) -> String {
     let points = || all.iter().flat_map(|series| &series.points);
-    let answers_max = f64::from(points().map(|point| point.answers).max().unwrap_or(1));
-    let low = points().map(|point| point.p50_millis.log10().floor()).fold(0.0, f64::min);
-    let high = points().map(|point| point.p99_millis.log10().ceil()).fold(2.0, f64::max);
-    let x = |answers: u32| LEFT + (RIGHT - LEFT) * f64::from(answers) / answers_max;
-    let y = |millis: f64| BOTTOM - (BOTTOM - TOP) * (millis.log10() - low) / (high - low);
-    let title = "Delay until a reader has a token: p99 (solid) and p50 (dashed)";
-    let mut parts = vec![format!("<title>{title}</title>"), text(LEFT, 18.0, "start", title)];
-    for decade in (-6..=6).filter(|decade| (low..=high).contains(&f64::from(*decade))) {
-        let millis = 10_f64.powi(decade);
-        let label = if decade < 3 { format!("{millis} ms") } else { format!("{} s", millis / 1e3) };
-        let y = y(millis);
-        parts.push(format!(r#"<path d="M{LEFT} {y:.1}H{RIGHT}" stroke="{GRAY}" opacity=".35"/>"#));
-        parts.push(text(LEFT - 8.0, y + 4.0, "end", &label));
+    let load_max = f64::from(points().map(|point| point.load).max().unwrap_or(1));
+    let share = |point: &Point| f64::from(point.load) / load_max;
+    let micros: Vec<f64> = points().flat_map(|it| [it.p50_micros, it.p99_micros]).collect();
+    let mut canvas = Canvas::new(labels.title, width, &micros);
+    canvas.axis(labels.load, points().map(|it| (share(it), grouped(it.load.into()))).collect());
+    for series in all {
+        let (color, points) = (COLORS[series.color % COLORS.len()], series.points.iter());
+        canvas.line(points.clone().map(|it| (share(it), it.p99_micros)), color, SOLID);
+        canvas.line(points.clone().map(|it| (share(it), it.p50_micros)), color, DASHED);
+        for point in points {
+            let (x, y) = (canvas.x(share(point)), canvas.y(point.p99_micros));
+            canvas.parts.push(if point.is_limited { ring(x, y, color) } else { dot(x, y, color) });
+        }
+        canvas.legend(&series.name, |x, y| dot(x, y, color));
     }
-    let mut loads: Vec<u32> = points().map(|point| point.answers).collect();
-    loads.sort_unstable();
-    // Labels that are closer would overlap.
-    loads.dedup_by(|next, kept| x(*next) - x(*kept) < 40.0);
-    parts.extend(loads.iter().map(|it| text(x(*it), BOTTOM + 18.0, "middle", &it.to_string())));
-    parts.push(text(f64::midpoint(LEFT, RIGHT), BOTTOM + 38.0, "middle", "live answers"));
-    let mut legend_y = BOTTOM;
-    for ((series, color), place) in all.iter().zip(COLORS.iter().cycle()).zip(0..) {
-        let line = |millis: fn(&Point) -> f64, style: &str| {
-            let corner = |point: &Point| format!("{:.1},{:.1}", x(point.answers), y(millis(point)));
-            let corners = series.points.iter().map(corner).collect::<Vec<_>>().join(" ");
-            format!(r#"<polyline points="{corners}" fill="none" stroke="{color}" {style}/>"#)
-        };
-        let dot =
-            |x: f64, y: f64| format!(r#"<circle cx="{x:.1}" cy="{y:.1}" r="4" fill="{color}"/>"#);
-        parts.push(line(|point| point.p99_millis, r#"stroke-width="2.5""#));
-        parts.push(line(|point| point.p50_millis, r#"stroke-width="1.5" stroke-dasharray="5 4""#));
-        parts.extend(series.points.iter().map(|point| dot(x(point.answers), y(point.p99_millis))));
-        let legend_x = LEFT + 215.0 * f64::from(place % LEGEND_COLUMNS);
-        legend_y = BOTTOM + 62.0 + 20.0 * f64::from(place / LEGEND_COLUMNS);
-        parts.push(dot(legend_x + 4.0, legend_y - 4.5));
-        parts.push(text(legend_x + 14.0, legend_y, "start", &series.name));
+    for (name, style) in [("p99", SOLID), ("p50", DASHED)] {
+        canvas.legend(name, |x, y| {
+            format!(r#"<path d="M{x} {y}m-8 0h14" stroke="{GRAY}" {style}/>"#)
+        });
     }
-    let height = legend_y + 12.0;
-    format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"720\" height=\"{height}\" \
-         viewBox=\"0 0 720 {height}\" font-family=\"sans-serif\" font-size=\"13\" \
-         fill=\"{GRAY}\">\n{}\n</svg>\n",
-        parts.join("\n")
-    )
+    if points().any(|point| point.is_limited) {
+        canvas.legend("generator was the limit", |x, y| ring(x, y, GRAY));
+    }
+    canvas.finish()
+}
+
+/// Draws latency against the percentile. A point is a number of nines, and microseconds.
+pub(crate) fn percentiles(title: &str, all: &[Series<(f64, f64)>]) -> String {
+    let micros: Vec<f64> = all.iter().flat_map(|it| &it.points).map(|point| point.1).collect();
+    let mut canvas = Canvas::new(title, NARROW, &micros);
+    let share = |nines: f64| (nines - 0.3) / 3.7;
+    let ticks = [(0.3, "50"), (1.0, "90"), (2.0, "99"), (3.0, "99.9"), (4.0, "99.99")];
+    canvas.axis("percentile", ticks.map(|(nines, name)| (share(nines), name.to_owned())).into());
+    for series in all {
+        let color = COLORS[series.color % COLORS.len()];
+        canvas.line(series.points.iter().map(|point| (share(point.0), point.1)), color, SOLID);
+        canvas.legend(&series.name, |x, y| dot(x, y, color));
+    }
+    canvas.finish()
+}
+
+/// A whole number with commas between its thousands.
+pub(crate) fn grouped(number: f64) -> String {
+    let mut text = format!("{number:.0}");
+    (1..text.len()).rev().skip(2).step_by(3).for_each(|place| text.insert(place, ','));
+    text
+}
+
+/// Text as the content of an element of SVG or HTML.
+pub(crate) fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;")
+}
+
+/// A plot with latency on a logarithmic scale of whole decades.
+struct Canvas {
+    parts: Vec<String>,
+    width: f64,
+    bottom: f64,
+    /// The logarithms of the microseconds at the bottom and at the top.
+    low: f64,
+    high: f64,
+    /// The place of the legend's next entry.
+    legend: (f64, f64),
+}
+
+impl Canvas {
+    fn new(title: &str, width: f64, micros: &[f64]) -> Canvas {
+        let low = micros.iter().map(|it| it.log10().floor()).fold(3.0, f64::min);
+        let high = micros.iter().map(|it| it.log10().ceil()).fold(low + 1.0, f64::max);
+        let parts =
+            vec![format!("<title>{}</title>", escaped(title)), text(LEFT, 18.0, "start", title)];
+        let bottom = 100.0 + width / 3.6;
+        let mut canvas = Canvas { parts, width, bottom, low, high, legend: (LEFT, bottom + 62.0) };
+        for decade in (-3..=9).filter(|decade| (low..=high).contains(&f64::from(*decade))) {
+            let micros = 10_f64.powi(decade);
+            let (number, unit) =
+                if decade < 6 { (micros / 1e3, "ms") } else { (micros / 1e6, "s") };
+            let (y, right) = (canvas.y(micros), canvas.x(1.0));
+            canvas.parts.extend([
+                format!(r#"<path d="M{LEFT} {y:.1}H{right}" stroke="{GRAY}" opacity=".35"/>"#),
+                text(LEFT - 8.0, y + 4.0, "end", &format!("{number} {unit}")),
+            ]);
+        }
+        canvas
+    }
+
+    /// The place of a share of the horizontal axis, from 0 to 1.
+    fn x(&self, share: f64) -> f64 {
+        LEFT + (self.width - LEFT - RIGHT) * share
+    }
+
+    fn y(&self, micros: f64) -> f64 {
+        self.bottom - (self.bottom - TOP) * (micros.log10() - self.low) / (self.high - self.low)
+    }
+
+    fn axis(&mut self, name: &str, mut ticks: Vec<(f64, String)>) {
+        ticks.sort_by(|a, b| a.0.total_cmp(&b.0));
+        // Labels that are closer would overlap.
+        ticks.dedup_by(|next, kept| {
+            self.x(next.0) - self.x(kept.0) < CHARACTER_WIDTH * (next.1.len() + 1) as f64
+        });
+        for (share, label) in ticks {
+            self.parts.push(text(self.x(share), self.bottom + 18.0, "middle", &label));
+        }
+        self.parts.push(text(self.x(0.5), self.bottom + 38.0, "middle", name));
+    }
+
+    fn line(&mut self, points: impl Iterator<Item = (f64, f64)>, color: &str, style: &str) {
+        let corner = |(share, micros)| format!("{:.1},{:.1}", self.x(share), self.y(micros));
+        let corners = points.map(corner).collect::<Vec<_>>().join(" ");
+        let line =
+            format!(r#"<polyline points="{corners}" fill="none" stroke="{color}" {style}/>"#);
+        self.parts.push(line);
+    }
+
+    fn legend(&mut self, name: &str, symbol: impl Fn(f64, f64) -> String) {
+        let width = 14.0 + CHARACTER_WIDTH * name.len() as f64;
+        let (x, y) = self.legend;
+        let (x, y) = if self.width < x + width { (LEFT, y + 20.0) } else { (x, y) };
+        self.parts.extend([symbol(x + 4.0, y - 4.5), text(x + 14.0, y, "start", name)]);
+        self.legend = (x + width + 18.0, y);
+    }
+
+    fn finish(self) -> String {
+        let (width, height) = (self.width, self.legend.1 + 12.0);
+        format!(
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
+             viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"13\" \
+             fill=\"{GRAY}\" role=\"img\">\n{}\n</svg>\n",
+            self.parts.join("\n")
+        )
+    }
+}
+
+fn dot(x: f64, y: f64, color: &str) -> String {
+    format!(r#"<circle cx="{x:.1}" cy="{y:.1}" r="4" fill="{color}"/>"#)
+}
+
+fn ring(x: f64, y: f64, color: &str) -> String {
+    format!(r#"<circle cx="{x:.1}" cy="{y:.1}" r="5.5" fill="none" stroke="{color}"/>"#)
 }
 
 fn text(x: f64, y: f64, anchor: &str, content: &str) -> String {
-    let content = content.replace('&', "&amp;").replace('<', "&lt;");
-    format!(r#"<text x="{x:.1}" y="{y:.1}" text-anchor="{anchor}">{content}</text>"#)
+    format!(r#"<text x="{x:.1}" y="{y:.1}" text-anchor="{anchor}">{}</text>"#, escaped(content))
 }

@@ -5,8 +5,11 @@ use std::fs;
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
+use crate::address::Address;
 use crate::hog::{Hogs, backgrounds};
 use crate::live::http2::Http2Generator;
+use crate::live::library::LibraryWriter;
+use crate::live::protocol::{Kind, Protocol};
 use crate::live::tally::Tally;
 use crate::live::timetable::Timetable;
 use crate::live::{self, Generator, Load};
@@ -15,17 +18,17 @@ use crate::options::{Answers, Common};
 use crate::process::Process;
 use crate::report::plot::{self, Point, Series};
 use crate::report::{Figure, Report, Unit};
-use crate::scenario::contender::{Contender, Deployment};
-use crate::scenario::{DRAIN, cpu_per_request, mebibytes, quotient, rounds, seconds};
+use crate::scenario::contender::Contender;
+use crate::scenario::{
+    CPU_SHARE_MAX, DRAIN, LIMITED, P99_MICROS_MAX, cpu_per_request, is_limit, mebibytes, quotient,
+    rounds, seconds,
+};
+use crate::server::credentials::Credentials;
 
-/// The p99 up to which a server copes with a load, in microseconds.
-const P99_MICROS_MAX: f64 = 100_000.0;
 /// How long Starcite may take for the last tokens. A token that takes longer counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(60);
-/// The share of a CPU at which the generator or a client library is the limit.
-const CPU_SHARE_MAX: f64 = 0.9;
-const SERVER_CPU: &str = "server cpu/token";
-const LIMITED: &str = "generator was the limit";
+pub(crate) const SERVER_CPU: &str = "server cpu/token";
+pub(crate) const LONGEST_GAP: &str = "longest gap";
 const CLIENT_LIMITED: &str = "client was the limit";
 
 /// Runs the scenario.
@@ -60,7 +63,15 @@ pub(crate) fn run(options: &Answers, common: &Common) -> Result<Report, String> 
                 let (tally, figures) = contender
                     .start(options, common, timetable.answers())
                     .and_then(|nodes| {
-                        let results = measure(options, contender, &nodes, timetable)?;
+                        let setup = Setup {
+                            addresses: nodes.addresses.iter().map(|it| (*it).into()).collect(),
+                            processes: nodes.processes.iter().collect(),
+                            protocol: &nodes.protocol,
+                            credentials: contender.credentials.as_ref(),
+                            writer: contender.start_writer(options, &nodes, timetable)?,
+                            node_to_kill: options.kill_leader.then_some(nodes.leader),
+                        };
+                        let results = measure(setup, timetable)?;
                         contender.stop(nodes).map(|()| results)
                     })
                     .map_err(|error| format!("{case}: {error}"))?;
@@ -80,8 +91,13 @@ pub(crate) fn run(options: &Answers, common: &Common) -> Result<Report, String> 
     }
     if let Some(path) = &options.plot {
         let background = &backgrounds(None)[0].name;
-        let series = contenders.iter().map(|it| series(background, &loads, it, &report));
-        if let Err(error) = fs::write(path, plot::svg(&series.collect::<Vec<_>>())) {
+        let series = contenders.iter().enumerate().map(|(color, it)| Series {
+            name: it.name.clone(),
+            color,
+            points: points(background, &loads, it, &report),
+        });
+        let svg = plot::against_load(plot::ANSWERS, &series.collect::<Vec<_>>(), plot::WIDE);
+        if let Err(error) = fs::write(path, svg) {
             report.doubt(format!("the plot is missing: {}: {error}", path.display()));
         }
     }
@@ -92,20 +108,33 @@ fn case(background: &str, load: NonZeroU32, contender: &Contender) -> String {
     format!("{background}, {load} answers, {}", contender.name)
 }
 
+/// The nodes and the clients of one round.
+pub(crate) struct Setup<'a> {
+    pub(crate) addresses: Vec<Address>,
+    /// Empty for nodes that this program has not started.
+    pub(crate) processes: Vec<&'a Process>,
+    pub(crate) protocol: &'a Protocol,
+    /// With these, the clients use HTTP/2.
+    pub(crate) credentials: Option<&'a Credentials>,
+    pub(crate) writer: Option<LibraryWriter>,
+    /// An index of `processes`.
+    pub(crate) node_to_kill: Option<usize>,
+}
+
 /// Applies one load to one server.
-fn measure(
-    options: &Answers,
-    contender: &Contender,
-    nodes: &Deployment,
+///
+/// # Errors
+/// If the answers cannot begin, or a process ends by itself.
+pub(crate) fn measure(
+    setup: Setup<'_>,
     timetable: Timetable,
 ) -> Result<(Tally, Vec<Figure>), String> {
-    let server_cpu = || nodes.processes.iter().map(Process::cpu).sum::<Result<Duration, _>>();
-    let mut writer = contender.start_writer(options, nodes, timetable)?;
-    let (protocol, addresses) = (&nodes.protocol, &nodes.addresses);
-    let mut generator: Box<dyn Load> = if let Some(credentials) = &contender.credentials {
-        Box::new(Http2Generator::open(protocol, addresses[0], credentials, timetable)?)
+    let Setup { addresses, processes, protocol, credentials, mut writer, node_to_kill } = setup;
+    let server_cpu = || processes.iter().map(|it| it.cpu()).sum::<Result<Duration, _>>();
+    let mut generator: Box<dyn Load> = if let Some(credentials) = credentials {
+        Box::new(Http2Generator::open(protocol, addresses[0].socket, credentials, timetable)?)
     } else {
-        let generator = Generator::open(protocol, addresses, timetable)?;
+        let generator = Generator::open(protocol, &addresses, timetable)?;
         writer.iter_mut().try_for_each(|writer| writer.begin(generator.start))?;
         Box::new(generator)
     };
@@ -114,11 +143,11 @@ fn measure(
     let (began, arrived_before) = (Instant::now(), generator.tally().arrived);
     let (server_before, own_before) = (server_cpu()?, cpu_of_thread());
     let client_before = client_cpu()?;
-    let mut survivors: Vec<&Process> = nodes.processes.iter().collect();
+    let mut survivors = processes.clone();
     let mut memory = 0;
-    if options.kill_leader {
+    if let Some(node) = node_to_kill {
         generator.run_until(timetable.warmup + (timetable.end - timetable.warmup) / 3)?;
-        let leader = survivors.remove(nodes.leader);
+        let leader = survivors.remove(node);
         memory += leader.memory_peak()?;
         leader.crash();
     }
@@ -128,7 +157,8 @@ fn measure(
         quotient((client_cpu()? - client_before).as_nanos(), began.elapsed().as_nanos());
     // This fails if the writer has ended, whose tokens are not worth waiting for.
     writer.iter().try_for_each(|it| it.process.memory().map(drop))?;
-    let is_patient = contender.is_starcite() && generator.tally().fault.is_none();
+    let is_starcite = !matches!(protocol.kind, Kind::Redis | Kind::Nats);
+    let is_patient = is_starcite && generator.tally().fault.is_none();
     generator.run_until(timetable.end + if is_patient { LOST_AFTER } else { DRAIN })?;
     let (server, own) = (server_cpu()? - server_before, cpu_of_thread() - own_before);
     let client = client_cpu()? - client_before;
@@ -136,16 +166,15 @@ fn measure(
     let tally = generator.finish();
     let arrived = tally.arrived - arrived_before;
     let (lag, delay) = (tally.lags.percentile("p99"), tally.delays.percentile("p99"));
-    let is_late = |lag: f64| delay.is_some_and(|delay| delay <= 2.0 * lag);
     let mut figures = vec![Figure::count("tokens", tally.delays.count())];
     figures.extend(tally.delays.figures(""));
     figures.extend([
-        Figure::new("longest gap", Unit::Micros, quotient(tally.gap_max.as_nanos(), 1_000)),
+        Figure::new(LONGEST_GAP, Unit::Micros, quotient(tally.gap_max.as_nanos(), 1_000)),
         cpu_per_request(SERVER_CPU, server, arrived),
     ]);
     if let Some(writer) = &writer {
         let lag = writer.lag();
-        let is_limit = lag.is_some_and(is_late) || CPU_SHARE_MAX <= client_share;
+        let is_limit = is_limit(client_share, lag, delay);
         figures.extend([
             cpu_per_request("client cpu/token", client, arrived),
             Figure::new("client share of a cpu", Unit::Ratio, client_share),
@@ -161,10 +190,13 @@ fn measure(
     ]);
     figures.extend(lag.map(|lag| Figure::new("generator lag p99", Unit::Micros, lag)));
     figures.extend([
-        Figure::count(LIMITED, u64::from(lag.is_some_and(is_late) || CPU_SHARE_MAX <= share)),
+        Figure::count(LIMITED, u64::from(is_limit(share, lag, delay))),
         Figure::count("reconnections", tally.reconnections),
         Figure::count("undelivered", tally.undelivered),
     ]);
+    if processes.is_empty() {
+        figures.retain(|figure| !figure.name.starts_with("server "));
+    }
     Ok((tally, figures))
 }
 
@@ -223,15 +255,21 @@ fn summarize(background: &str, loads: &[NonZeroU32], contender: &Contender, repo
     }
 }
 
-fn series(
+fn points(
     background: &str,
     loads: &[NonZeroU32],
     contender: &Contender,
     report: &Report,
-) -> Series {
+) -> Vec<Point> {
     let point = |load: &NonZeroU32| {
-        let millis = |name| Some(report.median(&case(background, *load, contender), name)? / 1e3);
-        Some(Point { answers: load.get(), p50_millis: millis("p50")?, p99_millis: millis("p99")? })
+        let median = |name| report.median(&case(background, *load, contender), name);
+        let is_limited = median(LIMITED) == Some(1.0);
+        Some(Point {
+            load: load.get(),
+            p50_micros: median("p50")?,
+            p99_micros: median("p99")?,
+            is_limited,
+        })
     };
-    Series { name: contender.name.clone(), points: loads.iter().filter_map(point).collect() }
+    loads.iter().filter_map(point).collect()
 }

@@ -9,6 +9,7 @@ use crate::address::Address;
 use crate::filler::Stream;
 use crate::hog::{Background, Hogs};
 use crate::load;
+use crate::load_result::LoadResult;
 use crate::options::{Api, Append, Common, Peer};
 use crate::pace::{Pace, Plan};
 use crate::peer::PeerServer;
@@ -26,7 +27,7 @@ use crate::workload::{Appends, Lists, create_for_users, create_sessions};
 const PROBE: Duration = Duration::from_millis(500);
 /// Users of the sessions that are there beside the measured ones.
 const USERS: usize = 1000;
-const SERVER_CPU: &str = "server cpu/append";
+pub(crate) const SERVER_CPU: &str = "server cpu/append";
 
 /// Runs the scenario.
 ///
@@ -182,6 +183,70 @@ impl AppendShape {
         })
     }
 
+    /// Single appends in an open loop, with a session for each client.
+    ///
+    /// # Errors
+    /// If the payload is too small.
+    pub(crate) fn open(
+        rate: NonZeroU32,
+        clients: usize,
+        threads: usize,
+        bytes: usize,
+        warmup: Duration,
+        measured: Duration,
+    ) -> Result<AppendShape, String> {
+        let (plan_pace, payload) = (Pace::Open(rate), payload(bytes)?);
+        Ok(AppendShape {
+            clients,
+            sessions: clients,
+            threads,
+            plan_pace,
+            warmup,
+            measured,
+            payload,
+            batch: 1,
+        })
+    }
+
+    /// Applies the load to existing sessions. See [`load::run`] for `edge`.
+    ///
+    /// # Errors
+    /// If the load cannot be completed.
+    pub(crate) fn apply(
+        &self,
+        target: &Target,
+        edge: &mut dyn FnMut(),
+    ) -> Result<LoadResult, String> {
+        let ran = load::run(&self.plan(target.address), self.workloads(target), edge);
+        ran.map(|(outcome, _)| outcome).map_err(|failure| failure.to_string())
+    }
+
+    /// Like [`AppendShape::apply`], to new streams of another program.
+    ///
+    /// # Errors
+    /// If the load cannot be completed.
+    pub(crate) fn apply_to_peer(
+        &self,
+        peer: &PeerServer,
+        edge: &mut dyn FnMut(),
+    ) -> Result<LoadResult, String> {
+        let target = Target { api: Api::Streams, ..target(peer.address.into(), None, 0) };
+        match peer.peer {
+            Peer::Redis | Peer::Valkey => {
+                let entries = |own: Range<usize>| {
+                    (own.len(), Entries::new(&target.prefix, own, &self.payload, self.batch))
+                };
+                let workloads = self.shares().map(entries).collect();
+                let ran = load::run(&self.plan(target.address), workloads, edge);
+                ran.map(|(outcome, _)| outcome).map_err(|failure| failure.to_string())
+            }
+            Peer::DurableStreams => {
+                create_sessions(&target, self.sessions)?;
+                self.apply(&target, edge)
+            }
+        }
+    }
+
     pub(crate) fn describe(&self, options: &Append, report: &mut Report) {
         report.set("clients", self.clients);
         report.set("sessions", self.sessions);
@@ -270,26 +335,9 @@ fn peer_round(
     peer: &PeerServer,
     background: &Background,
 ) -> Result<Round, String> {
-    let plan = shape.plan(peer.address.into());
-    let target = target(plan.address, None, 0);
     let _hogs = Hogs::start(background.hogs);
     let mut cpu = Vec::new();
-    let mut sample = || cpu.push(peer.process.cpu());
-    let ran = match peer.peer {
-        Peer::Redis | Peer::Valkey => {
-            let entries = |own: Range<usize>| {
-                (own.len(), Entries::new(&target.prefix, own, &shape.payload, shape.batch))
-            };
-            let workloads = shape.shares().map(entries).collect();
-            load::run(&plan, workloads, &mut sample).map(|(outcome, _)| outcome)
-        }
-        Peer::DurableStreams => {
-            let target = Target { api: Api::Streams, ..target };
-            create_sessions(&target, shape.sessions)?;
-            load::run(&plan, shape.workloads(&target), &mut sample).map(|(outcome, _)| outcome)
-        }
-    };
-    let outcome = ran.map_err(|failure| failure.to_string())?;
+    let outcome = shape.apply_to_peer(peer, &mut || cpu.push(peer.process.cpu()))?;
     let cpu = cpu.into_iter().collect::<Result<Vec<_>, _>>()?;
     let mut figures: Vec<Figure> = shape.speed(outcome.done).collect();
     figures.extend(outcome.latencies.figures(""));

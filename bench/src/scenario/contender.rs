@@ -1,7 +1,8 @@
 //! The servers that the `answers` scenario compares, each started anew for one measurement.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use model::metric::Metric;
@@ -123,26 +124,18 @@ impl Contender {
                 (vec![(address.socket, server.process)], create(target, count, *way, answers)?, 0)
             }
             Program::Starcite(path, way) => {
-                let servers = Server::start_nodes(path, scratch.path(), count)?;
-                let timeout = if common.smoke { Duration::ZERO } else { BALANCE_TIMEOUT };
-                let leader = await_balance(&servers, timeout)?;
+                let servers = Server::start_nodes(|| Command::new(path), scratch.path(), count)?;
+                let leader = await_balance(&servers, common)?;
                 let target = target(servers[0].address().into(), None, 0);
                 let protocol = create(target, count, *way, answers)?;
                 let nodes = servers.into_iter().map(|server| (server.address(), server.process));
                 (nodes.collect(), protocol, leader)
             }
-            Program::Other(broker @ (Broker::Redis | Broker::Valkey)) => {
-                let program = if *broker == Broker::Redis { redis::REDIS } else { redis::VALKEY };
-                let address = services::free_address();
-                let names = (0..answers).map(|answer| format!("answer-{answer}")).collect();
-                let node = (address, redis::start(program, address, scratch.path())?);
-                (vec![node], Protocol { kind: Kind::Redis, names }, 0)
-            }
-            Program::Other(Broker::Nats) => {
-                let nodes = nats::start(scratch.path(), count)?;
-                let addresses: Vec<_> = nodes.iter().map(|(address, _)| *address).collect();
-                let names = nats::create(&addresses, options.nats_streams.get(), answers)?;
-                (nodes, Protocol { kind: Kind::Nats, names }, 0)
+            Program::Other(broker) => {
+                let streams = options.nats_streams.get();
+                let (nodes, protocol) =
+                    start_broker(*broker, scratch.path(), count, streams, answers)?;
+                (nodes, protocol, 0)
             }
         };
         let (addresses, processes) = nodes.into_iter().unzip();
@@ -159,6 +152,34 @@ impl Contender {
     }
 }
 
+/// Starts another program, ready for a number of answers. Only NATS has several nodes.
+///
+/// # Errors
+/// If it is not installed, or does not start.
+pub(crate) fn start_broker(
+    broker: Broker,
+    dir: &Path,
+    nodes: usize,
+    nats_streams: usize,
+    answers: usize,
+) -> Result<(Vec<(SocketAddr, Process)>, Protocol), String> {
+    match broker {
+        Broker::Redis | Broker::Valkey => {
+            let program = if broker == Broker::Redis { redis::REDIS } else { redis::VALKEY };
+            let address = services::free_address();
+            let names = (0..answers).map(|answer| format!("answer-{answer}")).collect();
+            let node = (address, redis::start(program, address, dir)?);
+            Ok((vec![node], Protocol { kind: Kind::Redis, names, bearer: None }))
+        }
+        Broker::Nats => {
+            let nodes = nats::start(dir, nodes)?;
+            let addresses: Vec<_> = nodes.iter().map(|(address, _)| *address).collect();
+            let names = nats::create(&addresses, nats_streams, answers)?;
+            Ok((nodes, Protocol { kind: Kind::Nats, names, bearer: None }))
+        }
+    }
+}
+
 fn library(way: Way) -> Option<Library> {
     match way {
         Way::Typescript => Some(Library::Typescript),
@@ -168,7 +189,8 @@ fn library(way: Way) -> Option<Library> {
 }
 
 /// Waits until each node leads its share of the groups. Returns the node that leads the most.
-fn await_balance(servers: &[Server], timeout: Duration) -> Result<usize, String> {
+pub(crate) fn await_balance(servers: &[Server], common: &Common) -> Result<usize, String> {
+    let timeout = if common.smoke { Duration::ZERO } else { BALANCE_TIMEOUT };
     let (began, mut leader) = (Instant::now(), 0);
     if 1 < servers.len() {
         until("the leaders are balanced", || {
@@ -198,5 +220,5 @@ fn create(target: Target, nodes: usize, way: Way, answers: usize) -> Result<Prot
         Way::DurableStreams => Kind::DurableStreams,
         Way::Typescript | Way::Python => Kind::Library,
     };
-    Ok(Protocol { kind, names: (0..answers).map(|answer| target.session(answer)).collect() })
+    Ok(Protocol::of_sessions(kind, &target, answers))
 }

@@ -2,6 +2,8 @@
 //! share what the cores of a server share for an append, the allocator and the metrics. If either
 //! made them wait for each other, a thread would take fewer appends beside others than alone.
 
+mod null_disk;
+
 use std::sync::{Barrier, LazyLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,9 +20,9 @@ use shard::recovery;
 use shard::shard::{Options, Shard};
 
 use crate::hog::Hogs;
-use crate::null_disk::NullDisk;
 use crate::options::{Common, Cores};
 use crate::report::{Figure, Report, Unit};
+use crate::scenario::cores::null_disk::NullDisk;
 use crate::scenario::disk::per_second;
 use crate::scenario::{quotient, rounds, seconds};
 

@@ -110,7 +110,7 @@ impl Credentials {
         self.sign(TENANT, json!({"sub": user, "scope": "session:read", "session_id": session}))
     }
 
-    fn sign(&self, tenant: &str, mut claims: Value) -> String {
+    pub(crate) fn sign(&self, tenant: &str, mut claims: Value) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         claims["iss"] = ISSUER.into();
         claims["aud"] = AUDIENCE.into();

@@ -21,7 +21,7 @@ fn timetable(answers: u32) -> Timetable {
 }
 
 fn protocol(kind: Kind) -> Protocol {
-    Protocol { kind, names: vec!["a".to_owned()] }
+    Protocol { kind, names: vec!["a".to_owned()], bearer: None }
 }
 
 fn pipe() -> Kind {

@@ -1,4 +1,4 @@
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 
 use crate::options::{Options, Scenario};
 
@@ -7,8 +7,8 @@ fn the_words_are_consistent() {
     Options::command().debug_assert();
 }
 
-fn parse(line: &str) -> Result<Options, String> {
-    Options::try_parse_from(line.split(' ')).map_err(|error| error.to_string())
+pub(super) fn parse(line: &str) -> Result<Options, String> {
+    Options::read(&line.split(' ').map(Into::into).collect::<Vec<_>>())
 }
 
 #[test]
@@ -35,21 +35,27 @@ fn good_lines_are_understood() {
 }
 
 #[test]
-fn bad_lines_are_refused() {
+fn a_bad_option_gets_one_line_with_its_permitted_values() {
     let cases = [
-        "bench answers --answers 100,0",
-        "bench answers --kill-leader --nodes 3 --beside nats",
-        "bench answers --nodes 0",
-        "bench append",
-        "bench append --rate 500 --closed",
-        "bench append --rate 0",
-        "bench append --closed --clients 0",
-        "bench append --closed --token x",
-        "bench disk --runs 0",
-        "bench log --writers 0",
-        "bench nothing",
+        ("answers --answers 100,0", "'--answers <ANSWERS>': it must be an integer of 1 or more"),
+        ("answers --kill-leader --nodes 3 --beside nats", "cannot be used with '--beside"),
+        ("answers --nodes 0", "'--nodes <NODES>': it must be an integer from 1 to 5"),
+        ("answers --beside kafka", "redis, valkey, nats"),
+        ("append", "--rate"),
+        ("append --rate 500 --closed", "--closed"),
+        ("append --rate 0", "--rate"),
+        ("append --closed --clients 0", "--clients"),
+        ("append --closed --token x", "--url"),
+        ("disk --runs 0", "'--runs <RUNS>': it must be an integer of 1 or more"),
+        ("disk --seconds -1", "'--seconds <SECONDS>': it must be a number of seconds from 0 to"),
+        ("disk --second 1", "`disk` takes --seconds"),
+        ("log --writers 0", "--writers"),
+        ("report --url 127.0.0.1:1", "--max-rate"),
+        ("report --seconds nan", "from 0.1 to"),
+        ("nothing", "takes report, answers"),
     ];
-    for line in cases {
-        assert!(parse(line).is_err(), "{line}");
+    for (words, part) in cases {
+        let line = parse(&format!("bench {words}")).unwrap_err();
+        assert!(line.contains(part) && !line.contains('\n'), "{words}: {line}");
     }
 }

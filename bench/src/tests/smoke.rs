@@ -12,17 +12,17 @@ use crate::scenario::{
 use crate::tests::fake_server::{FakeServer, Fault};
 
 /// The folder of the test's binary: on a device, and deleted with the build.
-fn folder() -> PathBuf {
+pub(super) fn folder() -> PathBuf {
     std::env::current_exe().unwrap().parent().unwrap().to_owned()
 }
 
-fn common(server: Option<PathBuf>) -> Common {
+pub(super) fn common(server: Option<PathBuf>) -> Common {
     let runs = NonZeroU32::MIN;
     Common { smoke: true, runs, hog: None, json: false, dir: folder(), server }
 }
 
 /// The server's binary, if it has been built.
-fn server() -> Option<PathBuf> {
+pub(super) fn server() -> Option<PathBuf> {
     let path = folder().parent().map(|folder| folder.join("starcite"));
     path.filter(|path| path.is_file())
 }

@@ -1,0 +1,246 @@
+//! The report for people: one HTML page that loads nothing, and its sentences for the terminal.
+
+use humantime::format_rfc3339_seconds;
+
+use crate::report::Spread;
+use crate::report::plot::{self, Point, Series, escaped, grouped};
+use crate::scenario::answers::LONGEST_GAP;
+use crate::survey::plan::{Part, Work};
+use crate::survey::results::{ACHIEVED, Case, Results, Round, Sample, Section};
+use crate::survey::subject::Subject;
+
+/// The headings of a table's columns, each with the HTML of its cell.
+type Row = Vec<(&'static str, Option<String>)>;
+
+pub(crate) fn html(results: &Results) -> String {
+    let mut body = String::new();
+    if !results.failures.is_empty() {
+        body += "<h2><mark>These figures are not valid</mark></h2>";
+        body += &list(&results.failures);
+    }
+    body += "<dl class=summary>";
+    for section in &results.sections {
+        let (Part { id, title, .. }, text) = (&section.part, finding(section));
+        body += &format!("<dt><a href=\"#{id}\">{title}</a><dd>{text}\n");
+    }
+    body += "</dl>";
+    body += &list(&results.notes);
+    body.extend(results.sections.iter().filter(|it| it.rounds().next().is_some()).map(section));
+    for (heading, facts) in &results.facts {
+        let facts = facts.iter().map(|(name, value)| format!("<dt>{name}<dd>{}\n", escaped(value)));
+        body += &format!("<h2>{heading}</h2><dl>{}</dl>", facts.collect::<String>());
+    }
+    format!(
+        include_str!("page.html"),
+        style = include_str!("page.css"),
+        time = format_rfc3339_seconds(results.started),
+        runs = results.runs,
+        body = body
+    )
+}
+
+/// A line for each section.
+pub(super) fn summary(results: &Results) -> Vec<String> {
+    results.sections.iter().map(|it| format!("{}: {}", it.part.title, finding(it))).collect()
+}
+
+pub(super) fn progress(sample: &Sample) -> String {
+    let latency = |name| Some(format!("{name} {} ms", millis(sample.value(name)?)));
+    let latencies = ["p50", "p99"].into_iter().filter_map(latency);
+    latencies.chain(sample.remarks().into_iter().map(str::to_owned)).collect::<Vec<_>>().join(", ")
+}
+
+/// The plot of latency against load, for a section that raises the load.
+pub(super) fn load_plot(section: &Section, width: f64) -> Option<String> {
+    let point = |case: &Case<'_>| {
+        let (p50_micros, p99_micros) = (case.spread("p50")?.median, case.spread("p99")?.median);
+        Some(Point { load: case.load.get(), p50_micros, p99_micros, is_limited: case.is_limited() })
+    };
+    let cases = section.cases();
+    let points =
+        |subject| cases.iter().filter(|it| it.subject == subject).filter_map(point).collect();
+    let all: Vec<_> = section.subjects().into_iter().map(|it| series(it, points(it))).collect();
+    Some(plot::against_load(section.part.labels()?, &all, width))
+}
+
+fn finding(section: &Section) -> String {
+    let cases = section.cases();
+    let text = cases.first().and_then(|first| match section.part.work {
+        Work::Appends | Work::Answers => capacity(section, &cases),
+        Work::Device => {
+            let at = |name| Some(format!("{} ms at {name}", millis(first.spread(name)?.median)));
+            let tail = at("p99").or_else(|| at("max"))?;
+            Some(format!("{}, and {tail}.", at("p50")?))
+        }
+        Work::Failover => {
+            let (gap, load) = (first.spread(LONGEST_GAP)?, section.part.load_name(first.load));
+            let tokens = match first.samples.iter().all(|sample| sample.is_complete()) {
+                true => "Every token arrived once and in order",
+                false => "Not every token arrived once and in order",
+            };
+            Some(format!("{load} paused for at most {} ms. {tokens}.", millis(gap.max)))
+        }
+    });
+    text.unwrap_or_else(|| "not measured.".to_owned())
+}
+
+fn capacity(section: &Section, cases: &[Case<'_>]) -> Option<String> {
+    let highest = |subject| {
+        let Spread { min, median, max } = section.capacity(subject)?;
+        let is_next = |it: &&Case<'_>| it.subject == subject && median < it.load.get().into();
+        let remarks = [
+            (min < max).then(|| format!("{} to {} across runs", grouped(min), grouped(max))),
+            match cases.iter().find(is_next) {
+                None => Some("the highest load measured".to_owned()),
+                Some(next) => next.is_limited().then(|| "then the generator was the limit".into()),
+            },
+        ];
+        let remarks = remarks.into_iter().flatten().collect::<Vec<_>>().join("; ");
+        let remarks = if remarks.is_empty() { remarks } else { format!(" ({remarks})") };
+        let lowest = grouped(section.part.loads[0].get().into());
+        Some((if 0.0 < median { grouped(median) } else { format!("fewer than {lowest}") }, remarks))
+    };
+    let ((load, remarks), unit) = (highest(Subject::Starcite)?, section.part.load_unit());
+    let mut text = format!("{load} {unit} with a p99 within 100 ms{remarks}.");
+    for peer in section.subjects().into_iter().filter(|it| *it != Subject::Starcite) {
+        let (load, remarks) = highest(peer)?;
+        text += &format!(" {}: {load}{remarks}.", peer.name());
+    }
+    Some(text)
+}
+
+fn section(section: &Section) -> String {
+    let (part, cases) = (&section.part, section.cases());
+    let mut html = format!("<h2 id={}>{}</h2><p>{}</p>", part.id, part.title, introduction(part));
+    for (class, width) in [("wide", plot::WIDE), ("narrow", plot::NARROW)] {
+        html.extend(load_plot(section, width).map(|svg| format!("<div class={class}>{svg}</div>")));
+    }
+    html += &table(cases.iter().map(|case| case_row(section, case)).collect());
+    let compared = cases.iter().filter(|case| !case.pairs.is_empty());
+    let ratios: Vec<Row> = compared.map(|case| ratio_row(section, case)).collect();
+    if !ratios.is_empty() {
+        html += "<h3>Starcite divided by each peer</h3><p>Above 1, the peer is ahead.</p>";
+        html += &table(ratios);
+    }
+    html += "<h3>Percentiles</h3><div class=plots>";
+    for cases in cases.chunk_by(|a, b| a.load == b.load) {
+        let all: Vec<_> = cases.iter().map(|it| series(it.subject, it.pooled().curve())).collect();
+        html += &plot::percentiles(&part.load_name(cases[0].load), &all);
+    }
+    let rounds = table(section.rounds().map(|round| round_row(part, round)).collect());
+    html + &format!("</div><details><summary>Every round, in order</summary>{rounds}</details>")
+}
+
+fn introduction(part: &Part) -> String {
+    let work = match part.work {
+        Work::Device => {
+            "One block is written with direct IO and synced, one at a time. Every append waits \
+             for such a write."
+        }
+        Work::Appends => {
+            "Clients send appends to one node at fixed times, in an open loop. The latency counts \
+             from the time at which an append is due until its acknowledgement."
+        }
+        Work::Answers => {
+            "Each answer is written token by token at fixed times. The delay counts from the time \
+             at which a token is due until the answer's reader has it."
+        }
+        Work::Failover => {
+            "During live answers, the node that leads the most groups is killed. Its writers and \
+             readers resume at the other nodes."
+        }
+    };
+    let shared = " The three nodes share this machine's CPUs and its device.";
+    format!("{work}{}", if 1 < part.nodes { shared } else { "" })
+}
+
+fn case_row(section: &Section, case: &Case<'_>) -> Row {
+    let (pooled, [p50, p99, cpu]) = (case.pooled(), section.compared());
+    let gap = case.spread(LONGEST_GAP).filter(|_| section.part.work == Work::Failover);
+    let overloaded = case.samples.iter().filter(|sample| sample.is_overloaded()).count();
+    vec![
+        (section.part.load_unit(), Some(grouped(case.load.get().into()))),
+        ("", Some(case.subject.name().to_owned())),
+        ("achieved", case.spread(ACHIEVED).map(|it| grouped(it.median))),
+        ("p50 ms", cell(case.spread(p50), millis)),
+        ("p99 ms", cell(case.spread(p99), millis)),
+        ("p99.9 ms", pooled.percentile("p99.9").map(millis)),
+        ("p99.99 ms", pooled.percentile("p99.99").map(millis)),
+        ("longest pause, ms", cell(gap, millis)),
+        ("server CPU per event, &micro;s", case.spread(cpu).map(|it| number(it.median))),
+        ("rounds", Some(case.samples.len().to_string())),
+        ("overloaded", marked(overloaded)),
+        ("generator was the limit", marked(case.limited())),
+    ]
+}
+
+fn ratio_row(section: &Section, case: &Case<'_>) -> Row {
+    let [p50, p99, cpu] = section.compared().map(|figure| cell(case.ratio(figure), number));
+    let limited = case.pairs.iter().filter(|pair| pair.iter().any(|it| it.is_limited()));
+    vec![
+        (section.part.load_unit(), Some(grouped(case.load.get().into()))),
+        ("peer", Some(case.subject.name().to_owned())),
+        ("p50", p50),
+        ("p99", p99),
+        ("server CPU per event", cpu),
+        ("pairs of rounds", Some(case.pairs.len().to_string())),
+        ("generator was the limit", marked(limited.count())),
+    ]
+}
+
+fn round_row(part: &Part, Round { run, subject, load, sample, .. }: &Round) -> Row {
+    let remarks = escaped(&sample.remarks().join(", "));
+    vec![
+        (part.load_unit(), Some(grouped(load.get().into()))),
+        ("", Some(subject.name().to_owned())),
+        ("run", Some(run.to_string())),
+        ("samples", Some(grouped(sample.latencies.count() as f64))),
+        ("p50 ms", sample.value("p50").map(millis)),
+        ("p99 ms", sample.value("p99").map(millis)),
+        ("max ms", sample.value("max").map(millis)),
+        ("remarks", (!remarks.is_empty()).then(|| format!("<mark>{remarks}</mark>"))),
+    ]
+}
+
+/// A table of at least one row, without the columns that are empty.
+fn table(rows: Vec<Row>) -> String {
+    let columns = (0..rows[0].len()).filter(|at| rows.iter().any(|row| row[*at].1.is_some()));
+    let mut html = "<div class=table tabindex=0><table><tr>".to_owned();
+    html.extend(columns.clone().map(|at| format!("<th>{}", rows[0][at].0)));
+    for row in &rows {
+        html += "\n<tr>";
+        html.extend(columns.clone().flat_map(|at| ["<td>", row[at].1.as_deref().unwrap_or("")]));
+    }
+    html + "</table></div>\n"
+}
+
+fn list(lines: &[String]) -> String {
+    let items: String = lines.iter().map(|line| format!("<li>{}\n", escaped(line))).collect();
+    format!("<ul>{items}</ul>")
+}
+
+fn series<P>(subject: Subject, points: Vec<P>) -> Series<P> {
+    Series { name: subject.name().to_owned(), color: subject as usize, points }
+}
+
+fn cell(spread: Option<Spread>, show: fn(f64) -> String) -> Option<String> {
+    let [min, median, max] = spread.map(|it| [it.min, it.median, it.max])?.map(show);
+    Some(if min == max { median } else { format!("{median} <small>{min}&ndash;{max}</small>") })
+}
+
+fn marked(rounds: usize) -> Option<String> {
+    (0 < rounds).then(|| format!("<mark>in {rounds}</mark>"))
+}
+
+fn millis(micros: f64) -> String {
+    number(micros / 1e3)
+}
+
+fn number(value: f64) -> String {
+    match value {
+        ..0.1 => format!("{value:.3}"),
+        0.1..10.0 => format!("{value:.2}"),
+        10.0..100.0 => format!("{value:.1}"),
+        _ => grouped(value),
+    }
+}
