@@ -37,6 +37,8 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "usr/share/fish/vendor_completions.d/starcite.fish"),
 ];
 const BINARY: &str = "usr/bin/starcite";
+/// The harness finds the server in its own directory.
+const HARNESS: &str = "usr/bin/starcite-bench";
 const MANUAL: &str = "usr/share/man/man1";
 
 /// The source of the server's binary.
@@ -48,6 +50,7 @@ enum Source<'a> {
 
 /// Builds the server with profile-guided optimization and packs it. `--plain` omits that
 /// optimization, and `--binary` uses an existing binary. The word `tar` omits the Debian package.
+/// The harness is built too, unless it is in the directory of the existing binary.
 ///
 /// # Errors
 /// If a step fails.
@@ -77,8 +80,11 @@ pub(crate) fn run(root: &Path, words: &[&str]) -> Result<(), String> {
             }
         },
     };
+    let beside = binary.with_file_name("starcite-bench");
+    let is_given = matches!(source, Source::Given(_)) && beside.is_file();
+    let harness = if is_given { beside } else { build_harness(root)? };
     let tree = root.join(TREE);
-    stage(root, &binary, &tree)?;
+    stage(root, &binary, &harness, &tree)?;
     println!("{}", tar(&tree, &root.join("target/package"))?.display());
     if with_deb {
         deb(root)?;
@@ -91,17 +97,28 @@ fn plain(root: &Path) -> Result<PathBuf, String> {
     Ok(target(root).join("release/starcite"))
 }
 
+/// Builds `starcite-bench`, and returns its path.
+///
+/// # Errors
+/// If the build fails.
+pub(crate) fn build_harness(root: &Path) -> Result<PathBuf, String> {
+    cargo_with(root, &["build", "--release", "--package", "starcite-bench"], &[])?;
+    Ok(target(root).join("release/starcite-bench"))
+}
+
 /// Creates the tree of installed files in `tree`, which is emptied first.
 ///
 /// # Errors
 /// If a file cannot be created.
-pub(crate) fn stage(root: &Path, binary: &Path, tree: &Path) -> Result<(), String> {
+pub(crate) fn stage(root: &Path, binary: &Path, harness: &Path, tree: &Path) -> Result<(), String> {
     if tree.exists() {
         fs::remove_dir_all(tree).map_err(|error| format!("{}: {error}", tree.display()))?;
     }
     let installed = tree.join(BINARY);
     put(&installed, &read(binary)?, 0o755)?;
     call(Command::new("strip").arg("--strip-debug").arg(&installed))?;
+    put(&tree.join(HARNESS), &read(harness)?, 0o755)?;
+    call(Command::new("strip").arg(tree.join(HARNESS)))?;
     for (from, to, mode) in FILES {
         put(&tree.join(to), &read(&root.join(from))?, mode)?;
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::cargo::{cargo_with, target};
-use crate::package::call;
+use crate::package::{build_harness, call};
 
 /// The loads for the profile: appends from one client and from many, single ones and batches, to
 /// sessions and contexts, streams, tails, and live answers, also with TLS, HTTP/2 and JWTs.
@@ -63,10 +63,10 @@ impl Tools {
         }
         let flag = format!("-Cprofile-generate={}", counts.display());
         let counting = compile(root, &folder, &self.host, &flag)?;
-        cargo_with(root, &["build", "--release", "--package", "starcite-bench"], &[])?;
+        let harness = build_harness(root)?;
         for load in LOADS {
             println!("starcite-bench {}", load.join(" "));
-            let mut bench = Command::new(target(root).join("release/starcite-bench"));
+            let mut bench = Command::new(&harness);
             bench.args(load).args(["--runs", "1", "--server"]).arg(&counting);
             call(bench.arg("--dir").arg(&folder))?;
         }

@@ -14,6 +14,9 @@ use services::{TempDir, free_port};
 use crate::package::{MAINTAINER, changelog_text};
 use crate::{cargo, package, root};
 
+/// The gate does not build `starcite-bench`. Packaging only copies and strips it, as it does this.
+const HARNESS: &str = "/bin/sh";
+
 /// The debug build of the server, which the other tests use too, so that it is built once.
 fn binary(root: &Path) -> PathBuf {
     // The gate has built it, and other tests are running it.
@@ -64,7 +67,7 @@ fn what_is_packed_runs_as_the_unit_says() {
     let root = root().expect("the top of the tree");
     let folder = TempDir::new();
     let (tree, installed) = (folder.path().join("tree"), folder.path().join("installed"));
-    package::stage(&root, &binary(&root), &tree).expect("it is laid out");
+    package::stage(&root, &binary(&root), Path::new(HARNESS), &tree).expect("it is laid out");
     let tar = package::tar(&tree, folder.path()).expect("it is packed");
     fs::create_dir(&installed).expect("a folder to install in");
     let mut unpack = Command::new("tar");
@@ -76,6 +79,9 @@ fn what_is_packed_runs_as_the_unit_says() {
     let at_root = |path: &str| installed.join(path.trim_start_matches('/'));
     let (program, words) =
         setting(&text, "ExecStart").split_once(' ').expect("a program and a word");
+    let mut harness = Command::new(at_root(program).with_file_name("starcite-bench"));
+    let status = harness.args(["-c", "exit 7"]).status().expect("it is beside the server");
+    assert_eq!(status.code(), Some(7));
     let settings = at_root(setting(&text, "EnvironmentFile"));
     let mode = fs::metadata(&settings).expect("the settings are there").permissions().mode();
     assert_eq!(mode & 0o777, 0o600, "secrets are for their owner");
@@ -161,7 +167,7 @@ fn every_shell_has_completions_and_every_command_a_page() {
     let root = root().expect("the top of the tree");
     let folder = TempDir::new();
     let tree = folder.path().join("tree");
-    package::stage(&root, &binary(&root), &tree).expect("it is laid out");
+    package::stage(&root, &binary(&root), Path::new(HARNESS), &tree).expect("it is laid out");
     is_in_debian_package(&root, &tree);
     for file in ["usr/share/starcite/alerts.yaml", "usr/share/starcite/grafana.json"] {
         assert!(tree.join(file).exists(), "{file}");
