@@ -146,7 +146,7 @@ fn drive(change: impl FnOnce(&mut Drive), place: usize, is: Is, words: &str) {
         name: "nvme0n1".to_owned(),
         cache: "write through".to_owned(),
         own_cache: String::new(),
-        has_fua: true,
+        has_fua: false,
         scheduler: "[none] mq-deadline kyber".to_owned(),
         interrupts: ["0", "1", "2-3"].map(str::to_owned).into(),
         near: "0-3".to_owned(),
@@ -158,7 +158,11 @@ fn drive(change: impl FnOnce(&mut Drive), place: usize, is: Is, words: &str) {
 
 #[test]
 fn drives() {
-    drive(|_| {}, 0, Is::Good, "forced unit access");
+    drive(|_| {}, 0, Is::Good, "no volatile cache; no forced unit access");
+    let fua = |drive: &mut Drive| drive.has_fua = true;
+    drive(fua, 0, Is::Bad, "never flushes the cache of nvme0n1");
+    drive(|drive| (fua(drive), drive.cache = "write back".to_owned()).1, 0, Is::Good, "each sync");
+    drive(|drive| (fua(drive), drive.name = "sda".to_owned()).1, 0, Is::Good, "no volatile cache");
     drive(|drive| drive.cache = "write back".to_owned(), 0, Is::Good, "at each sync");
     let ignored = |drive: &mut Drive| drive.own_cache = "write back".to_owned();
     drive(ignored, 0, Is::Bad, "echo 'write back' > /sys/block/nvme0n1/queue/write_cache");

@@ -105,7 +105,9 @@ impl Drive {
         const WHAT: &str = "write cache";
         let Drive { name, cache, own_cache, .. } = self;
         let fua = if self.has_fua { "forced unit access" } else { "no forced unit access" };
-        if cache == "write through" && own_cache == "write back" {
+        // NVMe has no `cache_type`, but Linux enables FUA only for a drive with a volatile cache.
+        let is_volatile = own_cache == "write back" || (name.starts_with("nvme") && self.has_fua);
+        if cache == "write through" && is_volatile {
             let found = format!(
                 "the kernel never flushes the cache of {name}: a power failure loses events"
             );
