@@ -236,7 +236,7 @@ impl ServeConfig {
         for variable in variables() {
             reader.check(variable)?;
         }
-        let (auth, archive) = (reader.auth()?, reader.archive()?);
+        let (auth, archive) = (reader.auth()?, reader.archive(memory)?);
         let bind = reader.bind()?;
         let port = reader.bounded(&PORT, 1, u16::MAX)?.unwrap_or(PORT_DEFAULT);
         let groups = reader.bounded(&NUM_GROUPS, 1, GROUPS_MAX)?;

@@ -11,7 +11,6 @@ use super::s3_credentials::S3Credentials;
 use super::variables::*;
 use super::{Environment, Problem, Reader, parse};
 use crate::ids::ArchiveId;
-use crate::limits::EVENT_STORE_BYTES_DEFAULT;
 
 const FLUSH_INTERVAL_MS_DEFAULT: u64 = 5_000;
 /// An hour. A longer interval is a mistake in the unit.
@@ -166,7 +165,7 @@ impl ArchiveSettings {
     /// # Errors
     /// The first invalid setting.
     pub fn read(environment: &Environment) -> Result<ArchiveSettings, Problem> {
-        Reader(environment).archive()
+        Reader(environment).archive(None)
     }
 }
 
@@ -177,7 +176,7 @@ struct Choice {
 }
 
 impl Reader<'_> {
-    pub(super) fn archive(&self) -> Result<ArchiveSettings, Problem> {
+    pub(super) fn archive(&self, memory: Option<u64>) -> Result<ArchiveSettings, Problem> {
         let Choice { adapter, reason } = self.archive_choice()?;
         let subject = format!("the archive is {adapter}");
         let needed = Needed { reader: self, subject, reason: &reason };
@@ -203,7 +202,7 @@ impl Reader<'_> {
             linger_ms: self
                 .milliseconds(&ARCHIVE_LINGER_MS, 0, FLUSH_INTERVAL_MS_MAX)?
                 .unwrap_or(0),
-            read_cache: self.read_cache()?,
+            read_cache: self.read_cache(memory)?,
             disk_max_bytes: self.size(&DISK_MAX_SIZE)?,
             kept_events: self.bounded(&FASTPACA_TAIL_KEEP, 1, u64::MAX)?.unwrap_or(0),
         })
@@ -263,8 +262,8 @@ impl Reader<'_> {
         self.get(variable).map(|value| parse::size(variable, value)).transpose()
     }
 
-    fn read_cache(&self) -> Result<ReadCacheSettings, Problem> {
-        let events = self.size(&EVENT_STORE_MAX_SIZE)?.unwrap_or(EVENT_STORE_BYTES_DEFAULT);
+    fn read_cache(&self, memory: Option<u64>) -> Result<ReadCacheSettings, Problem> {
+        let events = self.event_store_bytes(memory)?;
         let reclaim = self.get(&ARCHIVE_READ_CACHE_RECLAIM_FRACTION);
         let reclaim = reclaim
             .map(|value| parse::fraction(&ARCHIVE_READ_CACHE_RECLAIM_FRACTION, value))

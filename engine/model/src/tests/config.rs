@@ -260,6 +260,16 @@ fn events_take_a_share_of_little_memory() {
 }
 
 #[test]
+fn the_default_budgets_leave_a_third_of_the_memory() {
+    for memory in [16 << 20, 1 << 30, 8 << 30, 1 << 40] {
+        let (config, _) = ServeConfig::read(&environment(&[]), Some(memory)).unwrap();
+        let (events, cache) = (config.event_store_bytes, config.archive.read_cache.bytes_max);
+        assert_eq!(cache, events / 4, "{memory}");
+        assert!(events + cache + config.session_store_bytes <= memory / 3 * 2, "{memory}");
+    }
+}
+
+#[test]
 fn a_budget_above_the_memory_is_shown_as_it_was_parsed() {
     let warnings = |size| {
         let set = environment(&[("STARCITE_EVENT_STORE_MAX_SIZE", size)]);

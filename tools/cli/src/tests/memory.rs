@@ -24,4 +24,8 @@ fn the_lowest_limit_of_all_groups_above_counts() {
     let limits = ["0::/a/b\n", "0::/a/c\n", "0::/\n", "5:cpu:/a\n4:memory,x:/docker\n0::/\n"]
         .map(|groups| group_limit(groups, root));
     assert_eq!(limits, [Some(1000), Some(500), None, Some(700)]);
+    group("a", "memory.high", "800\n");
+    group("a/b", "memory.high", "max\n");
+    let limits = ["0::/a/b\n", "0::/a/c\n"].map(|groups| group_limit(groups, root));
+    assert_eq!(limits, [Some(800), Some(500)]);
 }
