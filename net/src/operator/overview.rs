@@ -35,11 +35,15 @@ pub(crate) fn reason(readiness: Readiness) -> Option<&'static str> {
 /// Makes the node answer requests for its state.
 pub(crate) fn report(gateway: &Gateway, operator: Operator, history: History) {
     let (stopper, cores) = (gateway.stopper(), gateway.cores());
+    // A doubling keeps both halves of a group on its shard, so it cannot employ further cores.
+    let placement = gateway.placement();
+    let cores_for_groups = cores.min(placement.shards().min(placement.groups()) as usize);
     stopper.status().set_reporter(move |status, readiness| {
         let mut report = own_report(&operator, status, readiness);
         report["minutes"] = history.minutes();
         report["ten_seconds"] = history.steps();
         report["core_loads"] = operator.core_threads.loads(status, cores);
+        report["cores_for_groups"] = json!(cores_for_groups);
         report["uptime_ms"] = json!(status.uptime().as_millis());
         Bytes::from(report.to_string())
     });

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use model::error::Fatal;
+use model::limits::{GROUPS_MAX, GROUPS_PER_CORE};
 use serde_json::Value;
 
 use crate::base::failure::Failure;
@@ -86,6 +87,8 @@ pub(crate) fn text(overview: &Value) -> String {
     lines.extend(nodes.iter().filter_map(repacking));
     if overview["groups_doubling"] == true {
         lines.push("the groups are being doubled".to_owned());
+    } else if verdict == "healthy" && moving == 0 {
+        lines.extend(doubling_advice(nodes, groups));
     }
     if let Some(left) = overview["deletions_pending"].as_u64().filter(|left| 0 < *left) {
         lines.push(format!("deleted sessions that are not erased everywhere yet: {left}"));
@@ -114,6 +117,24 @@ fn described(nodes: &[Value], field: &str) -> Vec<String> {
         escaped(&format!("{field}{place}: {text}")).into_owned()
     };
     names.into_iter().map(line).collect()
+}
+
+/// Advises a doubling if cores lead no group because the cluster has too few.
+fn doubling_advice(nodes: &[Value], groups: usize) -> Option<String> {
+    let (mut cores, mut idle) = (0, 0);
+    for node in nodes.iter().filter(|node| node["data"] == true && node["state"] == "ready") {
+        let report = &node["report"];
+        let usable = usize::try_from(report["cores_for_groups"].as_u64()?).ok()?;
+        let loads = report["core_loads"].as_array()?.iter().take(usable);
+        cores += usable;
+        idle += loads.filter(|load| load["leads"] == 0).count();
+    }
+    // With enough groups, a core is idle for another reason, such as its node's restart.
+    let are_few = groups < cores * GROUPS_PER_CORE as usize;
+    (0 < idle && are_few && 2 * groups <= GROUPS_MAX as usize).then(|| {
+        let command = format!("starcite ops groups double --from {groups}");
+        format!("cores that lead no group: {idle} of {cores}; to use them, run `{command}`")
+    })
 }
 
 /// How far a node has rewritten the chunks of earlier releases; `None` if it has none left.

@@ -40,6 +40,37 @@ old chunks on c: 2 left, repacking waits until all nodes are upgraded";
 }
 
 #[test]
+fn a_doubling_is_advised_only_if_it_would_employ_idle_cores() {
+    let node = |leads: [u32; 2]| {
+        let loads = leads.map(|leads| json!({"leads": leads}));
+        let report = json!({"cores_for_groups": 2, "core_loads": loads});
+        json!({"state": "ready", "data": true, "report": report})
+    };
+    let overview = json!({
+        "verdict": "healthy", "nodes": [node([1, 0]), node([1, 2])], "leaders": vec!["a"; 4],
+        "groups_moving": 0, "groups_doubling": false,
+    });
+    let expected = "healthy: 2 nodes, 4 groups
+cores that lead no group: 1 of 4; to use them, run `starcite ops groups double --from 4`";
+    assert!(text(&overview).ends_with(expected), "{}", text(&overview));
+    for (field, value) in [
+        ("/nodes/0/report/core_loads/1/leads", json!(1)),
+        ("/nodes/0/report/cores_for_groups", json!(1)),
+        ("/nodes/1/report/cores_for_groups", json!(null)),
+        ("/nodes/0/data", json!(false)),
+        ("/nodes/0/state", json!("draining")),
+        ("/leaders", json!(vec!["a"; 32])),
+        ("/groups_moving", json!(1)),
+        ("/groups_doubling", json!(true)),
+        ("/verdict", json!("degraded")),
+    ] {
+        let mut changed = overview.clone();
+        *changed.pointer_mut(field).unwrap() = value;
+        assert!(!text(&changed).contains("lead no group"), "{field}");
+    }
+}
+
+#[test]
 fn sizes_and_times_are_short() {
     let sizes = [0, 1023, 1024, 10 << 20, u64::MAX].map(size);
     assert_eq!(sizes, ["0 B", "1023 B", "1.0 KiB", "10 MiB", "16777215 TiB"]);
