@@ -73,7 +73,7 @@ pub struct ListenerConfig {
     pub ops_listen: Option<SocketAddr>,
     /// TLS for clients at `listen`; `None` for plain text.
     pub tls: Option<ServerTls>,
-    /// The most connections open at once on this core, not counting the reserve for light callers
+    /// The most connections open at once on all cores, not counting the reserve for light callers
     /// and a few at `ops_listen`. Further ones are answered 503.
     pub connections_max: usize,
     /// Idle timeout: how long a connection may stay open without a request.

@@ -38,7 +38,7 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Pause of an accept loop after `accept` failed.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
-/// The most connections that get a 503 at the same time because the core is full; others are closed
+/// The most connections that get a 503 at the same time because the node is full; others are closed
 /// without a response.
 const REFUSING_MAX: usize = 64;
 
@@ -72,8 +72,9 @@ pub async fn serve(
 async fn sweep(server: Rc<Server>) {
     while !server.draining() || 0 < server.links.count() {
         runtime::rt::sleep(SWEEP).await;
-        let (now, bound) = (Instant::now(), server.connections);
-        if 0 < bound.reserve && bound.common < server.clients() as u64 {
+        server.gateway.trim_client_estimate();
+        let now = Instant::now();
+        if server.level_in_reserve(0).is_some() {
             server.links.dismiss_anonymous(now);
         }
         server.links.sweep(now);
@@ -130,7 +131,7 @@ async fn close(handler: &Rc<impl Handler>, listener: TcpListener) {
     accept_waiting(handler, &listener);
 }
 
-/// Serves a connection, or refuses it if the core has too many.
+/// Serves a connection, or refuses it if the node has too many.
 fn admit(handler: &Rc<impl Handler>, stream: TcpStream, listener: Listener) {
     let server = handler.server();
     if !server.is_full(listener) {
@@ -177,7 +178,7 @@ async fn drain(handler: &Rc<impl Handler>, listener: TcpListener, deadline: Dura
     }
 }
 
-/// Tells a client that the core has too many connections, in the format that the client accepts.
+/// Tells a client that the node has too many connections, in the format that the client accepts.
 async fn refuse(server: Rc<Server>, stream: TcpStream, listener: Listener) {
     let told = async {
         let link = server.links.loose();

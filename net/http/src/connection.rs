@@ -60,18 +60,11 @@ impl Connection {
         (self.listener == Listener::Public && self.server.draining()) || self.link.is_dismissed()
     }
 
-    /// The core's client connections. A stream of HTTP/2 and its carrier count as one here, so that
-    /// the last connection can still send a request.
+    /// The node's client connections, if it has so many that it matters whose this one is. A stream
+    /// of HTTP/2 and its carrier count as one, so the last connection can still send a request.
     #[inline]
-    pub fn level(&self) -> u64 {
-        (self.server.clients() as u64).saturating_sub(self.carrier.is_some().into())
-    }
-
-    /// Whether the core has so many connections that it matters whose this one is.
-    #[inline]
-    pub fn is_in_reserve(&self) -> bool {
-        let bound = self.server.connections;
-        0 < bound.reserve && bound.common < self.level()
+    pub fn level_in_reserve(&self) -> Option<u64> {
+        self.server.level_in_reserve(self.carrier.is_some().into())
     }
 
     /// Closes the connection after the response. One with HTTP/2 stays if it has an owner.
@@ -133,7 +126,7 @@ pub(crate) enum Ended {
     Unused,
 }
 
-/// A connection that counts towards its core's limit until it is dropped.
+/// A connection that counts towards its node's limit until it is dropped.
 pub(crate) struct CountedConnection {
     pub(crate) server: Rc<Server>,
     number: u64,

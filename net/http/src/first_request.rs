@@ -33,11 +33,7 @@ pub(crate) async fn settle<H: Handler>(
         Poll::Ready(peeked.ok().and_then(|bytes| appends_to::<H>(&begin[..bytes])))
     });
     match session.await {
-        Some(session) => server.gateway.move_to(
-            &session,
-            stream,
-            usize::try_from(server.connections.common).expect("a number of 32 bits"),
-        ),
+        Some(session) => server.gateway.move_to(&session, stream),
         None => Some(stream),
     }
 }

@@ -50,6 +50,7 @@ pub struct Server {
     scratch: Scratch,
     /// The last `date` header, and its second.
     date: RefCell<Option<(u64, HeaderValue)>>,
+    /// The bound on the client connections of the whole node.
     pub connections: Bound,
     /// Set when a client is refused before its token is read.
     pub has_refused: Cell<bool>,
@@ -127,15 +128,28 @@ impl Server {
         last.get_or_insert_with(|| (second, format())).1.clone()
     }
 
-    /// The number of open client connections.
+    /// The number of open client connections on this core.
     pub(crate) fn clients(&self) -> usize {
         self.links.count() - self.operators.get()
     }
 
-    /// Whether a listener has as many connections as it may have.
+    /// The node's client connections less `ignored`, if they reach into the reserve.
+    #[inline]
+    pub(crate) fn level_in_reserve(&self, ignored: u64) -> Option<u64> {
+        let Bound { common, reserve } = self.connections;
+        if reserve == 0 {
+            return None;
+        }
+        Some(self.gateway.clients_above(common + ignored)? - ignored)
+    }
+
+    /// Whether a listener has as many connections as it may have. Cores that check at the same
+    /// moment can each take the last place.
     pub(crate) fn is_full(&self, listener: Listener) -> bool {
         match listener {
-            Listener::Public => self.connections.capacity() <= self.clients() as u64,
+            Listener::Public => {
+                self.gateway.clients_above(self.connections.capacity() - 1).is_some()
+            }
             Listener::Ops => OPS_CONNECTIONS_MAX <= self.operators.get(),
         }
     }
@@ -162,7 +176,10 @@ impl Server {
         let now = Instant::now();
         if self.logged_full.get().is_none_or(|last| last + LOG_PAUSE <= now) {
             self.logged_full.set(Some(now));
-            let connections = self.links.count();
+            let connections = match listener {
+                Listener::Public => self.gateway.clients_above(0).unwrap_or(0),
+                Listener::Ops => self.operators.get() as u64,
+            };
             tracing::warn!(
                 connections,
                 "connections are refused: {}",

@@ -61,7 +61,7 @@ impl Shared {
     ) -> Result<Rc<Caller>, Problem> {
         // A client without valid credentials gets no place in the reserve.
         let dismiss = || {
-            if connection.is_in_reserve() {
+            if connection.level_in_reserve().is_some() {
                 connection.dismiss();
             }
         };

@@ -11,7 +11,7 @@ const COMMON_PER_RESERVE: u64 = 9;
 /// A smaller reserve would be rounded away.
 const RESERVE_MIN: u64 = 4;
 /// The counters of a [`Ledger`] for principals, and those for tenants.
-const COUNTERS: u16 = 4_096;
+pub const COUNTERS: u16 = 4_096;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bound {
@@ -76,6 +76,12 @@ impl Holder {
         }
         let Principal { tenant_id, id, kind } = principal;
         Holder { principal: counter(&[tenant_id, kind, id]), tenant: counter(&[tenant_id]) }
+    }
+
+    /// The indexes of the principal's counter and of its tenant's, both below [`COUNTERS`].
+    #[inline]
+    pub fn indexes(self) -> (usize, usize) {
+        (self.principal.into(), self.tenant.into())
     }
 }
 

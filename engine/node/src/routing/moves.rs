@@ -16,30 +16,80 @@ use runtime::rt::TcpStream;
 use crate::routing::gateway::Gateway;
 use crate::routing::mesh::Mail;
 
+/// How much a core raises its estimate at once.
+const ESTIMATE_STEP: usize = 32;
+
 /// How many clients each core serves.
+///
+/// Each HTTP/2 request counts as a client, so all cores would contend for an exact total. Instead,
+/// each core publishes an upper estimate that rarely changes. Cores add up the exact counts only
+/// while the estimates reach the node's limit.
 #[derive(Debug, Clone)]
-pub(crate) struct ClientCounts(Arc<[AtomicUsize]>);
+pub(crate) struct ClientCounts {
+    cores: Arc<[CoreCount]>,
+    /// The sum of the cores' estimates.
+    estimate: Arc<AtomicUsize>,
+}
+
+/// Only its own core writes it. The alignment keeps other cores off its cache lines.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct CoreCount {
+    clients: AtomicUsize,
+    estimate: AtomicUsize,
+}
 
 impl ClientCounts {
     pub(crate) fn new(cores: usize) -> ClientCounts {
-        ClientCounts((0..cores).map(|_| AtomicUsize::new(0)).collect())
+        let cores = (0..cores).map(|_| CoreCount::default()).collect();
+        ClientCounts { cores, estimate: Arc::default() }
     }
 
     pub(crate) fn enter(&self, core: usize) {
-        self.0[core].fetch_add(1, Ordering::Relaxed);
+        let CoreCount { clients, estimate } = &self.cores[core];
+        if clients.fetch_add(1, Ordering::Relaxed) == estimate.load(Ordering::Relaxed) {
+            estimate.fetch_add(ESTIMATE_STEP, Ordering::Relaxed);
+            self.estimate.fetch_add(ESTIMATE_STEP, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn leave(&self, core: usize) {
-        self.0[core].fetch_sub(1, Ordering::Relaxed);
+        self.cores[core].clients.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Whether a core accepts another connection. It may have `most` at most, and no more than its
-    /// equal share plus an eighth and two. Otherwise all clients of one busy session would leave
-    /// the other cores idle.
-    pub(crate) fn has_room(&self, core: usize, most: usize) -> bool {
-        let all: usize = self.0.iter().map(|clients| clients.load(Ordering::Relaxed)).sum();
-        let share = all / self.0.len();
-        self.0[core].load(Ordering::Relaxed) < most.min(share + share / 8 + 2)
+    /// Lowers a core's estimate to one step above its count.
+    pub(crate) fn trim(&self, core: usize) {
+        let CoreCount { clients, estimate } = &self.cores[core];
+        let needed = clients.load(Ordering::Relaxed) + ESTIMATE_STEP;
+        let excess = estimate.load(Ordering::Relaxed).saturating_sub(needed);
+        if 0 < excess {
+            estimate.fetch_sub(excess, Ordering::Relaxed);
+            self.estimate.fetch_sub(excess, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn estimate(&self) -> usize {
+        self.estimate.load(Ordering::Relaxed)
+    }
+
+    /// The clients of all cores, if there are more than `level`.
+    pub(crate) fn above(&self, level: u64) -> Option<u64> {
+        if self.estimate() as u64 <= level {
+            return None;
+        }
+        let total = self.total() as u64;
+        (level < total).then_some(total)
+    }
+
+    /// Whether a core accepts another core's connection. It may have its equal share plus an eighth
+    /// and two. Otherwise all clients of one busy session would leave the other cores idle.
+    pub(crate) fn has_room(&self, core: usize) -> bool {
+        let share = self.total() / self.cores.len();
+        self.cores[core].clients.load(Ordering::Relaxed) < share + share / 8 + 2
+    }
+
+    fn total(&self) -> usize {
+        self.cores.iter().map(|core| core.clients.load(Ordering::Relaxed)).sum()
     }
 }
 
@@ -80,18 +130,23 @@ impl Gateway {
         self.hub().client_counts.leave(self.core());
     }
 
+    /// The clients of the whole node, if there are more than `level`.
+    pub fn clients_above(&self, level: u64) -> Option<u64> {
+        self.hub().client_counts.above(level)
+    }
+
+    /// Makes [`Gateway::clients_above`] cheap again after a peak. Each core calls it periodically.
+    pub fn trim_client_estimate(&self) {
+        self.hub().client_counts.trim(self.core());
+    }
+
     /// Moves a client's connection to the core that hosts a session. The connection is returned if
-    /// it stays here: this is that core, the other core has too many connections (`most` at most),
-    /// or the server is stopping.
-    pub fn move_to(
-        &self,
-        session: &SessionId,
-        stream: TcpStream,
-        most: usize,
-    ) -> Option<TcpStream> {
+    /// it stays here: this is that core, the other core has too many connections, or the server is
+    /// stopping.
+    pub fn move_to(&self, session: &SessionId, stream: TcpStream) -> Option<TcpStream> {
         let hub = self.hub();
         let home = hub.core_of(session);
-        if home == self.core() || self.stopping() || !hub.client_counts.has_room(home, most) {
+        if home == self.core() || self.stopping() || !hub.client_counts.has_room(home) {
             return Some(stream);
         }
         match stream.release() {

@@ -43,8 +43,8 @@ impl Drop for CountedStream {
     }
 }
 
-/// Starts the task of a new stream, or refuses its request if the core has too many. `open` counts
-/// the connection's streams. The first one is always served: otherwise a core full of connections
+/// Starts the task of a new stream, or refuses its request if the node has too many. `open` counts
+/// the connection's streams. The first one is always served: otherwise a node full of connections
 /// would answer none of them.
 pub(super) fn begin(
     handler: &Rc<impl Handler>,

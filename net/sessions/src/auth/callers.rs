@@ -6,6 +6,7 @@
 //! decides who is refused at a shared bound.
 
 mod account;
+mod connections;
 mod counts;
 mod rates;
 mod table;
@@ -24,6 +25,7 @@ use model::limits::shares::Ledger;
 use runtime::rt;
 use serde_json::{Value, json};
 
+use self::connections::{CoreLedger, Ledgers};
 use self::rates::Rates;
 use self::table::Table;
 use crate::notices::Notices;
@@ -40,6 +42,7 @@ const ACCOUNTS_PER_TURN: usize = 128;
 #[derive(Debug)]
 pub struct Callers {
     rates: Rates,
+    connections: Ledgers,
     pools: Mutex<BTreeMap<Pool, Ledger>>,
     suspended: Mutex<Arc<BTreeSet<CallerName>>>,
     /// The last of the operators' commands that `suspended` includes.
@@ -52,7 +55,7 @@ pub struct Callers {
 #[derive(Debug)]
 pub struct CoreCallers {
     pub node: Arc<Callers>,
-    connections: RefCell<Ledger>,
+    connections: Arc<CoreLedger>,
     /// The accounts whose counts the node's table lacks, each once.
     unreported: RefCell<Vec<Rc<Account>>>,
 }
@@ -61,6 +64,7 @@ impl Callers {
     pub(super) fn new(rates: RateSettings) -> Callers {
         Callers {
             rates: Rates::new(rates),
+            connections: Ledgers::default(),
             pools: Mutex::default(),
             suspended: Mutex::default(),
             revision: AtomicU64::new(0),
@@ -119,8 +123,8 @@ impl Callers {
 impl CoreCallers {
     pub(super) fn new(node: Arc<Callers>) -> Rc<CoreCallers> {
         Rc::new(CoreCallers {
+            connections: node.connections.add_core(),
             node,
-            connections: RefCell::default(),
             unreported: RefCell::default(),
         })
     }

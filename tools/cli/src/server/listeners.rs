@@ -32,8 +32,7 @@ pub(crate) struct Services {
     pub(crate) webhooks: Webhooks,
 }
 
-/// The listeners of a configured server. The kernel distributes connections evenly, so each core
-/// gets an equal share of the limit. The receiver gets one message for each core: whether it
+/// The listeners of a configured server. The receiver gets one message for each core: whether it
 /// listens. No core serves before the flag is set, since the startup listener must close first.
 pub(crate) fn of(
     config: &ServeConfig,
@@ -44,12 +43,11 @@ pub(crate) fn of(
     let Services { tls, auth, exposition, operator, links, archiving, disk_watch, webhooks } =
         services;
     let (sender, receiver) = sync_channel(usize::try_from(cores).expect("a number of 32 bits"));
-    let share = (config.connections_max / cores).max(1);
     let listener_config = ListenerConfig {
         listen: config.listen,
         ops_listen: config.ops_listen,
         tls,
-        connections_max: usize::try_from(share).expect("a number of 32 bits"),
+        connections_max: usize::try_from(config.connections_max).expect("a number of 32 bits"),
         idle: Duration::from_millis(config.idle_timeout_ms),
         local_only: audience != Audience::Everyone,
         drain: Duration::from_millis(config.shutdown_timeout_ms),

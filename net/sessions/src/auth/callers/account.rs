@@ -123,11 +123,11 @@ impl Account {
 
     fn take_connection(self: &Rc<Self>, connection: &Connection) -> Result<(), Refusal> {
         let Connection { server, link, carrier, .. } = connection;
-        if connection.is_in_reserve() {
-            let mut share = self.core.connections.borrow().share(self.holder, 1);
+        if let Some(level) = connection.level_in_reserve() {
+            let mut share = self.core.node.connections.share(self.holder);
             // Connections without a token are not in the ledger, and count as those of others.
-            share.all = share.all.max(connection.level());
-            if server.connections.ceiling(share) < connection.level() {
+            share.all = share.all.max(level);
+            if server.connections.ceiling(share) < level {
                 connection.dismiss();
                 server.meters.refused.increment(1);
                 self.refused(Reason::Connections);
@@ -142,7 +142,7 @@ impl Account {
     }
 
     fn own(self: &Rc<Self>, link: &Link) {
-        self.core.connections.borrow_mut().add(self.holder, 1);
+        self.core.connections.count(self.holder, 1);
         self.count(|counts| counts.connections += 1);
         link.set_owner(Some(Rc::<Account>::clone(self)));
     }
@@ -176,7 +176,7 @@ impl Account {
 
 impl Owner for Account {
     fn release(self: Rc<Self>) {
-        self.core.connections.borrow_mut().remove(self.holder, 1);
+        self.core.connections.count(self.holder, -1);
         self.count(|counts| counts.connections -= 1);
     }
 

@@ -6,6 +6,7 @@ use model::command::Principal;
 use model::config::RateSettings;
 use model::ids::ShardId;
 use model::intent::CallerName;
+use model::limits::shares::{Holder, Share};
 use model::limits::{CALLERS_REMEMBERED, LISTS_ADMITTED, TAILS_ADMITTED};
 
 use super::counts::Counts;
@@ -38,6 +39,20 @@ fn a_lone_caller_gets_the_common_part_and_leaves_the_reserve() {
         held.pop();
         assert_eq!(take(&core, &ann, pool, usize::MAX).len(), 1);
     }
+}
+
+#[test]
+fn a_callers_connections_count_on_all_cores() {
+    let node = Arc::new(Callers::new(RateSettings::default()));
+    let cores = [(); 3].map(|()| CoreCallers::new(Arc::clone(&node)));
+    let callers = [user("acme", "ann"), user("acme", "bob"), user("other", "ann")];
+    let ann = Holder::of(&callers[0]);
+    for (core, caller) in cores.iter().zip(&callers) {
+        core.connections.count(ann, 10);
+        core.connections.count(Holder::of(caller), 1);
+    }
+    cores[2].connections.count(ann, -2);
+    assert_eq!(node.connections.share(ann), Share { principal: 30, tenant: 31, all: 32 });
 }
 
 #[test]

@@ -92,6 +92,22 @@ fn a_full_server_refuses_a_connection_in_its_protocol() {
 }
 
 #[test]
+fn one_core_serves_more_than_an_equal_share_of_the_connections() {
+    let server = Server::start_with(&[("STARCITE_MAX_CONNECTIONS", "20"), ("STARCITE_CORES", "2")]);
+    run(async {
+        let client = open(server.address()).await;
+        client.session("s").await;
+        let mut tails = Vec::new();
+        while client.call("GET", "/v1/sessions/s", "").await.0 == StatusCode::OK {
+            tails.push(client.follow("s").await);
+            assert!(tails.len() < 30, "the node has no limit");
+        }
+        // The connections of the readiness checks may still count.
+        assert!(10 < tails.len(), "refused with {} tails", tails.len());
+    });
+}
+
+#[test]
 fn the_first_forwarded_scheme_counts() {
     let server = Server::start();
     let cases: [(&[&str], &str); 7] = [
