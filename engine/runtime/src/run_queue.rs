@@ -172,10 +172,11 @@ where
     HERE.set(Some(Rc::clone(&queue)));
     let outcome = Rc::new(RefCell::new(None));
     let (main, finished) = (main(), Rc::clone(&outcome));
-    spawn(async move {
+    let task = async move {
         let done = main.await;
         finished.replace(Some(done));
-    });
+    };
+    queue.add(std::any::type_name::<F>(), Box::pin(task));
     let outcome = loop {
         queue.turn();
         if let Some(outcome) = outcome.take() {
