@@ -72,14 +72,14 @@ fn listed<O: PartialEq>(rows: &[Row<O>], undescribed: &[O]) -> Vec<Described> {
 
 #[test]
 fn each_document_has_exactly_the_routes_of_its_tables() {
-    use operator::routes::Operation::{Demo, DemoFile, Page};
+    use operator::routes::Operation::{Demo, DemoFile, Page, PageFile};
     use router::Operation as Own;
     let [openai, streams, subscriptions] =
         [Own::OpenAiDescription, Own::StreamsDescription, Own::SubscriptionsDescription];
     let main = [
         listed(native::routes::ROUTES, &[Operation::ChangeSessionByForm]),
         listed(contexts::routes::ROUTES, &[contexts::routes::Operation::FollowContext]),
-        listed(operator::routes::ROUTES, &[Page, Demo, DemoFile]),
+        listed(operator::routes::ROUTES, &[Page, PageFile, Demo, DemoFile]),
         listed(router::ROUTES, &[Own::Script, openai, streams, subscriptions]),
     ];
     for (document, mut listed) in [

@@ -93,7 +93,8 @@ fn every_code_has_a_response() {
     for code in Code::ALL {
         let reply = reply::problem(&(*code).into());
         assert_eq!(reply.status().as_u16(), code.status());
-        let forbids = code.name().starts_with("forbidden") || *code == Code::Unauthorized;
+        let forbids = code.name().starts_with("forbidden")
+            || matches!(code, Code::Unauthorized | Code::CallerSuspended);
         assert_eq!(matches!(code.status(), 401 | 403), forbids, "{code:?}");
     }
 }

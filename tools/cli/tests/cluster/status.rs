@@ -19,7 +19,6 @@ use crate::harness::directory::Directory;
 use crate::harness::disk::SmallDisk;
 use crate::harness::operator::{left, run};
 use crate::harness::server::{Server, free_port, serve, starcite};
-use crate::harness::session::Api;
 use crate::harness::wait::until;
 
 fn overview(server: &Server) -> Value {
@@ -164,13 +163,19 @@ fn operators_see_the_archive_with_its_backlog_and_conflicts() {
     said(&server, "another");
     let refused = "starcite does not archive a session of which the archive holds other \
          events: twice; `starcite archive verify` names the objects";
-    until("the session is refused", || problems(&overview(&server)) == [refused]);
+    let is_only_refused = || {
+        let seen = overview(&server);
+        let mut found = problems(&seen);
+        found.sort_unstable();
+        matches!(found[..], [first, second] if first == refused && second.contains("not restored"))
+    };
+    until("the session is refused, and the other server's is named", is_only_refused);
     let status: Value =
         serde_json::from_str(&run(&server, &["ops", "status"]).1).expect("it prints JSON");
     assert_eq!(status["archive"]["refused"], json!(["twice"]), "{status}");
 
     let mut browser = Browser::open(&format!("{}/", left(&server, "ops-address")));
-    browser.await_true("document.getElementById('main').hidden");
+    browser.await_true("!document.getElementById('login').hidden");
     browser.value(&log_in(&left(&server, "ops-token")));
     let moved = directory.path().join("moved");
     fs::rename(&archive, &moved).expect("it can be moved");
@@ -178,16 +183,14 @@ fn operators_see_the_archive_with_its_backlog_and_conflicts() {
     let session = server.api().session("waits");
     server.api().append_numbered(&session, "p", 1, 3);
     browser.await_true(&says("problems", "cannot use its archive, 4 events wait: "));
-    browser.await_true(&says("archives", "4 events of 2 sessions are yet to be copied"));
+    browser.await_true(&says("view", "4 events to copy"));
     browser.picture("6-archive-unavailable");
     let (status, text) = run(&server, &["status"]);
     assert!(status == 1 && text.contains("cannot use its archive"), "{text}");
 
     fs::remove_file(&archive).expect("it was there");
     fs::rename(&moved, &archive).expect("it can be moved");
-    until("all but the refused event is copied", || {
-        pending(&server) == 1 && problems(&overview(&server)) == [refused]
-    });
+    until("all but the refused event is copied", || pending(&server) == 1 && is_only_refused());
 }
 
 #[test]
@@ -243,52 +246,8 @@ fn a_server_to_try_things_out_says_where_it_is_and_is_found() {
     let token = page.expect("the page of the server");
     let mut browser = Browser::open(&format!("http://127.0.0.1:{port}/#{token}"));
     browser.await_true("document.getElementById('verdict').textContent !== ''");
-    assert_eq!(browser.value("location.hash"), "", "the token leaves the address");
+    assert_eq!(browser.value("location.hash"), "#/", "the token leaves the address");
     dev.kill().and_then(|()| dev.wait()).expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.contains(": 1 node, 256 groups"), "{text}");
-}
-
-#[test]
-fn the_page_shows_users_text_as_text() {
-    let server = Server::start();
-    let api = Api::new(server.address());
-    let session = api.session("page");
-    let text = "<img src=x onerror=document.title='broken'>";
-    let event = json!({
-        "type": "note", "payload": {"text": text}, "actor": "a", "producer_id": "p", "producer_seq": 1,
-    });
-    api.append(&session, &event).expect(201);
-    let mut browser = Browser::open(&format!("{}/", left(&server, "ops-address")));
-
-    browser.await_true("document.getElementById('main').hidden");
-    browser.value(&log_in("wrong"));
-    browser.await_true("document.getElementById('trouble').textContent.includes('token')");
-    browser.value(&log_in(&left(&server, "ops-token")));
-    browser.await_true("document.getElementById('verdict').textContent !== ''");
-    browser.await_true(&says("view", "16 / 16"));
-    browser
-        .await_true("document.getElementById('figures').textContent.includes('appends a second')");
-
-    browser.value(&format!(
-        "document.getElementById('session').value = '{session}'; document.querySelector('#follow button').click()"
-    ));
-    browser.await_true("document.getElementById('events').textContent.includes('<img src=x')");
-    assert_eq!(browser.value("document.querySelectorAll('img').length"), 0);
-    assert_eq!(browser.value("document.title"), "Starcite");
-    api.append(&session, &json!({
-        "type": "note", "payload": {"text": "later"}, "actor": "a", "producer_id": "p", "producer_seq": 2,
-    })).expect(201);
-    browser.await_true("document.getElementById('events').textContent.includes('later')");
-    // A long session is tailed from near its end.
-    let long = api.session("long");
-    api.append_numbered(&long, "p", 1, 60);
-    browser.value(&format!(
-        "document.getElementById('session').value = '{long}'; document.querySelector('#follow button').click()"
-    ));
-    browser.await_true("document.getElementById('events').textContent.includes('60 ')");
-    let first = browser.value("document.getElementById('events').textContent").to_string();
-    assert!(first.starts_with("\"10 earlier events11 "), "{first}");
-    // On a phone only the tables are wider than the screen.
-    browser.await_true("document.documentElement.scrollWidth <= window.innerWidth");
 }

@@ -178,7 +178,7 @@ fn a_stopped_cluster_that_never_recorded_a_protocol_is_complete_and_usable() {
         until("it has repacked", || metric(&node.api(), "starcite_chunks_to_repack") == 0.0);
     }
     let api = cluster.nodes[0].api();
-    api.post("/v1/sessions/old-1/redact", &json!({"from": 1, "to": 1})).expect(202);
+    api.post("/v1/sessions/old-1/redact", &json!({"from": 1, "to": 1})).expect(200);
     assert_eq!(api.events("old-1")[0]["payload"].get("fill"), None);
 }
 

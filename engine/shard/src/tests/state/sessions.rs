@@ -139,10 +139,13 @@ fn patch(title: TitleChange, metadata: Option<&str>, expected_version: Option<u6
 fn large_metadata_is_merged_in_several_turns_and_is_still_found() {
     let mut world = World::new(1, 1 << 26);
     let fields: Vec<String> = (0..40_000).rev().map(|n| format!(r#""k{n}":"v""#)).collect();
-    let (old, new) = (format!("{{{}}}", fields.join(",")), r#"{"k7":"w"}"#);
-    let Command::Create(mut creation) = create("s") else { unreachable!() };
-    creation.metadata = old.as_str().into();
-    world.answer(creation);
+    let (mut old, new) = ("{}".to_owned(), r#"{"k7":"w"}"#);
+    world.answer(create("s"));
+    // Each part fits a segment of the test's log.
+    for part in fields.chunks(4_000).map(|fields| format!("{{{}}}", fields.join(","))) {
+        world.answer(patch(TitleChange::Keep, Some(&part), None));
+        old = model::json::merge(&old, &part, &[]);
+    }
     world.ask(patch(TitleChange::Keep, Some(r#"{"refused":1}"#), Some(9)));
     world.ask(patch(TitleChange::Keep, Some(new), None));
     let mut merging_turns = 0;
