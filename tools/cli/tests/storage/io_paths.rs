@@ -26,6 +26,8 @@ fn pass_confined(confinement: &str, tests: &[&str]) {
 fn pass_with(variable: &str, value: &str, tests: &[&str]) {
     let mut command = Command::new(env::current_exe().expect("a process knows its binary"));
     command.args(ADAPTING).args(tests).args(["--test-threads", "2"]);
+    // Two filters for one call would hide each other's error.
+    command.env_remove(confined::IO_VARIABLE);
     let output = command.env(variable, value).output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
