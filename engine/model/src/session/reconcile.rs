@@ -4,7 +4,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ending::NumberedLife;
-use crate::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use crate::ids::{ArchiveId, Micros, Seq, SessionId};
 use crate::life::Life;
 use crate::redaction::Ranges;
 
@@ -20,7 +20,7 @@ pub enum Reconcile {
 /// Where a page of the inventory begins. `None` is the first page of its kind.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum Cursor {
-    Deletions(Option<(GroupId, SessionId, u64)>),
+    Deletions(Option<Box<[u8]>>),
     Sessions(Option<Box<[u8]>>),
 }
 

@@ -79,6 +79,15 @@ fn an_archive_or_a_single_node_goes_back_in_time() {
     assert!(finds(&single, |run| 0 < run.reached(Reached::HeldBehindArchive)));
 }
 
+/// With so little memory, the receipts have moved to tables when the archive goes back.
+#[test]
+fn deletions_in_tables_are_repeated_after_a_rollback() {
+    let options = "extras=none nodes=3 archive=on deletions=on cache=3000 rollback=on faults=none";
+    assert!(finds(&format!("{options} reuse=on forks=on seconds=6"), |run| {
+        run.faults(Fault::ArchiveRolledBack) == 1 && 0 < run.reached(Reached::TableRead)
+    }));
+}
+
 /// The run fails without the lock in the worker's `in_turn`.
 #[test]
 fn a_deletion_waits_for_a_write_of_its_session() {

@@ -8,12 +8,10 @@ use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, Seq, SessionId};
 use model::intent::INTENT_SESSION;
 use model::life::Life;
-use model::limits::ARCHIVE_INVENTORY_PAGE;
 use model::reconcile::{Cursor, Hold, Inventory, Reconcile, Reliance};
 
 use crate::effect::Ticket;
 use crate::shard::Shard;
-use crate::state::ending::deletions::Key;
 use crate::state::residency::walk::Walk;
 use crate::state::sessions::Slot;
 use crate::state::unarchived::left_to_others;
@@ -85,12 +83,7 @@ impl Shard {
                 self.queries.hold = hold.clone();
                 Ok(Inventory::default())
             }
-            Reconcile::Inventory(_, Cursor::Deletions(after)) => {
-                Ok(self.deletions_after(after.as_ref()))
-            }
-            Reconcile::Inventory(archive, Cursor::Sessions(from)) => {
-                self.reliances_from(*archive, from.as_deref())
-            }
+            Reconcile::Inventory(archive, cursor) => self.inventory(*archive, cursor),
         };
         let reply = match page {
             Ok(page) => Reply::Inventory(Box::new(page)),
@@ -102,32 +95,26 @@ impl Shard {
         self.turn.replies.push((ticket, reply));
     }
 
-    fn deletions_after(&self, after: Option<&Key>) -> Inventory {
-        let mut page = Inventory::default();
-        for (key, record) in self.machine.deletions.after(after).take(ARCHIVE_INVENTORY_PAGE) {
-            page.deletions.push((record.life(key), record.deleted_at));
-            page.next = Some(Cursor::Deletions(Some(key.clone())));
-        }
-        page.next.take_if(|_| page.deletions.len() < ARCHIVE_INVENTORY_PAGE);
-        page
-    }
-
-    fn reliances_from(
-        &mut self,
-        archive: ArchiveId,
-        from: Option<&[u8]>,
-    ) -> Result<Inventory, Unread> {
+    /// Receipts leave memory like sessions, so both kinds of page walk the records.
+    fn inventory(&mut self, archive: ArchiveId, cursor: &Cursor) -> Result<Inventory, Unread> {
+        let (Cursor::Deletions(from) | Cursor::Sessions(from)) = cursor;
         let all = KeyRange::section(Section::Records);
-        let start = from.map_or(all.start, Into::into);
+        let start = from.clone().unwrap_or(all.start);
         // A damaged table has its own report, and must not keep other sessions from the archive.
         let mut walk = Walk::over(KeyRange { start, ..all }).past_damage();
-        let slots = self.machine.walk(&mut self.pages, &mut walk)?;
+        let ids = self.machine.walk_ids(&mut self.pages, &mut walk)?;
         walk.first_damaged = None;
-        Ok(Inventory {
-            deletions: Vec::new(),
-            sessions: slots.into_iter().filter_map(|slot| self.reliance(slot, archive)).collect(),
-            next: walk.first_unvisited().map(|key| Cursor::Sessions(Some(key))),
-        })
+        let (next, mut page) = (walk.first_unvisited(), Inventory::default());
+        if let Cursor::Deletions(_) = cursor {
+            let receipts = ids.iter().flat_map(|id| self.machine.receipts(id));
+            page.deletions = receipts.map(|(key, it)| (it.life(key), it.deleted_at)).collect();
+            page.next = next.map(|key| Cursor::Deletions(Some(key)));
+        } else {
+            let slots = ids.iter().filter_map(|id| self.machine.sessions.resident(id.as_str()));
+            page.sessions = slots.filter_map(|slot| self.reliance(slot, archive)).collect();
+            page.next = next.map(|key| Cursor::Sessions(Some(key)));
+        }
+        Ok(page)
     }
 
     fn reliance(&self, slot: Slot, archive: ArchiveId) -> Option<Reliance> {

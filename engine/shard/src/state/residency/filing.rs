@@ -61,7 +61,7 @@ impl Machine {
         self.divisions.nearest(self.divisions.placement.hash_slot(id.as_str()))
     }
 
-    pub(super) fn receipts(&self, id: &SessionId) -> impl Iterator<Item = (&ReceiptKey, &Record)> {
+    pub(crate) fn receipts(&self, id: &SessionId) -> impl Iterator<Item = (&ReceiptKey, &Record)> {
         let group = (!self.deletions.is_empty()).then(|| self.group_of_receipts(id));
         group.map(|group| self.deletions.of(group, id)).into_iter().flatten()
     }

@@ -69,6 +69,16 @@ impl Machine {
         source: &mut dyn PageSource,
         walk: &mut Walk,
     ) -> Result<Vec<Slot>, Unread> {
+        let ids = self.walk_ids(source, walk)?;
+        Ok(ids.iter().filter_map(|id| self.sessions.resident(id.as_str())).collect())
+    }
+
+    /// The same, but returns the ids, including those that have only receipts.
+    pub(crate) fn walk_ids(
+        &mut self,
+        source: &mut dyn PageSource,
+        walk: &mut Walk,
+    ) -> Result<Vec<SessionId>, Unread> {
         let Some(rest) = &walk.rest else { return Ok(Vec::new()) };
         let (tables, mut has_passed) = (&self.residency.tables, false);
         let part = match tables.keys(source, rest, RECORDS_PER_STEP) {
@@ -107,6 +117,6 @@ impl Machine {
             walk.first_damaged.get_or_insert_with(|| rest.start.clone());
         }
         walk.rest = (end < rest.end).then(|| KeyRange { start: end, ..rest.clone() });
-        Ok(ids.iter().filter_map(|id| self.sessions.resident(id.as_str())).collect())
+        Ok(ids)
     }
 }
