@@ -2,11 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::harness::TIMEOUT;
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::operator::run;
@@ -14,24 +12,14 @@ use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
 
-/// Waits until a session is archived completely, which its next append shows. Returns the seq of
-/// that append.
+/// Appends an event, and retries the append until its response shows that the archive has it.
+/// Returns its seq.
 fn await_archived(api: &Api, id: &str, producer: &str) -> u64 {
-    let began = Instant::now();
-    let mut seq = 0;
-    loop {
-        seq += 1;
-        let body = json!({
-            "type": "probe", "payload": {"n": seq}, "producer_id": producer, "producer_seq": seq,
-        });
-        let answer = api.post(&format!("/v1/sessions/{id}/append"), &body).expect(201);
-        let (at, archived) = (&answer["seq"], answer["committed_cursor"].as_u64().unwrap());
-        if archived + 1 == at.as_u64().unwrap() {
-            return archived + 1;
-        }
-        assert!(began.elapsed() < TIMEOUT, "the archive has {archived} of {at}");
-        std::thread::sleep(Duration::from_millis(400));
-    }
+    let body = json!({"type": "probe", "payload": {}, "producer_id": producer, "producer_seq": 1});
+    let append = || api.append(id, &body).expect(201);
+    let seq = append()["seq"].as_u64().unwrap();
+    until("the archive has the last event", || append()["committed_cursor"] == seq);
+    seq
 }
 
 /// All archived events below a directory, by seq.
@@ -67,7 +55,7 @@ fn events_are_archived_through_a_crash_once_and_in_order() {
     archived(archive.path(), &mut events);
     let seqs: Vec<u64> = events.iter().map(|event| event["seq"].as_u64().unwrap()).collect();
     assert!(seqs.iter().copied().eq(1..=*seqs.last().unwrap()), "once, in order: {seqs:?}");
-    assert!(last <= *seqs.last().unwrap() + 1);
+    assert_eq!(seqs.last(), Some(&last));
     let page = server.api().get(&format!("/v1/sessions/{id}/events?limit=1000")).expect(200);
     for (archived, served) in events.iter().zip(page["events"].as_array().unwrap()) {
         assert_eq!(archived, served, "the same event");
