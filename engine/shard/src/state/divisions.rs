@@ -95,6 +95,13 @@ impl Divisions {
             && self.placement.parts(range, self.most).skip(1).any(|part| self.exists(part))
     }
 
+    /// The entry that divides a group with a gap next, as a descendant's lineage shows it.
+    pub(crate) fn next_division(&self, group: GroupId) -> Option<(Term, Index)> {
+        let range = Some(self.range(group)).filter(|it| self.exists(group) && self.has_gap(*it))?;
+        let mut descendants = self.placement.parts(range, self.most).skip(1);
+        descendants.find_map(|it| self.lineage(it).get(usize::from(range.doublings)).copied())
+    }
+
     /// Whether a group has all sessions of its range.
     pub(crate) fn is_whole(&self, group: GroupId) -> bool {
         self.most == 0 || (self.exists(group) && !self.has_gap(self.range(group)))

@@ -251,6 +251,18 @@ impl Shard {
         }
     }
 
+    /// Commits the division that a descendant's snapshot has proved. A leader with a gap sends no
+    /// snapshot, so it could wait for ever for a quorum that needs one.
+    pub(crate) fn close_gap(&mut self, slot: usize) {
+        let group = &mut self.groups[slot];
+        if let Some(entry) = self.machine.divisions.next_division(group.id)
+            && !group.is_replaced
+            && group.node.commit_known(entry)
+        {
+            self.wake(slot);
+        }
+    }
+
     /// Has a group that did not exist at the start ask its members what this node may have lost,
     /// before it votes.
     fn ask_members_once(&mut self, slot: usize, contact: Option<NodeId>) {

@@ -286,6 +286,9 @@ impl Shard {
         self.exports.running = running;
         self.exports.backoff.retain(|_, until| now.monotonic < *until);
         self.look_at_catching_up(now);
+        for place in 0..self.exports.waiting.len() {
+            self.close_gap(self.exports.waiting[place].0);
+        }
         self.start_exports(now);
     }
 

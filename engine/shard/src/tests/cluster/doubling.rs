@@ -8,6 +8,7 @@ use model::cluster::{NameTag, replicas};
 use model::command::{Append, Command};
 use model::doubling::Doublings;
 use model::ids::{GroupId, Placement, Seq};
+use raft::Body;
 
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::PeerMessage;
@@ -238,6 +239,31 @@ fn a_member_far_behind_gets_both_halves_by_snapshots() {
     for name in two_sessions() {
         assert_eq!(net.events(behind, &name).len(), 201);
     }
+}
+
+#[test]
+fn a_leader_with_a_gap_brings_up_the_member_that_its_quorum_needs() {
+    let mut net = cluster(64 * 1024);
+    let (leader, behind, stays) = (net.leaders()[&0], net.follower(), session_of(0, 0));
+    net.kill(behind);
+    let heir = net.alive().find(|node| *node != leader).unwrap();
+    (0..200).for_each(|number| _ = net.append(&stays, &format!("{number:0500}")));
+    // The heir stores the division, but never hears that it is committed.
+    net.holds = |message| match message {
+        PeerMessage::Raft { group: GroupId(0), message } => match &message.body {
+            Body::Append { entries, .. } => entries.is_empty(),
+            body => !matches!(body, Body::AppendAccepted { .. }),
+        },
+        _ => false,
+    };
+    net.double();
+    net.pass(8_000);
+    assert!(!net.shard(heir).machine.divisions.is_whole(GroupId(0)));
+    net.kill(leader);
+    net.holds = |_| false;
+    net.restart(behind);
+    net.pass(8_000);
+    assert_eq!(net.append(&stays, "after").seq, Seq(202));
 }
 
 #[test]
