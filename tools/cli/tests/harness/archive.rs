@@ -64,7 +64,11 @@ pub(crate) fn fill(api: &Api, id: &str, first: u64, last: u64) {
         let body = json!({
             "type": "content", "payload": {"n": n, "text": text}, "producer_id": "p", "producer_seq": n,
         });
-        api.append(id, &body).expect(201);
+        until("a flush has made room", || {
+            let response = api.append(id, &body);
+            assert!([201, 429].contains(&response.status), "{response:?}");
+            response.status == 201
+        });
     }
 }
 
