@@ -169,6 +169,8 @@ pub enum DiskOp {
     ArchiveCompare(ArchiveCompare),
     /// Overwrites blocks of deleted sessions; answered by [`Completion::BlocksErased`].
     EraseBlocks(EraseBlocks),
+    /// Waits for all earlier removals; answered by [`Completion::RemovalsDone`].
+    AwaitRemovals,
     /// Has the archiver write nothing more of a deleted session; answered by
     /// [`Completion::ArchiveForgot`].
     ArchiveForget(ArchiveForget),
@@ -322,6 +324,8 @@ pub enum Completion {
         /// Their bytes, or why they cannot be written.
         erased: Result<u64, String>,
     },
+    /// The files whose removal was requested before [`DiskOp::AwaitRemovals`] are gone.
+    RemovalsDone,
     /// The archiver has forgotten a deleted session.
     ArchiveForgot {
         number: u64,

@@ -303,6 +303,7 @@ impl Disk for ShardDisk {
                 return known.into_iter().for_each(|it| self.0.inbox.completion(it));
             }
             DiskOp::EraseBlocks(blocks) => Work::Erase(Box::new(blocks)),
+            DiskOp::AwaitRemovals => Work::Barrier(Arc::default()),
         };
         if work.is_answered() {
             self.0.jobs.set(self.0.jobs.get() + 1);
@@ -403,6 +404,11 @@ impl FileClient {
         match job.work {
             Work::SegmentPrepare { .. } | Work::SegmentRemove { .. } => self.segments.submit(job),
             Work::Write { .. } | Work::Publish { .. } | Work::Remove { .. } | Work::Erase(_) => {
+                self.writer.submit(job);
+            }
+            Work::Barrier(ref share) => {
+                let (dir, work) = (Arc::clone(&job.dir), Work::Barrier(Arc::clone(share)));
+                self.segments.submit(Job { shard: job.shard, dir, work });
                 self.writer.submit(job);
             }
             Work::Read { .. } => {

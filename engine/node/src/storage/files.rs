@@ -85,6 +85,8 @@ pub(crate) enum Work {
     },
     /// Overwrite blocks of sessions that were deleted or have left the node.
     Erase(Box<EraseBlocks>),
+    /// Each thread that removes files gets a share. The last one to reach it completes the job.
+    Barrier(Arc<()>),
 }
 
 impl Work {
@@ -95,7 +97,8 @@ impl Work {
             | Work::Write { .. }
             | Work::Publish { .. }
             | Work::Read { .. }
-            | Work::Erase(_) => true,
+            | Work::Erase(_)
+            | Work::Barrier(_) => true,
             Work::SegmentRemove { .. } | Work::Remove { .. } => false,
         }
     }
@@ -110,6 +113,7 @@ impl Work {
             Work::Remove { file } => ("remove", *file),
             Work::Read { file, .. } => ("read", *file),
             Work::Erase(blocks) => ("erase deleted events in", blocks.file),
+            Work::Barrier(_) => unreachable!("it touches no file"),
         }
     }
 }
@@ -255,6 +259,10 @@ impl FileWorker {
     /// Any error except lack of space and a failed read, which the completion reports.
     pub(crate) fn run(&mut self, job: Job) -> Result<Option<Done>, Failure> {
         let Job { shard, dir, work } = job;
+        if let Work::Barrier(share) = work {
+            let done = Done { shard, completion: Completion::RemovalsDone, segment: None };
+            return Ok(Arc::into_inner(share).map(|()| done));
+        }
         let (verb, file) = work.described();
         let failed = |error| Failure {
             operation: format!("cannot {verb} {}", dir.file(file).display()),
@@ -295,6 +303,7 @@ impl FileWorker {
                 let removed = self.remove((shard, file), &dir);
                 return removed.map(|()| None).map_err(failed);
             }
+            Work::Barrier(_) => unreachable!("it has returned"),
         };
         assert!(answered, "what is not answered has returned");
         let completion = completion.map_err(failed)?;

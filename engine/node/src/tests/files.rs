@@ -124,6 +124,14 @@ fn a_recycled_segment_keeps_its_bytes_unless_it_is_not_whole() {
 }
 
 #[test]
+fn the_last_thread_completes_a_barrier() {
+    let temp = TempDir::new();
+    let (mut bench, share) = (Bench::new(temp.path(), SEGMENT), Arc::new(()));
+    assert!(bench.run(Work::Barrier(Arc::clone(&share))).is_none());
+    assert!(bench.run(Work::Barrier(share)).is_some());
+}
+
+#[test]
 fn a_file_has_its_name_only_when_it_is_published() {
     let temp = TempDir::new();
     let mut bench = Bench::new(temp.path(), SEGMENT);

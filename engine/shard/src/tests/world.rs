@@ -54,10 +54,11 @@ pub(super) struct FakeDisk {
     pub(super) unreadable_tables: bool,
     /// Log writes are held back while set.
     pub(super) hold_log: bool,
-    /// The same for the erasure of blocks, the publication of files, and reads of events.
+    /// The same for the erasure of blocks, the publication of files, reads, and removals.
     pub(super) hold_erasures: bool,
     pub(super) hold_files: bool,
     pub(super) hold_reads: bool,
+    pub(super) hold_removals: bool,
     held: Vec<Completion>,
     pub(super) log_writes: u64,
     pub(super) reads: u64,
@@ -246,6 +247,10 @@ impl Disk for FakeDisk {
                 let outcome = archive.map_or(Compared::Unavailable, |it| it.compare(&ask));
                 Completion::ArchiveCompared { number: ask.number, outcome }
             }
+            DiskOp::AwaitRemovals if self.hold_removals => {
+                return self.held.push(Completion::RemovalsDone);
+            }
+            DiskOp::AwaitRemovals => Completion::RemovalsDone,
             DiskOp::EraseBlocks(blocks) => {
                 let chunk = self.files.get_mut(&blocks.file);
                 let erased = chunk.map_or(Ok(0), |chunk| erase_blocks(chunk, &blocks));

@@ -43,6 +43,7 @@ impl Operation {
             DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
             | DiskOp::ArchiveForget(_)
+            | DiskOp::AwaitRemovals
             | DiskOp::EraseBlocks(_) => {
                 unreachable!("nothing leaves the disk without an archive")
             }

@@ -33,6 +33,7 @@ impl Files {
             | DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
             | DiskOp::ArchiveForget(_)
+            | DiskOp::AwaitRemovals
             | DiskOp::EraseBlocks(_) => {}
         }
     }
@@ -129,6 +130,7 @@ impl Store {
             DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
             | DiskOp::ArchiveForget(_)
+            | DiskOp::AwaitRemovals
             | DiskOp::EraseBlocks(_) => {
                 unreachable!("nothing leaves the disk without an archive")
             }

@@ -256,6 +256,7 @@ impl Disk {
             DiskOp::ArchiveForget(ArchiveForget { number, what, .. }) => {
                 Completion::ArchiveForgot { number, is_done: what.archive().is_none() }
             }
+            DiskOp::AwaitRemovals => Completion::RemovalsDone,
             DiskOp::EraseBlocks(blocks) => {
                 let chunk = self.files.named.get_mut(&blocks.file).map(Arc::make_mut);
                 let erased = chunk.map_or(Ok(0), |chunk| erase_blocks(chunk, &blocks));

@@ -82,6 +82,7 @@ impl Shard {
             }
             Completion::ArchiveCompared { number, outcome } => self.compared(number, outcome),
             Completion::BlocksErased { file, erased } => self.blocks_erased(file, erased),
+            Completion::RemovalsDone => self.removals_done(),
             Completion::ArchiveForgot { number, is_done } => {
                 self.archive_forgot(number, is_done, now)
             }

@@ -150,6 +150,8 @@ enum Step {
     /// Earlier versions of the [records] in tables are overwritten.
     Records,
     Memory,
+    /// The removal of an old file may still wait for the disk, behind a new segment.
+    Removals,
     /// The archiver forgets the sessions.
     Archiver,
 }
@@ -208,7 +210,7 @@ impl Shard {
             Step::Flush(next) => self.flush_text(&mut pass, next),
             Step::Rewrite { next, tried } => self.rewrite_text(&mut pass, next, tried),
             Step::Chunks(next) => self.erase_next_chunk(&mut pass, next, now),
-            Step::Chunk(_) => {}
+            Step::Chunk(_) | Step::Removals => {}
             Step::Log(last) => {
                 let is_new = |oldest| last < oldest;
                 let has_file = self.files.snapshots.keys().any(|file| *file < pass.files);
@@ -223,7 +225,8 @@ impl Shard {
                     self.reads.kept.clear();
                     self.reads.ahead.clear();
                     self.pages.clear();
-                    pass.step = Step::Archiver;
+                    self.turn.ops.push(DiskOp::AwaitRemovals);
+                    pass.step = Step::Removals;
                 }
             }
             Step::Archiver => {
@@ -240,6 +243,7 @@ impl Shard {
             | Step::Log(_)
             | Step::Records
             | Step::Memory
+            | Step::Removals
             | Step::Archiver => false,
         };
         if waits && pass.waits_until <= now.monotonic {
@@ -537,6 +541,12 @@ impl Shard {
                 pass.is_incomplete = true;
             }
         }
+        self.turn.more_work = true;
+    }
+
+    pub(crate) fn removals_done(&mut self) {
+        let pass = self.erasure.pass.as_mut().filter(|pass| pass.step == Step::Removals);
+        pass.expect("a pass waits for them").step = Step::Archiver;
         self.turn.more_work = true;
     }
 

@@ -57,6 +57,23 @@ fn an_append_never_reaches_the_next_session_of_an_id() {
 }
 
 #[test]
+fn a_receipt_waits_until_the_old_files_are_removed() {
+    let mut world = World::new(1, 1 << 20);
+    world.create("s");
+    world.append(append("s", None, "secret")).unwrap();
+    world.disk.hold_removals = true;
+    world.answer(delete("s"));
+    for is_removed in [false, true] {
+        (0..4).for_each(|_| world.pass(2 * world.options.erase_pause_micros));
+        let Reply::Deletion(receipt) = world.answer(Query::Deletion(id("s"), None)) else {
+            panic!("a deletion has a receipt")
+        };
+        assert_eq!(receipt.waiting_for.is_empty(), is_removed);
+        world.disk.release();
+    }
+}
+
+#[test]
 fn a_closed_session_stays_closed() {
     let mut world = World::new(1, 1 << 20);
     world.create("s");
