@@ -57,11 +57,8 @@ impl World {
     /// Each node whose counter went back must report that. When no node reports it any more, the
     /// archive has no erased text, and lacks only evicted events, whose loss is reported.
     fn audit_older_archive(&mut self, snapshot: Snapshot) {
-        for _ in 0..2 {
-            let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-            processes.filter_map(|it| it.archiver.as_ref()).for_each(|it| it.forget_promises());
-            self.run_until(self.now() + SECOND);
-        }
+        // The counters come to cover the last writes.
+        self.run_until(self.now() + 2 * SECOND);
         let before = self.archived_logs();
         let was_erased = self.archive_store.objects_with(MARK).is_empty();
         let mut unaware: Vec<usize> = (0..self.nodes.len()).collect();
@@ -74,6 +71,8 @@ impl World {
         let do_all_notice = unaware.len() == self.nodes.len();
         self.counters.count(Fault::ArchiveRolledBack);
         self.archive_store.roll_back(snapshot);
+        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+        processes.filter_map(|it| it.archiver.as_ref()).for_each(|it| it.forget_promises());
         let bound = self.now() + TIMEOUT;
         while !unaware.is_empty() && self.now() < bound {
             self.run_until(self.now() + 50 * MILLI);

@@ -36,6 +36,8 @@ pub(super) struct Checks {
     written: RefCell<VecDeque<(ArchiveId, NumberedLife, Line)>>,
     /// The last sessions that were written to packs, each with its last event.
     promised: RefCell<VecDeque<(NumberedLife, Seq)>>,
+    /// The number of the first job after the store went back in time.
+    rollback: Cell<Option<u64>>,
 }
 
 impl Archiver {
@@ -47,6 +49,7 @@ impl Archiver {
     /// The store has gone back in time, and breaks the promises of earlier packs.
     pub(crate) fn forget_promises(&self) {
         self.checks.promised.take();
+        self.checks.rollback.set(Some(self.checks.jobs.get()));
     }
 
     /// Runs a job, and checks its result.
@@ -87,6 +90,7 @@ impl Archiver {
             self.way.desk.rest(RESTORE_INTERVAL).await;
             let next = self.checks.promised.borrow().get(turn % LIVES_READ).cloned();
             let Some((life, seq)) = next else { continue };
+            let rollback = self.checks.rollback.get();
             let (bucket, catalog) = (&self.way, Catalog::default());
             let restored = async {
                 catalog.refresh(bucket).await?;
@@ -98,7 +102,7 @@ impl Archiver {
             let last = history.map(|history| (history.life.life.created_at, history.last()));
             let is_kept = last.is_some_and(|last| last.0 != life.life.created_at || seq <= last.1);
             assert!(
-                is_kept || marked.contains(&life),
+                is_kept || marked.contains(&life) || rollback != self.checks.rollback.get(),
                 "a restore has {last:?} of {life:?} at {seq}"
             );
         }
@@ -151,7 +155,9 @@ impl Checks {
                     self.note_written(archive, part.life.clone(), first);
                 }
             }
-            (Job::Packed { job: PackedJob::PutPack { frames, .. }, .. }, JobOutcome::Packed(_)) => {
+            (Job::Packed { job: PackedJob::PutPack { frames, .. }, .. }, JobOutcome::Packed(_))
+                if self.rollback.get() <= Some(number) =>
+            {
                 let mut promised = self.promised.borrow_mut();
                 let written = frames.iter().filter(|it| !deleted.contains_key(&it.life));
                 written.for_each(|it| promised.push_front((it.life.clone(), it.name.end.seq)));
