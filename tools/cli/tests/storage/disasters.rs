@@ -8,6 +8,7 @@ mod site;
 
 use std::fs;
 
+use crate::harness::archive::s3;
 use crate::harness::disk::flip;
 use crate::harness::http::Request;
 use crate::harness::wait::until;
@@ -124,7 +125,23 @@ fn all_nodes_with_backups() {
 
 #[test]
 fn all_nodes_with_both() {
-    let mut site = Site::new();
+    recover_from_both(Site::new());
+}
+
+#[test]
+fn all_nodes_with_backups_and_a_bucket() {
+    let bucket = services::Seaweed::shared().bucket("disaster");
+    recover_from_both(Site::with_store(Some(&s3(&bucket))));
+}
+
+#[test]
+fn all_nodes_with_backups_and_a_database() {
+    let url = services::Postgres::shared().database("disaster");
+    let database = [("STARCITE_ARCHIVE_ADAPTER", "postgres"), ("DATABASE_URL", url.as_str())];
+    recover_from_both(Site::with_store(Some(&database)));
+}
+
+fn recover_from_both(mut site: Site) {
     site.client().leak();
     chats::write(&site);
     site.back_up();

@@ -38,8 +38,13 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Starts nodes that evict all they can.
+    /// A site whose archive is a directory.
     pub(super) fn new() -> Site {
+        Site::with_store(None)
+    }
+
+    /// Starts nodes that evict all they can. `store` has the settings of another kind of archive.
+    pub(super) fn with_store(store: Option<&[(&str, &str)]>) -> Site {
         services::needs("the time for a drill");
         let (mut cluster, mounts) = (Cluster::stopped(NODES), Directory::for_server());
         let archive = mounts.path().join("archive");
@@ -57,10 +62,12 @@ impl Site {
                 ("STARCITE_TLS_KEY", key.to_str().expect("the path is text")),
                 ("STARCITE_CORES", "1"),
                 ("STARCITE_SHARDS", "1"),
+            ]);
+            node.add_environment(store.unwrap_or(&[
                 ("STARCITE_ARCHIVE_ADAPTER", "local"),
                 ("STARCITE_ARCHIVE_LAYOUT", "packed"),
                 (ARCHIVE_DIR, archive.to_str().expect("the path is text")),
-            ]);
+            ]));
         }
         let mut cluster = cluster.started();
         // The log alone exceeds the small bound, so such a node is never healthy.
