@@ -129,14 +129,18 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     /// Runs a job without reading ahead.
     pub async fn perform(&self, job: Job) -> JobOutcome {
-        let is_relied_on = job.is_relied_on();
+        let mut is_relied_on = job.is_relied_on();
         let done = match job {
             Job::Write { row, life, first, events } => {
                 let seqs = (first.0..).map(Seq);
                 let lines: Vec<Line> =
                     seqs.zip(events).map(|(seq, json)| Line::of_event(seq, json)).collect();
                 assert!(!lines.is_empty(), "a write has events");
-                self.write(&life, &row, &lines).await
+                let written = self.write(&life, &row, &lines).await;
+                // A store without conditional writes declines an incomplete object in every round.
+                is_relied_on =
+                    matches!(written, Ok(JobOutcome::Written { last, .. }) if first <= last);
+                written
             }
             Job::Session { row, life, context } => {
                 let write = async |_| match context.clone() {
