@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
 use crate::process::{final_cpu_time, kill_tree};
+use crate::spare_cpu::SpareCpu;
 
 /// How often running tests are checked.
 const POLL: Duration = Duration::from_millis(15);
@@ -97,6 +98,8 @@ pub(crate) struct Runner {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) at_once: usize,
+    /// Further tests, which start one by one while the machine has spare CPU time.
+    pub(crate) extra: usize,
     /// The time of one test.
     pub(crate) time: Duration,
 }
@@ -120,6 +123,14 @@ impl Test {
     }
 }
 
+impl Limits {
+    /// How many tests may start now.
+    pub(crate) fn free(self, busy: usize, has_spare_cpu: bool) -> usize {
+        let takes_extra = has_spare_cpu && busy < self.at_once + self.extra;
+        self.at_once.saturating_sub(busy).max(usize::from(takes_extra))
+    }
+}
+
 impl Runner {
     /// Starts the tests in their order, and reports each when it ends. A failure stops no other.
     ///
@@ -137,11 +148,13 @@ impl Runner {
         let mut queues = [(Lane::Normal, normal), (Lane::Idle, idle)];
         let wrapper = self.wrapper();
         let mut running: Vec<Running> = Vec::new();
+        let mut spare_cpu = SpareCpu::new();
         while !running.is_empty() || queues.iter().any(|(_, queue)| !queue.is_empty()) {
+            let has_spare_cpu = spare_cpu.poll();
             for (lane, queue) in &mut queues {
                 let is_busy = |other: &&Running| other.test.lane == *lane && !other.is_waiting;
                 let busy = running.iter().filter(is_busy).count();
-                let free = self.limits(*lane).at_once.saturating_sub(busy);
+                let free = self.limits(*lane).free(busy, has_spare_cpu);
                 let ready = queue.extract_if(.., |(_, test)| {
                     test.after.is_none_or(|build| !unfinished.contains(build))
                 });

@@ -281,15 +281,15 @@ impl Plan {
         }
         let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
         // Tests wait for their servers much of the time.
-        let usual = cores + 2;
+        let (at_once, extra) = self.jobs.map_or((cores + 2, cores + 4), |jobs| (jobs.get(), 0));
         let target = cargo::target(root);
         Runner {
             directory: target.join("gate").join(self.tier.name()),
             scratch: vec!["/dev/shm".into(), env::temp_dir(), target.join("tmp")],
             variables,
             hides_programs: self.tier != Tier::Full,
-            normal: Limits { at_once: self.jobs.map_or(usual, NonZeroUsize::get), time: TIME_MAX },
-            idle: Limits { at_once: cores, time: IDLE_TIME_MAX },
+            normal: Limits { at_once, extra, time: TIME_MAX },
+            idle: Limits { at_once: cores, extra: 0, time: IDLE_TIME_MAX },
         }
     }
 }

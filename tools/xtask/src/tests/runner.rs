@@ -8,13 +8,14 @@ use std::{env, fs};
 use services::TempDir;
 
 use crate::runner::{Ended, Lane, Limits, Outcome, Runner, Test};
+use crate::spare_cpu::Ticks;
 use crate::suites::Suite;
 
 /// What the harness prints after one passed test.
 const PASSED: &str = "echo 'test result: ok. 1 passed; 0 failed'";
 
 fn runner(directory: &TempDir) -> Runner {
-    let limits = Limits { at_once: 1, time: Duration::from_secs(60) };
+    let limits = Limits { at_once: 1, extra: 0, time: Duration::from_secs(60) };
     Runner {
         directory: directory.path().join("tests"),
         scratch: vec![directory.path().to_owned()],
@@ -95,6 +96,19 @@ fn a_test_that_waits_for_a_lock_lets_the_next_one_run() {
     let second = format!("touch second; {PASSED}");
     let tests = vec![script(&directory, &first), script(&directory, &second)];
     assert_eq!(outcomes(&runner(&directory), tests), [Outcome::Passed, Outcome::Passed]);
+}
+
+#[test]
+fn extra_tests_start_one_by_one_while_the_cpus_have_spare_time() {
+    let limits = Limits { at_once: 4, extra: 2, time: Duration::ZERO };
+    assert_eq!([0, 3, 4, 5, 6].map(|busy| limits.free(busy, false)), [4, 1, 0, 0, 0]);
+    assert_eq!([0, 3, 4, 5, 6].map(|busy| limits.free(busy, true)), [4, 1, 1, 1, 0]);
+    let ticks = |columns| Ticks::parse(&format!("cpu  {columns} 0 0 0 0 0\ncpu0 1")).unwrap();
+    let has_spare = |columns| ticks(columns).has_spare_since(ticks("100 100 100 100 100"));
+    assert!(has_spare("170 100 110 110 110"));
+    assert!(!has_spare("180 100 110 110 100"));
+    assert!(!has_spare("100 200 100 100 100"), "the idle lane has work");
+    assert!(Ticks::parse(&fs::read_to_string("/proc/stat").unwrap()).is_some());
 }
 
 #[test]
