@@ -6,7 +6,6 @@ import asyncio
 import json
 import multiprocessing
 import os
-import re
 import secrets
 import threading
 from collections.abc import Coroutine, Iterator
@@ -32,10 +31,9 @@ def unique() -> str:
     return secrets.token_hex(6)
 
 
-def example(heading: str, url: str, place: int = 0) -> str:
-    """A Python program from a framework's section of the guide, for the server at this address."""
-    text = (TOOLS.parent / "docs" / "guides" / "frameworks.md").read_text().split(f"\n## {heading}\n")[1]
-    program: str = re.findall(r"```python\n(.+?)```", text, re.DOTALL)[place]
+def example(name: str, url: str) -> str:
+    """A program of the frameworks guide, for the server at this address."""
+    program = (TOOLS.parent / "docs" / "examples" / "frameworks" / name).read_text()
     return program.replace("http://127.0.0.1:4000", url)
 
 

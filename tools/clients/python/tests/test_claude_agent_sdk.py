@@ -165,5 +165,5 @@ def test_the_example_of_the_guide_resumes_a_session(
     monkeypatch.chdir(tmp_path)
     for prompt in ("One.", "Two."):
         monkeypatch.setattr(sys, "argv", ["agent.py", prompt])
-        exec(example("Claude Agent SDK", shared_server.url), {})
+        exec(example("claude_agent.py", shared_server.url), {})
     assert capsys.readouterr().out == "One.\nOne. Two.\n"

@@ -385,7 +385,7 @@ def test_a_refused_ttl_does_not_fail_the_step(token_url: str, caplog: pytest.Log
 
 def test_a_thread_that_was_moved_as_in_the_guide_continues(saver: StarciteSaver) -> None:
     memory, guide = InMemorySaver(), dict[str, Any]()
-    exec(example("LangGraph", "", 1), guide)
+    exec(example("move_thread.py", ""), guide)
     converse(memory)
     branching(memory).invoke({"steps": ["interrupted"]}, at())
     guide["move"]("thread", memory, saver)
@@ -406,7 +406,7 @@ def test_a_thread_that_was_moved_as_in_the_guide_continues(saver: StarciteSaver)
 def test_a_long_chat_of_the_guide_is_smaller_than_its_copies(shared_server: Server) -> None:
     prose = "".join(page.read_text("utf-8") for page in sorted(TOOLS.parent.glob("docs/*/*.md")))[:300_000]
     thread, guide = unique(), dict[str, Any]()
-    exec(example("LangGraph", shared_server.url).replace('"1"', repr(thread)), guide)
+    exec(example("graph.py", shared_server.url).replace('"1"', repr(thread)), guide)
     for text in (prose, "And then?", "And then?"):
         state = guide["graph"].invoke({"messages": [text]}, at(thread=thread))
     assert state["messages"][2].content == prose
@@ -439,5 +439,5 @@ def test_the_example_of_the_guide_continues_its_thread(
     shared_server: Server, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for _ in range(2):
-        exec(example("LangGraph", shared_server.url), {})
+        exec(example("graph.py", shared_server.url), {})
     assert capsys.readouterr().out == "Message 1\nMessage 3\n"

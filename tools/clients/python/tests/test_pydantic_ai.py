@@ -264,5 +264,5 @@ def test_the_example_of_the_guide_continues_its_conversation(
     shared_server: Server, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for _ in range(2):
-        exec(example("Pydantic AI", shared_server.url), {})
+        exec(example("conversation.py", shared_server.url), {})
     assert capsys.readouterr().out == "2 messages\n4 messages\n"

@@ -105,7 +105,7 @@ test("the example of the guide resumes a session", async context => {
   const open = await serve(context)
   await open.ready()
   const path = JSON.stringify(fileURLToPath(new URL("claude-code.js", import.meta.url)))
-  const written = await example("Claude Agent SDK", open.url)
+  const written = await example("frameworks/claude-agent.mjs", open.url)
   const program = written.replace("options = {", `options = { pathToClaudeCodeExecutable: ${path},`)
   assert.notEqual(program, written, "the real Claude Code would call a model")
   const env = { CLAUDE_CONFIG_DIR: await folder(context) }

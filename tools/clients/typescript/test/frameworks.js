@@ -12,10 +12,9 @@ const root = fileURLToPath(new URL("..", import.meta.url))
 // The gate runs these tests in a copy of the client's folder, from `tools/cli`.
 export const guides = join(process.env.CARGO_MANIFEST_DIR ?? join(root, ".."), "../../docs/guides")
 
-/** The first JavaScript program in a framework's section of the guide, for the server at this address. */
-export async function example(heading, url) {
-  const guide = await readFile(join(guides, "frameworks.md"), "utf8")
-  const [, program] = /```js\n(.*?)```/s.exec(guide.split(`\n## ${heading}\n`)[1])
+/** A program of `docs/examples`, for the server at this address. */
+export async function example(path, url) {
+  const program = await readFile(join(guides, "../examples", path), "utf8")
   return program.replace("http://127.0.0.1:4000", url)
 }
 

@@ -255,7 +255,7 @@ test("a thread from another saver continues, with either type of version", async
 })
 
 test("with the guide's settings, a long chat is smaller than its copies", async () => {
-  assert.match(await example("LangGraph", ""), /{ compress: true }/)
+  assert.match(await example("frameworks/graph.mjs", ""), /{ compress: true }/)
   const prose = (await Promise.all((await readdir(guides)).map(page => readFile(join(guides, page), "utf8")))).join("")
   const prefix = randomUUID()
   const graph = chat(new StarciteSaver(backend, { prefix, compress: true }))
@@ -276,6 +276,6 @@ test("a thread of version 0.3.0 continues", async () => {
 test("the example of the guide continues its thread", async context => {
   const open = await serve(context)
   await open.ready()
-  const program = await example("LangGraph", open.url)
+  const program = await example("frameworks/graph.mjs", open.url)
   assert.deepEqual([await run(program), await run(program)], ["Message 1\n", "Message 3\n"])
 })
