@@ -1,5 +1,6 @@
 //! Code rules that neither the compiler nor clippy checks. A finding names file, line and rule.
 
+mod cited_tests;
 mod links;
 mod markdown;
 mod order;
@@ -93,6 +94,7 @@ pub(crate) fn check(files: &[File]) -> Vec<Finding> {
     }
     order::check_sizes(files, &mut findings);
     links::check(files, &mut findings);
+    cited_tests::check(files, &mut findings);
     edges(files, &mut findings);
     findings.0
 }

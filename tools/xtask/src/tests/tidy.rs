@@ -1,3 +1,4 @@
+mod cited_tests;
 mod links;
 mod order;
 mod width;
