@@ -20,6 +20,8 @@ struct Taken {
     all: Duration,
     /// Of this process, its threads, and its children that have ended.
     own: Duration,
+    /// What the host of a virtual machine has withheld.
+    stolen: Duration,
 }
 
 impl Meter {
@@ -37,13 +39,19 @@ impl Meter {
         let others = all.saturating_sub(own).as_secs_f64();
         Some(others / self.start.elapsed().as_secs_f64())
     }
+
+    /// The average number of CPUs that the host has withheld since the start; `None` if unknown.
+    pub(crate) fn stolen(&self) -> Option<f64> {
+        let stolen = Taken::now()?.stolen.saturating_sub(self.before?.stolen);
+        Some(stolen.div_duration_f64(self.start.elapsed()))
+    }
 }
 
 impl Taken {
     fn now() -> Option<Taken> {
         let all = fs::read_to_string("/proc/stat").ok()?;
         let own = fs::read_to_string("/proc/self/stat").ok()?;
-        Some(Taken { all: of_all(&all)?, own: of_process(&own, 4)? })
+        Some(Taken { all: of_all(&all)?, own: of_process(&own, 4)?, stolen: of_host(&all)? })
     }
 }
 
@@ -55,6 +63,12 @@ pub(crate) fn of_all(stat: &str) -> Option<Duration> {
         fields.split_ascii_whitespace().map(str::parse).collect::<Result<_, _>>().ok()?;
     let busy = ticks.get(..3)?.iter().chain(ticks.get(5..7)?).sum();
     Some(time(busy))
+}
+
+/// The steal time in `/proc/stat`.
+pub(crate) fn of_host(stat: &str) -> Option<Duration> {
+    let fields = stat.lines().next()?.strip_prefix("cpu ")?;
+    fields.split_ascii_whitespace().nth(7)?.parse().ok().map(time)
 }
 
 /// The first `fields` of user and system time in `/proc/<pid>/stat`: its own, then those of its

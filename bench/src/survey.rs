@@ -32,6 +32,8 @@ use crate::survey::subject::{Peers, Subject};
 
 /// Fewer runs have no median apart from their extremes.
 const RUNS_MIN: u32 = 3;
+/// Pauses for a hundredth of the time can decide a p99.
+const CPUS_STOLEN_MAX: f64 = 0.01;
 
 /// Measures, and writes the files. Looks for peers in the directories of `path`. Returns whether
 /// the figures are valid.
@@ -80,6 +82,12 @@ fn measure(
     results.failures.extend(outcome.clone().err());
     if let Some(cpus) = meter.others().filter(|cpus| CPUS_QUIET < *cpus) {
         results.notes.push(format!("Other programs used {cpus:.2} CPUs during the measurement."));
+    }
+    if let Some(cpus) = meter.stolen().filter(|cpus| CPUS_STOLEN_MAX < *cpus) {
+        results.notes.push(format!(
+            "The host of this virtual machine withheld {cpus:.2} CPUs (steal time). Its pauses \
+             delay the servers and the generator alike."
+        ));
     }
     files::write(&results, &out)?;
     let mut lines = page::summary(&results);

@@ -83,6 +83,9 @@ impl Tally {
         self.answers[answer] = Progress { next_token: token + 1, arrived_at: now };
         if let Some(due) = self.measured_time(answer, token) {
             self.delays.record(now.saturating_sub(due));
+        }
+        // A token of the warm-up can end a pause that lasts into the measured time.
+        if self.timetable.warmup <= now {
             self.gap_max = self.gap_max.max(now.saturating_sub(arrived_at));
         }
     }

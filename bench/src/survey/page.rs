@@ -238,7 +238,8 @@ fn millis(micros: f64) -> String {
 
 fn number(value: f64) -> String {
     match value {
-        ..0.1 => format!("{value:.3}"),
+        ..0.001 => format!("{value:.5}"),
+        0.001..0.1 => format!("{value:.3}"),
         0.1..10.0 => format!("{value:.2}"),
         10.0..100.0 => format!("{value:.1}"),
         _ => grouped(value),

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use crate::cpu::{Meter, of_all, of_process};
+use crate::cpu::{Meter, of_all, of_host, of_process};
 
 #[test]
 fn a_process_is_found_behind_any_name() {
@@ -21,6 +21,12 @@ fn idle_waiting_and_stolen_time_does_not_count() {
     for stat in ["", "intr 5", "cpu  1 2 3", "cpu  1 2 3 4 5 x 7"] {
         assert_eq!(of_all(stat), None, "{stat}");
     }
+}
+
+#[test]
+fn stolen_time_is_the_eighth_field() {
+    assert_eq!(of_host("cpu  1 2 3 4 5 6 7 8 9 10\n"), Some(Duration::from_millis(80)));
+    assert_eq!(of_host("cpu  1 2 3\ncpu0 1 2 3 4 5 6 7 8\n"), None);
 }
 
 #[test]

@@ -72,6 +72,15 @@ fn delays_count_from_the_due_time_and_include_undelivered_tokens() {
 }
 
 #[test]
+fn a_pause_that_begins_in_the_warm_up_counts() {
+    let mut tally = Tally::new(timetable(1));
+    for (token, now) in [(0, 0), (1, 700), (2, 700)] {
+        tally.arrive(0, token, millis(now));
+    }
+    assert_eq!((tally.delays.count(), tally.gap_max), (1, millis(700)));
+}
+
+#[test]
 fn overdue_tokens_are_framed_one_by_one() {
     let written = |kind| {
         let mut out = Vec::new();
