@@ -11,6 +11,7 @@ mod options;
 mod pace;
 mod plot;
 mod redis;
+mod relay;
 mod report;
 mod request;
 mod server;

@@ -8,7 +8,8 @@ const IDENTITY: [&str; 2] = ["/archive.json", "/owner.json"];
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Requests {
     pub(crate) puts: u64,
-    /// Includes lists.
+    /// S3 prices a list as a put, although its method is `GET`.
+    pub(crate) lists: u64,
     pub(crate) gets: u64,
     pub(crate) deletes: u64,
     /// Gets of the archive's id and owner, which `gets` omits.
@@ -24,7 +25,7 @@ pub(crate) struct Tally {
 
 impl Tally {
     /// Counts a request by its head, and returns the size of its body.
-    pub(super) fn count(&mut self, head: &str) -> u64 {
+    pub(crate) fn count(&mut self, head: &str) -> u64 {
         let length =
             head.lines().filter_map(|line| line.split_once(':')).find_map(|(name, value)| {
                 name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().ok())?
@@ -40,6 +41,7 @@ impl Tally {
                 self.requests.deletes += 1;
                 self.objects.remove(path);
             }
+            (_, path) if path.contains("list-type=") => self.requests.lists += 1,
             (_, path) if IDENTITY.iter().any(|name| path.ends_with(name)) => {
                 self.requests.identity_gets += 1
             }

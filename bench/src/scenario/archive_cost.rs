@@ -140,28 +140,38 @@ fn fill(
     // The last round must have begun, and its metrics must be published.
     thread::sleep(Duration::from_millis(options.flush_interval) + METRICS_DELAY);
     // Without conditional writes, the layout `v1` never gets the newest events.
-    let is_pending = || Ok::<_, String>(0.0 < server.metric(Metric::ArchivePendingRows)?);
     let has_tails = store != ObjectStore::Google || layout == Layout::Packed;
     // A paused server is quiet too, so its complete objects are counted. The probe has one.
     let objects_each = (u64::from(options.tokens.get()) + 2) / ARCHIVE_OBJECT_EVENTS;
     let objects_wanted = 1 + u64::from(options.chats.get()) * objects_each;
-    let mut before = u64::MAX;
+    let (mut before, mut unmet) = (u64::MAX, String::new());
     until("all events are in their sessions' objects", || {
         thread::sleep(QUIET);
         let tally = archive.relay.tally();
-        let is_at_rest = std::mem::replace(&mut before, tally.requests.puts) == tally.requests.puts;
-        let has_packs = tally.objects.keys().any(|path| path.contains(PACKS));
-        let objects = tally.objects.keys().filter(|path| path.contains(EVENTS)).count() as u64;
+        let puts = tally.requests.puts;
+        let count = |folder: &str| tally.objects.keys().filter(|it| it.contains(folder)).count();
+        let (packs, objects) = (count(PACKS), count(EVENTS) as u64);
         drop(tally);
-        let is_complete = if has_tails { !is_pending()? } else { objects_wanted <= objects };
-        Ok(is_at_rest && !has_packs && is_complete)
-    })?;
+        let pending = server.metric(Metric::ArchivePendingRows)?;
+        let conditions = [
+            (std::mem::replace(&mut before, puts) != puts)
+                .then(|| format!("; puts continue, {puts} so far")),
+            (0 < packs).then(|| format!("; {packs} packs remain")),
+            (has_tails && 0.0 < pending).then(|| format!("; {pending} events are pending")),
+            (!has_tails && objects < objects_wanted)
+                .then(|| format!("; only {objects} of {objects_wanted} objects exist")),
+        ];
+        unmet = conditions.into_iter().flatten().collect();
+        Ok(unmet.is_empty())
+    })
+    .map_err(|error| format!("{}, {}: {error}{unmet}", store.name(), layout.name()))?;
     let (settled, requests) = (written.elapsed(), archive.take_requests());
     let bytes: u64 = archive.relay.tally().objects.values().sum();
     let tokens = u128::from(options.chats.get()) * u128::from(options.tokens.get());
     let figures = vec![
         Figure::count("puts", requests.puts),
-        Figure::count("gets and lists", requests.gets),
+        Figure::count("lists", requests.lists),
+        Figure::count("gets", requests.gets),
         Figure::count("gets of id and owner", requests.identity_gets),
         Figure::count("deletes", requests.deletes),
         Figure::new("kept/token", Unit::Bytes, quotient(bytes.into(), tokens)),
@@ -263,6 +273,7 @@ fn restore(
     Ok(vec![
         per_second("restored chats", count.into(), took),
         Figure::new("restore gets/chat", Unit::Ratio, quotient(requests.gets.into(), count.into())),
+        Figure::count("restore lists", requests.lists),
         Figure::count("lost events", lost),
     ])
 }
