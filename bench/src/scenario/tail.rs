@@ -13,7 +13,8 @@ use crate::pace::{Pace, Plan};
 use crate::report::{Figure, Report, Unit};
 use crate::scenario::disk::per_second;
 use crate::scenario::{
-    DRAIN, Under, cpu_per_request, describe, errors, judge, lateness, quotient, rounds, seconds,
+    DRAIN, Under, cpu_per_request, describe, errors, judge, lateness, mebibytes, quotient, rounds,
+    seconds,
 };
 use crate::workload::{append_events, create_sessions};
 
@@ -86,11 +87,12 @@ fn delivery_round(
     if 1 < options.tails.get() {
         figures.extend(delivered.until_last.figures("last delivery "));
     }
-    if server.is_some() {
+    if let Some(server) = server {
         let samples = server_cpu.into_iter().collect::<Result<Vec<_>, _>>()?;
         let taken = samples[1].saturating_sub(samples[0]);
         let events = delivered.latencies.count();
         figures.push(cpu_per_request("server cpu/delivery", taken, events));
+        figures.push(mebibytes("server memory peak", server.process.memory_peak()?));
     }
     figures.push(Figure::count("delivered", delivered.latencies.count()));
     figures.push(Figure::count("missing", delivered.missing));
