@@ -78,7 +78,7 @@ fn measure(
     for chats in options.chats.iter().map(|chats| chats.get() as usize) {
         if node.chats < chats {
             kept.iter().try_for_each(Kept::forget)?;
-            report.add(&format!("{chats} chats, filled"), node.fill(chats, empty)?);
+            report.add(&format!("{chats} chats, filled"), node.fill(chats, empty, common)?);
             kept.iter().try_for_each(|kept| kept.record(&node))?;
         }
         for round in 0..common.runs.get() as usize {
@@ -115,7 +115,12 @@ impl Node {
     }
 
     /// Adds chats, and measures what they cost on the disk.
-    fn fill(&mut self, chats: usize, empty: costs::Empty) -> Result<Vec<Figure>, String> {
+    fn fill(
+        &mut self,
+        chats: usize,
+        empty: costs::Empty,
+        common: &Common,
+    ) -> Result<Vec<Figure>, String> {
         let (began, added) = (Instant::now(), chats - self.chats);
         short_chats::fill(&self.target, self.chats..chats)?;
         self.chats = chats;
@@ -123,7 +128,7 @@ impl Node {
         let mut figures = vec![Figure::new("chats", Unit::PerSecond, rate)];
         self.rest()?;
         figures.extend(costs::stored(self)?);
-        figures.extend(costs::writes(self, empty)?);
+        figures.extend(costs::writes(self, empty, common)?);
         figures.push(mebibytes("peak memory", self.server.process.memory_peak()?));
         Ok(figures)
     }

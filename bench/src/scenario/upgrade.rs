@@ -58,7 +58,8 @@ pub(crate) fn run(options: &Upgrade, common: &Common) -> Result<Report, String> 
     }
     let addresses = cluster.members.iter().map(|member| member.address.into()).collect();
     let mut writers = Writers::new(target, addresses, chats);
-    let upgraded = upgrade(&mut cluster, (&old, &new), options, &mut writers, &mut report);
+    let alone = if common.smoke { ALONE / 10 } else { ALONE };
+    let upgraded = upgrade(&mut cluster, (&old, &new), options, alone, &mut writers, &mut report);
     let compared = upgraded.and_then(|()| {
         cluster.servers.iter_mut().for_each(|server| server.process.kill());
         let mut first = None;
@@ -86,6 +87,7 @@ fn upgrade(
     cluster: &mut Cluster,
     (old, new): (&Path, &Path),
     options: &Upgrade,
+    alone: Duration,
     writers: &mut Writers,
     report: &mut Report,
 ) -> Result<(), String> {
@@ -98,7 +100,7 @@ fn upgrade(
         Ok::<_, String>(())
     };
     let pause = |_: &mut Cluster| {
-        thread::sleep(ALONE);
+        thread::sleep(alone);
         Ok(Vec::new())
     };
     phase("before", &pause)?;

@@ -254,11 +254,11 @@ fn the_chats_of_the_last_release_are_compared_after_an_upgrade() {
         println!("skipped: there is no server binary in {}", folder().display());
         return;
     };
-    let options = Upgrade { from, chats: NonZeroU32::new(2_000).unwrap(), kill: true };
+    let options = Upgrade { from, chats: NonZeroU32::new(600).unwrap(), kill: true };
     let report = upgrade::run(&options, &common(Some(server))).unwrap();
     has(&report, "conversion", &["tables of the killed node", "append max"]);
     let chats = report.median("the export of a node", "chats as expected");
-    assert!(Some(2_000.0) < chats, "{}", report.table());
+    assert!(Some(600.0) < chats, "{}", report.table());
 }
 
 #[test]

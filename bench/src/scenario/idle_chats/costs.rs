@@ -7,6 +7,7 @@ use model::metric::Metric;
 
 use super::Node;
 use crate::client::blocking::Client;
+use crate::options::Common;
 use crate::report::{Figure, Unit};
 use crate::request::user_of_chat;
 use crate::scenario::short_chats::{self, message};
@@ -17,6 +18,8 @@ use crate::scenario::{mebibytes, millis, quotient, until};
 const CHANGED: usize = 1_000;
 /// The measured flushes. Their tables are merged twice: by four, and by four again.
 const FLUSHES: usize = 16;
+/// Enough for one merge.
+const SMOKE_FLUSHES: usize = 4;
 /// The chats on disk that are read, and others that get an event, after a start.
 const COLD: usize = 100;
 /// The lists after the first one of a kind.
@@ -57,7 +60,8 @@ pub(super) fn stored(node: &Node) -> Result<Vec<Figure>, String> {
 }
 
 /// What flushes and an erasure write.
-pub(super) fn writes(node: &Node, empty: Empty) -> Result<Vec<Figure>, String> {
+pub(super) fn writes(node: &Node, empty: Empty, common: &Common) -> Result<Vec<Figure>, String> {
+    let flushes = if common.smoke { SMOKE_FLUSHES } else { FLUSHES };
     let Node { server, target, chats, .. } = node;
     let tables = || {
         node.await_writes()?;
@@ -66,7 +70,7 @@ pub(super) fn writes(node: &Node, empty: Empty) -> Result<Vec<Figure>, String> {
     };
     let (mut client, filled) = (Client::connect(target.address)?, tables()?);
     let key = unused_key();
-    for round in 0..FLUSHES {
+    for round in 0..flushes {
         for chat in (round..*chats).step_by(chats.div_ceil(CHANGED)) {
             client.send(&message(target, chat, &key))?;
         }
@@ -76,7 +80,7 @@ pub(super) fn writes(node: &Node, empty: Empty) -> Result<Vec<Figure>, String> {
     let (flushed, merged) = (changed.0 - filled.0, changed.1 - filled.1);
     let checkpoint = file_bytes(&node.dir(), "checkpoint-").map_err(|error| error.to_string())?;
     let each = |bytes: f64| {
-        (bytes / quotient(FLUSHES as u128, 1) + quotient(checkpoint.into(), 1)) / MEBIBYTE
+        (bytes / quotient(flushes as u128, 1) + quotient(checkpoint.into(), 1)) / MEBIBYTE
     };
     // Later merges rewrite these tables as often as they have rewritten those of the fill.
     let later = flushed * filled.1 / filled.0.max(1.0);
