@@ -27,6 +27,9 @@ const NODES: usize = 3;
 const KILOBYTES_PER_CHAT: usize = 4;
 /// How long the appends are measured before and after the upgrade.
 const ALONE: Duration = Duration::from_secs(5);
+/// How often a node is backed up until it has caught up, and the pause before each attempt.
+const BACKUP_ATTEMPTS: u32 = 30;
+const BACKUP_PAUSE: Duration = Duration::from_secs(1);
 /// The timeout of the commands that wait for the cluster, in milliseconds.
 const WAIT: &str = "300000";
 /// The timeout of the conversion, and of repacking.
@@ -51,16 +54,22 @@ pub(crate) fn run(options: &Upgrade, common: &Common) -> Result<Report, String> 
     let mut cluster = Cluster::start(&old, scratch.path(), chats)?;
     let target = target(cluster.members[0].address.into(), None, 0);
     short_chats::fill(&target, 0..chats)?;
-    let before = cluster.backed_up(&old, &new, scratch.path())?;
-    let (sessions, events) = (before.sessions(), before.events);
-    if sessions != chats || events != chats * short_chats::EVENTS {
-        return Err(format!("the backup has {sessions} of {chats} chats, with {events} events"));
-    }
+    let before = cluster.await_backup(0, (&old, &new), scratch.path(), |backup| {
+        let (sessions, events) = (backup.sessions(), backup.events);
+        if sessions != chats || events != chats * short_chats::EVENTS {
+            return Err(format!("it has {sessions} of {chats} chats, with {events} events"));
+        }
+        Ok(())
+    })?;
     let addresses = cluster.members.iter().map(|member| member.address.into()).collect();
     let mut writers = Writers::new(target, addresses, chats);
     let alone = if common.smoke { ALONE / 10 } else { ALONE };
     let upgraded = upgrade(&mut cluster, (&old, &new), options, alone, &mut writers, &mut report);
     let compared = upgraded.and_then(|()| {
+        for node in 0..NODES {
+            let check = |backup: &Contents| backup.check(&before, writers.acknowledged());
+            cluster.await_backup(node, (&new, &new), scratch.path(), check)?;
+        }
         cluster.servers.iter_mut().for_each(|server| server.process.kill());
         let mut first = None;
         for member in &cluster.members {
@@ -117,10 +126,7 @@ fn upgrade(
     phase("repacking", &|cluster| {
         cluster.await_all(Metric::ChunksToRepack, |chunks| chunks == 0.0).map(|()| Vec::new())
     })?;
-    phase("after", &pause)?;
-    // An append is acknowledged before the slowest replica has it.
-    thread::sleep(ALONE);
-    Ok(())
+    phase("after", &pause)
 }
 
 impl Cluster {
@@ -137,14 +143,28 @@ impl Cluster {
         Ok(Cluster { servers, members })
     }
 
-    /// The first node's data. The new program exports the backup, so that later exports have the
-    /// same fields.
-    fn backed_up(&self, old: &Path, new: &Path, dir: &Path) -> Result<Contents, String> {
-        thread::sleep(ALONE);
-        let scratch = Scratch::new(dir)?;
-        let backup = scratch.path().join("backup");
-        self.command(0, old, &["backup", &backup.to_string_lossy()])?;
-        Contents::export(new, &backup)
+    /// Backs a node up until its data passes a check, since an append is acknowledged before the
+    /// slowest replica has it. The new program exports each backup, so all have the same fields.
+    fn await_backup(
+        &self,
+        node: usize,
+        (running, new): (&Path, &Path),
+        dir: &Path,
+        check: impl Fn(&Contents) -> Result<(), String>,
+    ) -> Result<Contents, String> {
+        let mut attempts = 0;
+        loop {
+            thread::sleep(BACKUP_PAUSE);
+            attempts += 1;
+            let scratch = Scratch::new(dir)?;
+            let backup = scratch.path().join("backup");
+            self.command(node, running, &["backup", &backup.to_string_lossy()])?;
+            let contents = Contents::export(new, &backup)?;
+            let Err(reason) = check(&contents) else { return Ok(contents) };
+            if attempts == BACKUP_ATTEMPTS {
+                return Err(format!("the backup of node {node}: {reason}"));
+            }
+        }
     }
 
     /// Follows the manual's steps of a rolling restart.
