@@ -96,7 +96,7 @@ pub(crate) fn run(options: &Answers, common: &Common) -> Result<Report, String> 
             color,
             points: points(background, &loads, it, &report),
         });
-        let svg = plot::against_load(plot::ANSWERS, &series.collect::<Vec<_>>(), plot::WIDE);
+        let svg = plot::against_load(plot::ANSWERS, &series.collect::<Vec<_>>(), plot::NARROW);
         if let Err(error) = fs::write(path, svg) {
             report.doubt(format!("the plot is missing: {}: {error}", path.display()));
         }
