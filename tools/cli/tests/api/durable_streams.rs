@@ -12,13 +12,15 @@ use crate::harness::cluster::Cluster;
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::on_three_nodes;
-use crate::harness::server::{Server, alone};
+use crate::harness::server::{Server, alone, raise_priority};
 
 /// Runs the public tests for servers of this protocol. On three nodes, one of them is killed every
 /// ten seconds. The tests repeat no request, so they are connected to a fourth node, which holds no
 /// data.
 #[test]
 fn the_public_tests_pass() {
+    // Its tests of TTLs leave half a second for a request.
+    raise_priority();
     // Tests of subscriptions have webhooks there.
     let environment = [("STARCITE_WEBHOOK_ALLOW", "127.0.0.1")];
     if !on_three_nodes::is_wanted() {
@@ -43,7 +45,7 @@ fn the_public_tests_pass() {
 
 fn pass_public_tests(address: SocketAddr) {
     let packages = node_packages(&["@durable-streams/server-conformance-tests@0.3.6"]);
-    let directory = Directory::new();
+    let directory = Directory::for_server();
     let folder = directory.path();
     // Node looks for packages beside the source.
     std::os::unix::fs::symlink(&packages, folder.join("node_modules")).expect("there is none yet");
@@ -51,9 +53,7 @@ fn pass_public_tests(address: SocketAddr) {
     std::fs::write(folder.join("suite.test.mjs"), suite).unwrap();
     let output = Command::new("node")
         .arg(packages.join("vitest/vitest.mjs"))
-        // Some tests wait for the end of a stream that lives for a second; a busy machine may miss
-        // it.
-        .args(["run", "suite.test.mjs", "--retry=3", "--testTimeout=30000"])
+        .args(["run", "suite.test.mjs", "--testTimeout=30000"])
         .args(["--reporter=json", "--outputFile=report.json"])
         .env("DS_URL", format!("http://{address}"))
         .current_dir(folder)
@@ -67,9 +67,6 @@ fn pass_public_tests(address: SocketAddr) {
         .filter(|test| test["status"] == "failed")
         .map(|test| format!("{}: {}", test["fullName"], test["failureMessages"][0]))
         .collect();
-    for test in tests.iter().filter(|test| test["failureMessages"][0].is_string()) {
-        println!("repeated: {}: {:.200}", test["fullName"], test["failureMessages"][0].to_string());
-    }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
     assert_eq!(report["numPassedTests"], 338);
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, setpriority_process};
 pub(crate) use services::free_port;
 
 use crate::harness::TIMEOUT;
@@ -24,6 +24,15 @@ use crate::harness::session::Api;
 /// Serializes tests that use both cores or measure memory.
 pub(crate) fn alone() -> File {
     services::lock("alone")
+}
+
+/// For tests that must act before a short timer expires: prefers this thread to other tests, with
+/// the threads and programs that it starts from now on.
+pub(crate) fn raise_priority() {
+    /// About nine times the usual share of a core. A larger share would starve other tests.
+    const NICENESS: i32 = -10;
+    // Only root may do this. The tests of other users keep the usual priority.
+    let _ = setpriority_process(None, NICENESS);
 }
 
 /// The binary under test with a clean environment.
