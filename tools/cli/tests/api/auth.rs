@@ -21,7 +21,7 @@ use crate::harness::http::{Connection, Request, Response};
 use crate::harness::issuer::{Issuer, Serve, now};
 use crate::harness::operator::run;
 use crate::harness::phoenix::Phoenix;
-use crate::harness::server::Server;
+use crate::harness::server::{Server, raise_priority};
 use crate::harness::session::Api;
 use crate::harness::tokens::{event, start, with};
 use crate::harness::wait::until;
@@ -151,6 +151,7 @@ fn only_the_issuers_signature_counts() {
 
 #[test]
 fn b27_keys_are_exchanged_and_a_broken_set_refuses_everyone() {
+    raise_priority();
     let issuer = Issuer::start();
     let times =
         [("STARCITE_AUTH_JWKS_REFRESH_MS", "300"), ("STARCITE_AUTH_JWKS_HARD_EXPIRY_MS", "3000")];

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::harness::http::Request;
 use crate::harness::issuer::Issuer;
 use crate::harness::phoenix::Phoenix;
-use crate::harness::server::Server;
+use crate::harness::server::{Server, raise_priority};
 use crate::harness::session::{loose, numbered};
 use crate::harness::tokens::{event, start, with};
 
@@ -212,6 +212,7 @@ fn a_client_may_say_its_text_in_binary_frames() {
 
 #[test]
 fn a_token_may_come_as_a_protocol_and_own_events_come_after_their_reply() {
+    raise_priority();
     let issuer = Issuer::start();
     let server = start(&issuer, &[]);
     let (api, token) = (server.api(), issuer.token("acme", &json!({"sub": "user:u1"})));

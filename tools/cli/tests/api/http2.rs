@@ -27,7 +27,7 @@ use crate::harness::TIMEOUT;
 use crate::harness::authority::Authority;
 use crate::harness::browser::Browser;
 use crate::harness::issuer::Issuer;
-use crate::harness::server::{Server, free_port, starcite};
+use crate::harness::server::{Server, free_port, raise_priority, starcite};
 use crate::harness::wait::until;
 
 /// Streams that a client may have open on one connection.
@@ -561,6 +561,7 @@ fn a_stream_that_takes_nothing_is_reset() {
 
 #[test]
 fn a_connection_without_streams_is_closed() {
+    raise_priority();
     let secured = Secured::start(&[("STARCITE_IDLE_TIMEOUT_MS", "1000")]);
     run(async {
         let client = Client::open(&secured).await;

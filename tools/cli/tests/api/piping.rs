@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::harness::http::{Connection, Request, Response};
 use crate::harness::issuer::Issuer;
-use crate::harness::server::Server;
+use crate::harness::server::{Server, raise_priority};
 use crate::harness::session::{Api, loose, unique};
 use crate::harness::tokens::{start, with};
 use crate::harness::wait::until;
@@ -218,6 +218,7 @@ fn a_wrong_event_ends_the_stream_and_names_its_place() {
 
 #[test]
 fn a_worker_that_waits_for_its_model_learns_that_it_must_stop() {
+    raise_priority();
     let server = Server::shared();
     let api = server.api();
     let id = api.session("piped-run");

@@ -223,14 +223,14 @@ fn a_wake_ends_with_its_lease() {
     let server = Server::start_with(&allowed());
     let api = server.api();
     let webhook = Webhook::start(&[(200, json!({}))]);
-    let id = subscribe(&api, "jobs", &webhook, 1_000);
+    let id = subscribe(&api, "jobs", &webhook, 3_000);
     stream(&api, "jobs/1");
     let (_, first) = webhook.next();
     let (_, second) = webhook.next();
     assert_eq!((&first["generation"], &second["generation"]), (&json!(1), &json!(2)));
     is_refused(&api.call(&report(&id, "/callback", &first, &all_done(&first))), 409, "FENCED");
     // The worker is slow, and says so.
-    for _ in 0..4 {
+    for _ in 0..12 {
         thread::sleep(Duration::from_millis(400));
         let answer = api.call(&report(&id, "/callback", &second, &json!({}))).expect(200);
         assert_eq!(answer, json!({"ok": true, "next_wake": false}));

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::harness::archive::{CRAMPED, borrowed, evicted, fill, local, s3};
 use crate::harness::directory::Directory;
 use crate::harness::operator::metric;
-use crate::harness::server::{Server, starcite};
+use crate::harness::server::{Server, raise_priority, starcite};
 use crate::harness::wait::{throughout, until};
 
 /// How a relay treats connections.
@@ -212,6 +212,7 @@ fn a_database_that_falters_has_every_event_in_the_end() {
 
 #[test]
 fn an_unresponsive_archive_does_not_delay_the_start() {
+    raise_priority();
     let plain = {
         let began = Instant::now();
         drop(Server::start());

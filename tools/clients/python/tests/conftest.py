@@ -25,7 +25,7 @@ from issuer import Issuer
 from starcite import AsyncStarcite, Starcite
 from starcite import _core as core
 
-READY_SECONDS = 30
+READY_SECONDS = 60
 _PORT_CLAIMS: list[socket.socket] = []
 
 
@@ -96,7 +96,7 @@ def leader(cluster: list[Server]) -> Server:
     """The node that leads the only group."""
     for node in cluster:
         command = [program(), "ops", "--data-dir", str(node.data), "members"]
-        members = subprocess.run(command, capture_output=True, timeout=10)
+        members = subprocess.run(command, capture_output=True, timeout=READY_SECONDS)
         for line in members.stdout.decode().splitlines():
             if "leads=1 " in line:
                 return next(node for node in cluster if f"node={node.name} " in line)

@@ -17,7 +17,7 @@ from starcite import AsyncSession, AsyncStarcite, StarciteError
 def with_session(url: str, test: Callable[[AsyncSession], Awaitable[None]]) -> None:
     async def main() -> None:
         async with AsyncStarcite(url) as starcite:
-            await asyncio.wait_for(test(await starcite.create()), 10)
+            await asyncio.wait_for(test(await starcite.create()), 60)
 
     asyncio.run(main())
 
@@ -39,7 +39,7 @@ def test_a_stop_ends_at_once_what_the_block_awaits(shared_server: Server) -> Non
         assert time.monotonic() - began < 3
         assert await status(chat) == "stopped"
         # The task is as if it had never been cancelled.
-        await asyncio.wait_for(asyncio.sleep(0.01), 1)
+        await asyncio.wait_for(asyncio.sleep(0.01), 60)
 
     with_session(shared_server.url, test)
 

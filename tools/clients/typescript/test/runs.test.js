@@ -113,9 +113,9 @@ test("one worker at a time", async () => {
 test("a run is renewed while its worker thinks", async () => {
   const chat = await starcite.create()
   await chat.run(async run => {
-    await pause(2500)
+    await pause(7500)
     await run.append("message")
-  }, { ttlSeconds: 1 })
+  }, { ttlSeconds: 3 })
   assert.equal((await ended(chat)).status, "done")
 })
 

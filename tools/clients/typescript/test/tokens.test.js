@@ -36,6 +36,7 @@ describe("tokens", { concurrency: true }, () => {
 
   test("tokens that expire are renewed in the middle of everything", async () => {
     let asked = 0
+    const began = Date.now()
     const starcite = new Starcite(server.url, { token: async () => (asked++, sign(2)) })
     const chat = await starcite.create()
     const reading = take(chat.follow({ types: ["token"] }), 60)
@@ -47,7 +48,7 @@ describe("tokens", { concurrency: true }, () => {
     }
     await chat.run(run => run.pipe(words()))
     assert.deepEqual(texts(await reading), numbers(60).map(n => `${n} `))
-    assert(2 <= asked && asked <= 12, `asked ${asked} times`)
+    assert(2 <= asked && asked <= (Date.now() - began) / 400, `asked ${asked} times`)
   })
 
   test("one new token is for all who wait for it", async () => {

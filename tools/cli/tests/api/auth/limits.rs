@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::harness::http::{Connection, Request, Response};
 use crate::harness::issuer::Issuer;
-use crate::harness::server::Server;
+use crate::harness::server::{Server, raise_priority};
 use crate::harness::tokens::{start, with};
 use crate::harness::wait::until;
 
@@ -25,6 +25,7 @@ fn repeat(server: &Server, request: &Request, status: u16) -> (u32, Response) {
 
 #[test]
 fn repeated_refused_requests_are_throttled() {
+    raise_priority();
     let issuer = Issuer::start();
     let server = start(&issuer, &[("STARCITE_CORES", "1")]);
     let api = server.api();
@@ -49,6 +50,7 @@ fn repeated_refused_requests_are_throttled() {
 
 #[test]
 fn a_tenants_requests_are_bounded_where_that_is_wanted() {
+    raise_priority();
     let issuer = Issuer::start();
     let server = start(&issuer, &[("STARCITE_TENANT_REQUESTS_PER_SECOND", "50")]);
     let list = Request::get("/v1/sessions");
