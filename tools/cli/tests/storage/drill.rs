@@ -4,6 +4,7 @@
 mod ledger;
 
 use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,6 +20,8 @@ use crate::harness::{TIMEOUT, random};
 use crate::storage::drill::ledger::{Ledger, Logs, Origin};
 
 const KILLS: u64 = 12;
+/// The variable that names another number of kills.
+pub(super) const KILLS_VARIABLE: &str = "IT_KILLS";
 const WRITERS: usize = 32;
 const SESSIONS: usize = 8;
 /// The longest pause between two appends of a writer. It keeps the logs short enough to be read
@@ -26,7 +29,7 @@ const SESSIONS: usize = 8;
 const WRITER_PAUSE_MS: u64 = 16;
 /// Sizes of the event store, in turn: small ones make the server write chunks and checkpoints all
 /// the time.
-const STORES: [&str; 4] = ["2GB", "1MB", "64MB", "2MB"];
+pub(super) const STORES: [&str; 4] = ["2GB", "1MB", "64MB", "2MB"];
 
 /// The state that all threads share.
 #[derive(Debug)]
@@ -34,8 +37,8 @@ struct Drill {
     address: SocketAddr,
     ids: Vec<String>,
     ledger: Ledger,
-    /// Writers pause during checks.
-    pause: AtomicBool,
+    /// A check holds this lock, and writers wait for it before each append.
+    pause: Mutex<()>,
     /// Writers begin no new append.
     stop: AtomicBool,
     /// The drill has failed: all threads end as soon as possible.
@@ -57,7 +60,7 @@ impl Drill {
             address,
             ids,
             ledger: Ledger::default(),
-            pause: AtomicBool::new(false),
+            pause: Mutex::new(()),
             stop: AtomicBool::new(false),
             failed: AtomicBool::new(false),
             lengths,
@@ -78,9 +81,7 @@ impl Drill {
             for session in sessions {
                 let rest = dice.below(WRITER_PAUSE_MS);
                 thread::sleep(Duration::from_millis(rest));
-                while self.pause.load(Ordering::Relaxed) && !self.stop.load(Ordering::Relaxed) {
-                    thread::sleep(Duration::from_millis(2));
-                }
+                drop(self.pause.lock());
                 if self.stop.load(Ordering::Relaxed) {
                     return;
                 }
@@ -97,7 +98,7 @@ impl Drill {
             match api.try_call(&request) {
                 Ok(response) if matches!(response.status, 429 | 503) => {
                     self.refused.fetch_add(1, Ordering::Relaxed);
-                    thread::sleep(Duration::from_millis(5));
+                    back_off(start);
                 }
                 Ok(response) => {
                     let reply = response.expect(201);
@@ -106,7 +107,7 @@ impl Drill {
                 }
                 Err(_) => {
                     self.unknown.fetch_add(1, Ordering::Relaxed);
-                    thread::sleep(Duration::from_millis(20));
+                    back_off(start);
                 }
             }
             if self.failed.load(Ordering::Relaxed) {
@@ -133,7 +134,7 @@ impl Drill {
             assert!(silent.elapsed() < TIMEOUT, "tail of {session} stopped at {}", events.len());
             let query = format!("cursor={}&batch_size={batch}", events.len());
             let Ok(mut tail) = Tail::open(self.address, &self.ids[session], &query) else {
-                thread::sleep(Duration::from_millis(20));
+                back_off(silent);
                 continue;
             };
             self.resumed.fetch_add(1, Ordering::Relaxed);
@@ -164,6 +165,11 @@ impl Drop for EndsWithMe<'_> {
             self.0.stop.store(true, Ordering::Relaxed);
         }
     }
+}
+
+/// Pauses before a retry. Dozens of clients that retry at once would take the CPU from a recovery.
+fn back_off(since: Instant) {
+    thread::sleep(since.elapsed().clamp(Duration::from_millis(5), Duration::from_millis(150)));
 }
 
 /// Checks and stores the events of a frame; their seqs are consecutive.
@@ -228,11 +234,12 @@ fn killed_at_random_the_server_loses_and_repeats_nothing() {
             .map(|(session, batch)| (session, scope.spawn(move || drill.tail(session, batch))))
             .collect();
         let mut kills = 0;
-        for round in 1..=KILLS {
+        let rounds =
+            std::env::var(KILLS_VARIABLE).map_or(KILLS, |it| it.parse().expect("a number"));
+        for round in 1..=rounds {
             kills += kill_and_restart(&mut server, &mut dice, round);
-            drill.pause.store(true, Ordering::Relaxed);
+            let _pause = drill.pause.lock();
             logs.check(&server.api(), &drill.ledger);
-            drill.pause.store(false, Ordering::Relaxed);
         }
         drill.stop.store(true, Ordering::Relaxed);
         for writer in writers {

@@ -11,6 +11,7 @@ use crate::harness::operator::run;
 use crate::harness::server::{Server, serve, starcite};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
+use crate::storage::drill;
 
 /// The exit status if the machine lacks something.
 const MACHINE: i32 = 69;
@@ -26,6 +27,9 @@ fn pass_confined(confinement: &str, tests: &[&str]) {
 fn pass_with(variable: &str, value: &str, tests: &[&str]) {
     let mut command = Command::new(env::current_exe().expect("a process knows its binary"));
     command.args(ADAPTING).args(tests).args(["--test-threads", "2"]);
+    // All paths share the recovery, which the whole drill tests. One kill for each size of the
+    // store covers this path's writes of the log, of chunks and of checkpoints.
+    command.env(drill::KILLS_VARIABLE, drill::STORES.len().to_string());
     // Two filters for one call would hide each other's error.
     command.env_remove(confined::IO_VARIABLE);
     let output = command.env(variable, value).output().expect("it runs");

@@ -2,7 +2,8 @@
 //! sessions.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -293,6 +294,10 @@ fn a_list_just_after_a_start_is_whole() {
         while pages < 200 {
             assert!(began.elapsed() < TIMEOUT, "the server lists no sessions");
             let response = api.try_call(&Request::get("/v1/sessions?limit=100"));
+            if response.is_err() {
+                // The server does not listen yet.
+                thread::sleep(Duration::from_millis(2));
+            }
             if let Some(page) = response.ok().filter(|it| it.status == 200) {
                 assert_eq!(ids(&page.expect(200)).len(), 40);
                 pages += 1;

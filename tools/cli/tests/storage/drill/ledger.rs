@@ -27,8 +27,8 @@ impl Origin {
         let Origin { session, writer, n } = self;
         let mut dice = random::seeded(n * 1_000_003 + (writer * 1_009 + session) as u64);
         let longest = if dice.below(50) == 0 { 40_000 } else { 800 };
-        let length = dice.below(longest);
-        let fill = random::text(&mut dice, length);
+        let length = dice.index(longest);
+        let fill = random::noise(dice.bits(), length);
         format!(r#"{{"session":{session},"writer":{writer},"n":{n},"fill":"{fill}"}}"#)
     }
 
