@@ -59,17 +59,20 @@ pub(crate) fn marker(n: u64) -> String {
 
 /// Appends events `first` to `last` of four kilobytes each.
 pub(crate) fn fill(api: &Api, id: &str, first: u64, last: u64) {
-    for n in first..=last {
-        let text = marker(n) + &noise(n, 4_000);
-        let body = json!({
-            "type": "content", "payload": {"n": n, "text": text}, "producer_id": "p", "producer_seq": n,
-        });
-        until("a flush has made room", || {
-            let response = api.append(id, &body);
-            assert!([201, 429].contains(&response.status), "{response:?}");
-            response.status == 201
-        });
-    }
+    (first..=last).for_each(|n| append(api, id, &filled(n)));
+}
+
+fn filled(n: u64) -> Value {
+    let payload = json!({"n": n, "text": marker(n) + &noise(n, 4_000)});
+    json!({"type": "content", "payload": payload, "producer_id": "p", "producer_seq": n})
+}
+
+fn append(api: &Api, id: &str, body: &Value) {
+    until("a flush has made room", || {
+        let response = api.append(id, body);
+        assert!([201, 429].contains(&response.status), "{response:?}");
+        response.status == 201
+    });
 }
 
 /// A server that has evicted most of a session, with the session's id and events.
@@ -77,7 +80,9 @@ pub(crate) fn evicted(environment: &[(&str, &str)]) -> (Server, String, Vec<Valu
     let server = Server::start_with(&[environment, &CRAMPED].concat());
     let api = server.api();
     let id = api.session("cold");
-    fill(&api, &id, 1, 1_200);
+    for batch in Vec::from_iter((1..=1_200).map(filled)).chunks(10) {
+        append(&api, &id, &json!({"events": batch}));
+    }
     let events = api.events(&id);
     // Of 4.7 MB, those that are neither in memory nor in the last object.
     until("events leave the disk", || {

@@ -2,6 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
+use std::time::Duration;
+
+use serde_json::{Value, json};
 
 use super::{Archive, read};
 use crate::harness::archive::CRAMPED;
@@ -12,12 +15,28 @@ use crate::harness::server::Server;
 use crate::harness::session::{Api, numbered};
 use crate::harness::wait::until;
 
+/// The events of each session before the load: nearly one object of the layout `v1`.
+const FILLED: u64 = 250;
+
 /// Stops the writer, also if the test fails.
 struct Stop<'a>(&'a AtomicBool);
 
 impl Drop for Stop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+fn event(n: u64) -> Value {
+    let mut event = numbered("writer", n);
+    event["payload"]["text"] = noise(n, 500).into();
+    event
+}
+
+fn append(api: &Api, ids: &[String], body: &Value) {
+    for id in ids {
+        let request = Request::post(&format!("/v1/sessions/{id}/append")).json(body);
+        until("a node appends", || api.try_call(&request).is_ok_and(|it| it.status == 201));
     }
 }
 
@@ -30,7 +49,10 @@ fn a_rolling_change_of_the_layout_loses_no_event() {
     let mut ids = cluster.sessions(5);
     let addresses = cluster.nodes.iter().map(Server::address).collect();
     cluster.append(&ids[..1], 1);
-    let (is_stopped, rounds) = (AtomicBool::new(false), AtomicU64::new(0));
+    for batch in Vec::from_iter((1..=FILLED).map(event)).chunks(25) {
+        append(&cluster.nodes[0].api(), &ids[1..], &json!({"events": batch}));
+    }
+    let (is_stopped, rounds) = (AtomicBool::new(false), AtomicU64::new(FILLED));
     let await_rounds = |count: u64| {
         let done = rounds.load(Ordering::Relaxed);
         // On a busy machine, all rounds together may take longer than one timeout.
@@ -42,19 +64,13 @@ fn a_rolling_change_of_the_layout_loses_no_event() {
         let _stop = Stop(&is_stopped);
         scope.spawn(|| {
             let api = Api::by_turns(addresses);
-            for n in (1..).take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
-                for id in &ids[1..] {
-                    let mut event = numbered("writer", n);
-                    event["payload"]["text"] = noise(n, 500).into();
-                    let request = Request::post(&format!("/v1/sessions/{id}/append")).json(&event);
-                    until("a node appends", || {
-                        api.try_call(&request).is_ok_and(|it| it.status == 201)
-                    });
-                }
+            for n in (FILLED + 1..).take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
+                append(&api, &ids[1..], &event(n));
                 rounds.store(n, Ordering::Relaxed);
+                thread::sleep(Duration::from_millis(25));
             }
         });
-        await_rounds(260);
+        await_rounds(10);
         until("the idle session is archived", || archive.events(&ids[0]).len() == 1);
         for node in 0..3 {
             cluster.stop(node);
