@@ -1,9 +1,11 @@
 //! Deletes sessions, redacts events, and searches files for what is left of them.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek};
 use std::path::Path;
 
+use rustix::fs::{SeekFrom, seek};
+use rustix::io::Errno;
 use serde_json::{Value, json};
 
 use crate::harness::http::Request;
@@ -87,5 +89,12 @@ fn read_used(path: &Path) -> io::Result<Vec<u8>> {
             bytes.extend_from_slice(&piece[..count]);
         }
         follows_zeros = is_zeros;
+        if is_zeros {
+            // Space that was never written has only zeros, and the kernel can skip it.
+            let position = file.stream_position()?;
+            if seek(&file, SeekFrom::Data(position)) == Err(Errno::NXIO) {
+                return Ok(bytes);
+            }
+        }
     }
 }

@@ -187,11 +187,13 @@ impl Site {
             until(&format!("the archive has the events of {id}"), || {
                 self.json_lines(&["archive", "cat", id]) == chat.events
             });
-            until(&format!("the archive has the title of {id}"), || {
-                let is_it = |row: &Value| row["id"] == **id && row["title"] == chat.row["title"];
-                self.json_lines(&["archive", "ls"]).iter().any(is_it)
-            });
         }
+        until("the archive has all titles", || {
+            let rows = self.json_lines(&["archive", "ls"]);
+            chats.iter().all(|(id, chat)| {
+                rows.iter().any(|row| row["id"] == **id && row["title"] == chat.row["title"])
+            })
+        });
     }
 
     /// Waits until the configured archive has lost a deleted session.
