@@ -156,7 +156,7 @@ pub(crate) fn debian_package(name: &str) -> PathBuf {
 }
 
 /// Installs a package in a separate directory, unless it is there.
-fn install(name: &str, bring: impl FnOnce(&Path)) -> PathBuf {
+pub(crate) fn install(name: &str, bring: impl FnOnce(&Path)) -> PathBuf {
     needs("packages of npm or PyPI");
     let _one_at_a_time = lock(name);
     let all = directory();

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 
 use crate::gate::needs;
-use crate::install::{apt, python_package, run};
+use crate::install::{apt, install, python_package, run};
 use crate::ports::free_port;
 use crate::process::{Process, listens};
 use crate::temp_dir::TempDir;
@@ -52,17 +52,29 @@ impl Postgres {
         }
         let port = free_port();
         let mut server = Postgres { programs, user, directory, port, process: None };
-        let password = server.directory.path().join("password");
-        fs::write(&password, PASSWORD).expect("a file can be written");
-        let data = server.data();
-        let arguments = ["--auth=scram-sha-256", "--username=postgres", "--encoding=UTF8"];
-        let mut command = server.command("initdb");
-        command.extend(arguments.map(OsString::from));
-        command.extend(["--locale=C".into(), "--no-sync".into()]);
-        command.extend(["--pwfile".into(), password.into(), "--pgdata".into(), data.into()]);
-        run(Command::new(&command[0]).args(&command[1..]).current_dir(server.directory.path()));
+        run(Command::new("cp").arg("-r").arg(server.template()).arg(server.data()));
+        if let Some(user) = user {
+            run(Command::new("chown").args(["-R", user]).arg(server.data()));
+        }
+        fs::set_permissions(server.data(), Permissions::from_mode(0o700)).expect("it was copied");
         server.run();
         server
+    }
+
+    /// An empty data directory for these programs. `initdb` takes far longer than a copy.
+    fn template(&self) -> PathBuf {
+        let program = fs::metadata(self.programs.join("postgres")).expect("it is installed");
+        install(&format!("postgres-data-{}-{}", program.len(), program.mtime()), |place| {
+            // The server's user may have no access to the build directory.
+            let (data, password) = (self.directory().join("new"), self.file("password", PASSWORD));
+            let arguments = ["--auth=scram-sha-256", "--username=postgres", "--encoding=UTF8"];
+            let words = self.command("initdb");
+            let mut initdb = Command::new(&words[0]);
+            initdb.args(&words[1..]).args(arguments).args(["--locale=C", "--no-sync"]);
+            initdb.args(["--pwfile", &password, "--pgdata"]).arg(&data);
+            run(initdb.current_dir(self.directory()));
+            run(Command::new("cp").arg("-r").arg(data).arg(place));
+        })
     }
 
     /// Starts the server again with its existing data.

@@ -31,6 +31,8 @@ fn check(folder: &Path, words: &[&str], packages: Option<&Path>) {
     command.env("TMPDIR", temporary.path());
     if let Some(packages) = packages {
         command.env("PYTHONPATH", packages);
+        // Most of mypy's time goes to the frameworks, which do not change between runs.
+        command.env("MYPY_CACHE_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("mypy"));
     }
     let output = command.output().expect("there are Node and Python");
     let said = String::from_utf8_lossy(&output.stdout);
