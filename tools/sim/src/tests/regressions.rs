@@ -30,10 +30,16 @@ fn a_node_erases_a_group_that_zones_have_moved() {
 /// A clock was set back, and the archive ordered two states by the times of their reads.
 #[test]
 fn a_clock_that_goes_back_hides_no_change_from_a_restore() {
-    let options = "extras=none nodes=3 archive=on packed=on drill=on expiries=on \
-                   faults=wall-jump,transfer think=500 calm=300 seconds=10";
+    // A leader takes an expiry back only after five seconds in office, so transfers must be rare.
+    let jumps = "wall-jump,".repeat(80);
+    let options = format!(
+        "extras=none nodes=3 archive=on packed=on drill=on expiries=on \
+         faults={jumps}transfer think=500 calm=50 seconds=12"
+    );
     let states = [Reached::ExpiryTakenBack, Reached::ExpiredPassedBy, Reached::SessionAttached];
-    assert!(finds(options, |run| states.iter().all(|state| 0 < run.reached(*state))));
+    assert!(finds(&options, |run| {
+        0 < run.faults(Fault::Transfer) && states.iter().all(|state| 0 < run.reached(*state))
+    }));
 }
 
 /// Three reads of a table's page failed in a row, and the checker did not know that refusal.
