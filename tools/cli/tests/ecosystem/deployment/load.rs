@@ -79,7 +79,7 @@ fn write(endpoints: &Endpoints, writer: usize, session: &str, is_over: &AtomicBo
         if writer.is_multiple_of(2) || response.header("connection") == Some("close") {
             kept = None;
         }
-        thread::sleep(Duration::from_millis(20));
+        thread::sleep(Duration::from_millis(50));
     }
     count
 }
