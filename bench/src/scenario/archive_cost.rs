@@ -170,6 +170,7 @@ fn fill(
     let tokens = u128::from(options.chats.get()) * u128::from(options.tokens.get());
     let figures = vec![
         Figure::count("puts", requests.puts),
+        Figure::count("gets and lists", requests.gets + requests.lists),
         Figure::count("lists", requests.lists),
         Figure::count("gets", requests.gets),
         Figure::count("gets of id and owner", requests.identity_gets),
