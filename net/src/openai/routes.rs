@@ -24,7 +24,7 @@ sessions::routes! {
     AppendItems POST "/openai/v1/conversations/{id}/items" Append SessionAppend "Append items";
     ReadItem GET "/openai/v1/conversations/{id}/items/{item}" Read SessionRead "Read an item";
     DeleteItem DELETE "/openai/v1/conversations/{id}/items/{item}" Append ItemDelete
-        "Hide an item; its event stays in the log";
+        "Hide an item, and redact it if the token may delete";
 }
 
 /// Handles a request whose path belongs to this API.
