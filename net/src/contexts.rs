@@ -205,7 +205,7 @@ impl Api<'_> {
             fragment.push_str(",\"inserted_at\":");
             fragment.push_str(date);
         }
-        // Nodes of 0.2.0 refuse to import a window with half of a surrogate pair.
+        // Strict JSON parsers refuse a window with half of a surrogate pair.
         let (fragment, is_dated) = (replace_unpaired(&fragment).into(), date.is_some());
         Ok(Replacement { seq, fragment, is_dated, tokens, part_types })
     }

@@ -115,7 +115,7 @@ impl Postgres {
         let delete = format!("delete from sessions where {closed}");
         for _ in 0..TRIES {
             let Some(there) = self.select_session(&id).await? else {
-                // A node of 0.2.0 may have written events after their session was erased.
+                // A database that 0.2.0 has used may have events of an erased session.
                 let is_orphan = "not exists (select from sessions where id = $1::text)";
                 return self.delete_events(&Fence::new(life, None), is_orphan).await;
             };

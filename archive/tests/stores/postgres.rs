@@ -315,7 +315,7 @@ fn a_sweep_passes_all_pages_of_marks() {
         browser.erase(&life(&row(&format!("chat {number}"))), DELETED_AT).unwrap();
     }
     assert_eq!(browser.all_deletions().unwrap().len(), 1_010);
-    // A node of 0.2.0 checks no row when it inserts events.
+    // 0.2.0 checked no row when it inserted events, and may have left such orphans.
     place.start(None).write(&last, 1, &events(1, 3));
     place.query("delete from sessions");
     let sweep = |after| client.perform(Job::Sweep { now: Micros(0), after });

@@ -118,7 +118,7 @@ async fn import(
     }
 }
 
-/// Adds a part with the commands that nodes of 0.2.0 know. They cannot continue a complete session.
+/// Adds a part with the commands from before protocol 5. They cannot continue a complete session.
 async fn import_part(gateway: &Gateway, mut with: ImportWith) -> Result<Imported, Refusal> {
     for _ in 0..TRIES {
         let refusal = match ask(gateway, with.clone().into_command()).await {

@@ -54,7 +54,6 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
     let resources = Resources::look(&operator.config.data_dir);
     let shards: Vec<_> = status.shards().flatten().collect();
     let session_store = SessionStore::of(status, operator.bounds.session_store_bytes);
-    // Nodes of 0.2.0 take every notice for a problem, so their verdict is right too.
     let mut notices: Vec<(Cause, String)> = session_store.notice().into_iter().collect();
     for (cause, texts) in &operator.notices {
         notices.extend(texts.get().into_iter().map(|text| (*cause, text)));

@@ -104,8 +104,7 @@ fn of_json(value: &str) -> Box<str> {
     // A type must be valid text, unlike the payload.
     let is_text = |kind: &&str| string(kind).is_ok_and(|it| it.is_some_and(|it| !it.is_empty()));
     let kind = kind.filter(is_text).unwrap_or(MESSAGE);
-    // Readers of the stream must not take it for one of the server's own. Nodes of 0.2.0 go by the
-    // type alone, also for runs.
+    // Readers of the stream must not take it for one of the server's own.
     let is_reserved = kind == ITEM_DELETED || RUN_TYPES.contains(&kind.trim_matches('"'));
     let encoding = if is_reserved { ",\"encoding\":\"json\"" } else { "" };
     ["\"type\":", kind, ",\"payload\":", value, encoding].concat().into()

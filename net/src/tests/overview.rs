@@ -40,7 +40,7 @@ fn the_worst_comes_first_and_decides() {
         (vec![node("ready", used(10, true, Some("403")))], 0, Verdict::Degraded, Some("archive")),
         (vec![node("ready", sessions(79))], 0, Verdict::Healthy, None),
         (vec![node("ready", sessions(80))], 0, Verdict::Healthy, Some("80 % of its memory")),
-        // Notices of this version, of 0.2.0, and of a later version.
+        // Notices with a known cause, without a cause, and with that of a later version.
         (vec![node("", notice(json!(["session_store_full"])))], 0, Verdict::Degraded, Some("ill")),
         (vec![node("", notice(Value::Null))], 0, Verdict::Degraded, Some("a is ill")),
         (vec![node("", notice(json!(["unheard_of"])))], 0, Verdict::Degraded, Some("a is ill")),

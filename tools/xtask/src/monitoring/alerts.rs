@@ -37,7 +37,7 @@ pub(crate) fn rules() -> String {
 fn condition(cause: Cause) -> String {
     let problem = format!("{}{{cause='{}'}} > 0", Metric::Problem.name(), cause.name());
     let any = |metric: Metric| format!("sum by (instance) ({}) > 0", metric.name());
-    // Nodes of 0.2.0 have only these series.
+    // With these series, the rules also cover a cluster that is not yet upgraded from 0.2.0.
     let released = match cause {
         Cause::NotReady => any(Metric::GroupsNotReady),
         Cause::DiskFull => any(Metric::NoSpace),
