@@ -53,13 +53,18 @@ const fn steps() -> [i32; 256] {
 /// The position after a string whose first character is at `at`. Most of a text is in strings, so
 /// they are searched many bytes at once.
 pub(crate) fn string_end(text: &[u8], mut at: usize) -> usize {
-    /// A name ends before such a search has paid for its start.
-    const SHORT: usize = 12;
-    let mut head = text.get(at..).unwrap_or_default().iter().take(SHORT);
-    if let Some(found) = head.position(|byte| matches!(byte, b'"' | b'\\'))
-        && text[at + found] == b'"'
-    {
-        return at + found + 1;
+    // A name or a token ends before such a search has paid for its start.
+    for _ in 0..2 {
+        let Some(word) = text.get(at..).and_then(<[u8]>::first_chunk) else { break };
+        let word = u64::from_le_bytes(*word);
+        let found = first_match(word, b'"') | first_match(word, b'\\');
+        at += found.trailing_zeros() as usize / 8;
+        if found != 0 {
+            break;
+        }
+    }
+    if text.get(at) == Some(&b'"') {
+        return at + 1;
     }
     while let Some(found) = text.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
         at += found + 1;
@@ -70,6 +75,14 @@ pub(crate) fn string_end(text: &[u8], mut at: usize) -> usize {
         at += 1;
     }
     text.len()
+}
+
+/// A number whose lowest set bit lies in the word's lowest byte of this value; 0 if there is none.
+#[inline]
+fn first_match(word: u64, byte: u8) -> u64 {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let differences = word ^ u64::from_le_bytes([byte; 8]);
+    differences.wrapping_sub(ONES) & !differences & (ONES << 7)
 }
 
 /// The top-level fields of a text that is known to be a JSON object, since the HTTP layer has

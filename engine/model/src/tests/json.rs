@@ -129,3 +129,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_string_ends_at_its_first_quote_without_an_escape() {
+    for escape in ["", "\\\"", "\\\\", "\u{e9}"] {
+        for (before, after) in (0..20).flat_map(|before| (0..20).map(move |it| (before, it))) {
+            let open = format!("\"{}{escape}{}", "#".repeat(before), "]".repeat(after));
+            let end = |rest| crate::json::string_end([open.as_str(), rest].concat().as_bytes(), 1);
+            assert_eq!([end("") + 1, end("\""), end("\"#\\\"]]]]]]")], [open.len() + 1; 3]);
+        }
+    }
+}
