@@ -492,6 +492,10 @@ pub struct TailOpen {
     pub session: SessionId,
     /// The last seq that the client has; 0 for all events.
     pub cursor: Seq,
+    /// Whether the reader shows only payloads, so that live events need no JSON; see [`Event`].
+    /// Another node does not learn this, and sends JSON.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub wants_payloads: bool,
 }
 
 /// What a client follows.
@@ -711,7 +715,7 @@ impl TailMessage {
     pub fn window_bytes(&self) -> u64 {
         match self {
             TailMessage::Events { events, .. } => {
-                events.iter().map(|event| event.json.len() as u64).sum()
+                events.iter().map(|event| event.json_bytes() as u64).sum()
             }
             TailMessage::Change(change) => change.bytes() as u64,
             TailMessage::Notice(notice) => match &**notice {

@@ -312,13 +312,15 @@ impl Caller {
         gateway: &Gateway,
         life: &Life,
         cursor: Seq,
+        wants_payloads: bool,
     ) -> Result<Tail, Refusal> {
         let session = life.session.clone();
         if self.fence.is_some() {
             self.refusals.check(&self.token, session.as_str().as_bytes())?;
         }
         let permit = self.hold(Pool::Tails(gateway.shard_of(session.as_str())))?;
-        let mut tail = gateway.follow(TailOpen { session: session.clone(), cursor }).await;
+        let open = TailOpen { session: session.clone(), cursor, wants_payloads };
+        let mut tail = gateway.follow(open).await;
         if let Ok(tail) = &mut tail {
             tail.permit = Some(Box::new(permit));
         }

@@ -17,6 +17,7 @@ use crate::auth::Caller;
 use crate::auth::callers::Reason;
 use crate::meters::tenants::TenantMeters;
 use crate::shared::Shared;
+use crate::view::View;
 
 /// A client's request as its handler sees it: where it came in, and on whose behalf it acts.
 #[derive(Debug)]
@@ -93,9 +94,14 @@ impl Client<'_> {
 
     /// Opens a tail, and waits no longer for that than for a reply.
     pub async fn follow(&self, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
+        self.follow_for(&View::default(), life, cursor).await
+    }
+
+    /// The same for a reader that passes all events through this view.
+    pub async fn follow_for(&self, view: &View, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
         let (shared, link) = (self.shared, &self.connection.link);
         let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
-        let opening = pin!(self.caller.follow(&shared.gateway, life, cursor));
+        let opening = pin!(self.caller.follow(&shared.gateway, life, cursor, view.is_payload()));
         Ok(link.until(deadline, opening).await.ok_or(Code::RaftTimeout)?.map_err(Box::new)?)
     }
 }

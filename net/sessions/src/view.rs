@@ -137,7 +137,7 @@ impl View {
 
     /// Whether an event is shown, by itself or joined.
     pub fn shows(&self, event: &Event) -> bool {
-        let parsed = || self.wants(&JsonFields::read(&event.json).unwrap_or_default());
+        let parsed = || self.wants(&JsonFields::read(&event.to_json()).unwrap_or_default());
         self.wants_known(event).unwrap_or_else(parsed)
     }
 
@@ -194,7 +194,7 @@ impl View {
             return (events, 0);
         }
         let bytes =
-            |events: &[Event]| events.iter().map(|event| event.json.len() as u64).sum::<u64>();
+            |events: &[Event]| events.iter().map(|event| event.json_bytes() as u64).sum::<u64>();
         let all = bytes(&events);
         let shown = if is_replay && self.join.is_some() {
             let mut selection = Selection::new(self);
@@ -318,7 +318,8 @@ impl<'a> Selection<'a> {
     }
 
     /// `None` for an event that is not wanted.
-    fn seen(&self, event: Event) -> Option<Shown> {
+    fn seen(&self, mut event: Event) -> Option<Shown> {
+        event.expand();
         let (first, bytes) = (event.seq, event.json.len());
         let joint = if self.view.is_of_all() {
             None

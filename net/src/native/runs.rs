@@ -261,7 +261,7 @@ pub(super) async fn follow(client: &Client<'_>, session: SessionId, request: &Re
     {
         return Ok(reply::nothing());
     }
-    let tail = match client.follow(&row.life(), cursor).await {
+    let tail = match client.follow_for(&view, &row.life(), cursor).await {
         Err(problem) if problem.code() == Code::SessionClosed => return Ok(reply::nothing()),
         tail => tail?,
     };

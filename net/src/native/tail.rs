@@ -22,7 +22,7 @@ pub(super) async fn open(client: &Client<'_>, session: SessionId, request: &Requ
     let batch_size = session::batch_size(&params)?;
     let life = life::find(client, session, session::created_at(&params)?).await?;
     let cursor = start.cursor(client, &life, &View::default()).await?;
-    let tail = match follow(client, &life, cursor).await {
+    let tail = match follow(client, &View::default(), &life, cursor).await {
         Ok(tail) => Some(tail),
         Err(problem) if problem.code() == Code::SessionClosed => None,
         Err(problem) => return Err(problem),
@@ -43,7 +43,7 @@ async fn stream(client: &Client<'_>, session: SessionId, request: &Request) -> H
     let start = session::start(&params)?;
     let life = life::find(client, session, session::created_at(&params)?).await?;
     let cursor = start.cursor(client, &life, &view).await?;
-    let tail = match follow(client, &life, cursor).await {
+    let tail = match follow(client, &view, &life, cursor).await {
         // Browsers come back after the end of a stream, unless they are told that nothing follows.
         Err(problem) if problem.code() == Code::SessionClosed => return Ok(reply::nothing()),
         tail => tail?,
@@ -51,8 +51,13 @@ async fn stream(client: &Client<'_>, session: SessionId, request: &Request) -> H
     Ok(EventStream::new(client, tail, (start, cursor), view).response(client, &life))
 }
 
-async fn follow(client: &Client<'_>, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
-    let tail = client.follow(life, cursor).await?;
+async fn follow(
+    client: &Client<'_>,
+    view: &View,
+    life: &Life,
+    cursor: Seq,
+) -> Result<Tail, Problem> {
+    let tail = client.follow_for(view, life, cursor).await?;
     client.meters().tail_opened(cursor == Seq(0));
     Ok(tail)
 }

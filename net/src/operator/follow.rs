@@ -94,7 +94,7 @@ async fn listen(
         _ => return Ended::Unanswered,
     };
     report(intent, head <= intent.seq());
-    let open = TailOpen { session: intent::session(), cursor: intent.seq() };
+    let open = TailOpen { session: intent::session(), cursor: intent.seq(), wants_payloads: false };
     let opened = rt::timeout(timeout, gateway.follow(open)).await;
     let Some(Ok(mut tail)) = opened else { return Ended::Unanswered };
     while let Some(message) = tail.next().await {

@@ -311,7 +311,8 @@ fn open(
         let (client, refusal) = ((&gateway, &*caller), |problem: Problem| problem.refusal());
         let life = life::find(&client, session, created_at).await.map_err(refusal)?;
         let cursor = start.cursor(&client, &life, &view).await.map_err(refusal)?;
-        Ok((caller.follow(&gateway, &life, cursor).await?, cursor, life))
+        // The inbox reads the actor of each event, whatever the view shows.
+        Ok((caller.follow(&gateway, &life, cursor, false).await?, cursor, life))
     };
     TopicState::Opening(Box::pin(opening), until)
 }

@@ -128,3 +128,17 @@ fn a_stop_ends_an_upload_and_its_readers() {
     assert!(reader.rest().ends_with(b"\r\n0\r\n\r\n"));
     assert!(!old_reader.rest().contains(&b'\r'), "HTTP/1.0 has no chunks");
 }
+
+#[test]
+fn a_reader_of_payloads_gets_the_messages_of_a_stream_without_their_encoding() {
+    let server = start();
+    let mut reader = follow(&server, "1.1");
+    for count in [1, 9] {
+        let body = format!("[{}]", vec![r#"7,{"n":1}"#; count].join(","));
+        assert_eq!(server.ask("POST", "/v1/stream/s", &body).status, 204);
+        for _ in 0..count {
+            reader.until("data: {\"value\":7}\n");
+            reader.until("data: {\"n\":1}\n");
+        }
+    }
+}

@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::ids::Seq;
+use crate::packed::Stamps;
 use crate::run::RunId;
 
 /// An event as clients see it. All its readers share the bytes.
@@ -12,17 +13,22 @@ use crate::run::RunId;
 pub struct Event {
     pub seq: Seq,
     /// The JSON object of the event. Other JSON needs a new `Event`, because of the outline.
+    ///
+    /// A tail that [wants payloads](super::TailOpen::wants_payloads) may get a *short* event, which
+    /// has its short form here. Such a reader uses the outline, or else [`Event::to_json`].
     pub json: Bytes,
     outline: Option<Outline>,
 }
 
-/// What a shard knew about a live event when it wrote the JSON. Readers then need not parse it.
+/// What a shard knew about a live event when it applied it. Readers then need not parse it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Outline {
     kind: Range<u16>,
     payload: Range<u32>,
     /// 0 for none.
     run: u64,
+    /// The length of the JSON if the event is short, or else 0.
+    json_bytes: u32,
 }
 
 impl Outline {
@@ -36,7 +42,13 @@ impl Outline {
             kind: kind.start.try_into().ok()?..kind.end.try_into().ok()?,
             payload: payload.start.try_into().ok()?..payload.end.try_into().ok()?,
             run: run.map_or(0, |run| run.0),
+            json_bytes: 0,
         })
+    }
+
+    #[inline]
+    pub(crate) fn of_short_event(self, json_bytes: usize) -> Option<Outline> {
+        Some(Outline { json_bytes: json_bytes.try_into().ok()?, ..self })
     }
 }
 
@@ -49,6 +61,33 @@ impl Event {
         Event { seq, json, outline }
     }
 
+    #[inline]
+    fn is_short(&self) -> bool {
+        self.outline.as_ref().is_some_and(|outline| outline.json_bytes != 0)
+    }
+
+    /// The length of the JSON, also for a short event. A tail's window counts these bytes.
+    #[inline]
+    pub fn json_bytes(&self) -> usize {
+        match &self.outline {
+            Some(Outline { json_bytes: bytes @ 1.., .. }) => *bytes as usize,
+            Some(_) | None => self.json.len(),
+        }
+    }
+
+    /// Builds the JSON of a short event.
+    #[inline]
+    pub fn expand(&mut self) {
+        if self.is_short() {
+            *self = Stamps::expanded(self);
+        }
+    }
+
+    /// The JSON, also for a short event.
+    pub fn to_json(&self) -> Bytes {
+        if self.is_short() { Stamps::expanded(self).json } else { self.json.clone() }
+    }
+
     /// The type as it stands between its quotes; `None` if only parsing can tell.
     #[inline]
     pub fn known_type(&self) -> Option<&[u8]> {
@@ -56,7 +95,7 @@ impl Event {
         Some(&self.json[start.into()..end.into()])
     }
 
-    /// The payload's place in the JSON; `None` if only parsing can tell.
+    /// The payload's place in [`Event::json`]; `None` if only parsing can tell.
     #[inline]
     pub fn known_payload(&self) -> Option<Range<usize>> {
         let Range { start, end } = self.outline.as_ref()?.payload;

@@ -121,7 +121,11 @@ impl Decoder {
         let Some(archive) = bytes.strip_prefix(&FORMAT_PACKED.to_le_bytes()) else {
             return decode(bytes).map(drop);
         };
-        Decoder::default().view(archive).filter(AppendView::is_text).map(drop).ok_or_else(malformed)
+        Decoder::default()
+            .view(archive)
+            .filter(AppendView::is_valid)
+            .map(drop)
+            .ok_or_else(malformed)
     }
 
     #[inline]
@@ -142,7 +146,7 @@ fn malformed() -> String {
 pub fn unpack(bytes: &[u8]) -> Result<Option<Command>, String> {
     let Some(archive) = bytes.strip_prefix(&FORMAT_PACKED.to_le_bytes()) else { return Ok(None) };
     let mut decoder = Decoder::default();
-    let view = decoder.view(archive).filter(AppendView::is_text);
+    let view = decoder.view(archive).filter(AppendView::is_valid);
     view.and_then(|view| view.to_command()).map(Some).ok_or_else(malformed)
 }
 

@@ -14,13 +14,13 @@ use bytes::Bytes;
 use rkyv::{Archive, Serialize};
 
 use super::view::{
-    AppendView, BatchHead, DedupeRef, EventView, Events, Kind, LinesHead, StreamHead, With,
+    AppendView, BatchHead, Common, DedupeRef, EventView, Events, Kind, LinesHead, StreamHead, With,
 };
 use super::{Append, AppendBatch, Command, Dedupe, Producer};
 use crate::ids::Micros;
 use crate::limits::{PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX, PACKED_EVENT_BYTES_MAX};
 use crate::packed::varint::{Input, put_bytes, put_number};
-use crate::packed::{Decompressor, FragmentRef, Pack, Packer, Shortened};
+use crate::packed::{Decompressor, FragmentRef, OpenPack, Pack, Packer, Shortened};
 use crate::run::{AppendWith, Appends, Lines, RunId};
 use crate::stream::{StreamAppend, Turn};
 
@@ -200,27 +200,22 @@ fn fits(lengths: impl ExactSizeIterator<Item = usize> + Clone) -> bool {
         && lengths.sum::<usize>() <= PACK_TEXT_BYTES_MAX
 }
 
-/// Fragments that an entry does not hold in one piece.
+/// What the fragments of a command with a pack are borrowed from.
 #[derive(Debug, Default)]
 pub(super) struct Texts {
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
+    /// Boxed, since the shard moves its decoder for each group.
+    pack: Option<Box<OpenPack>>,
+    rows: Vec<u8>,
 }
 
 impl Texts {
-    fn clear(&mut self) {
-        self.bytes.clear();
-        self.ends.clear();
-    }
-
-    fn push(&mut self, text: &[u8]) {
-        self.bytes.extend_from_slice(text);
-        self.ends.push(self.bytes.len());
-    }
-
-    fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
-        let mut start = 0;
-        self.ends.iter().map(move |end| &self.bytes[std::mem::replace(&mut start, *end)..*end])
+    fn open(
+        &mut self,
+        pack: &[u8],
+    ) -> Option<impl ExactSizeIterator<Item = FragmentRef<'_>> + use<'_>> {
+        let pack = Pack::read(Bytes::copy_from_slice(pack)).ok()?;
+        let pack = pack.open(&mut Decompressor::default(), |_| true).ok()?;
+        self.pack.insert(Box::new(pack)).fragments(&mut self.rows)
     }
 }
 
@@ -277,20 +272,19 @@ impl<'a> Reader<'a> {
             Some(Turn { id, epoch: input.0.number()?, number: input.0.number()? })
         })?;
         let stream_seq = self.optional(Reader::text)?;
-        let (number, common_bytes) = (self.digest()?, self.0.length()?);
-        texts.clear();
-        match self.count()? {
-            0 => self.expand(texts)?,
-            count => (0..count).try_for_each(|_| {
-                Shortened::take(&mut self.0).map(|short| texts.push(&short.to_fragment()))
-            })?,
-        }
-        let first = texts.iter().next()?;
-        let common = std::str::from_utf8(&first[first.len().checked_sub(common_bytes)?..]).ok()?;
-        let message = |text: &'a [u8]| text.strip_suffix(common.as_bytes())?.strip_suffix(b",");
-        let events = texts.iter().map(|text| message(text).map(EventView::of_message));
+        let (number, common) = (self.digest()?, Common::Within(self.0.length()?));
+        let events = match self.count()? {
+            0 => texts.open(self.0.0)?.map(EventView::of_message).collect(),
+            count => {
+                let take = |_| Shortened::take(&mut self.0).map(FragmentRef::Short);
+                (0..count)
+                    .map(take)
+                    .map(|it| it.map(EventView::of_message))
+                    .collect::<Option<_>>()?
+            }
+        };
         let head = StreamHead { content_type, producer, stream_seq, number, common };
-        Some((Kind::Stream(Box::new(head)), Events::Many(events.collect::<Option<_>>()?)))
+        Some((Kind::Stream(Box::new(head)), Events::Many(events)))
     }
 
     /// Sets the fragment of each event, if the command has just as many.
@@ -301,21 +295,11 @@ impl<'a> Reader<'a> {
             }
             return (count == events.len()).then_some(());
         }
-        texts.clear();
-        self.expand(texts)?;
-        for (event, text) in events.iter_mut().zip(texts.iter()) {
-            event.fragment = FragmentRef::Expanded(text);
+        let fragments = texts.open(self.0.0).filter(|all| all.len() == events.len())?;
+        for (event, fragment) in events.iter_mut().zip(fragments) {
+            event.fragment = fragment;
         }
-        (texts.iter().len() == events.len()).then_some(())
-    }
-
-    /// Adds the fragments of the pack that follows.
-    fn expand(&self, texts: &mut Texts) -> Option<()> {
-        let pack = Pack::read(Bytes::copy_from_slice(self.0.0)).ok()?;
-        pack.open(&mut Decompressor::default(), |_| true).ok()?.fragments(|fragment| {
-            texts.push(fragment);
-            Some(())
-        })
+        Some(())
     }
 
     #[inline(always)]

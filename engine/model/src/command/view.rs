@@ -52,14 +52,22 @@ pub struct LinesHead<'a> {
     pub number: [u8; 16],
 }
 
-/// The events have only their messages. A comma and the common members follow each one.
 #[derive(Debug)]
 pub struct StreamHead<'a> {
     pub content_type: Option<&'a str>,
     pub producer: Option<Turn>,
     pub stream_seq: Option<&'a str>,
     pub number: [u8; 16],
-    pub common: &'a str,
+    pub common: Common<'a>,
+}
+
+/// The members that follow each message of a stream, after a comma.
+#[derive(Debug, Clone, Copy)]
+pub enum Common<'a> {
+    /// The events have only their messages, as a command that is not packed stores them.
+    Apart(&'a str),
+    /// The events have whole fragments, which end with so many common bytes.
+    Within(usize),
 }
 
 /// Most commands have one event, which needs no allocation.
@@ -154,13 +162,13 @@ impl<'a> AppendView<'a> {
     }
 
     fn of_stream(append: &'a ArchivedStreamAppend) -> Self {
-        let events = append.messages.iter().map(|it| EventView::of_message(it.as_bytes()));
+        let events = append.messages.iter().map(|it| EventView::of_message((&**it).into()));
         let head = StreamHead {
             content_type: append.content_type.as_deref(),
             producer: owned(&append.producer),
             stream_seq: append.stream_seq.as_deref(),
             number: append.number,
-            common: &append.common,
+            common: Common::Apart(&append.common),
         };
         AppendView {
             session: append.session.as_str(),
@@ -171,12 +179,45 @@ impl<'a> AppendView<'a> {
         }
     }
 
-    /// Whether all fragments are UTF-8. Only bytes from a disk or a peer need this check.
-    pub(super) fn is_text(&self) -> bool {
-        self.events.iter().all(|event| event.fragment.is_text())
+    /// Bytes of the events' texts, without the comma after a stream's message.
+    #[inline]
+    pub fn text_bytes(&self) -> usize {
+        let bytes: usize = self.events.iter().map(|event| event.fragment.text_bytes()).sum();
+        let Kind::Stream(head) = &self.kind else { return bytes };
+        match head.common {
+            Common::Apart(common) => bytes + self.events.len() * common.len(),
+            Common::Within(_) => bytes - self.events.len(),
+        }
     }
 
-    /// A copy of a packed command that [is text](AppendView::is_text).
+    /// Whether the fragments of a packed command are UTF-8, and those of a stream end alike. Only
+    /// bytes from a disk or a peer need this check.
+    pub(super) fn is_valid(&self) -> bool {
+        match &self.kind {
+            Kind::Stream(head) => self.visit_messages(head, |_| {}).is_some(),
+            _ => self.events.iter().all(|event| event.fragment.is_text()),
+        }
+    }
+
+    /// Visits the messages of a packed command, and returns their common members.
+    fn visit_messages(
+        &self,
+        head: &StreamHead<'_>,
+        mut visit: impl FnMut(&str),
+    ) -> Option<Box<str>> {
+        let Common::Within(bytes) = head.common else { return None };
+        let mut common = None::<Box<str>>;
+        for event in self.events.iter() {
+            let text = event.fragment.text();
+            let text = std::str::from_utf8(&text).ok()?;
+            let (message, end) = text.split_at_checked(text.len().checked_sub(bytes)?)?;
+            (**common.get_or_insert_with(|| end.into()) == *end).then_some(())?;
+            visit(message.strip_suffix(',')?);
+        }
+        common
+    }
+
+    /// A copy of a packed command that [is valid](AppendView::is_valid).
     pub(super) fn to_command(&self) -> Option<Command> {
         let (session, at) = (SessionId::new(self.session)?, self.at);
         let mut copies = self.events.iter().map(EventView::to_event);
@@ -208,13 +249,13 @@ impl<'a> AppendView<'a> {
     }
 
     fn to_stream(&self, session: SessionId, head: &StreamHead<'_>) -> Option<StreamAppend> {
-        let text = |bytes: &[u8]| std::str::from_utf8(bytes).ok().map(Box::from);
-        let message = |event: &EventView<'_>| text(&event.fragment.text());
+        let mut messages = Vec::with_capacity(self.events.len());
+        let common = self.visit_messages(head, |message| messages.push(message.into()))?;
         Some(StreamAppend {
             session,
             content_type: head.content_type.map(Box::from),
-            messages: self.events.iter().map(message).collect::<Option<_>>()?,
-            common: head.common.into(),
+            messages,
+            common,
             producer: head.producer.clone(),
             stream_seq: head.stream_seq.map(Box::from),
             number: head.number,
@@ -239,8 +280,8 @@ impl<'a> EventView<'a> {
         EventView { fragment: FragmentRef::Expanded(fragment.as_bytes()), dedupe, fingerprint }
     }
 
-    pub(super) fn of_message(message: &'a [u8]) -> Self {
-        EventView { fragment: FragmentRef::Other(message), ..EventView::EMPTY }
+    pub(super) fn of_message(fragment: FragmentRef<'a>) -> Self {
+        EventView { fragment, ..EventView::EMPTY }
     }
 
     fn to_event(&self) -> BatchEvent {

@@ -124,7 +124,7 @@ pub(super) fn fitting(events: &[Event], seqs: RangeInclusive<Seq>, room: usize) 
     let skipped = events.partition_point(|event| event.seq < *seqs.start());
     let mut bytes = 0;
     let fits = |event: &&Event| {
-        bytes += event.json.len();
+        bytes += event.json_bytes();
         event.seq <= *seqs.end() && (bytes <= room || event.seq == *seqs.start())
     };
     events[skipped..].iter().take_while(fits).cloned().collect()

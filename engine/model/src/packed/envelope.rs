@@ -212,19 +212,38 @@ impl<'a> Split<'a> {
         put!(BEFORE_REFS, parts[REFS], BEFORE_KEY, parts[KEY]);
     }
 
-    /// The outline of an event with the members of an [`Envelope`], whose fragment begins at
-    /// `start`. `None` unless the parts surely are those members: a client's object may imitate
-    /// the envelope, and a cut inside it leaves a brace or a quote in one of these parts.
+    /// Whether the parts surely are the members of an [`Envelope`]. A client's object may imitate
+    /// the envelope, and a cut inside it leaves a brace or a quote in one of these parts. A
+    /// stream's message may have the string `encoding` after its payload.
     #[inline]
-    pub(super) fn outline(&self, start: usize) -> Option<Outline> {
+    fn is_exact(&self) -> bool {
         let parts = &self.parts;
-        let is_exact = self.present & 1 << WHOLE == 0
+        self.present & 1 << WHOLE == 0
+            && !parts[PAYLOAD].ends_with(b"\"")
             && (self.present & 1 << TENANT == 0 || !parts[TENANT].contains(&b'"'))
             && !parts[METADATA].contains(&b'}')
-            && matches!(parts[REFS], [b'{', inner @ .., b'}'] if !inner.contains(&b'}'));
-        is_exact.then_some(())?;
+            && matches!(parts[REFS], [b'{', inner @ .., b'}'] if !inner.contains(&b'}'))
+    }
+
+    /// The outline of an event whose fragment begins at `start`, if the parts are exact.
+    #[inline]
+    pub(super) fn outline(&self, start: usize) -> Option<Outline> {
         let kind = start + BEFORE_TYPE.len();
-        let payload = kind + parts[TYPE].len() + BEFORE_PAYLOAD.len();
+        self.outline_at(kind, kind + self.parts[TYPE].len() + BEFORE_PAYLOAD.len())
+    }
+
+    /// The same within the bytes of [`Split::write_short`].
+    #[inline]
+    pub(super) fn short_outline(&self) -> Option<Outline> {
+        let [kind_bytes, payload_bytes] = [self.parts[TYPE].len(), self.parts[PAYLOAD].len()];
+        (kind_bytes != 0 && payload_bytes != 0).then_some(())?;
+        let kind = number_bytes(self.present.into()) + number_bytes(kind_bytes);
+        self.outline_at(kind, kind + kind_bytes + number_bytes(payload_bytes))
+    }
+
+    #[inline]
+    fn outline_at(&self, kind: usize, payload: usize) -> Option<Outline> {
+        let parts = self.is_exact().then_some(&self.parts)?;
         let run = super::form::counter(parts[RUN]).map(RunId);
         Outline::new(kind..kind + parts[TYPE].len(), payload..payload + parts[PAYLOAD].len(), run)
     }

@@ -19,7 +19,7 @@ pub struct Packing {
     sealed_bytes: (usize, usize),
     open: Packer,
     next: Seq,
-    /// The newest events as JSON, while readers wait for them.
+    /// The newest events, as JSON or short, while readers wait for them.
     rendered: Vec<Event>,
 }
 
@@ -110,15 +110,22 @@ impl Packing {
         self.next = self.next.next();
     }
 
-    /// Keeps the newest event as JSON too, so that all its readers share the bytes. Call it with
+    /// Keeps the newest event unpacked too, so that all its readers share the bytes. Call it with
     /// the arguments of the latest [`Packing::push`].
-    pub fn keep_rendered(&mut self, fragment: FragmentRef<'_>, at: Micros, stamps: &mut Stamps) {
+    pub fn keep_rendered(
+        &mut self,
+        fragment: FragmentRef<'_>,
+        at: Micros,
+        stamps: &mut Stamps,
+        needs_json: bool,
+    ) {
         let seq = Seq(self.next.0 - 1);
         if self.rendered.last().is_some_and(|last| last.seq.next() != seq) {
             self.rendered.clear();
         }
         if fragment.text_bytes() <= PACKED_EVENT_BYTES_MAX {
-            self.rendered.push(stamps.event((seq, at), fragment));
+            let short = if needs_json { None } else { Stamps::short_event((seq, at), fragment) };
+            self.rendered.push(short.unwrap_or_else(|| stamps.event((seq, at), fragment)));
         }
     }
 
@@ -175,14 +182,16 @@ impl Packing {
     /// # Panics
     /// If the range's first event is not here.
     pub fn events(&self, seqs: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
-        let next = *seqs.start();
-        match &self.rendered[..] {
-            rendered @ [first, ..]
-                if (first.seq..=rendered[rendered.len() - 1].seq).contains(&next) =>
-            {
-                fitting(rendered, seqs, room)
-            }
-            _ => self.block_of(next).events(seqs, room),
-        }
+        let Some(mut events) = self.live_events(seqs.clone(), room) else {
+            return self.block_of(*seqs.start()).events(seqs, room);
+        };
+        events.iter_mut().for_each(Event::expand);
+        events
+    }
+
+    /// The same among the events that [`Packing::keep_rendered`] holds. They may be short.
+    pub fn live_events(&self, seqs: RangeInclusive<Seq>, room: usize) -> Option<Vec<Event>> {
+        let kept = self.rendered.first()?.seq..=self.rendered.last()?.seq;
+        kept.contains(seqs.start()).then(|| fitting(&self.rendered, seqs, room))
     }
 }

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use super::envelope::Shortened;
 use super::form::{Changes, Form, HOLES_MAX, counter};
+use super::fragment::FragmentRef;
 use super::pack::{Decompressor, Pack};
 use super::packer::{FRAGMENT, LANES_MAX, ROWS, TEXT};
 use super::stamps::Stamps;
@@ -113,31 +114,43 @@ impl OpenPack {
         }
     }
 
-    /// Visits each fragment. The pack must have no event of another layout.
-    pub(crate) fn fragments(&self, mut each: impl FnMut(&[u8]) -> Option<()>) -> Option<()> {
-        let (mut fragment, mut room) = (Vec::new(), self.text_bytes);
-        let mut visit = |fragment: &mut Vec<u8>| {
-            room = room.checked_sub(fragment.len())?;
-            each(fragment)?;
-            fragment.clear();
-            Some(())
-        };
-        for piece in self.pieces(Seq(1), Seq(1)..=Seq(self.events)) {
+    /// All fragments; `None` if an event has another layout. Loose ones are borrowed. A row has
+    /// only the values that changed, so it is joined with its form in `joined`.
+    pub(crate) fn fragments<'a>(
+        &'a self,
+        joined: &'a mut Vec<u8>,
+    ) -> Option<impl ExactSizeIterator<Item = FragmentRef<'a>>> {
+        enum Place<'a> {
+            Loose(Shortened<'a>),
+            Joined(Range<usize>),
+        }
+        joined.clear();
+        let mut places = Vec::with_capacity(usize::try_from(self.events).ok()?);
+        let mut room = self.text_bytes;
+        let mut pieces = self.pieces(Seq(1), Seq(1)..=Seq(self.events));
+        while let Some(piece) = pieces.next() {
             match piece.ok()? {
                 Piece::Loose(Loose { body: Body::Text(_), .. }) => return None,
-                Piece::Loose(Loose { body: Body::Fragment(shortened, _), .. }) => {
-                    shortened.write(&mut fragment);
-                    visit(&mut fragment)?;
+                Piece::Loose(Loose { body: Body::Fragment(short, _), .. }) => {
+                    room = room.checked_sub(short.text_bytes)?;
+                    places.push(Place::Loose(short));
                 }
                 Piece::Rows(mut rows) => {
                     while rows.advance().ok()? {
-                        rows.cursor.write(&mut fragment);
-                        visit(&mut fragment)?;
+                        let start = joined.len();
+                        rows.cursor.write(joined);
+                        room = room.checked_sub(joined.len() - start)?;
+                        places.push(Place::Joined(start..joined.len()));
                     }
+                    pieces.resume(rows);
                 }
             }
         }
-        Some(())
+        let joined = &joined[..];
+        Some(places.into_iter().map(move |place| match place {
+            Place::Loose(short) => FragmentRef::Short(short),
+            Place::Joined(range) => FragmentRef::Expanded(&joined[range]),
+        }))
     }
 
     /// Checks that all events can be read, and have the length that the pack declares.

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
-use super::envelope::Split;
+use super::envelope::{Shortened, Split};
 use super::fragment::FragmentRef;
+use super::varint::Input;
 use crate::api::Event;
 use crate::ids::{MICROS_MAX, Micros, Seq};
 
@@ -12,6 +13,9 @@ const BEFORE_TIME: &[u8] = br#","inserted_at":""#;
 const END: &[u8] = br#""}"#;
 /// `2026-01-31T12:00:00.000000Z`
 const TIME_BYTES: usize = 27;
+/// Bytes of an event beside its fragment and the digits of its seq.
+const FIXED_BYTES: usize =
+    BEFORE_SEQ.len() + ",".len() + BEFORE_TIME.len() + TIME_BYTES + END.len();
 const SECOND_BYTES: usize = 20;
 const SECOND: u64 = 1_000_000;
 
@@ -25,11 +29,7 @@ pub struct Stamps {
 
 impl Stamps {
     /// The most bytes that an event has beside its fragment.
-    pub const BYTES_MAX: usize = BEFORE_SEQ.len()
-        + "18446744073709551615,".len()
-        + BEFORE_TIME.len()
-        + TIME_BYTES
-        + END.len();
+    pub const BYTES_MAX: usize = FIXED_BYTES + "18446744073709551615".len();
 
     /// An event in memory of its own.
     pub fn event(&mut self, (seq, at): (Seq, Micros), fragment: FragmentRef<'_>) -> Event {
@@ -48,6 +48,31 @@ impl Stamps {
             FragmentRef::Other(text) => json.extend_from_slice(text),
         });
         Event::outlined(seq, Bytes::from(json), outline)
+    }
+
+    /// An event without JSON: the fragment's short form, and the time. `None` if only parsing can
+    /// find the payload.
+    pub fn short_event((seq, at): (Seq, Micros), fragment: FragmentRef<'_>) -> Option<Event> {
+        let split = match fragment {
+            FragmentRef::Short(short) => short.split(),
+            FragmentRef::Expanded(text) => Split::of_text(text),
+            FragmentRef::Other(_) => return None,
+        };
+        let digits = seq.0.checked_ilog10()? as usize + 1;
+        let json_bytes = fragment.text_bytes() + FIXED_BYTES + digits;
+        let outline = split.short_outline()?.of_short_event(json_bytes)?;
+        let mut bytes = Vec::with_capacity(split.short_bytes() + size_of::<u64>());
+        split.write_short(&mut bytes);
+        bytes.extend_from_slice(&at.0.to_le_bytes());
+        Some(Event::outlined(seq, bytes.into(), Some(outline)))
+    }
+
+    /// A [short event](Stamps::short_event) as JSON.
+    pub(crate) fn expanded(event: &Event) -> Event {
+        let (short, at) = event.json.split_last_chunk().expect("it ends with its time");
+        let short = Shortened::take(&mut Input(short)).expect("it begins with its short form");
+        let at = Micros(u64::from_le_bytes(*at));
+        Stamps::default().event((event.seq, at), FragmentRef::Short(short))
     }
 
     /// Appends an event whose fragment `put` writes.

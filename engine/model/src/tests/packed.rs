@@ -10,8 +10,8 @@ use proptest::sample::{Index, select};
 
 use crate::api::Event;
 use crate::command::{
-    Append, AppendBatch, BatchEvent, Command, Decoder, Dedupe, Encoder, Producer, decode_owned,
-    unpack,
+    Append, AppendBatch, BatchEvent, Command, Decoded, Decoder, Dedupe, Encoder, Producer,
+    decode_owned, unpack,
 };
 use crate::ids::{Micros, Seq, SessionId};
 use crate::limits::{PACK_BYTES_MAX, PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX, PACKED_EVENT_BYTES_MAX};
@@ -265,6 +265,45 @@ proptest! {
             of_shorts.push((&short).into(), Micros(NOON), &mut Stamps::default());
         }
         prop_assert_eq!(of_shorts.block_of(Seq(1)), of_texts.block_of(Seq(1)));
+    }
+
+    #[test]
+    fn borrowed_fragments_make_the_same_pack_as_their_texts(
+        fragments in prop_oneof![fragments(8), fragments(40)],
+    ) {
+        let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
+        for command in &commands(&fragments, 7)[2..4] {
+            let Ok(Decoded::Append(view)) = decoder.decode(encoder.packed(command).unwrap()) else {
+                panic!("it appends")
+            };
+            prop_assert!(matches!(view.events[0].fragment, FragmentRef::Short(_)));
+            let (mut of_texts, mut borrowed) = (Packing::new(Seq(1)), Packing::new(Seq(1)));
+            for event in view.events.iter() {
+                let text = event.fragment.text();
+                of_texts.push(FragmentRef::Other(&text), Micros(NOON), &mut Stamps::default());
+                borrowed.push(event.fragment, Micros(NOON), &mut Stamps::default());
+            }
+            prop_assert_eq!(borrowed.block_of(Seq(1)), of_texts.block_of(Seq(1)));
+            prop_assert_eq!(borrowed.held_bytes(), of_texts.held_bytes());
+            let bytes = view.text_bytes();
+            let plain = decoder.decode(encoder.plain(command));
+            prop_assert!(matches!(plain, Ok(Decoded::Append(it)) if it.text_bytes() == bytes));
+        }
+    }
+
+    #[test]
+    fn a_short_event_shows_what_its_json_does(fragments in fragments(20), bits in 0..64_u32) {
+        let place = (Seq(1 << bits), Micros(NOON));
+        let payload = |event: &Event| event.known_payload().map(|at| event.json.slice(at));
+        for text in fragments.into_iter().chain([token("t", &"a".repeat(200), 1)]) {
+            let fragment = FragmentRef::Expanded(text.as_bytes());
+            let Some(short) = Stamps::short_event(place, fragment) else { continue };
+            let whole = Stamps::default().event(place, fragment);
+            prop_assert_eq!(short.known_type(), whole.known_type());
+            prop_assert_eq!(short.known_run(), whole.known_run());
+            prop_assert_eq!(payload(&short), payload(&whole));
+            prop_assert_eq!((short.json_bytes(), short.to_json()), (whole.json.len(), whole.json));
+        }
     }
 
     #[test]

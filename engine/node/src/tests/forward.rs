@@ -75,7 +75,7 @@ fn ticket_of(message: ClientMessage) -> Ticket {
 }
 
 fn follow(gateway: &Gateway, tail: u64, session: &str) {
-    let open = TailOpen { session: id(session), cursor: Seq(0) };
+    let open = TailOpen { session: id(session), cursor: Seq(0), wants_payloads: false };
     gateway.receive_client(
         OTHER,
         ClientMessage::ToShard(ToShard::Open { tail: TailId(tail), what: open.into() }),
@@ -226,7 +226,7 @@ pub(super) fn serve<F: Future<Output = ()> + 'static>(
 
 /// A tail that the other node serves, and its number there.
 async fn followed(gateway: &Gateway, connection: &ClientQueue) -> (Tail, u64) {
-    let open = TailOpen { session: id("s"), cursor: Seq(0) };
+    let open = TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false };
     let serve = async {
         let ClientMessage::ToShard(ToShard::Open { tail: TailId(tail), .. }) =
             said(connection).await
@@ -259,7 +259,8 @@ fn the_node_that_serves_a_tail_learns_of_its_end() {
         // If there is no room for the open, the other node does not know the tail and needs no
         // close.
         assert!(!gateway.clients().push(OTHER, filler.clone()));
-        let rejected = gateway.follow(TailOpen { session: id("s"), cursor: Seq(0) });
+        let rejected =
+            gateway.follow(TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false });
         assert!(rt::timeout(Duration::from_millis(50), rejected).await.is_none());
         let mut batch = Vec::new();
         connection.take(usize::MAX, &mut batch);

@@ -169,7 +169,8 @@ async fn fill(gateway: Gateway) {
 
 /// Every event of a session, in order, through a tail.
 async fn read_back(gateway: &Gateway, session: &str) {
-    let mut tail = gateway.tail(TailOpen { session: id(session), cursor: Seq(0) });
+    let mut tail =
+        gateway.tail(TailOpen { session: id(session), cursor: Seq(0), wants_payloads: false });
     assert_eq!(tail.next().await, Some(TailMessage::Opened));
     let mut last = 0;
     while last < EVENTS {
@@ -212,7 +213,8 @@ async fn check(gateway: Gateway) {
     assert_eq!(seen, all);
     let missing = gateway.call(Query::Session(id("nobody"))).await;
     assert!(matches!(missing, Reply::Refused(r) if r.code == Code::SessionNotFound));
-    let mut tail = gateway.tail(TailOpen { session: id("nobody"), cursor: Seq(0) });
+    let mut tail =
+        gateway.tail(TailOpen { session: id("nobody"), cursor: Seq(0), wants_payloads: false });
     assert!(matches!(tail.next().await, Some(TailMessage::Refused(_))));
     assert_eq!(tail.next().await, None);
 }
@@ -238,7 +240,11 @@ fn a_tail_follows_what_is_appended_from_another_core() {
         for number in 0..4 {
             let session = name(number);
             gateway.call(create(&session)).await;
-            let mut tail = gateway.tail(TailOpen { session: id(&session), cursor: Seq(0) });
+            let mut tail = gateway.tail(TailOpen {
+                session: id(&session),
+                cursor: Seq(0),
+                wants_payloads: false,
+            });
             assert_eq!(tail.next().await, Some(TailMessage::Opened));
             for event in 1..=3 {
                 gateway.call(append(&session, event)).await;

@@ -87,7 +87,7 @@ fn open(tail: u64) -> ToShard {
 }
 
 fn session() -> Follow {
-    TailOpen { session: id("s"), cursor: Seq(0) }.into()
+    TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false }.into()
 }
 
 #[test]

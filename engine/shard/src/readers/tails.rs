@@ -35,6 +35,7 @@ struct Tail {
     owed: u64,
     /// Whether it had all events at the last check. If so, new events are live.
     caught_up: bool,
+    wants_payloads: bool,
     /// The `born` of the session whose block is being read.
     fetching: Option<u64>,
     /// Since when its window is full while events wait, in monotonic microseconds.
@@ -104,11 +105,13 @@ impl Tails {
             return self.refuse(id, Code::SessionClosed);
         }
         session.tails.push(id);
+        session.has_json_tail |= !open.wants_payloads;
         let tail = Tail {
             slot,
             cursor: gap.map_or(open.cursor, |gap| gap.next),
             owed: 0,
             caught_up: false,
+            wants_payloads: open.wants_payloads,
             fetching: None,
             stalled_since: None,
         };
@@ -130,9 +133,12 @@ impl Tails {
         let Some(tail) = self.tails.remove(&id) else { return };
         self.awake.remove(&id);
         self.stalled.remove(&id);
-        let tails = &mut machine.sessions.get_mut(tail.slot).tails;
+        let Session { tails, has_json_tail, .. } = machine.sessions.get_mut(tail.slot);
         let place = tails.iter().position(|other| *other == id).expect("the session knows it");
         tails.swap_remove(place);
+        if !tail.wants_payloads {
+            *has_json_tail = tails.iter().any(|other| !self.tails[other].wants_payloads);
+        }
     }
 
     /// Closes the tails of groups that have left this node or have no leader. Their clients resume
@@ -240,7 +246,11 @@ impl Tails {
             // Unpacking begins at the start of a block, so a replay waits for a larger part of its
             // window.
             let is_open = tail.room() != 0 && (tail.caught_up || tail.owed <= REPLAY_OWED_BYTES);
-            let events = is_open.then(|| reads.kept.at_hand(source, next, tail.room()));
+            let events = is_open.then(|| {
+                let live = || source.session.live_events(next..=source.last, tail.room());
+                let live = (tail.wants_payloads && tail.caught_up).then(live).flatten();
+                live.or_else(|| reads.kept.at_hand(source, next, tail.room()))
+            });
             match events {
                 Some(None) => {
                     let Some(read) = source.read(Purpose::Tail(id), tail.cursor) else {
@@ -322,7 +332,7 @@ impl Tails {
 impl Tail {
     /// An event beyond the window's size goes to a connection that may have written everything.
     fn takes(&self, event: &Event) -> bool {
-        self.owed < TAIL_CREDIT_BYTES || event.json.len() <= self.room()
+        self.owed < TAIL_CREDIT_BYTES || event.json_bytes() <= self.room()
     }
 
     /// Bytes that the window has left.
@@ -336,7 +346,7 @@ impl Tail {
         assert_eq!(first.seq, self.cursor.next(), "a tail has no hole");
         self.cursor = events[events.len() - 1].seq;
         assert!(self.cursor <= session.last_seq, "a tail is never ahead of what is committed");
-        self.owed += events.iter().map(|event| event.json.len() as u64).sum::<u64>();
+        self.owed += events.iter().map(|event| event.json_bytes() as u64).sum::<u64>();
         TailMessage::Events { events, replay: !self.caught_up }
     }
 }

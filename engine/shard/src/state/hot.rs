@@ -65,11 +65,11 @@ impl Session {
 
     /// Adds the event that the server writes around a fragment.
     pub(crate) fn push_fragment(&mut self, fragment: FragmentRef<'_>, at: Micros) {
-        let is_followed = !self.tails.is_empty();
+        let (is_followed, needs_json) = (!self.tails.is_empty(), self.has_json_tail);
         let Hot { events, stamps, .. } = self.grow();
         events.push(fragment, at, stamps);
         if is_followed {
-            events.keep_rendered(fragment, at, stamps);
+            events.keep_rendered(fragment, at, stamps, needs_json);
         }
     }
 
@@ -79,7 +79,7 @@ impl Session {
         events.push_json(json, stamps);
     }
 
-    /// Frees the JSON that the tails have shared in this turn.
+    /// Frees the events that the tails have shared in this turn.
     pub(crate) fn forget_rendered(&mut self) {
         if let Some(hot) = &mut self.hot {
             hot.events.forget_rendered();
@@ -107,6 +107,11 @@ impl Session {
     pub(crate) fn hot_events(&self, seqs: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
         let hot = self.hot.as_ref().expect("the events are in memory");
         hot.events.events(at_once(seqs), room)
+    }
+
+    /// The same for a reader of payloads, if the first event was applied in this turn.
+    pub(crate) fn live_events(&self, seqs: RangeInclusive<Seq>, room: usize) -> Option<Vec<Event>> {
+        self.hot.as_ref()?.events.live_events(at_once(seqs), room)
     }
 }
 

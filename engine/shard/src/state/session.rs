@@ -67,6 +67,8 @@ pub struct Session {
     pub extents: Vec<Extent>,
     /// Tails that follow the session on this node.
     pub(crate) tails: Vec<TailId>,
+    /// Whether one of them wants more than payloads. They then share the JSON of each new event.
+    pub(crate) has_json_tail: bool,
     /// The last checkpoint that has captured its state; see `flush`.
     pub(crate) captured: u64,
     /// It is dirty at least until so many flushes of records have begun. Spares a change a search.
@@ -184,6 +186,7 @@ impl Session {
             hot: None,
             extents: Vec::new(),
             tails: Vec::new(),
+            has_json_tail: false,
             captured: 0,
             dirty_until: 0,
             is_used: false,

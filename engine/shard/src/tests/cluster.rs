@@ -320,7 +320,7 @@ impl Net {
             at,
             Input::Client(ToShard::Open {
                 tail,
-                what: TailOpen { session: id(name), cursor: Seq(0) }.into(),
+                what: TailOpen { session: id(name), cursor: Seq(0), wants_payloads: false }.into(),
             }),
         );
         let mut texts = Vec::new();

@@ -39,6 +39,31 @@ fn replay_and_live_are_one_stream() {
 }
 
 #[test]
+fn json_is_built_only_while_a_reader_wants_it() {
+    const FRAGMENT: &str = r#""type":"t","payload":{"n":1},"actor":"a:b","tenant_id":"c","metadata":{"starcite_principal":{"tenant_id":"c","actor":"a:b","principal_type":"a","principal_id":"b"}},"refs":{},"idempotency_key":null"#;
+    let mut world = filled(0, 1, 1 << 30);
+    let of_payloads = world.tail_with("s", 0, true);
+    let next = |world: &mut World| {
+        let mut new = append("s", None, "");
+        new.fragment = FRAGMENT.into();
+        world.append(new).unwrap();
+        let event = world.drain(of_payloads).remove(0);
+        assert_eq!(&event.json[event.known_payload().unwrap()], br#"{"n":1}"#);
+        event
+    };
+    let short = next(&mut world);
+    assert_ne!(short.json, short.to_json());
+    let [one, other] = [0, 1].map(|cursor| world.tail("s", cursor));
+    assert_eq!(world.drain(one)[0].json, short.to_json());
+    world.shard.step(Input::Client(ToShard::Close { tail: one }), world.now);
+    let shared = next(&mut world);
+    assert_eq!(world.drain(other)[0].json.as_ptr(), shared.json.as_ptr());
+    world.shard.step(Input::Client(ToShard::Close { tail: other }), world.now);
+    let short = next(&mut world);
+    assert_ne!(short.json, short.to_json());
+}
+
+#[test]
 fn replay_is_distinguished_from_live() {
     let mut world = filled(3, 1, 1 << 30);
     let tail = world.tail("s", 0);

@@ -463,9 +463,13 @@ impl World {
     }
 
     pub(super) fn tail(&mut self, name: &str, cursor: u64) -> TailId {
+        self.tail_with(name, cursor, false)
+    }
+
+    pub(super) fn tail_with(&mut self, name: &str, cursor: u64, wants_payloads: bool) -> TailId {
         let tail = TailId(self.next);
         self.next += 1;
-        let open = TailOpen { session: id(name), cursor: Seq(cursor) };
+        let open = TailOpen { session: id(name), cursor: Seq(cursor), wants_payloads };
         self.shard.step(Input::Client(ToShard::Open { tail, what: open.into() }), self.now);
         self.run();
         tail
@@ -479,7 +483,7 @@ impl World {
             let mut bytes = 0;
             for message in messages {
                 if let TailMessage::Events { events, .. } = message {
-                    bytes += events.iter().map(|event| event.json.len() as u64).sum::<u64>();
+                    bytes += events.iter().map(|event| event.json_bytes() as u64).sum::<u64>();
                     all.extend(events);
                 }
             }

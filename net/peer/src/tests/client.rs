@@ -91,7 +91,7 @@ fn another_node_s_requests_are_answered() {
         ..List::default()
     };
     both.say(&[asked(7, Query::Session(get).into()), asked(u64::MAX, Query::Events(page).into())]);
-    let open = TailOpen { session: session(), cursor };
+    let open = TailOpen { session: session(), cursor, wants_payloads: false };
     both.say(&[asked(9, Query::List(list).into()), opened(3, open.into())]);
     // One of two nodes alone leads no group, and cannot know the `last_seq` of any session.
     let mut open = vec![3, 7, 9, u64::MAX];
@@ -169,7 +169,7 @@ fn node_with_a_client() -> (Node, Receiver<Seen>) {
         rt::spawn_local(async move {
             let page = EventsPage { session: session(), cursor: Seq(0), limit: 10 };
             see.send(Seen::Reply(gateway.call(Query::Events(page)).await)).unwrap();
-            let open = TailOpen { session: session(), cursor: Seq(2) };
+            let open = TailOpen { session: session(), cursor: Seq(2), wants_payloads: false };
             let mut tail = gateway.follow(open).await.expect("it is served at b");
             loop {
                 let message = tail.next().await;
@@ -200,7 +200,7 @@ fn serve(both: &mut Both, seen: &Receiver<Seen>) -> u64 {
                 both.say(&[replied(ticket.0, page())]);
             }
             ClientMessage::ToShard(ToShard::Open { tail: TailId(tail), what }) => {
-                let open = TailOpen { session: session(), cursor: Seq(2) };
+                let open = TailOpen { session: session(), cursor: Seq(2), wants_payloads: false };
                 assert_eq!(what, open.into());
                 both.say(&[delivered(tail, TailMessage::Opened)]);
                 assert_eq!(seen.recv_timeout(TIMEOUT), Ok(Seen::Reply(page())));

@@ -171,7 +171,7 @@ fn tail_messages() -> Vec<TailMessage> {
 /// One message of each type.
 fn samples() -> Vec<ClientMessage> {
     let (ticket, tail) = (1 << 48 | 5, 2 << 48 | 6);
-    let open = TailOpen { session: session("ses_1"), cursor: Seq(4) };
+    let open = TailOpen { session: session("ses_1"), cursor: Seq(4), wants_payloads: false };
     let mut samples: Vec<ClientMessage> =
         requests().into_iter().map(|ask| asked(ticket, ask)).collect();
     samples.extend(replies().into_iter().map(|reply| replied(ticket, reply)));
@@ -447,7 +447,7 @@ fn requests_and_replies_name_a_life() {
 fn a_session_has_a_name() {
     // A session id of one byte is at the front. Its length is changed to 0.
     let mut refused = 0;
-    let open = TailOpen { session: session("s"), cursor: Seq(0) };
+    let open = TailOpen { session: session("s"), cursor: Seq(0), wants_payloads: false };
     for message in [asked(0, Query::Session(session("s")).into()), opened(0, open.into())] {
         let whole = encoded(&[message]);
         assert_eq!(whole[0], b's');
@@ -847,7 +847,7 @@ fn any_message() -> impl Strategy<Value = ClientMessage> {
         3 => (any::<u64>(), any_reply())
             .prop_map(|(ticket, reply)| replied(ticket, reply)),
         1 => (any::<u64>(), name(), any::<u64>()).prop_map(|(tail, session, cursor)| {
-            opened(tail, TailOpen { session, cursor: Seq(cursor) }.into())
+            opened(tail, TailOpen { session, cursor: Seq(cursor), wants_payloads: false }.into())
         }),
         2 => (any::<u64>(), any_tail_message())
             .prop_map(|(tail, message)| delivered(tail, message)),

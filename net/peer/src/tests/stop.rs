@@ -86,7 +86,7 @@ async fn speak(gateway: Gateway, known: Arc<AtomicU64>) {
             let session = SessionId::new("ses_1").expect("a name");
             let request = Query::Session(session.clone()).into();
             gateway.receive_client(other, asked(turn, request));
-            let open = TailOpen { session, cursor: Seq(0) };
+            let open = TailOpen { session, cursor: Seq(0), wants_payloads: false };
             gateway.receive_client(other, opened(turn, open.into()));
         }
         rt::sleep(PAUSE).await;

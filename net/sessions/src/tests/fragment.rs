@@ -70,6 +70,10 @@ fn check(fields: &JsonFields<'_>, identity: &Identity, run: Option<RunId>) -> Ev
     let forms = [text.as_str().into(), FragmentRef::Expanded(text.as_bytes()), (&fragment).into()];
     let [stored, expanded, live] = forms.map(|it| Stamps::default().event((Seq(1), Micros(1)), it));
     assert_eq!(RunEvent::by_server(&live), RunEvent::by_server(&stored));
+    let short = Stamps::short_event((Seq(1), Micros(1)), (&fragment).into());
+    assert_eq!(short.is_some(), live.known_payload().is_some());
+    let short = short.unwrap_or_else(|| live.clone());
+    assert_eq!(RunEvent::by_server(&short), RunEvent::by_server(&stored));
     let views = ["", "view=payload", "types=t", "types=run.*&view=payload"].map(|query| {
         let params = params::decode(query).unwrap();
         View::read(|name| params.get(name)).unwrap()
@@ -78,6 +82,9 @@ fn check(fields: &JsonFields<'_>, identity: &Identity, run: Option<RunId>) -> Ev
     for view in views.into_iter().chain(runs.map(|runs| View::default().of_runs(runs))) {
         let shown = |event: &Event| view.shown(vec![event.clone()], false);
         assert_eq!([shown(&live), shown(&expanded)], [shown(&stored), shown(&stored)], "{view:?}");
+        if view.is_payload() {
+            assert_eq!(shown(&short), shown(&stored), "{view:?}");
+        }
     }
     live
 }

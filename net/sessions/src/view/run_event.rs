@@ -39,18 +39,19 @@ impl RunEvent {
     }
 
     pub fn read(event: &Event) -> Option<RunEvent> {
-        RunEvent::of(&JsonFields::read(&event.json)?)
+        RunEvent::of(&JsonFields::read(&event.to_json())?)
     }
 
     /// `None` unless the server wrote the event about a run. Other events cost no parsing.
     pub fn by_server(event: &Event) -> Option<RunEvent> {
-        if event.known_type().is_some_and(|kind| !kind.starts_with(b"run.")) {
-            return None;
-        }
         // The type follows the seq.
         const HEAD_BYTES: usize = 64;
-        let head = &event.json[..HEAD_BYTES.min(event.json.len())];
-        head.windows(b"\"run.".len()).find(|part| *part == b"\"run.")?;
+        if let Some(kind) = event.known_type() {
+            kind.strip_prefix(b"run.")?;
+        } else {
+            let head = &event.json[..HEAD_BYTES.min(event.json.len())];
+            head.windows(b"\"run.".len()).find(|part| *part == b"\"run.")?;
+        }
         RunEvent::read(event).filter(|event| event.role != Role::Output)
     }
 }

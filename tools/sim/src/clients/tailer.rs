@@ -30,7 +30,7 @@ impl Client {
         self.number += 1;
         let (number, node) = (self.number, self.node);
         let session = ground.names[self.session].clone();
-        let open = TailOpen { session, cursor: Seq(self.cursor) };
+        let open = TailOpen { session, cursor: Seq(self.cursor), wants_payloads: false };
         let timeout = Move::Timeout { after: after + SECOND, number };
         vec![Move::Follow { after, node, number, open }, timeout]
     }

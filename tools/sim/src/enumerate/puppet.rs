@@ -206,7 +206,7 @@ impl Puppet {
         self.said.clear();
         self.give(Input::Client(ToShard::Open {
             tail,
-            what: TailOpen { session, cursor: Seq(0) }.into(),
+            what: TailOpen { session, cursor: Seq(0), wants_payloads: false }.into(),
         }));
         self.give(Input::Client(ToShard::Credit { tail, bytes: 0 }));
         self.rest();

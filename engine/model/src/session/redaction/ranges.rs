@@ -101,7 +101,7 @@ impl Ranges {
             return;
         }
         for event in events.iter_mut().filter(|event| self.contains(event.seq)) {
-            *event = Event::new(event.seq, redact(event.seq, &event.json).into());
+            *event = Event::new(event.seq, redact(event.seq, &event.to_json()).into());
         }
     }
 

@@ -272,7 +272,8 @@ impl Reader<'_> {
             });
         }
         let pack = Pack::read(Bytes::copy_from_slice(self.0.0)).ok()?;
-        pack.open(&mut Decompressor::default(), |_| true).ok()?.fragments(visit)
+        let pack = pack.open(&mut Decompressor::default(), |_| true).ok()?;
+        pack.fragments(&mut Vec::new())?.try_for_each(|fragment| visit(&fragment.text()))
     }
 
     fn dedupe(&mut self, previous: Option<&Dedupe>) -> Option<Dedupe> {

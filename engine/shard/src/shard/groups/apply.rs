@@ -33,11 +33,6 @@ fn command_of<'a>(decoder: &'a mut Decoder, entry: &'a Entry) -> Option<Decoded<
     }
 }
 
-fn text_bytes(append: &AppendView<'_>) -> usize {
-    let common = if let Kind::Stream(stream) = &append.kind { stream.common.len() } else { 0 };
-    append.events.iter().map(|event| event.fragment.text_bytes() + common).sum()
-}
-
 impl Shard {
     /// Applies a group's committed entries within the turn's share.
     pub(super) fn apply_some(&mut self, slot: usize, room: &mut usize, now: Now) {
@@ -105,7 +100,7 @@ impl Shard {
         self.warm_up.left = self.warm_up.left.saturating_sub(1);
         let work = match command {
             Some(Decoded::Append(it)) => {
-                bytes.max(text_bytes(it) + it.events.len() * EVENT_WORK_BYTES)
+                bytes.max(it.text_bytes() + it.events.len() * EVENT_WORK_BYTES)
             }
             Some(Decoded::Other(_)) | None => bytes,
         };
@@ -226,7 +221,7 @@ impl Shard {
             // Few lines are skipped, and only when a client sends them again.
             (Applied::Lines { is_new: true, .. } | Applied::Stream { is_new: true, .. }, _) => {
                 self.facts.events_appended += append.events.len() as u64;
-                self.facts.event_bytes_appended += text_bytes(append) as u64;
+                self.facts.event_bytes_appended += append.text_bytes() as u64;
                 return;
             }
             (_, Kind::Lines(_) | Kind::Stream(_)) => return,

@@ -1,7 +1,7 @@
 //! Appends by clients of the Durable Streams protocol. Such a client numbers its requests, not its
 //! events, and each of its processes has an epoch of its own.
 
-use model::command::view::{AppendView, DedupeRef, StreamHead};
+use model::command::view::{AppendView, Common, DedupeRef, StreamHead};
 use model::ids::Seq;
 use model::packed::FragmentRef;
 use model::stream::{JSON, StreamOutcome, StreamReply, StreamSettings, Turn};
@@ -201,8 +201,13 @@ impl Machine {
             let epoch = turn.map_or(0, |turn| turn.epoch);
             let fingerprint = [0; 16];
             let attempt = Attempt { expected_seq: None, dedupe, epoch, fingerprint, run: None };
-            let fragment = [&message.fragment.text()[..], b",", stream.common.as_bytes()].concat();
-            session.push(&attempt, at, FragmentRef::Other(&fragment));
+            match stream.common {
+                Common::Within(_) => session.push(&attempt, at, message.fragment),
+                Common::Apart(common) => {
+                    let text = [&message.fragment.text()[..], b",", common.as_bytes()].concat();
+                    session.push(&attempt, at, FragmentRef::Other(&text));
+                }
+            }
         }
         if let Some(seq) = stream.stream_seq {
             session.stream_mut().stream_seq = Some(seq.into());

@@ -209,7 +209,7 @@ fn a_tail_ends_when_its_group_leaves_the_node() {
     net.append(&name, "an event");
     net.pass(100);
     let tail = TailId(77);
-    let open = TailOpen { session: id(&name), cursor: Seq(1) };
+    let open = TailOpen { session: id(&name), cursor: Seq(1), wants_payloads: false };
     net.give(at, Input::Client(ToShard::Open { tail, what: open.into() }));
     net.pass(100);
     let messages = |net: &mut Net| {
@@ -231,7 +231,7 @@ fn a_node_that_was_cut_off_when_it_was_removed_notices() {
         gone,
         Input::Client(ToShard::Open {
             tail,
-            what: TailOpen { session: id("s"), cursor: Seq(20) }.into(),
+            what: TailOpen { session: id("s"), cursor: Seq(20), wants_payloads: false }.into(),
         }),
     );
     net.pass(100);
@@ -350,7 +350,7 @@ fn a_quiet_node_learns_of_its_removal() {
         gone,
         Input::Client(ToShard::Open {
             tail,
-            what: TailOpen { session: id(&name), cursor: Seq(1) }.into(),
+            what: TailOpen { session: id(&name), cursor: Seq(1), wants_payloads: false }.into(),
         }),
     );
     net.pass(3_000);

@@ -122,7 +122,7 @@ fn a_repair_that_ends_after_a_deletion_stores_no_text() {
         _ => false,
     };
     for (number, name) in [(1 << 40, "a"), (1 << 41, "b")] {
-        let open = TailOpen { session: id(name), cursor: Seq(0) };
+        let open = TailOpen { session: id(name), cursor: Seq(0), wants_payloads: false };
         net.give(own, Input::Client(ToShard::Open { tail: TailId(number), what: open.into() }));
         net.settle();
     }

@@ -330,7 +330,7 @@ fn a_snapshot_may_say_that_a_session_has_moved() {
     let leader = net.leaders()[&0];
     let behind = founders().into_iter().find(|id| *id != leader).unwrap();
     let tail = TailId(1 << 40);
-    let open = TailOpen { session: id("s"), cursor: Seq(1) };
+    let open = TailOpen { session: id("s"), cursor: Seq(1), wants_payloads: false };
     net.give(behind, Input::Client(ToShard::Open { tail, what: open.into() }));
     net.settle();
     net.cut.insert(behind);
@@ -455,7 +455,7 @@ fn a_block_that_no_replica_has_ends_the_tail() {
     }
     let at = founders()[2];
     let (tail, cursor) = (TailId(1 << 40), Seq(0));
-    let open = model::api::TailOpen { session: id("s"), cursor };
+    let open = model::api::TailOpen { session: id("s"), cursor, wants_payloads: false };
     net.give(at, Input::Client(ToShard::Open { tail, what: open.into() }));
     net.settle();
     let messages = net.nodes.get_mut(&at).unwrap().clients.tails.remove(&tail).unwrap();

@@ -57,7 +57,7 @@ fn groups_of_other_nodes_rest() {
 
 impl Net {
     fn follow(&mut self, at: NodeId, tail: TailId, cursor: u64) -> Vec<TailMessage> {
-        let open = TailOpen { session: id("s"), cursor: Seq(cursor) };
+        let open = TailOpen { session: id("s"), cursor: Seq(cursor), wants_payloads: false };
         self.give(at, Input::Client(ToShard::Open { tail, what: open.into() }));
         self.pass(2_000);
         self.received(at, tail)
