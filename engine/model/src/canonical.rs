@@ -67,6 +67,15 @@ impl Fingerprinter {
         }
         Some(digest(&self.form))
     }
+
+    /// Frees the memory if a long text has enlarged it.
+    #[inline]
+    pub fn shrink(&mut self) {
+        const KEPT_BYTES_MAX: usize = 16 * 1024;
+        if KEPT_BYTES_MAX < self.form.capacity() {
+            *self = Fingerprinter::default();
+        }
+    }
 }
 
 /// [`Fingerprinter::fingerprint`] for a single list of texts.

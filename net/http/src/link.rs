@@ -11,7 +11,7 @@ use std::future::{Future, poll_fn};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use model::limits::{HEAD_SECONDS, TAIL_WRITE_SECONDS, WRITE_BYTES_PER_SECOND, WRITE_SECONDS};
@@ -291,14 +291,24 @@ impl Link {
         mut future: Pin<&mut impl Future<Output = T>>,
     ) -> Option<T> {
         self.look_at(Some(deadline));
-        let outcome = poll_fn(|cx| match future.as_mut().poll(cx) {
-            Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
-            Poll::Pending if deadline <= self.now() => Poll::Ready(None),
-            Poll::Pending => Poll::Pending,
-        })
-        .await;
+        poll_fn(|cx| self.poll_until(cx, deadline, future.as_mut())).await
+    }
+
+    /// One poll of [`Link::until`], after [`Link::look_at`] with the same deadline.
+    #[inline]
+    pub fn poll_until<T>(
+        &self,
+        cx: &mut Context<'_>,
+        deadline: Instant,
+        future: Pin<&mut impl Future<Output = T>>,
+    ) -> Poll<Option<T>> {
+        let outcome = match future.poll(cx) {
+            Poll::Ready(outcome) => Some(outcome),
+            Poll::Pending if deadline <= self.now() => None,
+            Poll::Pending => return Poll::Pending,
+        };
         self.look_at(None);
-        outcome
+        Poll::Ready(outcome)
     }
 }
 

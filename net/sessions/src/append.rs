@@ -1,5 +1,9 @@
 //! Sends appends to their shards, and counts them.
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Poll, ready};
+
 use http::{Problem, body};
 use model::api::{self, Appended};
 use model::ask::Ask;
@@ -32,20 +36,27 @@ pub async fn append_batch(
     Ok(receipts)
 }
 
-/// Sends an append to its shard, and measures how long it takes.
-pub async fn ask(
+/// Sends an append to its shard at once, so that no future holds the command. Measures how long the
+/// reply takes.
+#[inline]
+pub fn ask(
     client: &Client<'_>,
     command: Command,
     created_at: Option<Micros>,
-) -> Result<api::Reply, Problem> {
-    // Field names of a form are longer as JSON, and are stored twice.
-    if RECORD_BYTES_MAX < command.bytes() {
-        return Err(body::too_large(BODY_BYTES_MAX));
-    }
+) -> impl Future<Output = Result<api::Reply, Problem>> + Unpin {
     let asked = rt::poll_began();
-    let answer = client.start(Ask { created_at, ..command.into() }).await;
-    client.shared.meters.append_answered(&answer, rt::poll_began() - asked);
-    answer
+    // Field names of a form are longer as JSON, and are stored twice.
+    let fits = command.bytes() <= RECORD_BYTES_MAX;
+    let mut call =
+        if fits { Some(client.start(Ask { created_at, ..command.into() })) } else { None };
+    poll_fn(move |cx| {
+        let Some(call) = &mut call else {
+            return Poll::Ready(Err(body::too_large(BODY_BYTES_MAX)));
+        };
+        let answer = ready!(Pin::new(call).poll(cx));
+        client.shared.meters.append_answered(&answer, rt::poll_began() - asked);
+        Poll::Ready(answer)
+    })
 }
 
 pub fn count_all(client: &Client<'_>, receipts: &[Appended], payload_bytes: &[usize]) {

@@ -32,7 +32,10 @@ mod seal;
 mod token;
 
 use std::cell::OnceCell;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{Poll, ready};
 use std::time::{Duration, Instant, SystemTime};
 
 use callers::{Account, CoreCallers, Permit, Pool, Reason};
@@ -258,7 +261,18 @@ impl Caller {
     pub(crate) fn start(&self, gateway: &Gateway, ask: Ask) -> impl Future<Output = Reply> + Unpin {
         match &self.fence {
             None => Either::Left(gateway.start(ask)),
-            Some(fence) => Either::Right(Box::pin(self.call_within(gateway, fence, ask))),
+            // No rule of `call_within` is about appends, so they need no room for its future.
+            Some(fence)
+                if matches!(
+                    ask.what,
+                    What::Do(Command::Append(_) | Command::AppendBatch(_) | Command::AppendWith(_))
+                ) =>
+            {
+                Either::Right(Either::Left(self.reach(gateway, fence, ask)))
+            }
+            Some(fence) => {
+                Either::Right(Either::Right(Box::pin(self.call_within(gateway, fence, ask))))
+            }
         }
     }
 
@@ -289,18 +303,27 @@ impl Caller {
 
     /// Sends a request about one session. The shard that holds the session compares it with the
     /// fence.
-    async fn reach(&self, gateway: &Gateway, fence: &Fence, ask: Ask) -> Reply {
-        let Some(session) = ask.session().cloned() else {
-            return Refusal::from(Code::Forbidden).into();
-        };
-        if let Err(code) = self.refusals.check(&self.token, session.as_str().as_bytes()) {
-            return Refusal::from(code).into();
-        }
-        let reply = gateway.start(ask.within(fence.clone())).await;
-        if matches!(&reply, Reply::Refused(refusal) if refusal.code.status() == 403) {
-            self.refusals.note(&self.token, session.as_str().as_bytes());
-        }
-        reply
+    fn reach(
+        &self,
+        gateway: &Gateway,
+        fence: &Fence,
+        ask: Ask,
+    ) -> impl Future<Output = Reply> + Unpin {
+        let mut started = ask.session().cloned().ok_or(Code::Forbidden).and_then(|session| {
+            self.refusals.check(&self.token, session.as_str().as_bytes())?;
+            Ok((session, gateway.start(ask.within(fence.clone()))))
+        });
+        poll_fn(move |cx| {
+            let (session, call) = match &mut started {
+                Ok(started) => started,
+                Err(code) => return Poll::Ready(Refusal::from(*code).into()),
+            };
+            let reply = ready!(Pin::new(call).poll(cx));
+            if matches!(&reply, Reply::Refused(refusal) if refusal.code.status() == 403) {
+                self.refusals.note(&self.token, session.as_str().as_bytes());
+            }
+            Poll::Ready(reply)
+        })
     }
 
     /// Opens a tail of a session, if the caller may reach the session.

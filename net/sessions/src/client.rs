@@ -1,7 +1,9 @@
 //! Requests to shards on behalf of a client: within the client's rights, and with a deadline.
 
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use http::{Connection, Problem};
@@ -37,17 +39,18 @@ impl Client<'_> {
 
     /// The same as [`Gateway::start`] does it.
     #[inline]
-    pub fn start(&self, ask: Ask) -> impl Future<Output = Result<Reply, Problem>> {
+    pub fn start(&self, ask: Ask) -> impl Future<Output = Result<Reply, Problem>> + Unpin {
         let (shared, link) = (self.shared, &self.connection.link);
         let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
         let is_read = ask.is_read();
-        let write = (!is_read).then(|| shared.list_turns.write());
+        let mut write = (!is_read).then(|| shared.list_turns.write());
         let mut call = self.caller.start(&shared.gateway, ask);
-        async move {
-            let answer = link.until(deadline, Pin::new(&mut call)).await;
-            drop(write);
-            self.outcome(answer, is_read)
-        }
+        link.look_at(Some(deadline));
+        poll_fn(move |cx| {
+            let answer = ready!(link.poll_until(cx, deadline, Pin::new(&mut call)));
+            drop(write.take());
+            Poll::Ready(self.outcome(answer, is_read))
+        })
     }
 
     #[inline]

@@ -3,6 +3,7 @@
 //! recognizes a retry.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 
 use http::Problem;
 use model::canonical::{Fingerprinter, Part, fingerprint_of, write_form};
@@ -16,6 +17,11 @@ use serde_json::Value;
 
 use crate::identity::Identity;
 use crate::json::{JsonFields, elements, given, integer, integer_from, is_object, object, string};
+
+thread_local! {
+    /// The single appends of a core share its memory.
+    static FINGERPRINTER: RefCell<Fingerprinter> = RefCell::default();
+}
 
 /// A valid string: its JSON text as sent, and its decoded value.
 struct Text<'a> {
@@ -78,8 +84,11 @@ pub fn append(
     run: Option<RunId>,
 ) -> Result<Parsed, Problem> {
     let fields = Fields::check(members, identity, run)?;
-    let fingerprint =
-        fields.fingerprint(identity, is_recognized(members), &mut Fingerprinter::default())?;
+    let fingerprint = FINGERPRINTER.with_borrow_mut(|prints| {
+        let fingerprint = fields.fingerprint(identity, is_recognized(members), prints);
+        prints.shrink();
+        fingerprint
+    })?;
     let fragment = fields.fragment(identity);
     let payload_bytes = fields.payload.len();
     let append = Append {

@@ -1,5 +1,9 @@
 //! Handlers for events: append, and reading pages.
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Poll, ready};
+
 use bytes::Bytes;
 use http::{Handled, Problem, Request, reply};
 use hyper::StatusCode;
@@ -14,10 +18,28 @@ use sessions::{Client, Input, event, input, life, render, session, unexpected};
 
 use crate::native::Read;
 
-pub(super) async fn append(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
-    let outcome = try_append(client, session, input).await;
-    client.meters().ingested(Operation::AppendEvent, &outcome);
-    Ok(reply::receipt(outcome?))
+/// Sends the append at once. A future that held the input and the command would copy both.
+#[inline]
+pub(super) fn append(
+    client: &Client<'_>,
+    session: SessionId,
+    input: Read,
+) -> impl Future<Output = Handled> {
+    let mut sent = input.and_then(|input| {
+        let (command, payloads) =
+            read(client, session, &input).map_err(|problem| input.explain(problem))?;
+        Ok((ask(client, command, None), payloads))
+    });
+    poll_fn(move |cx| {
+        let outcome = match &mut sent {
+            Ok((call, payloads)) => {
+                ready!(Pin::new(call).poll(cx)).and_then(|it| receipt(client, it, payloads))
+            }
+            Err(problem) => Err(problem.clone()),
+        };
+        client.meters().ingested(Operation::AppendEvent, &outcome);
+        Poll::Ready(outcome.map(reply::receipt))
+    })
 }
 
 /// The sizes of the payloads in a request.
@@ -57,16 +79,9 @@ fn read(
     Ok((command, Payloads::Batch(parsed.payload_bytes)))
 }
 
-async fn try_append(
-    client: &Client<'_>,
-    session: SessionId,
-    input: Read,
-) -> Result<Bytes, Problem> {
-    let input = input?;
-    let read = read(client, session, &input);
-    let (command, payloads) = read.map_err(|problem| input.explain(problem))?;
-    drop(input);
-    let (receipts, stops) = match (ask(client, command, None).await?, &payloads) {
+/// Counts the appended events, and renders the response's body.
+fn receipt(client: &Client<'_>, reply: api::Reply, payloads: &Payloads) -> Result<Bytes, Problem> {
+    let (receipts, stops) = match (reply, payloads) {
         (api::Reply::Appended(appended), Payloads::One(bytes)) => {
             count(&client.meters(), &appended, *bytes);
             return Ok(render::appended(&appended, false));
@@ -77,11 +92,11 @@ async fn try_append(
     };
     match (payloads, &receipts[..]) {
         (Payloads::One(bytes), [appended]) => {
-            count(&client.meters(), appended, bytes);
+            count(&client.meters(), appended, *bytes);
             Ok(render::appended(appended, stops))
         }
         (Payloads::Batch(bytes), _) => {
-            count_all(client, &receipts, &bytes);
+            count_all(client, &receipts, bytes);
             Ok(render::appended_batch(&receipts, stops))
         }
         (Payloads::One(_), _) => Err(unexpected()),
