@@ -135,7 +135,13 @@ fn a_reader_of_payloads_gets_the_messages_of_a_stream_without_their_encoding() {
     let mut reader = follow(&server, "1.1");
     for count in [1, 9] {
         let body = format!("[{}]", vec![r#"7,{"n":1}"#; count].join(","));
-        assert_eq!(server.ask("POST", "/v1/stream/s", &body).status, 204);
+        let mut writer = server.connect();
+        writer.send(format!(
+            "POST /v1/stream/s HTTP/1.1\r\nhost: test\r\ncontent-type: application/json\r\n\
+             content-length: {}\r\n\r\n{body}",
+            body.len()
+        ));
+        assert_eq!(writer.response().unwrap().status, 204);
         for _ in 0..count {
             reader.until("data: {\"value\":7}\n");
             reader.until("data: {\"n\":1}\n");
