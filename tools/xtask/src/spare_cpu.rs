@@ -45,8 +45,9 @@ impl Ticks {
         let line = stat.lines().next()?.strip_prefix("cpu ")?;
         // Later columns repeat parts of these.
         let ticks: Vec<u64> = line.split_whitespace().take(8).flat_map(str::parse).collect();
-        let [_, _, _, idle, io_wait, ..] = ticks[..] else { return None };
-        Some(Ticks { idle: idle + io_wait, all: ticks.iter().sum() })
+        // A CPU that waits for the disk has no spare time: another test would stall all others.
+        let [_, _, _, idle, ..] = ticks[..] else { return None };
+        Some(Ticks { idle, all: ticks.iter().sum() })
     }
 
     pub(crate) fn has_spare_since(self, before: Ticks) -> bool {

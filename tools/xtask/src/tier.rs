@@ -280,8 +280,8 @@ impl Plan {
             variables.push(("TEST_INSTALL", "1".to_owned()));
         }
         let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        // Tests wait for their servers much of the time.
-        let (at_once, extra) = self.jobs.map_or((cores + 2, cores + 4), |jobs| (jobs.get(), 0));
+        // Tests wait for their servers much of the time. With more, they miss their deadlines.
+        let (at_once, extra) = self.jobs.map_or((cores + 2, cores), |jobs| (jobs.get(), 0));
         let target = cargo::target(root);
         Runner {
             directory: target.join("gate").join(self.tier.name()),

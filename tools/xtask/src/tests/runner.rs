@@ -105,7 +105,8 @@ fn extra_tests_start_one_by_one_while_the_cpus_have_spare_time() {
     assert_eq!([0, 3, 4, 5, 6].map(|busy| limits.free(busy, true)), [4, 1, 1, 1, 0]);
     let ticks = |columns| Ticks::parse(&format!("cpu  {columns} 0 0 0 0 0\ncpu0 1")).unwrap();
     let has_spare = |columns| ticks(columns).has_spare_since(ticks("100 100 100 100 100"));
-    assert!(has_spare("170 100 110 110 110"));
+    assert!(has_spare("170 100 110 120 100"));
+    assert!(!has_spare("110 100 110 110 170"), "the disk is the limit");
     assert!(!has_spare("180 100 110 110 100"));
     assert!(!has_spare("100 200 100 100 100"), "the idle lane has work");
     assert!(Ticks::parse(&fs::read_to_string("/proc/stat").unwrap()).is_some());
