@@ -67,7 +67,8 @@
 //!     group and wakes it: it calls [`Node::suspect_leader`] repeatedly while the leader's machine
 //!     does not answer, [`Node::wake`] when a machine is back, and [`Node::peer_is_back`] on nodes
 //!     without a leader. It calls [`Node::ask_whether_member`] now and then on a quiet node whose
-//!     machine should not be in the group.
+//!     machine should not be in the group, and [`Node::ask_for_newer_term`] while a member's
+//!     machine does not answer.
 //! 11. It calls [`Node::step_down`] on a leader whose disk does not answer.
 //!
 //! *Reads and limits*

@@ -50,6 +50,13 @@ impl Node {
         self.check();
     }
 
+    /// Asks the voters whether the group has a newer term. A quiet node, even a leader, does not
+    /// hear of an election that a node out of its reach has won. Only such a term wakes a node.
+    pub fn ask_for_newer_term(&mut self) {
+        self.ask_membership();
+        self.check();
+    }
+
     /// Asks nodes that may have become members without this node's knowledge. A node that has lost
     /// its vote asks too: a learner may hold its removal and not know that it is committed.
     pub fn ask_others_whether_member(&mut self, others: &[NodeId]) {

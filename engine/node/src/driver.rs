@@ -247,6 +247,8 @@ impl Driver {
             ShardStatus {
                 gauges: levels.shard,
                 failing: self.shard.failing(),
+                unreachable_group: self.shard.unreachable_group(),
+                broken_links: self.shard.broken_links(),
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),
                 damaged_table: self.shard.damaged_table(),

@@ -1,6 +1,7 @@
 //! What a shard knows of the cluster from its configuration: this node, the nodes that held each
 //! group when the cluster was founded, and the nodes that should hold it now.
 
+pub(crate) mod connectivity;
 pub mod membership;
 pub mod operator_targets;
 pub mod peer;

@@ -619,11 +619,13 @@ impl Shard {
         if self.neighbours.pulse_at <= now.monotonic && !stalled {
             self.neighbours.pulse_at = now.monotonic + timing.pulse_micros;
             self.send_pulses();
+            self.check_links(now);
         }
         if self.neighbours.order_at <= now.monotonic {
             self.neighbours.order_at = now.monotonic + ORDER_MICROS;
             self.neighbours.looks += 1;
             self.look_at_quiet();
+            self.ask_for_newer_terms(self.neighbours.looks);
             self.hurry_pulses(self.active_groups.involved.to_vec());
             self.ask_where_unwanted(self.neighbours.looks);
             self.forget_neighbours(now);

@@ -12,7 +12,8 @@ pub(crate) mod validation;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::cluster::MemberId;
+use model::cluster::{MemberId, NameTag};
+use model::config::NODES_MAX;
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
 use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
 use rkyv::rancor::Error;
@@ -59,6 +60,13 @@ enum WireMessage<'a> {
         ready: bool,
         draining: bool,
         rounds: u8,
+    },
+    LinkReport {
+        unheard: Vec<u32>,
+    },
+    Leader {
+        group: u32,
+        leader: u32,
     },
 }
 
@@ -225,6 +233,13 @@ impl<'a> WireMessage<'a> {
                 WireMessage::Erased { group: group.0, index: index.0 }
             }
             PeerMessage::Clock(wall) => WireMessage::Clock(*wall),
+            PeerMessage::LinkReport { unheard } => {
+                let unheard = unheard.iter().take(NODES_MAX).map(|name| name.0).collect();
+                WireMessage::LinkReport { unheard }
+            }
+            PeerMessage::Leader { group, leader } => {
+                WireMessage::Leader { group: group.0, leader: leader.0 }
+            }
         }
     }
 }
@@ -394,6 +409,16 @@ impl Ends {
                 })
             }
             ArchivedWireMessage::Clock(wall) => PeerMessage::Clock(Micros(wall.0.to_native())),
+            ArchivedWireMessage::LinkReport { unheard } if NODES_MAX < unheard.len() => {
+                return None;
+            }
+            ArchivedWireMessage::LinkReport { unheard } => PeerMessage::LinkReport {
+                unheard: unheard.iter().map(|name| NameTag(name.to_native())).collect(),
+            },
+            ArchivedWireMessage::Leader { group, leader } => PeerMessage::Leader {
+                group: GroupId(group.to_native()),
+                leader: NameTag(leader.to_native()),
+            },
             ArchivedWireMessage::Erased { group, index } => PeerMessage::Erased {
                 group: GroupId(group.to_native()),
                 index: Index(index.to_native()),

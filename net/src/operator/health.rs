@@ -42,7 +42,8 @@ pub(crate) fn detail(
 ) -> Value {
     let said = shards.iter().flatten();
     let checked: u64 = said.clone().map(|shard| shard.gauges.groups_checked).sum();
-    let failing = said.filter_map(|shard| shard.failing).min();
+    let unreachable = said.clone().filter_map(|it| Some((it.unreachable_group?, Lack::Leader)));
+    let failing = said.filter_map(|shard| shard.failing).chain(unreachable).min();
     let result = match failing {
         _ if shards.iter().any(Option::is_none) => "startup_sync",
         Some((_, Lack::Membership)) => "membership",

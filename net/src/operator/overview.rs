@@ -58,6 +58,8 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
     for (cause, texts) in &operator.notices {
         notices.extend(texts.get().into_iter().map(|text| (*cause, text)));
     }
+    let known = operator.known(status);
+    let broken_links = shards.first().into_iter().flat_map(|shard| &shard.broken_links);
     json!({
         "version": env!("CARGO_PKG_VERSION"),
         "uptime_seconds": status.uptime().as_secs(),
@@ -66,6 +68,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
         "start": start(StartStep::of_shards(&shards)),
         "started_on": started_on(status.provenance()),
         "groups_not_ready": shards.iter().map(|shard| shard.gauges.groups_not_ready).sum::<u64>(),
+        "broken_links": broken_links.map(|node| name_of(&known, *node)).collect::<Vec<String>>(),
         "no_space": shards.iter().any(|shard| shard.gauges.no_space),
         "slow": shards.iter().any(|shard| shard.gauges.slow),
         "deletions_pending": shards.iter().map(|shard| shard.gauges.deletions_pending).sum::<u64>(),

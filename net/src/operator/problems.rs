@@ -1,7 +1,7 @@
 //! Finds the problems of a cluster in the states and reports of its nodes. Each problem has a
 //! [`Cause`], which decides its verdict and has an alert rule.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::config::AUTH_MODE;
 use model::health::{Cause, Verdict};
@@ -39,6 +39,7 @@ pub(super) fn find(nodes: &[Value], (leaderless, all): (usize, usize)) -> Vec<(C
             format!("{leaderless} of {all} groups have no leader: their sessions take no appends");
         problems.push((Cause::NoLeader, text));
     }
+    problems.extend(broken_links(nodes).map(|text| (Cause::NodeDown, text)));
     for node in nodes {
         let named = |(cause, text): (Cause, String)| match cause.verdict() {
             Verdict::Healthy => (cause, format!("warning on {}: it {text}", name(node))),
@@ -48,6 +49,19 @@ pub(super) fn find(nodes: &[Value], (leaderless, all): (usize, usize)) -> Vec<(C
     }
     problems.extend(disagreement(nodes).map(|text| (Cause::ArchivesDiffer, text)));
     problems
+}
+
+/// Each broken link once, whether one of its ends reports it or both.
+fn broken_links(nodes: &[Value]) -> impl Iterator<Item = String> {
+    let mut links = BTreeSet::new();
+    for node in nodes {
+        let others = node["report"]["broken_links"].as_array().into_iter().flatten();
+        let ends = |other| (name(node).min(other), name(node).max(other));
+        links.extend(others.filter_map(Value::as_str).map(ends));
+    }
+    links.into_iter().map(|(one, other)| {
+        format!("the link between {one} and {other} is broken: check the network and the peer port")
+    })
 }
 
 /// The problems of one node. Each text follows the node's name.

@@ -72,6 +72,14 @@ fn the_worst_comes_first_and_decides() {
 }
 
 #[test]
+fn a_broken_link_is_named_once() {
+    let end = |name: &str, others: &[&str]| json!({"node": name, "state": "ready", "report": {"broken_links": others}});
+    let (verdict, problems) = judge(&[end("b", &["a"]), end("a", &["b"]), end("c", &[])], (0, 4));
+    assert_eq!((verdict, problems.len()), (Verdict::Degraded, 1));
+    assert!(problems[0].starts_with("the link between a and b is broken"), "{problems:?}");
+}
+
+#[test]
 fn a_node_is_ready_if_it_says_so() {
     assert!(says_ready(br#"{"reason":null,"slow":true}"#));
     for report in [&br#"{"reason":"raft_sync"}"#[..], b"{}", b""] {

@@ -331,6 +331,24 @@ fn a_membership_query_of_a_member_wakes_no_node() {
 }
 
 #[test]
+fn a_quiet_leader_learns_of_a_newer_term_from_a_follower() {
+    let resting = Config { quiet_ticks: 1, ..config(1) };
+    let mut node = leader_of(Node::new(resting, restored(3, 0, &[])));
+    for voter in [2, 3] {
+        node.step(from(voter, 1, accepted(1)));
+    }
+    settle(&mut node);
+    node.tick();
+    said(&mut node);
+    node.ask_for_newer_term();
+    let asks = Body::MembershipQuery { node: NodeId(1) };
+    assert_eq!(said(&mut node), [asks.clone(), asks]);
+    assert!(node.is_quiet());
+    node.step(from(2, 2, Body::PreVoteReply { granted: false }));
+    assert!(!node.is_quiet() && node.status().leader.is_none());
+}
+
+#[test]
 fn a_leader_tracks_few_removed_nodes_and_only_those_that_answer() {
     let restored = Restored { snapshot: snapshot(1, 1), ..restored(3, 1, &[]) };
     let mut node = leader_of(Node::new(config(1), restored));

@@ -85,6 +85,9 @@ kinds! {
     Unanswered "a request was not answered in time",
     TailDead "a tail did not resume in time",
     NotReady "a node did not become ready in time",
+    TailSilent "a tail neither delivers nor ends",
+    ReadyInVain "a ready node cannot serve a group",
+    LeaderOutOfReach "a member cannot reach the leader, although all reach another voter",
     CannotOpen "a node cannot start after a crash",
 }
 

@@ -298,6 +298,10 @@ impl Options {
                 self.spare_nodes = 0;
                 self.factor = u32::try_from(nodes).map_err(|error| error.to_string())?;
             }
+            "factor" => {
+                let factor = number()?.clamp(1, (self.nodes - self.spare_nodes) as u64);
+                self.factor = u32::try_from(factor).expect("few nodes");
+            }
             "extras" if value == "none" => *self = Options::plain(self.seed),
             "features" if value == "none" => *self = Options::without_features(self.seed),
             "features" if value == "some" => *self = Options::of(self.seed),

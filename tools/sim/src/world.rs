@@ -2,6 +2,7 @@
 
 mod archiving;
 mod client_traffic;
+mod cut_audit;
 mod deletions;
 mod doubling;
 mod drill;
@@ -23,7 +24,7 @@ mod workers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use histories::verdict::Findings;
+use histories::verdict::{Findings, Kind};
 use model::api::{Reply, TailMessage};
 use model::cluster::{NameTag, replicas};
 use model::ids::{GroupId, Now, Placement, ShardId};
@@ -83,6 +84,8 @@ pub(crate) struct World {
     pub(crate) overlaps: Overlaps,
     /// Counts partitions, so that the end of one does not repair the links of the next.
     pub(crate) cuts: u64,
+    /// What all samples of the current cut's audit have found.
+    cut_findings: Vec<(Kind, GroupId, String)>,
     pub(crate) founders: Vec<NodeId>,
     pub(crate) turns: Dice,
     /// A digest of all events, to compare two runs.
@@ -185,6 +188,7 @@ impl World {
             findings: Findings::default(),
             counters: Counters::new(),
             cuts: 0,
+            cut_findings: Vec::new(),
             founders,
             turns: dice(Concern::Turns),
             digest: Digest::new(),
@@ -259,6 +263,7 @@ impl World {
                 }
             }
             Event::Nemesis => self.strike(),
+            Event::CutAudit { left } => self.audit_cut(left),
             Event::Double => self.double(),
             Event::Upgrade => self.spread_intent(),
             Event::Operation(operation) => self.operation(&operation),
@@ -324,10 +329,11 @@ impl World {
         match &message {
             PeerMessage::Raft { group, .. }
             | PeerMessage::Snapshot { group, .. }
+            | PeerMessage::Leader { group, .. }
             | PeerMessage::Erased { group, .. } => {
                 self.input(node, placement.shard(*group).0, input(message));
             }
-            PeerMessage::Pulse(_) | PeerMessage::Clock(_) => {
+            PeerMessage::Pulse(_) | PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {
                 for shard in 0..placement.shards() {
                     self.input(node, shard, input(message.clone()));
                 }
@@ -457,10 +463,15 @@ impl World {
         if let PeerMessage::Raft { group, message } = &message {
             observe::said(&mut self.checker, group.0, message, &mut self.counters);
         }
+        if let PeerMessage::LinkReport { .. } | PeerMessage::Leader { .. } = message {
+            assert!(self.options.upgrade_micros() <= now.0, "an older node cannot read this");
+        }
         let lane = match &message {
             PeerMessage::Raft { .. }
             | PeerMessage::Pulse(_)
             | PeerMessage::Clock(_)
+            | PeerMessage::LinkReport { .. }
+            | PeerMessage::Leader { .. }
             | PeerMessage::Erased { .. } => Lane::Log,
             PeerMessage::Snapshot { group, step } => {
                 self.checker.hands_state(*group, (sender, life), step);

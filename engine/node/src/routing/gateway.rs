@@ -407,13 +407,14 @@ impl Gateway {
         match &message {
             PeerMessage::Raft { group, .. }
             | PeerMessage::Erased { group, .. }
+            | PeerMessage::Leader { group, .. }
             | PeerMessage::Snapshot { group, .. } => {
                 if !self.0.placement.can_have(*group) {
                     return Err("it speaks of a group that does not exist");
                 }
                 self.0.receive(self.0.placement.shard(*group), from, message);
             }
-            PeerMessage::Pulse(_) | PeerMessage::Clock(_) => {
+            PeerMessage::Pulse(_) | PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {
                 let shards = 0..self.0.placement.shards();
                 shards.for_each(|shard| self.0.receive(ShardId(shard), from, message.clone()));
             }

@@ -36,6 +36,8 @@ impl PeerLane {
             PeerMessage::Raft { .. }
             | PeerMessage::Pulse(_)
             | PeerMessage::Clock(_)
+            | PeerMessage::LinkReport { .. }
+            | PeerMessage::Leader { .. }
             | PeerMessage::Erased { .. } => PeerLane::Log,
             PeerMessage::Snapshot { .. } => PeerLane::Bulk,
         }

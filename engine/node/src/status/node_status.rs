@@ -38,12 +38,12 @@ pub enum Readiness {
     /// belong to another cluster, or may do so.
     Divided,
     /// Some groups that this node should hold do not count it as a voter yet, cannot commit, or are
-    /// behind on this node.
+    /// behind on this node. Or the leader of another group is out of its reach.
     Starting {
         /// Number of such groups.
         groups_not_ready: u64,
     },
-    /// This node holds no data, and is connected to no ready node that does.
+    /// This node holds no data, and reaches no ready node that does, or not every leader.
     Unconnected,
     /// The operators' commands are not all known yet.
     Unaware,
@@ -63,7 +63,7 @@ pub(crate) struct Grounds {
     /// Groups that this node should hold, and that do not count it as a voter yet, cannot commit,
     /// or are behind on this node. A shard without a report counts as one group.
     pub(crate) groups_not_ready: u64,
-    /// Whether another node that holds data is ready.
+    /// Whether another node that holds data is ready, and no leader is out of reach.
     pub(crate) hears_ready: bool,
     /// Whether the operators' commands are known.
     pub(crate) aware: bool,
@@ -94,6 +94,10 @@ pub struct ShardStatus {
     pub gauges: Gauges,
     /// A group that the node cannot serve as it should, and the reason.
     pub failing: Option<(GroupId, Lack)>,
+    /// A group without a replica here, whose leader is out of this node's reach.
+    pub unreachable_group: Option<GroupId>,
+    /// The data nodes that this node does not hear although another node does.
+    pub broken_links: Vec<NameTag>,
     /// The groups in which this node has a part, each with the leader as far as this node knows,
     /// and whether this node has a replica.
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
@@ -271,12 +275,13 @@ impl NodeStatus {
             matches!(self.liveness(*name), NodeLiveness::Alive { ready: true, .. })
                 && !self.is_draining(*name)
         };
+        let is_cut_off = self.shards().flatten().any(|shard| shard.unreachable_group.is_some());
         Readiness::of(Grounds {
             draining: self.leaving() || self.is_draining(self.own),
             divided: self.is_divided(),
             router: self.is_router(),
-            groups_not_ready: self.groups_not_ready(),
-            hears_ready: others.into_iter().any(is_ready),
+            groups_not_ready: self.groups_not_ready().max(u64::from(is_cut_off)),
+            hears_ready: !is_cut_off && others.into_iter().any(is_ready),
             aware: self.alone || lock(&self.wanted).complete,
             keyed: self.keyed.get().is_none_or(|keyed| keyed.load(Ordering::Acquire)),
         })

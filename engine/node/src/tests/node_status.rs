@@ -115,6 +115,22 @@ fn a_node_that_holds_data_becomes_ready_step_by_step() {
 }
 
 #[test]
+fn a_leader_out_of_reach_makes_any_node_unready() {
+    let starting = Readiness::Starting { groups_not_ready: 1 };
+    for (name, expected) in [("a", starting), ("r", Readiness::Unconnected)] {
+        let status = status(name);
+        set(&status, &Intent::default(), true);
+        status.report_neighbours(vec![neighbour("b", true, true, 0)]);
+        for (unreachable_group, expected) in
+            [(Some(GroupId(1)), expected), (None, Readiness::Ready)]
+        {
+            status.report(ShardId(0), ShardStatus { unreachable_group, ..shard(0, 0, 0) });
+            assert_eq!(status.readiness(), expected);
+        }
+    }
+}
+
+#[test]
 fn a_router_needs_a_node_that_is_ready() {
     let status = status("r");
     set(&status, &Intent::default(), true);

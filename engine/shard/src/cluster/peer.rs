@@ -2,6 +2,7 @@
 //! reordered. If a connection is full, messages are dropped; the sender does not wait.
 
 use bytes::Bytes;
+use model::cluster::NameTag;
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
 use model::packed::Block;
 use raft::{Index, Snapshot, Term};
@@ -29,6 +30,12 @@ pub enum PeerMessage {
     /// A message about a snapshot. It travels on a lane of its own, so that large transfers do not
     /// delay other messages.
     Snapshot { group: GroupId, step: SnapshotStep },
+    /// The data nodes that the sender does not hear, for every shard of the receiver. From protocol
+    /// 6.
+    LinkReport { unheard: Vec<NameTag> },
+    /// Answers a link report that names the leader of a group, if the report's sender is no member.
+    /// From protocol 6.
+    Leader { group: GroupId, leader: NameTag },
 }
 
 /// A shard's pulse, sent at intervals. Quiet groups send no heartbeats and rely on it: when the
@@ -139,7 +146,11 @@ impl PeerMessage {
         FIXED
             + match self {
                 PeerMessage::Raft { message, .. } => message.bytes(),
-                PeerMessage::Pulse(_) | PeerMessage::Clock(_) | PeerMessage::Erased { .. } => 0,
+                PeerMessage::Pulse(_)
+                | PeerMessage::Clock(_)
+                | PeerMessage::Erased { .. }
+                | PeerMessage::Leader { .. } => 0,
+                PeerMessage::LinkReport { unheard } => size_of_val(unheard.as_slice()),
                 PeerMessage::Snapshot { step, .. } => match step {
                     SnapshotStep::Frames { bytes, .. } => bytes.len(),
                     SnapshotStep::PullEvents { wants, .. } => {

@@ -2,6 +2,7 @@
 
 pub(crate) mod event_server;
 pub mod neighbours;
+pub(crate) mod partitions;
 pub(crate) mod repairs;
 pub(crate) mod snapshot_export;
 pub(crate) mod snapshot_import;

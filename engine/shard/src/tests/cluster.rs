@@ -7,6 +7,7 @@ mod erasure;
 mod leadership;
 mod log;
 pub(crate) mod operators;
+mod partitions;
 mod pulses;
 mod route;
 mod scrub;
@@ -59,6 +60,8 @@ pub(super) struct Net {
     wire: VecDeque<(NodeId, NodeId, PeerMessage)>,
     /// Isolated nodes.
     pub(super) cut: BTreeSet<NodeId>,
+    /// Links that lose all messages, by sender and receiver.
+    broken: BTreeSet<(NodeId, NodeId)>,
     /// Messages between nodes that arrive when the test wants.
     pub(super) holds: fn(&PeerMessage) -> bool,
     pub(super) held: Vec<(NodeId, NodeId, PeerMessage)>,
@@ -104,6 +107,7 @@ impl Net {
             nodes,
             wire,
             cut,
+            broken: BTreeSet::new(),
             holds: |_| false,
             held,
             now,
@@ -189,7 +193,9 @@ impl Net {
                 self.wire.extend(messages);
             }
             while let Some((from, to, message)) = self.wire.pop_front() {
-                let cut = self.cut.contains(&from) || self.cut.contains(&to);
+                let cut = self.cut.contains(&from)
+                    || self.cut.contains(&to)
+                    || self.broken.contains(&(from, to));
                 if !cut && (self.holds)(&message) {
                     self.held.push((from, to, message));
                     continue;

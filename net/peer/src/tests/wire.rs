@@ -3,7 +3,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use expect_test::expect;
 use model::api::Event;
-use model::cluster::MemberId;
+use model::cluster::{MemberId, NameTag};
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
 use model::packed::{Block, Packing, Stamps};
 use proptest::prelude::*;
@@ -53,7 +53,15 @@ pub(super) fn samples() -> Vec<PeerMessage> {
     let (shard, ready, draining) = (ShardId(1), true, false);
     let slow = Pulse { shard, shards: 2, intent: 99, ready, draining, rounds: 13 };
     samples.push(PeerMessage::Pulse(slow));
+    samples.extend(samples_of_links());
     samples
+}
+
+fn samples_of_links() -> [PeerMessage; 2] {
+    [
+        PeerMessage::LinkReport { unheard: vec![NameTag(7), NameTag(u32::MAX)] },
+        PeerMessage::Leader { group: GroupId(255), leader: NameTag(7) },
+    ]
 }
 
 fn samples_before_lives() -> Vec<PeerMessage> {
@@ -238,6 +246,12 @@ fn the_layout_does_not_change() {
     let append =
         Body::Append { previous: (Term(1), Index(0)), entries, committed: Index(0), round: 3 };
     expect!["636f6d6d616e640400000000000000010000000000000001e8ffffff070000000000000000000000000000000000000000ff00000005000000000000000401000000000000000000000000000000b9ffffff01000000000000000000000003000000000000000000000000000000c2ffffff01000000"].assert_eq(&hex(raft(5, append)));
+}
+
+#[test]
+fn the_layout_of_link_reports_does_not_change() {
+    let digest = blake3::hash(&encoded(&samples_of_links())).to_hex();
+    expect!["82866e48113982c8"].assert_eq(&digest[..16]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! All kinds of network faults between the nodes. Clients can reach all nodes at all times.
 
+mod lasting_cuts;
+
 use std::time::Duration;
 
 use histories::time::MILLI;

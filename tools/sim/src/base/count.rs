@@ -110,6 +110,7 @@ names! {
         TransferDone "leadership handed over",
         DoubtAsked "doubt asked",
         MembershipAsked "asked whether still a member",
+        GroupUnreachable "leader out of an outsider's reach",
         JointMembership "joint membership",
         ReopenRefused "damaged node refused to start",
         TableDamageReported "node reported a damaged table",

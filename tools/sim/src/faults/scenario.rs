@@ -1,5 +1,6 @@
 //! Planned sequences of faults that are known to be hard, by name.
 
+use crate::base::dice::{Concern, Dice};
 use crate::base::queue::{MILLI, SECOND};
 use crate::faults::nemesis::{Operation, links};
 
@@ -10,6 +11,9 @@ pub(crate) enum Scenario {
     /// Sets of links between five nodes are cut for a while, in both directions; the seed selects a
     /// part of all sets.
     LinksOfFive,
+    /// Random links are cut for so long that the cluster must adapt: first one link, then one
+    /// direction of a link, then more and more directed links.
+    LastingCuts,
     /// The leader of some group is killed again and again.
     KillLoop,
     /// All nodes lose power again and again.
@@ -28,6 +32,7 @@ impl Scenario {
     pub(crate) const ALL: &[Scenario] = &[
         Scenario::AllLinksOfThree,
         Scenario::LinksOfFive,
+        Scenario::LastingCuts,
         Scenario::KillLoop,
         Scenario::PowerLoop,
         Scenario::SlowDisk,
@@ -41,6 +46,7 @@ impl Scenario {
         match self {
             Scenario::AllLinksOfThree => "all-links-of-three",
             Scenario::LinksOfFive => "links-of-five",
+            Scenario::LastingCuts => "lasting-cuts",
             Scenario::KillLoop => "kill-loop",
             Scenario::PowerLoop => "power-loop",
             Scenario::SlowDisk => "slow-disk",
@@ -89,6 +95,21 @@ impl Scenario {
                 };
                 Operation::Cut { links: links(5, is_cut), lasts }
             }),
+            Scenario::LastingCuts => {
+                let mut dice = Dice::new(seed, Concern::Nemesis);
+                let cut = |round: u32| {
+                    let mut links = links(nodes, |_, _| true);
+                    let link = (node(round.into()), node(u64::from(round) + 1));
+                    links.retain(|&(from, to)| match round {
+                        0 => link == (from, to) || link == (to, from),
+                        1 => link == (from, to),
+                        _ => dice.permille(80 * round),
+                    });
+                    let at = 2 * start + u64::from(round) * 16 * SECOND;
+                    (at, Operation::Cut { links, lasts: 11 * SECOND })
+                };
+                (0..5).map(cut).collect()
+            }
             Scenario::KillLoop => every(40, 2 * election, &|round| Operation::Kill {
                 node: node(round),
                 down: election,

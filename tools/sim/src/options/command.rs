@@ -24,6 +24,7 @@ Options apply from left to right, to those that the seed has chosen.
   upgrade=N               the oldest peer protocol for N thousandths of the safety phase
   files=old               the files of 0.2.0 until that upgrade
   nodes=N clients=N       the size of the cluster, and the number of ordinary clients
+  factor=N                the replication factor, which nodes=N sets to N
   load=light              a short run with few requests and dense faults, as most seeds choose
   seconds=N               the length of the safety phase
   think=MS calm=MS        a client's longest pause, and the mean time between two faults

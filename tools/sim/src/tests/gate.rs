@@ -53,3 +53,12 @@ fn the_hard_plans_pass() {
 fn small_scenes_pass() {
     passes("0 scene=all nodes=11 groups=16 sessions=200");
 }
+
+#[test]
+fn the_cluster_adapts_to_lasting_cuts() {
+    let cuts = "scenario=lasting-cuts load=light clients=6";
+    passes(&format!("0 extras=none nodes=3 {cuts}"));
+    // Such slow clients leave the groups idle.
+    passes(&format!("1 extras=none nodes=3 {cuts} think=3000"));
+    passes(&format!("2 extras=none nodes=3 {cuts} think=3000 upgrade=1000"));
+}

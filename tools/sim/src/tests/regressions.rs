@@ -56,3 +56,11 @@ fn an_event_renews_the_ttl_of_a_restored_session() {
                    faults=none think=500 seconds=6";
     reaches(options, &[Reached::RestoredTtlRenewed]);
 }
+
+/// A node without a replica of a group stayed ready, although it could not reach the leader.
+#[test]
+fn a_node_outside_a_group_notices_a_leader_out_of_reach() {
+    let options = "extras=none nodes=5 factor=3 scenario=lasting-cuts load=light clients=6 \
+                   weather=calm think=3000";
+    reaches(options, &[Reached::GroupUnreachable]);
+}

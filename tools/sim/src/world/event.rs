@@ -88,6 +88,10 @@ pub(crate) enum Event {
     Operation(Operation),
     /// A fault ends, unless a later one of its kind has replaced it.
     FaultEnd(FaultEnd),
+    /// A cut that lasts is checked, and `left` more times afterwards.
+    CutAudit {
+        left: u64,
+    },
     /// An operator doubles the groups, or a node checks whether all have divided.
     Double,
     /// The cluster records the newest protocol.
@@ -164,6 +168,7 @@ impl Event {
             Event::Store { node, .. } => (23, *node),
             Event::Double => (24, 0),
             Event::Upgrade => (25, 0),
+            Event::CutAudit { .. } => (26, 0),
         };
         (kind << 32) + (who as u64 & 0xffff_ffff)
     }

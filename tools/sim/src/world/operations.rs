@@ -157,6 +157,7 @@ impl World {
         self.counters.count(if one_way { Fault::OneWay } else { Fault::Partition });
         self.network.shape(|from, to| links.contains(&(from, to)));
         self.cuts += 1;
+        self.plan_cut_audit(lasts);
         self.end_fault_after(lasts, FaultEnd::Links { cut: self.cuts });
     }
 

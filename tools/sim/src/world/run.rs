@@ -23,6 +23,7 @@ use crate::clients::forker;
 use crate::clients::ground::Ground;
 use crate::clients::scripts::Script;
 use crate::clients::worker::{self, Worker};
+use crate::faults::nemesis::Operation;
 use crate::machines::clock::Clock;
 use crate::machines::disk::{Disk, Health};
 use crate::machines::node::{Caller, Node, log_id};
@@ -220,7 +221,10 @@ impl World {
         };
         let election = self.options.election();
         let operations = scenario.operations(self.options.seed, self.options.nodes, election);
-        let last = operations.last().map_or(0, |(at, _)| *at);
+        let last = operations.last().map_or(0, |(at, operation)| match operation {
+            Operation::Cut { lasts, .. } => at + lasts,
+            _ => *at,
+        });
         for (at, operation) in operations {
             self.queue.plan(Time(at), Event::Operation(operation));
         }

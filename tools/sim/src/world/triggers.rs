@@ -197,7 +197,11 @@ fn is_said(trigger: Trigger, message: &PeerMessage) -> bool {
         PeerMessage::Snapshot { step, .. } => {
             return trigger == Trigger::Offer && matches!(step, SnapshotStep::Offer { .. });
         }
-        PeerMessage::Pulse(_) | PeerMessage::Clock(_) | PeerMessage::Erased { .. } => return false,
+        PeerMessage::Pulse(_)
+        | PeerMessage::Clock(_)
+        | PeerMessage::Erased { .. }
+        | PeerMessage::LinkReport { .. }
+        | PeerMessage::Leader { .. } => return false,
     };
     match (&message.body, trigger) {
         (Body::TimeoutNow, Trigger::Stand) | (Body::VoteReply { granted: true }, Trigger::Vote) => {

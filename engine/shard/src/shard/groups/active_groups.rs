@@ -108,9 +108,12 @@ impl Shard {
         if group.node.is_quiet() {
             group.release_memory();
         }
+        let status = group.node.status();
+        let is_silent = |leader| leader != own && !self.neighbours.is_alive(leader, group.id);
+        group.is_leader_silent = status.leader.is_some_and(is_silent);
         let active_groups = &mut self.active_groups;
         active_groups.involved.put(slot, is_involved(group, own));
-        let is_former = group.node.status().last != Index(0) && group.node.is_outside();
+        let is_former = status.last != Index(0) && group.node.is_outside();
         active_groups.former.put(slot, is_former);
         active_groups.ticking.put(slot, !is_quiet(group));
         active_groups.unsteady.put(slot, !group.is_steady(own));

@@ -65,13 +65,16 @@ pub(crate) struct Group {
     pub(crate) deposed_at: Option<u64>,
     /// Whether the node was a member at the last check.
     pub(crate) was_hosted: bool,
-    /// Since when no leader is known.
-    /// Invariant: `None` if one was known at the last check of the hosting.
+    /// Whether the known leader's pulses are missing. Its appends may still arrive over a link that
+    /// works in one direction only.
+    pub(crate) is_leader_silent: bool,
+    /// Since when no leader is heard.
+    /// Invariant: `None` if one was heard at the last check of the hosting.
     pub(crate) leaderless_since: Option<u64>,
     /// Since when no leader is known and no operator or placement assigns the group to this node.
     /// Invariant: set only with `leaderless_since`, and not earlier than it.
     pub(crate) leaderless_and_unwanted_since: Option<u64>,
-    /// Whether no leader has been known for so long that the group's tails were closed.
+    /// Whether no leader has been heard for so long that the group's tails were closed.
     /// Invariant: only with `leaderless_since`.
     pub(crate) leaderless_too_long: bool,
     /// The target and the time of the last leadership transfer, until the target is seen to lead. A
@@ -189,6 +192,7 @@ impl Group {
             led_since: 0,
             deposed_at: None,
             was_hosted: false,
+            is_leader_silent: false,
             leaderless_since: None,
             leaderless_and_unwanted_since: None,
             leaderless_too_long: false,
@@ -225,11 +229,16 @@ impl Group {
         self.node.status().leader.is_some() || self.node.knows_all()
     }
 
+    pub(crate) fn hears_leader(&self) -> bool {
+        self.is_led() && !self.is_leader_silent
+    }
+
     /// Whether a check of the hosting would have no effect, now or later, unless the group is woken
     /// before.
     pub(crate) fn is_steady(&self, own: NodeId) -> bool {
         let is_member = self.node.membership().is_member(own);
-        let has_no_timer = if self.is_led() { self.leaderless_since.is_none() } else { !is_member };
+        let has_no_timer =
+            if self.hears_leader() { self.leaderless_since.is_none() } else { !is_member };
         has_no_timer && self.was_hosted == is_member
     }
 
@@ -244,7 +253,7 @@ impl Group {
         if !self.is_hosted(own) || self.is_ready() {
             return None;
         }
-        let is_led = self.node.status().leader.is_some();
+        let is_led = self.node.status().leader.is_some() && !self.is_leader_silent;
         Some(if is_led { Lack::Progress } else { Lack::Leader })
     }
 
@@ -263,6 +272,7 @@ impl Group {
             Role::Leader => self.is_serving(),
             _ => {
                 status.leader.is_some()
+                    && !self.is_leader_silent
                     && self.caught_up
                     && !self.is_replaced
                     && status.applied == status.committed

@@ -1,5 +1,5 @@
 //! Transfers leaderships: to the nodes that operators prefer, and away from nodes that are being
-//! drained.
+//! drained or have a broken link.
 
 use model::cluster::{NameTag, replicas};
 use model::ids::{GroupId, Now};
@@ -89,21 +89,62 @@ impl Shard {
                 return;
             }
             let Some(transferee) = self.transferee(slot, now) else { continue };
-            assert!(transferee != self.options.cluster.own, "a node does not hand over to itself");
-            let group = &mut self.groups[slot];
-            if group.node.transfer(transferee).is_ok() {
-                group.offered = Some((transferee, now.monotonic));
-                left -= 1;
-                self.facts.leaderships_given += 1;
-                self.wake(slot);
+            left -= usize::from(self.transfer(slot, transferee, now));
+        }
+    }
+
+    /// Transfers each leadership for which another voter hears more nodes. All go at once, because
+    /// the nodes behind the broken link cannot serve these groups until then.
+    pub(crate) fn avoid_broken_links(&mut self, now: Now) {
+        for slot in self.active_groups.involved.to_vec() {
+            if let Some(transferee) = self.better_connected(&self.groups[slot], now) {
+                self.transfer(slot, transferee, now);
             }
         }
+    }
+
+    /// Returns whether the transfer has begun.
+    fn transfer(&mut self, slot: usize, transferee: NodeId, now: Now) -> bool {
+        assert!(transferee != self.options.cluster.own, "a node does not hand over to itself");
+        let group = &mut self.groups[slot];
+        let has_begun = group.node.transfer(transferee).is_ok();
+        if has_begun {
+            group.offered = Some((transferee, now.monotonic));
+            self.facts.leaderships_given += 1;
+            self.wake(slot);
+        }
+        has_begun
+    }
+
+    /// The voter that misses the fewest nodes, if it misses fewer than this leader.
+    fn better_connected(&self, group: &Group, now: Now) -> Option<NodeId> {
+        if !group.is_serving() {
+            return None;
+        }
+        let members = member_names(group);
+        let rank = |id: &NodeId| {
+            let missed = self.neighbours.partitions.connectivity.missed_if_better(*id, &members)?;
+            let is_fit = self.can_lead(*id, group.id)
+                && is_caught_up(&group.node, *id)
+                && !has_declined(group, *id, now);
+            let place = group.wanted.iter().position(|name| *name == tag(*id));
+            is_fit.then_some((missed, place.unwrap_or(usize::MAX), *id))
+        };
+        group.node.membership().voters.iter().filter_map(rank).min().map(|(.., id)| id)
+    }
+
+    /// Whether a voter misses more nodes than this leader. A node that has just returned from a
+    /// stall misses all others, which says nothing about its links.
+    fn is_worse_connected(&self, node: NodeId, group: &Group, now: Now) -> bool {
+        self.neighbours.is_settled(node, now.monotonic)
+            && self.neighbours.partitions.connectivity.is_worse(node, &member_names(group))
     }
 
     /// The node that should lead a group in place of this one. That is the node that operators
     /// prefer, even if either node is short of CPU. Otherwise it is the first of those that should
     /// hold the group, if it can take over and is not being drained. If this node must give up its
-    /// leaderships and none of them can take over, it is any other voter that can.
+    /// leaderships and none of them can take over, it is any other voter that can. Only then may a
+    /// node with worse links take over.
     fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
         let group = &self.groups[slot];
         let (own, preferred) = (self.options.cluster.own, self.targets.preferred(group.id));
@@ -121,6 +162,7 @@ impl Shard {
                 && (is_willing || is_ordered)
                 && is_caught_up(&group.node, **id)
                 && !has_declined(group, **id, now)
+                && (draining || !self.is_worse_connected(**id, group, now))
         };
         // A group is not served while its leader changes, which takes long on a busy node.
         let balances = draining || !self.stalls.is_slow();
@@ -136,6 +178,10 @@ impl Shard {
         }
         voters.iter().filter(|_| draining).find(fit).copied()
     }
+}
+
+fn member_names(group: &Group) -> Vec<NameTag> {
+    group.node.membership().members().map(tag).collect()
 }
 
 /// Whether a recent transfer to a node did not succeed.

@@ -62,7 +62,8 @@ impl Shard {
             let group = &mut self.groups[slot];
             let is_led = group.is_led();
             let is_wanted = group.wanted.contains(&tag(own));
-            let leaderless = lasts(&mut group.leaderless_since, !is_led, now);
+            let hears_leader = group.hears_leader();
+            let leaderless = lasts(&mut group.leaderless_since, !hears_leader, now);
             let lost = lasts(&mut group.leaderless_and_unwanted_since, !is_led && !is_wanted, now);
             assert!(lost <= leaderless, "who is lost has no leader for at least as long");
             group.presumed_removed = lost.is_some_and(|lost| timeout <= lost);

@@ -9,19 +9,20 @@
 
 use std::collections::BTreeMap;
 
+use model::cluster::{MemberId, NameTag};
 use model::command::Decoder;
 use model::ids::{GroupId, Micros, Now, Placement, ShardId};
 use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
 use raft::{Body, Content, Message, NodeId, Role};
 
+use crate::cluster::connectivity::SETTLED_MICROS;
 use crate::cluster::peer::{PeerMessage, Pulse};
 use crate::cluster::pulse_pace::PulsePace;
 use crate::shard::Shard;
+use crate::shard::peers::partitions::Partitions;
 
 /// Records that may wait for the log's disk before append messages are dropped, in segments.
 const LOG_BACKLOG_SEGMENTS: u64 = 2;
-/// How long a node must have been alive before leaderships are transferred to it.
-const SETTLED_MICROS: u64 = 2_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Neighbours {
@@ -42,6 +43,7 @@ pub(crate) struct Neighbours {
     all_heard_until: u64,
     /// What the last pulse of this shard said.
     said: Option<Pulse>,
+    pub(crate) partitions: Partitions,
 }
 
 /// The state of another node, for status reports.
@@ -105,13 +107,20 @@ impl Neighbours {
     }
 
     /// Whether a node is connected and the pulses of its shard for a group arrive.
-    fn is_alive(&self, node: NodeId, group: model::ids::GroupId) -> bool {
+    pub(crate) fn is_alive(&self, node: NodeId, group: GroupId) -> bool {
         self.nodes.get(&node).is_some_and(|neighbour| {
             let shards = neighbour.heard.len();
             neighbour.linked
                 && 0 < shards
                 && neighbour.heard[shard_there(group, self.founding_groups, shards)].is_some()
         })
+    }
+
+    /// Whether a node of this name is connected and the pulses of any of its shards arrive.
+    pub(crate) fn hears(&self, name: NameTag) -> bool {
+        let id = |incarnation| NodeId(MemberId::new(name, incarnation).0);
+        let mut named = self.nodes.range(id(0)..=id(u32::MAX));
+        named.any(|(_, it)| it.linked && it.heard.iter().any(Option::is_some))
     }
 
     /// The present wall-clock time of a node that is connected, by the time that it last sent.
@@ -179,7 +188,7 @@ impl Neighbours {
     }
 
     /// In how many rounds a node that does not need every pulse gets one.
-    fn slow_rounds(&self, spare_pulses: usize) -> u8 {
+    pub(crate) fn slow_rounds(&self, spare_pulses: usize) -> u8 {
         u8::try_from(self.nodes.len().div_ceil(spare_pulses)).unwrap_or(u8::MAX)
     }
 
@@ -220,6 +229,8 @@ impl Shard {
             PeerMessage::Clock(wall) => {
                 self.nodes_entry(from, now).clock = Some((now.monotonic, wall));
             }
+            PeerMessage::LinkReport { unheard } => self.link_report(from, unheard, now),
+            PeerMessage::Leader { group, leader } => self.note_leader(group, leader, now),
             PeerMessage::Erased { group, index } => self.erasure.reported(from, group, index),
             PeerMessage::Snapshot { group, step } => {
                 if let Some(slot) = self.slot_of_named(group)
@@ -335,6 +346,10 @@ impl Shard {
             let group = &self.groups[slot];
             let theirs =
                 shard_there(group.id, self.options.placement.groups(), shards) == shard.0 as usize;
+            if theirs && group.is_leader_silent {
+                self.wake(slot);
+                continue;
+            }
             if !theirs || !group.node.membership().is_member(node) {
                 continue;
             }

@@ -22,6 +22,8 @@ fn is_harmless(message: &PeerMessage) -> bool {
         }
         PeerMessage::Pulse(_)
         | PeerMessage::Clock(_)
+        | PeerMessage::LinkReport { .. }
+        | PeerMessage::Leader { .. }
         | PeerMessage::Snapshot { .. }
         | PeerMessage::Erased { .. } => true,
     }
@@ -45,10 +47,10 @@ impl Story {
                 }
                 self.term = self.term.max(message.term.0.min(self.term + 1_000));
             }
-            PeerMessage::Snapshot { group, .. } | PeerMessage::Erased { group, .. } => {
-                group.0 %= GROUPS
-            }
-            PeerMessage::Pulse(_) | PeerMessage::Clock(_) => {}
+            PeerMessage::Snapshot { group, .. }
+            | PeerMessage::Erased { group, .. }
+            | PeerMessage::Leader { group, .. } => group.0 %= GROUPS,
+            PeerMessage::Pulse(_) | PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {}
         }
     }
 

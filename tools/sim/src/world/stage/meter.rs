@@ -41,7 +41,11 @@ impl Meter {
                 step: SnapshotStep::Frames { .. } | SnapshotStep::Events { .. },
                 ..
             } => message.bytes(),
-            PeerMessage::Snapshot { .. } | PeerMessage::Clock(_) | PeerMessage::Erased { .. } => 0,
+            PeerMessage::Snapshot { .. }
+            | PeerMessage::Clock(_)
+            | PeerMessage::Erased { .. }
+            | PeerMessage::LinkReport { .. }
+            | PeerMessage::Leader { .. } => 0,
         };
         self.sent.others += 1;
         self.sent.moved_bytes += if is_receiver_up { moved_bytes as u64 } else { 0 };

@@ -1,0 +1,141 @@
+//! Partial partitions: some nodes cannot reach each other, while others reach both. The shard
+//! exchanges [link reports](crate::cluster::connectivity), and finds the groups that this node
+//! cannot serve any more. `leadership` moves leaders away from broken links.
+
+use model::cluster::{NameTag, PROTOCOL_6};
+use model::ids::{GroupId, Now, ShardId};
+use raft::NodeId;
+
+use crate::cluster::connectivity::{Connectivity, REPORT_VALID_MICROS};
+use crate::cluster::peer::PeerMessage;
+use crate::cluster::route::TIMEOUT_WITHOUT_QUORUM_MICROS;
+use crate::cluster::tag;
+use crate::shard::Shard;
+use crate::shard::groups::group::Group;
+
+/// Seconds between two queries for a newer term. With `LEADERLESS_TAIL_MS`, they bound how long a
+/// tail stays silent.
+const TERM_QUERY_SECONDS: u64 = 2;
+
+/// Times are monotonic microseconds.
+#[derive(Debug, Default)]
+pub(crate) struct Partitions {
+    pub(crate) connectivity: Connectivity,
+    /// A group whose leader is silent here, as a member has named it: the group, the leader, and
+    /// until when that counts.
+    silent_leader: Option<(GroupId, NameTag, u64)>,
+    /// Since when some group without a replica here is out of reach.
+    unreachable_since: Option<u64>,
+    /// Such a group, once that has lasted longer than an election or a transfer.
+    unreachable: Option<GroupId>,
+}
+
+impl Shard {
+    /// The data nodes that this node does not hear although another node does.
+    pub fn broken_links(&self) -> Vec<NameTag> {
+        self.neighbours.partitions.connectivity.broken_links()
+    }
+
+    /// A group without a replica here, whose requests this node cannot forward to the leader.
+    pub fn unreachable_group(&self) -> Option<GroupId> {
+        self.neighbours.partitions.unreachable
+    }
+
+    /// Called with each round of pulses.
+    pub(crate) fn check_links(&mut self, now: Now) {
+        let (own, timing) = (tag(self.options.cluster.own), self.options.cluster.timing);
+        let others = self.targets.write.iter().map(|node| node.name).filter(|name| *name != own);
+        let nodes: Vec<_> = others.map(|name| (name, self.neighbours.hears(name))).collect();
+        let rounds = self.neighbours.slow_rounds(timing.spare_pulses).saturating_sub(1);
+        let pulse_lag = u64::from(rounds) * timing.election_micros();
+        self.neighbours.partitions.connectivity.observe(&nodes, pulse_lag, now.monotonic);
+        self.send_link_reports(now);
+        let broken = self.broken_links();
+        if !broken.is_empty() {
+            self.avoid_broken_links(now);
+        }
+        let found = self.group_of_silent_leader(now).or_else(|| self.group_cut_off(&broken));
+        let partitions = &mut self.neighbours.partitions;
+        let since = partitions.unreachable_since.unwrap_or(now.monotonic);
+        partitions.unreachable_since = found.map(|_| since);
+        partitions.unreachable =
+            found.filter(|_| since + TIMEOUT_WITHOUT_QUORUM_MICROS <= now.monotonic);
+    }
+
+    /// All shards of a node get the same pulses, so the first one reports for the node.
+    fn send_link_reports(&mut self, now: Now) {
+        if self.options.shard != ShardId(0) || !self.all_nodes_speak(PROTOCOL_6) {
+            return;
+        }
+        let linked: Vec<NodeId> = self.neighbours.linked().collect();
+        let reports = self.neighbours.partitions.connectivity.take_reports(&linked, now.monotonic);
+        let message = |(node, unheard)| (node, PeerMessage::LinkReport { unheard });
+        self.turn.sends.extend(reports.into_iter().map(message));
+    }
+
+    /// Keeps another node's report. That node does not know the leaders of the groups that it is no
+    /// member of, so it is told if it misses one.
+    pub(crate) fn link_report(&mut self, from: NodeId, unheard: Vec<NameTag>, now: Now) {
+        let missed_leader = |group: &Group| {
+            let leader = tag(group.node.status().leader?);
+            let is_missed = !group.is_leader_silent && unheard.contains(&leader);
+            (is_missed && !group.node.membership().is_member(from))
+                .then_some(PeerMessage::Leader { group: group.id, leader })
+        };
+        let may_answer = !unheard.is_empty() && self.all_nodes_speak(PROTOCOL_6);
+        let answer = may_answer.then(|| self.involved().find_map(missed_leader)).flatten();
+        self.turn.sends.extend(answer.map(|message| (from, message)));
+        self.neighbours.partitions.connectivity.receive(from, unheard, now.monotonic);
+    }
+
+    /// Handles a member's answer to a report of this node.
+    pub(crate) fn note_leader(&mut self, group: GroupId, leader: NameTag, now: Now) {
+        let partitions = &mut self.neighbours.partitions;
+        if self.options.has(group) && partitions.connectivity.is_silent(leader) {
+            partitions.silent_leader = Some((group, leader, now.monotonic + REPORT_VALID_MICROS));
+        }
+    }
+
+    fn group_of_silent_leader(&self, now: Now) -> Option<GroupId> {
+        let partitions = &self.neighbours.partitions;
+        let (group, leader, until) = partitions.silent_leader?;
+        (now.monotonic < until && partitions.connectivity.is_silent(leader)).then_some(group)
+    }
+
+    /// A group of other nodes whose majority is silent here but may be running. It can have a
+    /// leader of which no member tells this node. If the majority is dead, no node could serve the
+    /// group, and this node stays ready for the other groups.
+    fn group_cut_off(&self, broken: &[NameTag]) -> Option<GroupId> {
+        let (own, write) = (self.options.cluster.own, &self.targets.write);
+        let is_heard = |name: NameTag| !self.neighbours.partitions.connectivity.is_silent(name);
+        // A minority cannot tell whether the other nodes are dead.
+        let is_minority = 2 * write.iter().filter(|node| is_heard(node.name)).count() < write.len();
+        if broken.is_empty() && !is_minority {
+            return None;
+        }
+        let may_run = |name: NameTag| is_minority || is_heard(name) || broken.contains(&name);
+        let is_cut_off = |group: &&Group| {
+            let is_most = |count: usize| group.wanted.len() < 2 * count;
+            !group.is_hosted(own)
+                && !group.wanted.contains(&tag(own))
+                && !is_most(group.wanted.iter().filter(|name| is_heard(**name)).count())
+                && is_most(group.wanted.iter().filter(|name| may_run(**name)).count())
+        };
+        self.groups.iter().find(is_cut_off).map(|group| group.id)
+    }
+
+    /// Has quiet groups with a silent member ask for a newer term. That member may lead by now, and
+    /// nothing else would tell this node. Called once a second with the number of the call.
+    pub(crate) fn ask_for_newer_terms(&mut self, looks: u64) {
+        let own = self.options.cluster.own;
+        for slot in self.active_groups.involved.to_vec() {
+            let node = &self.groups[slot].node;
+            let is_due = slot as u64 % TERM_QUERY_SECONDS == looks % TERM_QUERY_SECONDS;
+            let is_silent = |member: NodeId| member != own && !self.is_alive(member, slot);
+            if is_due && node.is_quiet() && node.membership().members().any(is_silent) {
+                self.groups[slot].node.ask_for_newer_term();
+                self.wake(slot);
+            }
+        }
+    }
+}
