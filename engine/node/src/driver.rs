@@ -256,7 +256,7 @@ impl Driver {
                 refuses_sessions: refusals.are_current(),
             },
         );
-        // Every shard has the same view of the other nodes, so one report is enough.
+        // Only the first shard gets the pulses of all other shards.
         if self.id == ShardId(0) {
             status.report_neighbours(self.shard.neighbours());
         }

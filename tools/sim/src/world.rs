@@ -333,7 +333,12 @@ impl World {
             | PeerMessage::Erased { group, .. } => {
                 self.input(node, placement.shard(*group).0, input(message));
             }
-            PeerMessage::Pulse(_) | PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {
+            PeerMessage::Pulse(pulse) => {
+                for shard in pulse.receivers(placement) {
+                    self.input(node, shard.0, input(message.clone()));
+                }
+            }
+            PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {
                 for shard in 0..placement.shards() {
                     self.input(node, shard, input(message.clone()));
                 }
@@ -487,8 +492,9 @@ impl World {
             // In a scene a pulse waits for the receiver's next turn, a tick at most, as if the
             // network had delayed it. Events and turns of their own would take most of the time of
             // a run.
-            if let (PeerMessage::Pulse(_), [Some(_), _]) = (&message, times) {
-                for running in self.nodes[place].process.iter_mut().flat_map(|it| &mut it.shards) {
+            if let (PeerMessage::Pulse(pulse), [Some(_), _]) = (&message, times) {
+                for shard in pulse.receivers(self.placement(place)) {
+                    let Some(running) = self.nodes[place].running(shard.0) else { break };
                     running.inbox.push_back(Input::Peer { from: sender, message: message.clone() });
                 }
                 return;

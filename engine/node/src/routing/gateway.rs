@@ -398,7 +398,7 @@ impl Gateway {
         &self.0.clients
     }
 
-    /// Delivers another node's message to its shard, or to all shards. If a queue is full, the
+    /// Delivers another node's message to the shards that it is for. If a queue is full, the
     /// message is dropped and counted.
     ///
     /// # Errors
@@ -414,7 +414,11 @@ impl Gateway {
                 }
                 self.0.receive(self.0.placement.shard(*group), from, message);
             }
-            PeerMessage::Pulse(_) | PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {
+            PeerMessage::Pulse(pulse) => {
+                let shards = pulse.receivers(self.0.placement).into_iter();
+                shards.for_each(|shard| self.0.receive(shard, from, message.clone()));
+            }
+            PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {
                 let shards = 0..self.0.placement.shards();
                 shards.for_each(|shard| self.0.receive(ShardId(shard), from, message.clone()));
             }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use model::cluster::NameTag;
-use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
+use model::ids::{GroupId, Micros, Placement, Seq, SessionId, ShardId};
 use model::packed::Block;
 use raft::{Index, Snapshot, Term};
 
@@ -16,7 +16,7 @@ pub enum PeerMessage {
         /// The message. Its receiver is the node it is sent to.
         message: raft::Message,
     },
-    /// A pulse, for every shard of the receiver.
+    /// A pulse, for [some shards](Pulse::receivers) of the receiver.
     Pulse(Pulse),
     /// The sender's wall-clock time, for every shard of the receiver. Sent as long as sessions
     /// expire.
@@ -56,6 +56,30 @@ pub struct Pulse {
     /// Within how many intervals the receiver gets the next one: 1 if the two share a group, or the
     /// cluster is small.
     pub rounds: u8,
+}
+
+impl Pulse {
+    /// The shards of a node that get this pulse: those that share groups with the sender's shard.
+    /// The first shard also gets all pulses, for the node's status, and all shards get those of the
+    /// first one, which stand for its node. None if no correct node could have sent the pulse.
+    pub fn receivers(&self, placement: Placement) -> Vec<ShardId> {
+        if self.shards <= self.shard.0 || placement.groups() < self.shards {
+            return Vec::new();
+        }
+        if self.shard == ShardId(0) {
+            return (0..placement.shards()).map(ShardId).collect();
+        }
+        let groups = (self.shard.0..placement.groups()).step_by(self.shards as usize);
+        let mut homes = groups.map(|group| placement.shard(GroupId(group)));
+        let first = homes.next().expect("every shard has a group");
+        // The homes repeat from the first one on.
+        let mut receivers = vec![first];
+        receivers.extend(homes.take_while(|home| *home != first));
+        if !receivers.contains(&ShardId(0)) {
+            receivers.push(ShardId(0));
+        }
+        receivers
+    }
 }
 
 /// A message about a snapshot. The receiver pulls, so it sets the pace and can repeat requests for

@@ -46,7 +46,7 @@ pub(crate) struct Neighbours {
     pub(crate) partitions: Partitions,
 }
 
-/// The state of another node, for status reports.
+/// The state of another node, for status reports. Only the first shard sees all of its shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NeighbourStatus {
     pub node: NodeId,
@@ -66,13 +66,12 @@ struct Neighbour {
     linked: bool,
     /// When it was last connected, or last sent a pulse.
     seen: u64,
-    /// Until when each of its shards counts as heard without another pulse; `None` if its pulses
-    /// have stopped.
-    heard: Vec<Option<u64>>,
+    /// The number of its shards; 0 before its first pulse.
+    shards: usize,
+    /// Those of its shards whose pulses [this shard gets](Pulse::receivers).
+    watched: BTreeMap<usize, WatchedShard>,
     /// When the last of its shards came back.
     since: u64,
-    /// Whether each of its shards reports that it is ready.
-    ready: Vec<bool>,
     intent: u64,
     draining: bool,
     /// The version of the operators' targets under which it gave up a group that they want it to
@@ -84,15 +83,27 @@ struct Neighbour {
     pace: PulsePace,
 }
 
+#[derive(Debug, Default)]
+struct WatchedShard {
+    /// Until when it counts as heard without another pulse; `None` if its pulses have stopped.
+    heard_until: Option<u64>,
+    ready: bool,
+}
+
 impl Neighbour {
-    /// Whether it is connected and the pulses of all its shards arrive.
+    /// Whether it is connected and the pulses of all watched shards arrive.
     fn is_alive(&self) -> bool {
-        self.linked && !self.heard.is_empty() && self.heard.iter().all(Option::is_some)
+        self.linked && 0 < self.shards && self.watched.values().all(|it| it.heard_until.is_some())
     }
 
-    /// Whether all its shards report that they are ready.
+    /// Whether it is connected and the pulses of one watched shard arrive.
+    fn is_heard(&self, shard: usize) -> bool {
+        self.linked && self.watched.get(&shard).is_some_and(|it| it.heard_until.is_some())
+    }
+
+    /// Whether all watched shards report that they are ready.
     fn is_ready(&self) -> bool {
-        self.ready.iter().all(|ready| *ready)
+        self.watched.values().all(|shard| shard.ready)
     }
 }
 
@@ -109,18 +120,17 @@ impl Neighbours {
     /// Whether a node is connected and the pulses of its shard for a group arrive.
     pub(crate) fn is_alive(&self, node: NodeId, group: GroupId) -> bool {
         self.nodes.get(&node).is_some_and(|neighbour| {
-            let shards = neighbour.heard.len();
-            neighbour.linked
-                && 0 < shards
-                && neighbour.heard[shard_there(group, self.founding_groups, shards)].is_some()
+            let shards = neighbour.shards;
+            0 < shards && neighbour.is_heard(shard_there(group, self.founding_groups, shards))
         })
     }
 
-    /// Whether a node of this name is connected and the pulses of any of its shards arrive.
+    /// Whether a node of this name is connected and the pulses of its first shard arrive. All
+    /// shards of all nodes get these, so they agree unless a link is broken.
     pub(crate) fn hears(&self, name: NameTag) -> bool {
         let id = |incarnation| NodeId(MemberId::new(name, incarnation).0);
         let mut named = self.nodes.range(id(0)..=id(u32::MAX));
-        named.any(|(_, it)| it.linked && it.heard.iter().any(Option::is_some))
+        named.any(|(_, it)| it.is_heard(0))
     }
 
     /// The present wall-clock time of a node that is connected, by the time that it last sent.
@@ -274,7 +284,8 @@ impl Shard {
 
     fn pulse(&mut self, from: NodeId, pulse: Pulse, now: Now) {
         let shards = pulse.shards as usize;
-        if pulse.shards <= pulse.shard.0 || self.options.placement.groups() < pulse.shards {
+        let (own, placement) = (self.options.shard, self.options.placement);
+        if pulse.shards <= pulse.shard.0 || placement.groups() < pulse.shards {
             return;
         }
         let timeout =
@@ -282,16 +293,17 @@ impl Shard {
         let until = now.monotonic + timeout;
         self.neighbours.all_heard_until = self.neighbours.all_heard_until.min(until);
         let neighbour = self.nodes_entry(from, now);
-        if neighbour.heard.len() != shards {
-            neighbour.heard = vec![None; shards];
-            neighbour.ready = vec![false; shards];
+        if std::mem::replace(&mut neighbour.shards, shards) != shards {
+            let receivers = |shard| Pulse { shard: ShardId(shard), ..pulse }.receivers(placement);
+            let watched = (0..pulse.shards).filter(|shard| receivers(*shard).contains(&own));
+            neighbour.watched = watched.map(|it| (it as usize, WatchedShard::default())).collect();
         }
+        let Some(sender) = neighbour.watched.get_mut(&(pulse.shard.0 as usize)) else { return };
+        sender.ready = pulse.ready;
+        let was_silent = sender.heard_until.replace(until).is_none();
         neighbour.seen = now.monotonic;
-        let place = pulse.shard.0 as usize;
-        neighbour.ready[place] = pulse.ready;
         neighbour.intent = pulse.intent;
         neighbour.draining = pulse.draining;
-        let was_silent = neighbour.heard[place].replace(until).is_none();
         if was_silent {
             // It has probably missed the pulses of this shard too.
             neighbour.pace.hurry();
@@ -305,9 +317,9 @@ impl Shard {
         let fresh = || Neighbour {
             linked: false,
             seen: now.monotonic,
-            heard: Vec::new(),
+            shards: 0,
+            watched: BTreeMap::new(),
             since: now.monotonic,
-            ready: Vec::new(),
             intent: 0,
             draining: false,
             resigned_under: None,
@@ -330,9 +342,9 @@ impl Shard {
         if protocol.is_none() {
             self.lose_sender(node);
             let neighbour = self.nodes_entry(node, now);
-            let shards = neighbour.heard.len();
+            let (shards, watched) = (neighbour.shards, neighbour.watched.iter_mut());
             let silenced: Vec<usize> =
-                (0..shards).filter(|shard| neighbour.heard[*shard].take().is_some()).collect();
+                watched.filter_map(|(shard, it)| it.heard_until.take().map(|_| *shard)).collect();
             for shard in silenced {
                 self.fell_silent(node, shard, shards);
             }
@@ -481,12 +493,11 @@ impl Shard {
         }
         let (mut silenced, mut earliest) = (Vec::new(), u64::MAX);
         for (node, neighbour) in &mut self.neighbours.nodes {
-            let shards = neighbour.heard.len();
-            for (shard, heard) in neighbour.heard.iter_mut().enumerate() {
-                if heard.take_if(|until| *until < now.monotonic).is_some() {
-                    silenced.push((*node, shard, shards));
+            for (shard, WatchedShard { heard_until, .. }) in &mut neighbour.watched {
+                if heard_until.take_if(|until| *until < now.monotonic).is_some() {
+                    silenced.push((*node, *shard, neighbour.shards));
                 }
-                earliest = earliest.min(heard.unwrap_or(u64::MAX));
+                earliest = earliest.min(heard_until.unwrap_or(u64::MAX));
             }
         }
         self.neighbours.all_heard_until = earliest;

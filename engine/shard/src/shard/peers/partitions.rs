@@ -62,7 +62,7 @@ impl Shard {
             found.filter(|_| since + TIMEOUT_WITHOUT_QUORUM_MICROS <= now.monotonic);
     }
 
-    /// All shards of a node get the same pulses, so the first one reports for the node.
+    /// All shards of a node hear the same nodes, so the first one reports for the node.
     fn send_link_reports(&mut self, now: Now) {
         if self.options.shard != ShardId(0) || !self.all_nodes_speak(PROTOCOL_6) {
             return;
@@ -78,7 +78,8 @@ impl Shard {
     pub(crate) fn link_report(&mut self, from: NodeId, unheard: Vec<NameTag>, now: Now) {
         let missed_leader = |group: &Group| {
             let leader = tag(group.node.status().leader?);
-            let is_missed = !group.is_leader_silent && unheard.contains(&leader);
+            // A node whose first shard stalls is in all reports, but its other shards still lead.
+            let is_missed = unheard.contains(&leader) && self.neighbours.hears(leader);
             (is_missed && !group.node.membership().is_member(from))
                 .then_some(PeerMessage::Leader { group: group.id, leader })
         };

@@ -1,11 +1,12 @@
 //! Which nodes get every pulse in a cluster of three nodes with data and many without.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use model::ids::{GroupId, Placement, ShardId};
 use raft::NodeId;
 
 use crate::cluster::operator_targets::OperatorTargets;
-use crate::cluster::peer::PeerMessage;
+use crate::cluster::peer::{PeerMessage, Pulse};
 use crate::effect::Input;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::world::FakeDisk;
@@ -88,4 +89,39 @@ fn members_miss_a_silent_leader_as_soon_as_in_a_small_cluster() {
     net.pass(900);
     assert!(net.leaders().contains_key(&0));
     assert!(!sees_alive(&net, router(0), leader));
+}
+
+fn receivers(shard: u32, shards: u32, placement: Placement) -> Vec<ShardId> {
+    let shard = ShardId(shard);
+    Pulse { shard, shards, intent: 0, ready: true, draining: false, rounds: 1 }.receivers(placement)
+}
+
+#[test]
+fn a_pulse_reaches_each_shard_that_shares_a_group_once() {
+    for groups in 1..=12 {
+        for (theirs, ours) in (1..=groups).flat_map(|a| (1..=groups).map(move |b| (a, b))) {
+            let (there, here) = (Placement::new(groups, theirs), Placement::new(groups, ours));
+            for shard in 0..theirs {
+                let is_shared = |group: &GroupId| shard == 0 || there.shard(*group).0 == shard;
+                let shared = (0..groups).map(GroupId).filter(is_shared);
+                let expected: BTreeSet<_> =
+                    shared.map(|group| here.shard(group)).chain([ShardId(0)]).collect();
+                let mut found = receivers(shard, theirs, here);
+                found.sort_unstable();
+                assert_eq!(found, Vec::from_iter(expected), "{shard} of {theirs}, {here:?}");
+            }
+        }
+    }
+    for (shard, shards) in [(0, 0), (2, 2), (1, 9)] {
+        assert_eq!(receivers(shard, shards, Placement::new(8, 2)), []);
+    }
+}
+
+#[test]
+fn deliveries_of_pulses_grow_linearly_with_the_shards() {
+    for shards in [1, 2, 16, 128] {
+        let placement = Placement::new(256, shards);
+        let deliveries = (0..shards).flat_map(|shard| receivers(shard, shards, placement));
+        assert_eq!(deliveries.count(), 3 * shards as usize - 2);
+    }
 }
