@@ -86,7 +86,7 @@ impl Node {
             let next = Membership::new(voters, learners);
             self.append_own(Content::Membership(Arc::new(next)));
         } else if !membership.is_voter(self.id) {
-            self.send_heartbeats();
+            self.send_heartbeats(|_| true);
             if let Some(transferee) = self.best_transferee() {
                 self.send(transferee, Body::TimeoutNow);
             }

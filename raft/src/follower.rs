@@ -15,6 +15,11 @@ impl Node {
         round: u64,
     ) {
         let leader = self.leader.expect("an append comes from the leader");
+        // The leader sends a commit notice in a round that it has used before, for entries that it
+        // knows to be here. An answer would tell it nothing, and heartbeats repair a lost notice.
+        let is_commit_notice = entries.is_empty()
+            && round <= self.heard_round
+            && self.log.committed() < leader_commit.min(previous.1);
         self.heard_round = self.heard_round.max(round);
         let floor = self.log.floor().1;
         // Entries below the floor have left memory, but they were committed, so they agree.
@@ -48,7 +53,9 @@ impl Node {
         if self.log.term_at(self.log.committed()) == Some(self.term()) {
             self.failed_elections = 0;
         }
-        self.defer_until_log(leader, Body::AppendAccepted { matched, round }, matched);
+        if !is_commit_notice {
+            self.defer_until_log(leader, Body::AppendAccepted { matched, round }, matched);
+        }
         self.note_leader_commit(matched, leader_commit);
     }
 

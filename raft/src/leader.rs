@@ -154,8 +154,17 @@ impl Node {
         leadership.idle_ticks = leadership.idle_ticks.saturating_add(1);
         self.quiesce_if_idle();
         if !self.quiet && self.heartbeat_ticks <= self.elapsed {
-            self.send_heartbeats();
+            self.send_periodic_heartbeats();
         }
+    }
+
+    /// An answered append replaces a heartbeat, unless reads wait for a round, or one missing
+    /// heartbeat could cause an election.
+    fn send_periodic_heartbeats(&mut self) {
+        let RoleState::Leader(leadership) = &self.state else { return };
+        let may_skip =
+            leadership.rounds.is_empty() && 2 * self.heartbeat_ticks < self.election_ticks;
+        self.send_heartbeats(|peer| !(peer.take_answered_appends() && may_skip));
     }
 
     /// A follower answered.
@@ -235,16 +244,19 @@ impl Node {
         self.check();
     }
 
-    /// Sends heartbeats to all followers. Each names the last entry sent. A follower that has lost
-    /// it rejects the heartbeat; one whose acknowledgement was lost repeats it.
-    pub(crate) fn send_heartbeats(&mut self) {
+    /// Sends heartbeats to the followers that need one. Each names the last entry sent. A follower
+    /// that has lost it rejects the heartbeat; one whose acknowledgement was lost repeats it.
+    pub(crate) fn send_heartbeats(&mut self, needs_one: impl Fn(&mut Progress) -> bool) {
         self.elapsed = 0;
         let RoleState::Leader(leadership) = &mut self.state else {
             return;
         };
         let round = leadership.rounds.begin();
-        let mut heartbeats = Vec::with_capacity(leadership.peers.len());
+        let mut heartbeats = Vec::new();
         for peer in &mut leadership.peers {
+            if !needs_one(peer) {
+                continue;
+            }
             let previous = Index(peer.next.0 - 1).max(self.log.floor().1);
             peer.commit_sent = self.log.committed().min(previous);
             heartbeats.push((peer.id, continue_from(&self.log, previous, round)));

@@ -165,7 +165,8 @@ pub enum Body {
         /// Whether the sender votes for the receiver.
         granted: bool,
     },
-    /// Entries from the leader, or none as a heartbeat (AppendEntries of the paper).
+    /// Entries from the leader, or none as a heartbeat or a commit notice (AppendEntries of the
+    /// paper). A follower does not acknowledge a commit notice.
     Append {
         /// The position just before `entries`.
         previous: (Term, Index),

@@ -24,7 +24,7 @@ pub struct Config {
     /// steps down; one that was elected after failed elections does so after up to eight times this
     /// value. More than `heartbeat_ticks`.
     pub election_ticks: u32,
-    /// The leader sends a heartbeat at least this often. At least 1.
+    /// The interval of heartbeats. An answered append replaces the next one. At least 1.
     pub heartbeat_ticks: u32,
     /// A leader quiesces an idle group after this many ticks; 0 for never.
     pub quiet_ticks: u32,

@@ -62,6 +62,8 @@ pub(crate) struct Progress {
     pub(crate) agreed_round: u64,
     /// Ticks since its last message.
     pub(crate) silent_ticks: u32,
+    /// Whether it was sent entries since the last periodic heartbeat was due.
+    has_new_appends: bool,
     /// Whether the driver was asked to send it a snapshot.
     pub(crate) snapshot_requested: bool,
 }
@@ -83,6 +85,7 @@ impl Progress {
             round: 0,
             agreed_round: 0,
             silent_ticks: 0,
+            has_new_appends: false,
             snapshot_requested: false,
         }
     }
@@ -112,6 +115,15 @@ impl Progress {
         assert!(self.next <= last, "entries are sent in order");
         self.in_flight.push_back(last);
         self.next = last.next();
+        self.has_new_appends = true;
+    }
+
+    /// Whether it was sent entries since the last call, and has acknowledged all of them. They then
+    /// did a heartbeat's work. A follower with a slow disk still needs its heartbeats.
+    pub(crate) fn take_answered_appends(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_appends)
+            && self.state == PeerState::Replicate
+            && self.in_flight.is_empty()
     }
 
     /// It accepted an append: its log matches ours up to `matched`.

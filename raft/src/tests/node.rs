@@ -172,6 +172,10 @@ fn a_follower_that_needs_a_snapshot_gets_heartbeats_only() {
     node.step(from(2, 1, accepted(2)));
     settle(&mut node);
     node.compact(Index(2));
+    // Node 2 has answered an append, which replaces this heartbeat.
+    node.tick();
+    node.tick();
+    settle(&mut node);
     let behind = rejected(0, place(0, 0));
     for _ in 0..3 {
         node.step(from(3, 1, rejected(1, place(0, 0))));

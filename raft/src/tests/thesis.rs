@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{
-    ELECTION_TICKS, GRANTED, WOULD, accepted, append, config, entry, from, ids, leader, leader_of,
-    node, place, rejected, restored, said, settle, stand, vote_request, voters,
+    ELECTION_TICKS, GRANTED, HEARTBEAT_TICKS, WOULD, accepted, append, config, entry, from, ids,
+    leader, leader_of, node, place, rejected, restored, said, settle, stand, vote_request, voters,
 };
 use crate::leader::Leadership;
 use crate::limits::{ELECTION_TIMEOUTS_MAX, READS_MAX};
@@ -499,4 +499,36 @@ impl Node {
         let promises = self.deferred.capacity() * size_of::<DeferredMessage>();
         leading + messages + promises + self.log.heap_bytes()
     }
+}
+
+#[test]
+fn a_follower_answers_heartbeats_but_no_commit_notice() {
+    let mut follower = node(3, 1, &[1, 1, 1]);
+    let mut answers = |committed, round| {
+        let (previous, committed) = (place(1, 3), Index(committed));
+        follower.step(from(2, 1, Body::Append { previous, entries: Vec::new(), committed, round }));
+        assert_eq!(follower.status().committed, committed);
+        said(&mut follower)
+    };
+    assert_eq!(answers(1, 5), [accepted(3)]);
+    assert_eq!(answers(2, 5), []);
+    assert_eq!(answers(3, 6), [accepted(3)], "a read may wait for the new round");
+}
+
+#[test]
+fn an_answered_append_replaces_one_heartbeat_but_none_for_a_read() {
+    let heartbeats = |node: &mut Node| {
+        settle(node);
+        (0..HEARTBEAT_TICKS).for_each(|_| node.tick());
+        settle(node).0.into_iter().map(|message| message.to.0).collect::<Vec<_>>()
+    };
+    let mut node = leader(3, 0, &[]);
+    node.step(from(2, 1, accepted(1)));
+    assert_eq!(heartbeats(&mut node), [3], "only the follower that has not answered");
+    assert_eq!(heartbeats(&mut node), [2, 3]);
+    node.propose(b"next".as_slice().into()).unwrap();
+    node.read(7);
+    settle(&mut node);
+    node.step(from(2, 1, accepted(2)));
+    assert_eq!(heartbeats(&mut node), [2, 3], "the read's round may be lost");
 }
