@@ -20,6 +20,7 @@ use shard::shard::Shard;
 use crate::core::Plan;
 use crate::core_threads::{CoreThread, CoreThreads, Executor};
 use crate::driver::Clock;
+use crate::routing::followed::FollowedLeaders;
 use crate::routing::hub::Homes;
 use crate::routing::mesh;
 use crate::routing::moves::ClientCounts;
@@ -113,6 +114,7 @@ impl Cores {
             cores: count,
             cluster: settings.cluster.clone(),
             client_counts: ClientCounts::new(count),
+            followed: FollowedLeaders::new(settings.placement),
         };
         let mut per_core = spread(shards, &homes);
         check_storage(settings)?;

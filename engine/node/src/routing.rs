@@ -4,12 +4,13 @@
 //! Connections use the [`gateway`]. A `hub` holds what the connections of one core share. `mesh`
 //! sends messages to other cores, [`peers`] and [`forward`] to other nodes, each over a bounded
 //! [`queue`]. `served` answers requests that other nodes forward, within their `reply_quota`.
-//! `leaders` and `leader_lookup` find the leader of a group. `gather` sends a request to all shards
-//! and nodes, and `lists` merges their answers. `append_outcome` finds out whether an append was
-//! carried out when its answer was lost. `reports`
-//! collects the nodes' status reports, and `moves` hands a client's connection to another core.
+//! `followed`, `leaders` and `leader_lookup` find the leader of a group. `gather` sends a request
+//! to all shards and nodes, and `lists` merges their answers. `append_outcome` finds out whether an
+//! append was carried out when its answer was lost. `reports` collects the nodes' status reports,
+//! and `moves` hands a client's connection to another core.
 
 pub(crate) mod append_outcome;
+pub(crate) mod followed;
 pub mod forward;
 pub mod gateway;
 pub(crate) mod gather;

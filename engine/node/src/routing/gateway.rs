@@ -122,7 +122,10 @@ impl Gateway {
         let group = self.0.group_of(self.0.placement.hash_slot(session.as_str()));
         let safety = ask.retry_safety();
         let (began, mut route) = self.route(group, safety);
-        let mut step = route.first();
+        let mut step = match self.0.followed.of(group).filter(|_| !ask.is_read()) {
+            Some(leader) => route.ask(leader),
+            None => route.first(),
+        };
         let mut is_retry = false;
         loop {
             let attempt = || Ask { is_retry, ..ask.clone() };

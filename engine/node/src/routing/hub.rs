@@ -21,6 +21,7 @@ use shard::peer::PeerMessage;
 
 use crate::inbox::Inbox;
 use crate::routing::append_outcome::AppendNumbers;
+use crate::routing::followed::FollowedLeaders;
 use crate::routing::forward::ClientQueues;
 use crate::routing::leaders::Leaders;
 use crate::routing::mesh::{Mail, Outbox};
@@ -62,6 +63,7 @@ pub(crate) struct Hub {
     write: RefCell<Vec<DataNode>>,
     doublings: Cell<Doublings>,
     pub(crate) leaders: Leaders,
+    pub(crate) followed: FollowedLeaders,
     pub(crate) stopper: Stopper,
     stop_waiters: Waiters,
     pub(crate) peers: PeerQueues,
@@ -89,6 +91,7 @@ pub(crate) struct Homes {
     pub(crate) cores: usize,
     pub(crate) cluster: Cluster,
     pub(crate) client_counts: ClientCounts,
+    pub(crate) followed: FollowedLeaders,
 }
 
 impl Homes {
@@ -119,6 +122,7 @@ impl Hub {
             write: RefCell::new(homes.cluster.write.clone()),
             doublings: Cell::default(),
             leaders: Leaders::default(),
+            followed: homes.followed.clone(),
             stopper,
             stop_waiters: Waiters::default(),
             peers: PeerQueues::new(core),

@@ -132,6 +132,20 @@ fn a_recognizable_append_goes_to_the_next_leader() {
 }
 
 #[test]
+fn a_command_goes_straight_to_the_followed_leader() {
+    between(|gateway, _, leader| async move {
+        let group = gateway.hub().placement.founding_group("s");
+        gateway.hub().followed.set(group, Some(leader.member.tag()));
+        let serve = async {
+            let (ticket, _) = leader.asked().await;
+            leader.say(&gateway, ticket, appended());
+        };
+        let (reply, ()) = futures_lite::future::zip(gateway.call(append("s", 1)), serve).await;
+        assert_eq!(reply, appended());
+    });
+}
+
+#[test]
 fn a_node_that_is_slow_to_answer_is_believed() {
     between(|gateway, slow, other| async move {
         let serve = async {

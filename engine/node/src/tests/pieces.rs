@@ -23,6 +23,7 @@ use shard::effect::{
 };
 
 use crate::inbox::Inbox;
+use crate::routing::followed::FollowedLeaders;
 use crate::routing::hub::Homes;
 use crate::routing::mesh::Outbox;
 use crate::routing::moves::ClientCounts;
@@ -355,6 +356,7 @@ fn every_shard_has_one_core() {
             cores,
             cluster,
             client_counts: ClientCounts::new(cores),
+            followed: FollowedLeaders::new(Placement::new(256, shards)),
         };
         let hosts: Vec<usize> = (0..shards).map(|s| homes.core_of(ShardId(s))).collect();
         assert!(hosts.iter().all(|core| *core < cores));

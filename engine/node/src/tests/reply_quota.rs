@@ -10,6 +10,7 @@ use model::limits::{CLIENT_ANSWER_BYTES, CLIENT_ANSWERS_MAX};
 use shard::NodeId;
 use shard::cluster::Cluster;
 
+use crate::routing::followed::FollowedLeaders;
 use crate::routing::hub::{Homes, Hub};
 use crate::routing::moves::ClientCounts;
 use crate::routing::peers::Heard;
@@ -69,7 +70,8 @@ fn no_process_numbers_what_it_asks_as_another_did() {
         let cluster = Cluster::alone(NodeId(1 << 32));
         let placement = Placement::new(4, 1);
         let stopper = Stopper::new(1, NodeStatus::new(placement, &cluster, Intent::default()));
-        let homes = Homes { placement, cores: 1, cluster, client_counts: ClientCounts::new(1) };
+        let (client_counts, followed) = (ClientCounts::new(1), FollowedLeaders::new(placement));
+        let homes = Homes { placement, cores: 1, cluster, client_counts, followed };
         let hub = Hub::new(0, &homes, stopper, Heard::default());
         let (first, second) = (hub.new_tail().0, hub.new_tail().0);
         assert_eq!(first.0 + 1, second.0);

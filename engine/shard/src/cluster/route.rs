@@ -125,6 +125,12 @@ impl Route {
         }
     }
 
+    /// Asks a certain node. A caller that knows the current leader begins with this step.
+    pub fn ask(&mut self, node: NameTag) -> Step {
+        self.asked.push(node);
+        if node == self.own { Step::Here } else { Step::There(node) }
+    }
+
     /// Sets whether enough nodes are connected to elect a leader. If so, the request waits as long
     /// as its client.
     pub fn note_quorum(&mut self, is_connected: bool) {
@@ -195,10 +201,5 @@ impl Route {
 
     fn untried(&self) -> Option<NameTag> {
         self.replicas.iter().copied().find(|node| !self.asked.contains(node))
-    }
-
-    fn ask(&mut self, node: NameTag) -> Step {
-        self.asked.push(node);
-        if node == self.own { Step::Here } else { Step::There(node) }
     }
 }

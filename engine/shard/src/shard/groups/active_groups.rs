@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use model::ids::Now;
+use model::cluster::NameTag;
+use model::ids::{GroupId, Now};
 use model::limits::{DEPOSED_WAIT_MS, FORWARD_SECONDS};
 use raft::{Index, NodeId, Role};
 
@@ -36,6 +37,8 @@ pub(crate) struct ActiveGroups {
     /// Groups without a leader, and those that have come to this node or left it since the last
     /// check of the hosting.
     pub(crate) unsteady: SlotSet,
+    /// Groups whose followed leader has changed since the driver last asked.
+    leader_changes: SlotSet,
     /// Groups with waiting requests or reads.
     waiting: SlotSet,
     /// Groups that this node cannot serve as it should: it is not a full member, they cannot
@@ -89,6 +92,14 @@ impl ActiveGroups {
 }
 
 impl Shard {
+    /// Reports each group that follows another leader than at the last call. The leader is `None`
+    /// if this node leads, or hears no leader.
+    pub fn take_leader_changes(&mut self, mut report: impl FnMut(GroupId, Option<NameTag>)) {
+        for slot in std::mem::take(&mut self.active_groups.leader_changes).iter() {
+            report(self.groups[slot].id, self.groups[slot].followed.map(tag));
+        }
+    }
+
     /// Has the group processed before the turn ends.
     pub(crate) fn wake(&mut self, slot: usize) {
         self.groups[slot].only_appends = false;
@@ -112,6 +123,10 @@ impl Shard {
         let is_silent = |leader| leader != own && !self.neighbours.is_alive(leader, group.id);
         group.is_leader_silent = status.leader.is_some_and(is_silent);
         let active_groups = &mut self.active_groups;
+        let followed = status.leader.filter(|leader| *leader != own && !group.is_leader_silent);
+        if std::mem::replace(&mut group.followed, followed) != followed {
+            active_groups.leader_changes.put(slot, true);
+        }
         active_groups.involved.put(slot, is_involved(group, own));
         let is_former = status.last != Index(0) && group.node.is_outside();
         active_groups.former.put(slot, is_former);

@@ -68,6 +68,8 @@ pub(crate) struct Group {
     /// Whether the known leader's pulses are missing. Its appends may still arrive over a link that
     /// works in one direction only.
     pub(crate) is_leader_silent: bool,
+    /// The other node that leads and is heard, as of the last update of the active groups.
+    pub(crate) followed: Option<NodeId>,
     /// Since when no leader is heard.
     /// Invariant: `None` if one was heard at the last check of the hosting.
     pub(crate) leaderless_since: Option<u64>,
@@ -193,6 +195,7 @@ impl Group {
             deposed_at: None,
             was_hosted: false,
             is_leader_silent: false,
+            followed: None,
             leaderless_since: None,
             leaderless_and_unwanted_since: None,
             leaderless_too_long: false,

@@ -307,3 +307,23 @@ fn a_node_stays_ready_while_leaderships_move() {
         }
     }
 }
+
+#[test]
+fn a_follower_reports_each_change_of_its_leader_once() {
+    let mut net = Net::new(1, HOT_BYTES);
+    net.pass(6_000);
+    let (leader, follower) = (net.leaders()[&0], net.follower());
+    let changes = |net: &mut Net, own: NodeId| {
+        let mut changes = Vec::new();
+        let shard = net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap();
+        shard.take_leader_changes(|_, leader| changes.push(leader));
+        changes
+    };
+    assert_eq!(changes(&mut net, follower), [Some(tag(leader))]);
+    assert!(changes(&mut net, leader).iter().all(Option::is_none));
+    net.call(&create("s"));
+    assert_eq!(changes(&mut net, follower), []);
+    net.kill(leader);
+    net.settle();
+    assert_eq!(changes(&mut net, follower), [None], "no command goes to a dead leader");
+}
