@@ -2,7 +2,7 @@
 //! beside the code instead.
 
 use crate::base::count::{Fault, Reached};
-use crate::tests::{finds, reaches};
+use crate::tests::{counts_of, finds, reaches};
 
 /// After a restart, the sender gave a snapshot a number that it had used before.
 #[test]
@@ -60,7 +60,8 @@ fn an_event_renews_the_ttl_of_a_restored_session() {
 /// A node without a replica of a group stayed ready, although it could not reach the leader.
 #[test]
 fn a_node_outside_a_group_notices_a_leader_out_of_reach() {
-    let options = "extras=none nodes=5 factor=3 scenario=lasting-cuts load=light clients=6 \
+    // The seed selects the cuts. These leave each group a leader.
+    let options = "1 extras=none nodes=5 factor=3 scenario=lasting-cuts load=light clients=6 \
                    weather=calm think=3000";
-    reaches(options, &[Reached::GroupUnreachable]);
+    assert!(0 < counts_of(options).reached(Reached::GroupUnreachable));
 }

@@ -1,9 +1,7 @@
 //! Checks a cut that lasts. Within ten seconds, each tail delivers or has ended, each node serves
 //! or is not ready, and a voter that all members reach leads.
 //!
-//! A node without a replica may stay ready for a group that has no leader, or whose majority seems
-//! dead to it. Elections also happen without a fault, so a finding counts only if every sample has
-//! it.
+//! Elections also happen without a fault, so a finding counts only if every sample has it.
 
 use histories::verdict::Kind;
 use model::ids::GroupId;
@@ -64,9 +62,7 @@ impl World {
             if serves {
                 continue;
             }
-            if self.is_ready(node)
-                && (is_member || (leader.is_some() && !self.seems_dead(group, node)))
-            {
+            if self.is_ready(node) {
                 found.push((Kind::ReadyInVain, group, format!("node {node}")));
             }
             for (tail, (caller, _)) in this.process.iter().flat_map(|process| &process.tails) {
@@ -84,19 +80,6 @@ impl World {
             found.push((Kind::LeaderOutOfReach, group, format!("node {leader:?} leads")));
         }
         found
-    }
-
-    /// Whether a node cannot tell the cut from the death of most of a group's voters: it reaches
-    /// half of the data nodes, and no node that it reaches does better. If it turned unready, two
-    /// dead nodes would take a large cluster out of service.
-    fn seems_dead(&self, group: GroupId, node: usize) -> bool {
-        let is_near = |other: &usize| self.reaches(node, self.nodes[*other].id());
-        let is_heard = |voter: &&NodeId| {
-            (0..self.nodes.len()).filter(is_near).any(|near| self.reaches(near, **voter))
-        };
-        let voters = &self.checker.members(group.0).voters;
-        self.write.len() <= 2 * self.write.iter().copied().filter(is_near).count()
-            && 2 * voters.iter().filter(is_heard).count() <= voters.len()
     }
 
     /// The leader of the newest term, among those that a majority of the voters reaches.
