@@ -60,6 +60,12 @@ impl Shard {
             || self.pages.damage.is_some()
     }
 
+    /// Whether this node leads a group, and can give it away. A new leader first applies its log,
+    /// unless a damaged table keeps it from that for good.
+    fn may_transfer(&self, group: &Group) -> bool {
+        group.is_serving() || (self.pages.damage.is_some() && group.node.status().role.leads())
+    }
+
     /// Notes that a group's leader is transferring its leadership away.
     pub(crate) fn note_transfer(&mut self, slot: usize) {
         let group = &self.groups[slot];
@@ -78,7 +84,7 @@ impl Shard {
     /// Transfers leaderships to the nodes that should have them, a few each second. A node that is
     /// being drained may be about to stop, so it transfers a quarter of them at once.
     pub(crate) fn spread_leaders(&mut self, now: Now) {
-        let led = self.involved().filter(|group| group.is_serving()).count();
+        let led = self.involved().filter(|group| self.may_transfer(group)).count();
         let share = if self.is_draining() { led.div_ceil(4) } else { 0 };
         let mut left = share.max(TRANSFERS_PER_SECOND);
         let mut slots = self.active_groups.involved.to_vec();
@@ -148,7 +154,7 @@ impl Shard {
     fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
         let group = &self.groups[slot];
         let (own, preferred) = (self.options.cluster.own, self.targets.preferred(group.id));
-        if !group.is_serving() || (preferred == Some(tag(own)) && !self.must_resign()) {
+        if !self.may_transfer(group) || (preferred == Some(tag(own)) && !self.must_resign()) {
             return None;
         }
         let draining = self.is_draining();

@@ -327,3 +327,37 @@ fn a_follower_reports_each_change_of_its_leader_once() {
     net.settle();
     assert_eq!(changes(&mut net, follower), [None], "no command goes to a dead leader");
 }
+
+#[test]
+fn a_node_that_cannot_read_a_table_gives_away_what_it_wins() {
+    let mut net = Net::new(1, HOT_BYTES);
+    net.pass(1_500);
+    net.call(&create("idle"));
+    net.call(&create("intact"));
+    net.pass(500);
+    let damaged = net.follower();
+    net.nodes.get_mut(&damaged).unwrap().shard.as_mut().unwrap().flush_now();
+    net.pass(500);
+    net.kill(damaged);
+    net.disk(damaged).unreadable_tables = true;
+    net.restart(damaged);
+    net.pass(1_500);
+    net.append("idle", "an entry that one node cannot apply");
+    net.pass(500);
+    assert!(net.shard(damaged).damaged_table().is_some());
+    let leads = |net: &Net, own| net.shard(own).status(GroupId(0)).role.leads();
+    let has_won = (0..50).any(|_| {
+        let leader = net.alive().find(|own| leads(&net, *own));
+        (0..200).any(|_| {
+            net.pass_without(leader.as_slice(), 10);
+            leads(&net, damaged)
+        }) || {
+            net.pass(3_000);
+            false
+        }
+    });
+    assert!(has_won, "the damaged node never wins an election");
+    net.pass(3_000);
+    assert!(!leads(&net, damaged));
+    net.append("intact", "the others serve");
+}
