@@ -1,6 +1,7 @@
 //! Files of a node. A `disk` carries out a shard's file operations: the log through a writer of its
 //! own, everything else on the threads of `files`, some of it by `erase`, under the names that
-//! [`layout`] defines. [`archive`] reads events that have left the disk.
+//! [`layout`] defines. A `reserve` keeps room for them. [`archive`] reads events that have left the
+//! disk.
 //!
 //! [`data_dir`] locks the directory, and [`manifest`] describes it. [`open`] reads a shard at the
 //! start, [`offline`] reads one without a server, a [`dry_run`] finds out whether a start would
@@ -22,4 +23,5 @@ pub mod log_end;
 pub mod manifest;
 pub mod offline;
 pub mod open;
+mod reserve;
 pub(crate) mod settings_file;

@@ -1,7 +1,8 @@
 //! Writes the batches of one log and makes each durable, one at a time: in the background through
 //! a `ring` or a `log_thread`, or at once with plain system calls.
 //!
-//! After an error nothing more is accepted: a later sync may succeed and prove nothing.
+//! After an error nothing more is accepted: a later sync may succeed and prove nothing. The
+//! exception is a write that found no room, since no sync has followed it.
 
 use std::fmt;
 use std::fs::File;
@@ -9,7 +10,7 @@ use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
-use rustix::fs::fdatasync;
+use rustix::fs::{fdatasync, fstatvfs};
 use rustix::io::{Errno, ReadWriteFlags, pwritev2, retry_on_intr};
 use shard::aligned::AlignedBuffer;
 
@@ -33,6 +34,8 @@ pub enum SyncStrategy {
 pub enum LogError {
     /// The kernel did not accept the batch.
     Submit(String),
+    /// The file system had no room for these bytes. The same write may be tried again.
+    NoSpace(Vec<u8>),
     /// The write failed with this error number.
     Write(i32),
     /// The device wrote less than the whole batch.
@@ -51,6 +54,9 @@ impl fmt::Display for LogError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LogError::Submit(why) => write!(f, "the kernel refused a log write: {why}"),
+            LogError::NoSpace(bytes) => {
+                write!(f, "the disk has no room for a log write of {} bytes", bytes.len())
+            }
             LogError::Write(errno) => {
                 write!(f, "a log write failed: {}", io::Error::from_raw_os_error(*errno))
             }
@@ -66,6 +72,25 @@ impl fmt::Display for LogError {
 }
 
 impl std::error::Error for LogError {}
+
+impl LogError {
+    /// Recognizes a write that only lacked room. With `Dsync` the error may be that of the sync.
+    pub(crate) fn or_no_space(self, file: &File, bytes: &[u8], strategy: SyncStrategy) -> LogError {
+        let lacks_room = match self {
+            LogError::Write(errno) => {
+                matches!(Errno::from_raw_os_error(errno), Errno::NOSPC | Errno::DQUOT)
+            }
+            LogError::ShortWrite { wanted, .. } => fstatvfs(file).is_ok_and(|disk| {
+                0 < disk.f_blocks && disk.f_bavail.saturating_mul(disk.f_frsize) < wanted as u64
+            }),
+            _ => false,
+        };
+        if lacks_room && strategy == SyncStrategy::Link {
+            return LogError::NoSpace(bytes.to_vec());
+        }
+        self
+    }
+}
 
 /// The IO of one log. Dropping it waits for the batch in flight.
 #[derive(Debug)]
@@ -183,7 +208,7 @@ impl LogIo {
     }
 
     fn latch<T>(&mut self, result: Result<T, LogError>) -> Result<T, LogError> {
-        self.has_failed |= result.is_err();
+        self.has_failed |= result.as_ref().is_err_and(|it| !matches!(it, LogError::NoSpace(_)));
         result
     }
 }
@@ -210,9 +235,13 @@ pub(crate) fn write_durably(
         SyncStrategy::Dsync => ReadWriteFlags::DSYNC,
     };
     let write = || pwritev2(file, &[IoSlice::new(bytes)], offset, flags);
-    let written = retry_on_intr(write).map_err(|errno| LogError::Write(errno.raw_os_error()))?;
-    if written != bytes.len() {
-        return Err(LogError::ShortWrite { wanted: bytes.len(), written });
+    let failure = match retry_on_intr(write) {
+        Ok(written) if written == bytes.len() => None,
+        Ok(written) => Some(LogError::ShortWrite { wanted: bytes.len(), written }),
+        Err(errno) => Some(LogError::Write(errno.raw_os_error())),
+    };
+    if let Some(error) = failure {
+        return Err(error.or_no_space(file, bytes, strategy));
     }
     match strategy {
         SyncStrategy::Dsync => Ok(()),

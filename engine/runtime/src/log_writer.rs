@@ -43,7 +43,7 @@ impl LogWriter {
     /// Writes a batch and waits until it is durable; returns the buffer.
     ///
     /// # Errors
-    /// See [`LogError`]; the writer accepts nothing more then.
+    /// See [`LogError`].
     ///
     /// # Panics
     /// If a batch is in flight.
@@ -60,7 +60,7 @@ impl LogWriter {
     /// Submits a batch at once, in the caller's turn.
     ///
     /// # Errors
-    /// See [`LogError`]; the writer accepts nothing more then.
+    /// See [`LogError`].
     ///
     /// # Panics
     /// If a batch is in flight.
@@ -76,7 +76,7 @@ impl LogWriter {
     /// Writes a batch and makes it durable before it returns. This blocks the caller's thread.
     ///
     /// # Errors
-    /// See [`LogError`]; the writer accepts nothing more then.
+    /// See [`LogError`].
     ///
     /// # Panics
     /// If a batch is in flight.
@@ -98,7 +98,7 @@ impl LogWriter {
     /// another caller already got the result.
     ///
     /// # Errors
-    /// See [`LogError`]; the writer accepts nothing more then.
+    /// See [`LogError`].
     pub fn look(&self) -> Option<Result<AlignedBuffer, LogError>> {
         let result = self.io.borrow_mut().reap();
         if result.is_some() {
@@ -111,7 +111,7 @@ impl LogWriter {
     /// Waits until the batch in flight is durable; returns its buffer.
     ///
     /// # Errors
-    /// See [`LogError`]; the writer accepts nothing more then.
+    /// See [`LogError`].
     ///
     /// # Panics
     /// If no batch is in flight, or another caller got its result.

@@ -46,7 +46,7 @@ enum Step {
 /// The batch in flight.
 struct Flight {
     /// Invariant: neither file nor buffer is touched or dropped before both steps have completed.
-    _file: Arc<File>,
+    file: Arc<File>,
     buffer: AlignedBuffer,
     write: Option<i32>,
     sync: Option<i32>,
@@ -86,7 +86,7 @@ impl Ring {
         assert!(self.flight.is_none(), "one batch at a time");
         self.batch += 1;
         let entries = self.entries(file.as_raw_fd(), offset, buffer.as_slice());
-        self.flight = Some(Flight { _file: file, buffer, write: None, sync: None });
+        self.flight = Some(Flight { file, buffer, write: None, sync: None });
         self.push(&entries)
     }
 
@@ -94,7 +94,12 @@ impl Ring {
     pub(crate) fn reap(&mut self) -> Option<Result<AlignedBuffer, LogError>> {
         self.collect();
         let flight = self.flight.take_if(|flight| flight.through(self.strategy))?;
-        Some(flight.verdict(self.strategy).map(|()| flight.buffer))
+        Some(match flight.verdict(self.strategy) {
+            Ok(()) => Ok(flight.buffer),
+            Err(error) => {
+                Err(error.or_no_space(&flight.file, flight.buffer.as_slice(), self.strategy))
+            }
+        })
     }
 
     /// Blocks until the batch is completed.

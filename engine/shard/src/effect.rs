@@ -121,25 +121,31 @@ pub enum Effect {
     },
 }
 
-/// An operation that a shard asks of its disk. A failed write or sync ends the process, so no
-/// completion reports one. At most one `LogWrite` is in flight.
+/// An operation that a shard asks of its disk. A failed write or sync ends the process, unless the
+/// disk only lacks space. At most one `LogWrite` is in flight.
 #[derive(Debug)]
 pub enum DiskOp {
-    /// Writes a sealed batch and makes it durable; answered by [`Completion::LogDurable`].
+    /// Writes a sealed batch and makes it durable; answered by [`Completion::LogDurable`] or
+    /// [`Completion::LogRefused`].
     LogWrite(LogWrite),
     /// Prepares a segment file of `SEGMENT_BYTES` written bytes (zeros, or a recycled file's old
     /// content) that carries `number`, durable under its name; answered by
-    /// [`Completion::SegmentReady`].
+    /// [`Completion::SegmentReady`]. On a full disk, the first segment of a process gets its space
+    /// only when it is written, so that a start can still log elections and deletions.
     SegmentPrepare {
         /// The number the file will carry.
         number: SegmentNumber,
         /// A file that is no longer needed and can be renamed, which saves making a new one.
         recycle: Option<SegmentNumber>,
     },
+    /// Grows or shrinks the reserve to `bytes`, as far as the disk has room; answered by
+    /// [`Completion::Reserved`]. The reserve is allocated space that no other program can take.
+    Reserve { bytes: u64 },
     /// Removes a segment no longer needed. Not answered.
     SegmentRemove { number: SegmentNumber },
     /// Writes to a file under its temporary name. A write at offset 0 creates the file. The bytes
-    /// are not yet durable. Answered by [`Completion::FileWritten`].
+    /// are not yet durable. On a full disk the write takes its space from the reserve. Answered by
+    /// [`Completion::FileWritten`].
     FileWrite {
         file: FileName,
         /// Offset in the file, a multiple of `BLOCK_BYTES`.
@@ -286,6 +292,10 @@ pub enum Completion {
         /// Its buffer, to be reused for the next batch.
         buffer: AlignedBuffer,
     },
+    /// The disk had no room for a batch, and may hold any part of it. The shard repeats the write.
+    LogRefused(LogWrite),
+    /// The reserve has this size now.
+    Reserved { bytes: u64 },
     /// A segment can be written to.
     SegmentReady { number: SegmentNumber },
     /// Bytes were written to a file. They are not yet durable.
@@ -297,8 +307,7 @@ pub enum Completion {
     /// A file is durable under its name.
     FilePublished { file: FileName },
     /// The disk has no room for a segment or a file. The shard refuses appends until a retry
-    /// succeeds. Only preparing a segment and writing a file can end so: the log writes to space
-    /// that is already allocated.
+    /// succeeds.
     NoSpace {
         /// The segment or file that could not be written.
         what: NoSpace,

@@ -49,6 +49,7 @@ use crate::shard::disk::log_reads::LogReads;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::disk::recycling::Recycling;
 use crate::shard::disk::scrub::Scrub;
+use crate::shard::disk::space::Space;
 use crate::shard::disk::table_merges::TableMerges;
 use crate::shard::disk::text_erasure::TextErasure;
 use crate::shard::disk::unloading::Unloading;
@@ -224,6 +225,7 @@ pub struct Shard {
     /// The block that was last found damaged.
     damaged: Option<DamagedBlock>,
     files: OldFiles,
+    space: Space,
 
     // Other nodes.
     neighbours: Neighbours,
@@ -295,6 +297,7 @@ impl Shard {
             scrub: Scrub::new(options.scrub_interval_micros, options.placement, options.life),
             damaged: None,
             files,
+            space: Space::new(options.segment_bytes),
             neighbours: Neighbours::new(options.placement),
             targets: OperatorTargets::of(&options.cluster),
             // A run that sends snapshots has led, and so has written at least one batch.
@@ -334,7 +337,7 @@ impl Shard {
             Input::Link { node, protocol } => self.link(node, protocol, now),
             Input::Targets(targets) => self.intent(targets),
             Input::Evict(order) => self.eviction.order(order, now),
-            Input::FreeSpace(bytes) => self.eviction.free_bytes = Some(bytes),
+            Input::FreeSpace(bytes) => self.space.free_bytes = Some(bytes),
             Input::Tick => self.tick(now),
         }
     }
@@ -523,11 +526,6 @@ impl Shard {
         self.groups.iter().map(|group| &**group.node.membership())
     }
 
-    /// Whether the disk had no room at the last attempt to write a log segment or to flush memory.
-    pub fn no_space(&self) -> bool {
-        self.log_writes.segment_retry_at.is_some() || self.flush.retry_at.is_some()
-    }
-
     /// Whether free disk space is so low that appends, reads of the log or the installation of a
     /// snapshot may soon have to wait.
     pub fn is_room_short(&self) -> bool {
@@ -581,7 +579,7 @@ impl Shard {
         let mut refusal = Refusal::from(code);
         if code == Code::EventStoreBackpressure {
             self.facts.backpressure += 1;
-            if !self.wal.has_room() {
+            if !self.has_disk_room() {
                 refusal = Refusal::because(code, "the disk has no room for the log");
             }
         }
@@ -592,6 +590,7 @@ impl Shard {
     pub(crate) fn tick(&mut self, now: Now) {
         self.tails.close_stalled(now.monotonic, &mut self.machine);
         self.look_at_log(now);
+        self.adjust_reserve(now);
         if !self.options.cluster.is_alone() && self.stalls.tick(now.monotonic) {
             self.neighbours.order_soon();
         }

@@ -4,3 +4,4 @@ pub mod offline;
 pub mod opening;
 pub(crate) mod records;
 pub mod recovery;
+mod segment_window;

@@ -98,6 +98,12 @@ pub(crate) async fn serve(
         Operation::Ready => {
             let stopper = connection.server.gateway.stopper();
             let (readiness, status) = (stopper.readiness(), stopper.status());
+            if matches!(readiness, Readiness::Starting { .. })
+                && accepts_full(&request)
+                && status.is_last_resort()
+            {
+                return Ok(ready(Readiness::Ready, status.is_router(), None));
+            }
             let detail = match readiness {
                 Readiness::Starting { groups_not_ready } if !status.is_alone() => {
                     let startup = ops.operator.as_ref().map(Operator::startup);
@@ -309,12 +315,22 @@ async fn change(
     Ok(changed.map_err(Box::new)?)
 }
 
+/// Whether a probe wants clients to be sent to a full node if no other is ready. Released versions
+/// ignore the query of a probe, so no query is refused.
+fn accepts_full(request: &Request) -> bool {
+    request.uri().query().unwrap_or_default().split('&').any(|pair| pair == "full=ok")
+}
+
 /// The OpenAPI description of the routes that clients use too.
 pub(crate) fn details(operation: Operation) -> Option<Details> {
     const NOT_READY: &str = "The node does not take requests yet, or not now";
     match operation {
         Operation::Live => Some(Details::json("Health")),
-        Operation::Ready => Some(Details::json("Health").also(503, NOT_READY)),
+        Operation::Ready => {
+            let text = "With `ok`, a node with a full disk counts as ready while no other node is";
+            let full = sessions::openapi::parameter("full", text, &json!({"type": "string"}));
+            Some(Details::json("Health").parameters([full]).also(503, NOT_READY))
+        }
         Operation::Metrics => Some(Details::text("text/plain")),
         _ => None,
     }

@@ -18,4 +18,5 @@ mod release;
 mod restoring;
 mod s3_credentials;
 mod scrub;
+mod space;
 mod transfer;

@@ -449,7 +449,7 @@ impl World {
             Finished::Forgotten => {}
             Finished::Fatal => self.end(node, End::Kill, Some(200 * MILLI)),
             Finished::Done(completion) => {
-                if let Some(durable) = durable {
+                if let (Some(durable), Completion::LogDurable { .. }) = (durable, &completion) {
                     durable.tell(&mut self.checker, id);
                 }
                 if let Completion::FilePublished { .. } = &completion {

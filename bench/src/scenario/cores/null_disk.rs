@@ -18,6 +18,7 @@ impl Disk for NullDisk {
                 Completion::LogDurable { batch: write.batch, buffer: write.buffer }
             }
             DiskOp::SegmentPrepare { number, .. } => Completion::SegmentReady { number },
+            DiskOp::Reserve { bytes } => Completion::Reserved { bytes },
             DiskOp::FileWrite { file, buffer, .. } => Completion::FileWritten { file, buffer },
             DiskOp::FilePublish { file } => Completion::FilePublished { file },
             DiskOp::SegmentRemove { .. } | DiskOp::FileRemove { .. } => return,

@@ -269,6 +269,24 @@ impl NodeStatus {
 
     /// Whether the server takes requests, and if not, why.
     pub fn readiness(&self) -> Readiness {
+        Readiness::of(self.grounds())
+    }
+
+    /// Whether only a full disk keeps this node from being ready, and no other node is ready. It
+    /// still serves reads and deletions.
+    pub fn is_last_resort(&self) -> bool {
+        let grounds = self.grounds();
+        let lack = |shard: Option<ShardStatus>| shard.map(|it| it.failing.map(|(_, lack)| lack));
+        let is_full = self.shards().any(|shard| shard.is_some_and(|it| it.gauges.no_space));
+        is_full
+            && !grounds.hears_ready
+            && self.shards().flatten().all(|shard| shard.unreachable_group.is_none())
+            && !self.held_back.load(Ordering::Acquire)
+            && self.shards().all(|shard| matches!(lack(shard), Some(None | Some(Lack::Room))))
+            && Readiness::of(Grounds { groups_not_ready: 0, ..grounds }) == Readiness::Ready
+    }
+
+    fn grounds(&self) -> Grounds {
         let write = lock(&self.wanted).write.clone();
         let others = write.iter().map(|node| &node.name).filter(|name| **name != self.own);
         let is_ready = |name: &NameTag| {
@@ -276,7 +294,7 @@ impl NodeStatus {
                 && !self.is_draining(*name)
         };
         let is_cut_off = self.shards().flatten().any(|shard| shard.unreachable_group.is_some());
-        Readiness::of(Grounds {
+        Grounds {
             draining: self.leaving() || self.is_draining(self.own),
             divided: self.is_divided(),
             router: self.is_router(),
@@ -284,7 +302,7 @@ impl NodeStatus {
             hears_ready: !is_cut_off && others.into_iter().any(is_ready),
             aware: self.alone || lock(&self.wanted).complete,
             keyed: self.keyed.get().is_none_or(|keyed| keyed.load(Ordering::Acquire)),
-        })
+        }
     }
 
     /// Sets the flag that says whether there have been keys to verify clients' tokens. Only the

@@ -28,6 +28,7 @@ use model::ids::{Placement, ShardId};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
+use crate::storage::files::no_space;
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::manifest::{Founding, Manifest, ManifestError};
 use crate::storage::open::{OpenError, read_only};
@@ -301,8 +302,11 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
     let mut file = options.open(&place).map_err(|error| refused("open", &place, &error))?;
     hold(path, &mut file)?;
     let noted = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-    noted.map_err(|error| refused("write", &place, &error))?;
-    Ok(file)
+    match noted {
+        // Only people read the process id, and a server on a full disk must still serve reads.
+        Err(error) if !no_space(&error) => Err(refused("write", &place, &error)),
+        Ok(()) | Err(_) => Ok(file),
+    }
 }
 
 /// Locks the open lock file of a directory.

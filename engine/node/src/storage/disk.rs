@@ -43,7 +43,7 @@ use shard::wal::end;
 use crate::inbox::Inbox;
 use crate::status::meters::LogMeters;
 use crate::storage::archive::ArchiveClient;
-use crate::storage::files::{Done, FileThreads, Job, Queue, Work};
+use crate::storage::files::{Done, FileThreads, Job, Queue, Work, no_space, remove};
 use crate::storage::inline_sync::InlineSyncPolicy;
 use crate::storage::layout::ShardDir;
 use crate::storage::log_end;
@@ -65,7 +65,9 @@ struct State {
     /// The batch that was accepted and not yet submitted.
     next: RefCell<Option<NextBatch>>,
     /// The batch in flight.
-    batch: Cell<Option<BatchNumber>>,
+    batch: Cell<Option<Place>>,
+    /// The segment whose space is allocated before each write, if there is one.
+    sparse: Cell<Option<SegmentNumber>>,
     end_file: Option<Arc<File>>,
     /// The end of the log to store after the batch, if that begins a segment.
     end: RefCell<Option<AlignedBuffer>>,
@@ -89,10 +91,17 @@ struct State {
 
 #[derive(Debug)]
 struct NextBatch {
-    number: BatchNumber,
+    place: Place,
     file: Arc<File>,
-    offset: u64,
     buffer: AlignedBuffer,
+}
+
+/// A batch, and where it is written.
+#[derive(Debug, Clone, Copy)]
+struct Place {
+    batch: BatchNumber,
+    segment: SegmentNumber,
+    offset: u64,
 }
 
 impl ShardDisk {
@@ -118,6 +127,7 @@ impl ShardDisk {
             log,
             next: RefCell::new(None),
             batch: Cell::new(None),
+            sparse: Cell::new(None),
             end_file: end_file.map(Arc::new),
             end: RefCell::new(None),
             awaits_end: RefCell::new(None),
@@ -152,9 +162,12 @@ impl ShardDisk {
     pub(crate) fn job_done(&self, done: Done) {
         assert_eq!(done.shard, self.0.shard, "jobs come back to their shard");
         self.0.jobs.set(self.0.jobs.get().checked_sub(1).expect("each job is done once"));
-        if let (Completion::SegmentReady { number }, Some(file)) = (&done.completion, done.segment)
+        if let (Completion::SegmentReady { number }, Some(made)) = (&done.completion, done.segment)
         {
-            self.0.segments.borrow_mut().insert(*number, Arc::new(file));
+            self.0.segments.borrow_mut().insert(*number, Arc::new(made.file));
+            if made.is_sparse {
+                self.0.sparse.set(Some(*number));
+            }
         }
         self.0.inbox.completion(done.completion);
     }
@@ -174,7 +187,7 @@ impl ShardDisk {
             }
         };
         self.0.segment_priority.set(self.0.segment_bytes / 2 < end);
-        let next = NextBatch { number: batch, file, offset, buffer };
+        let next = NextBatch { place: Place { batch, segment, offset }, file, buffer };
         let twin = self.0.next.replace(Some(next));
         assert!(twin.is_none(), "one batch at a time");
     }
@@ -208,10 +221,14 @@ impl ShardDisk {
     /// Submits the waiting batch, if any. If the core has nothing else to do, the batch is durable
     /// when this returns.
     pub(crate) fn begin(&self, is_core_idle: bool) {
-        let Some(NextBatch { number, file, offset, buffer }) = self.0.next.take() else { return };
-        let now = Instant::now();
+        let Some(NextBatch { place, file, buffer }) = self.0.next.take() else { return };
+        let (now, offset) = (Instant::now(), place.offset);
         self.0.meters.submitted(now);
-        self.0.batch.set(Some(number));
+        self.0.batch.set(Some(place));
+        // With `dsync`, a write that finds no room could not be told from a failed sync.
+        if self.0.sparse.get() == Some(place.segment) && !has_room(&file, offset, buffer.len()) {
+            return self.log_refused(buffer);
+        }
         if is_core_idle && buffer.len() <= QUICK_BYTES && self.0.inline_sync.get().allows(now) {
             let written = self.0.log.write_here(&file, offset, &buffer);
             return self.log_done(written.map(|()| buffer));
@@ -248,6 +265,11 @@ impl ShardDisk {
     fn log_done(&self, result: Result<AlignedBuffer, LogError>) {
         let buffer = match result {
             Ok(buffer) => buffer,
+            Err(LogError::NoSpace(bytes)) => {
+                let mut buffer = AlignedBuffer::with_capacity(bytes.len());
+                buffer.extend_from_slice(&bytes);
+                return self.log_refused(self.0.awaits_end.take().unwrap_or(buffer));
+            }
             Err(error) => log_failed(&error),
         };
         if let Some(end) = self.0.end.take()
@@ -257,12 +279,24 @@ impl ShardDisk {
             return self.submit_to_log(file, 0, end);
         }
         let buffer = self.0.awaits_end.take().unwrap_or(buffer);
-        let batch = self.0.batch.take().expect("a batch was under way");
+        let Place { batch, .. } = self.0.batch.take().expect("a batch was under way");
         let mut inline_sync = self.0.inline_sync.get();
         let now = Instant::now();
         inline_sync.note(self.0.meters.durable(now), now);
         self.0.inline_sync.set(inline_sync);
         self.0.inbox.completion(Completion::LogDurable { batch, buffer });
+    }
+
+    /// Returns the batch in flight to the shard, since the disk has no room for it or for the end
+    /// of the log.
+    fn log_refused(&self, buffer: AlignedBuffer) {
+        let Place { batch, segment, offset } = self.0.batch.take().expect("a batch was under way");
+        self.0.inbox.completion(Completion::LogRefused(LogWrite {
+            segment,
+            offset,
+            buffer,
+            batch,
+        }));
     }
 }
 
@@ -273,13 +307,13 @@ impl Disk for ShardDisk {
                 self.0.segments.borrow_mut().retain(|number, _| write.segment <= *number);
                 return self.log_write(write);
             }
+            DiskOp::SegmentPrepare { number, .. } if self.0.segments.borrow().is_empty() => {
+                Work::FirstSegment { number }
+            }
             DiskOp::SegmentPrepare { number, recycle } => {
-                if self.0.segments.borrow().is_empty() {
-                    // The log has no other segment to continue in.
-                    self.0.segment_priority.set(true);
-                }
                 Work::SegmentPrepare { number, recycle, priority: self.0.segment_priority.clone() }
             }
+            DiskOp::Reserve { bytes } => Work::Reserve { bytes },
             DiskOp::SegmentRemove { number } => Work::SegmentRemove { number },
             DiskOp::FileWrite { file, offset, buffer } => {
                 Work::Write { file, offset, buffer, priority: self.0.flush_priority.clone() }
@@ -328,6 +362,12 @@ async fn watch(disk: ShardDisk) {
             disk.log_done(result);
         }
     }
+}
+
+/// Allocates a part of a file. Other errors than a lack of room are left to the write.
+fn has_room(file: &File, offset: u64, bytes: usize) -> bool {
+    let room = rustix::fs::fallocate(file, FallocateFlags::empty(), offset, bytes as u64);
+    !matches!(room, Err(Errno::NOSPC | Errno::DQUOT))
 }
 
 fn log_failed(error: &LogError) -> ! {
@@ -402,8 +442,14 @@ impl FileClient {
 
     fn submit(&self, job: Job) {
         match job.work {
-            Work::SegmentPrepare { .. } | Work::SegmentRemove { .. } => self.segments.submit(job),
-            Work::Write { .. } | Work::Publish { .. } | Work::Remove { .. } | Work::Erase(_) => {
+            Work::SegmentPrepare { .. }
+            | Work::FirstSegment { .. }
+            | Work::SegmentRemove { .. } => self.segments.submit(job),
+            Work::Reserve { .. }
+            | Work::Write { .. }
+            | Work::Publish { .. }
+            | Work::Remove { .. }
+            | Work::Erase(_) => {
                 self.writer.submit(job);
             }
             Work::Barrier(ref share) => {
@@ -466,7 +512,7 @@ async fn collect(
 pub(crate) fn probe(dir: &ShardDir, strategy: SyncStrategy) -> Result<(), String> {
     let path = dir.path().join("probe.tmp");
     let outcome = probe_file(&path, strategy);
-    let removed = std::fs::remove_file(&path);
+    let removed = remove(&path);
     outcome?;
     removed.map_err(|error| format!("cannot remove {}: {error}", path.display()))
 }
@@ -475,18 +521,26 @@ fn probe_file(path: &Path, strategy: SyncStrategy) -> Result<(), String> {
     let refused = |step: &str, why: &dyn std::fmt::Display| {
         format!("cannot {step} {}: {why}", path.display())
     };
-    let file = direct::create(path).map_err(|e| refused("create", &e))?;
+    // The existing data can still be served, and the shards wait for free space themselves.
+    let is_full = || {
+        tracing::warn!(path = %path.display(), "the disk is full");
+        Ok(())
+    };
+    let file = match direct::create(path) {
+        Err(error) if no_space(&error) => return is_full(),
+        file => file.map_err(|e| refused("create", &e))?,
+    };
     let mut log = LogIo::new(strategy).map_err(|e| refused("start a writer for", &e))?;
-    let room = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, BLOCK_BYTES as u64);
-    if matches!(room, Err(Errno::NOSPC | Errno::DQUOT)) {
-        // The existing data can still be served, and the shards wait for free space themselves.
-        tracing::warn!(path = %path.display(), "the disk is full: no log segment can be made");
-        return Ok(());
+    if !has_room(&file, 0, BLOCK_BYTES) {
+        return is_full();
     }
     let mut block = AlignedBuffer::zeroed(BLOCK_BYTES);
     block.as_mut_slice().fill(0xa5);
     log.submit(Arc::new(file), 0, block).map_err(|e| refused("write to", &e))?;
-    let written = log.wait().map_err(|e| refused("write to", &e))?;
+    let written = match log.wait() {
+        Err(LogError::NoSpace(_)) => return is_full(),
+        written => written.map_err(|e| refused("write to", &e))?,
+    };
     let mut back = AlignedBuffer::zeroed(BLOCK_BYTES);
     let opened = direct::open_for_read(path).map_err(|e| refused("read", &e))?;
     opened.read_exact_at(back.as_mut_slice(), 0).map_err(|e| refused("read", &e))?;

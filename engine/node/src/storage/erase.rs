@@ -12,6 +12,7 @@ use rustix::io::Errno;
 use shard::chunk::{Erasable, blocks_of};
 use shard::effect::{EraseBlocks, FileName};
 
+use crate::storage::files::no_space;
 use crate::storage::layout::{ShardDir, create, sync_dir};
 
 /// Zeros that are written at once.
@@ -90,6 +91,27 @@ fn overwrite_copy(
 fn overwrite(file: &File, parts: &[Range<u64>]) -> io::Result<()> {
     let adjacent = parts.chunk_by(|one, next| one.end == next.start);
     let parts: Vec<_> = adjacent.map(|run| run[0].start..run[run.len() - 1].end).collect();
+    // A hole that is smaller than a block frees nothing, and the kernel writes that block again.
+    let hole_bytes_min = match write_zeros(file, &parts) {
+        Ok(()) => file.metadata()?.blksize().min(BLOCK_BYTES as u64),
+        // Zeros need room on a file system that copies on write, and where a part is a hole
+        // already.
+        Err(error) if no_space(&error) => 0,
+        Err(error) => return Err(error),
+    };
+    for part in parts.iter().filter(|part| hole_bytes_min <= part.end - part.start) {
+        let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        match fallocate(file, hole, part.start, part.end - part.start) {
+            Ok(()) => {}
+            // The space stays taken until the chunk is removed.
+            Err(Errno::OPNOTSUPP) if 0 < hole_bytes_min => return Ok(()),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    file.sync_data()
+}
+
+fn write_zeros(file: &File, parts: &[Range<u64>]) -> io::Result<()> {
     for some in parts.chunks(PARTS_PER_SYNC) {
         for part in some {
             let mut at = part.start;
@@ -101,16 +123,5 @@ fn overwrite(file: &File, parts: &[Range<u64>]) -> io::Result<()> {
         }
         file.sync_data()?;
     }
-    // A hole that is smaller than a block frees nothing, and the kernel writes that block again.
-    let block_bytes = file.metadata()?.blksize().min(BLOCK_BYTES as u64);
-    for part in parts.iter().filter(|part| block_bytes <= part.end - part.start) {
-        let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        match fallocate(file, hole, part.start, part.end - part.start) {
-            Ok(()) => {}
-            // The space stays taken until the chunk is removed.
-            Err(Errno::OPNOTSUPP) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        }
-    }
-    file.sync_data()
+    Ok(())
 }

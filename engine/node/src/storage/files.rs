@@ -5,12 +5,12 @@
 //! The threads are started before the executors, since a thread that is started on a pinned
 //! executor would share its CPU.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
@@ -27,6 +27,7 @@ use shard::effect::{Completion, EraseBlocks, FileName, NoSpace, ReadId, SegmentN
 
 use crate::storage::erase::erase;
 use crate::storage::layout::{ShardDir, sync_dir};
+use crate::storage::reserve;
 
 /// Number of reading threads for each core.
 const READERS: usize = 2;
@@ -55,6 +56,13 @@ pub(crate) enum Work {
         recycle: Option<SegmentNumber>,
         /// Whether the log needs it soon.
         priority: WritePriority,
+    },
+    /// Prepare the first segment of this process, even on a full disk.
+    FirstSegment {
+        number: SegmentNumber,
+    },
+    Reserve {
+        bytes: u64,
     },
     SegmentRemove {
         number: SegmentNumber,
@@ -94,6 +102,8 @@ impl Work {
     pub(crate) fn is_answered(&self) -> bool {
         match self {
             Work::SegmentPrepare { .. }
+            | Work::FirstSegment { .. }
+            | Work::Reserve { .. }
             | Work::Write { .. }
             | Work::Publish { .. }
             | Work::Read { .. }
@@ -104,18 +114,29 @@ impl Work {
     }
 
     /// The operation as a verb, and its file.
-    fn described(&self) -> (&'static str, FileName) {
+    fn described(&self, dir: &ShardDir) -> (&'static str, PathBuf) {
         match self {
-            Work::SegmentPrepare { number, .. } => ("make", FileName::Segment(*number)),
-            Work::SegmentRemove { number } => ("remove", FileName::Segment(*number)),
-            Work::Write { file, .. } => ("write", *file),
-            Work::Publish { file } => ("finish", *file),
-            Work::Remove { file } => ("remove", *file),
-            Work::Read { file, .. } => ("read", *file),
-            Work::Erase(blocks) => ("erase deleted events in", blocks.file),
+            Work::SegmentPrepare { number, .. } | Work::FirstSegment { number } => {
+                ("make", dir.segment(*number))
+            }
+            Work::Reserve { .. } => ("resize", dir.reserve()),
+            Work::SegmentRemove { number } => ("remove", dir.segment(*number)),
+            Work::Write { file, .. } => ("write", dir.file(*file)),
+            Work::Publish { file } => ("finish", dir.file(*file)),
+            Work::Remove { file } => ("remove", dir.file(*file)),
+            Work::Read { file, .. } => ("read", dir.file(*file)),
+            Work::Erase(blocks) => ("erase deleted events in", dir.file(blocks.file)),
             Work::Barrier(_) => unreachable!("it touches no file"),
         }
     }
+}
+
+/// A segment that is open for writing.
+#[derive(Debug)]
+pub(crate) struct OpenSegment {
+    pub(crate) file: File,
+    /// Whether its space has yet to be allocated, before each write.
+    pub(crate) is_sparse: bool,
 }
 
 /// The result of a job.
@@ -123,8 +144,8 @@ impl Work {
 pub(crate) struct Done {
     pub(crate) shard: ShardId,
     pub(crate) completion: Completion,
-    /// A segment that was prepared, open for writing.
-    pub(crate) segment: Option<File>,
+    /// A segment that was prepared.
+    pub(crate) segment: Option<OpenSegment>,
 }
 
 /// The file threads of one core, as seen by its executor.
@@ -238,11 +259,14 @@ pub(crate) struct FileWorker {
     /// Files that are not published yet. `None` after a file ran out of space, until it is begun
     /// anew.
     unnamed: BTreeMap<(ShardId, FileName), Option<File>>,
+    /// Segments that began without their space. They are not recycled.
+    sparse: BTreeSet<(ShardId, SegmentNumber)>,
 }
 
 impl FileWorker {
     pub(crate) fn new(segment_bytes: u64) -> FileWorker {
-        FileWorker { segment_bytes, waiting: Arc::default(), unnamed: BTreeMap::new() }
+        let (waiting, unnamed, sparse) = Default::default();
+        FileWorker { segment_bytes, waiting, unnamed, sparse }
     }
 
     /// Pauses after a piece of a file, so that the log can use the device, unless other jobs wait
@@ -263,21 +287,28 @@ impl FileWorker {
             let done = Done { shard, completion: Completion::RemovalsDone, segment: None };
             return Ok(Arc::into_inner(share).map(|()| done));
         }
-        let (verb, file) = work.described();
-        let failed = |error| Failure {
-            operation: format!("cannot {verb} {}", dir.file(file).display()),
-            error,
-        };
+        let (verb, path) = work.described(&dir);
+        let failed =
+            |error| Failure { operation: format!("cannot {verb} {}", path.display()), error };
         let answered = work.is_answered();
         let mut segment = None;
+        let mut prepared = |number, made: Option<OpenSegment>| {
+            segment = made;
+            match segment {
+                Some(_) => Completion::SegmentReady { number },
+                None => Completion::NoSpace { what: NoSpace::Segment(number) },
+            }
+        };
         let completion = match work {
             Work::SegmentPrepare { number, recycle, priority } => {
-                self.segment_prepare(&dir, number, recycle, &priority).map(|made| {
-                    segment = made;
-                    let none = NoSpace::Segment(number);
-                    let made = segment.as_ref().map(|_| Completion::SegmentReady { number });
-                    made.unwrap_or(Completion::NoSpace { what: none })
-                })
+                let made = self.segment_prepare((shard, &dir), number, recycle, &priority);
+                made.map(|made| prepared(number, made))
+            }
+            Work::FirstSegment { number } => {
+                self.first_segment((shard, &dir), number).map(|made| prepared(number, made))
+            }
+            Work::Reserve { bytes } => {
+                reserve::resize(&dir, bytes).map(|bytes| Completion::Reserved { bytes })
             }
             Work::Write { file, offset, buffer, priority } => {
                 self.write((shard, file), &dir, offset, &priority, buffer)
@@ -313,23 +344,56 @@ impl FileWorker {
     /// Prepares a segment, makes it durable under its name and returns it open; `None` if the disk
     /// is full.
     fn segment_prepare(
-        &self,
-        dir: &ShardDir,
+        &mut self,
+        (shard, dir): (ShardId, &ShardDir),
         number: SegmentNumber,
         recycle: Option<SegmentNumber>,
         priority: &WritePriority,
-    ) -> io::Result<Option<File>> {
+    ) -> io::Result<Option<OpenSegment>> {
         let made = match recycle {
+            Some(old) if self.sparse.remove(&(shard, old)) => {
+                remove(&dir.segment(old)).and_then(|()| self.make(dir, number, priority))
+            }
             Some(old) => self.recycle(dir, old, number, priority),
             None => self.make(dir, number, priority),
         };
         match made {
-            Ok(file) => Ok(Some(file)),
+            Ok(file) => Ok(Some(OpenSegment { file, is_sparse: false })),
             Err(error) if no_space(&error) => {
                 remove(&dir.segment_temporary(number))?;
                 remove(&dir.segment(number))?;
                 recycle.map_or(Ok(()), |old| remove(&dir.segment(old)))?;
                 Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Prepares the segment without which the log cannot continue after a start. On a full disk
+    /// the file gets only its length.
+    fn first_segment(
+        &mut self,
+        (shard, dir): (ShardId, &ShardDir),
+        number: SegmentNumber,
+    ) -> io::Result<Option<OpenSegment>> {
+        let priority = WritePriority::default();
+        priority.set(true);
+        if let Some(segment) = self.segment_prepare((shard, dir), number, None, &priority)? {
+            return Ok(Some(segment));
+        }
+        let made = reserve::with_room(dir, 0, || {
+            let file = direct::create(&dir.segment_temporary(number))?;
+            file.set_len(self.segment_bytes)?;
+            publish_segment(dir, number, file)
+        });
+        match made {
+            Ok(file) => {
+                self.sparse.insert((shard, number));
+                Ok(Some(OpenSegment { file, is_sparse: true }))
+            }
+            Err(error) if no_space(&error) => {
+                remove(&dir.segment_temporary(number))?;
+                remove(&dir.segment(number)).map(|()| None)
             }
             Err(error) => Err(error),
         }
@@ -361,15 +425,17 @@ impl FileWorker {
         number: SegmentNumber,
         priority: &WritePriority,
     ) -> io::Result<File> {
-        let temporary = dir.segment_temporary(number);
-        let file = direct::create(&temporary)?;
+        // A hopeless attempt would briefly take the room that other writes have just been given.
+        let disk = rustix::fs::statvfs(dir.log()).ok().filter(|disk| 0 < disk.f_blocks);
+        if disk.is_some_and(|disk| disk.f_bfree.saturating_mul(disk.f_frsize) < self.segment_bytes)
+        {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let file = direct::create(&dir.segment_temporary(number))?;
         direct::fill_with_pauses(&file, self.segment_bytes, |took| {
             self.pause(priority, took, SEGMENT_PAUSES)
         })?;
-        file.sync_all()?;
-        fs::rename(&temporary, dir.segment(number))?;
-        sync_dir(dir.log())?;
-        Ok(file)
+        publish_segment(dir, number, file)
     }
 
     fn write(
@@ -381,7 +447,7 @@ impl FileWorker {
         buffer: AlignedBuffer,
     ) -> io::Result<Completion> {
         let path = dir.file_temporary(key.1);
-        let written = self.try_write(key, &path, offset, priority, &buffer);
+        let written = self.try_write(key, dir, offset, priority, &buffer);
         match written {
             Ok(true) => Ok(Completion::FileWritten { file: key.1, buffer }),
             Ok(false) => Ok(Completion::NoSpace { what: NoSpace::File(key.1) }),
@@ -398,13 +464,14 @@ impl FileWorker {
     fn try_write(
         &mut self,
         key: (ShardId, FileName),
-        path: &Path,
+        dir: &ShardDir,
         offset: u64,
         priority: &WritePriority,
         buffer: &AlignedBuffer,
     ) -> io::Result<bool> {
         if offset == 0 {
-            self.unnamed.insert(key, Some(direct::create(path)?));
+            let path = dir.file_temporary(key.1);
+            self.unnamed.insert(key, Some(reserve::with_room(dir, 0, || direct::create(&path))?));
         }
         let file = self.unnamed.get(&key).expect("a file is begun at its start");
         let Some(file) = file else {
@@ -414,7 +481,7 @@ impl FileWorker {
             buffer.as_slice().chunks(PIECE_BYTES).zip((offset..).step_by(PIECE_BYTES))
         {
             let began = Instant::now();
-            file.write_all_at(piece, offset)?;
+            reserve::with_room(dir, piece.len(), || file.write_all_at(piece, offset))?;
             self.pause(priority, began.elapsed(), FILE_PAUSES);
         }
         Ok(true)
@@ -429,7 +496,7 @@ impl FileWorker {
         };
         let published = file
             .sync_all()
-            .and_then(|()| fs::rename(&temporary, dir.file(key.1)))
+            .and_then(|()| reserve::with_room(dir, 0, || fs::rename(&temporary, dir.file(key.1))))
             .and_then(|()| sync_dir(dir.path()));
         match published {
             Ok(()) => Ok(Completion::FilePublished { file: key.1 }),
@@ -452,8 +519,16 @@ impl FileWorker {
     }
 }
 
+/// Gives a new segment its name, once the file is durable.
+fn publish_segment(dir: &ShardDir, number: SegmentNumber, file: File) -> io::Result<File> {
+    file.sync_all()?;
+    fs::rename(dir.segment_temporary(number), dir.segment(number))?;
+    sync_dir(dir.log())?;
+    Ok(file)
+}
+
 /// Removes a file. A missing file is no error.
-fn remove(path: &Path) -> io::Result<()> {
+pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),

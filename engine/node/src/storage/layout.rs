@@ -9,6 +9,7 @@
 //!     checkpoint-0000000000000001   the state at one moment
 //!     table-0000000000000001        records of sessions; the checkpoint names its tables
 //!     snapshot-0000000000000001     one group's sessions, taken over from another node
+//!     reserve.tmp                   allocated space for a full disk; 0.3.0 removes it by its suffix
 //!     *.tmp                         a file that is not published yet; removed at the next start
 //! ```
 
@@ -26,6 +27,8 @@ pub const SHARD: &str = "shard-";
 pub const LOG_END: &str = "log-end-";
 /// Suffix of a file that is not durable yet.
 const TEMPORARY: &str = ".tmp";
+/// The reserve of disk space in a shard's directory.
+pub const RESERVE: &str = "reserve.tmp";
 /// The directory of segments.
 const LOG: &str = "log";
 /// Suffix of a segment.
@@ -79,6 +82,10 @@ impl ShardDir {
         self.path.join(format!("{LOG_END}new{TEMPORARY}"))
     }
 
+    pub fn reserve(&self) -> PathBuf {
+        self.path.join(RESERVE)
+    }
+
     pub fn segment(&self, number: SegmentNumber) -> PathBuf {
         self.path.join(file_name(FileName::Segment(number)))
     }
@@ -129,7 +136,7 @@ pub fn parse_segment(name: &str) -> Option<SegmentNumber> {
 
 /// Whether this is the name of a file that never became durable.
 pub fn is_temporary(name: &str) -> bool {
-    name.ends_with(TEMPORARY)
+    name.ends_with(TEMPORARY) && name != RESERVE
 }
 
 /// Accepts only what `{:016x}` prints, so that each file has one name.

@@ -12,6 +12,8 @@ use model::error::Fatal;
 use model::ids::{Placement, SessionId, ShardId};
 use model::limits::{EVENT_STORE_BYTES_PER_SHARD_MIN, SESSION_STORE_BYTES_PER_SHARD_MIN};
 use runtime::direct;
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 use shard::NodeId;
 use shard::checkpoint::StoredIn;
 use shard::cluster::Cluster;
@@ -190,6 +192,19 @@ impl Files for DiskFiles {
         let mut paths = list(path, layout::parse_file)?.1;
         paths.extend(others.iter().map(|name| self.dir.file(*name)));
         remove(path, &paths)
+    }
+
+    fn trim(&mut self, segment: SegmentNumber, offset: u64) -> Result<(), OpenError> {
+        let path = self.dir.segment(segment);
+        let trimmed = File::options().write(true).open(&path).and_then(|file| {
+            let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            match fallocate(&file, hole, offset, file.metadata()?.len() - offset) {
+                // The space stays taken until a checkpoint releases the segment.
+                Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSPC | Errno::DQUOT) => Ok(()),
+                Err(error) => Err(error.into()),
+            }
+        });
+        trimmed.map_err(|error| failed(&path, &error))
     }
 
     fn damaged(&self, file: FileName, what: &str) -> OpenError {

@@ -90,7 +90,7 @@ fn a_segment_is_whole_and_zero_and_comes_open() {
     };
     let done = bench.run(work).unwrap();
     assert!(matches!(done.completion, Completion::SegmentReady { number: SegmentNumber(7) }));
-    assert_eq!(done.segment.unwrap().metadata().unwrap().len(), SEGMENT);
+    assert_eq!(done.segment.unwrap().file.metadata().unwrap().len(), SEGMENT);
     assert_eq!(bench.names(), ["0000000000000007.log"]);
     let bytes = fs::read(bench.dir.segment(SegmentNumber(7))).unwrap();
     assert_eq!(bytes.len() as u64, SEGMENT);

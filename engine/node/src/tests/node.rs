@@ -116,7 +116,7 @@ fn open_one(options: Options, dir: &ShardDir) -> Shard {
     }
     for (number, bytes) in &segments {
         let mut sink = |record: &Record<'_>, place| opening.record(record, place).unwrap();
-        recovery.segment(*number, bytes, &mut sink).unwrap();
+        recovery.segment(*number, &mut &bytes[..], &mut sink).unwrap();
     }
     opening.finish(recovery.finish().unwrap(), Vec::new())
 }

@@ -78,7 +78,6 @@ fn faulty(pipe: PipeWriter) -> Vec<(&'static str, File, AlignedBuffer, LogError)
     let pipe_bytes = 64 * 1024;
     let short = LogError::ShortWrite { wanted: 2 * pipe_bytes, written: pipe_bytes };
     vec![
-        ("no room", open("/dev/full"), filled(1, 1), LogError::Write(ENOSPC)),
         ("read only", File::open("/dev/null").unwrap(), filled(1, 1), LogError::Write(EBADF)),
         ("no sync", open("/dev/null"), filled(1, 1), LogError::Sync(EINVAL)),
         ("short write", File::from(pipe), filled(1, 2 * pipe_bytes / BLOCK), short),
@@ -114,6 +113,30 @@ fn an_error_is_returned_and_latched() {
         }
         assert!(fs::read(&path).unwrap().iter().all(|byte| *byte == 0));
     }
+}
+
+#[test]
+fn a_batch_without_room_comes_back_and_can_be_repeated() {
+    for io in paths() {
+        let dir = TempDir::new();
+        let path = dir.path().join("good");
+        zeros(&path, 1);
+        let full = Arc::new(OpenOptions::new().write(true).open("/dev/full").unwrap());
+        let refused = LogError::NoSpace(vec![7; BLOCK]);
+        let mut log = LogIo::on(io, SyncStrategy::Link).unwrap();
+        log.submit(Arc::clone(&full), 0, filled(7, 1)).unwrap();
+        assert_eq!(log.wait().unwrap_err(), refused);
+        assert_eq!(log.write_here(&full, 0, &filled(7, 1)), Err(refused));
+        log.submit(Arc::new(direct::open_for_write(&path).unwrap()), 0, filled(7, 1)).unwrap();
+        log.wait().unwrap();
+        assert!(fs::read(&path).unwrap() == vec![7; BLOCK]);
+    }
+}
+
+#[test]
+fn with_dsync_a_lack_of_room_counts_as_a_failed_sync() {
+    let (file, error) = (File::open("/dev/null").unwrap(), LogError::Write(ENOSPC));
+    assert_eq!(error.clone().or_no_space(&file, &[7], SyncStrategy::Dsync), error);
 }
 
 #[test]
@@ -212,13 +235,13 @@ fn a_looker_takes_the_result_from_a_waiter_and_the_next_batch_still_comes() {
 fn a_failed_batch_reaches_the_waiter() {
     for io in paths() {
         let outcome = rt::run(None, move || async move {
-            let full = Arc::new(OpenOptions::new().write(true).open("/dev/full").unwrap());
+            let read_only = Arc::new(File::open("/dev/null").unwrap());
             let writer = LogWriter::of(LogIo::on(io, SyncStrategy::Link).unwrap()).unwrap();
-            let first = writer.write(&full, 0, filled(1, 1)).await.map(|_| ());
-            let second = writer.write(&full, 0, filled(1, 1)).await.map(|_| ());
+            let first = writer.write(&read_only, 0, filled(1, 1)).await.map(|_| ());
+            let second = writer.write(&read_only, 0, filled(1, 1)).await.map(|_| ());
             (first, second)
         });
-        let failed = (Err(LogError::Write(ENOSPC)), Err(LogError::Latched));
+        let failed = (Err(LogError::Write(EBADF)), Err(LogError::Latched));
         assert_eq!(outcome.unwrap(), failed);
     }
 }

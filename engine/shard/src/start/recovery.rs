@@ -15,6 +15,7 @@ use crate::shard::{Options, Shard};
 use crate::start::opening::Opening;
 use crate::start::records::{BlockingPages, open_tables};
 pub use crate::start::records::{verify_pages, visit_stored};
+use crate::start::segment_window::SegmentWindow;
 use crate::tables::keys::KeyRange;
 use crate::wal::{self, LogIdentity, Record, Recovered, Recovery};
 
@@ -65,6 +66,15 @@ pub trait Files {
         segments: &[SegmentNumber],
         others: &[FileName],
     ) -> Result<(), Self::Error>;
+
+    /// Frees the space of a segment from `offset` on, if the file system can. The file keeps its
+    /// length, and that part then reads as zeros.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn trim(&mut self, _segment: SegmentNumber, _offset: u64) -> Result<(), Self::Error> {
+        Ok(())
+    }
 
     /// The error for a file with invalid content.
     fn damaged(&self, file: FileName, what: &str) -> Self::Error;
@@ -147,7 +157,9 @@ pub fn read<F: Files>(
                 refused.get_or_insert(what);
             }
         };
-        let read = recovery.segment(*number, &whole(files, name)?, &mut sink);
+        let mut window = SegmentWindow::new(files, name)?;
+        let read = recovery.segment(*number, &mut window, &mut sink);
+        window.finish()?;
         read.map_err(|what| files.damaged(FileName::Segment(what.segment), &what.to_string()))?;
         if let Some(what) = refused {
             return Err(files.damaged(name, &what));
@@ -200,6 +212,10 @@ pub fn open<F: Files>(
     files.sync_log()?;
     let removable = opening.removable(&others);
     files.remove(&recovered.remove, &removable)?;
+    // Each start continues in a new segment, and would otherwise leave most of one unused.
+    for (segment, offset) in &recovered.ends {
+        files.trim(*segment, *offset)?;
+    }
     others.retain(|name| !removable.contains(name));
     let first = opening.floor().map_or(BatchNumber(1), |floor| floor.batch);
     let found = RecoveryReport {

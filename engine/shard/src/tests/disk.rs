@@ -11,5 +11,6 @@ mod merging;
 mod opening;
 mod packing;
 mod restart;
+mod space;
 mod start;
 mod tables;

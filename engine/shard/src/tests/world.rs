@@ -44,6 +44,11 @@ pub(super) struct FakeDisk {
     done: VecDeque<Completion>,
     /// Whether new files and segments find room.
     pub(super) full: bool,
+    /// Whether the reserve cannot grow, and its size.
+    pub(super) full_for_reserve: bool,
+    pub(super) reserved: u64,
+    /// How many of the next log writes find no room.
+    pub(super) log_writes_refused: u64,
     /// Whether only chunks and checkpoints find none.
     pub(super) full_for_files: bool,
     /// Whether only checkpoints find none, and how often one was tried.
@@ -170,6 +175,10 @@ impl Files for FakeDisk {
 impl Disk for FakeDisk {
     fn submit(&mut self, op: DiskOp) {
         let completion = match op {
+            DiskOp::LogWrite(write) if 0 < self.log_writes_refused => {
+                self.log_writes_refused -= 1;
+                Completion::LogRefused(write)
+            }
             DiskOp::LogWrite(write) => {
                 self.log_writes += 1;
                 let segment = self.segments.get_mut(&write.segment).expect("prepared");
@@ -193,6 +202,11 @@ impl Disk for FakeDisk {
                     self.segments.insert(number, old.unwrap_or_else(fresh));
                     Completion::SegmentReady { number }
                 }
+            }
+            DiskOp::Reserve { bytes } => {
+                let room = if self.full_for_reserve { self.reserved } else { u64::MAX };
+                self.reserved = bytes.min(room);
+                Completion::Reserved { bytes: self.reserved }
             }
             DiskOp::SegmentRemove { number } => {
                 self.segments.remove(&number).expect("it is there");

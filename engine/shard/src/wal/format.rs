@@ -366,7 +366,16 @@ impl<'a> Batch<'a> {
         image: &'a [u8],
         offset: usize,
     ) -> Result<Batch<'a>, Damage> {
-        let bytes = image.get(offset..).unwrap_or(&[]);
+        Batch::read_at(identity, segment, image.get(offset..).unwrap_or(&[]), offset)
+    }
+
+    /// The same, from the bytes that begin at `offset`.
+    pub(super) fn read_at(
+        identity: LogIdentity,
+        segment: SegmentNumber,
+        bytes: &'a [u8],
+        offset: usize,
+    ) -> Result<Batch<'a>, Damage> {
         let header = Header::decode(bytes)?;
         header.check_place(identity, segment, offset)?;
         // An unknown version counts only once the place is checked: before that, the header could

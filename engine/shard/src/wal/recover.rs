@@ -27,7 +27,6 @@ use crate::wal::format::{
     Batch, Damage, HEADER_BYTES, HardState, Header, LogFloor, LogIdentity, LogPlace, MAGIC, Record,
     RecordKind,
 };
-use crate::wal::inspect::headers;
 use crate::wal::segments::Segment;
 
 /// The recovered log, and where it continues.
@@ -45,6 +44,28 @@ pub struct Recovered {
     /// after each. First come spares and torn starts, the last one first, so that the numbers never
     /// have a hole. Then come segments before the floor.
     pub remove: Vec<SegmentNumber>,
+    /// For each segment that has room left, the offset after its last batch. No process writes
+    /// there again. A segment with a torn batch is omitted, so that the batch can be inspected.
+    pub ends: Vec<(SegmentNumber, u64)>,
+}
+
+/// The content of a segment's file, which need not be in memory all at once.
+pub trait Image {
+    /// The length of the file.
+    fn length(&self) -> usize;
+
+    /// The bytes from `offset` on: at least `bytes` of them, or all up to the end of the file.
+    fn part(&mut self, offset: usize, bytes: usize) -> &[u8];
+}
+
+impl Image for &[u8] {
+    fn length(&self) -> usize {
+        self.len()
+    }
+
+    fn part(&mut self, offset: usize, _: usize) -> &[u8] {
+        self.get(offset..).unwrap_or(&[])
+    }
 }
 
 /// A place in the log without the expected batch, and what was found there.
@@ -166,6 +187,7 @@ pub struct Recovery {
     /// The first misdirected batch after the end.
     stray: Option<Corruption>,
     segments: Vec<Segment>,
+    ends: Vec<(SegmentNumber, u64)>,
     hard_states: BTreeMap<GroupId, HardState>,
 }
 
@@ -192,6 +214,7 @@ impl Recovery {
             witness: Witness { proven, proof: None },
             stray: None,
             segments: Vec::new(),
+            ends: Vec::new(),
             hard_states: BTreeMap::new(),
         }
     }
@@ -224,7 +247,7 @@ impl Recovery {
     pub fn segment(
         &mut self,
         number: SegmentNumber,
-        image: &[u8],
+        image: &mut impl Image,
         sink: &mut impl FnMut(&Record<'_>, LogPlace),
     ) -> Result<(), Corruption> {
         if number < self.floor.segment {
@@ -235,18 +258,24 @@ impl Recovery {
             return Err(self.corruption(self.segment, 0, Trouble::Missing));
         }
         self.segment.0 = self.segment.0.saturating_add(1);
-        if image.len() != self.segment_bytes {
-            return Err(self.corruption(number, 0, Trouble::Length(image.len())));
+        if image.length() != self.segment_bytes {
+            return Err(self.corruption(number, 0, Trouble::Length(image.length())));
         }
         // The start of a file never has a client's bytes, so this file belongs to another node.
-        if Header::decode(image).is_ok_and(|header| header.identity != self.identity) {
+        let first = Header::decode(image.part(0, BLOCK_BYTES));
+        if first.is_ok_and(|header| header.identity != self.identity) {
             return Err(self.corruption(number, 0, Trouble::Unexplained(Damage::Foreign)));
         }
         let stopped_at = match self.end {
             None => self.read(number, image, sink)?,
             Some(_) => 0,
         };
-        for (offset, header) in headers(image, stopped_at) {
+        let is_torn = self.end.is_some_and(|end| end.found.is_torn());
+        if (1..self.segment_bytes).contains(&stopped_at) && !is_torn {
+            self.ends.push((number, stopped_at as u64));
+        }
+        for offset in (stopped_at..self.segment_bytes).step_by(BLOCK_BYTES) {
+            let Ok(header) = Header::decode(image.part(offset, BLOCK_BYTES)) else { continue };
             self.watch(number, offset, &header);
             if self.end.is_some() && self.is_stray(number, offset, &header) {
                 let Header { batch, segment, offset: home, .. } = header;
@@ -263,7 +292,7 @@ impl Recovery {
     fn read(
         &mut self,
         number: SegmentNumber,
-        image: &[u8],
+        image: &mut impl Image,
         sink: &mut impl FnMut(&Record<'_>, LogPlace),
     ) -> Result<usize, Corruption> {
         let later = (std::ops::Bound::Excluded(number), std::ops::Bound::Unbounded);
@@ -277,10 +306,14 @@ impl Recovery {
                 }
                 return Ok(offset);
             }
-            if image.len() <= offset {
+            if image.length() <= offset {
                 return Ok(offset);
             }
-            match Batch::read(self.identity, number, image, offset) {
+            let header = Header::decode(image.part(offset, BLOCK_BYTES)).ok();
+            let own = header.filter(|it| it.check_place(self.identity, number, offset).is_ok());
+            let body_bytes = own.map_or(0, |header| header.body_bytes as usize);
+            let bytes = image.part(offset, body_bytes.saturating_add(2 * BLOCK_BYTES));
+            match Batch::read_at(self.identity, number, bytes, offset) {
                 Ok(batch) => {
                     self.take(&batch, offset, sink).map_err(|damage| {
                         self.corruption(number, offset, Trouble::Unexplained(damage))
@@ -291,7 +324,7 @@ impl Recovery {
                     return Err(self.corruption(number, offset, Trouble::Unexplained(unknown)));
                 }
                 Err(found) => {
-                    let found = without_name(&image[offset..], found);
+                    let found = without_name(bytes, found);
                     self.end = Some(LogDamage { segment: number, offset, found });
                     return Ok(offset);
                 }
@@ -397,6 +430,7 @@ impl Recovery {
             hard_states: self.hard_states,
             cut: self.end.filter(|end| end.found.is_torn()),
             remove,
+            ends: self.ends,
         })
     }
 
@@ -444,7 +478,7 @@ pub fn recover(
         recovery.peek(*number, &image[..image.len().min(BLOCK_BYTES)]);
     }
     for (number, image) in images {
-        recovery.segment(*number, image, &mut |record, _| sink(record))?;
+        recovery.segment(*number, &mut image.as_slice(), &mut |record, _| sink(record))?;
     }
     recovery.finish()
 }

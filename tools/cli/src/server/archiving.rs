@@ -13,6 +13,7 @@ use model::archived::PackedMark;
 use model::ask::Ask;
 use model::ending::LifeMark;
 use model::ids::{ArchiveId, Micros};
+use model::limits::SEGMENT_BYTES;
 use node::Gateway;
 use runtime::rt;
 use shard::effect::EvictionOrder;
@@ -53,6 +54,16 @@ impl Archiving {
             rt::spawn_local(async move { reconcile::run(&host, start).await });
         }
         tasks::run(&core, schedule).await;
+    }
+}
+
+impl Core {
+    /// Bytes to evict because the disk is full. Other programs can fill it before the data
+    /// directory reaches its limit.
+    fn missing_bytes(&self) -> u64 {
+        let shards = Vec::from_iter(self.gateway.stopper().status().shards().flatten());
+        let is_full = shards.iter().any(|shard| shard.gauges.no_space);
+        if is_full { shards.len() as u64 * SEGMENT_BYTES } else { 0 }
     }
 }
 
@@ -125,7 +136,7 @@ impl Node for Core {
     }
 
     async fn needs_room(&self) -> bool {
-        0 < self.budget.measured().over
+        0 < self.budget.measured().over.max(self.missing_bytes())
     }
 
     async fn next_excess(&self) -> u64 {
@@ -133,7 +144,7 @@ impl Node for Core {
         while !self.is_stopping() {
             let measured = self.budget.measured();
             if measured.number != known {
-                return measured.excess;
+                return measured.excess.max(self.missing_bytes());
             }
             rt::sleep(STOP_POLL).await;
         }

@@ -8,6 +8,7 @@ use std::{fs, io, thread};
 
 use model::metric::Metric;
 use node::Resources;
+use node::storage::layout;
 
 /// The time between two measurements.
 const POLL: Duration = Duration::from_secs(1);
@@ -68,14 +69,18 @@ fn watch(shared: &Weak<Mutex<Measured>>, dir: &Path, max: Option<u64>) {
     }
 }
 
-/// The size of all files in a directory. Files deleted in the meantime do not count.
+/// The size of all files in a directory. Files deleted in the meantime do not count. Nor do the
+/// shards' reserves, which no eviction could free.
 fn bytes_in(dir: &Path) -> u64 {
     const BLOCK: u64 = 512;
     let Ok(entries) = fs::read_dir(dir) else { return 0 };
-    let bytes = entries.flatten().map(|entry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
-        Ok(metadata) => metadata.blocks() * BLOCK,
-        Err(_) => 0,
-    });
+    let bytes =
+        entries.flatten().filter(|entry| entry.file_name() != layout::RESERVE).map(|entry| {
+            match entry.metadata() {
+                Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
+                Ok(metadata) => metadata.blocks() * BLOCK,
+                Err(_) => 0,
+            }
+        });
     bytes.sum()
 }

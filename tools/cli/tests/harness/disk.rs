@@ -47,6 +47,13 @@ impl SmallDisk {
         }
     }
 
+    /// Takes its last block too.
+    pub(crate) fn fill_completely(&self) {
+        self.fill(0);
+        let mut ballast = OpenOptions::new().append(true).open(self.mount.join("ballast")).unwrap();
+        while ballast.write_all(&[1; 1024]).is_ok() {}
+    }
+
     pub(crate) fn relieve(&self) {
         fs::remove_file(self.mount.join("ballast")).expect("the ballast is there");
     }

@@ -23,7 +23,6 @@ use crate::harness::random::noise;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
-use crate::harness::ws::Frame;
 
 /// How long a node with a full disk is observed: it checks for space twice a second.
 const FULL: Duration = Duration::from_secs(5);
@@ -111,25 +110,17 @@ fn a_full_disk_refuses_appends_and_recovers() {
     check(&api, &ids, &heads, LARGE);
     let first = api.tail(&ids[0], "cursor=0").seqs(1);
     assert_eq!(first, [1]);
-    // The same after each start, once the log cannot grow either.
-    let mut statuses = Vec::new();
+    // The same after each start, although the other program takes all that the server has freed.
     for _ in 0..3 {
         server.kill();
         disk.fill(0);
-        server.spawn();
-        let api = server.api();
-        let list = Request::get("/v1/sessions");
-        until("it shows what it has", || api.try_call(&list).is_ok_and(|it| it.status == 200));
+        server.run();
         check(&api, &ids, &heads, LARGE);
         assert_eq!(api.tail(&ids[0], "cursor=0").seqs(1), [1]);
-        api.append(&ids[0], &event(heads[0] + 1, LARGE)).refused(429, "event_store_backpressure");
-        statuses.push(api.get("/health/ready").status);
+        while taken(&api.append(&ids[0], &event(heads[0] + 1, LARGE))) {
+            heads[0] += 1;
+        }
     }
-    assert_eq!(statuses.last(), Some(&503), "{statuses:?}");
-    // There is no leader, but no other node has newer data either, so the tail stays open.
-    let mut tail = server.api().tail(&ids[0], &format!("cursor={}", heads[0]));
-    tail.set_timeout(Duration::from_secs(7));
-    assert!(matches!(tail.next(), Frame::Silence));
     disk.relieve();
     let start = Instant::now();
     for (place, id) in ids.iter().enumerate() {

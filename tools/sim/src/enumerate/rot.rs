@@ -249,7 +249,7 @@ impl DamagedFiles {
         let mut records = Vec::new();
         for (number, image) in &images {
             let mut sink = |record: &Record<'_>, _| records.push(Rec::of(record));
-            let read = recovery.segment(*number, image, &mut sink);
+            let read = recovery.segment(*number, &mut &image[..], &mut sink);
             read.map_err(|corruption| corruption.to_string())?;
         }
         let found = recovery.finish().map_err(|corruption| corruption.to_string())?;

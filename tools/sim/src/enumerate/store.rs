@@ -30,6 +30,7 @@ impl Files {
                 self.named.remove(file);
             }
             DiskOp::FileRead { .. }
+            | DiskOp::Reserve { .. }
             | DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
             | DiskOp::ArchiveForget(_)
@@ -123,6 +124,7 @@ impl Store {
                 Done::Completed(Completion::FileWritten { file, buffer })
             }
             DiskOp::FilePublish { file } => Done::Completed(Completion::FilePublished { file }),
+            DiskOp::Reserve { bytes } => Done::Completed(Completion::Reserved { bytes }),
             DiskOp::SegmentRemove { .. } | DiskOp::FileRemove { .. } => Done::Silent,
             DiskOp::LogWrite(_) | DiskOp::FileRead { .. } => {
                 unreachable!("these wait elsewhere")

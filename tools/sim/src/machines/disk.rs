@@ -36,8 +36,11 @@ pub(crate) struct Health {
     pub(crate) slowness: u64,
     /// No operation finishes.
     pub(crate) stuck: bool,
-    /// There is no space for new files and segments.
+    /// Other programs have taken all free space, and take what the shard frees. Only room from the
+    /// reserve is left.
     pub(crate) full: bool,
+    /// Overwriting the log needs room too.
+    pub(crate) copies_on_write: bool,
     /// Syncs report success, but the data is not durable yet.
     pub(crate) lies: bool,
     /// Such data is lost as a whole: the end of the log is missing without a trace.
@@ -60,6 +63,7 @@ impl Health {
             slowness: 1,
             stuck: false,
             full: false,
+            copies_on_write: false,
             lies: false,
             forgets: false,
             read_errors: 0,
@@ -117,6 +121,12 @@ pub(crate) struct Disk {
     removed: VecDeque<Removed>,
     /// Writes of killed processes that have not landed yet.
     late: Vec<Patch>,
+    /// The size of the reserve, and the bytes that it has released on a full disk.
+    reserved: u64,
+    released: u64,
+    /// Whether the process has a segment, and the one that began without its space.
+    has_segment: bool,
+    sparse: Option<SegmentNumber>,
     pub(crate) health: Health,
     /// Microseconds spent on log writes since the counter was last reset.
     pub(crate) log_micros: u64,
@@ -151,6 +161,10 @@ impl Disk {
             forgets: false,
             removed: VecDeque::new(),
             late: Vec::new(),
+            reserved: 0,
+            released: 0,
+            has_segment: false,
+            sparse: None,
             health,
             log_micros: 0,
             bad_reads: 0,
@@ -207,7 +221,10 @@ impl Disk {
         let (first, last) = self.health.write_micros;
         let is_log = matches!(op, DiskOp::LogWrite(_));
         let times = if is_log { self.health.log_times } else { 1 };
-        let micros = self.dice.between(first, last) * times * self.health.slowness;
+        // The reserve changes without a write of data or a sync.
+        let is_quick = matches!(op, DiskOp::Reserve { .. });
+        let micros = if is_quick { first } else { self.dice.between(first, last) };
+        let micros = micros * times * self.health.slowness;
         self.log_micros += if is_log { micros } else { 0 };
         let number = OpNumber(self.next);
         self.next += 1;
@@ -229,13 +246,20 @@ impl Disk {
             DiskOp::LogWrite(write) => return self.finish_log(write, counters),
             DiskOp::SegmentPrepare { number, recycle } => self.prepare(number, recycle, counters),
             DiskOp::FileWrite { file, offset, buffer } => {
-                if self.health.full {
+                if !self.take_room(buffer.len() as u64, self.reserved, counters) {
                     self.files.unnamed.remove(&file);
                     Completion::NoSpace { what: NoSpace::File(file) }
                 } else {
                     self.files.write(file, offset, buffer.as_slice());
                     Completion::FileWritten { file, buffer }
                 }
+            }
+            DiskOp::Reserve { bytes } => {
+                let all = if self.health.full { self.reserved + self.released } else { bytes };
+                self.reserved = bytes.min(all);
+                self.released = all - self.reserved;
+                counters.reach_times(Reached::ReserveShort, u64::from(all < bytes));
+                Completion::Reserved { bytes: self.reserved }
             }
             DiskOp::FilePublish { file } => {
                 self.files.publish(file);
@@ -272,7 +296,31 @@ impl Disk {
         Finished::Done(completion)
     }
 
+    /// Takes room for a write, up to `from_reserve` bytes of it from the reserve. Returns whether
+    /// there was enough.
+    fn take_room(&mut self, bytes: u64, from_reserve: u64, counters: &mut Counters) -> bool {
+        if !self.health.full {
+            return true;
+        }
+        if self.released + from_reserve < bytes {
+            return false;
+        }
+        self.reserved -= bytes.saturating_sub(self.released);
+        self.released = self.released.saturating_sub(bytes);
+        counters.reach(Reached::ReserveUsed);
+        true
+    }
+
     fn finish_log(&mut self, write: LogWrite, counters: &mut Counters) -> Finished {
+        let needs_room = self.health.copies_on_write || self.sparse == Some(write.segment);
+        if needs_room && !self.take_room(write.buffer.len() as u64, 0, counters) {
+            counters.reach(Reached::BatchRefused);
+            let offset = usize::try_from(write.offset).expect("an offset fits the memory");
+            // Blocks before the one without room may have been written.
+            let bytes = write.buffer.as_slice()[..write.buffer.len() - BLOCK_BYTES].to_vec();
+            self.land_torn(&Patch { segment: write.segment, offset, bytes }, counters);
+            return Finished::Done(Completion::LogRefused(write));
+        }
         if self.mishap.is_none() && !self.health.lies {
             self.files.store_end(&write);
         }
@@ -312,7 +360,10 @@ impl Disk {
         recycle: Option<SegmentNumber>,
         counters: &mut Counters,
     ) -> Completion {
-        if self.health.full && recycle.is_none() {
+        let is_first = !std::mem::replace(&mut self.has_segment, true);
+        if self.health.full && is_first {
+            self.sparse = Some(number);
+        } else if self.health.full && recycle.is_none() {
             return Completion::NoSpace { what: NoSpace::Segment(number) };
         }
         counters.reach_times(Reached::SegmentRecycled, u64::from(recycle.is_some()));
@@ -358,7 +409,7 @@ impl Disk {
                 _ => {}
             }
         }
-        self.mishap = None;
+        (self.mishap, self.has_segment, self.sparse) = (None, false, None);
         self.files.crash();
         if end == End::PowerCut {
             self.late.clear();
@@ -503,6 +554,7 @@ impl Disk {
     pub(crate) fn empty(&mut self) {
         assert!(self.in_flight.is_empty(), "only a disk that no process uses is changed");
         self.files = Files::default();
+        (self.reserved, self.released) = (0, 0);
         self.promised.clear();
         self.removed.clear();
         self.late.clear();

@@ -133,6 +133,16 @@ impl recovery::Files for Files {
         Ok(())
     }
 
+    fn trim(&mut self, segment: SegmentNumber, offset: u64) -> Result<(), String> {
+        let image = self.segments.get_mut(&segment).expect("a trimmed segment was read");
+        let begin = usize::try_from(offset).expect("an offset fits the memory");
+        // Copies share the bytes until one changes.
+        if image[begin..].iter().any(|byte| *byte != 0) {
+            Arc::make_mut(image)[begin..].fill(0);
+        }
+        Ok(())
+    }
+
     fn damaged(&self, _: FileName, what: &str) -> String {
         what.to_owned()
     }

@@ -107,7 +107,11 @@ impl World {
             }
             Operation::Full { node, lasts } => {
                 self.counters.count(Fault::DiskFull);
-                self.health(node, |health| health.full = true);
+                // Half of the full disks copy on write.
+                let copies_on_write = lasts % 2 == 1;
+                self.health(node, |health| {
+                    (health.full, health.copies_on_write) = (true, copies_on_write);
+                });
                 self.end_fault_after(lasts, FaultEnd::Disk { node });
             }
             Operation::Slow { node, times, lasts } => {

@@ -151,8 +151,9 @@ impl Shard {
         let step = KeepShared { session, life, keeper, first, events, at: 0 };
         let command = Command::KeepShared(Box::new(step));
         let bytes = command.bytes();
-        let has_room =
-            bytes <= RECORD_BYTES_MAX && self.has_room(bytes) && !self.waits_for_learner(group);
+        let has_room = bytes <= RECORD_BYTES_MAX
+            && self.has_room_to_keep(bytes)
+            && !self.waits_for_learner(group);
         if has_room || !copies {
             self.propose_own(group, command, now);
         }

@@ -13,6 +13,7 @@ use model::run::Appends;
 
 use crate::effect::Ticket;
 use crate::shard::Shard;
+use crate::shard::disk::space::frees_space;
 use crate::shard::groups::group::Reserved;
 use crate::state::machine::UNKNOWN;
 
@@ -72,7 +73,7 @@ impl Shard {
         }
         // A deletion frees room, so it needs none but a few bytes of the log.
         let frees = matches!(command, Command::Delete(_)) && self.proposals.has_place();
-        if !frees && (!self.has_room(bytes) || self.waits_for_learner(slot)) {
+        if !frees && !self.admits(slot, &command, bytes) {
             return self.refuse(ticket, Code::EventStoreBackpressure);
         }
         if let Command::Delete(delete) = &mut command
@@ -102,8 +103,9 @@ impl Shard {
     /// Proposes a command of the shard itself, if this node leads the group. No client waits for
     /// it.
     pub(crate) fn propose_own(&mut self, slot: usize, mut command: Command, now: Now) {
-        let frees = matches!(&command, Command::KeepShared(step) if step.events.is_empty());
-        if !self.groups[slot].is_serving() || !(frees || self.wal.has_room()) {
+        if !self.groups[slot].is_serving()
+            || !(self.wal.has_room() || self.may_use_reserve(&command))
+        {
             return;
         }
         command.set_at(now.wall.0);
@@ -156,16 +158,30 @@ impl Shard {
         protocol <= self.targets.protocol.max(PEER_PROTOCOLS.0)
     }
 
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
-        let pending = self.proposals.bytes + bytes;
-        let hot_bytes = self.machine.hot_bytes.held;
+    /// Whether there is room for a client's command of so many bytes.
+    fn admits(&self, slot: usize, command: &Command, bytes: usize) -> bool {
+        // No flush may be able to free memory before such a command has freed the disk.
+        let is_urgent = self.no_space() && frees_space(command);
+        let has_room = (is_urgent || self.has_memory_for(bytes))
+            && (self.has_disk_room() || self.may_use_reserve(command));
+        has_room && self.has_place_for(bytes) && !self.waits_for_learner(slot)
+    }
+
+    /// Whether there is room to copy events to a keeper. A deletion waits for that, so the copy
+    /// continues while the reserve is short.
+    pub(crate) fn has_room_to_keep(&self, bytes: usize) -> bool {
+        self.has_place_for(bytes) && self.has_memory_for(bytes) && self.wal.has_room()
+    }
+
+    fn has_place_for(&self, bytes: usize) -> bool {
+        self.proposals.has_place() && self.proposals.bytes + bytes <= REQUEST_BYTES_PER_SHARD
+    }
+
+    fn has_memory_for(&self, bytes: usize) -> bool {
+        let (hot_bytes, pending) = (self.machine.hot_bytes.held, self.proposals.bytes + bytes);
         // A single request may exceed the limit. Otherwise a large event would be refused for ever.
-        let fits = hot_bytes + pending as u64 <= self.options.hot_bytes_max
-            || (self.proposals.is_empty() && hot_bytes < self.options.hot_bytes_max);
-        self.proposals.has_place()
-            && pending <= REQUEST_BYTES_PER_SHARD
-            && fits
-            && self.wal.has_room()
+        hot_bytes + pending as u64 <= self.options.hot_bytes_max
+            || (self.proposals.is_empty() && hot_bytes < self.options.hot_bytes_max)
     }
 
     /// Ends requests whose entries another leader may or may not commit: this node will not learn

@@ -290,7 +290,7 @@ impl Shard {
         }
         let group = &self.groups[slot];
         if !group.is_serving() {
-            if group.node.knows_all() && !self.wal.has_room() {
+            if group.node.knows_all() && !self.has_disk_room() {
                 return self.refuse(ticket, Code::EventStoreBackpressure);
             }
             let leader = group.leader();

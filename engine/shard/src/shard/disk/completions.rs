@@ -17,6 +17,10 @@ impl Shard {
     pub(crate) fn completed(&mut self, completion: Completion, now: Now) {
         match completion {
             Completion::LogDurable { batch, buffer } => self.batch_durable(batch, buffer, now),
+            Completion::LogRefused(write) => self.batch_refused(write, now),
+            Completion::Reserved { bytes } => {
+                self.space.reserve.resized(bytes, self.log_writes.refused.is_some(), now);
+            }
             Completion::SegmentReady { number } => {
                 self.wal.segment_ready(number);
                 self.log_writes.segment_retry_at = None;
@@ -30,6 +34,7 @@ impl Shard {
                 }
             }
             Completion::FilePublished { file } => {
+                self.space.reserve.note_write();
                 if !self.imports.published(file)
                     && !self.table_merges.published(file)
                     && !self.repairs.published(file)
@@ -131,6 +136,7 @@ impl Shard {
                 self.wal.prepare_failed(number);
             }
             NoSpace::File(file) => {
+                self.space.reserve.note_write();
                 if self.imports.stream(file).is_some() {
                     self.end_import(false);
                 } else if !self.repairs.give_up(file)

@@ -19,7 +19,8 @@
 //! the blocks with their text. The steps above then erase the old blocks, entries and checkpoints.
 //!
 //! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. The
-//! next pass covers the same deletions again.
+//! next pass covers the same deletions again. So does the pass that replaces one which finds no
+//! room in step 3.
 //!
 //! Otherwise the node reports to the leader of each group, which
 //! [empties the archives](super::archive_erasure).
@@ -466,7 +467,7 @@ impl Shard {
             return;
         }
         let is_final = self.options.cluster.is_alone() || self.flush.has_published(pass.checkpoint);
-        if !is_final && !self.no_space() {
+        if !is_final && !self.is_disk_full() {
             self.erasure.needs_flush = !self.flush.is_running();
             return;
         }
@@ -477,7 +478,7 @@ impl Shard {
                 return;
             }
         }
-        if self.no_space() && !self.eviction.is_saved(&self.flush) {
+        if self.is_disk_full() && !self.eviction.is_saved(&self.flush) {
             pass.postpone_redactions();
         }
         pass.leave_removed(&self.machine);
@@ -641,11 +642,31 @@ impl Shard {
             return;
         }
         self.erasure.look_at = now.monotonic + LOOK_MICROS;
+        self.restart_pass_without_room();
         self.mark_leaving();
         let checked = self.erasure.checked.take();
         self.erasure.checked =
             self.machine.forget_old(checked.as_ref(), now.wall, LOOKED_AT_PER_TURN);
         self.erasure.unchecked = self.machine.erasing_groups();
+    }
+
+    /// Abandons a pass that waits for room, if later deletions could free some. The next pass
+    /// covers them all.
+    fn restart_pass_without_room(&mut self) {
+        let Some(pass) = &self.erasure.pass else { return };
+        let has_later = |group: GroupId| {
+            let covered = pass.up_to.get(&group).copied();
+            let covered = covered.or(self.machine.unerased.erased_up_to(group));
+            let from = covered.unwrap_or(Index(0)).next();
+            self.machine.deletions.pending_of(group, from).next().is_some()
+        };
+        if matches!(pass.step, Step::Log(_))
+            && self.is_disk_full()
+            && pass.sessions.len() < ERASED_PER_PASS
+            && self.machine.erasing_groups().into_iter().any(has_later)
+        {
+            (self.erasure.pass, self.erasure.rests_until) = (None, 0);
+        }
     }
 
     /// Continues that check. It reports to leaders what is erased here, and completes the deletions

@@ -35,7 +35,7 @@ use model::limits::{
 use model::packed::Block;
 
 use self::merging::Merging;
-use self::survey::{Evictable, Rule, Survey};
+use self::survey::{Choice, Evictable, Rule, Survey};
 use self::unused::Search;
 use crate::effect::{ArchiveCompare, ChunkBytes, Compared, DiskOp, EvictionOrder, FileName};
 use crate::files::block_reads::{PendingRead, Purpose};
@@ -89,8 +89,6 @@ pub(crate) struct Eviction {
     /// Repackings in a row that began and did not succeed.
     repack_attempts: u32,
     merging: Merging,
-    /// The shard's share of the free bytes on the disk, once it is known.
-    pub(crate) free_bytes: Option<u64>,
     /// Until when the node counts as above its bound.
     wanted_until: u64,
     /// Sessions of which the archive has other events. None of their events leave.
@@ -432,7 +430,7 @@ impl Shard {
     /// the old chunks can go. How much the new chunk takes is not known before it is written.
     fn has_room_to_repack(&self) -> bool {
         let reserve = 3 * self.options.segment_bytes + self.machine.session_bytes;
-        !self.no_space() && self.eviction.free_bytes.is_none_or(|free| reserve <= free)
+        !self.no_space() && self.space.has_free(reserve)
     }
 
     fn survey(&mut self, mut survey: Survey, now: Now) -> Stage {
@@ -447,7 +445,7 @@ impl Shard {
         if survey.merges {
             return self.merge(survey);
         }
-        let choice = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX);
+        let choice = self.choose_chunks(&survey);
         if survey.rule.is_some() {
             self.eviction.held = survey.held(&self.eviction.unreadable);
         }
@@ -468,6 +466,15 @@ impl Shard {
         }
         let rule = survey.rule.map(|rule| Rule { idle_min: choice.idle_min, ..rule });
         Stage::Sweep(self.new_sweep(rule, choice.chunks))
+    }
+
+    /// On a full disk, chunks come first whose remaining events fit into the room that is left.
+    fn choose_chunks(&self, survey: &Survey) -> Choice {
+        let choose = |room| survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX, room);
+        let room =
+            self.space.reserve.room_to_rewrite().saturating_add(self.space.free_bytes.unwrap_or(0));
+        let fitting = self.no_space().then(|| choose(room));
+        fitting.filter(|choice| !choice.chunks.is_empty()).unwrap_or_else(|| choose(u64::MAX))
     }
 
     /// Begins to copy some blocks, each given with its last event, without their redacted text.

@@ -7,7 +7,7 @@ use model::limits::LOG_STALL_MS;
 use raft::{Message, Receipt};
 
 use crate::base::aligned::AlignedBuffer;
-use crate::effect::{BatchNumber, DiskOp};
+use crate::effect::{BatchNumber, DiskOp, LogWrite};
 use crate::shard::Shard;
 
 /// Monotonic microseconds without a write after which a mark proves that the newest batch is
@@ -15,6 +15,18 @@ use crate::shard::Shard;
 const MARK_AFTER_MICROS: u64 = 100_000;
 /// Monotonic microseconds after a write for which the log counts as in use.
 const IN_USE_MICROS: u64 = 1_000_000;
+/// Monotonic microseconds between two attempts to write a batch for which the disk has no room.
+const REFUSED_RETRY_MICROS: u64 = 100_000;
+
+/// A batch in flight for which the disk had no room.
+#[derive(Debug)]
+pub(crate) struct RefusedBatch {
+    /// `None` while it is being written again.
+    write: Option<LogWrite>,
+    retry_at: u64,
+    /// Whether the room that the reserve has released was not enough.
+    is_stuck: bool,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct LogWrites {
@@ -24,6 +36,7 @@ pub(crate) struct LogWrites {
     pub(crate) active_at: u64,
     /// When to retry after the disk had no room for a segment.
     pub(crate) segment_retry_at: Option<u64>,
+    pub(crate) refused: Option<RefusedBatch>,
     /// Since when records wait that cannot be submitted to the disk.
     stuck_since: Option<u64>,
     /// Whether this node has no room for new entries, but other nodes may have.
@@ -35,9 +48,10 @@ impl LogWrites {
         now.monotonic < self.active_at + IN_USE_MICROS
     }
 
-    /// Whether records wait for a segment that the disk has no room for.
+    /// Whether records wait for room on the disk.
     pub(crate) fn is_full(&self) -> bool {
-        self.stuck_since.is_some() && self.segment_retry_at.is_some()
+        (self.stuck_since.is_some() && self.segment_retry_at.is_some())
+            || self.refused.as_ref().is_some_and(|refused| refused.is_stuck)
     }
 }
 
@@ -55,6 +69,13 @@ impl Shard {
     pub(crate) fn write_log(&mut self, now: Now) {
         if self.log_writes.segment_retry_at.is_none_or(|at| at <= now.monotonic) {
             self.turn.ops.extend(self.wal.segments_wanted(self.recycling.is_rewriting()));
+        }
+        if let Some(refused) = &mut self.log_writes.refused
+            && refused.retry_at <= now.monotonic
+            && !self.space.reserve.is_resizing()
+            && let Some(write) = refused.write.take()
+        {
+            self.turn.ops.insert(0, DiskOp::LogWrite(write));
         }
         let idle = MARK_AFTER_MICROS <= now.monotonic.saturating_sub(self.log_writes.active_at);
         let write = match self.wal.seal() {
@@ -84,14 +105,26 @@ impl Shard {
         let is_full =
             !self.wal.has_room() || self.options.hot_bytes_max <= self.machine.hot_bytes.held;
         let is_refused = self.log_writes.segment_retry_at.is_some()
+            || self.space.reserve.is_short()
             || (self.flush.retry_at.is_some() && is_full);
         let is_lacking = is_over || is_refused || !self.wal.has_begun();
         self.log_writes.lacks_room = !self.options.cluster.is_alone() && is_lacking;
     }
 
+    /// Makes room for a batch that the disk has refused. The batch is repeated unchanged, since the
+    /// disk may hold any part of it.
+    pub(crate) fn batch_refused(&mut self, write: LogWrite, now: Now) {
+        let is_stuck = self.log_writes.refused.is_some();
+        let retry_at = now.monotonic + if is_stuck { REFUSED_RETRY_MICROS } else { 0 };
+        self.turn.ops.extend(self.wal.shrink());
+        self.turn.ops.extend(self.space.reserve.release(write.buffer.len() as u64, now));
+        self.log_writes.refused = Some(RefusedBatch { write: Some(write), retry_at, is_stuck });
+    }
+
     /// Takes back the buffer of a durable batch, and carries out what has waited for it.
     pub(crate) fn batch_durable(&mut self, batch: BatchNumber, buffer: AlignedBuffer, now: Now) {
         self.wal.durable(batch, buffer);
+        self.log_writes.refused = None;
         self.recycling.note_durable(batch, &mut self.wal);
         self.log_writes.active_at = now.monotonic;
         let unnamed = self.files.unnamed.drain(..);

@@ -128,6 +128,7 @@ impl Shard {
         let erasure_waits = self.erasure.wants_checkpoint(self.wal.current_segment());
         if self.wal.segments_in_use() < SEGMENTS_PER_CHECKPOINT && !erasure_waits {
             self.recycling.pinned_since = None;
+            self.recycling.flush_due = self.flush_frees_space();
             return;
         }
         let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
@@ -135,7 +136,7 @@ impl Shard {
         let mut pinning = if due { Vec::new() } else { self.wal.pinning(applied) };
         // Committed entries that wait for their turn are applied soon and need not be rewritten.
         pinning.retain(|group| !self.groups[self.slot_of(*group)].is_behind);
-        self.recycling.flush_due = due;
+        self.recycling.flush_due = due || self.flush_frees_space();
         if pinning.is_empty() {
             self.recycling.pinned_since = None;
             return;
@@ -202,6 +203,8 @@ impl Shard {
             return self.drop_emptied_chunks();
         }
         self.turn.ops.extend(self.wal.release(floor));
+        // A released segment makes room for the next one.
+        self.log_writes.segment_retry_at = self.log_writes.segment_retry_at.map(|_| 0);
         self.drop_snapshot_files();
         // After the snapshot files: such a file names chunks that must exist as long as it does.
         self.drop_emptied_chunks();

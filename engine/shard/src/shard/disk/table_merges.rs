@@ -93,7 +93,7 @@ impl Shard {
         let places = first + places.start..first + places.end;
         let bytes: u64 = tables[places.clone()].iter().map(|table| table.bytes()).sum();
         let needed = bytes + 3 * self.options.segment_bytes;
-        if !self.wal.has_begun() || self.eviction.free_bytes.is_some_and(|free| free < needed) {
+        if !self.wal.has_begun() || !self.space.has_free(needed) {
             return;
         }
         let (file, page_bytes) =

@@ -125,7 +125,7 @@ impl Shard {
             || (!self.writes_old_files()
                 && self.unloading.convert_at <= now.monotonic
                 && self.flush.retry_at.is_none()
-                && self.eviction.free_bytes.is_none_or(|free| needed <= free))
+                && self.space.has_free(needed))
     }
 
     /// Notes that a flush has begun.

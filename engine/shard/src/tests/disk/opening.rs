@@ -76,6 +76,7 @@ fn opened(
         hard_states: BTreeMap::new(),
         cut: None,
         remove: Vec::new(),
+        ends: Vec::new(),
     };
     opening.finish(recovered, Vec::new())
 }

@@ -2,7 +2,7 @@
 //! directory. So everyone who can read the directory has access, and no one else.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,8 @@ pub(crate) fn write_certificate(data_dir: &Path, certificate: &str) -> Result<()
     leave(data_dir, CERTIFICATE_FILE, certificate.trim_end())
 }
 
-/// Writes a line to a file that only its owner may read. The file is replaced atomically.
+/// Writes a line to a file that only its owner may read. The file is replaced atomically, unless
+/// the disk is full.
 fn leave(data_dir: &Path, name: &str, line: &str) -> Result<(), Failure> {
     let (place, fresh) = (data_dir.join(name), data_dir.join(format!("{name}.new")));
     let write = || -> io::Result<()> {
@@ -89,7 +90,23 @@ fn leave(data_dir: &Path, name: &str, line: &str) -> Result<(), Failure> {
         writeln!(file, "{line}")?;
         fs::rename(&fresh, &place)
     };
-    write().map_err(|error| Failure::failed(format!("cannot write {}: {error}", place.display())))
+    let Err(error) = write() else { return Ok(()) };
+    if !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
+        return Err(Failure::failed(format!("cannot write {}: {error}", place.display())));
+    }
+    // The server must still serve reads and deletions.
+    if let Err(error) = overwrite(&place, line) {
+        let file = place.display();
+        tracing::warn!(%file, %error, "the disk is full: `starcite ops` needs another restart");
+    }
+    Ok(())
+}
+
+/// Writes a line into the space that a file has already.
+fn overwrite(path: &Path, line: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).open(path)?;
+    writeln!(file, "{line}")?;
+    file.set_len(line.len() as u64 + 1)
 }
 
 /// Why a request failed.

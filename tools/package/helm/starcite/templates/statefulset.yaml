@@ -103,7 +103,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /health/ready, port: ops}
+            httpGet: {path: "/health/ready?full=ok", port: ops}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3

@@ -77,7 +77,7 @@ impl Shard {
             it.session(&self.machine).is_some_and(|session| session.hot_first() <= it.ranges.last())
         };
         match pass.redacted[next..].iter().position(is_hot) {
-            Some(_) if self.no_space() => {
+            Some(_) if self.is_disk_full() => {
                 pass.postpone_redactions();
                 pass.step = Step::Chunks(0);
             }

@@ -58,7 +58,7 @@ impl Shard {
             self.eviction.merging.settled_at = Some(self.flush.next_number());
             return Stage::Idle;
         }
-        let choice = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX);
+        let choice = survey.choose(&self.eviction.unreadable, EVICTION_BYTES_MAX, u64::MAX);
         let mut sweep = self.new_sweep(None, choice.chunks);
         sweep.merges = true;
         Stage::Sweep(sweep)

@@ -201,8 +201,8 @@ impl Survey {
     }
 
     /// Chunks that free the requested bytes. They have at most `bytes_max` bytes, unless there is
-    /// only one.
-    pub(super) fn choose(&self, unreadable: &BTreeSet<u64>, bytes_max: u64) -> Choice {
+    /// only one. The events that stay have at most `room` bytes.
+    pub(super) fn choose(&self, unreadable: &BTreeSet<u64>, bytes_max: u64, room: u64) -> Choice {
         let readable = self.shares.iter().filter(|(chunk, _)| !unreadable.contains(chunk));
         let mut chunks: Vec<(u64, &Share, u64)> = readable.map(|(id, it)| (*id, it, 0)).collect();
         let classes = chunks.iter().flat_map(|(_, share, _)| share.leaving.keys().copied());
@@ -215,7 +215,8 @@ impl Survey {
             let is_worth = |(_, share, leaving): &&(u64, &Share, u64)| {
                 self.rule.is_none() || share.all <= leaving * LEAVING_SHARE
             };
-            choice = Choice { idle_min, ..self.first(chunks.iter().filter(is_worth), bytes_max) };
+            choice =
+                Choice { idle_min, ..self.first(chunks.iter().filter(is_worth), bytes_max, room) };
             if choice.is_full {
                 break;
             }
@@ -225,7 +226,7 @@ impl Survey {
         }
         chunks.retain(|(_, _, leaving)| 0 < *leaving);
         chunks.sort_by_key(|(_, share, leaving)| Reverse(leaving * 1_000 / share.all));
-        Choice { is_wasteful: true, ..self.first(chunks.iter(), bytes_max) }
+        Choice { is_wasteful: true, ..self.first(chunks.iter(), bytes_max, room) }
     }
 
     /// The first of some chunks, each with its bytes that would leave.
@@ -233,10 +234,14 @@ impl Survey {
         &self,
         chunks: impl Iterator<Item = &'a (u64, &'a Share, u64)>,
         bytes_max: u64,
+        room: u64,
     ) -> Choice {
         let wanted = self.rule.map_or(u64::MAX, |rule| rule.order.bytes);
         let (mut choice, mut free) = (Choice::default(), 0);
         for (chunk, share, leaving) in chunks {
+            if room < choice.bytes + share.all - free - leaving {
+                continue;
+            }
             choice.is_full |= 0 < choice.bytes && bytes_max < choice.bytes + share.all;
             if choice.is_full {
                 break;

@@ -1,0 +1,90 @@
+//! The reserve of disk space. Freeing space needs space: a checkpoint must be written before the
+//! log, deleted sessions or evicted events can go. The shard therefore keeps as much allocated as
+//! its next flush may write, and some more. While the disk cannot supply that, the shard refuses
+//! clients' writes. Deletions, the archiver's marks and elections continue.
+
+use model::ids::Now;
+
+use crate::effect::DiskOp;
+
+/// Monotonic microseconds between two attempts to complete the reserve.
+const RETRY_MICROS: u64 = 500_000;
+/// The reserve grows in steps of this fraction of a segment, as a divisor.
+const STEP_SHARE: u64 = 16;
+/// Steps beyond the unflushed bytes. They are for the chunk of an eviction, for the log after a
+/// start, and for the writes that arrive while the reserve grows.
+const SPARE_STEPS: u64 = 3;
+
+#[derive(Debug)]
+pub(crate) struct Reserve {
+    step_bytes: u64,
+    /// Its size in the disk's last response.
+    bytes: u64,
+    /// The size that the request in flight asks for.
+    requested: Option<u64>,
+    /// Whether a write may have taken from it since that response.
+    may_be_used: bool,
+    /// When to retry, while the disk has no room for all of it.
+    retry_at: Option<u64>,
+}
+
+impl Reserve {
+    pub(crate) fn new(segment_bytes: u64) -> Reserve {
+        let step_bytes = segment_bytes / STEP_SHARE;
+        Reserve { step_bytes, bytes: 0, requested: None, may_be_used: false, retry_at: None }
+    }
+
+    /// Whether the disk has no room for all of it.
+    pub(crate) fn is_short(&self) -> bool {
+        self.retry_at.is_some()
+    }
+
+    /// Whether a flush of so many bytes lets the reserve shrink.
+    pub(crate) fn shrinks_after(&self, unflushed_bytes: u64) -> bool {
+        self.step_bytes <= unflushed_bytes
+    }
+
+    /// Bytes that an eviction may write, and still leave room for the checkpoint after it.
+    pub(crate) fn room_to_rewrite(&self) -> u64 {
+        self.step_bytes
+    }
+
+    /// The request that brings it to the size for so many unflushed bytes, if one is due.
+    pub(crate) fn adjust(&mut self, unflushed_bytes: u64, now: Now) -> Option<DiskOp> {
+        let bytes = (unflushed_bytes / self.step_bytes + SPARE_STEPS) * self.step_bytes;
+        let is_due = match self.retry_at {
+            Some(at) => self.may_be_used || at <= now.monotonic,
+            None => self.may_be_used || bytes != self.bytes,
+        };
+        (is_due && self.requested.is_none()).then(|| self.request(bytes))
+    }
+
+    /// The request that frees room for a batch of the log, unless a request is in flight.
+    pub(crate) fn release(&mut self, batch_bytes: u64, now: Now) -> Option<DiskOp> {
+        self.retry_at = Some(now.monotonic + RETRY_MICROS);
+        // A file system that copies on write needs room for its own structures too.
+        let bytes = self.bytes.saturating_sub(batch_bytes + self.step_bytes / 4);
+        self.requested.is_none().then(|| self.request(bytes))
+    }
+
+    fn request(&mut self, bytes: u64) -> DiskOp {
+        (self.requested, self.may_be_used) = (Some(bytes), false);
+        DiskOp::Reserve { bytes }
+    }
+
+    /// Takes the disk's response. `is_for_log` says that a batch waits for the released room.
+    pub(crate) fn resized(&mut self, bytes: u64, is_for_log: bool, now: Now) {
+        let requested = self.requested.take().expect("the disk responds to a request");
+        self.bytes = bytes;
+        self.retry_at = (bytes < requested || is_for_log).then_some(now.monotonic + RETRY_MICROS);
+    }
+
+    /// Notes that a file is complete or was abandoned.
+    pub(crate) fn note_write(&mut self) {
+        self.may_be_used = true;
+    }
+
+    pub(crate) fn is_resizing(&self) -> bool {
+        self.requested.is_some()
+    }
+}

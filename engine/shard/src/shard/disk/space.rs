@@ -1,0 +1,100 @@
+//! What a shard does when disk space runs out. It keeps a [reserve](super::reserve), refuses what
+//! would fill the disk further, and frees what it can.
+
+use model::command::Command;
+use model::ids::{GroupId, Now};
+use model::intent::is_reserved;
+
+use crate::shard::Shard;
+use crate::shard::disk::reserve::Reserve;
+
+/// About the most that a session's record adds to a table, beside the session's own bytes.
+const RECORD_OVERHEAD_BYTES: u64 = 256;
+
+#[derive(Debug)]
+pub(crate) struct Space {
+    pub(crate) reserve: Reserve,
+    /// The shard's share of the free bytes on the disk, once it is known.
+    pub(crate) free_bytes: Option<u64>,
+}
+
+impl Space {
+    pub(crate) fn new(segment_bytes: u64) -> Space {
+        Space { reserve: Reserve::new(segment_bytes), free_bytes: None }
+    }
+
+    /// Whether so many bytes are free beside the reserve, as far as that is known.
+    pub(crate) fn has_free(&self, bytes: u64) -> bool {
+        self.free_bytes.is_none_or(|free| bytes <= free)
+    }
+}
+
+/// Whether a command leads to free space, and takes only a few bytes of the log itself.
+pub(crate) fn frees_space(command: &Command) -> bool {
+    use Command as C;
+    match command {
+        C::Delete(_) | C::Expire(_) | C::MarkErased(_) | C::MarkEmptied(_) => true,
+        C::MarkArchived(_) | C::MarkLives(_) | C::MarkPacked(_) | C::AddArchive(_) => true,
+        C::MarkRedacted(_) => true,
+        C::KeepShared(step) => step.events.is_empty(),
+        _ => false,
+    }
+}
+
+impl Shard {
+    /// Whether the disk lacks room for the reserve, the log or a flush.
+    pub fn no_space(&self) -> bool {
+        self.space.reserve.is_short() || self.is_disk_full()
+    }
+
+    /// Whether the last attempt to write the log, a segment or a checkpoint found no room.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.log_writes.segment_retry_at.is_some()
+            || self.log_writes.refused.is_some()
+            || self.flush.retry_at.is_some()
+    }
+
+    /// Whether the disk has room for a client's write.
+    pub(crate) fn has_disk_room(&self) -> bool {
+        self.wal.has_room() && !self.space.reserve.is_short()
+    }
+
+    /// Whether a command may take the room that is left once clients' writes are refused.
+    pub(crate) fn may_use_reserve(&self, command: &Command) -> bool {
+        if frees_space(command) {
+            // Records that cannot be written would collect in memory.
+            return !self.log_writes.is_full();
+        }
+        // Operators' orders and the positions of feeds.
+        self.wal.has_room() && is_reserved(command.session().as_str())
+    }
+
+    /// About the most that a flush would write now.
+    fn unflushed_bytes(&self) -> u64 {
+        let machine = &self.machine;
+        let sessions = machine.sessions.len() as u64;
+        let dirty = machine.residency.changes.dirty() as u64;
+        let average = machine.session_bytes / sessions.max(1);
+        machine.hot_bytes.held + dirty * (average + RECORD_OVERHEAD_BYTES)
+    }
+
+    /// Whether the disk lacks room, and a flush would free some.
+    pub(crate) fn flush_frees_space(&self) -> bool {
+        let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
+        let shrinks = self.space.reserve.shrinks_after(self.unflushed_bytes());
+        self.no_space() && ((shrinks && self.flush.has_changes) || self.wal.would_release(applied))
+    }
+
+    /// Keeps the reserve at the size that the next flush needs.
+    pub(crate) fn adjust_reserve(&mut self, now: Now) {
+        // The room that a refused batch waits for must not return to the reserve.
+        if self.log_writes.refused.is_some() {
+            return;
+        }
+        let unflushed_bytes = self.unflushed_bytes();
+        if self.space.reserve.is_short() {
+            self.turn.ops.extend(self.wal.shrink());
+        }
+        self.turn.ops.extend(self.space.reserve.adjust(unflushed_bytes, now));
+    }
+}

@@ -1,0 +1,67 @@
+//! The reserve of disk space, and batches for which the disk has no room.
+
+use histories::dice::noise;
+use model::api::Reply;
+use model::error::Code;
+
+use crate::tests::state::ending::delete;
+use crate::tests::world::{SEGMENT_BYTES, World, append};
+
+fn events(world: &mut World, name: &str) -> usize {
+    let tail = world.tail(name, 0);
+    world.drain(tail).len()
+}
+
+#[test]
+fn the_reserve_covers_the_next_flush_and_shrinks_after_it() {
+    let mut world = World::new(2, 1 << 20);
+    world.create("s");
+    world.pass(10_000);
+    let idle = world.disk.reserved;
+    assert!((1..=SEGMENT_BYTES / 4).contains(&idle), "{idle} bytes");
+    for n in 0..40 {
+        world.append(append("s", None, &noise(n, 1_000))).unwrap();
+    }
+    world.pass(10_000);
+    let unflushed = world.shard.gauges().hot_bytes;
+    assert!(40_000 <= unflushed && unflushed < world.disk.reserved);
+    world.shard.flush_now();
+    world.pass(10_000);
+    world.pass(10_000);
+    assert_eq!(world.disk.reserved, idle);
+}
+
+#[test]
+fn a_short_reserve_refuses_appends_but_no_deletion() {
+    let mut world = World::new(2, 1 << 20);
+    world.create("s");
+    world.create("old");
+    world.pass(10_000);
+    (world.disk.full_for_reserve, world.disk.reserved) = (true, 0);
+    world.shard.flush_now();
+    world.pass(10_000);
+    world.pass(10_000);
+    assert!(world.shard.gauges().no_space);
+    assert_eq!(world.append(append("s", None, "y")), Err(Code::EventStoreBackpressure));
+    assert!(matches!(world.answer(delete("old")), Reply::Deletion(_)));
+    world.disk.full_for_reserve = false;
+    world.pass(1_000_000);
+    assert!(!world.shard.gauges().no_space);
+    world.append(append("s", None, "y")).unwrap();
+}
+
+#[test]
+fn a_refused_batch_is_repeated_with_room_from_the_reserve() {
+    let mut world = World::new(2, 1 << 20);
+    world.create("s");
+    world.pass(10_000);
+    let whole = world.disk.reserved;
+    world.disk.log_writes_refused = 1;
+    world.append(append("s", None, "first")).unwrap();
+    assert!(world.disk.reserved < whole);
+    assert_eq!(world.append(append("s", None, "second")), Err(Code::EventStoreBackpressure));
+    world.pass(1_000_000);
+    assert_eq!(world.disk.reserved, whole);
+    world.append(append("s", None, "second")).unwrap();
+    assert_eq!(events(&mut world.restart(), "s"), 2);
+}

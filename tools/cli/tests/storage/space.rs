@@ -1,0 +1,230 @@
+//! A full disk recovers without an operator, and restarts take no space.
+
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use model::limits::SEGMENT_BYTES;
+use rustix::fs::{FallocateFlags, fallocate};
+use serde_json::{Value, json};
+
+use crate::harness::archive::{borrowed, local};
+use crate::harness::cluster::Cluster;
+use crate::harness::deletion::AT_ONCE;
+use crate::harness::directory::Directory;
+use crate::harness::disk::SmallDisk;
+use crate::harness::http::Request;
+use crate::harness::operator::ask;
+use crate::harness::random::noise;
+use crate::harness::server::Server;
+use crate::harness::session::Api;
+use crate::harness::wait::until;
+
+const MIB: u64 = 1024 * 1024;
+const ONE_SHARD: (&str, &str) = ("STARCITE_SHARDS", "1");
+/// Events of this size stay uncompressed, so no flush frees their space.
+const EVENT_BYTES: usize = 500_000;
+const CHATS: usize = 6;
+
+/// Chats, and the number of acknowledged events of each.
+struct Chats {
+    ids: Vec<String>,
+    heads: Vec<u64>,
+}
+
+fn event(n: u64) -> Value {
+    let payload = json!({"fill": noise(n, EVENT_BYTES)});
+    json!({"type": "t", "payload": payload, "producer_id": "p", "producer_seq": n})
+}
+
+impl Chats {
+    fn create(api: &Api) -> Chats {
+        Chats { ids: (0..CHATS).map(|_| api.session("chat")).collect(), heads: vec![0; CHATS] }
+    }
+
+    /// Returns whether the event was acknowledged, or else refused for lack of room.
+    fn append(&mut self, api: &Api, chat: usize) -> bool {
+        let (body, mut status) = (event(self.heads[chat] + 1), 0);
+        until("the append has a known outcome", || {
+            status = api.append(&self.ids[chat], &body).status;
+            status != 503
+        });
+        assert!([200, 201, 429].contains(&status), "status {status}");
+        self.heads[chat] += u64::from(status != 429);
+        status != 429
+    }
+
+    fn append_to_each(&mut self, api: &Api, rounds: usize) {
+        for chat in (0..CHATS).cycle().take(rounds * CHATS) {
+            until("the append is taken", || self.append(api, chat));
+        }
+    }
+
+    fn append_until_refused(&mut self, api: &Api) {
+        let mut chats = (1..CHATS).cycle().take(200);
+        assert!(chats.any(|chat| !self.append(api, chat)), "a full disk takes every append");
+    }
+
+    fn delete_all_but_the_first(&self, api: &Api) {
+        for id in &self.ids[1..] {
+            let request = Request::new("DELETE", &format!("/v1/sessions/{id}"));
+            until("the chat is deleted", || [200, 404].contains(&api.call(&request).status));
+        }
+    }
+
+    fn check_first(&self, api: &Api) {
+        let payloads = api.events(&self.ids[0]).into_iter().map(|mut it| it["payload"].take());
+        assert!(payloads.eq((1..=self.heads[0]).map(|n| event(n)["payload"].take())));
+    }
+}
+
+fn small_disk(directory: &Path, name: &str, bytes: u64) -> Option<SmallDisk> {
+    let disk = SmallDisk::new(directory, name, bytes);
+    disk.inspect_err(|reason| println!("skipped: no file system in a file: {reason}")).ok()
+}
+
+/// A stopped server on a disk of its own. The disk comes second, so that it is dropped last.
+fn server_on_small_disk(bytes: u64) -> Option<(Server, SmallDisk)> {
+    let directory = Arc::new(Directory::new());
+    let disk = small_disk(directory.path(), "mount", bytes)?;
+    let mut server = Server::stopped(directory, disk.mount().join("data"));
+    server.set_environment(&[ONE_SHARD, AT_ONCE]);
+    Some((server, disk))
+}
+
+fn segments(server: &Server) -> Vec<PathBuf> {
+    let entries = fs::read_dir(server.data().join("shard-0000/log")).unwrap();
+    let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    paths.retain(|path| path.extension().is_some_and(|it| it == "log"));
+    paths.sort_unstable();
+    paths
+}
+
+fn await_spare_segment(server: &Server) {
+    until("the log has a spare segment", || 2 <= segments(server).len());
+}
+
+#[test]
+fn restarts_take_no_disk_space() {
+    let mut server = Server::start_with(&[ONE_SHARD]);
+    let id = server.api().session("restarted");
+    for n in 1..=4 {
+        server.api().append_numbered(&id, "p", n, n);
+        server.kill();
+        server.run();
+    }
+    assert_eq!(server.api().events(&id).len(), 4);
+    server.kill();
+    let blocks = segments(&server).into_iter().map(|path| fs::metadata(path).unwrap().blocks());
+    let bytes = blocks.sum::<u64>() * 512;
+    assert!(bytes < 3 * SEGMENT_BYTES, "the log takes {} MiB", bytes / MIB);
+}
+
+#[test]
+fn deletions_free_a_small_volume_also_after_restarts() {
+    let Some((mut server, disk)) = server_on_small_disk(180 * MIB) else { return };
+    server.run();
+    let mut chats = Chats::create(&server.api());
+    chats.append_to_each(&server.api(), 1);
+    chats.append_until_refused(&server.api());
+    for _ in 0..2 {
+        server.kill();
+        disk.fill_completely();
+        server.run();
+        assert_eq!(ask(&server, "/ops/status")["local_ready"], true);
+        chats.check_first(&server.api());
+    }
+    let api = server.api();
+    chats.delete_all_but_the_first(&api);
+    disk.relieve();
+    until("appends are taken again", || chats.append(&api, 0));
+    api.await_erased(&chats.ids[1]);
+    server.kill();
+    server.run();
+    chats.check_first(&server.api());
+    drop(server);
+}
+
+#[test]
+fn an_archive_frees_a_disk_that_another_program_has_filled() {
+    let Some((mut server, disk)) = server_on_small_disk(400 * MIB) else { return };
+    server.run();
+    await_spare_segment(&server);
+    let mut chats = Chats::create(&server.api());
+    chats.append_to_each(&server.api(), 6);
+    // The newest events of a chat stay on the disk.
+    let small = json!({"events": vec![json!({"type": "t", "payload": {}}); 400]});
+    for id in &chats.ids[1..] {
+        server.api().append(id, &small).expect(201);
+    }
+    disk.fill(0);
+    while chats.append(&server.api(), 0) {}
+    server.kill();
+    let archive = Directory::new();
+    server.add_environment(&borrowed(&local(&archive)));
+    server.run();
+    let evicted = || server.api().get("/metrics").text().lines().any(is_eviction);
+    until("events leave the disk", evicted);
+    until("appends are taken again", || chats.append(&server.api(), 0));
+    chats.check_first(&server.api());
+    drop(server);
+}
+
+fn is_eviction(line: &str) -> bool {
+    line.starts_with("starcite_archive_evicted_bytes_total") && !line.ends_with(" 0")
+}
+
+/// A file system that copies on write needs room to overwrite a segment. So does a hole.
+#[test]
+fn a_log_write_without_room_is_repeated() {
+    let Some((mut server, disk)) = server_on_small_disk(200 * MIB) else { return };
+    server.run();
+    await_spare_segment(&server);
+    let api = server.api();
+    let mut chats = Chats::create(&api);
+    let segment = File::options().write(true).open(&segments(&server)[0]).unwrap();
+    let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    fallocate(&segment, hole, MIB, SEGMENT_BYTES - MIB).unwrap();
+    segment.sync_all().unwrap();
+    drop(segment);
+    disk.fill(0);
+    while chats.append(&api, 0) {}
+    assert!(chats.heads[0] < 8, "the log met no full disk in {} events", chats.heads[0]);
+    chats.check_first(&api);
+    chats.delete_all_but_the_first(&api);
+    disk.relieve();
+    until("appends are taken again", || chats.append(&api, 0));
+    server.kill();
+    server.run();
+    chats.check_first(&server.api());
+    drop(server);
+}
+
+#[test]
+fn three_full_nodes_stay_in_service_and_recover_after_deletions() {
+    let mut cluster = Cluster::stopped(3);
+    let disks = cluster.nodes.iter().map(|node| small_disk(node.directory(), "data", 220 * MIB));
+    let Some(disks) = disks.collect::<Option<Vec<_>>>() else { return };
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[ONE_SHARD, AT_ONCE]));
+    let cluster = cluster.started();
+    cluster.nodes.iter().for_each(await_spare_segment);
+    let api = cluster.nodes[0].api();
+    let mut chats = Chats::create(&api);
+    chats.append_to_each(&api, 2);
+    disks.iter().for_each(|disk| disk.fill(0));
+    let all_say = |target: &str, status| {
+        cluster.nodes.iter().all(|node| node.api().get(target).status == status)
+    };
+    let mut others = (1..CHATS).cycle();
+    until("all nodes are full, and get clients all the same", || {
+        chats.append(&api, others.next().unwrap());
+        all_say("/health/ready", 503) && all_say("/health/ready?full=ok", 200)
+    });
+    chats.check_first(&api);
+    chats.delete_all_but_the_first(&api);
+    until("appends are taken again", || chats.append(&api, 0));
+    until("all nodes are ready", || all_say("/health/ready", 200));
+    cluster.nodes.iter().for_each(|node| chats.check_first(&node.api()));
+    drop(cluster);
+}
