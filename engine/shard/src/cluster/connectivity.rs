@@ -131,6 +131,16 @@ impl Connectivity {
         })
     }
 
+    /// Whether a member hears this node, but not another one. If their link is cut in one
+    /// direction, that other node notices it seconds later.
+    pub(crate) fn is_missed(&self, name: NameTag, own: NameTag, members: &[NameTag]) -> bool {
+        self.reports.iter().any(|(reporter, report)| {
+            members.contains(&tag(*reporter))
+                && report.unheard.contains(&name)
+                && !report.unheard.contains(&own)
+        })
+    }
+
     /// Whether a node has been silent here for so long that the report would name it, had it died.
     fn was_silent_before(&self, name: NameTag, report: &Report) -> bool {
         self.silences.get(&name).is_some_and(|silence| {

@@ -139,11 +139,15 @@ impl Shard {
         group.node.membership().voters.iter().filter_map(rank).min().map(|(.., id)| id)
     }
 
-    /// Whether a voter misses more nodes than this leader. A node that has just returned from a
-    /// stall misses all others, which says nothing about its links.
+    /// Whether a voter misses more nodes than this leader, or a member misses that voter. A node
+    /// that has just returned from a stall misses all others, which says nothing about its links.
     fn is_worse_connected(&self, node: NodeId, group: &Group, now: Now) -> bool {
+        let (connectivity, members) =
+            (&self.neighbours.partitions.connectivity, member_names(group));
+        let own = tag(self.options.cluster.own);
         self.neighbours.is_settled(node, now.monotonic)
-            && self.neighbours.partitions.connectivity.is_worse(node, &member_names(group))
+            && (connectivity.is_worse(node, &members)
+                || connectivity.is_missed(tag(node), own, &members))
     }
 
     /// The node that should lead a group in place of this one. That is the node that operators
