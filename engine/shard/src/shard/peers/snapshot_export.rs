@@ -424,7 +424,11 @@ impl Shard {
             return Part::Gone;
         };
         if !export.is_asked(offset) {
-            return Part::Nothing;
+            // A receiver repeats its newest request. If only others arrive, it has restarted and
+            // taken a late offer, and the parts that it asks for are gone.
+            let silence = now.monotonic.saturating_sub(export.heard_at);
+            let has_restarted = 2 * SNAPSHOT_RETRY_MS * 1_000 < silence;
+            return if has_restarted { Part::Gone } else { Part::Nothing };
         }
         export.heard_at = now.monotonic;
         export.waits_for_load = export.head.is_none() && !is_held;

@@ -199,9 +199,9 @@ fn a_snapshot_reports_a_damaged_block_among_its_neighbours_and_gets_it_elsewhere
     assert!(0 < facts.chunk_read_failures);
 }
 
-#[test]
-fn an_offer_that_was_overtaken_ends_no_transfer() {
-    let mut net = filled(150);
+/// A follower has all frames of a snapshot, and their end is held. Returns the sender, the follower
+/// and the snapshot's number.
+fn before_the_end_of_frames(net: &mut Net) -> (NodeId, NodeId, u64) {
     let behind = founders().into_iter().find(|id| *id != net.leaders()[&0]).unwrap();
     net.kill(behind);
     for number in 0..300 {
@@ -209,22 +209,42 @@ fn an_offer_that_was_overtaken_ends_no_transfer() {
     }
     net.holds = is_bulk;
     net.restart(behind);
-    // All frames are at the follower, and what ends them is on its way.
-    let is_end = |(_, _, message): &(NodeId, NodeId, PeerMessage)| {
-        matches!(message, PeerMessage::Snapshot { step: SnapshotStep::FramesEnd { .. }, .. })
-    };
-    let mut rounds = 0;
-    let sender = loop {
-        if let Some((from, ..)) = net.held.iter().find(|held| is_end(held)) {
-            break *from;
+    for _ in 0..1_000 {
+        for (from, _, message) in &net.held {
+            if let PeerMessage::Snapshot { step: SnapshotStep::FramesEnd { number, .. }, .. } =
+                message
+            {
+                return (*from, behind, *number);
+            }
         }
         for (from, to, message) in std::mem::take(&mut net.held) {
             net.give(to, Input::Peer { from, message });
         }
         net.pass(10);
-        rounds += 1;
-        assert!(rounds < 1_000, "a snapshot is sent");
-    };
+    }
+    panic!("no snapshot is sent");
+}
+
+#[test]
+fn a_follower_that_restarts_and_takes_a_late_offer_soon_gets_another_snapshot() {
+    let mut net = filled(150);
+    let (sender, behind, number) = before_the_end_of_frames(&mut net);
+    net.kill(behind);
+    net.held.clear();
+    net.holds = |_| false;
+    net.restart(behind);
+    let step = SnapshotStep::Offer { number, last: (Term(1), Index(400)) };
+    let message = PeerMessage::Snapshot { group: GroupId(0), step };
+    net.give(behind, Input::Peer { from: sender, message });
+    net.pass(2_500);
+    assert_eq!(facts(&net, behind).snapshots_installed, 1);
+    assert_eq!(net.gauges(behind).groups_not_ready, 0);
+}
+
+#[test]
+fn an_offer_that_was_overtaken_ends_no_transfer() {
+    let mut net = filled(150);
+    let (sender, behind, _) = before_the_end_of_frames(&mut net);
     let step = SnapshotStep::Offer { number: 0, last: (Term(1), Index(1)) };
     let message = PeerMessage::Snapshot { group: GroupId(0), step };
     net.give(behind, Input::Peer { from: sender, message });
