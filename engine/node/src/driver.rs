@@ -249,6 +249,7 @@ impl Driver {
                 gauges: levels.shard,
                 failing: self.shard.failing(),
                 unreachable_group: self.shard.unreachable_group(),
+                lost_groups: self.shard.lost_groups(),
                 broken_links: self.shard.broken_links(),
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),

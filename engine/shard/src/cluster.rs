@@ -2,6 +2,7 @@
 //! group when the cluster was founded, and the nodes that should hold it now.
 
 pub(crate) mod connectivity;
+pub mod lost_groups;
 pub mod membership;
 pub mod operator_targets;
 pub mod peer;

@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use hyper::header::{HeaderValue, RETRY_AFTER};
 use node::{Readiness, ShardStatus, StartStep};
 use serde_json::{Value, json};
+use shard::cluster::lost_groups::LostGroups;
 use shard::effect::Lack;
 
 use crate::operator::{self, Startup, mode};
@@ -42,7 +43,9 @@ pub(crate) fn detail(
 ) -> Value {
     let said = shards.iter().flatten();
     let checked: u64 = said.clone().map(|shard| shard.gauges.groups_checked).sum();
-    let unreachable = said.clone().filter_map(|it| Some((it.unreachable_group?, Lack::Leader)));
+    let lost = LostGroups::excess(said.clone().map(|shard| shard.lost_groups));
+    let unreachable = said.clone().filter_map(|shard| shard.unreachable_group).chain(lost);
+    let unreachable = unreachable.map(|group| (group, Lack::Leader));
     let failing = said.filter_map(|shard| shard.failing).chain(unreachable).min();
     let result = match failing {
         _ if shards.iter().any(Option::is_none) => "startup_sync",

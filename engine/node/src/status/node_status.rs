@@ -15,6 +15,7 @@ use model::ids::{GroupId, Placement, Seq, ShardId};
 use model::intent::Intent;
 use model::metric::Metric;
 use shard::NodeId;
+use shard::cluster::lost_groups::LostGroups;
 use shard::cluster::{Cluster, tag};
 use shard::effect::{ChunkBytes, Gauges, Lack};
 use shard::neighbours::NeighbourStatus;
@@ -96,6 +97,7 @@ pub struct ShardStatus {
     pub failing: Option<(GroupId, Lack)>,
     /// A group without a replica here, whose leader is out of this node's reach.
     pub unreachable_group: Option<GroupId>,
+    pub lost_groups: LostGroups,
     /// The data nodes that this node does not hear although another node does.
     pub broken_links: Vec<NameTag>,
     /// The groups in which this node has a part, each with the leader as far as this node knows,
@@ -280,10 +282,18 @@ impl NodeStatus {
         let is_full = self.shards().any(|shard| shard.is_some_and(|it| it.gauges.no_space));
         is_full
             && !grounds.hears_ready
-            && self.shards().flatten().all(|shard| shard.unreachable_group.is_none())
+            && !self.is_cut_off()
             && !self.held_back.load(Ordering::Acquire)
             && self.shards().all(|shard| matches!(lack(shard), Some(None | Some(Lack::Room))))
             && Readiness::of(Grounds { groups_not_ready: 0, ..grounds }) == Readiness::Ready
+    }
+
+    /// Whether groups without a replica here keep this node from being ready.
+    fn is_cut_off(&self) -> bool {
+        let shards = self.shards().flatten();
+        let (unreachable, lost): (Vec<_>, Vec<_>) =
+            shards.map(|shard| (shard.unreachable_group, shard.lost_groups)).unzip();
+        unreachable.iter().any(Option::is_some) || LostGroups::excess(lost.into_iter()).is_some()
     }
 
     fn grounds(&self) -> Grounds {
@@ -293,7 +303,7 @@ impl NodeStatus {
             matches!(self.liveness(*name), NodeLiveness::Alive { ready: true, .. })
                 && !self.is_draining(*name)
         };
-        let is_cut_off = self.shards().flatten().any(|shard| shard.unreachable_group.is_some());
+        let is_cut_off = self.is_cut_off();
         Grounds {
             draining: self.leaving() || self.is_draining(self.own),
             divided: self.is_divided(),
@@ -329,7 +339,12 @@ impl NodeStatus {
 
     /// Whether the node should hold no data.
     pub fn is_router(&self) -> bool {
-        !lock(&self.wanted).holds_data(self.own)
+        !self.holds_data(self.own)
+    }
+
+    /// Whether a node of the cluster should hold data.
+    pub fn holds_data(&self, name: NameTag) -> bool {
+        lock(&self.wanted).holds_data(name)
     }
 
     fn groups_not_ready(&self) -> u64 {

@@ -5,6 +5,7 @@ use model::ids::{GroupId, Placement, Seq, ShardId};
 use model::intent::Intent;
 use shard::NodeId;
 use shard::cluster::Cluster;
+use shard::cluster::lost_groups::LostGroups;
 use shard::effect::{Gauges, Lack};
 use shard::neighbours::NeighbourStatus;
 use shard::timing::Timing;
@@ -127,6 +128,18 @@ fn a_leader_out_of_reach_makes_any_node_unready() {
             status.report(ShardId(0), ShardStatus { unreachable_group, ..shard(0, 0, 0) });
             assert_eq!(status.readiness(), expected);
         }
+    }
+}
+
+#[test]
+fn a_few_groups_without_a_quorum_leave_other_nodes_ready() {
+    let status = status("a");
+    set(&status, &Intent::default(), true);
+    let starting = Readiness::Starting { groups_not_ready: 1 };
+    for (lost, expected) in [(255, Readiness::Ready), (256, starting)] {
+        let lost_groups = LostGroups { first: Some(GroupId(1)), lost, all: 4_096 };
+        status.report(ShardId(0), ShardStatus { lost_groups, ..shard(0, 0, 0) });
+        assert_eq!(status.readiness(), expected);
     }
 }
 

@@ -104,6 +104,18 @@ impl Connectivity {
         self.silences.get(&name).is_some_and(|silence| silence.ended.is_none())
     }
 
+    /// Whether this node hears a member, and that member hears a majority as far as it reports.
+    pub(crate) fn could_lead(&self, name: NameTag, members: &[NameTag]) -> bool {
+        let report = self.reports.iter().find(|(reporter, _)| tag(**reporter) == name);
+        let unheard = report.map_or(0, |(_, it)| missed(it.unheard.iter(), members).members);
+        !self.is_silent(name) && 2 * unheard < members.len()
+    }
+
+    /// Whether some node misses another one.
+    pub(crate) fn has_silences(&self) -> bool {
+        !self.silences.is_empty() || self.reports.values().any(|it| !it.unheard.is_empty())
+    }
+
     /// The data nodes that are silent here although another node hears them, ascending.
     pub(crate) fn broken_links(&self) -> Vec<NameTag> {
         let is_heard_elsewhere = |name: &NameTag| {

@@ -114,6 +114,7 @@ names! {
         DoubtAsked "doubt asked",
         MembershipAsked "asked whether still a member",
         GroupUnreachable "leader out of an outsider's reach",
+        QuorumLost "quorum out of an outsider's reach",
         JointMembership "joint membership",
         ReopenRefused "damaged node refused to start",
         TableDamageReported "node reported a damaged table",

@@ -65,3 +65,13 @@ fn a_node_outside_a_group_notices_a_leader_out_of_reach() {
                    weather=calm think=3000";
     assert!(0 < counts_of(options).reached(Reached::GroupUnreachable));
 }
+
+/// It also stayed ready if the group had no leader, or its quorum was behind the partition.
+#[test]
+fn a_node_outside_a_group_notices_a_lost_quorum() {
+    for seed in [0, 4, 7] {
+        let options = "extras=none nodes=5 factor=3 scenario=lasting-cuts load=light clients=6 \
+                       weather=calm think=3000";
+        assert!(0 < counts_of(&format!("{seed} {options}")).reached(Reached::QuorumLost));
+    }
+}

@@ -6,6 +6,7 @@
 use histories::verdict::Kind;
 use model::ids::GroupId;
 use raft::{NodeId, Status};
+use shard::cluster::lost_groups::LostGroups;
 use shard::cluster::tag;
 
 use crate::base::count::Reached;
@@ -45,7 +46,10 @@ impl World {
         }
         let shards = (0..self.nodes.len()).flat_map(|node| self.shards_of(node));
         let cut_off = shards.filter(|shard| shard.unreachable_group().is_some()).count();
+        let shards = (0..self.nodes.len()).flat_map(|node| self.shards_of(node));
+        let lost: u32 = shards.map(|shard| shard.lost_groups().lost).sum();
         self.counters.reach_times(Reached::GroupUnreachable, cut_off as u64);
+        self.counters.reach_times(Reached::QuorumLost, lost.into());
     }
 
     fn cut_findings(&self, group: GroupId) -> Vec<(Kind, GroupId, String)> {
@@ -114,6 +118,8 @@ impl World {
         } else {
             first.neighbours().iter().any(|it| it.alive && it.ready && holds_data(it.node))
         };
-        has_replicas && self.shards_of(node).all(|shard| shard.unreachable_group().is_none())
+        has_replicas
+            && LostGroups::excess(self.shards_of(node).map(|shard| shard.lost_groups())).is_none()
+            && self.shards_of(node).all(|shard| shard.unreachable_group().is_none())
     }
 }

@@ -2,11 +2,14 @@
 //! exchanges [link reports](crate::cluster::connectivity), and finds the groups that this node
 //! cannot serve any more. `leadership` moves leaders away from broken links.
 
+use std::collections::BTreeSet;
+
 use model::cluster::{NameTag, PROTOCOL_6};
 use model::ids::{GroupId, Now, ShardId};
 use raft::NodeId;
 
 use crate::cluster::connectivity::{Connectivity, REPORT_VALID_MICROS};
+use crate::cluster::lost_groups::LostGroups;
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::route::TIMEOUT_WITHOUT_QUORUM_MICROS;
 use crate::cluster::tag;
@@ -28,6 +31,10 @@ pub(crate) struct Partitions {
     unreachable_since: Option<u64>,
     /// Such a group, once that has lasted longer than an election or a transfer.
     unreachable: Option<GroupId>,
+    /// Since when groups without a replica here have no quorum within reach.
+    lost_since: Option<u64>,
+    /// One of them and their number, once that has lasted longer than an election.
+    lost: Option<(GroupId, usize)>,
 }
 
 impl Shard {
@@ -39,6 +46,17 @@ impl Shard {
     /// A group without a replica here, whose requests this node cannot forward to the leader.
     pub fn unreachable_group(&self) -> Option<GroupId> {
         self.neighbours.partitions.unreachable
+    }
+
+    /// The groups without a replica here that have no quorum within this node's reach.
+    pub fn lost_groups(&self) -> LostGroups {
+        let count = |groups: usize| u32::try_from(groups).expect("groups have 32 bits");
+        let lost = self.neighbours.partitions.lost;
+        LostGroups {
+            first: lost.map(|(group, _)| group),
+            lost: lost.map_or(0, |(_, groups)| count(groups)),
+            all: count(self.groups.len()),
+        }
     }
 
     /// Called with each round of pulses.
@@ -55,11 +73,34 @@ impl Shard {
             self.avoid_broken_links(now);
         }
         let found = self.group_of_silent_leader(now).or_else(|| self.group_cut_off(&broken));
+        let lost = self.find_lost_groups();
         let partitions = &mut self.neighbours.partitions;
-        let since = partitions.unreachable_since.unwrap_or(now.monotonic);
-        partitions.unreachable_since = found.map(|_| since);
-        partitions.unreachable =
-            found.filter(|_| since + TIMEOUT_WITHOUT_QUORUM_MICROS <= now.monotonic);
+        partitions.unreachable = if_lasting(found, &mut partitions.unreachable_since, now);
+        partitions.lost = if_lasting(lost, &mut partitions.lost_since, now);
+    }
+
+    /// Finds the groups of which no replica is ready, or could lead for this node. A ready replica
+    /// proves a leader even while the members differ from the wanted ones.
+    fn find_lost_groups(&self) -> Option<(GroupId, usize)> {
+        let connectivity = &self.neighbours.partitions.connectivity;
+        if !connectivity.has_silences() {
+            return None;
+        }
+        let own = self.options.cluster.own;
+        let statuses = self.neighbours.statuses().into_iter();
+        let ready = statuses.filter(|it| it.alive && it.ready).map(|it| tag(it.node));
+        let ready: BTreeSet<NameTag> = ready.chain([tag(own)]).collect();
+        let is_lost = |group: &&Group| {
+            !group.wanted.iter().any(|name| ready.contains(name))
+                && !group.is_hosted(own)
+                && !group.wanted.iter().any(|name| connectivity.could_lead(*name, &group.wanted))
+        };
+        let nodes = self.targets.write.iter();
+        if nodes.filter(|node| !ready.contains(&node.name)).count() < self.groups[0].wanted.len() {
+            return None;
+        }
+        let mut lost = self.groups.iter().filter(is_lost);
+        lost.next().map(|first| (first.id, 1 + lost.count()))
     }
 
     /// All shards of a node hear the same nodes, so the first one reports for the node.
@@ -104,8 +145,8 @@ impl Shard {
     }
 
     /// A group of other nodes whose majority is silent here but may be running. It can have a
-    /// leader of which no member tells this node. If the majority is dead, no node could serve the
-    /// group, and this node stays ready for the other groups.
+    /// leader of which no member tells this node. A majority that seems dead counts only among the
+    /// [`LostGroups`].
     fn group_cut_off(&self, broken: &[NameTag]) -> Option<GroupId> {
         let (own, write) = (self.options.cluster.own, &self.targets.write);
         let is_heard = |name: NameTag| !self.neighbours.partitions.connectivity.is_silent(name);
@@ -139,4 +180,11 @@ impl Shard {
             }
         }
     }
+}
+
+/// A finding, once there has been one for longer than an election or a transfer takes.
+fn if_lasting<T>(found: Option<T>, since: &mut Option<u64>, now: Now) -> Option<T> {
+    let began = since.unwrap_or(now.monotonic);
+    *since = found.is_some().then_some(began);
+    found.filter(|_| began + TIMEOUT_WITHOUT_QUORUM_MICROS <= now.monotonic)
 }
