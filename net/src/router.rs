@@ -163,11 +163,16 @@ impl Handler for Router {
         reply
     }
 
-    fn appends_to(method: &Method, path: &str) -> Option<SessionId> {
+    fn hot_session(method: &Method, path: &str) -> Option<SessionId> {
         if streams::below_root(path).is_some() {
-            return appended_session(&streams::routes::find(method, path).ok()?);
+            let route = streams::routes::find(method, path).ok()?;
+            let is_tail = route.operation == streams::routes::Operation::ReadMessages;
+            return hot_session_of(&route, is_tail);
         }
-        appended_session(&route::find(native::routes::ROUTES, method, path)?.ok()?)
+        let route = route::find(native::routes::ROUTES, method, path)?.ok()?;
+        let tails =
+            [native::routes::Operation::FollowSession, native::routes::Operation::FollowRun];
+        hot_session_of(&route, tails.contains(&route.operation))
     }
 }
 
@@ -281,8 +286,8 @@ impl Router {
     }
 }
 
-fn appended_session<O>(route: &Route<O>) -> Option<SessionId> {
-    route.needs().filter(|(scope, _)| *scope == Scope::Append)?.1.cloned()
+fn hot_session_of<O>(route: &Route<O>, is_tail: bool) -> Option<SessionId> {
+    route.needs().filter(|(scope, _)| is_tail || *scope == Scope::Append)?.1.cloned()
 }
 
 /// The audit entry of a request to any API.

@@ -200,6 +200,9 @@ impl Node {
     pub(crate) fn end_rounds(&mut self) {
         let id = self.id;
         let RoleState::Leader(leadership) = &mut self.state else { return };
+        if leadership.rounds.waiting.is_empty() {
+            return;
+        }
         let peers = &leadership.peers;
         let newest = leadership.rounds.newest;
         let answered = |voter: NodeId| {

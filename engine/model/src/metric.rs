@@ -274,6 +274,8 @@ metrics! {
         "Bytes of the requests in flight at the shard.";
     QueueRefusals "starcite_queue_refusals_total" Counter, Count, ["core", "queue"],
         "Requests refused because a queue was full: inbox of a shard, mesh between cores, body budget, responses and tails for other nodes' clients.";
+    CoreMessages "starcite_core_messages_total" Counter, Count, ["core", "kind"],
+        "Messages that the core received from the node's other cores: client for requests, responses and tails, or raft.";
     // Cluster.
     NodesElsewhere "starcite_nodes_of_other_clusters" Gauge, Count, [],
         "Configured nodes that belong to another cluster.";

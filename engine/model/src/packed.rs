@@ -25,7 +25,7 @@ mod packer;
 mod packing;
 mod reader;
 mod stamps;
-pub(crate) mod varint;
+pub mod varint;
 
 pub use block::Block;
 pub use envelope::{Envelope, Shortened};

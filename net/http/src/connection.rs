@@ -27,8 +27,9 @@ pub trait Handler: 'static {
         request: Box<Request<RequestBody>>,
     ) -> impl Future<Output = Reply>;
 
-    /// The session that a request appends to. A new connection moves to the core that hosts it.
-    fn appends_to(method: &Method, path: &str) -> Option<SessionId>;
+    /// The session that a request appends to or follows. A new connection moves to the core that
+    /// hosts it.
+    fn hot_session(method: &Method, path: &str) -> Option<SessionId>;
 }
 
 /// One connection, as its requests see it.

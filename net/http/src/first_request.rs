@@ -1,6 +1,6 @@
-//! Moves a connection whose first request is an append to the core that hosts the session. The
-//! session is looked up before the first request is read, while the connection can still change
-//! cores.
+//! Moves a connection whose first request is an append or a tail to the core that hosts the
+//! session. The session is looked up before the first request is read, while the connection can
+//! still change cores.
 
 use std::future::poll_fn;
 use std::task::{Poll, ready};
@@ -30,7 +30,7 @@ pub(crate) async fn settle<H: Handler>(
         }
         let mut begin = [0; PEEK_BYTES];
         let peeked = ready!(stream.poll_peek(cx, &mut begin));
-        Poll::Ready(peeked.ok().and_then(|bytes| appends_to::<H>(&begin[..bytes])))
+        Poll::Ready(peeked.ok().and_then(|bytes| hot_session::<H>(&begin[..bytes])))
     });
     match session.await {
         Some(session) => server.gateway.move_to(&session, stream),
@@ -38,12 +38,12 @@ pub(crate) async fn settle<H: Handler>(
     }
 }
 
-/// The session that a request appends to, from its first bytes; `None` for any other request, and
-/// if the request line is incomplete.
-pub fn appends_to<H: Handler>(begin: &[u8]) -> Option<SessionId> {
+/// The session that a request appends to or follows, from its first bytes; `None` for any other
+/// request, and if the request line is incomplete.
+pub fn hot_session<H: Handler>(begin: &[u8]) -> Option<SessionId> {
     let end = begin.iter().position(|byte| *byte == b'\r')?;
     let mut words = std::str::from_utf8(&begin[..end]).ok()?.split(' ');
     let method = Method::from_bytes(words.next()?.as_bytes()).ok()?;
     let path = words.next()?.split('?').next()?;
-    H::appends_to(&method, path)
+    H::hot_session(&method, path)
 }

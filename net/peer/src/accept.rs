@@ -13,6 +13,7 @@ use model::limits::{
 use node::Affiliation;
 use runtime::rt::{self, TcpListener, TcpStream};
 
+use super::arrivals::Accepted;
 use super::bootstrap::random_nonce;
 use super::callers::Caller;
 use super::channel::{Broken, Incoming, Outgoing, within};
@@ -27,7 +28,7 @@ use super::meters::Direction;
 use super::stream::Stream;
 use super::wire;
 use crate::bootstrap::rules::BootstrapState;
-use crate::wire::requests;
+use crate::wire::{requests, turn};
 
 /// The pause after `accept` failed.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -54,6 +55,20 @@ pub(crate) async fn accept(core: Rc<Core>, listener: TcpListener) {
     }
 }
 
+/// Receives on the connections that other cores pass to this one, as long as the core runs.
+pub(crate) async fn take_over(core: Rc<Core>) {
+    loop {
+        let (stream, accepted) = core.common.arrivals.next(core.gateway.core()).await;
+        let core = Rc::clone(&core);
+        rt::spawn_local(async move {
+            log_end(&match stream.take_over() {
+                Ok(stream) => receive_all(&core, stream, accepted).await,
+                Err(error) => Broken::Socket(error),
+            });
+        });
+    }
+}
+
 /// Counts a connection that is not authenticated yet.
 #[derive(Debug)]
 struct PendingHandshake(Rc<Cell<usize>>);
@@ -71,7 +86,7 @@ impl Drop for PendingHandshake {
     }
 }
 
-/// One connection, from its beginning to its end.
+/// One connection, from its beginning until it ends or moves to another core.
 async fn receive(core: &Core, socket: TcpStream, pending: PendingHandshake) {
     let from =
         socket.peer_addr().map_or("an unknown address".to_owned(), |from| from.ip().to_string());
@@ -94,16 +109,23 @@ async fn receive(core: &Core, socket: TcpStream, pending: PendingHandshake) {
         Err((who, broken)) => return refused(who, broken),
     };
     drop(pending);
-    let broken = match lane {
-        Lane::Founding => answer_state(core, &stream, &mut incoming, session).await.err(),
-        Lane::Log | Lane::Bulk | Lane::Client | Lane::ProvenClient => {
-            let heard = receive_all(core, &stream, &mut incoming, lane, remote, session);
-            Some(heard.await)
-        }
-    };
-    if let Some(broken) = broken {
-        tracing::debug!(%broken, "another node's connection ended");
+    if lane == Lane::Founding {
+        let answered = answer_state(core, &stream, &mut incoming, session).await;
+        return answered.unwrap_or_else(|broken| log_end(&broken));
     }
+    let home = core.home_of(&remote);
+    let accepted = Accepted { lane, remote, session, received: incoming.pause() };
+    if home == core.gateway.core() {
+        return log_end(&receive_all(core, stream, accepted).await);
+    }
+    match stream.release() {
+        Ok(stream) => core.common.arrivals.push(home, stream, accepted),
+        Err(error) => log_end(&Broken::Socket(error)),
+    }
+}
+
+fn log_end(broken: &Broken) {
+    tracing::debug!(%broken, "another node's connection ended");
 }
 
 /// Performs the TLS handshake, if TLS is configured.
@@ -146,6 +168,15 @@ async fn meet(
 }
 
 impl Core {
+    /// The core that receives from another node's core. Routers can be many and small, so their
+    /// connections stay spread over all cores.
+    fn home_of(&self, remote: &RemoteNode) -> usize {
+        if self.gateway.stopper().status().holds_data(remote.identity.name.tag()) {
+            return remote.core as usize % self.gateway.cores();
+        }
+        self.gateway.core()
+    }
+
     fn judge(&self, lane: Lane, other: &Identity) -> Result<(), Refusal> {
         let (own, known) = (&self.common.local.own, self.common.book.knows(&other.name));
         match lane {
@@ -235,19 +266,15 @@ async fn answer_state(
 }
 
 /// Receives frames until the connection ends.
-async fn receive_all(
-    core: &Core,
-    stream: &Stream,
-    incoming: &mut Incoming<'_>,
-    lane: Lane,
-    remote: RemoteNode,
-    session: PeerSession,
-) -> Broken {
+async fn receive_all(core: &Core, mut stream: Stream, accepted: Accepted) -> Broken {
+    let Accepted { lane, remote, session, received } = accepted;
+    stream.read_ahead();
+    let mut incoming = Incoming::resume(&stream, received);
     incoming.allow(PEER_FRAME_BYTES_MAX);
     let PeerSession { sending, mut receiving, .. } = session;
     let mut listening = Listening { core, lane, remote, place: None, caller: None };
-    let reading = listening.receive(incoming, &mut receiving);
-    let broken = or(reading, beat(Outgoing::new(stream, lane), sending)).await;
+    let reading = listening.receive(&mut incoming, &mut receiving);
+    let broken = or(reading, beat(Outgoing::new(&stream, lane), sending)).await;
     if let Some(place) = &listening.place {
         core.common.standing.leave(place, core.log_news(&listening.remote));
     }
@@ -318,7 +345,7 @@ impl Listening<'_> {
         }
         match label.kind {
             Kind::Beat => Ok(()),
-            Kind::Batch => self.hand_on(content),
+            Kind::Batch | Kind::Turn => self.hand_on(label.kind, content),
             Kind::Hello
             | Kind::Challenge
             | Kind::Introduction
@@ -342,13 +369,15 @@ impl Listening<'_> {
         Ok(place.as_ref().expect("just entered"))
     }
 
-    fn hand_on(&self, archive: &[u8]) -> Result<(), Broken> {
+    fn hand_on(&self, kind: Kind, content: &[u8]) -> Result<(), Broken> {
         let (from, to) = (self.remote.identity.member, self.core.common.local.own.member);
         let gateway = &self.core.gateway;
         let heard = if self.lane.is_of_clients() {
-            requests::decode(archive, |message| gateway.receive_client(from, message))
+            requests::decode(content, |message| gateway.receive_client(from, message))
+        } else if kind == Kind::Turn {
+            turn::decode(content, from, to, |message| gateway.receive(from, message))
         } else {
-            wire::decode(archive, from, to, |message| gateway.receive(from, message))
+            wire::decode(content, from, to, |message| gateway.receive(from, message))
         };
         heard.map_err(Broken::Protocol)
     }

@@ -117,6 +117,16 @@ impl<'a> Incoming<'a> {
         Incoming { stream, decoder: Decoder::new(PEER_HANDSHAKE_BYTES_MAX) }
     }
 
+    /// Continues with the bytes that [`Incoming::pause`] has returned.
+    pub(crate) fn resume(stream: &'a Stream, decoder: Decoder) -> Incoming<'a> {
+        Incoming { stream, decoder }
+    }
+
+    /// Frees the stream, and returns the bytes that were received and not taken.
+    pub(crate) fn pause(self) -> Decoder {
+        self.decoder
+    }
+
     /// From now on, accepts bodies of up to `body_max` bytes.
     pub(crate) fn allow(&mut self, body_max: usize) {
         self.decoder.allow(body_max);

@@ -85,6 +85,8 @@ pub(crate) enum Kind {
     Batch = 7,
     /// A node's state during bootstrap.
     State = 8,
+    /// Messages from protocol 6, with a cheaper seal. Those of shards are compact.
+    Turn = 9,
 }
 
 impl Kind {
@@ -98,6 +100,7 @@ impl Kind {
             Kind::Beat,
             Kind::Batch,
             Kind::State,
+            Kind::Turn,
         ];
         all.into_iter().find(|kind| *kind as u8 == number)
     }

@@ -1,6 +1,11 @@
 //! Keys derived from a cluster's secret: for proofs that a node knows the secret, and for seals
-//! (MACs) on the frames of an authenticated node. All are keyed BLAKE3. Each input begins with a
+//! (MACs) on the frames of an authenticated node. They are keyed BLAKE3. Each input begins with a
 //! word for its purpose, so that no value can be used for another purpose.
+//!
+//! BLAKE3 takes eight instructions for each byte of a short frame. So the seal of a [`Kind::Turn`]
+//! is the tag that AES-256-GCM gives its content. That key serves one direction of one connection,
+//! and the nonce has the frame's number, so no nonce is used twice. The content is encrypted in a
+//! copy, because ring takes five times as long for associated data.
 //!
 //! Nothing is encrypted here: an attacker who can read the network between nodes can read events,
 //! unless TLS is configured. An attacker who can write to it can break connections, and nothing
@@ -10,13 +15,16 @@ use std::fmt;
 
 use blake3::{Hash, Hasher};
 use model::config::Secret;
+use ring::aead::{self, AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, UnboundKey};
 
-use super::frame::Label;
+use super::frame::{Kind, Label};
 
 pub(crate) const SEAL_BYTES: usize = 16;
 pub(crate) const PROOF_BYTES: usize = 32;
+const COPY_BYTES_KEPT: usize = 64 * 1024;
 /// Separates the key from others that are derived from the same secret elsewhere.
 const PURPOSE: &str = "starcite 2026-11 peer protocol, proof of the cluster's secret";
+const GCM_PURPOSE: &str = "starcite 2026-12 peer protocol, GCM key of a seal";
 
 /// A number that is used once.
 pub(crate) type Nonce = [u8; 32];
@@ -68,7 +76,10 @@ impl Key {
             Side::Dialing => b"seal of the dialing side",
             Side::Accepting => b"seal of the accepting side",
         };
-        Seal { key: *self.digest(word, conversation).as_bytes(), frames: 0 }
+        let key = *self.digest(word, conversation).as_bytes();
+        let gcm = UnboundKey::new(&AES_256_GCM, &blake3::derive_key(GCM_PURPOSE, &key));
+        let gcm = Box::new(LessSafeKey::new(gcm.expect("the key has 256 bits")));
+        Seal { key, gcm, copy: Vec::new(), frames: 0 }
     }
 
     /// Hashes each part after its length, so that different conversations never give the same
@@ -86,6 +97,9 @@ impl Key {
 /// Authenticates the frames that one side of a connection sends, and their order.
 pub(crate) struct Seal {
     key: [u8; 32],
+    gcm: Box<LessSafeKey>,
+    /// Kept for its memory.
+    copy: Vec<u8>,
     /// The number of frames so far. With it, a frame that is missing, repeated or moved does not
     /// verify.
     frames: u64,
@@ -100,13 +114,22 @@ impl fmt::Debug for Seal {
 impl Seal {
     /// Computes the MAC of the next frame.
     pub(crate) fn mark(&mut self, label: Label, content: &[u8]) -> [u8; SEAL_BYTES] {
-        let mut hasher = Hasher::new_keyed(&self.key);
-        hasher.update(&self.frames.to_le_bytes());
-        hasher.update(&[label.lane.number(), label.kind as u8]);
-        hasher.update(content);
+        let mut head = [0; NONCE_LEN];
+        head[..8].copy_from_slice(&self.frames.to_le_bytes());
+        head[8..10].copy_from_slice(&[label.lane.number(), label.kind as u8]);
         self.frames += 1;
         let mut mark = [0; SEAL_BYTES];
-        mark.copy_from_slice(&hasher.finalize().as_bytes()[..SEAL_BYTES]);
+        if label.kind == Kind::Turn {
+            let nonce = aead::Nonce::assume_unique_for_key(head);
+            self.copy.extend_from_slice(content);
+            let tag = self.gcm.seal_in_place_separate_tag(nonce, Aad::empty(), &mut self.copy);
+            self.copy.clear();
+            self.copy.shrink_to(COPY_BYTES_KEPT);
+            mark.copy_from_slice(tag.expect("a frame is far below GCM's limit").as_ref());
+        } else {
+            let hash = Hasher::new_keyed(&self.key).update(&head[..10]).update(content).finalize();
+            mark.copy_from_slice(&hash.as_bytes()[..SEAL_BYTES]);
+        }
         mark
     }
 

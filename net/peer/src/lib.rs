@@ -4,9 +4,9 @@
 //! secret, `handshake` authenticates two nodes, `credentials` holds their certificates if TLS is
 //! configured, over the `records` of a `stream`; `bootstrap` forms a cluster of its first nodes.
 //! Then, while a node runs: [`Links`] are its connections, `dial` and `accept` their two sides over
-//! a `channel`, `sharing` and `relay` let several cores use one, `book` holds the addresses of
-//! other nodes, `connections` records which connections are current, and `wire` is the format of
-//! messages.
+//! a `channel`, `arrivals` passes one to another core, `sharing` and `relay` let several cores use
+//! one, `book` holds the addresses of other nodes, `connections` records which connections are
+//! current, and `wire` is the format of messages.
 //!
 //! # Invariants
 //! - `proven-first`: until another node has proven that it knows the cluster's secret, only its
@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod accept;
+mod arrivals;
 mod book;
 mod bootstrap;
 mod callers;

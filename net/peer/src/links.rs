@@ -1,7 +1,7 @@
 //! The connections between nodes. Each core has one connection per other node and lane, which it
 //! shares with other cores in a large cluster. It sends over it the messages of its shards and the
-//! requests of its clients; only heartbeats come back on it. Each core also accepts connections
-//! that the kernel assigns to it, and passes the messages on to their recipients.
+//! requests of its clients; only heartbeats come back on it. Each core also receives from the
+//! other nodes' cores of its own number, and passes the messages on to their recipients.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -16,6 +16,7 @@ use model::config::ClusterConfig;
 use node::{Founding, Gateway};
 use runtime::rt::{self, TcpListener};
 
+use super::arrivals::Arrivals;
 use super::book::Book;
 use super::callers::Callers;
 use super::connections::Connections;
@@ -64,6 +65,7 @@ pub(crate) struct Common {
     pub(crate) book: Arc<Book>,
     pub(crate) standing: Connections,
     pub(crate) dialed: Dialed,
+    pub(crate) arrivals: Arrivals,
     pub(crate) log_throttle: LogThrottle,
     pub(crate) credentials: Option<Credentials>,
     /// The lane for client requests.
@@ -102,6 +104,7 @@ impl Links {
             book,
             standing,
             dialed: Dialed::default(),
+            arrivals: Arrivals::default(),
             log_throttle,
             credentials,
             of_clients,
@@ -158,6 +161,7 @@ impl CoreLinks {
         let callers = Callers::default();
         let core = Rc::new(Core { common: self.common, gateway, meters, callers });
         rt::spawn_local(accept::accept(Rc::clone(&core), self.listener));
+        rt::spawn_local(accept::take_over(Rc::clone(&core)));
         rt::spawn_local(dial_all(core));
     }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures_lite::future::or;
 use model::cluster::NodeName;
 use model::limits::{PEER_BACKOFF_MS_MIN, PEER_BATCH_BYTES};
-use node::Receiver;
+use node::{Gateway, Receiver};
 
 use super::channel::within;
 use super::frame::Lane;
 use super::links::Core;
-use super::queue::{Batched, shards_lane};
+use super::queue::{BatchKind, Batched, shards_lane};
 use super::sharing::{EncodedBatch, SharedConnection};
 
 /// Cores that dial the same node connect within this time of each other.
@@ -25,23 +25,26 @@ pub(crate) async fn relay(core: &Core, name: &NodeName, lane: Lane, dialer: usiz
     let connection = within(WAIT, opened(Some(dialer))).await.unwrap_or(any);
     let (gateway, member) = (&core.gateway, connection.member);
     match shards_lane(lane) {
-        Some(lane) => {
-            hand_over(gateway.core(), gateway.peers().open(member, lane), &connection).await
-        }
-        None => hand_over(gateway.core(), gateway.clients().open(member), &connection).await,
+        Some(lane) => hand_over(gateway, gateway.peers().open(member, lane), &connection).await,
+        None => hand_over(gateway, gateway.clients().open(member), &connection).await,
     }
 }
 
-async fn hand_over<M: Batched>(core: usize, queue: Receiver<M>, connection: &SharedConnection) {
+async fn hand_over<M: Batched>(
+    gateway: &Gateway,
+    queue: Receiver<M>,
+    connection: &SharedConnection,
+) {
+    let (core, mut batch_kind) = (gateway.core(), BatchKind::new(connection.member));
     let sending = async {
         let mut batch = Vec::new();
         loop {
             queue.waiting().await;
             queue.take(PEER_BATCH_BYTES, &mut batch);
-            let (messages, mut body) = (batch.len(), Vec::new());
-            M::encode(&batch, &mut body);
+            let (kind, messages, mut body) = (batch_kind.current(gateway), batch.len(), Vec::new());
+            M::encode(&batch, kind, &mut body);
             batch.clear();
-            connection.send(EncodedBatch { core, messages, body }).await;
+            connection.send(EncodedBatch { core, kind, messages, body }).await;
         }
     };
     or(connection.closed(core), sending).await;

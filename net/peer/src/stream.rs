@@ -60,8 +60,7 @@ impl Stream {
         Stream::agreed(socket, credentials.map(Credentials::accepting)).await
     }
 
-    async fn agreed(mut socket: TcpStream, records: Option<Records>) -> Result<Stream, Broken> {
-        socket.read_ahead();
+    async fn agreed(socket: TcpStream, records: Option<Records>) -> Result<Stream, Broken> {
         let Some(records) = records else { return Ok(Stream::Plain(socket)) };
         let stream = TlsStream { socket, records: RefCell::new(records) };
         match poll_fn(|cx| stream.poll_agree(cx)).await {
@@ -73,6 +72,26 @@ impl Stream {
                 Err(broken)
             }
         }
+    }
+
+    /// See [`TcpStream::read_ahead`]. The connection can then no longer change cores.
+    pub(crate) fn read_ahead(&mut self) {
+        match self {
+            Stream::Plain(socket) => socket.read_ahead(),
+            Stream::Tls(tls) => tls.socket.read_ahead(),
+        }
+    }
+
+    /// Gives the connection up, so that another core can take it over.
+    ///
+    /// # Errors
+    /// If this core's reactor cannot forget the socket.
+    pub(crate) fn release(self) -> io::Result<Released> {
+        let (socket, records) = match self {
+            Stream::Plain(socket) => (socket, None),
+            Stream::Tls(tls) => (tls.socket, Some(Box::new(tls.records.into_inner()))),
+        };
+        Ok(Released { socket: socket.release()?, records })
     }
 
     /// Whether the other end's certificate allows it to be the node with these names.
@@ -119,6 +138,29 @@ impl Stream {
             Stream::Plain(_) => false,
             Stream::Tls(tls) => tls.records.borrow().owes(),
         }
+    }
+}
+
+/// A connection on its way to another core.
+#[derive(Debug)]
+pub(crate) struct Released {
+    socket: net::TcpStream,
+    records: Option<Box<Records>>,
+}
+
+impl Released {
+    /// Takes the connection over on this core.
+    ///
+    /// # Errors
+    /// If this core's reactor cannot watch the socket.
+    pub(crate) fn take_over(self) -> io::Result<Stream> {
+        let socket = TcpStream::new(self.socket)?;
+        Ok(match self.records {
+            None => Stream::Plain(socket),
+            Some(records) => {
+                Stream::Tls(Box::new(TlsStream { socket, records: RefCell::new(*records) }))
+            }
+        })
     }
 }
 

@@ -15,6 +15,7 @@ mod listing;
 mod sharing;
 mod stop;
 mod tls;
+mod turn;
 mod wire;
 
 use model::cluster::NodeName;

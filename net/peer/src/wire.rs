@@ -7,6 +7,7 @@
 mod blocks;
 pub(crate) mod replies;
 pub(crate) mod requests;
+pub(crate) mod turn;
 pub(crate) mod validation;
 
 use std::sync::Arc;
@@ -22,6 +23,8 @@ use rkyv::{Archive, Serialize};
 use shard::peer::{PeerMessage, Pulse, Run, SnapshotStep, Want};
 
 use crate::wire::blocks::WireBlock;
+
+const DAMAGED: &str = "its messages cannot be read";
 
 /// The messages of one frame.
 #[derive(Debug, Archive, Serialize)]
@@ -203,7 +206,6 @@ pub(crate) fn decode(
     to: MemberId,
     mut each: impl FnMut(PeerMessage) -> Result<(), &'static str>,
 ) -> Result<(), &'static str> {
-    const DAMAGED: &str = "its messages cannot be read";
     let batch = rkyv::access::<ArchivedWireBatch<'_>, Error>(archive).map_err(|_| DAMAGED)?;
     let ends = Ends { from: NodeId(from.0), to: NodeId(to.0) };
     for message in batch.messages.iter() {

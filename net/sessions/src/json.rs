@@ -159,7 +159,7 @@ fn parse_with<'a>(
     let is_valid = |text: &&'a str| {
         json.is_empty() || scan(&text[body.len() - json.len()..], JSON_DEPTH_MAX, read).is_some()
     };
-    std::str::from_utf8(body).ok().filter(is_valid).ok_or_else(|| error::explain(json))
+    simdutf8::basic::from_utf8(body).ok().filter(is_valid).ok_or_else(|| error::explain(json))
 }
 
 /// [`JsonFields::parse`] for an object that is stored whole. Returns its text and its `type`.

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use http::Problem;
-use http::first_request::appends_to;
+use http::first_request::hot_session;
 use hyper::Method;
 use model::error::Code;
 use model::ids::SessionId;
@@ -215,10 +215,14 @@ fn no_client_reaches_the_operators_session() {
 }
 
 #[test]
-fn a_first_append_names_its_session_before_it_is_read() {
-    let appends = |begin: &str| appends_to::<Router>(begin.as_bytes());
+fn a_first_append_or_tail_names_its_session_before_it_is_read() {
+    let appends = |begin: &str| hot_session::<Router>(begin.as_bytes());
     assert_eq!(appends("POST /v1/sessions/a%20b/append?x=1 HTTP/1.1\r\nhost"), Some(id("a b")));
     assert_eq!(appends("POST /streams/a/b HTTP/1.1\r\n"), Some(id("a/b")));
+    for path in ["/v1/sessions/a/tail?cursor=0", "/v1/sessions/a/runs/current/stream", "/streams/a"]
+    {
+        assert_eq!(appends(&format!("GET {path} HTTP/1.1\r\n")), Some(id("a")), "{path}");
+    }
     let others = [
         "PUT /v1/stream/a HTTP/1.1\r\n",
         "POST /v1/stream/__ds/subscriptions/a/claim HTTP/1.1\r\n",

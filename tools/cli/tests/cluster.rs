@@ -1,6 +1,7 @@
 //! Several nodes: failures, changes of members, and what operators see.
 
 mod console;
+mod cores;
 mod divided;
 mod dns;
 mod doubling;

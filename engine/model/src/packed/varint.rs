@@ -2,7 +2,7 @@
 //! says that another byte follows.
 
 #[inline]
-pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
+pub fn put_number(out: &mut Vec<u8>, mut number: u64) {
     while 0x80 <= number {
         out.push(number.to_le_bytes()[0] | 0x80);
         number >>= 7;
@@ -18,7 +18,7 @@ pub(super) fn number_bytes(number: usize) -> usize {
 
 /// Appends a length and that many bytes.
 #[inline]
-pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_number(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
@@ -33,11 +33,11 @@ pub(super) fn put_step(out: &mut Vec<u8>, from: u64, to: u64) {
 
 /// Takes fields from a slice; `None` once it is too short.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
+pub struct Input<'a>(pub &'a [u8]);
 
 impl<'a> Input<'a> {
     #[inline(always)]
-    pub(crate) fn number(&mut self) -> Option<u64> {
+    pub fn number(&mut self) -> Option<u64> {
         if let [byte @ ..0x80, rest @ ..] = self.0 {
             self.0 = rest;
             return Some(u64::from(*byte));
@@ -55,19 +55,19 @@ impl<'a> Input<'a> {
     }
 
     #[inline]
-    pub(crate) fn length(&mut self) -> Option<usize> {
+    pub fn length(&mut self) -> Option<usize> {
         usize::try_from(self.number()?).ok()
     }
 
     #[inline]
-    pub(crate) fn take(&mut self, count: usize) -> Option<&'a [u8]> {
+    pub fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(count)?;
         self.0 = rest;
         Some(taken)
     }
 
     #[inline(always)]
-    pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
+    pub fn bytes(&mut self) -> Option<&'a [u8]> {
         let count = self.length()?;
         self.take(count)
     }

@@ -216,7 +216,7 @@ impl Gateway {
 
     /// Whether another node speaks a peer protocol. Every connected node speaks the oldest of
     /// [`PEER_PROTOCOLS`].
-    fn speaks(&self, member: MemberId, protocol: u16) -> bool {
+    pub fn speaks(&self, member: MemberId, protocol: u16) -> bool {
         protocol <= PEER_PROTOCOLS.0
             || self.0.heard.protocol(member).is_some_and(|known| protocol <= known)
     }
@@ -421,6 +421,7 @@ impl Gateway {
                 let shards = pulse.receivers(self.0.placement).into_iter();
                 shards.for_each(|shard| self.0.receive(shard, from, message.clone()));
             }
+            PeerMessage::Clock(_) if !self.0.heard.takes_clock(from, Instant::now()) => {}
             PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {
                 let shards = 0..self.0.placement.shards();
                 shards.for_each(|shard| self.0.receive(ShardId(shard), from, message.clone()));

@@ -190,6 +190,16 @@ impl Hub {
 
     /// Handles a message from another core.
     pub(crate) fn deliver(&self, mail: Mail) {
+        match &mail {
+            Mail::ToShard { .. } | Mail::FromShard(_) | Mail::FromNode(_) => {
+                self.meters.client_crossings.increment(1);
+            }
+            Mail::Peer { message: PeerMessage::Raft { .. }, .. } => {
+                self.meters.raft_crossings.increment(1);
+            }
+            Mail::Peer { .. } | Mail::Link { .. } | Mail::Connection { .. } | Mail::Lost { .. } => {
+            }
+        }
         match mail {
             Mail::ToShard { shard, asked } => {
                 if let Err(refusal) = self.inbox(shard).take(asked) {

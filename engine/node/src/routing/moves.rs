@@ -1,6 +1,6 @@
 //! Moves clients' connections between cores. An append is quickest on the core of its session:
-//! otherwise two cores have to wake each other. So a connection whose first request is an append
-//! moves to that core, unless that core already has too many.
+//! otherwise two cores have to wake each other. So a connection whose first request is an append or
+//! a tail moves to that core, unless that core already has too many.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use metrics::{Counter, counter};
 use model::cluster::MemberId;
@@ -117,26 +118,49 @@ impl Peers for PeerQueues {
 
 /// The nodes from which a connection is open, on any core, with the peer protocol that each speaks.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Heard(Arc<Mutex<BTreeMap<MemberId, u16>>>);
+pub(crate) struct Heard(Arc<Mutex<BTreeMap<MemberId, HeardNode>>>);
+
+#[derive(Debug)]
+struct HeardNode {
+    protocol: u16,
+    /// When its time was last passed to the shards.
+    clock_at: Option<Instant>,
+}
+
+/// Each shard of a node may send that node's time. Passing all of these messages to all shards here
+/// would be quadratic work.
+const CLOCK_GAP: Duration = Duration::from_millis(100);
 
 impl Heard {
     /// Notes which protocol a node speaks, or that no connection from it is open.
     pub(crate) fn set(&self, member: MemberId, protocol: Option<u16>) {
         let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match protocol {
-            Some(protocol) => heard.insert(member, protocol),
+            Some(protocol) => heard.insert(member, HeardNode { protocol, clock_at: None }),
             None => heard.remove(&member),
         };
     }
 
     /// The protocol that a node speaks; `None` if no connection from it is open.
     pub(crate) fn protocol(&self, member: MemberId) -> Option<u16> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&member).copied()
+        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        heard.get(&member).map(|node| node.protocol)
+    }
+
+    /// Whether a node's time is passed to the shards now.
+    pub(crate) fn takes_clock(&self, member: MemberId, now: Instant) -> bool {
+        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(node) = heard.get_mut(&member) else { return true };
+        let is_due = node.clock_at.is_none_or(|at| at + CLOCK_GAP <= now);
+        if is_due {
+            node.clock_at = Some(now);
+        }
+        is_due
     }
 
     /// Whether a connected node does not speak a peer protocol.
     pub(crate) fn any_lacks(&self, protocol: u16) -> bool {
         let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.values().any(|spoken| *spoken < protocol)
+        heard.values().any(|node| node.protocol < protocol)
     }
 }

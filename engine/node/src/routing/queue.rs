@@ -138,6 +138,10 @@ impl<M: Message> Receiver<M> {
     pub fn take(&self, bytes_max: usize, batch: &mut Vec<M>) {
         let mut messages = self.queue.messages.borrow_mut();
         let mut taken = 0;
+        if self.queue.bytes.get() <= bytes_max {
+            taken = self.queue.bytes.get();
+            batch.extend(messages.drain(..));
+        }
         while let Some(message) = messages.front()
             && (batch.is_empty() || taken + message.bytes() <= bytes_max)
         {

@@ -180,6 +180,10 @@ pub(crate) struct QueueMeters {
     pub(crate) peer_inbox: Counter,
     /// Other nodes' messages, by queues to other cores.
     pub(crate) peer_mesh: Counter,
+    /// Requests, responses and tails' messages that arrived from other cores.
+    pub(crate) client_crossings: Counter,
+    /// Raft messages that did.
+    pub(crate) raft_crossings: Counter,
 }
 
 impl QueueMeters {
@@ -192,7 +196,10 @@ impl QueueMeters {
             let core = core.to_string();
             counter!(Metric::PeerMessagesDropped.name(), "core" => core, "reason" => reason)
         };
+        let crossings = |kind: &'static str| counter!(Metric::CoreMessages.name(), "core" => core.to_string(), "kind" => kind);
         QueueMeters {
+            client_crossings: crossings("client"),
+            raft_crossings: crossings("raft"),
             inbox: refusals("inbox"),
             mesh: refusals("mesh"),
             clients: refusals("clients"),

@@ -16,12 +16,17 @@ impl SlotSet {
     pub(crate) fn put(&mut self, slot: usize, belongs: bool) {
         let (place, bit) = (slot / WORD_BITS, 1 << (slot % WORD_BITS));
         if self.words.len() <= place {
-            self.words.resize(place + 1, 0);
+            self.grow(place + 1);
         }
         if (self.words[place] & bit != 0) != belongs {
             self.words[place] ^= bit;
             self.len = if belongs { self.len + 1 } else { self.len - 1 };
         }
+    }
+
+    #[cold]
+    fn grow(&mut self, words: usize) {
+        self.words.resize(words, 0);
     }
 
     pub(crate) fn contains(&self, slot: usize) -> bool {

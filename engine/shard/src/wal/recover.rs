@@ -349,7 +349,7 @@ impl Recovery {
         let next = self.batch.0.checked_add(1).ok_or(Damage::Number(self.batch))?;
         if offset == 0 {
             let start = LogFloor { segment: header.segment, batch: self.batch, chain: self.chain };
-            self.segments.push(Segment { start, highest: BTreeMap::new() });
+            self.segments.push(Segment { start, highest: Vec::new() });
         }
         let segment = self.segments.last_mut().expect("a segment is read from its start");
         for record in batch.placed_records() {

@@ -22,14 +22,16 @@ use crate::wal::format::LogFloor;
 pub struct Segment {
     /// Its number and first batch.
     pub start: LogFloor,
-    /// The highest index of each group that has an entry in it.
-    pub highest: BTreeMap<GroupId, u64>,
+    /// The highest index of each group that has an entry in it, ordered by group.
+    pub highest: Vec<(GroupId, u64)>,
 }
 
 impl Segment {
     pub(super) fn note(&mut self, group: GroupId, index: u64) {
-        let highest = self.highest.entry(group).or_insert(index);
-        *highest = index.max(*highest);
+        match self.highest.binary_search_by_key(&group, |(group, _)| *group) {
+            Ok(place) => self.highest[place].1 = index.max(self.highest[place].1),
+            Err(place) => self.highest.insert(place, (group, index)),
+        }
     }
 }
 
@@ -105,7 +107,7 @@ impl Segments {
             assert_eq!(last.start.segment.0 + 1, start.segment.0, "numbers have no hole");
             assert!(last.start.batch < batch, "a segment used has a batch");
         }
-        self.used.push_back(Segment { start, highest: BTreeMap::new() });
+        self.used.push_back(Segment { start, highest: Vec::new() });
         self.offset = 0;
         self.spare_number.0 += 1;
         self.spare = Spare::Missing;
@@ -220,10 +222,9 @@ impl Segments {
         segment: &'a Segment,
         covered: &'a impl Fn(GroupId) -> u64,
     ) -> impl Iterator<Item = GroupId> + 'a {
-        let needed = move |(group, index): &(&GroupId, &u64)| {
-            let moved =
-                self.rewritten.get(*group).is_some_and(|from| segment.start.segment < *from);
-            !moved && covered(**group) < **index
+        let needed = move |(group, index): &&(GroupId, u64)| {
+            let moved = self.rewritten.get(group).is_some_and(|from| segment.start.segment < *from);
+            !moved && covered(*group) < *index
         };
         segment.highest.iter().filter(needed).map(|(group, _)| *group)
     }

@@ -113,7 +113,7 @@ fn a_head_that_means_nothing_is_refused() {
     for lane in [0, 6, 255] {
         assert_eq!(forged(5, lane), Err(FrameError::Label));
     }
-    for kind in [0, 9, 255] {
+    for kind in [0, 10, 255] {
         assert_eq!(forged(6, kind), Err(FrameError::Label));
     }
     assert_eq!(forged(7, 1), Err(FrameError::Label));

@@ -16,6 +16,7 @@ use model::config::{AuthMode, JwtSettings, RateSettings, TokenSettings};
 use model::error::{Code, Refusal};
 use model::limits::TOKENS_PER_CORE;
 use node::NodeStatus;
+use runtime::rt;
 use serde_json::Value;
 
 use super::Caller;
@@ -134,7 +135,7 @@ struct Known {
 
 impl Known {
     fn is_valid(&self, tokens: &Tokens, now: u64) -> bool {
-        let current = || tokens.issuer.as_ref()?.keys.revision();
+        let current = || tokens.issuer.as_ref()?.keys.revision(rt::poll_began());
         now <= self.last && self.revision.is_none_or(|revision| current() == Some(revision))
     }
 }

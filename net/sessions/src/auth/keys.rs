@@ -122,8 +122,8 @@ impl KeySet {
     }
 
     /// Counts changes of the keys; `None` if the keys have expired.
-    pub(super) fn revision(&self) -> Option<u64> {
-        let age = self.age()?;
+    pub(super) fn revision(&self, now: Instant) -> Option<u64> {
+        let age = self.age(now)?;
         if self.refresh <= age {
             self.ask();
         }
@@ -171,7 +171,7 @@ impl KeySet {
     }
 
     fn known(&self, kid: &str, by: &Algorithm) -> Option<Found> {
-        let revision = self.revision()?;
+        let revision = self.revision(Instant::now())?;
         let state = self.state();
         let meant = state.keys.iter().filter(|key| key.is_for(kid, by));
         let meant: Vec<Arc<Key>> = meant.cloned().collect();
@@ -179,13 +179,13 @@ impl KeySet {
     }
 
     /// The age of the keys; `None` if there are none.
-    fn age(&self) -> Option<Duration> {
+    fn age(&self, now: Instant) -> Option<Duration> {
         let at = self.fetched_at.load(Ordering::Acquire);
-        (at != 0).then(|| self.clock().saturating_sub(Duration::from_millis(at)))
+        (at != 0).then(|| self.clock(now).saturating_sub(Duration::from_millis(at)))
     }
 
-    fn clock(&self) -> Duration {
-        BEFORE_START + self.began.elapsed()
+    fn clock(&self, now: Instant) -> Duration {
+        BEFORE_START + now.duration_since(self.began)
     }
 
     /// Requests a fetch, unless one is requested already.
@@ -213,7 +213,7 @@ impl KeySet {
             state.keys = keys.into_iter().map(Arc::new).collect();
             self.revision.fetch_add(1, Ordering::Release);
         }
-        let at = self.clock().saturating_sub(age).as_millis();
+        let at = self.clock(Instant::now()).saturating_sub(age).as_millis();
         self.fetched_at.store(u64::try_from(at).unwrap_or(u64::MAX).max(1), Ordering::Release);
     }
 
@@ -295,7 +295,7 @@ impl KeySet {
     /// Wakes the requests that wait for a fetch, and updates the warnings for operators.
     fn end_fetch(&self, failure: Option<String>) {
         let notice = failure.as_ref().and_then(|why| {
-            let age = self.age().filter(|_| self.is_usable());
+            let age = self.age(Instant::now()).filter(|_| self.is_usable());
             match age {
                 // A single failed fetch needs no warning.
                 Some(age) if age < 2 * self.refresh => None,
@@ -317,6 +317,7 @@ impl KeySet {
 
     /// Whether there are keys that have not expired.
     fn is_usable(&self) -> bool {
-        self.age().is_some_and(|age| age < self.hard_expiry) && !self.state().keys.is_empty()
+        self.age(Instant::now()).is_some_and(|age| age < self.hard_expiry)
+            && !self.state().keys.is_empty()
     }
 }

@@ -7,7 +7,7 @@ use crate::frame::{Decoder, FrameError, HEAD_BYTES, Kind, Label, Lane, put, spli
 const LARGE: usize = 150_000;
 
 const LANES: [Lane; 4] = [Lane::Log, Lane::Bulk, Lane::Client, Lane::Founding];
-const KINDS: [Kind; 8] = [
+const KINDS: [Kind; 9] = [
     Kind::Hello,
     Kind::Challenge,
     Kind::Introduction,
@@ -16,6 +16,7 @@ const KINDS: [Kind; 8] = [
     Kind::Beat,
     Kind::Batch,
     Kind::State,
+    Kind::Turn,
 ];
 
 /// The frames that were read, and why no more followed.

@@ -113,7 +113,7 @@ fn sealed_frames_are_taken_up_to_the_first_that_was_touched() {
         let mut sending = key.seal(Side::Dialing, &[b"conversation"]);
         let mut frames: Vec<(Label, Vec<u8>)> = Vec::new();
         for number in 0..8 {
-            let label = Label { kind: *dice.pick(&[Kind::Batch, Kind::Beat]), ..LABEL };
+            let label = Label { kind: *dice.pick(&[Kind::Batch, Kind::Beat, Kind::Turn]), ..LABEL };
             let content = [number; 20];
             frames.push((label, [&content[..], &sending.mark(label, &content)].concat()));
         }
