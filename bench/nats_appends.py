@@ -11,23 +11,32 @@ import select
 import socket
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 import uuid
+from abc import ABC, abstractmethod
+from collections.abc import Callable
 from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
 
 NODES = 3
 PAYLOAD = json.dumps({"text": "x" * 245}, separators=(",", ":"))
 TIMEOUT_SECONDS = 60
 
+T = TypeVar("T")
+Figures = dict[str, float]
 
-def free_ports(count):
+
+def free_ports(count: int) -> list[int]:
     with ExitStack() as stack:
         listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
         return [stack.enter_context(listener).getsockname()[1] for listener in listeners]
 
 
-def retry(attempt):
+def retry(attempt: Callable[[], T]) -> T:
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while True:
         try:
@@ -38,13 +47,13 @@ def retry(attempt):
             time.sleep(0.2)
 
 
-def connect(port):
+def connect(port: int) -> socket.socket:
     connection = socket.create_connection(("127.0.0.1", port), timeout=5)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
 
 
-def exchange(connection, request, end):
+def exchange(connection: socket.socket, request: bytes, end: bytes) -> bytes:
     connection.sendall(request)
     response = b""
     while not response.endswith(end):
@@ -55,14 +64,27 @@ def exchange(connection, request, end):
     return response
 
 
-class Cluster:
-    def __init__(self, stack):
-        self.stack, self.processes = stack, []
+class Cluster(ABC):
+    #: The last bytes of a response, and bytes that only a successful one has.
+    end: bytes
+    success: bytes
+
+    def __init__(self, stack: ExitStack) -> None:
+        self.stack = stack
+        self.processes: list[subprocess.Popen[bytes]] = []
         self.directory = stack.enter_context(tempfile.TemporaryDirectory(dir="."))
         ports = free_ports(2 * NODES)
         self.ports, self.peer_ports = ports[:NODES], ports[NODES:]
 
-    def spawn(self, command, settings):
+    @abstractmethod
+    def start(self) -> None:
+        """Starts the nodes, and waits until they take appends."""
+
+    @abstractmethod
+    def client(self, number: int) -> tuple[socket.socket, bytes]:
+        """Returns a client's connection and the request that it repeats."""
+
+    def spawn(self, command: list[str], settings: dict[str, str]) -> None:
         # With an operator's settings, a node could join a real cluster or write to its archive.
         environment = {"PATH": os.environ["PATH"], **settings}
         process = subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL)
@@ -70,7 +92,7 @@ class Cluster:
         self.stack.callback(process.kill)
         self.processes.append(process)
 
-    def cpu_seconds(self):
+    def cpu_seconds(self) -> float:
         ticks = 0
         for process in self.processes:
             with open(f"/proc/{process.pid}/stat") as stat:
@@ -83,7 +105,7 @@ class Starcite(Cluster):
 
     end, success = b"}", b"HTTP/1.1 201"
 
-    def start(self):
+    def start(self) -> None:
         nodes = ",".join(f"n{n}@127.0.0.1:{port}" for n, port in enumerate(self.peer_ports))
         flags = ["--auth-mode", "none", "--bind", "127.0.0.1", "--cores", "1"]
         settings = {"CLUSTER_NODES": nodes, "SECRET_KEY_BASE": uuid.uuid4().hex}
@@ -92,10 +114,10 @@ class Starcite(Cluster):
             own += ["--data-dir", f"{self.directory}/n{n}"]
             self.spawn(["starcite", "serve", *flags, *own], settings)
         for n in range(NODES):
-            retry(lambda n=n: self.client(n)[0].close())
+            retry(partial(self.client, n))[0].close()
 
-    def client(self, number):
-        def post(path, body):
+    def client(self, number: int) -> tuple[socket.socket, bytes]:
+        def post(path: str, body: str) -> bytes:
             head = f"POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-type: application/json\r\n"
             return f"{head}content-length: {len(body)}\r\n\r\n{body}".encode()
 
@@ -112,9 +134,9 @@ class Nats(Cluster):
 
     end, success = b"}\r\n", b'"seq":'
 
-    def start(self):
+    def start(self) -> None:
         routes = [f"nats://127.0.0.1:{port}" for port in self.peer_ports]
-        for n, (port, peer_port) in enumerate(zip(self.ports, self.peer_ports)):
+        for n, (port, peer_port) in enumerate(zip(self.ports, self.peer_ports, strict=True)):
             config = {
                 "listen": f"127.0.0.1:{port}",
                 "server_name": str(n),
@@ -127,7 +149,7 @@ class Nats(Cluster):
             self.spawn(["nats-server", "-c", path], {})
         self.leader = retry(self.create_stream)
 
-    def create_stream(self):
+    def create_stream(self) -> int:
         stream = json.dumps({"name": "s", "subjects": ["s.*"], "num_replicas": NODES})
         connection, request = self.publisher(0, "$JS.API.STREAM.CREATE.s", stream)
         with connection:
@@ -137,42 +159,51 @@ class Nats(Cluster):
             raise ConnectionError(response)
         return int(leader)
 
-    def publisher(self, node, subject, body):
+    def publisher(self, node: int, subject: str, body: str) -> tuple[socket.socket, bytes]:
         connection, inbox = connect(self.ports[node]), uuid.uuid4().hex
         hello = f'CONNECT {{"verbose":false}}\r\nSUB {inbox} 1\r\nPING\r\n'
         exchange(connection, hello.encode(), b"PONG\r\n")
         return connection, f"PUB {subject} {inbox} {len(body)}\r\n{body}\r\n".encode()
 
-    def client(self, number):
+    def client(self, number: int) -> tuple[socket.socket, bytes]:
         return self.publisher(self.leader, f"s.{number}", PAYLOAD)
 
 
-def measure(cluster, count, warmup, seconds):
-    clients, latencies = {}, []
+@dataclass(slots=True)
+class Client:
+    request: bytes
+    sent: float
+    response: bytes = b""
+
+
+def measure(cluster: Cluster, count: int, warmup: float, seconds: float) -> Figures:
+    clients: dict[int, Client] = {}
+    latencies: list[float] = []
     with ExitStack() as stack:
         poll = stack.enter_context(select.epoll())
         for number in range(count):
             connection, request = cluster.client(number)
             stack.enter_context(connection).setblocking(True)
             poll.register(connection, select.EPOLLIN)
-            clients[connection.fileno()] = [request, time.monotonic(), b""]
-        for descriptor, (request, _, _) in clients.items():
-            os.write(descriptor, request)
+            clients[connection.fileno()] = Client(request, time.monotonic())
+        for descriptor, client in clients.items():
+            os.write(descriptor, client.request)
 
-        def run(duration):
+        def run(duration: float) -> None:
             end = time.monotonic() + duration
             while time.monotonic() < end:
                 for descriptor, _ in poll.poll(0.1):
-                    request, sent, response = client = clients[descriptor]
+                    client = clients[descriptor]
                     part = os.read(descriptor, 4096)
-                    client[2] = response = response + part.replace(b"PING\r\n", b"")
+                    client.response = response = client.response + part.replace(b"PING\r\n", b"")
                     if part and not response.endswith(cluster.end):
                         continue
                     if cluster.success not in response or b'"error"' in response:
                         raise ConnectionError(f"an append failed: {response!r}")
-                    client[1], client[2] = time.monotonic(), b""
-                    latencies.append(client[1] - sent)
-                    os.write(descriptor, request)
+                    now = time.monotonic()
+                    latencies.append(now - client.sent)
+                    client.sent, client.response = now, b""
+                    os.write(descriptor, client.request)
 
         run(warmup)
         latencies.clear()
@@ -188,14 +219,14 @@ def measure(cluster, count, warmup, seconds):
         }
 
 
-def summary(pairs, name):
+def summary(pairs: list[list[Figures]], name: str) -> dict[str, object]:
     ratios = [ours[name] / theirs[name] for ours, theirs in pairs]
     medians = [statistics.median_low(pair[side][name] for pair in pairs) for side in (0, 1)]
     spread = [min(ratios), statistics.median_low(ratios), max(ratios)]
     return {"Starcite": medians[0], "NATS": medians[1], "ratio: min, median, max": spread}
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--clients", type=int, nargs="+", default=[64, 256])
     parser.add_argument("--runs", type=int, default=9)
@@ -213,7 +244,8 @@ def main():
                 rounds = {it: measure(it, count, options.warmup, options.seconds) for it in order}
                 pairs.append([rounds[cluster] for cluster in clusters])
             figures = {name: summary(pairs, name) for name in pairs[0][0]}
-            print(json.dumps({"clients": count, **figures}), flush=True)
+            sys.stdout.write(json.dumps({"clients": count, **figures}) + "\n")
+            sys.stdout.flush()
 
 
 if __name__ == "__main__":

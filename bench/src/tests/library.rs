@@ -48,12 +48,14 @@ fn the_typescript_writer_passes_the_checks_of_its_client() {
 }
 
 #[test]
-fn the_python_writer_passes_the_checks_of_its_client() {
+fn the_python_programs_pass_the_checks_of_the_client() {
     let (client, scratch) = (sources().join("tools/clients/python"), scratch());
     let packages = python_requirements(&client.join("requirements-dev.txt"));
     for words in ["ruff check", "ruff format --check", "mypy"] {
         let mut command = Command::new("python3");
-        command.arg("-m").args(words.split(' ')).arg(sources().join("bench/writers/pipe.py"));
+        command.arg("-m").args(words.split(' '));
+        command
+            .args(["bench/writers/pipe.py", "bench/nats_appends.py"].map(|it| sources().join(it)));
         command.current_dir(&client).env("PYTHONPATH", &packages);
         check(command.envs(["RUFF_CACHE_DIR", "MYPY_CACHE_DIR"].map(|it| (it, scratch.path()))));
     }
