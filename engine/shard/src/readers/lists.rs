@@ -1,6 +1,7 @@
 //! Lists of sessions. A list takes more than one turn if it must check many sessions.
 
 mod pace;
+mod sieve;
 mod stored;
 
 use std::cmp::Reverse;

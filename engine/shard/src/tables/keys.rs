@@ -146,6 +146,11 @@ pub(crate) fn recent(list: u32, at: Micros, id: &str) -> Key {
     Head::recent(list, at).key(id)
 }
 
+/// The key that has the place of a list's key in another list.
+pub(crate) fn in_list(key: &[u8], list: u32) -> Key {
+    [&key[..1], &list.to_be_bytes(), &key[5..]].concat().into()
+}
+
 /// The least key that is greater.
 pub(crate) fn after(key: &[u8]) -> Key {
     [key, &[0]].concat().into()

@@ -11,6 +11,7 @@ use model::api::ListOrder;
 use model::ids::SessionId;
 use model::limits::LIST_SCAN_BYTES_PER_TURN;
 
+use super::sieve::Sieve;
 use super::{Pace, Progress, Row, Scan, size};
 use crate::state::index::list_keys::{Key, ListFilter};
 use crate::state::machine::Machine;
@@ -33,6 +34,7 @@ pub(super) struct Stored {
     ranges: Vec<(Key, KeyRange)>,
     /// The ids before the last range that are yet to be checked, with their keys.
     candidates: VecDeque<(keys::Key, SessionId)>,
+    sieve: Sieve,
     kept_bytes: usize,
     /// The ids that were ranked, or are on the page.
     seen: BTreeSet<SessionId>,
@@ -54,15 +56,12 @@ impl Stored {
 impl Scan {
     /// Chooses the list's rarest condition, once memory is searched.
     pub(super) fn begin_stored(&self, machine: &Machine, query: &ListFilter) -> Stored {
-        let tables = &machine.residency.tables;
-        let pages = |lists: &Vec<Key>| -> usize {
-            lists.iter().map(|list| tables.pages_in(&KeyRange::under(keys::by_id(*list, "")))).sum()
-        };
-        let lists = query.choices().into_iter().min_by_key(pages).expect("every list has one");
+        let (lists, sieve) = Sieve::split(&machine.residency.tables, query.choices());
         Stored {
             ranges: lists.into_iter().map(|list| (list, self.range_of(list))).collect(),
             seen: self.recent.keys().map(|(_, id)| id.clone()).collect(),
             candidates: VecDeque::new(),
+            sieve,
             kept_bytes: 0,
             is_longer: None,
         }
@@ -109,15 +108,24 @@ impl Scan {
         } else if range.end <= range.start {
             stored.ranges.pop();
         } else {
-            let part = machine.residency.tables.keys(source, range, KEYS_PER_TURN)?;
-            range.start = part.next.unwrap_or_else(|| range.end.clone());
+            let tables = &machine.residency.tables;
+            let part = tables.keys(source, range, KEYS_PER_TURN)?;
             for key in part.items {
                 let id = keys::id_of(&key);
                 let group = machine.divisions.home(id.as_str());
-                if self.groups.binary_search(&group).is_ok() && !stored.seen.contains(&id) {
-                    stored.candidates.push_back((key, id));
+                if self.groups.binary_search(&group).is_err() || stored.seen.contains(&id) {
+                    continue;
+                }
+                match stored.sieve.passes(tables, source, &key) {
+                    Ok(true) => stored.candidates.push_back((key, id)),
+                    Ok(false) => {}
+                    Err(unread) => {
+                        range.start = key;
+                        return Err(unread);
+                    }
                 }
             }
+            range.start = part.next.unwrap_or_else(|| range.end.clone());
         }
         Ok(Progress::Unfinished)
     }
@@ -142,7 +150,9 @@ impl Scan {
             };
             let check = |session: &_| {
                 bytes += size(id, session);
-                if self.wants(id, session) && stored.seen.insert(id.clone()) {
+                if !self.wants(id, session) {
+                    stored.sieve.note_miss();
+                } else if stored.seen.insert(id.clone()) {
                     stored.kept_bytes += size(id, session);
                     let keeps = stored.kept_bytes <= KEPT_BYTES_MAX;
                     self.rank(id, session, keeps.then(|| Box::new(Row::of(id, session))));

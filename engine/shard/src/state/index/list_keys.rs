@@ -250,7 +250,8 @@ impl ListFilter {
         let any = shown_by(self.visibility).iter().map(|shown| key(*shown, Property::Any));
         let mut all: Vec<&Wanted> = self.all.iter().collect();
         all.sort_by_key(|wanted| wanted.is_tenant);
-        all.into_iter().map(|wanted| wanted.found_by.clone()).chain([any.collect()]).collect()
+        let any = all.is_empty().then(|| any.collect());
+        all.into_iter().map(|wanted| wanted.found_by.clone()).chain(any).collect()
     }
 
     /// Whether a session with these keys may match the list.

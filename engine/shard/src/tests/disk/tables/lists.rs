@@ -178,3 +178,29 @@ fn an_older_session_that_takes_an_id_during_a_page_by_activity_does_not_end_that
     world.run();
     assert!(!ids(&world.clients.replies[&list]).contains(&reused));
 }
+
+#[test]
+fn two_filters_read_their_keys_and_not_each_chat() {
+    const MANY: usize = 3_000;
+    let mut world = World::new(4, 1 << 20);
+    for number in 0..MANY {
+        let (app, is_open) = (["ios", "web"][number % 2], number % 2 == 0 || number % 1_000 == 1);
+        let metadata = format!(r#"{{"app":"{app}","open":"{is_open}"}}"#).into();
+        let title = Some("x".repeat(2_000).into());
+        world.answer(Command::Create(Create { title, metadata, ..titled(&chat(number), "") }));
+    }
+    let mut world = world.restart_from_checkpoint();
+    for order in [ListOrder::ById, ListOrder::Recent(None)] {
+        world = world.restart();
+        // A changed chat is found although its keys move.
+        world.append(append(&chat(1_001), None, "later")).unwrap();
+        let metadata = vec![("app".into(), "web".into()), ("open".into(), "true".into())];
+        let before = world.shard.facts().table_reads;
+        let mut found =
+            ids(&world.answer(Query::List(List { order, metadata, ..List::default() })));
+        found.sort();
+        assert_eq!(found, [1, 1_001, 2_001].map(chat));
+        let reads = world.shard.facts().table_reads - before;
+        assert!(reads < 150 && world.shard.gauges().sessions_resident < 300, "{reads}");
+    }
+}
