@@ -211,6 +211,7 @@ impl SessionDocument {
             expires_at: self.expires_at.as_deref().map(time).transpose()?,
             run: None,
             redacted: Ranges::default(),
+            is_damaged: false,
             forked_from: self
                 .forked_from
                 .as_ref()

@@ -113,6 +113,10 @@ pub struct List {
     pub descendants_of: Option<SessionId>,
     /// How they are sorted.
     pub order: ListOrder,
+    /// Whether the page may have [damaged](SessionRow::is_damaged) rows, where it is refused
+    /// otherwise. Other nodes never get this: they heal.
+    #[rkyv(with = Skip)]
+    pub passes_damage: bool,
 }
 
 impl Default for List {
@@ -128,6 +132,7 @@ impl Default for List {
             forked_from: None,
             descendants_of: None,
             order: ListOrder::ById,
+            passes_damage: false,
         }
     }
 }
@@ -443,6 +448,10 @@ pub struct SessionRow {
     /// carry them beside the row, but a [`SessionChange`] from another node lacks them.
     #[rkyv(with = Skip)]
     pub redacted: Ranges,
+    /// Whether the row only stands for a session whose record cannot be read. It has the id, and
+    /// what decides its place in the list.
+    #[rkyv(with = Skip)]
+    pub is_damaged: bool,
 }
 
 impl SessionRow {
@@ -467,6 +476,7 @@ impl SessionRow {
             forked_from: None,
             stream: None,
             redacted: Ranges::default(),
+            is_damaged: false,
         }
     }
 

@@ -312,7 +312,7 @@ impl Driver {
             tracing::error!(
                 file = %self.disk.path_of(damage.file).display(),
                 offset = damage.offset,
-                "a page of a table is damaged: replace this node, or restore it from a backup"
+                "a page of a table is damaged: check the disk; a single node may need a backup"
             );
         }
         let is_full = self.shard.sessions_exceed_budget() || refusals.are_current();

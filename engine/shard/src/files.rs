@@ -9,4 +9,5 @@ pub(crate) mod flush;
 pub(crate) mod kept_blocks;
 pub(crate) mod merge;
 pub(crate) mod read_ahead;
+pub(crate) mod rebuild;
 pub(crate) mod table_writer;

@@ -54,7 +54,7 @@ pub use start::{offline, opening, recovery};
 pub use state::context::ContextReplay;
 pub use state::divisions::Lineage;
 pub use state::{extras, record, session};
-pub use tables::TableDamage;
+pub use tables::{Loss, TableDamage};
 
 #[cfg(test)]
 mod tests;

@@ -45,6 +45,7 @@ use crate::shard::clients::requests::Queries;
 use crate::shard::disk::archive_erasure::ArchiveErasure;
 use crate::shard::disk::erasure::Erasure;
 use crate::shard::disk::eviction::Eviction;
+use crate::shard::disk::healing::Healing;
 use crate::shard::disk::log_reads::LogReads;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::disk::recycling::Recycling;
@@ -191,8 +192,6 @@ pub struct Shard {
     /// yet.
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
-    /// The slots of groups whose next entry waits for pages of tables.
-    loading_groups: Vec<usize>,
     dividing: Dividing,
     cleanup: Cleanup,
     pub(crate) machine: Machine,
@@ -215,6 +214,7 @@ pub struct Shard {
     reads: Reads,
     pages: PageCache,
     table_merges: TableMerges,
+    healing: Healing,
     unloading: Unloading,
     pub(crate) eviction: Eviction,
     erasure: Erasure,
@@ -269,7 +269,6 @@ impl Shard {
         };
         let mut shard = Shard {
             active_groups: ActiveGroups::new(&groups, options.cluster.own),
-            loading_groups: Vec::new(),
             dividing,
             cleanup: Cleanup::default(),
             machine,
@@ -288,6 +287,7 @@ impl Shard {
             reads: Reads::default(),
             pages: PageCache::default(),
             table_merges: TableMerges::default(),
+            healing: Healing::default(),
             unloading: Unloading::default(),
             eviction: Eviction::default(),
             erasure: Erasure::default(),
@@ -364,6 +364,7 @@ impl Shard {
         self.look_at_id_waiters(now);
         self.work_on_erasure(now);
         self.work_on_removals(now);
+        self.work_on_healing();
         self.work_on_table_merge(now);
         self.work_on_flush(now);
         self.read_log(now);
@@ -439,7 +440,7 @@ impl Shard {
             }
         }
         let unwritable = if self.log_writes.lacks_room { hosted.max(1) } else { 0 };
-        let tables = &self.machine.residency.tables.0;
+        let tables = &self.machine.residency.tables.files;
         Gauges {
             sessions: self.machine.session_count(),
             sessions_resident: self.machine.sessions.len() as u64,
@@ -632,6 +633,7 @@ impl Shard {
             self.order_members();
         }
         self.check_erasures(now);
+        self.check_damage(now);
         self.check_cleanup(now);
         self.look_at_times(now);
         self.scrub.tick(now, &self.machine);

@@ -16,6 +16,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use model::error::{Code, Refusal};
+use model::ids::SessionId;
+
 use self::keys::{Key, KeyRange};
 use self::page::Page;
 use self::table::Table;
@@ -27,6 +30,13 @@ pub struct TableDamage {
     pub file: FileName,
     /// The first byte of the page in the file.
     pub offset: u64,
+}
+
+impl TableDamage {
+    /// The response to a request that needs the page.
+    pub(crate) fn refusal(self) -> Refusal {
+        Refusal::because(Code::ArchiveReadUnavailable, self.to_string())
+    }
 }
 
 impl fmt::Display for TableDamage {
@@ -51,9 +61,29 @@ pub(crate) trait PageSource {
     fn reject(&mut self, table: &Table, place: usize) -> Unread;
 }
 
-/// The tables that the durable checkpoint names, the oldest first.
-#[derive(Debug, Default)]
-pub(crate) struct Tables(pub(crate) Vec<Arc<Table>>);
+/// The tables that the durable checkpoint names.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Tables {
+    /// The oldest first.
+    pub(crate) files: Vec<Arc<Table>>,
+    pub(crate) superseded: Vec<Superseded>,
+}
+
+/// A range tombstone: the first tables count as having no record in a range. It hides records that
+/// cannot be read, and so cannot get tombstones of their own. A rebuild ends it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Superseded {
+    pub(crate) range: KeyRange,
+    pub(crate) tables: usize,
+}
+
+/// Records that cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Loss {
+    /// `None` for the ids that only the damaged page has.
+    pub session: Option<SessionId>,
+    pub damage: TableDamage,
+}
 
 /// The first results within a range.
 #[derive(Debug)]
@@ -72,7 +102,8 @@ impl Tables {
         decode: impl FnOnce(&[u8]) -> Option<T>,
     ) -> Result<Option<T>, Unread> {
         let hash = keys::filter_hash(key);
-        for table in self.0.iter().rev().filter(|table| table.may_have(key[0], hash)) {
+        let current = &self.files[self.superseded_at(key)..];
+        for table in current.iter().rev().filter(|table| table.may_have(key[0], hash)) {
             let place = table.place_of(key);
             let page = source.page(table, place)?;
             let Some(entry) = page.from(key).next().filter(|entry| entry.key == key) else {
@@ -91,14 +122,41 @@ impl Tables {
         range: &KeyRange,
         most: usize,
     ) -> Result<Part<Key>, Unread> {
-        let (pages, end) = self.first_pages(source, range, most)?;
+        let (part, damage) = self.readable_keys(source, range, most)?;
+        damage.first().map_or(Ok(part), |damage| Err(Unread::Damaged(*damage)))
+    }
+
+    /// The same without the damaged pages, which it names. Those may have removed a key, so only a
+    /// lookup tells whether it exists.
+    pub(crate) fn readable_keys(
+        &self,
+        source: &mut dyn PageSource,
+        range: &KeyRange,
+        most: usize,
+    ) -> Result<(Part<Key>, Vec<TableDamage>), Unread> {
+        let current = &self.files[self.superseded_at(&range.start)..];
+        let FirstPages { pages, end, damage } = first_pages(current, source, range, most)?;
+        let bounds = self.superseded.iter().flat_map(|it| [&it.range.start, &it.range.end]);
+        let end = bounds.filter(|bound| range.start < **bound).fold(&end, Ord::min).clone();
         let mut newest = BTreeMap::new();
         for (_, page) in &pages {
             let entries = page.from(&range.start).take_while(|entry| *entry.key < *end);
             newest.extend(entries.map(|entry| (entry.key, entry.value.is_some())));
         }
         let items = newest.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| key.into());
-        Ok(Part { items: items.collect(), next: (end < range.end).then_some(end) })
+        Ok((Part { items: items.collect(), next: (end < range.end).then_some(end) }, damage))
+    }
+
+    /// The number of first tables that do not count for a key.
+    fn superseded_at(&self, key: &[u8]) -> usize {
+        let covering = self.superseded.iter().filter(|it| it.range.contains(key));
+        covering.map(|it| it.tables).max().unwrap_or(0)
+    }
+
+    /// Whether the table at a place counts for no key of a range.
+    pub(crate) fn is_superseded(&self, place: usize, range: &KeyRange) -> bool {
+        let covers = |it: &KeyRange| it.start <= range.start && range.end <= it.end;
+        self.superseded.iter().any(|it| place < it.tables && covers(&it.range))
     }
 
     /// The places of the first values of a range that later tables override, unless they are zeros.
@@ -107,7 +165,11 @@ impl Tables {
         source: &mut dyn PageSource,
         range: &KeyRange,
     ) -> Result<Part<(FileName, Range<u64>)>, Unread> {
-        let (pages, end) = self.first_pages(source, range, usize::MAX)?;
+        let FirstPages { pages, end, damage } =
+            first_pages(&self.files, source, range, usize::MAX)?;
+        if let Some(damage) = damage.first() {
+            return Err(Unread::Damaged(*damage));
+        }
         let (mut newest, mut items) = (BTreeMap::new(), Vec::new());
         for (table, page) in &pages {
             for entry in page.from(&range.start).take_while(|entry| *entry.key < *end) {
@@ -120,58 +182,57 @@ impl Tables {
         Ok(Part { items, next: (end < range.end).then_some(end) })
     }
 
-    /// One page of each table that may have keys of a range, and the key before which these pages
-    /// have all of them. All missing pages are requested at once.
-    fn first_pages(
-        &self,
-        source: &mut dyn PageSource,
-        range: &KeyRange,
-        most: usize,
-    ) -> Result<(Vec<TablePage<'_>>, Key), Unread> {
-        let (mut pages, mut end, mut is_complete) = (Vec::new(), range.end.clone(), true);
-        for table in self.0.iter().filter(|table| table.may_have(range.start[0], range.hash)) {
-            let place = table.place_of(&range.start);
-            let page = match source.page(table, place) {
-                Ok(page) => page,
-                Err(Unread::Pending) => {
-                    is_complete = false;
-                    continue;
-                }
-                Err(damaged) => return Err(damaged),
-            };
-            let cut = page.key_after(&range.start, most).or(table.separator(place + 1));
-            if let Some(cut) = cut.filter(|cut| **cut < *end) {
-                end = cut.into();
-            }
-            pages.push((&**table, page));
-        }
-        if is_complete { Ok((pages, end)) } else { Err(Unread::Pending) }
-    }
-
     /// About how many whole pages a range has.
     pub(crate) fn pages_in(&self, range: &KeyRange) -> usize {
-        self.0.iter().map(|table| table.place_of(&range.end) - table.place_of(&range.start)).sum()
+        self.files
+            .iter()
+            .map(|table| table.place_of(&range.end) - table.place_of(&range.start))
+            .sum()
     }
 
     /// Whether a table may have a record's key, or any fork of a key's base. Reads nothing.
     pub(crate) fn may_have(&self, key: &[u8]) -> bool {
         let hash = keys::filter_hash(key);
         if let Some(hash) = hash {
-            self.0.iter().for_each(|table| table.filter.prefetch(hash));
+            self.files.iter().for_each(|table| table.filter.prefetch(hash));
         }
-        self.0.iter().any(|table| table.may_have(key[0], hash))
-    }
-
-    /// Where a range continues after the damaged page that has its first key.
-    pub(crate) fn key_after(&self, damage: TableDamage, range: &KeyRange) -> Option<Key> {
-        let table = self.0.iter().find(|table| table.file() == damage.file)?;
-        let next = table.separator(table.place_of(&range.start) + 1);
-        next.filter(|next| **next < *range.end).map(Key::from)
+        self.files.iter().any(|table| table.may_have(key[0], hash))
     }
 
     pub(crate) fn have_section(&self, section: keys::Section) -> bool {
-        self.0.iter().any(|table| table.may_have(section as u8, None))
+        self.files.iter().any(|table| table.may_have(section as u8, None))
     }
 }
 
-type TablePage<'a> = (&'a Table, Arc<Page>);
+/// One page of each table that may have keys of a range.
+struct FirstPages<'a> {
+    pages: Vec<(&'a Table, Arc<Page>)>,
+    /// The key before which these pages and the damaged ones have all keys of the range.
+    end: Key,
+    damage: Vec<TableDamage>,
+}
+
+/// All missing pages are requested at once.
+fn first_pages<'a>(
+    tables: &'a [Arc<Table>],
+    source: &mut dyn PageSource,
+    range: &KeyRange,
+    most: usize,
+) -> Result<FirstPages<'a>, Unread> {
+    let mut first = FirstPages { pages: Vec::new(), end: range.end.clone(), damage: Vec::new() };
+    let mut is_complete = true;
+    for table in tables.iter().filter(|table| table.may_have(range.start[0], range.hash)) {
+        let place = table.place_of(&range.start);
+        let page = source.page(table, place);
+        let cut = page.as_ref().ok().and_then(|page| page.key_after(&range.start, most));
+        if let Some(cut) = cut.or(table.separator(place + 1)).filter(|cut| **cut < *first.end) {
+            first.end = cut.into();
+        }
+        match page {
+            Ok(page) => first.pages.push((table, page)),
+            Err(Unread::Pending) => is_complete = false,
+            Err(Unread::Damaged(damage)) => first.damage.push(damage),
+        }
+    }
+    if is_complete { Ok(first) } else { Err(Unread::Pending) }
+}

@@ -49,7 +49,7 @@ pub async fn sessions(
             rt::yield_now().await;
         }
         // The page continues after a session that no client sees.
-        if is_private(row.id.as_str()) || row.is_unfinished_copy() {
+        if is_private(row.id.as_str()) || row.is_unfinished_copy() || row.is_damaged {
             passed += 1;
             continue;
         }
@@ -64,6 +64,12 @@ pub async fn sessions(
         write_session(&mut out, row, event);
         is_first = false;
         passed += 1;
+    }
+    let damaged =
+        rows[..passed].iter().filter(|row| row.is_damaged && !is_private(row.id.as_str()));
+    for (place, row) in damaged.enumerate() {
+        out.extend_from_slice(if place == 0 { b"],\"damaged\":[" } else { b"," });
+        write_string(&mut out, row.id.as_str());
     }
     out.extend_from_slice(b"],\"next_cursor\":");
     match rows[..passed].last() {

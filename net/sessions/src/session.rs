@@ -266,6 +266,11 @@ pub fn list(params: &Params) -> Result<List, Problem> {
             }
         },
     };
+    let passes_damage = match params.get("damaged") {
+        None => false,
+        Some(value) if value.as_str() == Some("skip") => true,
+        Some(value) => return Err(parameter(Code::InvalidListQuery, "damaged", value, "`skip`")),
+    };
     let metadata = filters::filters(params)?;
     let creators = filters::owner(params)?.map(Box::new);
     Ok(List {
@@ -276,6 +281,7 @@ pub fn list(params: &Params) -> Result<List, Problem> {
         creators,
         forked_from,
         order,
+        passes_damage,
         ..List::default()
     })
 }

@@ -21,6 +21,7 @@ pub(crate) fn list_parameters() -> Vec<Value> {
         parameter("order", "By id, or the newest activity first", &order),
         parameter("include", include, &one_of(&["last_event"])),
         parameter("archived", "Whether hidden sessions are listed", &archived),
+        parameter("damaged", "Names unreadable sessions instead of failing", &one_of(&["skip"])),
         parameter("forked_from", "Forks of this session alone", &text()),
         parameter("metadata.user", "Sessions whose metadata has this text as `user`", &string()),
         filters(),

@@ -109,8 +109,8 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
     }
     if let Some(damage) = report["damaged_table"].as_str() {
         let text = format!(
-            "cannot read some sessions: {damage}; empty its data directory if \
-             other nodes have them, or restore a backup"
+            "cannot read some sessions: {damage}; a cluster heals that by itself, and a single \
+             node needs a backup"
         );
         add(Cause::DamagedTable, &text);
     }

@@ -7,5 +7,6 @@ pub(crate) mod export;
 pub(crate) mod export_format;
 pub(crate) mod import;
 pub(crate) mod inspect;
+mod losses;
 pub(crate) mod redactions;
 pub(crate) mod repeat;

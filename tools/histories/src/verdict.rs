@@ -89,6 +89,7 @@ kinds! {
     ReadyInVain "a ready node cannot serve a group",
     LeaderOutOfReach "a member cannot reach the leader, although all reach another voter",
     CannotOpen "a node cannot start after a crash",
+    NotHealed "a damaged table is not healed",
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

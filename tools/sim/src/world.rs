@@ -18,6 +18,7 @@ mod rollback_audit;
 pub(crate) mod run;
 mod script_traffic;
 pub(crate) mod stage;
+mod table_damage;
 mod triggers;
 mod workers;
 

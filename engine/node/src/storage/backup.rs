@@ -6,16 +6,16 @@
 //! that has a second link. The log is copied up to the last batch of the chain. The
 //! server may remove files after its next checkpoint; if one is missing, the shard is copied anew
 //! from that checkpoint. The same happens if the server has moved and overwritten a block of a
-//! session with redactions, or a record in a table, before the file was copied.
+//! session with redactions, or a record in a table, before the file was copied. Other damage is
+//! copied and reported: the rest of the copy may be all that is left one day.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use model::error::Fatal;
-use model::ids::{ArchiveId, ShardId};
+use model::ids::ShardId;
 use model::limits::SEGMENT_BYTES;
 use rustix::fs::{Advice, fadvise};
 use shard::checkpoint::{Head, Reader};
@@ -26,7 +26,7 @@ use shard::wal::{LogFloor, LogIdentity, inspect};
 use crate::storage::data_dir::{self, LOST_AND_FOUND, provenance};
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::log_end;
-use crate::storage::offline::OfflineDir;
+use crate::storage::offline::{Checked, OfflineDir};
 use crate::storage::open::{OpenError, corrupt, failed, list};
 
 /// How often the copy of a shard is tried. A try fails if the server removes a segment or a chunk
@@ -34,30 +34,38 @@ use crate::storage::open::{OpenError, corrupt, failed, list};
 const TRIES: u32 = 5;
 
 /// Copies a data directory to one that does not exist yet, or is empty, and marks it as a copy. The
-/// manifest is written last; without it the copy is not recognized as a data directory. Returns the
-/// archives without which the copy lacks events.
+/// manifest is written last; without it the copy is not recognized as a data directory. Returns what
+/// a check of the copy has found.
 ///
 /// # Errors
 /// If there is no data directory, if `to` is not empty, or if files cannot be read, decoded or
 /// written.
-pub fn copy(from: &Path, to: &Path) -> Result<BTreeSet<ArchiveId>, OpenError> {
+pub fn copy(from: &Path, to: &Path) -> Result<Checked, OpenError> {
     let manifest = data_dir::read_manifest(from)
         .and_then(|manifest| manifest.ok_or_else(|| data_dir::no_manifest(from)))
         .map_err(|error| OpenError { fatal: error.fatal(), text: error.to_string() })?;
     make_empty(to)?;
     let copy = OfflineDir::unlocked(to, manifest.clone());
-    let mut archives = BTreeSet::new();
+    let mut all = Checked::default();
     for shard in (0..manifest.placement.shards()).map(ShardId) {
         let (source, target) = (ShardDir::new(from, shard), ShardDir::new(to, shard));
-        let mut tries = 1;
-        loop {
+        for tries in 1.. {
             let done = copy_shard(&source, &target, manifest.identity(shard));
-            let checked = done.and_then(|was_overtaken| copy.shard(shard).check(was_overtaken));
-            let Err(error) = checked.map(|needed| archives.extend(needed)) else { break };
-            if tries == TRIES {
-                return Err(error);
+            match done.map(|was_overtaken| (copy.shard(shard).check(), was_overtaken)) {
+                Ok((Ok(checked), was_overtaken))
+                    if checked.damage.is_empty() || !was_overtaken || tries == TRIES =>
+                {
+                    all.archives.extend(checked.archives);
+                    all.damage.extend(checked.damage);
+                    break;
+                }
+                Ok((Err(error), false)) if tries == TRIES && error.fatal == Fatal::Corruption => {
+                    all.damage.insert(error.text);
+                    break;
+                }
+                Err(error) | Ok((Err(error), _)) if tries == TRIES => return Err(error),
+                Ok(_) | Err(_) => {}
             }
-            tries += 1;
             fs::remove_dir_all(target.path()).map_err(|error| failed(target.path(), &error))?;
         }
     }
@@ -65,7 +73,7 @@ pub fn copy(from: &Path, to: &Path) -> Result<BTreeSet<ArchiveId>, OpenError> {
         .and_then(|()| layout::sync_dir(to))
         .and_then(|()| data_dir::write_manifest(to, &manifest))
         .map_err(|error| failed(to, &error))?;
-    Ok(archives)
+    Ok(all)
 }
 
 fn make_empty(to: &Path) -> Result<(), OpenError> {

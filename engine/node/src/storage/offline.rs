@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use model::api::Event;
 use model::error::Fatal;
 use model::ids::{ArchiveId, GroupId, ShardId};
-use model::packed::Decompressor;
+use model::packed::{Block, Decompressor};
 use shard::cluster::Cluster;
 use shard::effect::FileName;
 use shard::offline::StoredSessions;
 use shard::recovery::Files;
 use shard::session::Extent;
 use shard::shard::Options;
-use shard::{NodeId, chunk, recovery};
+use shard::{Loss, NodeId, chunk, offline};
 
 use crate::status::start_progress::StartProgress;
 use crate::storage::data_dir::{self, DataDirError};
@@ -79,6 +79,15 @@ pub struct OfflineShard {
     decompressor: Decompressor,
 }
 
+/// The outcome of reading a shard or a directory whole.
+#[derive(Debug, Default)]
+pub struct Checked {
+    /// The archives that alone hold some events.
+    pub archives: BTreeSet<ArchiveId>,
+    /// One line for each damaged place.
+    pub damage: BTreeSet<String>,
+}
+
 /// Chunks kept open at once.
 const CHUNKS_OPEN_MAX: usize = 64;
 /// Number of segments whose records are in memory at once, if the groups share them evenly.
@@ -103,21 +112,34 @@ impl OfflineShard {
         Ok(parts.map(|part| part.iter().copied().collect()).collect())
     }
 
-    /// Reads everything except the events in sealed chunks. Returns the archives that alone hold
-    /// events of the shard. `reads_redacted` adds the blocks of sessions with redactions.
+    /// Reads everything that a server would need of the shard.
     ///
     /// # Errors
-    /// Files that cannot be read or decoded.
-    pub fn check(&mut self, reads_redacted: bool) -> Result<BTreeSet<ArchiveId>, OpenError> {
-        let mut archives = BTreeSet::new();
-        for part in self.parts()? {
+    /// Files without which no session can be read.
+    pub fn check(&mut self) -> Result<Checked, OpenError> {
+        let mut checked = Checked::default();
+        for (place, part) in self.parts()?.into_iter().enumerate() {
             let sessions = self.sessions(part)?;
-            archives.extend(sessions.archives());
-            for (id, extent) in sessions.blocks_of_redacted().filter(|_| reads_redacted) {
-                self.block(id.as_str(), extent)?;
+            checked.archives.extend(sessions.archives());
+            let pages = if place == 0 { sessions.damaged_pages(&self.files) } else { Vec::new() };
+            let pages = pages.into_iter().map(|damage| Loss { session: None, damage });
+            checked.damage.extend(sessions.losses().chain(pages).map(|loss| self.describe(&loss)));
+            let mut blocks: Vec<_> = sessions.blocks().collect();
+            blocks.sort_unstable_by_key(|(_, extent)| (extent.chunk, extent.offset));
+            for (id, extent) in blocks {
+                checked
+                    .damage
+                    .extend(self.checked_block(id.as_str(), extent).err().map(|it| it.text));
             }
         }
-        Ok(archives)
+        Ok(checked)
+    }
+
+    /// Names the file of a loss, and its session if that is known.
+    pub fn describe(&self, Loss { session, damage }: &Loss) -> String {
+        let path = self.files.dir.file(damage.file);
+        let whose = session.as_ref().map(|id| format!("session {id}, ")).unwrap_or_default();
+        format!("{}: {whose}byte {}: the page is damaged", path.display(), damage.offset)
     }
 
     /// The sessions of some groups as of the end of the log.
@@ -125,11 +147,7 @@ impl OfflineShard {
     /// # Errors
     /// Files that cannot be read or decoded.
     pub fn sessions(&self, groups: BTreeSet<GroupId>) -> Result<StoredSessions, OpenError> {
-        let wanted = |group| groups.contains(&group);
-        let mut read = recovery::read(self.options.clone(), &self.files, wanted, |_| {})?;
-        recovery::load_groups(&mut read.opening, &self.files, &groups)?;
-        let sessions = read.opening.into_sessions(groups);
-        sessions.map_err(|what| corrupt(self.files.dir.log(), &what))
+        offline::read(self.options.clone(), &self.files, groups)
     }
 
     /// Reads the events of a block.
@@ -137,6 +155,10 @@ impl OfflineShard {
     /// # Errors
     /// If the chunk is missing or damaged.
     pub fn block(&mut self, session: &str, extent: Extent) -> Result<Vec<Event>, OpenError> {
+        self.checked_block(session, extent).map(|block| block.to_events())
+    }
+
+    fn checked_block(&mut self, session: &str, extent: Extent) -> Result<Block, OpenError> {
         let path = self.files.dir.file(FileName::Chunk(extent.chunk));
         if !self.chunks.contains_key(&extent.chunk) {
             if CHUNKS_OPEN_MAX <= self.chunks.len() {
@@ -150,7 +172,7 @@ impl OfflineShard {
         read.map_err(|error| failed(&path, &error))?;
         let block = chunk::read_block(&bytes, self.options.shard.0, session, extent);
         let block = block.and_then(|block| block.checked(&mut self.decompressor));
-        block.map(|block| block.to_events()).map_err(|what| {
+        block.map_err(|what| {
             let place = format!("session {session}, byte {}: {what}", extent.offset);
             OpenError { fatal: Fatal::Corruption, ..corrupt(&path, &place) }
         })

@@ -26,6 +26,8 @@ use crate::state::encoding::{
 };
 use crate::state::ending::deletions::{self, Record};
 use crate::state::ending::leftovers::Leftover;
+use crate::tables::Superseded;
+use crate::tables::keys::KeyRange;
 use crate::tables::table::TableMark;
 use crate::wal::{LogFloor, LogIdentity};
 
@@ -44,6 +46,8 @@ const FORMAT_ENDING: u16 = 4;
 const FORMAT_DIVIDED: u16 = 5;
 /// The same with tables in place of the frames of sessions and deletions.
 const FORMAT_TABLES: u16 = 6;
+/// The same with superseded ranges. Used only while the tables have some.
+const FORMAT_SUPERSEDED: u16 = 7;
 
 /// The state of the shard as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,6 +78,7 @@ pub struct StoredIn {
     pub archives: BTreeMap<ArchiveId, u64>,
     /// The archive for which the tables name all sessions that it may lack.
     pub awaited: Option<ArchiveId>,
+    pub superseded: Vec<Superseded>,
 }
 
 /// One group at the moment of a checkpoint.
@@ -94,7 +99,7 @@ pub struct GroupMark {
     /// Whether the group numbers the lives of ids, from its first command on that ends sessions.
     pub numbers_lives: bool,
     /// Whether the group has left this node and its sessions were dropped. Entries after `index` do
-    /// not count then.
+    /// not count then. In a snapshot: whether it may supersede records that cannot be read.
     pub is_dropped: bool,
     /// It decides which sessions the group has. Their frames may name a group that was divided from
     /// it later.
@@ -118,7 +123,11 @@ impl GroupMark {
 pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
     put_frame(out, |out| {
         let least = if head.leftovers.is_empty() { FORMAT } else { FORMAT_DIVIDED };
-        let least = if head.stored.is_some() { FORMAT_TABLES } else { least };
+        let least = match &head.stored {
+            Some(stored) if stored.superseded.is_empty() => FORMAT_TABLES,
+            Some(_) => FORMAT_SUPERSEDED,
+            None => least,
+        };
         let format = head.groups.iter().map(GroupMark::format).fold(least, u16::max);
         out.put(HEAD_MAGIC);
         out.put_u16(format);
@@ -181,20 +190,37 @@ fn put_stored(out: &mut Vec<u8>, stored: &StoredIn) {
         out.put_u64(*sessions);
     }
     put_optional(out, stored.awaited.map(|archive| archive.0));
+    if stored.superseded.is_empty() {
+        return;
+    }
+    out.put_u32(u32::try_from(stored.superseded.len()).expect("a shard's groups are few"));
+    for Superseded { range, tables } in &stored.superseded {
+        out.put_bytes(&range.start);
+        out.put_bytes(&range.end);
+        out.put_u32(u32::try_from(*tables).expect("tables are merged"));
+    }
 }
 
-fn take_stored(take: &mut Take<'_>) -> Option<StoredIn> {
+fn take_stored(take: &mut Take<'_>, format: u16) -> Option<StoredIn> {
     let take_table = |take: &mut Take<'_>| {
         let (number, pages, index) = (take.u64()?, take.u32()?, take.u64()?..take.u64()?);
         Some(TableMark { number, pages, index, filtered: take.u64()?, sections: take.u16()? })
     };
     let take_archive = |take: &mut Take<'_>| Some((ArchiveId(take.u64()?), take.u64()?));
-    Some(StoredIn {
+    let mut stored = StoredIn {
         tables: (0..take.u32()?).map(|_| take_table(take)).collect::<Option<_>>()?,
         sessions: take.u64()?,
         archives: (0..take.u32()?).map(|_| take_archive(take)).collect::<Option<_>>()?,
         awaited: take_optional(take)?.map(ArchiveId),
-    })
+        superseded: Vec::new(),
+    };
+    let count = if FORMAT_SUPERSEDED <= format { take.u32()? } else { 0 };
+    for _ in 0..count {
+        let range = KeyRange { start: take.bytes()?.into(), end: take.bytes()?.into(), hash: None };
+        let tables = Some(take.u32()? as usize).filter(|it| *it <= stored.tables.len())?;
+        stored.superseded.push(Superseded { range, tables });
+    }
+    Some(stored)
 }
 
 /// Appends the last frame: the number of those after the head.
@@ -228,7 +254,7 @@ impl<'a> Reader<'a> {
             return Err("not a checkpoint".to_owned());
         }
         let format = take.u16().ok_or("checkpoint head is cut short")?;
-        if !(FORMAT..=FORMAT_TABLES).contains(&format) {
+        if !(FORMAT..=FORMAT_SUPERSEDED).contains(&format) {
             return Err(format!("checkpoint format {format} is unknown to this program"));
         }
         let whose = (take.u64(), take.u32());
@@ -308,6 +334,6 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
         let doublings = take.u16()?.try_into().ok()?;
         leftovers.push((HashRange { group, doublings }, take.u64()?));
     }
-    let stored = if FORMAT_TABLES <= format { Some(take_stored(take)?) } else { None };
+    let stored = if FORMAT_TABLES <= format { Some(take_stored(take, format)?) } else { None };
     Some(Head { number, floor, groups, newest_chunk, chunks, leftovers, stored })
 }

@@ -25,7 +25,7 @@ use crate::state::index::list_keys::{ListFilter, Shown};
 use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::{Candidate, Sessions};
-use crate::tables::{PageSource, Unread};
+use crate::tables::{PageSource, TableDamage, Unread};
 
 /// Lists in progress. Each checks some sessions a turn.
 #[derive(Debug, Default)]
@@ -53,6 +53,8 @@ struct Scan {
     first_cursor: Option<Box<str>>,
     /// Set once memory is searched.
     stored: Option<Stored>,
+    /// The page of the last candidate whose record could not be read.
+    damage: Option<TableDamage>,
     pace: Pace,
     /// In monotonic microseconds.
     paused_until: Option<u64>,
@@ -158,6 +160,7 @@ impl Lists {
             ticket,
             first_cursor: list.cursor.clone(),
             stored: None,
+            damage: None,
             pace: Pace::default(),
             paused_until: None,
             list,
@@ -200,7 +203,7 @@ impl Lists {
                     && scan.wants(&id, session)
                     && scan.stored.as_mut().is_none_or(|stored| stored.admits(&id))
                 {
-                    scan.rank(&id, session, None);
+                    scan.rank(&id, session.last_at, None);
                 }
             }
         }
@@ -239,13 +242,17 @@ impl Lists {
                 self.waiting.push(scan);
                 return None;
             }
-            Err(Unread::Damaged(damage)) => {
-                let refusal = Refusal::because(Code::ArchiveReadUnavailable, damage.to_string());
-                return Some((scan.ticket, Err(refusal)));
-            }
+            Err(Unread::Damaged(damage)) => return Some((scan.ticket, Err(damage.refusal()))),
             Ok(Progress::PageFull) => true,
             Ok(Progress::AllPassed) => false,
         };
+        let may_name = || scan.list.passes_damage && ListFilter::has_keys_for_reach(&scan.list);
+        if let Some(damage) = scan.damage
+            && scan.rows.iter().any(|row| row.is_damaged)
+            && !may_name()
+        {
+            return Some((scan.ticket, Err(damage.refusal())));
+        }
         // A session may have been active since it was ranked, and the last row gives the cursor.
         scan.rows.sort_unstable_by(|one, other| scan.list.order.compare(one, other));
         Some((scan.ticket, Ok(Listed { rows: scan.rows, more, groups: scan.groups })))
@@ -282,7 +289,7 @@ impl Scan {
         if !matches!(progress, Progress::AllPassed) {
             return progress;
         }
-        if machine.residency.tables.0.is_empty() {
+        if machine.residency.tables.files.is_empty() {
             return self.take_recent(sessions);
         }
         self.stored = Some(self.begin_stored(machine, &query));
@@ -299,7 +306,7 @@ impl Scan {
         for Candidate { id, slot, may_be } in sessions.candidates(query, cursor.as_deref()) {
             let session = may_be.then(|| sessions.get(slot));
             if let Some(session) = session.filter(|session| self.wants(id, session)) {
-                self.rank(id, session, None);
+                self.rank(id, session.last_at, None);
                 let is_beyond = self.last_rank().is_some_and(|(_, last)| last <= id);
                 if is_beyond && matches!(self.list.order, ListOrder::ById) {
                     return Progress::AllPassed;
@@ -328,7 +335,7 @@ impl Scan {
             let Candidate { id, slot, may_be } = candidate;
             let session = may_be.then(|| sessions.get(slot));
             if let Some(session) = session.filter(|session| self.wants(id, session)) {
-                self.rank(id, session, None);
+                self.rank(id, session.last_at, None);
             }
             slots.end = slot.index();
             if allowance.spend(session.map(|session| size(id, session))) {
@@ -356,12 +363,11 @@ impl Scan {
     }
 
     /// Keeps a session if it is among the first ones of the list.
-    fn rank(&mut self, id: &SessionId, session: &Session, row: Option<Box<Row>>) {
-        if !self.is_after_place(id, session) {
+    fn rank(&mut self, id: &SessionId, last_at: Micros, row: Option<Box<Row>>) {
+        if !self.is_after_place(id, last_at) {
             return;
         }
-        let at =
-            if matches!(self.list.order, ListOrder::ById) { Micros(0) } else { session.last_at };
+        let at = if matches!(self.list.order, ListOrder::ById) { Micros(0) } else { last_at };
         self.recent.insert((Reverse(at), id.clone()), row);
         if self.list.limit as usize + 1 < self.recent.len() {
             self.recent.pop_last();
@@ -369,19 +375,22 @@ impl Scan {
     }
 
     /// Whether a session follows the cursor of a list by activity.
-    fn is_after_place(&self, id: &SessionId, session: &Session) -> bool {
+    fn is_after_place(&self, id: &SessionId, last_at: Micros) -> bool {
         match &self.list.order {
-            ListOrder::Recent(Some(place)) => place.is_before(session.last_at, id.as_str()),
+            ListOrder::Recent(Some(place)) => place.is_before(last_at, id.as_str()),
             ListOrder::Recent(None) | ListOrder::ById => true,
         }
     }
 
+    fn is_internal(&self, id: &SessionId) -> bool {
+        id.as_str() == INTENT_SESSION
+            || (self.list.metadata.is_empty() && id.as_str().starts_with(FEED_STATE))
+    }
+
     fn wants(&self, id: &SessionId, session: &Session) -> bool {
-        let is_internal = id.as_str() == INTENT_SESSION
-            || (self.list.metadata.is_empty() && id.as_str().starts_with(FEED_STATE));
         // A key proves nothing: it is a hash, and a table keeps it until the next flush.
         Shown::of(session).is_in(self.list.visibility)
-            && !is_internal
+            && !self.is_internal(id)
             && self.groups.binary_search(&session.group).is_ok()
             && self.list.tenant.as_deref().is_none_or(|tenant| session.is_of(tenant))
             && self.list.creators.as_ref().is_none_or(|creators| session.is_made_by(creators))
@@ -426,7 +435,7 @@ impl Scan {
     /// The row of an id that was ranked with this time. An import may have given the id to an older
     /// session since. That belongs to a later page: as the cursor, it would skip those before it.
     fn row_of(&self, at: Reverse<Micros>, id: &SessionId, session: &Session) -> Option<Row> {
-        let is_on_page = at.0 <= session.last_at && self.is_after_place(id, session);
+        let is_on_page = at.0 <= session.last_at && self.is_after_place(id, session.last_at);
         (is_on_page && self.wants(id, session)).then(|| Row::of(id, session))
     }
 

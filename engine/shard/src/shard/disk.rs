@@ -4,6 +4,7 @@ pub(crate) mod archive_erasure;
 mod completions;
 pub(crate) mod erasure;
 pub(crate) mod eviction;
+pub(crate) mod healing;
 pub(crate) mod log_reads;
 pub(crate) mod log_writes;
 pub(crate) mod recycling;

@@ -1,31 +1,39 @@
 //! Reads the sessions of a shard whose server does not run, for programs that copy them elsewhere.
-//! Like everything in this crate it does no IO: the caller reads the files and passes their bytes
-//! to an [`Opening`].
+//! Like everything in this crate it does no IO of its own: the caller provides the [`Files`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::Event;
-use model::command::Decoder;
+use model::command::{ArchivedCommand, Decoded, Decoder, owned};
+use model::creation::CreateSession;
 use model::ending::Deletion;
-use model::fork::is_keeper;
+use model::fork::{Fork, is_keeper};
 use model::history::{Import, OptionalFields};
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::life::Life;
 use model::redaction::Ranges;
 use model::run::RunId;
-use raft::Content;
+use raft::{Content, Entry};
 
-use crate::start::opening::Opening;
+use crate::effect::FileName;
+use crate::shard::Options;
+use crate::start::records::{BlockingPages, OnDamage, damaged_pages};
+use crate::start::recovery::{Files, read_with};
 use crate::state::ending::deletion;
 use crate::state::forks::{Role, Source};
-use crate::state::machine::{Machine, Place};
+use crate::state::machine::{Machine, Place, names_several};
 use crate::state::session::{Extent, Session};
+use crate::tables::keys::KeyRange;
+use crate::tables::{Loss, PageSource, TableDamage, Unread};
 
 /// The sessions of some groups, as of the end of the log.
 #[derive(Debug)]
 pub struct StoredSessions {
     machine: Machine,
     groups: BTreeSet<GroupId>,
+    /// The ids whose state is unknown, and the damaged pages that may have further ones.
+    lost: BTreeMap<SessionId, TableDamage>,
+    pages: Vec<TableDamage>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -34,41 +42,113 @@ pub struct StoredSession<'a> {
     session: &'a Session,
 }
 
-impl Opening {
-    /// The sessions of these founding groups and their descendants, with the effect of all entries
-    /// in the log. That includes entries that this replica cannot know to be committed: no
-    /// acknowledged event may be missing. The log records of the groups must have been read,
-    /// and their sessions [loaded](crate::recovery::load_groups).
-    ///
-    /// # Errors
-    /// A command that cannot be decoded.
-    pub fn into_sessions(self, groups: BTreeSet<GroupId>) -> Result<StoredSessions, String> {
-        let (mut machine, logs) = self.into_history();
-        let mut decoder = Decoder::default();
-        // A parent comes before the groups that its entries make.
-        for (group, numbers_lives, entries) in logs {
-            let mut numbers_lives = numbers_lives || !machine.divisions.lineage(group).is_empty();
-            for entry in entries {
-                let (term, index) = (entry.term, entry.index);
-                match &entry.content {
-                    Content::Command(payload) => {
-                        let command = decoder.decode(payload)?;
-                        numbers_lives |= command.numbers_lives();
-                        machine.apply(Place { group, term, index, numbers_lives }, &command);
-                    }
-                    Content::NoOp | Content::Membership(_) => {}
-                    // Without this error, its events would be missing without notice.
-                    Content::Stored { .. } => {
-                        return Err("the log exceeds the memory for events".to_owned());
-                    }
-                }
-            }
-        }
-        Ok(StoredSessions { machine, groups })
+/// Reads the sessions of some founding groups and their descendants, with the effect of all entries
+/// in the log. That includes entries that this replica cannot know to be committed: no acknowledged
+/// event may be missing. Damaged records cost only their [sessions](StoredSessions::losses).
+///
+/// # Errors
+/// Other files that cannot be read, are missing or are damaged.
+pub fn read<F: Files>(
+    options: Options,
+    files: &F,
+    groups: BTreeSet<GroupId>,
+) -> Result<StoredSessions, F::Error> {
+    let placement = options.placement;
+    let is_wanted = |group| groups.contains(&group);
+    let read = read_with(options, files, OnDamage::Continue, is_wanted, |_| {})?;
+    let ((machine, logs), mut pages) = (read.opening.into_history(), BlockingPages::new(files));
+    let mut sessions = StoredSessions { machine, groups, lost: BTreeMap::new(), pages: Vec::new() };
+    for group in sessions.groups.clone() {
+        let range = KeyRange::records(placement, group.into());
+        let losses = pages.load_range(&mut sessions.machine, range);
+        losses.into_iter().for_each(|loss| sessions.note(loss));
     }
+    // A parent comes before the groups that its entries make.
+    for (group, numbers_lives, entries) in logs {
+        let log = FileName::Segment(read.recovered.next.segment);
+        let replayed = sessions.replay(group, numbers_lives, &entries, &mut pages);
+        replayed.map_err(|what| files.damaged(log, &what))?;
+    }
+    Ok(sessions)
+}
+
+/// The session of which a command makes a fork.
+fn origin_of(command: &Decoded<'_>) -> Option<SessionId> {
+    let new: CreateSession = match command {
+        Decoded::Other(ArchivedCommand::CreateSession(new)) => owned(&**new),
+        Decoded::Other(ArchivedCommand::Fork(old)) => owned::<Fork>(&**old).into(),
+        Decoded::Other(_) | Decoded::Append(_) => return None,
+    };
+    new.fields.forked_from.map(|origin| origin.session)
 }
 
 impl StoredSessions {
+    fn replay(
+        &mut self,
+        group: GroupId,
+        numbers_lives: bool,
+        entries: &[Entry],
+        pages: &mut dyn PageSource,
+    ) -> Result<(), String> {
+        let mut numbers_lives = numbers_lives || !self.machine.divisions.lineage(group).is_empty();
+        let mut decoder = Decoder::default();
+        for Entry { term, index, content } in entries {
+            match content {
+                Content::Command(payload) => {
+                    let command = decoder.decode(payload)?;
+                    numbers_lives |= command.numbers_lives();
+                    let at = Place { group, term: *term, index: *index, numbers_lives };
+                    if self.may_apply(&command, pages) {
+                        self.machine.apply(at, &command);
+                    }
+                }
+                Content::NoOp | Content::Membership(_) => {}
+                // Without this error, its events would be missing without notice.
+                Content::Stored { .. } => {
+                    return Err("the log exceeds the memory for events".to_owned());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a command's outcome depends on no lost session. If it does, its own is lost too.
+    fn may_apply(&mut self, command: &Decoded<'_>, pages: &mut dyn PageSource) -> bool {
+        if self.lost.is_empty() && self.pages.is_empty() {
+            return true;
+        }
+        let of_origin = origin_of(command).and_then(|origin| self.lost.get(&origin).copied());
+        let damage = match (self.machine.load_for(pages, command), of_origin) {
+            (Err(Unread::Damaged(damage)), _) | (_, Some(damage)) => damage,
+            (Ok(()) | Err(Unread::Pending), None) => return true,
+        };
+        // A mark only says what an archive has.
+        if !matches!(command, Decoded::Other(other) if names_several(other)) {
+            self.note(Loss { session: SessionId::new(command.session()), damage });
+        }
+        false
+    }
+
+    fn note(&mut self, Loss { session, damage }: Loss) {
+        match session {
+            Some(id) => _ = self.lost.entry(id).or_insert(damage),
+            None if self.pages.contains(&damage) => {}
+            None => self.pages.push(damage),
+        }
+    }
+
+    /// What is missing because of damaged tables.
+    pub fn losses(&self) -> impl Iterator<Item = Loss> {
+        let known =
+            self.lost.iter().map(|(id, it)| Loss { session: Some(id.clone()), damage: *it });
+        known.chain(self.pages.iter().map(|damage| Loss { session: None, damage: *damage }))
+    }
+
+    /// The damaged pages of all the shard's tables, also those that hold no record.
+    pub fn damaged_pages(&self, files: &impl Files) -> Vec<TableDamage> {
+        damaged_pages(files, &self.machine.residency.tables)
+    }
+
     fn is_wanted(&self, group: GroupId) -> bool {
         self.groups.contains(&self.machine.divisions.placement.ancestor(group, 0))
     }
@@ -78,7 +158,9 @@ impl StoredSessions {
         let sessions = &self.machine.sessions;
         let all = sessions.after(None);
         let all = all.map(|(id, slot)| StoredSession { id, session: sessions.get(slot) });
-        let all = all.filter(|stored| stored.session.role() == Role::Shown);
+        let all = all.filter(|stored| {
+            stored.session.role() == Role::Shown && !self.lost.contains_key(stored.id)
+        });
         all.filter(|stored| self.is_wanted(stored.session.group))
     }
 
@@ -99,12 +181,11 @@ impl StoredSessions {
         extents.filter_map(Extent::archive).filter(|archive| archive.0 != 0).collect()
     }
 
-    /// The blocks of sessions and keepers with redactions. A server overwrites such a block once a
-    /// later checkpoint has its events elsewhere, and the log does not record that.
-    pub fn blocks_of_redacted(&self) -> impl Iterator<Item = (&SessionId, Extent)> {
+    /// The blocks in chunks that sessions and keepers refer to.
+    pub fn blocks(&self) -> impl Iterator<Item = (&SessionId, Extent)> {
         let sessions = &self.machine.sessions;
         let all = sessions.after(None).map(|(id, slot)| (id, sessions.get(slot)));
-        let all = all.filter(|(_, it)| self.is_wanted(it.group) && !it.redacted().is_empty());
+        let all = all.filter(|(id, it)| self.is_wanted(it.group) && !self.lost.contains_key(*id));
         let extents = all.flat_map(|(id, it)| it.extents.iter().map(move |extent| (id, *extent)));
         extents.filter(|(_, extent)| extent.archive().is_none())
     }

@@ -267,11 +267,12 @@ impl Opening {
         HashRange { group, doublings: self.machine.divisions.range(group).doublings.max(made_by) }
     }
 
-    /// Loads a snapshot file. Returns the chunks that it names, which must exist.
+    /// Loads a snapshot file. Returns the chunks that it names, which must exist. `heals` is set if
+    /// some records that it replaces cannot be read.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn snapshot(&mut self, file: u64, bytes: &[u8]) -> Result<Vec<u64>, String> {
+    pub fn snapshot(&mut self, file: u64, bytes: &[u8], heals: bool) -> Result<Vec<u64>, String> {
         let (head, mut reader) = Reader::open(bytes, self.options.identity())?;
         let [mark] = head.groups.as_slice() else {
             return Err("a snapshot is of one group".to_owned());
@@ -286,6 +287,9 @@ impl Opening {
         let (group, placement) = (mark.group, self.options.placement);
         if !self.machine.divisions.is_possible(group, &mark.lineage) {
             return Err("snapshot names a foreign group".to_owned());
+        }
+        if heals {
+            self.machine.supersede(self.range_of_snapshot(file));
         }
         self.machine.take_range(group, mark.lineage.clone());
         let range = HashRange { group, doublings: doublings(&mark.lineage) };
@@ -308,6 +312,9 @@ impl Opening {
             self.machine.remove_missing(id);
         }
         while !self.machine.free_deleted().is_empty() {}
+        if heals {
+            self.machine.erase_unknown(&reader.deletions);
+        }
         self.machine.replace_deletions(group, reader.deletions, true);
         self.chunks.extend(&head.chunks);
         Ok(head.chunks)
@@ -337,7 +344,7 @@ impl Opening {
             }
             FileName::Snapshot(file) => self.groups.values().any(|log| log.snapshot == Some(file)),
             FileName::Table(_) => {
-                self.machine.residency.tables.0.iter().any(|it| it.file() == name)
+                self.machine.residency.tables.files.iter().any(|it| it.file() == name)
             }
             // The log manages its own segments.
             FileName::Segment(_) => true,

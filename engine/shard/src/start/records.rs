@@ -18,7 +18,7 @@ use crate::state::session::Session;
 use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::page::Page;
 use crate::tables::table::{Table, TableMark};
-use crate::tables::{PageSource, Tables, Unread};
+use crate::tables::{Loss, PageSource, TableDamage, Tables, Unread};
 use crate::wal::LogIdentity;
 
 /// A page with its place in its table.
@@ -29,6 +29,15 @@ pub(crate) struct BlockingPages<'a, F: Files> {
     files: &'a F,
     last: BTreeMap<u64, [LastPage; 2]>,
     error: Option<F::Error>,
+    on_damage: OnDamage,
+}
+
+/// What the reader of a shard's files does about records that it needs and cannot read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDamage {
+    Fail,
+    /// No shard may run on the result.
+    Continue,
 }
 
 impl<F: Files> PageSource for BlockingPages<'_, F> {
@@ -55,7 +64,11 @@ impl<F: Files> PageSource for BlockingPages<'_, F> {
 
 impl<'a, F: Files> BlockingPages<'a, F> {
     pub(crate) fn new(files: &'a F) -> BlockingPages<'a, F> {
-        BlockingPages { files, last: BTreeMap::new(), error: None }
+        BlockingPages { files, last: BTreeMap::new(), error: None, on_damage: OnDamage::Fail }
+    }
+
+    pub(crate) fn with(self, on_damage: OnDamage) -> BlockingPages<'a, F> {
+        BlockingPages { on_damage, ..self }
     }
 
     fn error(&mut self, unread: Unread) -> F::Error {
@@ -65,19 +78,29 @@ impl<'a, F: Files> BlockingPages<'a, F> {
     }
 
     pub(crate) fn load(&mut self, machine: &mut Machine, id: &str) -> Result<(), F::Error> {
-        machine.load(self, id, Reach::Family).map_err(|unread| self.error(unread))
+        let outcome = machine.load(self, id, Reach::Family);
+        self.check(outcome)
     }
 
-    pub(crate) fn load_range(
-        &mut self,
-        machine: &mut Machine,
-        range: KeyRange,
-    ) -> Result<(), F::Error> {
-        let mut walk = Walk::over(range).with(Reach::Family);
-        while !walk.is_over() && !machine.residency.tables.0.is_empty() {
-            machine.walk(self, &mut walk).map_err(|unread| self.error(unread))?;
+    fn check(&mut self, outcome: Result<(), Unread>) -> Result<(), F::Error> {
+        match outcome {
+            Err(unread) if self.on_damage == OnDamage::Fail => Err(self.error(unread)),
+            Ok(()) | Err(_) => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Loads the records of a range. Returns those that cannot be read.
+    pub(crate) fn load_range(&mut self, machine: &mut Machine, range: KeyRange) -> Vec<Loss> {
+        let mut walk = Walk::over(range).with(Reach::Family).past_damage();
+        while !walk.is_over() && !machine.residency.tables.files.is_empty() {
+            machine.walk(self, &mut walk).expect("these reads block");
+        }
+        walk.losses
+    }
+
+    /// Fails if there are losses, unless it continues past damage.
+    pub(crate) fn refuse(&mut self, losses: &[Loss]) -> Result<(), F::Error> {
+        self.check(losses.first().map_or(Ok(()), |loss| Err(Unread::Damaged(loss.damage))))
     }
 }
 
@@ -87,14 +110,17 @@ pub(crate) fn open_tables<F: Files>(
     identity: LogIdentity,
     stored: &StoredIn,
     machine: &mut Machine,
+    on_damage: OnDamage,
 ) -> Result<(), F::Error> {
     let residency = &mut machine.residency;
     residency.is_converted = true;
     (residency.unloaded, residency.awaited) = (stored.sessions, stored.awaited);
+    residency.stored_sessions = stored.sessions;
     residency.archives.clone_from(&stored.archives);
     residency.tables = read_tables(files, identity, stored)?;
-    let mut pages = BlockingPages::new(files);
-    pages.load_range(machine, KeyRange::section(Section::Pinned))?;
+    let mut pages = BlockingPages::new(files).with(on_damage);
+    let losses = pages.load_range(machine, KeyRange::section(Section::Pinned));
+    pages.refuse(&losses)?;
     let unerased: Vec<_> = machine.unerased.after(None).cloned().collect();
     unerased.iter().try_for_each(|id| pages.load(machine, id.as_str()))
 }
@@ -109,7 +135,8 @@ fn read_tables<F: Files>(
         let table = Table::open(&files.read(file, mark.index.clone())?, identity, mark.clone());
         table.map(Arc::new).ok_or_else(|| files.damaged(file, "the table's index is damaged"))
     };
-    stored.tables.iter().map(open).collect::<Result<_, _>>().map(Tables)
+    let files = stored.tables.iter().map(open).collect::<Result<_, _>>()?;
+    Ok(Tables { files, superseded: stored.superseded.clone() })
 }
 
 /// Visits the sessions in a checkpoint's tables, or `only` one, without keeping them in memory.
@@ -139,12 +166,20 @@ pub fn verify_pages<F: Files>(
     stored: &StoredIn,
 ) -> Result<(), F::Error> {
     let mut pages = BlockingPages::new(files);
-    for table in read_tables(files, identity, stored)?.0 {
+    for table in read_tables(files, identity, stored)?.files {
         for place in 0..table.pages() {
             pages.page(&table, place).map_err(|unread| pages.error(unread))?;
         }
     }
     Ok(())
+}
+
+/// The pages of a shard's tables whose keys cannot be read.
+pub(crate) fn damaged_pages<F: Files>(files: &F, tables: &Tables) -> Vec<TableDamage> {
+    let mut pages = BlockingPages::new(files);
+    let all = tables.files.iter().flat_map(|table| (0..table.pages()).map(move |at| (table, at)));
+    let damaged = all.filter(|(table, place)| pages.page(table, *place).is_err());
+    damaged.map(|(table, place)| table.damage(place)).collect()
 }
 
 impl Shard {

@@ -2,18 +2,17 @@
 //! server, simulated nodes and the crash tests all use this code; only the files differ.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use model::ids::GroupId;
 use model::limits::BLOCK_BYTES;
 
 use crate::effect::{BatchNumber, FileName, SegmentNumber};
-use crate::files::checkpoint::Head;
+use crate::files::checkpoint::{Head, Reader};
 use crate::files::chunk::{self, Trailer};
 use crate::shard::{Options, Shard};
 use crate::start::opening::Opening;
-use crate::start::records::{BlockingPages, open_tables};
+use crate::start::records::{BlockingPages, OnDamage, open_tables};
 pub use crate::start::records::{verify_pages, visit_stored};
 use crate::start::segment_window::SegmentWindow;
 use crate::tables::keys::KeyRange;
@@ -125,6 +124,16 @@ pub fn read<F: Files>(
     options: Options,
     files: &F,
     is_wanted: impl Fn(GroupId) -> bool,
+    see: impl FnMut(Seen<'_>),
+) -> Result<Read, F::Error> {
+    read_with(options, files, OnDamage::Fail, is_wanted, see)
+}
+
+pub(super) fn read_with<F: Files>(
+    options: Options,
+    files: &F,
+    on_damage: OnDamage,
+    is_wanted: impl Fn(GroupId) -> bool,
     mut see: impl FnMut(Seen<'_>),
 ) -> Result<Read, F::Error> {
     let (identity, segment_bytes) = (options.identity(), options.segment_bytes);
@@ -133,7 +142,7 @@ pub fn read<F: Files>(
     let (segments, others): (Vec<FileName>, Vec<FileName>) =
         files.names()?.into_iter().partition(|name| matches!(name, FileName::Segment(_)));
     if let Some(newest) = newest_checkpoint(&others) {
-        load_checkpoint(files, newest, identity, &mut opening, &mut see)?;
+        load_checkpoint(files, newest, identity, &mut opening, on_damage, &mut see)?;
     }
     let mut recovery = Recovery::new(identity, segment_bytes, opening.floor());
     let mut numbers: Vec<SegmentNumber> =
@@ -171,31 +180,18 @@ pub fn read<F: Files>(
     check_end(files, identity, recovered.next.segment, &numbers)?;
     for number in opening.snapshots() {
         let name = FileName::Snapshot(number);
-        let replaced = KeyRange::records(placement, opening.range_of_snapshot(number));
-        BlockingPages::new(files).load_range(&mut opening.machine, replaced)?;
-        let chunks = opening.snapshot(number, &whole(files, name)?);
+        let (range, bytes) = (opening.range_of_snapshot(number), whole(files, name)?);
+        let mut pages = BlockingPages::new(files).with(on_damage);
+        let losses = pages.load_range(&mut opening.machine, KeyRange::records(placement, range));
+        if !losses.is_empty() && !may_supersede(&bytes, identity) {
+            pages.refuse(&losses)?;
+        }
+        let chunks = opening.snapshot(number, &bytes, !losses.is_empty());
         for chunk in chunks.map_err(|what| files.damaged(name, &what))? {
             open_chunk(files, identity, chunk, &mut opening)?;
         }
     }
     Ok(Read { opening, recovered, others, counts: (numbers.len(), records) })
-}
-
-/// Loads the sessions and receipts of some founding groups that are only in tables.
-///
-/// # Errors
-/// Tables that cannot be read or are damaged.
-pub fn load_groups<F: Files>(
-    opening: &mut Opening,
-    files: &F,
-    groups: &BTreeSet<GroupId>,
-) -> Result<(), F::Error> {
-    let (machine, mut pages) = (&mut opening.machine, BlockingPages::new(files));
-    for group in groups {
-        let range = KeyRange::records(machine.divisions.placement, (*group).into());
-        pages.load_range(machine, range)?;
-    }
-    Ok(())
 }
 
 /// Opens a shard from its files, and removes those that it does not need.
@@ -253,6 +249,12 @@ fn check_end<F: Files>(
     Err(files.damaged(FileName::Segment(next), &what))
 }
 
+/// Whether a snapshot file may supersede records that cannot be read.
+fn may_supersede(snapshot: &[u8], identity: LogIdentity) -> bool {
+    Reader::open(snapshot, identity)
+        .is_ok_and(|(head, _)| head.groups.iter().any(|it| it.is_dropped))
+}
+
 fn whole<F: Files>(files: &F, name: FileName) -> Result<Cow<'_, [u8]>, F::Error> {
     files.read(name, 0..files.length(name)?)
 }
@@ -262,6 +264,7 @@ fn load_checkpoint<F: Files>(
     name: FileName,
     identity: LogIdentity,
     opening: &mut Opening,
+    on_damage: OnDamage,
     see: &mut impl FnMut(Seen<'_>),
 ) -> Result<(), F::Error> {
     let bytes = whole(files, name)?;
@@ -276,7 +279,7 @@ fn load_checkpoint<F: Files>(
     see(Seen::Checkpoint(head));
     let newest_chunk = head.newest_chunk;
     if let Some(stored) = head.stored.clone() {
-        open_tables(files, identity, &stored, &mut opening.machine)?;
+        open_tables(files, identity, &stored, &mut opening.machine, on_damage)?;
     }
     for number in opening.chunks().clone() {
         let trailer = open_chunk(files, identity, number, opening)?;

@@ -183,23 +183,9 @@ impl Machine {
 
     /// The outcome of a command whose session belongs to another group.
     fn skip_foreign(&self, group: GroupId, command: &Decoded<'_>) -> Option<Applied> {
-        use ArchivedCommand as C;
         let divisions = &self.divisions;
-        // Marks name several sessions, and skip foreign ones one by one.
-        if divisions.most() == 0
-            || matches!(
-                command,
-                Decoded::Other(
-                    C::MarkArchived(_)
-                        | C::MarkLives(_)
-                        | C::MarkPacked(_)
-                        | C::AddArchive(_)
-                        | C::MarkEmptied(_)
-                        | C::MarkErased(_)
-                        | C::MarkRedacted(_)
-                        | C::Divide(_)
-                )
-            )
+        // Marks skip foreign sessions one by one.
+        if divisions.most() == 0 || matches!(command, Decoded::Other(other) if names_several(other))
         {
             return None;
         }
@@ -398,6 +384,22 @@ impl Machine {
         self.note_times(slot);
         slot
     }
+}
+
+/// Whether a command is a mark or a division, and so is not about one session.
+pub(crate) fn names_several(command: &ArchivedCommand) -> bool {
+    use ArchivedCommand as C;
+    matches!(
+        command,
+        C::MarkArchived(_)
+            | C::MarkLives(_)
+            | C::MarkPacked(_)
+            | C::AddArchive(_)
+            | C::MarkEmptied(_)
+            | C::MarkErased(_)
+            | C::MarkRedacted(_)
+            | C::Divide(_)
+    )
 }
 
 /// The later of two times. A new leader's clock may be behind that of the previous leader, but the

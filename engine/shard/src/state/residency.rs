@@ -10,6 +10,7 @@ pub(crate) mod filing;
 pub(crate) mod former_filings;
 pub(crate) mod loading;
 pub(crate) mod stored_record;
+mod superseding;
 mod unloading;
 pub(crate) mod walk;
 
@@ -27,6 +28,10 @@ pub(crate) struct Residency {
     /// Whether the durable checkpoint has tables in place of sessions. So have all later ones.
     pub(crate) is_converted: bool,
     pub(crate) tables: Tables,
+    /// Whether the durable checkpoint lacks some of their superseded ranges.
+    pub(crate) is_superseding: bool,
+    /// The number of sessions according to the durable checkpoint.
+    pub(crate) stored_sessions: u64,
     pub(crate) changes: Changes,
     /// The number of sessions that are only in tables.
     pub(crate) unloaded: u64,

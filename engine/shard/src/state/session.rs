@@ -310,6 +310,7 @@ impl Session {
             forked_from: self.forked_from().cloned().map(Box::new),
             stream: self.stream_settings().cloned().map(Box::new),
             redacted: self.redacted().clone(),
+            is_damaged: false,
         }
     }
 

@@ -133,6 +133,11 @@ impl Sessions {
         }
     }
 
+    /// Notes that some ids are no longer on disk.
+    pub(crate) fn forget_unloaded(&mut self, is_gone: impl Fn(&SessionId) -> bool) {
+        self.unloaded.retain(|id| !is_gone(id));
+    }
+
     /// The session with an id, if it is in memory.
     pub(crate) fn resident(&self, id: &str) -> Option<Slot> {
         if *self.absent.borrow() == id {

@@ -108,7 +108,9 @@ impl PageCache {
         let (id, offset, _) = self.in_flight.remove(&read).expect("the read is in flight");
         self.has_news = true;
         // A merge may have replaced the table meanwhile.
-        let Some(table) = tables.0.iter().find(|table| table.mark.number == id.0) else { return };
+        let Some(table) = tables.files.iter().find(|table| table.mark.number == id.0) else {
+            return;
+        };
         let Some(page) = bytes.and_then(|bytes| table.page(id.1, bytes, offset)) else {
             if self.count_failure(table, id) {
                 self.failed = Some(id);

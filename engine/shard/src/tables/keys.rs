@@ -146,6 +146,12 @@ pub(crate) fn recent(list: u32, at: Micros, id: &str) -> Key {
     Head::recent(list, at).key(id)
 }
 
+/// The time of activity in a list's key; zero in a list by id.
+pub(crate) fn time_of(key: &[u8]) -> Micros {
+    let inverted = key[5..].first_chunk().filter(|_| key[0] == Section::Recent as u8);
+    Micros(inverted.map_or(0, |bytes| !u64::from_be_bytes(*bytes)))
+}
+
 /// The key that has the place of a list's key in another list.
 pub(crate) fn in_list(key: &[u8], list: u32) -> Key {
     [&key[..1], &list.to_be_bytes(), &key[5..]].concat().into()

@@ -63,7 +63,7 @@ impl Page {
     }
 
     /// The entries from a key on.
-    pub(super) fn from(&self, key: &[u8]) -> impl Iterator<Item = Entry<'_>> + use<'_> {
+    pub(crate) fn from(&self, key: &[u8]) -> impl Iterator<Item = Entry<'_>> + use<'_> {
         (self.place_of(key)..).map_while(|place| self.entry(place))
     }
 

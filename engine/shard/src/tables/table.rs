@@ -16,6 +16,7 @@ use model::limits::BLOCK_BYTES;
 
 use super::TableDamage;
 use super::filter::{FILTER_BLOCK_BYTES, Filter};
+use super::keys::KeyRange;
 use super::page::Page;
 use crate::base::codec::Take;
 use crate::effect::{DiskOp, FileName, ReadId};
@@ -133,6 +134,18 @@ impl Table {
         let within = |at: u64| usize::try_from(at - offset).ok();
         let bytes = bytes.get(within(part.start)?..within(part.end)?)?;
         Page::decode(bytes, (self.mark.number, place), part.start)
+    }
+
+    /// The place of a damaged page.
+    pub(crate) fn place_of_damage(&self, damage: TableDamage) -> usize {
+        self.ends.partition_point(|(end, _)| *end <= damage.offset)
+    }
+
+    /// Whether a page may have keys of a range.
+    pub(crate) fn overlaps(&self, place: usize, range: &KeyRange) -> bool {
+        self.may_have(range.start[0], None)
+            && self.place_of(&range.start) <= place
+            && (place == 0 || self.separator(place) < Some(&range.end))
     }
 
     pub(crate) fn damage(&self, place: usize) -> TableDamage {

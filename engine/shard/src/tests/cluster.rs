@@ -4,6 +4,7 @@
 mod cleanup;
 mod doubling;
 mod erasure;
+mod healing;
 mod leadership;
 mod log;
 pub(crate) mod operators;

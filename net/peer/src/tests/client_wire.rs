@@ -58,6 +58,7 @@ fn row(id: &str) -> SessionRow {
         ttl_seconds: None,
         stream: None,
         redacted: Ranges::default(),
+        is_damaged: false,
     }
 }
 
@@ -774,6 +775,7 @@ fn any_row() -> impl Strategy<Value = SessionRow> {
             ttl_seconds: None,
             stream: None,
             redacted: Ranges::default(),
+            is_damaged: false,
         }
     })
 }

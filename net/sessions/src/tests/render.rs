@@ -35,6 +35,7 @@ fn row(id: &str) -> SessionRow {
         ttl_seconds: None,
         stream: None,
         redacted: Default::default(),
+        is_damaged: false,
     }
 }
 

@@ -109,7 +109,11 @@ pub(crate) fn all() -> Named {
             "forked_from?": reference("ForkOrigin"),
             "content_type?": text(),
         }
-        SessionPage { "sessions": list(&reference("Session")), "next_cursor": or_null(string()) }
+        SessionPage {
+            "sessions": list(&reference("Session")),
+            "damaged?": list(&text()),
+            "next_cursor": or_null(string()),
+        }
         Deleted { "id": text(), "deleted_at": time() }
         Deletion {
             "id": text(),

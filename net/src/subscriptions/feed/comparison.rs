@@ -57,7 +57,10 @@ impl Driver {
         let Page { rows, last } = self.page_of_feed(record, after.as_deref()).await?;
         let start = record.created_at;
         let mut updates = Vec::new();
-        for row in rows.iter().filter(|row| row.created_at <= start && !row.importing) {
+        // A damaged session gets no position, so the feed delivers all of it if it recovers.
+        let is_past =
+            |row: &&SessionRow| row.created_at <= start && !row.importing && !row.is_damaged;
+        for row in rows.iter().filter(is_past) {
             let seq = match row.active_at() <= start {
                 true => row.last_seq,
                 false => match self.store.last_before(&row.id, start.0).await {
@@ -92,8 +95,10 @@ impl Driver {
         let before_prefix = prefix.char_indices().next_back().map(|(last, _)| &prefix[..last]);
         let cursor = after.or(before_prefix).filter(|id| !id.is_empty()).map(Box::from);
         let turn = self.turn_to_scan().await;
-        let (mut rows, more) =
-            self.store.page(subscription, List { cursor, ..List::default() }).await?;
+        let (mut rows, more) = self
+            .store
+            .page(subscription, List { cursor, passes_damage: true, ..List::default() })
+            .await?;
         drop(turn);
         counter!(Metric::FeedSessionsRead.name(), "cause" => "comparison")
             .increment(rows.len() as u64);

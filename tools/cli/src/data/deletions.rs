@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::base::failure::Failure;
 use crate::base::output::Lines;
+use crate::data::losses::Losses;
 
 #[derive(Debug, Args)]
 pub(crate) struct Deletions {
@@ -21,11 +22,13 @@ impl Deletions {
     /// Prints each of them as a JSON object.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let dir = OfflineDir::open(&self.dir)?;
-        let mut lines = Lines::new();
+        let (mut lines, mut losses) = (Lines::new(), Losses::default());
         for number in 0..dir.manifest().placement.shards() {
             let shard = dir.shard(ShardId(number));
             for groups in shard.parts()? {
-                for deletion in shard.sessions(groups)?.deletions() {
+                let sessions = shard.sessions(groups)?;
+                losses.note_records(&shard, sessions.losses());
+                for deletion in sessions.deletions() {
                     let line = json!({
                         "id": deletion.session.as_str(),
                         "tenant_id": deletion.creator.tenant_id,
@@ -36,6 +39,7 @@ impl Deletions {
                 }
             }
         }
-        lines.finish()
+        lines.finish()?;
+        losses.finish()
     }
 }

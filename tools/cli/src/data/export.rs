@@ -12,6 +12,7 @@ use clap::Args;
 use model::ids::{Seq, ShardId};
 use model::intent::is_private;
 use node::storage::offline::OfflineDir;
+use shard::Loss;
 use shard::offline::StoredSession;
 
 use crate::base::failure::Failure;
@@ -24,6 +25,7 @@ use crate::data::export_format::{
     ArchivedSession, End, Export as Begin, FORMAT, GivenArchive, Line, Pieces, SessionLine,
     SessionState, configured_archive,
 };
+use crate::data::losses::Losses;
 use directory::{Directory, Unreadable, damaged, evicted_seq, find, life_of, one_line};
 
 /// Sessions that are looked up in the archive before the first of them is printed.
@@ -54,18 +56,27 @@ impl Export {
         }));
         let is_all = self.sessions.is_empty();
         let mut missing: BTreeSet<String> = self.sessions.into_iter().collect();
+        let mut damaged_pages = BTreeSet::new();
         let mut out = Printer {
             lines: Lines::new(),
             progress: Progress::new("export"),
             sum: End::default(),
             left_out: 0,
             deleted: 0,
+            losses: Losses::default(),
         };
         out.line(&Line::Export(Begin { format: FORMAT }))?;
         for number in 0..dir.manifest().placement.shards() {
             let mut shard = dir.shard(ShardId(number));
             for groups in shard.parts()? {
                 let sessions = &shard.sessions(groups)?;
+                let is_missed = |loss: &Loss| match &loss.session {
+                    Some(id) => !is_private(id.as_str()) && (is_all || missing.remove(id.as_str())),
+                    None => is_all,
+                };
+                out.losses.note_records(&shard, sessions.losses().filter(is_missed));
+                let pages = sessions.losses().filter(|loss| loss.session.is_none());
+                damaged_pages.extend(pages.map(|loss| shard.describe(&loss)));
                 let (shard, archive, redacted) = (&mut shard, archive.as_ref(), &redacted);
                 let mut from = Directory { shard, sessions, archive, redacted };
                 let wanted = sessions.iter().filter(|session| {
@@ -79,10 +90,14 @@ impl Export {
                 }
             }
         }
-        let End { sessions, events } = out.sum;
-        out.line(&Line::End(out.sum))?;
+        if !missing.is_empty() {
+            damaged_pages.iter().for_each(|page| out.losses.note(page));
+        }
+        let End { sessions, events, .. } = out.sum;
+        out.line(&Line::End(End { damaged: out.losses.count, ..out.sum }))?;
         out.lines.finish()?;
         output::note(&format!("exported {sessions} sessions with {events} events"));
+        out.losses.finish()?;
         if !missing.is_empty() {
             let ids = Vec::from_iter(missing).join(", ");
             return Err(Failure::failed(format!("the directory has no session {ids}")));
@@ -121,6 +136,7 @@ struct Printer {
     left_out: u64,
     /// Sessions whose evicted events were removed with their deletion.
     deleted: u64,
+    losses: Losses,
 }
 
 impl Printer {
@@ -164,6 +180,10 @@ impl Printer {
         match read {
             Ok(()) => {}
             Err(Unreadable::Failed(failure)) => return Err(failure),
+            Err(Unreadable::Damaged(why)) => {
+                self.losses.note(&format!("session {} was not exported: {why}", session.id));
+                return Ok(());
+            }
             Err(Unreadable::Evicted(why)) => {
                 note(&format!("was not exported: {why}"));
                 self.left_out += 1;
@@ -193,7 +213,7 @@ impl Printer {
         {
             Ok(()) => {}
             Err(Unreadable::Failed(failure)) => return Err(failure),
-            Err(Unreadable::Evicted(why)) => return Err(lost(why)),
+            Err(Unreadable::Evicted(why) | Unreadable::Damaged(why)) => return Err(lost(why)),
             Err(Unreadable::Deleted(_)) => return Err(lost("it was deleted meanwhile".to_owned())),
         }
         for event in archived.iter().flat_map(|archived| archived.events(own_last.next(), last)) {

@@ -68,6 +68,9 @@ pub(crate) struct Export {
 pub(crate) struct End {
     pub(crate) sessions: u64,
     pub(crate) events: u64,
+    /// The damaged places whose sessions the export lacks.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) damaged: u64,
 }
 
 /// A session without its events.

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::base::failure::Failure;
 use crate::base::output::Lines;
+use crate::data::losses::Losses;
 
 #[derive(Debug, Args)]
 pub(crate) struct Redactions {
@@ -22,11 +23,13 @@ impl Redactions {
     /// Prints a JSON object for each session that has redacted events.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let dir = OfflineDir::open(&self.dir)?;
-        let mut lines = Lines::new();
+        let (mut lines, mut losses) = (Lines::new(), Losses::default());
         for number in 0..dir.manifest().placement.shards() {
             let shard = dir.shard(ShardId(number));
             for groups in shard.parts()? {
-                for session in shard.sessions(groups)?.iter() {
+                let sessions = shard.sessions(groups)?;
+                losses.note_records(&shard, sessions.losses());
+                for session in sessions.iter() {
                     if session.redacted().is_empty() || is_private(session.id.as_str()) {
                         continue;
                     }
@@ -41,6 +44,7 @@ impl Redactions {
                 }
             }
         }
-        lines.finish()
+        lines.finish()?;
+        losses.finish()
     }
 }

@@ -55,7 +55,7 @@ fn export_of(events: u64, event: fn(u64) -> String) -> String {
     let mut lines = vec![line(&Line::Export(Export { format: FORMAT }))];
     lines.push(line(&Line::Session(Box::new(session))));
     lines.extend((1..=events).map(event));
-    lines.push(line(&Line::End(End { sessions: 1, events })));
+    lines.push(line(&Line::End(End { sessions: 1, events, damaged: 0 })));
     lines.join("\n")
 }
 

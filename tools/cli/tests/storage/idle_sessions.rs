@@ -6,6 +6,8 @@ use serde_json::json;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
+use crate::harness::disk::{chunks, flip};
+use crate::harness::http::Request;
 use crate::harness::operator::{metric, run};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
@@ -135,4 +137,61 @@ fn a_damaged_table_is_named_to_the_client_and_to_the_operator() {
         let text = String::from_utf8(status.unwrap().stdout).unwrap();
         text.contains("degraded") && text.contains("cannot read some sessions: the page")
     });
+}
+
+#[test]
+fn damage_keeps_no_other_chat_from_an_export_a_backup_a_list_or_a_feed() {
+    let mut server = Server::start_with(&SETTINGS);
+    fill(&server.api());
+    server.kill();
+    damage_title(&server, b"<title 7>");
+    let data = server.data().to_str().unwrap().to_owned();
+    let (status, text) = run(&server, &["export", &data]);
+    assert_eq!((status, text.matches("<title ").count()), (1, CHATS - 1));
+    assert!(text.contains("session chat-007, byte") && text.contains(r#""damaged":1"#));
+    assert_eq!(run(&server, &["export", &data, "--session", &id(8)]).0, 0);
+    assert_eq!(run(&server, &["export", &data, "--session", &id(7)]).0, 1);
+
+    server.run();
+    let api = server.api();
+    let page = api.get("/v1/sessions?damaged=skip&limit=10").expect(200);
+    assert_eq!(page["sessions"].as_array().unwrap().len(), 9);
+    assert_eq!((&page["damaged"], &page["next_cursor"]), (&json!([id(7)]), &json!(id(9))));
+    api.get("/v1/sessions?limit=10").refused(503, "archive_read_unavailable");
+    let feed = "/v1/stream/__ds/subscriptions/billing";
+    api.call(&Request::new("PUT", feed).json(&json!({"type": "feed"}))).expect(201);
+    api.post(&format!("{feed}/claim"), &json!({"worker": "w", "wait_ms": 8_000})).expect(200);
+    api.delete(&id(8));
+    api.await_erased(&id(8));
+    server.kill();
+
+    let (place, chunk) = (chunks(&server).into_iter().rev())
+        .find_map(|it| Some((memchr::memmem::find(&fs::read(&it).ok()?, b"chat-020")?, it)))
+        .unwrap();
+    flip(&chunk, place + 12);
+    let copy = server.directory().join("copy").to_str().unwrap().to_owned();
+    let (status, text) = run(&server, &["backup", &copy]);
+    assert!(status == 1 && text.contains(&id(7)) && text.contains(&id(20)), "{text}");
+    let (status, text) = run(&server, &["export", &copy]);
+    assert_eq!((status, text.matches("<title ").count()), (1, CHATS - 3));
+}
+
+#[test]
+fn a_cluster_node_heals_a_damaged_table() {
+    let mut cluster = Cluster::stopped(3);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&SETTINGS));
+    let mut cluster = cluster.started();
+    fill(&cluster.nodes[0].api());
+    cluster.nodes[2].kill();
+    damage_title(&cluster.nodes[2], b"<title 7>");
+    let api = cluster.nodes[0].api();
+    until("the others lead", || api.append(&id(7), &loose("again")).status == 201);
+    cluster.nodes[2].run();
+    let node = &cluster.nodes[2];
+    until("the node finds the damage", || node.log().contains("a page of a table is damaged"));
+    until("the damage is gone", || {
+        has_text(node.data(), "<title 7>") && !has_text(node.data(), "=title 7>")
+    });
+    assert_eq!(node.api().events(&id(7)).len(), 2);
+    until("the status is healthy", || run(node, &["status"]).1.contains("healthy"));
 }

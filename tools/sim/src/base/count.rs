@@ -118,6 +118,7 @@ names! {
         JointMembership "joint membership",
         ReopenRefused "damaged node refused to start",
         TableDamageReported "node reported a damaged table",
+        TableHealed "damaged table healed",
         TableRefusal "request refused for an unreadable table",
         AllDownAtOnce "all nodes down at once",
         LearnerOutrun "clients wait for a learner",

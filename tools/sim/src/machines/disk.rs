@@ -518,6 +518,16 @@ impl Disk {
     /// Flips a bit at rest, in a segment or in another file. Returns whether it was in another
     /// file; `None` if there is nothing to change.
     pub(crate) fn rot(&mut self, counters: &mut Counters) -> Option<bool> {
+        // Tables are few among the files, and are mostly padding.
+        let tables = self.files.named.iter_mut().filter(|(it, _)| matches!(it, FileName::Table(_)));
+        let mut tables: Vec<_> = tables.map(|(_, bytes)| bytes).collect();
+        if !tables.is_empty() && self.dice.permille(400) {
+            counters.count(Fault::Rot);
+            let bytes = Arc::make_mut(tables.swap_remove(self.dice.index(tables.len())));
+            let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+            flip(&mut bytes[..=end], &mut self.dice);
+            return Some(true);
+        }
         let written = |(_, bytes): &(bool, &mut Arc<Vec<u8>>)| bytes.iter().any(|byte| *byte != 0);
         let segments = self.files.segments.values_mut().map(|bytes| (false, bytes));
         let files = self.files.named.values_mut().map(|bytes| (true, bytes));

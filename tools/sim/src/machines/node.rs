@@ -36,6 +36,7 @@ pub(crate) struct Running {
     pub(crate) chunks_merged: u64,
     pub(crate) table_reads: u64,
     pub(crate) table_merges: u64,
+    pub(crate) reports_damage: bool,
 }
 
 /// A client's call or tail at a node.
@@ -68,6 +69,7 @@ impl Process {
             chunks_merged: 0,
             table_reads: 0,
             table_merges: 0,
+            reports_damage: false,
             shard,
             inbox: VecDeque::new(),
             turn_planned: false,
@@ -165,6 +167,7 @@ pub(crate) struct Frame {
     pub(crate) log_id: u64,
     pub(crate) has_archive: bool,
     pub(crate) has_upkeep: bool,
+    pub(crate) scrubs_often: bool,
     pub(crate) cache: Option<u64>,
     /// The deliberate bug, if any.
     #[cfg(feature = "sabotage")]
@@ -189,7 +192,7 @@ impl Frame {
             lost_archives: Vec::new(),
             erase_pause_micros: ERASE_PAUSE,
             expired_kept_micros: EXPIRED_KEPT,
-            scrub_interval_micros: Some(if self.has_upkeep {
+            scrub_interval_micros: Some(if self.scrubs_often {
                 SCRUB_INTERVAL
             } else {
                 SERVER_SCRUB_INTERVAL

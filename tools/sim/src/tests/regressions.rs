@@ -75,3 +75,10 @@ fn a_node_outside_a_group_notices_a_lost_quorum() {
         assert!(0 < counts_of(&format!("{seed} {options}")).reached(Reached::QuorumLost));
     }
 }
+
+/// A node with a damaged table stalled its groups until an operator replaced it.
+#[test]
+fn a_damaged_table_heals_without_an_operator() {
+    let options = "extras=none nodes=3 cache=1000 faults=rot think=300 calm=100 seconds=4";
+    reaches(options, &[Reached::TableHealed]);
+}

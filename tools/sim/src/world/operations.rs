@@ -340,9 +340,8 @@ impl World {
             for disk in &mut self.nodes[node].disks {
                 disk.mishap = None;
             }
-            let (now, damage) = (self.now(), self.hidden_table_damage(node));
+            let now = self.now();
             let this = &mut self.nodes[node];
-            this.broken = this.broken.take().or(damage);
             this.paused_until = now;
             this.stalled_until.fill(now);
             this.clock.jump(0);

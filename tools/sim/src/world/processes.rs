@@ -8,9 +8,7 @@ use shard::timing::Timing;
 
 use crate::base::count::{Fault, Reached};
 use crate::base::queue::MILLI;
-use crate::machines::disk::Disk;
 use crate::machines::disk::End;
-use crate::machines::node::verify_tables;
 use crate::machines::node::{
     Caller, FoundLog, FoundLogs, Frame, NodeCopy, OLD_FILES, Process, log_id, names_others, open,
 };
@@ -20,7 +18,7 @@ use crate::world::archiving::ARCHIVER;
 use crate::world::event::Event;
 
 impl World {
-    fn frame(&self, node: usize) -> Frame {
+    pub(super) fn frame(&self, node: usize) -> Frame {
         let options = &self.options;
         let cluster = Cluster {
             own: self.nodes[node].id(),
@@ -50,6 +48,8 @@ impl World {
             log_id: self.nodes[node].log_id,
             has_archive: self.options.archive.is_some(),
             has_upkeep: options.upkeep,
+            // No run lasts until the scrub of a server finds the damage.
+            scrubs_often: options.upkeep || self.nodes[node].rotten,
             cache: options.cache,
             #[cfg(feature = "sabotage")]
             sabotage: options.sabotage,
@@ -123,28 +123,8 @@ impl World {
         self.order_disk(node, what);
     }
 
-    /// Has the operator follow a node's report of a damaged table, if its files have rotted. The
-    /// node serves until then.
-    pub(crate) fn note_damaged_table(&mut self, node: usize, shard: u32) {
-        let this = &mut self.nodes[node];
-        let damage = this.running(shard).and_then(|running| running.shard.damaged_table());
-        if let Some(damage) = damage.filter(|_| this.rotten && this.broken.is_none()) {
-            self.counters.reach(Reached::TableDamageReported);
-            self.order_disk(node, damage.to_string());
-        }
-    }
-
-    /// The damage that the scrub would find in a node's tables. It takes longer than a run.
-    pub(crate) fn hidden_table_damage(&self, node: usize) -> Option<String> {
-        let (this, frame) = (&self.nodes[node], self.frame(node));
-        let verify = |(disk, shard): (&Disk, u32)| {
-            verify_tables(&frame.options(this.shards, shard), &disk.files).err()
-        };
-        this.disks.iter().zip(0..).filter(|_| this.rotten).find_map(verify)
-    }
-
     /// The operator replaces the disk of a node that has reported damage.
-    fn order_disk(&mut self, node: usize, what: String) {
+    pub(super) fn order_disk(&mut self, node: usize, what: String) {
         self.damage.found_out(node);
         self.nodes[node].broken = Some(what);
         let at = self.now() + 500 * MILLI + self.turns.below(500 * MILLI);

@@ -120,6 +120,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     }
     world.run_until(Time(safety));
     world.heal();
+    world.await_healing();
     world.come_level();
     let healed = world.now();
     world.check_liveness(healed);

@@ -9,13 +9,16 @@ use model::ids::SessionId;
 
 use crate::base::sort_key::SortKey;
 use crate::base::sorter::Sorter;
+use crate::files::table_writer::TableWriter;
 use crate::state::residency::filing::Filing;
 use crate::tables::keys::{self, Head};
 
 /// The bits of such a number after the head.
 const RANK_AND_FLAG: u128 = (1 << 24) - 1;
 /// The records of one table at most.
-pub(super) const RANKS: usize = 1 << 23;
+const RANKS: usize = 1 << 23;
+/// About the least memory for the keys of a new record.
+const RECORD_KEY_BYTES: usize = 128;
 /// Bytes of memory for an id beside its text.
 const ID_BYTES: usize = size_of::<(SortKey, Box<[u128]>)>() + size_of::<Range<usize>>();
 
@@ -43,6 +46,21 @@ pub(crate) enum Step<'a> {
 }
 
 impl OtherKeys {
+    /// The most records whose keys may fit into some memory. A table's filter is sized by it.
+    pub(crate) fn records_max(key_bytes: usize) -> usize {
+        key_bytes.div_ceil(RECORD_KEY_BYTES).min(RANKS)
+    }
+
+    /// Takes a step towards the end of a table, after its records. Returns the work in bytes.
+    pub(crate) fn put_next(&mut self, writer: &mut TableWriter) -> usize {
+        match self.step() {
+            Step::Ranked(keys) => return keys * size_of::<u128>(),
+            Step::Key(key, is_set) => writer.put(key, is_set.then_some(&[])),
+            Step::End => writer.end(),
+        }
+        0
+    }
+
     /// About the most memory that the keys take until the end.
     pub(crate) fn held_bytes(&self) -> usize {
         self.bytes

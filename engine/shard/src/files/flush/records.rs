@@ -7,7 +7,7 @@ use std::sync::Arc;
 use model::ids::ArchiveId;
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
-use super::other_keys::{self, OtherKeys, Step};
+use super::other_keys::OtherKeys;
 use super::{Job, Stage};
 use crate::effect::{DiskOp, FileName};
 use crate::files::checkpoint::{Head, StoredIn, put_head};
@@ -15,12 +15,11 @@ use crate::files::table_writer::TableWriter;
 use crate::state::machine::Machine;
 use crate::state::residency::changes::Flushed;
 use crate::state::residency::stored_record::put_record;
+use crate::tables::Tables;
 use crate::tables::builder::Builder;
 use crate::tables::table::Table;
 use crate::wal::LogIdentity;
 
-/// About the least memory for the other keys of a new record. A table's filter is sized by it.
-const RECORD_KEY_BYTES: usize = 128;
 /// The work of a key, in bytes.
 const KEY_WORK: usize = 64;
 
@@ -28,7 +27,7 @@ const KEY_WORK: usize = 64;
 #[derive(Debug)]
 pub(crate) struct TablePlan {
     /// The tables that the checkpoint names before the new ones.
-    pub(crate) earlier: Vec<Arc<Table>>,
+    pub(crate) earlier: Tables,
     pub(crate) page_bytes: usize,
     /// A table ends once its other keys take this much memory. Most flushes should write one table:
     /// several would soon be merged, which writes them all again.
@@ -38,7 +37,8 @@ pub(crate) struct TablePlan {
 /// The tables of a durable checkpoint.
 #[derive(Debug)]
 pub(crate) struct PublishedTables {
-    pub(crate) tables: Vec<Arc<Table>>,
+    pub(crate) tables: Tables,
+    pub(crate) sessions: u64,
     /// See [`StoredIn::archives`].
     pub(crate) archives: BTreeMap<ArchiveId, u64>,
     /// Bytes of the flush's own tables.
@@ -77,14 +77,15 @@ impl Records {
         let (sessions, awaited) = (machine.session_count(), machine.awaited_archive());
         machine.residency.awaited = awaited;
         let archives = machine.residency.archives.clone();
+        let Tables { files, superseded } = plan.earlier;
         Records {
             identity,
             head,
-            stored: StoredIn { tables: Vec::new(), sessions, archives, awaited },
+            stored: StoredIn { tables: Vec::new(), sessions, archives, awaited, superseded },
             page_bytes: plan.page_bytes,
             key_bytes_max: plan.key_bytes_max,
-            first_new: plan.earlier.len(),
-            tables: plan.earlier,
+            first_new: files.len(),
+            tables: files,
             writer: None,
             left,
             left_for_table: 0,
@@ -103,7 +104,13 @@ impl Records {
     /// What the shard adopts once the checkpoint is durable.
     pub(super) fn into_published(self) -> PublishedTables {
         let written = self.tables[self.first_new..].iter().map(|table| table.bytes()).sum();
-        PublishedTables { tables: self.tables, archives: self.stored.archives, written }
+        let StoredIn { sessions, archives, superseded, .. } = self.stored;
+        PublishedTables {
+            tables: Tables { files: self.tables, superseded },
+            sessions,
+            archives,
+            written,
+        }
     }
 
     /// Adds a record whose events are in the chunk.
@@ -132,12 +139,7 @@ impl Records {
     /// Takes a step towards the end of the table, after its records. Returns the work in bytes.
     fn put_other(&mut self) -> usize {
         let writer = self.writer.as_mut().expect("a table is being written");
-        match self.others.step() {
-            Step::Ranked(keys) => return keys * size_of::<u128>(),
-            Step::Key(key, is_set) => writer.put(key, is_set.then_some(&[])),
-            Step::End => writer.end(),
-        }
-        0
+        self.others.put_next(writer)
     }
 }
 
@@ -154,7 +156,7 @@ impl Job {
             records.tables.extend(writer.into_table().map(Arc::new));
         }
         if records.writer.is_none() && 0 < records.left {
-            let most = records.key_bytes_max.div_ceil(RECORD_KEY_BYTES).min(other_keys::RANKS);
+            let most = OtherKeys::records_max(records.key_bytes_max);
             records.left_for_table = records.left.min(most);
             let (number, filtered) = (*next_number, records.left_for_table as u64);
             *next_number += 1;

@@ -47,11 +47,25 @@ impl Sieve {
         key: &[u8],
     ) -> Result<bool, Unread> {
         let used = if self.misses < MISSES_MIN { 0 } else { self.cheap };
-        may_meet(&self.conditions[..used], tables, source, key)
+        match has_keys(&self.conditions[..used], tables, source, key) {
+            // A damaged page rules nothing out.
+            Err(Unread::Damaged(_)) => Ok(true),
+            outcome => outcome,
+        }
+    }
+
+    /// Whether a candidate has keys of all conditions. Nothing else is known of a damaged record.
+    pub(super) fn confirms(
+        &self,
+        tables: &Tables,
+        source: &mut dyn PageSource,
+        key: &[u8],
+    ) -> Result<bool, Unread> {
+        has_keys(&self.conditions, tables, source, key)
     }
 }
 
-fn may_meet(
+fn has_keys(
     conditions: &[Vec<Key>],
     tables: &Tables,
     source: &mut dyn PageSource,
@@ -59,11 +73,8 @@ fn may_meet(
 ) -> Result<bool, Unread> {
     'conditions: for lists in conditions {
         for list in lists {
-            match tables.get(source, &keys::in_list(key, *list), |_| Some(())) {
-                Ok(None) => {}
-                // A damaged page rules nothing out.
-                Ok(Some(())) | Err(Unread::Damaged(_)) => continue 'conditions,
-                Err(Unread::Pending) => return Err(Unread::Pending),
+            if tables.get(source, &keys::in_list(key, *list), |_| Some(()))?.is_some() {
+                continue 'conditions;
             }
         }
         return Ok(false);

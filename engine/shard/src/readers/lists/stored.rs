@@ -7,8 +7,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 
-use model::api::ListOrder;
-use model::ids::SessionId;
+use model::api::{ListOrder, SessionRow};
+use model::command::Principal;
+use model::ids::{Micros, SessionId};
 use model::limits::LIST_SCAN_BYTES_PER_TURN;
 
 use super::sieve::Sieve;
@@ -17,7 +18,7 @@ use crate::state::index::list_keys::{Key, ListFilter};
 use crate::state::machine::Machine;
 use crate::state::residency::loading::Reach;
 use crate::tables::keys::{self, KeyRange};
-use crate::tables::{PageSource, Unread};
+use crate::tables::{PageSource, TableDamage, Unread};
 
 /// Records that a list reads at a time, and decodes in one turn. The reads of requests queue
 /// behind them.
@@ -142,12 +143,10 @@ impl Scan {
         let most = RECORDS_AT_ONCE.min(self.list.limit as usize + 1);
         let (mut pending, mut bytes) = (0, 0);
         for _ in 0..most.min(stored.candidates.len()) {
-            let id = &stored.candidates[pending].1;
-            let loaded = if is_first_page {
-                machine.load(source, id.as_str(), Reach::Bases)
-            } else {
-                Ok(())
-            };
+            let (key, id) = &stored.candidates[pending];
+            // The row needs no base, so a damaged one does not matter.
+            let waits = is_first_page
+                && machine.load(source, id.as_str(), Reach::Bases) == Err(Unread::Pending);
             let check = |session: &_| {
                 bytes += size(id, session);
                 if !self.wants(id, session) {
@@ -155,11 +154,24 @@ impl Scan {
                 } else if stored.seen.insert(id.clone()) {
                     stored.kept_bytes += size(id, session);
                     let keeps = stored.kept_bytes <= KEPT_BYTES_MAX;
-                    self.rank(id, session, keeps.then(|| Box::new(Row::of(id, session))));
+                    self.rank(id, session.last_at, keeps.then(|| Box::new(Row::of(id, session))));
                 }
             };
-            match loaded.and_then(|()| machine.inspect(source, id, check)) {
-                Ok(_) => drop(stored.candidates.remove(pending)),
+            let mut outcome = if waits {
+                Err(Unread::Pending)
+            } else {
+                machine.inspect(source, id, check).map(drop)
+            };
+            if let Err(Unread::Damaged(damage)) = outcome {
+                let is_listed = stored.sieve.confirms(&machine.residency.tables, source, key);
+                if is_listed == Ok(true) && !self.is_internal(id) && stored.seen.insert(id.clone())
+                {
+                    self.rank_damaged(id, keys::time_of(key), damage);
+                }
+                outcome = is_listed.map(drop);
+            }
+            match outcome {
+                Ok(()) => drop(stored.candidates.remove(pending)),
                 Err(Unread::Pending) => pending += 1,
                 Err(damaged) => return Err(damaged),
             }
@@ -168,6 +180,15 @@ impl Scan {
             }
         }
         if pending == 0 { Ok(()) } else { Err(Unread::Pending) }
+    }
+
+    /// Gives a record that cannot be read its place in the list.
+    fn rank_damaged(&mut self, id: &SessionId, at: Micros, damage: TableDamage) {
+        let mut creator = Principal::service();
+        self.list.tenant.iter().for_each(|tenant| creator.tenant_id.clone_from(tenant));
+        let row = SessionRow { is_damaged: true, ..SessionRow::new(id.clone(), creator, at) };
+        self.rank(id, at, Some(Box::new(Row { row, bytes: id.as_str().len() })));
+        self.damage = Some(damage);
     }
 
     /// Adds some rows of the ranked sessions. They may have left memory or changed since.

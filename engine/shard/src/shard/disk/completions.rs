@@ -140,7 +140,7 @@ impl Shard {
                 if self.imports.stream(file).is_some() {
                     self.end_import(false);
                 } else if !self.repairs.give_up(file)
-                    && !self.table_merges.give_up(file, now)
+                    && !self.table_merges.give_up(file, now, &mut self.turn.ops)
                     && !self.eviction.give_up(file)
                 {
                     self.flush.give_up(&mut self.machine, file, retry_at, &mut self.turn.ops);

@@ -101,6 +101,7 @@ impl Shard {
             && (self.recycling.flush_due
                 || failed
                 || self.table_merges.wants_checkpoint()
+                || self.machine.residency.is_superseding
                 || self.wants_records_flushed(now)
                 || self.dividing.wants_checkpoint
                 || self.machine.leftovers.wants_checkpoint()

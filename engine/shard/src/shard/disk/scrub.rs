@@ -60,7 +60,7 @@ impl Scrub {
     /// Lets time pass. A scrub that is behind catches up by one circle at most.
     pub(crate) fn tick(&mut self, now: Now, machine: &Machine) {
         let Some(interval) = self.interval else { return };
-        let pages: usize = machine.residency.tables.0.iter().map(|table| table.pages()).sum();
+        let pages: usize = machine.residency.tables.files.iter().map(|table| table.pages()).sum();
         let steps = u128::from(machine.session_count()) + pages as u128 + 1;
         let before = self.credited_at.replace(now.monotonic).unwrap_or(now.monotonic);
         let earned = u128::from(now.monotonic.saturating_sub(before)) * steps;
@@ -130,7 +130,7 @@ impl Shard {
     /// Checks the next page, or begins a new circle. Returns whether the step is done.
     fn scrub_page(&mut self) -> bool {
         let (number, place) = self.scrub.page;
-        let next = self.machine.residency.tables.0.iter().filter_map(|table| {
+        let next = self.machine.residency.tables.files.iter().filter_map(|table| {
             let place = if table.mark.number == number { place } else { 0 };
             (number <= table.mark.number && place < table.pages()).then_some((table, place))
         });

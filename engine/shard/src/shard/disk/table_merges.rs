@@ -1,5 +1,5 @@
-//! Keeps the tables few. One merge runs at a time. Its output replaces its inputs with the next
-//! checkpoint, so the tables in memory are always those that a start would find.
+//! Keeps the tables few. One merge or rebuild runs at a time. Its output replaces its inputs with
+//! the next checkpoint, so the tables in memory are always those that a start would find.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,9 +10,12 @@ use crate::effect::{DiskOp, FileName, ReadId};
 use crate::files::file_writer::FileWriter;
 use crate::files::flush::{PublishedTables, TablePlan};
 use crate::files::merge::{self, Merge};
+use crate::files::rebuild::Rebuild;
+use crate::files::table_writer::TableWriter;
 use crate::shard::Shard;
-use crate::tables::Tables;
+use crate::tables::keys::KeyRange;
 use crate::tables::table::Table;
+use crate::tables::{Tables, Unread};
 
 /// Monotonic microseconds between two attempts while the disk has no room.
 const RETRY_MICROS: u64 = 10_000_000;
@@ -22,8 +25,10 @@ const UNREADABLE_MICROS: u64 = 3_600_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct TableMerges {
     running: Option<Merge>,
-    /// The places of a complete merge's inputs, and its output unless that is empty.
-    merged: Option<(Range<usize>, Option<Arc<Table>>)>,
+    rebuild: Option<Rebuild>,
+    /// Whether a rebuild comes before the next merge.
+    pub(super) wants_rebuild: bool,
+    merged: Option<Merged>,
     /// Whether the running flush names that output.
     is_in_flush: bool,
     retry_at: u64,
@@ -31,10 +36,27 @@ pub(crate) struct TableMerges {
     unreadable: Option<(FileName, u64)>,
 }
 
+/// A complete merge or rebuild.
+#[derive(Debug)]
+struct Merged {
+    inputs: Range<usize>,
+    outputs: Vec<Arc<Table>>,
+    is_rebuild: bool,
+}
+
 impl TableMerges {
     /// Whether a file may have copies of values that the tables have.
     pub(crate) fn is_busy(&self) -> bool {
-        self.running.is_some() || self.merged.is_some()
+        self.running.is_some() || self.rebuild.is_some() || self.merged.is_some()
+    }
+
+    pub(super) fn is_rebuilding(&self) -> bool {
+        self.rebuild.is_some() || self.merged.as_ref().is_some_and(|merged| merged.is_rebuild)
+    }
+
+    fn writer(&mut self) -> Option<&mut TableWriter> {
+        let of_rebuild = self.rebuild.as_mut().and_then(|rebuild| rebuild.writer.as_mut());
+        self.running.as_mut().map(|merge| &mut merge.writer).or(of_rebuild)
     }
 
     pub(crate) fn wants_checkpoint(&self) -> bool {
@@ -42,21 +64,31 @@ impl TableMerges {
     }
 
     pub(crate) fn stream(&mut self, file: FileName) -> Option<&mut FileWriter> {
-        Some(&mut self.running.as_mut()?.writer.stream).filter(|stream| stream.file() == file)
+        Some(&mut self.writer()?.stream).filter(|stream| stream.file() == file)
     }
 
     /// Notes that a file is durable under its name. Returns whether it is the merge's.
     pub(crate) fn published(&mut self, file: FileName) -> bool {
-        self.running.as_mut().is_some_and(|merge| merge.writer.published(file))
+        self.writer().is_some_and(|writer| writer.published(file))
     }
 
     /// Stops, since there was no room for a file. Returns whether it was the merge's.
-    pub(crate) fn give_up(&mut self, file: FileName, now: Now) -> bool {
-        let is_own = self.running.take_if(|merge| merge.writer.stream.file() == file).is_some();
+    pub(crate) fn give_up(&mut self, file: FileName, now: Now, ops: &mut Vec<DiskOp>) -> bool {
+        let is_own = self.stream(file).is_some();
         if is_own {
             self.retry_at = now.monotonic + RETRY_MICROS;
+            ops.extend(
+                self.stop().filter(|it| *it != file).map(|file| DiskOp::FileRemove { file }),
+            );
         }
         is_own
+    }
+
+    /// Ends what runs. Returns the files that it has begun.
+    fn stop(&mut self) -> impl Iterator<Item = FileName> + use<> {
+        self.wants_rebuild |= self.rebuild.is_some();
+        let files = self.rebuild.take().map_or_else(Vec::new, |it| it.files().collect());
+        files.into_iter().chain(self.running.take().map(|merge| merge.writer.stream.file()))
     }
 }
 
@@ -65,14 +97,18 @@ impl Shard {
         let no_space = self.no_space();
         let merges = &mut self.table_merges;
         // The log needs the room more.
-        if let Some(merge) = merges.running.take_if(|it| no_space && !it.writer.is_publishing()) {
+        if no_space && merges.writer().is_some_and(|writer| !writer.is_publishing()) {
             merges.retry_at = now.monotonic + RETRY_MICROS;
-            return self.turn.ops.push(DiskOp::FileRemove { file: merge.writer.stream.file() });
+            return self.turn.ops.extend(merges.stop().map(|file| DiskOp::FileRemove { file }));
+        }
+        if merges.rebuild.is_some() {
+            return self.work_on_rebuild();
         }
         if let Some(merge) = merges.running.take_if(|merge| merge.writer.is_complete()) {
             let output = merge.writer.into_table().map(Arc::new);
             self.facts.table_bytes_merged += output.as_ref().map_or(0, |table| table.bytes());
-            merges.merged = Some((merge.places, output));
+            let (inputs, outputs) = (merge.places, Vec::from_iter(output));
+            merges.merged = Some(Merged { inputs, outputs, is_rebuild: false });
         }
         match &mut merges.running {
             Some(merge) => self.turn.more_work |= merge.work(&mut self.turn.ops),
@@ -80,20 +116,67 @@ impl Shard {
         }
     }
 
+    fn work_on_rebuild(&mut self) {
+        let merges = &mut self.table_merges;
+        let Some(rebuild) = &mut merges.rebuild else { return };
+        match rebuild.work(&mut self.pages, &mut self.flush, &mut self.turn.ops) {
+            Ok(goes_on) => self.turn.more_work |= goes_on,
+            Err(Unread::Pending) => {}
+            Err(Unread::Damaged(damage)) => {
+                self.turn.ops.extend(merges.stop().map(|file| DiskOp::FileRemove { file }));
+                return self.healing.suspect(damage);
+            }
+        }
+        if let Some(done) =
+            merges.rebuild.take_if(|it| it.is_complete() && !self.flush.is_running())
+        {
+            let (inputs, outputs) = done.finish(&mut self.machine.residency);
+            self.facts.table_bytes_merged += outputs.iter().map(|table| table.bytes()).sum::<u64>();
+            merges.merged = Some(Merged { inputs: 0..inputs, outputs, is_rebuild: true });
+        }
+    }
+
+    /// Whether the disk has room for a copy of some tables.
+    fn has_room_to_merge(&self, inputs: &[Arc<Table>]) -> bool {
+        let bytes: u64 = inputs.iter().map(|table| table.bytes()).sum();
+        self.wal.has_begun() && self.space.has_free(bytes + 3 * self.options.segment_bytes)
+    }
+
+    fn table_plan(&self, earlier: Tables) -> TablePlan {
+        TablePlan { earlier, page_bytes: self.page_bytes(), key_bytes_max: self.flush_key_bytes() }
+    }
+
     fn begin_table_merge(&mut self, now: Now) {
-        let (merges, tables) = (&self.table_merges, &self.machine.residency.tables.0);
+        let (merges, tables) = (&self.table_merges, &self.machine.residency.tables.files);
         let may_begin = !merges.is_busy() && merges.retry_at <= now.monotonic;
         if tables.is_empty() || !may_begin || self.no_space() || self.erasure.erases_records() {
             return;
         }
+        let residency = &self.machine.residency;
+        let superseded = residency.tables.superseded.iter().map(|it| it.tables).max();
+        if residency.is_superseding || self.healing.holds_merges {
+            return;
+        }
+        if (merges.wants_rebuild || superseded.is_some())
+            && !self.healing.has_suspects()
+            && self.has_room_to_merge(tables)
+        {
+            let (plan, placement) =
+                (self.table_plan(residency.tables.clone()), self.options.placement);
+            let ranges =
+                self.options.groups_after(0).map(|it| KeyRange::records(placement, it.into()));
+            self.table_merges.rebuild =
+                Some(Rebuild::new(self.options.identity(), plan, ranges.collect(), residency));
+            (self.table_merges.wants_rebuild, self.turn.more_work) = (false, true);
+            return;
+        }
         let unreadable = merges.unreadable.filter(|(_, until)| now.monotonic < *until);
         let unreadable = tables.iter().position(|it| Some(it.file()) == unreadable.map(|it| it.0));
-        let first = unreadable.map_or(0, |place| place + 1);
+        // A merge would mix superseded records with current ones.
+        let first = unreadable.map_or(0, |place| place + 1).max(superseded.unwrap_or(0));
         let Some(places) = merge::choose(&tables[first..]) else { return };
         let places = first + places.start..first + places.end;
-        let bytes: u64 = tables[places.clone()].iter().map(|table| table.bytes()).sum();
-        let needed = bytes + 3 * self.options.segment_bytes;
-        if !self.wal.has_begun() || !self.space.has_free(needed) {
+        if !self.has_room_to_merge(&tables[places.clone()]) {
             return;
         }
         let (file, page_bytes) =
@@ -118,38 +201,36 @@ impl Shard {
         };
         self.pages.damage = Some(damage);
         merges.unreadable = Some((damage.file, now.monotonic + UNREADABLE_MICROS));
-        let output = merges.running.take().map(|merge| merge.writer.stream.file());
-        self.turn.ops.extend(output.map(|file| DiskOp::FileRemove { file }));
+        self.turn.ops.extend(merges.stop().map(|file| DiskOp::FileRemove { file }));
     }
 
     /// The tables for a flush that begins; `None` if its checkpoint holds all sessions.
     pub(crate) fn plan_tables(&mut self, now: Now) -> Option<TablePlan> {
-        let mut earlier = self.machine.residency.tables.0.clone();
+        let mut earlier = self.machine.residency.tables.clone();
         let merges = &mut self.table_merges;
         merges.is_in_flush = merges.merged.is_some();
-        if let Some((places, output)) = merges.merged.clone() {
+        if let Some(Merged { inputs, outputs, is_rebuild }) = &merges.merged {
             #[cfg(feature = "sabotage")]
             if self.options.sabotage == Some(crate::base::sabotage::Sabotage::RemoveMergedEarly) {
-                let inputs = earlier[places.clone()].iter();
+                let inputs = earlier.files[inputs.clone()].iter();
                 self.turn.ops.extend(inputs.map(|table| DiskOp::FileRemove { file: table.file() }));
             }
-            earlier.splice(places, output);
+            earlier.files.splice(inputs.clone(), outputs.iter().cloned());
+            earlier.superseded.retain(|_| !is_rebuild);
         }
-        let (page_bytes, key_bytes_max) = (self.page_bytes(), self.flush_key_bytes());
-        self.writes_tables(now).then_some(TablePlan { earlier, page_bytes, key_bytes_max })
+        self.writes_tables(now).then(|| self.table_plan(earlier))
     }
 
     /// Takes the tables of a checkpoint that has become durable, and removes the others.
     pub(crate) fn adopt_tables(&mut self) {
-        let Some(PublishedTables { tables, archives, written }) = self.flush.published_tables()
-        else {
-            return;
-        };
+        let Some(published) = self.flush.published_tables() else { return };
+        let PublishedTables { tables, sessions, archives, written } = published;
         self.facts.table_bytes_flushed += written;
         let residency = &mut self.machine.residency;
         (residency.is_converted, residency.archives) = (true, archives);
-        for table in std::mem::replace(&mut residency.tables, Tables(tables)).0 {
-            if residency.tables.0.iter().all(|kept| kept.file() != table.file()) {
+        (residency.is_superseding, residency.stored_sessions) = (false, sessions);
+        for table in std::mem::replace(&mut residency.tables, tables).files {
+            if residency.tables.files.iter().all(|kept| kept.file() != table.file()) {
                 self.pages.forget(&table);
                 self.turn.ops.push(DiskOp::FileRemove { file: table.file() });
             }

@@ -35,6 +35,8 @@ const RECORD_BYTES_MIN: u64 = 512;
 
 #[derive(Debug, Default)]
 pub(crate) struct Unloading {
+    /// The slots of groups whose next entry waits for pages of tables.
+    pub(crate) loading_groups: Vec<usize>,
     /// Ranges whose records all stay in memory, each with the walk that loads them.
     holds: Vec<(KeyRange, Walk)>,
     /// The key before which due records are loaded, and the walk that has yet to reach it.
@@ -98,10 +100,20 @@ impl Shard {
 
     /// Whether memory has all records of a range, and keeps them.
     pub(crate) fn is_held(&self, range: HashRange) -> bool {
-        self.machine.residency.tables.0.is_empty() || {
-            let range = KeyRange::records(self.options.placement, range);
-            self.unloading.holds.iter().any(|(held, walk)| *held == range && walk.is_over())
-        }
+        self.machine.residency.tables.files.is_empty()
+            || self.complete_holds(range).any(|walk| walk.losses.is_empty())
+    }
+
+    /// Whether memory has all records of a range but some that cannot be read. Only work that
+    /// replaces or drops all of them gets so far.
+    pub(crate) fn is_held_with_losses(&self, range: HashRange) -> bool {
+        !self.is_held(range) && self.complete_holds(range).next().is_some()
+    }
+
+    fn complete_holds(&self, range: HashRange) -> impl Iterator<Item = &Walk> {
+        let range = KeyRange::records(self.options.placement, range);
+        let holds = self.unloading.holds.iter();
+        holds.filter(move |(held, walk)| *held == range && walk.is_over()).map(|(_, walk)| walk)
     }
 
     /// Whether dirty records keep so much memory that a flush should write them.
@@ -146,7 +158,7 @@ impl Shard {
         if !self.pages.take_news(now.monotonic) {
             return;
         }
-        for slot in std::mem::take(&mut self.loading_groups) {
+        for slot in std::mem::take(&mut self.unloading.loading_groups) {
             self.groups[slot].is_loading = false;
             self.wake(slot);
         }
@@ -165,15 +177,20 @@ impl Shard {
 
     /// Snapshots and drops work on a whole group in memory.
     fn load_held(&mut self) {
-        let slots = self.exports.slots().chain(self.cleanup.slots());
-        let ranges = slots.map(|slot| self.machine.divisions.range(self.groups[slot].id));
-        let ranges: BTreeSet<HashRange> = ranges.chain(self.imports.held_range()).collect();
+        let range_of = |slot: usize| self.machine.divisions.range(self.groups[slot].id);
+        let sent = self.exports.slots().map(|slot| (range_of(slot), false));
+        let replaced = self.cleanup.slots().map(range_of).chain(self.imports.held_range());
+        let replaced = replaced.map(|range| (range, self.may_supersede()));
+        let ranges: BTreeSet<(HashRange, bool)> = sent.chain(replaced).collect();
         let mut before = std::mem::take(&mut self.unloading.holds);
-        for range in ranges {
+        for (range, passes_damage) in ranges {
             let range = KeyRange::records(self.options.placement, range);
-            let known = before.extract_if(.., |(held, _)| *held == range).next();
-            let (range, mut walk) =
-                known.unwrap_or_else(|| (range.clone(), Walk::over(range).with(Reach::Family)));
+            let is_same = |(held, walk): &mut (KeyRange, Walk)| {
+                *held == range && walk.passes_damage == passes_damage
+            };
+            let known = before.extract_if(.., is_same).next().map(|(_, walk)| walk);
+            let mut walk = known.unwrap_or_else(|| Walk::over(range.clone()).with(Reach::Family));
+            walk.passes_damage = passes_damage;
             if !walk.is_over() {
                 self.turn.more_work |= self.machine.walk(&mut self.pages, &mut walk).is_ok();
             }

@@ -79,7 +79,7 @@ impl Shard {
             }
         }
         self.groups[slot].wait_for_load(entry);
-        self.loading_groups.push(slot);
+        self.unloading.loading_groups.push(slot);
     }
 
     /// Applies an entry. Returns the work that took, in bytes of unpacked entries.

@@ -71,7 +71,12 @@ impl Shard {
             }
             let applied = self.groups[slot].applied().1;
             let is_due = before.get(&slot) == Some(&applied);
-            if is_due && self.is_held(self.machine.divisions.range(self.groups[slot].id)) {
+            let range = self.machine.divisions.range(self.groups[slot].id);
+            let supersedes = is_due && self.is_held_with_losses(range) && self.tables_rest();
+            if supersedes {
+                self.machine.supersede(range);
+            }
+            if supersedes || (is_due && self.is_held(range)) {
                 self.begin_drop(slot, now);
                 continue;
             }
@@ -165,7 +170,7 @@ impl Shard {
         })
     }
 
-    /// Answers a leader that sends entries of a dropped group.
+    /// Asks a leader for the state of a group that was dropped here, or is damaged.
     pub(crate) fn request_snapshot(&mut self, slot: usize, leader: NodeId) {
         let (group, step) = (self.groups[slot].id, SnapshotStep::Request);
         self.turn.sends.push((leader, PeerMessage::Snapshot { group, step }));

@@ -420,8 +420,14 @@ impl Group {
     }
 
     /// The committed entries that are not applied yet.
-    pub(crate) fn committed(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn committed(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.committed.iter()
+    }
+
+    /// Discards those of them whose effect a snapshot has.
+    pub(crate) fn skip_committed(&mut self, last: Index) {
+        self.committed.retain(|entry| last < entry.index);
+        self.is_loading = false;
     }
 
     pub(crate) fn note_applied(&mut self, entry: &Entry) {

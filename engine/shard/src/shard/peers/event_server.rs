@@ -125,7 +125,7 @@ impl Shard {
             return;
         }
         // An answer has no more sessions than blocks.
-        let is_on_disk = !self.machine.residency.tables.0.is_empty();
+        let is_on_disk = !self.machine.residency.tables.files.is_empty();
         let wants = if is_on_disk { &wants[..wants.len().min(SNAPSHOT_BLOCKS_MAX)] } else { wants };
         let ids = wants.iter().map(|want| want.session.as_str());
         match self.machine.load_all(&mut self.pages, ids, Reach::Bases) {

@@ -13,6 +13,11 @@
 //!    checkpoint covers it.
 //! 5. The sessions in memory are replaced, some each turn. Until that is complete, no entry after
 //!    the snapshot is applied, no flush begins, and no node is sent a snapshot of the group.
+//!
+//! If this node cannot read some of its records of the group, the snapshot *heals*: it supersedes
+//! them all. It then need not be ahead of the log, so the group applies no entry during the import.
+//! If the log has committed the snapshot's last entry, step 4 only skips the entries up to it. Term,
+//! vote and log stay, and a crash before the next checkpoint leads back to the damaged state.
 
 mod install;
 
@@ -84,6 +89,7 @@ pub(crate) struct Import {
     sessions: Vec<(SessionId, Session)>,
     /// Whether the group's log had entries that were not applied when the snapshot replaced it.
     skips_entries: bool,
+    heals: Option<Heals>,
     /// The group's deletions, and whether it numbers the lives of ids.
     deletions: Vec<(Key, Record)>,
     numbers_lives: bool,
@@ -111,6 +117,14 @@ pub(crate) struct Import {
     scratch: Vec<u8>,
     #[cfg(feature = "sabotage")]
     names_own_chunk_only: bool,
+}
+
+/// The state in which a healing import has found its group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Heals {
+    Running,
+    /// Its next entry waits for a record.
+    Stalled,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -200,6 +214,7 @@ impl Import {
             partial: Vec::new(),
             sessions: Vec::new(),
             skips_entries: false,
+            heals: None,
             deletions: Vec::new(),
             numbers_lives: false,
             lineage: Lineage::new(),
@@ -420,7 +435,7 @@ impl Shard {
             if 2 * SNAPSHOT_RETRY_MS * 1_000 < now.monotonic.saturating_sub(at) {
                 continue;
             }
-            if last.1 <= applied {
+            if last.1 <= applied && !self.healing.groups.contains(&slot) {
                 let step = SnapshotStep::End { number, installed: true };
                 self.turn.sends.push((from, PeerMessage::Snapshot { group, step }));
                 continue;
@@ -444,11 +459,16 @@ impl Shard {
     fn begin_frames(&mut self, now: Now) {
         let is_loading = |import: &&Import| import.stage == Stage::Loading;
         let Some(import) = self.imports.running.as_ref().filter(is_loading) else { return };
-        if !self.is_held(import.held) {
+        let heals = self.is_held_with_losses(import.held);
+        if !heals && !self.is_held(import.held) {
             return;
         }
         if let Some(import) = &mut self.imports.running {
             (import.stage, import.heard_at) = (Stage::Frames, now.monotonic);
+            let group = &mut self.groups[import.slot];
+            let found = if group.is_loading { Heals::Stalled } else { Heals::Running };
+            import.heals = heals.then_some(found);
+            group.is_replaced = heals;
         }
         self.ask_for_frames(now);
     }
@@ -464,7 +484,8 @@ impl Shard {
     /// Continues after the last frame.
     fn end_frames(&mut self, head: Snapshot, now: Now) {
         let Some(mut import) = self.imports.running.take() else { return };
-        let is_news = self.groups[import.slot].applied().1 < head.last.1;
+        let applied = self.groups[import.slot].applied().1;
+        let is_news = applied < head.last.1 || (applied == head.last.1 && import.heals.is_some());
         if !is_news || !import.partial.is_empty() {
             self.imports.running = Some(import);
             return self.end_import(!is_news);
@@ -585,6 +606,10 @@ impl Shard {
     /// Ends an import before its installation, and removes its files.
     pub(crate) fn give_up_import(&mut self) {
         let Some(import) = self.imports.running.take() else { return };
+        if import.heals.is_some() {
+            self.groups[import.slot].is_replaced = false;
+            self.wake(import.slot);
+        }
         for file in [import.chunk.stream.file(), import.snapshot.file()] {
             self.turn.ops.push(DiskOp::FileRemove { file });
         }
@@ -599,22 +624,52 @@ impl Shard {
         }
         self.begin_frames(now);
         let Some(mut import) = self.imports.running.take() else { return };
+        if import.stage != Stage::Replace && self.must_apply(&import) {
+            self.imports.running = Some(import);
+            return self.end_import(false);
+        }
         let before = import.stage;
         self.import_slice(&mut import, now);
         let changed = import.stage != before;
         if import.stage == Stage::Replace {
             return self.replace_sessions(import);
         }
-        if import.stage == Stage::Install
-            && !self.flush.is_running()
-            && !self.groups[import.slot].is_behind
-            && !self.groups[import.slot].is_loading
-            && !self.divides_first(import.slot, &import.lineage)
-        {
+        if import.stage == Stage::Install && self.may_install(&import) {
             return self.install(import, now);
         }
         self.imports.running = Some(import);
         self.turn.more_work |= changed;
+    }
+
+    /// Whether a group must not wait for the import that heals it: this node leads it, or its log
+    /// has a division. Only a stalled group skips that, and loses the child's sessions. It cannot
+    /// if the child has entries here.
+    fn must_apply(&self, import: &Import) -> bool {
+        let Some(heals) = import.heals else { return false };
+        let group = &self.groups[import.slot];
+        let mut divisions = import.lineage.iter().zip(1..).filter(|((term, index), _)| {
+            group.applied().1 < *index && group.node.term_at(*index) == Some(*term)
+        });
+        let is_parked = |doubling| {
+            let placement = self.options.placement;
+            placement.made_by(group.id) < doubling
+                && self.dividing.is_parked(self.slot_of(placement.child(group.id, doubling)))
+        };
+        group.node.status().role.leads()
+            || divisions.any(|(_, doubling)| heals == Heals::Running || is_parked(doubling))
+    }
+
+    fn may_install(&mut self, import: &Import) -> bool {
+        let group = &self.groups[import.slot];
+        if import.heals.is_none() {
+            return !(self.flush.is_running() || group.is_behind || group.is_loading)
+                && !self.divides_first(import.slot, &import.lineage);
+        }
+        let last = import.head().last.1;
+        let handed = Index(group.applied().1.0 + group.committed().len() as u64);
+        (last <= handed || group.node.status().committed < last)
+            && self.tables_rest()
+            && !self.divides_first(import.slot, &[])
     }
 
     fn import_slice(&mut self, import: &mut Import, now: Now) {
@@ -666,7 +721,7 @@ impl Shard {
 
     /// This node's state of a session.
     fn known(&self, id: &SessionId, life: u64) -> Option<&Session> {
-        let session = self.machine.sessions.get(self.machine.sessions.find(id.as_str())?);
+        let session = self.machine.sessions.get(self.machine.sessions.resident(id.as_str())?);
         (session.life == life).then_some(session)
     }
 

@@ -239,6 +239,13 @@ impl ListFilter {
         ListFilter { visibility: list.visibility, all }
     }
 
+    /// Whether keys alone keep a list within its caller's reach. The default tenant and the default
+    /// creator have none.
+    pub(crate) fn has_keys_for_reach(list: &List) -> bool {
+        let mut ids = list.creators.iter().flat_map(|it| it.others.iter().chain([&it.id]));
+        !(list.tenant.as_deref().is_some_and(is_default) || ids.any(|id| is_default(id)))
+    }
+
     /// The conditions that have keys. Empty if the list has none.
     pub(crate) fn wanted(&self) -> &[Wanted] {
         &self.all

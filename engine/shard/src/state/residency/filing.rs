@@ -27,6 +27,27 @@ pub(crate) struct Filing {
 }
 
 impl Filing {
+    pub(crate) fn of<'a>(
+        session: Option<&Session>,
+        receipts: impl Iterator<Item = &'a Record>,
+    ) -> Filing {
+        let mut receipts = receipts.peekable();
+        let exists = session.is_some() || receipts.peek().is_some();
+        let (is_pinned, due) = duties(session, receipts);
+        let extents = session.iter().flat_map(|session| &session.extents);
+        let archives: BTreeSet<ArchiveId> = extents.filter_map(Extent::archive).collect();
+        Filing {
+            exists,
+            is_pinned,
+            is_unarchived: session.is_some_and(|session| session.is_filed_unarchived),
+            due,
+            base: session.and_then(Session::base).cloned(),
+            lists: session.map(Keys::in_tables).unwrap_or_default(),
+            last_at: session.map_or(Micros(0), |session| session.last_at),
+            archives: archives.into_iter().collect(),
+        }
+    }
+
     /// The heads of a record's keys, ascending, without the key under its base.
     pub(crate) fn heads(&self, record: &[u8]) -> Vec<Head> {
         let mut all = Vec::with_capacity(2 * self.lists.len() + usize::from(self.is_unarchived));
@@ -66,39 +87,29 @@ impl Machine {
         group.map(|group| self.deletions.of(group, id)).into_iter().flatten()
     }
 
-    /// Whether a record must be in memory, and when it must be loaded otherwise.
-    fn duties(&self, id: &SessionId, session: Option<&Session>) -> (bool, Option<Micros>) {
-        let mut is_pinned = session.is_some_and(Session::is_pinned);
-        let mut due = session.and_then(Session::expires_at);
-        for (_, receipt) in self.receipts(id) {
-            is_pinned |= receipt.erased_at.is_none();
-            let end = receipt.erased_at.map(|at| Micros(at.0.saturating_add(KEPT_MICROS)));
-            due = due.into_iter().chain(end).min();
-        }
-        (is_pinned, due)
-    }
-
     /// Whether a resident record must stay because of its own state.
     pub(super) fn has_duties(&self, id: &SessionId, session: Option<&Session>) -> bool {
-        let (is_pinned, due) = self.duties(id, session);
+        let (is_pinned, due) = duties(session, self.receipts(id).map(|it| it.1));
         is_pinned || due.is_some_and(|due| due < self.residency.horizon)
     }
 
     /// The filing of a resident record, whose session has a slot if it exists.
     pub(super) fn filing(&self, id: &SessionId, slot: Option<Slot>) -> Filing {
-        let session = slot.map(|slot| self.sessions.get(slot));
-        let (is_pinned, due) = self.duties(id, session);
-        let extents = session.iter().flat_map(|session| &session.extents);
-        let archives: BTreeSet<ArchiveId> = extents.filter_map(Extent::archive).collect();
-        Filing {
-            exists: session.is_some() || self.receipts(id).next().is_some(),
-            is_pinned,
-            is_unarchived: session.is_some_and(|session| session.is_filed_unarchived),
-            due,
-            base: session.and_then(Session::base).cloned(),
-            lists: session.map(Keys::in_tables).unwrap_or_default(),
-            last_at: session.map_or(Micros(0), |session| session.last_at),
-            archives: archives.into_iter().collect(),
-        }
+        Filing::of(slot.map(|slot| self.sessions.get(slot)), self.receipts(id).map(|it| it.1))
     }
+}
+
+/// Whether a record must be in memory, and when it must be loaded otherwise.
+fn duties<'a>(
+    session: Option<&Session>,
+    receipts: impl Iterator<Item = &'a Record>,
+) -> (bool, Option<Micros>) {
+    let mut is_pinned = session.is_some_and(Session::is_pinned);
+    let mut due = session.and_then(Session::expires_at);
+    for receipt in receipts {
+        is_pinned |= receipt.erased_at.is_none();
+        let end = receipt.erased_at.map(|at| Micros(at.0.saturating_add(KEPT_MICROS)));
+        due = due.into_iter().chain(end).min();
+    }
+    (is_pinned, due)
 }

@@ -75,7 +75,7 @@ impl Machine {
         id: &str,
         reach: Reach,
     ) -> Result<(), Unread> {
-        if self.residency.tables.0.is_empty() {
+        if self.residency.tables.files.is_empty() {
             return Ok(());
         }
         let mut found = self.sessions.resident(id);
@@ -107,7 +107,7 @@ impl Machine {
         source: &mut dyn PageSource,
         id: &str,
     ) -> Result<(), Unread> {
-        if !self.residency.tables.0.is_empty()
+        if !self.residency.tables.files.is_empty()
             && self.sessions.resident(id).is_none()
             && self.load_relatives(source, id, Reach::Bases)?
         {
@@ -147,7 +147,7 @@ impl Machine {
         command: &Decoded<'_>,
     ) -> Result<(), Unread> {
         use ArchivedCommand as C;
-        if self.residency.tables.0.is_empty() {
+        if self.residency.tables.files.is_empty() {
             return Ok(());
         }
         let command = match command {

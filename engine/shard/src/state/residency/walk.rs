@@ -6,7 +6,7 @@ use super::loading::{Reach, all};
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 use crate::tables::keys::{self, Key, KeyRange, Section};
-use crate::tables::{PageSource, Part, Unread};
+use crate::tables::{Loss, PageSource, Unread};
 
 /// Records that one step loads.
 const RECORDS_PER_STEP: usize = 64;
@@ -18,9 +18,11 @@ pub(crate) struct Walk {
     /// Whether it includes all dirty records.
     has_dirty: bool,
     reach: Reach,
-    passes_damage: bool,
+    pub(crate) passes_damage: bool,
     /// Where the first step began that has passed damage.
     pub(crate) first_damaged: Option<Key>,
+    /// What it has omitted.
+    pub(crate) losses: Vec<Loss>,
 }
 
 impl Walk {
@@ -34,6 +36,7 @@ impl Walk {
             reach: Reach::Bases,
             passes_damage: false,
             first_damaged: None,
+            losses: Vec::new(),
         }
     }
 
@@ -80,14 +83,16 @@ impl Machine {
         walk: &mut Walk,
     ) -> Result<Vec<SessionId>, Unread> {
         let Some(rest) = &walk.rest else { return Ok(Vec::new()) };
-        let (tables, mut has_passed) = (&self.residency.tables, false);
-        let part = match tables.keys(source, rest, RECORDS_PER_STEP) {
+        let (part, pages) = self.residency.tables.readable_keys(source, rest, RECORDS_PER_STEP)?;
+        let mut losses = Vec::new();
+        let mut pass = |id: Option<&SessionId>, outcome| match outcome {
             Err(Unread::Damaged(damage)) if walk.passes_damage => {
-                has_passed = true;
-                Part { items: Vec::new(), next: tables.key_after(damage, rest) }
+                losses.push(Loss { session: id.cloned(), damage });
+                Ok(())
             }
-            part => part?,
+            outcome => outcome,
         };
+        pages.into_iter().try_for_each(|page| pass(None, Err(Unread::Damaged(page))))?;
         let (mut found, mut end) = (part.items, part.next.unwrap_or_else(|| rest.end.clone()));
         if walk.has_dirty {
             let dirty = self.residency.changes.keys_from(&rest.start, RECORDS_PER_STEP + 1);
@@ -99,22 +104,17 @@ impl Machine {
             end = cut;
         }
         let ids: Vec<SessionId> = found.iter().map(|key| keys::id_of(key)).collect();
-        all(ids.iter().map(|id| match self.load_in_passing(source, id.as_str()) {
-            Err(Unread::Damaged(_)) if walk.passes_damage => {
-                has_passed = true;
-                Ok(())
-            }
-            outcome => outcome,
-        }))?;
+        all(ids.iter().map(|id| pass(Some(id), self.load_in_passing(source, id.as_str()))))?;
         // One family at a time, since the ids of a step often have the same. A family stays for the
         // next steps, unless the cache is full.
         for id in ids.iter().filter(|_| walk.reach == Reach::Family) {
             if self.sessions.resident(id.as_str()).is_some_and(|slot| self.lacks_forks(slot)) {
-                self.load_relatives(source, id.as_str(), Reach::Family)?;
+                pass(None, self.load_relatives(source, id.as_str(), Reach::Family).map(drop))?;
             }
         }
-        if has_passed {
+        if !losses.is_empty() {
             walk.first_damaged.get_or_insert_with(|| rest.start.clone());
+            walk.losses.append(&mut losses);
         }
         walk.rest = (end < rest.end).then(|| KeyRange { start: end, ..rest.clone() });
         Ok(ids)

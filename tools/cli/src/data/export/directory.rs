@@ -23,6 +23,8 @@ pub(super) enum Unreadable {
     Evicted(String),
     /// The session was deleted at this time, and the archive has removed its evicted events.
     Deleted(Micros),
+    /// A block cannot be read. Other sessions can still be exported.
+    Damaged(String),
     Failed(Failure),
 }
 
@@ -91,7 +93,7 @@ impl Directory<'_> {
                     continue;
                 }
                 let block = self.shard.block(source.id.as_str(), *extent);
-                for event in block.map_err(Failure::from)? {
+                for event in block.map_err(|error| Unreadable::Damaged(error.text))? {
                     if event.seq == next && next < end {
                         stored(next, &event.json, each)?;
                         next = next.next();

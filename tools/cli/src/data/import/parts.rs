@@ -18,6 +18,7 @@ pub(super) struct Parts {
     sum: End,
     has_begun: bool,
     has_ended: bool,
+    lacks_damaged: bool,
     /// Whether another program has rewritten some lines.
     is_rewritten: bool,
     lacks_digests: bool,
@@ -87,7 +88,10 @@ impl Parts {
                 self.sum.sessions += 1;
                 self.finish_if_whole();
             }
-            Line::End(end) if self.has_begun && end == self.sum => self.has_ended = true,
+            Line::End(end) if self.has_begun && End { damaged: 0, ..end } == self.sum => {
+                self.has_ended = true;
+                self.lacks_damaged |= 0 < end.damaged;
+            }
             Line::End(_) => return Err("sessions or events before it are missing".to_owned()),
             Line::Export(_) | Line::Session(_) => {
                 return Err("an export begins with its format and ends with its totals".to_owned());
@@ -101,10 +105,13 @@ impl Parts {
     /// # Errors
     /// If something is missing.
     pub(super) fn end(&self) -> Result<(), String> {
-        if self.has_ended {
-            return Ok(());
+        if !self.has_ended {
+            return Err("the export is truncated; the sessions before the end were imported".into());
         }
-        Err("the export is truncated; the sessions before the end were imported".to_owned())
+        if self.lacks_damaged {
+            return Err("the export lacks damaged sessions; the others were imported".into());
+        }
+        Ok(())
     }
 
     /// Whether a program may have changed the export without being detected.

@@ -22,14 +22,14 @@ const WRITTEN_PER_TURN: usize = 256;
 const REPLACED_PER_TURN: usize = 16;
 
 impl Import {
-    /// Reports to the sender that the snapshot was installed, or is not needed.
+    /// Reports to the sender that the snapshot was installed.
     fn taken_over(&self) -> (NodeId, PeerMessage) {
         let step = SnapshotStep::End { number: self.number, installed: true };
         (self.from, PeerMessage::Snapshot { group: self.group, step })
     }
 
     /// The header of the file with the sessions.
-    fn file_head(&self) -> Head {
+    fn file_head(&self, may_supersede: bool) -> Head {
         let Snapshot { last: (term, index), membership } = self.head();
         let mark = GroupMark {
             group: self.group,
@@ -40,7 +40,7 @@ impl Import {
             membership: std::sync::Arc::clone(membership),
             has_later_commands: self.sessions.iter().any(|(_, session)| session.extras.is_some()),
             numbers_lives: self.numbers_lives,
-            is_dropped: false,
+            is_dropped: may_supersede,
             lineage: self.lineage.clone(),
         };
         // Including chunks of earlier snapshots: no checkpoint may have named them yet.
@@ -63,7 +63,9 @@ impl Import {
 
 impl Shard {
     pub(super) fn end_chunk(&self, import: &mut Import) {
-        let file_head = import.file_head();
+        // A start may find the damage whose superseding no checkpoint has recorded yet.
+        let may_supersede = import.heals.is_some() || self.machine.residency.is_superseding;
+        let file_head = import.file_head(may_supersede);
         import.scratch.clear();
         put_head(&mut import.scratch, self.options.identity(), &file_head);
         import.snapshot.put(&import.scratch);
@@ -111,19 +113,30 @@ impl Shard {
         let head = import.head().clone();
         let (slot, group, file) = (import.slot, import.group, import.file);
         import.skips_entries = self.groups[slot].applied().1 < self.groups[slot].node.status().last;
-        if !self.groups[slot].node.restore(head.clone()) {
-            self.wake(slot);
-            self.turn.sends.push(import.taken_over());
-            for file in [FileName::Chunk(file), FileName::Snapshot(file)] {
-                self.turn.ops.push(DiskOp::FileRemove { file });
+        let node = &mut self.groups[slot].node;
+        if import.heals.is_some() && head.last.1 <= node.status().committed {
+            if node.status().applied < head.last.1 {
+                node.applied(head.last.1);
+                node.compact(head.last.1);
             }
-            self.turn.more_work = true;
-            return;
+            self.turn.ops.push(DiskOp::FileRemove { file: FileName::Snapshot(file) });
+        } else if node.restore(head.clone()) {
+            self.files.snapshots.insert(file, (group, head.last.1.0));
+        } else {
+            self.wake(slot);
+            self.imports.running = Some(import);
+            return self.end_import(true);
+        }
+        if import.heals.is_some() {
+            self.groups[slot].skip_committed(head.last.1);
+            self.healing.groups.remove(&slot);
+            self.machine.merges.remove(&group);
+            self.machine.supersede(import.held);
+            self.machine.erase_unknown(&import.deletions);
         }
         (self.groups[slot].is_replaced, self.groups[slot].is_dropped) = (true, false);
         self.drop_exports(slot, now);
         self.tails.end_watches(group);
-        self.files.snapshots.insert(file, (group, head.last.1.0));
         self.give_up_waiting(slot, true);
         self.take_lineage(slot, import.lineage.clone(), now);
         import.left = std::mem::take(&mut import.sessions).into();
@@ -186,7 +199,9 @@ impl Shard {
             self.flush.adopt_chunk(import.file, import.chunk.format);
         }
         let group = &mut self.groups[slot];
-        group.note_installed(import.head());
+        if import.heals.is_none() || group.applied() != import.head().last {
+            group.note_installed(import.head());
+        }
         group.is_replaced = false;
         group.numbers_lives = import.numbers_lives;
         self.flush.has_changes = true;

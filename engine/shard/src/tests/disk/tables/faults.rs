@@ -1,13 +1,16 @@
 //! Crashes, deletions and full disks at each step of the work on tables, and damaged tables.
 
-use model::api::{ListOrder, Reply};
+use model::api::{List, ListOrder, Reply};
+use model::ask::Query;
 use model::cluster::PROTOCOL_5;
-use model::command::Command;
+use model::command::{Command, Principal};
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
+use model::ids::GroupId;
 
 use super::{SECOND, chat, titled, with_chats};
 use crate::effect::FileName;
+use crate::start::offline;
 use crate::tests::state::ending::delete;
 use crate::tests::world::{OLD_FILES, World, append, open};
 
@@ -92,7 +95,7 @@ fn a_full_disk_at_any_step_loses_nothing_and_leaves_no_file() {
         world.rest();
         world.disk.full_for_files = false;
         world.finish_erasure();
-        let named = world.shard.machine.residency.tables.0.len();
+        let named = world.shard.machine.residency.tables.files.len();
         assert!(world.disk.temporary.is_empty() && world.tables().len() == named);
         world
     };
@@ -192,7 +195,7 @@ fn a_merge_does_not_copy_what_one_read_has_corrupted() {
 fn damage(world: &mut World, bytes: &[u8]) {
     let [file] = world.tables()[..] else { panic!("{:?}", world.tables()) };
     let table = world.disk.files.get_mut(&file).unwrap();
-    let pages = usize::try_from(world.shard.machine.residency.tables.0[0].mark.index.start);
+    let pages = usize::try_from(world.shard.machine.residency.tables.files[0].mark.index.start);
     let place = table[..pages.unwrap()].windows(bytes.len()).rposition(|it| it == bytes).unwrap();
     table[place] ^= 1;
 }
@@ -220,14 +223,21 @@ fn with_one_table(first_expiring: usize, chats: usize) -> World {
 #[test]
 fn the_scrub_finds_a_damaged_record_or_key_and_continues() {
     // The last id is in a page of keys for lists.
-    for bytes in ["<of chat-0003>", "chat-0"] {
+    for (bytes, is_record) in [("<of chat-0003>", true), ("chat-0", false)] {
         let mut world = with_one_table(400, 400);
         damage(&mut world, bytes.as_bytes());
         world.options.scrub_interval_micros = Some(10 * SECOND);
         let mut world = world.restart();
         assert!(world.shard.damaged_table().is_none());
-        (0..200).for_each(|_| world.pass(SECOND / 4));
-        assert!(world.shard.damaged_table().is_some(), "{bytes}");
+        let reports = (0..200).filter(|_| {
+            world.pass(SECOND / 4);
+            world.shard.damaged_table().is_some()
+        });
+        assert!(0 < reports.count(), "{bytes}");
+        // A single node derives keys from the records, and has no other copy of a record.
+        assert_eq!(world.shard.damaged_table().is_some(), is_record, "{bytes}");
+        let listed = world.list(ListOrder::Recent(None));
+        assert_eq!(matches!(listed, Reply::Sessions { rows, .. } if rows.len() == 400), !is_record);
         let scrubbed = world.shard.facts().blocks_scrubbed;
         (0..200).for_each(|_| world.pass(SECOND / 4));
         let facts = world.shard.facts();
@@ -259,4 +269,74 @@ fn a_conversion_without_room_is_not_repeated_at_once() {
     assert!(world.tables().is_empty());
     (0..60).for_each(|_| world.pass(SECOND));
     assert!(!world.tables().is_empty());
+}
+
+#[test]
+fn a_list_names_a_damaged_session_or_fails() {
+    let mut world = with_one_table(CHATS, CHATS);
+    damage(&mut world, b"<of chat-0003>");
+    let mut world = world.restart();
+    for order in [ListOrder::ById, ListOrder::Recent(None)] {
+        let all = List { order, passes_damage: true, ..List::default() };
+        let Reply::Sessions { rows, .. } = world.answer(Query::List(all.clone())) else { panic!() };
+        let damaged = rows.iter().filter(|row| row.is_damaged).map(|row| row.id.to_string());
+        assert_eq!((rows.len(), damaged.collect()), (CHATS, vec![chat(3)]));
+        let mut fails = |list| matches!(world.answer(Query::List(list)), Reply::Refused(_));
+        assert!(fails(List { passes_damage: false, ..all.clone() }));
+        assert!(!fails(List { passes_damage: false, limit: 3, ..all.clone() }));
+        // No key tells whether the session belongs to the default tenant.
+        assert!(fails(List { tenant: Some(Principal::SERVICE.into()), ..all.clone() }));
+        let metadata = vec![("user".into(), "ada".into())];
+        let of_other = List { tenant: Some("other".into()), metadata, ..all };
+        let reply = world.answer(Query::List(of_other));
+        assert!(matches!(reply, Reply::Sessions { rows, .. } if rows.is_empty()));
+    }
+}
+
+#[test]
+fn a_damaged_record_that_memory_has_is_written_again() {
+    let mut world = with_one_table(CHATS, CHATS);
+    let expected = contents(&mut world, 0);
+    damage(&mut world, b"<of chat-0003>");
+    let table = &world.shard.machine.residency.tables.files[0];
+    world.shard.report_damage(table.damage(0));
+    (0..24).for_each(|_| world.pass(SECOND / 4));
+    assert_eq!(world.shard.damaged_table(), None);
+    assert!(contents(&mut world.restart(), 0) == expected);
+}
+
+#[test]
+fn an_offline_reader_gets_the_right_state_or_names_the_loss() {
+    let mut world = with_chats(CHATS).restart_from_checkpoint();
+    world.options.session_cache_bytes = Some(1 << 20);
+    let mut world = world.restart();
+    // Only the log has these.
+    world.append(append(&chat(1), None, "later")).unwrap();
+    world.answer(delete(&chat(2)));
+    let read = |world: &World| {
+        let sessions =
+            offline::read(world.options.clone(), &world.disk, (0..4).map(GroupId).collect());
+        sessions.map(|sessions| {
+            let states = sessions.iter().map(|it| (it.id.to_string(), it.last_seq()));
+            (states.collect::<Vec<_>>(), sessions.losses().collect::<Vec<_>>())
+        })
+    };
+    let (expected, mut partial) = (read(&world).unwrap().0, 0);
+    for file in world.tables() {
+        for place in (0..world.disk.files[&file].len()).step_by(37) {
+            let flip = |world: &mut World| world.disk.files.get_mut(&file).unwrap()[place] ^= 0x10;
+            flip(&mut world);
+            match read(&world) {
+                Err(error) => assert!(error.contains("index is damaged"), "{error}"),
+                Ok((states, losses)) => {
+                    assert!(states.iter().all(|state| expected.contains(state)), "at {place}");
+                    assert!(expected.len() <= states.len() + 2, "at {place}");
+                    assert!(states == expected || !losses.is_empty(), "at {place}");
+                    partial += usize::from(states != expected);
+                }
+            }
+            flip(&mut world);
+        }
+    }
+    assert!(0 < partial);
 }

@@ -1,0 +1,213 @@
+//! A node replaces the damaged parts of its tables without an operator.
+
+use model::api::{List, Reply};
+use model::ask::Query;
+use model::cluster::{PROTOCOL_5, PROTOCOL_6};
+use model::ids::GroupId;
+use raft::NodeId;
+
+use crate::cluster::operator_targets::OperatorTargets;
+use crate::effect::{FileName, Input};
+use crate::start::recovery::{verify_pages, visit_stored};
+use crate::tests::cluster::{Net, founders};
+use crate::tests::state::ending::delete;
+use crate::tests::world::{create, id};
+
+const CHATS: usize = 30;
+const GROUPS: u32 = 4;
+
+fn chat(number: usize) -> String {
+    format!("chat-{number:02}")
+}
+
+/// A cluster whose chats are in tables of small pages, and one of its nodes, which is down.
+fn with_tables() -> (Net, NodeId) {
+    let mut net = Net::new(GROUPS, 1 << 20);
+    let own = founders()[0];
+    net.kill(own);
+    let options = &mut net.nodes.get_mut(&own).unwrap().options;
+    (options.session_cache_bytes, options.scrub_interval_micros) = (Some(16_000), None);
+    net.restart(own);
+    net.pass(1_500);
+    for name in (0..CHATS).map(chat) {
+        net.call(&create(&name));
+        net.append(&name, &format!("<text of {name}>"));
+    }
+    net.pass(200);
+    net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap().flush_now();
+    net.pass(500);
+    net.kill(own);
+    (net, own)
+}
+
+impl Net {
+    fn tables_of(&mut self, own: NodeId) -> Vec<FileName> {
+        self.disk(own).files.keys().copied().filter(|it| matches!(it, FileName::Table(_))).collect()
+    }
+
+    /// Flips a bit in each stored version of a record. Only there does the id follow its length.
+    fn damage_record(&mut self, own: NodeId, name: &str) {
+        for file in self.tables_of(own) {
+            let bytes = self.disk(own).files.get_mut(&file).unwrap();
+            let found = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(name.as_bytes()));
+            let found: Vec<usize> = found.collect();
+            let is_value = |at: &&usize| bytes[**at - 4..**at] == [7, 0, 0, 0];
+            for at in found.iter().filter(is_value).collect::<Vec<_>>() {
+                bytes[*at] ^= 1;
+            }
+        }
+    }
+
+    /// Whether all pages and records of a node's newest checkpoint can be read.
+    fn has_intact_tables(&self, own: NodeId) -> bool {
+        let (disk, options) = (&self.nodes[&own].disk, &self.nodes[&own].options);
+        let newest = disk.files.iter().rfind(|(name, _)| matches!(name, FileName::Checkpoint(_)));
+        let head = crate::checkpoint::Reader::open(newest.unwrap().1, options.identity());
+        let stored = head.unwrap().0.stored.unwrap();
+        let shard = (options.identity(), options.placement);
+        stored.superseded.is_empty()
+            && verify_pages(disk, shard.0, &stored).is_ok()
+            && visit_stored(disk, shard, &stored, None, |_, _| {}).is_ok()
+    }
+
+    /// Checks that a node has the state of the others, also after a restart, and lists it.
+    fn check_healed(&mut self, own: NodeId, chats: usize) {
+        for _ in 0..2 {
+            assert_eq!(self.shard(own).damaged_table(), None);
+            assert!(self.has_intact_tables(own));
+            assert!(self.shard(own).is_ready());
+            assert_eq!(self.gauges(own).sessions, chats as u64);
+            for group in (0..GROUPS).map(GroupId) {
+                let digest = |at| self.shard(at).digest(group, &self.nodes[&at].disk).unwrap();
+                assert_eq!(digest(own), digest(founders()[1]));
+            }
+            self.kill(own);
+            self.restart(own);
+            self.pass(4_000);
+        }
+        let rows = |own| match self.ask(own, Query::List(List::default())) {
+            Some(Reply::Sessions { rows, .. }) => rows.len(),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(founders().into_iter().map(rows).sum::<usize>(), chats);
+    }
+}
+
+#[test]
+fn the_scrub_leads_to_the_repair_of_any_page() {
+    let (mut net, own) = with_tables();
+    let places: Vec<(FileName, usize)> = (net.tables_of(own).into_iter())
+        .flat_map(|file| (0..net.disk(own).files[&file].len()).map(move |at| (file, at)))
+        .step_by(709)
+        .collect();
+    let (mut snapshots, mut rebuilds) = (0, 0);
+    for (file, at) in places {
+        let (mut net, own) = with_tables();
+        let machine = net.nodes.get_mut(&own).unwrap();
+        machine.disk.files.get_mut(&file).unwrap()[at] ^= 0x10;
+        machine.options.scrub_interval_micros = Some(1_000_000);
+        let starts = crate::tests::world::open(machine.options.clone(), &mut machine.disk).is_ok();
+        if !starts || net.has_intact_tables(own) {
+            continue;
+        }
+        net.restart(own);
+        net.pass(20_000);
+        let has_snapshots = 0 < net.shard(own).facts().snapshots_installed;
+        *(if has_snapshots { &mut snapshots } else { &mut rebuilds }) += 1;
+        net.check_healed(own, CHATS);
+        for name in (0..CHATS).map(chat) {
+            assert_eq!(net.events(own, &name).len(), 1, "{file:?} at {at}");
+        }
+    }
+    assert!(0 < snapshots && 0 < rebuilds, "{snapshots} {rebuilds}");
+}
+
+#[test]
+fn a_stalled_group_heals_while_its_node_counts_for_the_quorum() {
+    let (mut net, own) = with_tables();
+    net.damage_record(own, &chat(7));
+    net.restart(own);
+    net.pass(1_500);
+    net.append(&chat(7), "this node cannot apply it");
+    net.pass(1_500);
+    assert!(net.shard(own).damaged_table().is_some());
+    let group = net.nodes[&own].options.placement.founding_group(&chat(7));
+    let leader = net.leaders()[&group.0];
+    let third = founders().into_iter().find(|it| ![own, leader].contains(it)).unwrap();
+    let raft::Status { term, applied, committed, .. } = net.shard(own).status(group);
+    assert!(applied < committed);
+    net.kill(third);
+    for _ in 0..60 {
+        net.append(&chat(7), "it acknowledges all the while");
+        net.pass(100);
+    }
+    assert_eq!(net.shard(own).status(group).term, term);
+    assert_eq!(net.shard(own).facts().snapshots_installed, 1);
+    net.restart(third);
+    net.pass(4_000);
+    assert_eq!(net.events(own, &chat(7)).len(), 62);
+    net.check_healed(own, CHATS);
+}
+
+#[test]
+fn a_crash_during_the_healing_loses_nothing() {
+    // The second node is so far behind that the snapshot also replaces its log.
+    for appends in [1, 80] {
+        for is_saved in [false, true] {
+            let (mut net, own) = with_tables();
+            net.damage_record(own, &chat(7));
+            (0..appends).for_each(|_| _ = net.append(&chat(7), &histories::dice::noise(1, 900)));
+            net.restart(own);
+            net.disk(own).full_for_checkpoints = true;
+            assert!((0..1_000).any(|_| {
+                net.pass(10);
+                0 < net.shard(own).facts().snapshots_installed
+            }));
+            if is_saved {
+                // The checkpoint finds room, and the rebuild does not.
+                net.give(own, Input::FreeSpace(3 * net.nodes[&own].options.segment_bytes));
+                net.disk(own).full_for_checkpoints = false;
+                net.pass(1_000);
+                let residency = &net.shard(own).machine.residency;
+                assert!(!residency.is_superseding && !residency.tables.superseded.is_empty());
+            }
+            net.kill(own);
+            net.disk(own).full_for_checkpoints = false;
+            net.restart(own);
+            net.pass(10_000);
+            assert_eq!(net.events(own, &chat(7)).len(), 1 + appends);
+            net.check_healed(own, CHATS);
+        }
+    }
+}
+
+#[test]
+fn a_damaged_chat_that_is_deleted_is_erased_and_never_returns() {
+    let (mut net, own) = with_tables();
+    net.damage_record(own, &chat(7));
+    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+    net.restart(own);
+    net.pass(1_500);
+    net.call(&delete(&chat(7)));
+    net.pass(12_000);
+    assert!(!net.disk(own).has_text("<text of chat-07>"));
+    net.check_healed(own, CHATS - 1);
+    assert!(matches!(net.ask(own, Query::Session(id(&chat(7)))), Some(Reply::Refused(_))));
+}
+
+#[test]
+fn nothing_is_superseded_before_the_upgrade() {
+    let (mut net, own) = with_tables();
+    net.damage_record(own, &chat(7));
+    net.protocol = PROTOCOL_5;
+    net.restart(own);
+    net.pass(1_500);
+    net.append(&chat(7), "later");
+    net.pass(8_000);
+    assert!(net.shard(own).damaged_table().is_some());
+    assert!(net.shard(own).machine.residency.tables.superseded.is_empty());
+    net.protocol = PROTOCOL_6;
+    net.give(own, Input::Targets(OperatorTargets::of(&net.nodes[&own].options.cluster)));
+    net.pass(8_000);
+    net.check_healed(own, CHATS);
+}
