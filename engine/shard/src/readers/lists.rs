@@ -41,6 +41,8 @@ struct Scan {
     list: List,
     /// The groups led here when it began, ascending: others' sessions are not shown.
     groups: Vec<GroupId>,
+    /// Sessions that expire before this time count as expired, also without their marks.
+    overdue_before: Micros,
     rows: Vec<SessionRow>,
     bytes: usize,
     /// The first ones of the sessions that were looked at: one more than the page has.
@@ -142,6 +144,7 @@ impl Lists {
         ticket: Ticket,
         list: List,
         groups: Vec<GroupId>,
+        overdue_before: Micros,
         machine: &Machine,
     ) -> Option<Reply> {
         assert!(groups.is_sorted(), "groups are looked up by search");
@@ -165,6 +168,7 @@ impl Lists {
             paused_until: None,
             list,
             groups,
+            overdue_before,
             rows: Vec::new(),
             bytes: 0,
             recent: BTreeMap::new(),
@@ -232,7 +236,7 @@ impl Lists {
             }
             Ok(Progress::Vanished) => {
                 let list = List { cursor: scan.first_cursor, ..scan.list };
-                self.open(scan.ticket, list, scan.groups, machine);
+                self.open(scan.ticket, list, scan.groups, scan.overdue_before, machine);
                 return None;
             }
             Err(Unread::Pending) => {
@@ -390,6 +394,7 @@ impl Scan {
     fn wants(&self, id: &SessionId, session: &Session) -> bool {
         // A key proves nothing: it is a hash, and a table keeps it until the next flush.
         Shown::of(session).is_in(self.list.visibility)
+            && session.expires_at().is_none_or(|at| self.overdue_before <= at)
             && !self.is_internal(id)
             && self.groups.binary_search(&session.group).is_ok()
             && self.list.tenant.as_deref().is_none_or(|tenant| session.is_of(tenant))

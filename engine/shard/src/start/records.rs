@@ -98,6 +98,23 @@ impl<'a, F: Files> BlockingPages<'a, F> {
         walk.losses
     }
 
+    fn load_pinned(&mut self, machine: &mut Machine) -> Result<(), F::Error> {
+        let mut rest = Some(KeyRange::section(Section::Pinned));
+        while let Some(range) = rest {
+            let part = match machine.residency.tables.keys(self, &range, usize::MAX) {
+                Ok(part) => part,
+                Err(unread) => return self.check(Err(unread)),
+            };
+            for id in part.items.iter().map(|key| keys::id_of(key)) {
+                if !machine.leave_if_expired(self, &id) {
+                    self.load(machine, id.as_str())?;
+                }
+            }
+            rest = part.next.map(|start| KeyRange { start, ..range });
+        }
+        Ok(())
+    }
+
     /// Fails if there are losses, unless it continues past damage.
     pub(crate) fn refuse(&mut self, losses: &[Loss]) -> Result<(), F::Error> {
         self.check(losses.first().map_or(Ok(()), |loss| Err(Unread::Damaged(loss.damage))))
@@ -119,8 +136,7 @@ pub(crate) fn open_tables<F: Files>(
     residency.archives.clone_from(&stored.archives);
     residency.tables = read_tables(files, identity, stored)?;
     let mut pages = BlockingPages::new(files).with(on_damage);
-    let losses = pages.load_range(machine, KeyRange::section(Section::Pinned));
-    pages.refuse(&losses)?;
+    pages.load_pinned(machine)?;
     let unerased: Vec<_> = machine.unerased.after(None).cloned().collect();
     unerased.iter().try_for_each(|id| pages.load(machine, id.as_str()))
 }

@@ -6,6 +6,7 @@
 //! residency never changes what a command does.
 
 pub(crate) mod changes;
+mod expired;
 pub(crate) mod filing;
 pub(crate) mod former_filings;
 pub(crate) mod loading;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use model::ids::{ArchiveId, Micros, SessionId};
 
 use self::changes::Changes;
+use self::expired::ExpiredOnDisk;
 use crate::state::ending::deletions::Key;
 use crate::state::sessions::Slot;
 use crate::tables::Tables;
@@ -41,6 +43,7 @@ pub(crate) struct Residency {
     pub(crate) awaited: Option<ArchiveId>,
     /// Records that expire before this time stay in memory.
     pub(crate) horizon: Micros,
+    pub(crate) expired: ExpiredOnDisk,
     /// Records that a walk has loaded. They leave first, so that they displace none in use.
     pub(crate) passing: VecDeque<SessionId>,
     /// While lists run, the sessions that have entered their index since the last turn.

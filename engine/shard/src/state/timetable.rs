@@ -17,6 +17,10 @@ impl Timetable {
         self.times.is_empty()
     }
 
+    pub(crate) fn get(&self, slot: Slot) -> Option<u64> {
+        self.times.get(&slot).copied()
+    }
+
     /// Sets a session's time.
     pub(crate) fn set(&mut self, slot: Slot, at: u64) {
         self.remove(slot);

@@ -144,9 +144,6 @@ impl Scan {
         let (mut pending, mut bytes) = (0, 0);
         for _ in 0..most.min(stored.candidates.len()) {
             let (key, id) = &stored.candidates[pending];
-            // The row needs no base, so a damaged one does not matter.
-            let waits = is_first_page
-                && machine.load(source, id.as_str(), Reach::Bases) == Err(Unread::Pending);
             let check = |session: &_| {
                 bytes += size(id, session);
                 if !self.wants(id, session) {
@@ -157,11 +154,11 @@ impl Scan {
                     self.rank(id, session.last_at, keeps.then(|| Box::new(Row::of(id, session))));
                 }
             };
-            let mut outcome = if waits {
-                Err(Unread::Pending)
-            } else {
-                machine.inspect(source, id, check).map(drop)
-            };
+            let mut outcome = machine.inspect(source, id, check).map(drop);
+            if is_first_page && outcome.is_ok() && stored.seen.contains(id) {
+                // The row is complete, whether or not the bases can be loaded now.
+                _ = machine.load(source, id.as_str(), Reach::Bases);
+            }
             if let Err(Unread::Damaged(damage)) = outcome {
                 let is_listed = stored.sieve.confirms(&machine.residency.tables, source, key);
                 if is_listed == Ok(true) && !self.is_internal(id) && stored.seen.insert(id.clone())

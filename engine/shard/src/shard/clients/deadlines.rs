@@ -16,6 +16,9 @@ use crate::state::sessions::Slot;
 const AGAIN_MICROS: u64 = 500_000;
 /// The same between two messages about this node's clock.
 const CLOCK_MICROS: u64 = 10_000_000;
+/// Microseconds after its expiry from which on requests do not wait for a session's mark. An append
+/// that was in flight at the expiry has renewed the session by then.
+const OVERDUE_MICROS: u64 = 1_000_000;
 
 impl Shard {
     pub(crate) fn look_at_times(&mut self, now: Now) {
@@ -44,17 +47,37 @@ impl Shard {
         }
     }
 
-    /// Has a stream whose time is over marked before an append to it, and not only at the next
-    /// tick: readers already take it for gone.
+    /// Has a session marked before a command for it, if readers already take it for gone. They do
+    /// so at once for a stream.
     pub(crate) fn expire_before(&mut self, command: &Command, now: Now) {
-        let Command::AppendWith(with) = command else { return };
-        let Appends::Stream(append) = &with.events else { return };
-        let is_over = |slot: &Slot| {
-            self.machine.sessions.get(*slot).expires_at().is_some_and(|at| at <= now.wall)
-        };
-        if let Some(slot) = self.machine.find(append.session.as_str(), None).filter(is_over) {
+        let Some(slot) = self.machine.sessions.find(command.session().as_str()) else { return };
+        let session = self.machine.sessions.get(slot);
+        let is_stream = matches!(command, Command::AppendWith(with) if matches!(with.events, Appends::Stream(_)));
+        let is_over = session.expires_at().is_some_and(|at| at <= now.wall);
+        if !session.has_ended() && is_over && (is_stream || self.is_overdue(slot, now)) {
             self.look_at_expiry(slot, now);
         }
+    }
+
+    /// Whether a session counts as expired although it may lack its mark: when many expire
+    /// together, the marks take long.
+    pub(crate) fn is_overdue(&self, slot: Slot, now: Now) -> bool {
+        let session = self.machine.sessions.get(slot);
+        session.expires_at().is_some_and(|at| {
+            at < now.wall
+                && at < self.overdue_before(self.slot_of(session.group), now)
+                && !self.is_behind_archive(self.machine.sessions.id(slot))
+        })
+    }
+
+    /// The expiry before which the sessions of a group are overdue: by this node's clock and by
+    /// those of most members. A leader that knows too few of them follows its own, as for marks.
+    pub(crate) fn overdue_before(&self, group: usize, now: Now) -> Micros {
+        let (members, mut clocks) = self.clocks(group, now);
+        clocks.sort_unstable_by(|one, other| other.cmp(one));
+        let alone = if self.groups[group].is_serving() { now.wall } else { Micros(0) };
+        let time = clocks.get(members / 2).map_or(alone, |time| now.wall.min(*time));
+        Micros(time.0.saturating_sub(OVERDUE_MICROS))
     }
 
     /// Ends a run whose worker is silent. Returns when to look at it again.
@@ -91,6 +114,10 @@ impl Shard {
         if expiry.marked_at.is_some() && now.monotonic < end {
             return Some(end);
         }
+        if expiry.marked_at.is_some() && !self.groups[group].node.status().role.leads() {
+            // As a leader, this node would first wait that long. The session can leave memory.
+            return Some(now.monotonic + self.options.expired_kept_micros.max(AGAIN_MICROS));
+        }
         let again = Some(now.monotonic + AGAIN_MICROS);
         if !self.groups[group].is_serving() {
             return again;
@@ -116,17 +143,21 @@ impl Shard {
         again
     }
 
-    /// Whether a time is over by the clocks of most members; `None` if too few are known.
-    fn is_past(&self, group: usize, time: Micros, now: Now) -> Option<bool> {
-        let members: Vec<_> = self.groups[group].node.membership().members().collect();
-        let own = self.options.cluster.own;
+    /// The number of a group's members, and the clocks of those that are known.
+    fn clocks(&self, group: usize, now: Now) -> (usize, Vec<Micros>) {
+        let members = self.groups[group].node.membership();
         let clock = |member| match member {
-            member if member == own => Some(now.wall),
+            member if member == self.options.cluster.own => Some(now.wall),
             member => self.neighbours.clock(member, now.monotonic),
         };
-        let clocks: Vec<Micros> = members.iter().copied().filter_map(clock).collect();
+        (members.members().count(), members.members().filter_map(clock).collect())
+    }
+
+    /// Whether a time is over by the clocks of most members; `None` if too few are known.
+    fn is_past(&self, group: usize, time: Micros, now: Now) -> Option<bool> {
+        let (members, clocks) = self.clocks(group, now);
         let past = clocks.iter().filter(|clock| time <= **clock).count();
-        let is_most = |count: usize| members.len() < 2 * count;
+        let is_most = |count: usize| members < 2 * count;
         match (is_most(past), is_most(clocks.len() - past)) {
             (true, _) => Some(true),
             (_, true) => Some(false),

@@ -79,6 +79,10 @@ impl Shard {
                 Refusal::because(Code::ArchiveReadUnavailable, damage.to_string())
             }
         };
+        self.refuse_read(request, refusal);
+    }
+
+    pub(crate) fn refuse_read(&mut self, request: Read, refusal: Refusal) {
         match request {
             Read::Ask(ticket, _) => self.turn.replies.push((ticket, refusal.into())),
             Read::Tail(tail, _) | Read::Watch(tail, _) => {

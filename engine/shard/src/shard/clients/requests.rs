@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, UnarchivedPage, Watch};
+use model::api::{
+    Follow, GroupRow, GroupsPage, List, Reply, Unarchived, UnarchivedPage, Visibility, Watch,
+};
 use model::archived::LivesInArchive;
 use model::ask::{Ask, Properties, Query, What};
 use model::cluster::MemberId;
@@ -110,6 +112,16 @@ impl Shard {
         self.turn.replies.push((ticket, reply));
     }
 
+    /// The expiry before which a list omits sessions that lack their marks.
+    fn overdue_in_list(&self, list: &List, groups: &[GroupId], now: Now) -> Micros {
+        // A node that is behind its archive may not know the present expiries.
+        let omits = list.visibility != Visibility::WithExpired
+            && self.machine.has_expiring()
+            && self.queries.hold == Hold::NONE;
+        let times = groups.iter().map(|group| self.overdue_before(self.slot_of(*group), now));
+        omits.then(|| times.min()).flatten().unwrap_or(Micros(0))
+    }
+
     /// Whether lists take a group's sessions from this node.
     fn is_listed(&self, group: GroupId) -> bool {
         let slot = self.slot_of(group);
@@ -176,7 +188,9 @@ impl Shard {
             What::See(Query::Reconcile(step)) => self.reconcile(ticket, *step),
             What::See(Query::List(list)) => {
                 let groups = self.groups_that(|group| self.is_listed(group.id));
-                let reply = self.queries.lists.open(ticket, list, groups, &self.machine);
+                let overdue_before = self.overdue_in_list(&list, &groups, now);
+                let reply =
+                    self.queries.lists.open(ticket, list, groups, overdue_before, &self.machine);
                 self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
             }
             What::See(Query::Unarchived(unarchived)) => {
@@ -319,7 +333,9 @@ impl Shard {
             What::Do(command)
                 if self.is_possible(&ask, session) && is_admitted(&ask, session).is_ok() =>
             {
-                self.expire_before(&command, now);
+                if session.is_some_and(|session| session.expiry().is_some()) {
+                    self.expire_before(&command, now);
+                }
                 self.propose(slot, ticket, command, now);
             }
             what => {
@@ -450,6 +466,22 @@ impl Shard {
         }
     }
 
+    /// Whether a client reads a session that is [overdue](Shard::is_overdue).
+    fn reads_overdue(&self, read: &Read, now: Now) -> bool {
+        let id = match read {
+            Read::Tail(_, open) => Some(&open.session),
+            Read::Ask(_, ask) => match &ask.what {
+                What::See(Query::Session(_) | Query::Events(_) | Query::EventsBefore(_)) => {
+                    ask.session()
+                }
+                What::See(_) | What::Do(_) => None,
+            },
+            Read::Watch(..) => None,
+        };
+        let slot = id.and_then(|id| self.machine.sessions.find(id.as_str()));
+        slot.is_some_and(|slot| self.is_overdue(slot, now))
+    }
+
     /// Answers a read once the applied state is new enough.
     pub(crate) fn answer_read(&mut self, slot: usize, read: Read, now: Now) {
         if 0 < self.machine.divisions.most() && self.home_of(&read) != slot {
@@ -458,6 +490,9 @@ impl Shard {
             return self.ask_again(self.home_of(&read), read, now);
         }
         let Some(read) = self.loaded(slot, read) else { return };
+        if self.reads_overdue(&read, now) {
+            return self.refuse_read(read, Code::SessionNotFound.into());
+        }
         let (ticket, ask) = match read {
             Read::Tail(tail, open) => return self.tails.open(tail, open, &mut self.machine),
             Read::Watch(tail, watch) => return self.open_watch(slot, tail, watch),

@@ -43,6 +43,10 @@ pub(crate) struct Unloading {
     due_end: Option<Key>,
     due: Option<Walk>,
     due_at: u64,
+    /// The second of expiry whose sessions are being loaded for their deletion, when that began,
+    /// and the walk.
+    expired: Option<(u64, u64, Walk)>,
+    expired_at: u64,
     /// Slots that the hand has passed since it last unloaded a session.
     passed: usize,
     unload_at: u64,
@@ -171,6 +175,7 @@ impl Shard {
     pub(crate) fn work_on_residency(&mut self, now: Now) {
         self.load_held();
         self.load_due(now);
+        self.load_expired(now);
         self.unload(now);
         self.pages.end_turn(self.cache_bytes() / 4, &mut self.turn.ops);
     }
@@ -226,6 +231,34 @@ impl Shard {
             unloading.due_end = unread.or(unloading.due_end.take());
         } else {
             self.turn.more_work |= outcome.is_ok();
+        }
+    }
+
+    /// Loads the expired sessions that have waited long enough on disk.
+    fn load_expired(&mut self, now: Now) {
+        if self.unloading.expired.is_none() {
+            let Some((second, range)) = self.machine.residency.expired.next_due(now.monotonic)
+            else {
+                return;
+            };
+            self.unloading.expired = Some((second, now.monotonic, Walk::over(range).past_damage()));
+        }
+        let may_step = self.unloading.expired_at <= now.monotonic || !self.is_crowded();
+        let Unloading { expired, expired_at, .. } = &mut self.unloading;
+        let Some((second, began_at, walk)) = expired.as_mut().filter(|_| may_step) else { return };
+        if self.machine.walk(&mut self.pages, walk).is_err() {
+            return;
+        }
+        (*expired_at, self.turn.more_work) = (now.monotonic + DUE_PAUSE_MICROS, true);
+        if walk.is_over() {
+            let waiting = &mut self.machine.residency.expired;
+            if walk.losses.is_empty() {
+                waiting.note_loaded(*second, *began_at);
+            } else {
+                // The disk may recover.
+                waiting.postpone(*second, now.monotonic + DUE_AHEAD_MICROS);
+            }
+            *expired = None;
         }
     }
 

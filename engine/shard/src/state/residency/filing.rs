@@ -100,7 +100,7 @@ impl Machine {
 }
 
 /// Whether a record must be in memory, and when it must be loaded otherwise.
-fn duties<'a>(
+pub(super) fn duties<'a>(
     session: Option<&Session>,
     receipts: impl Iterator<Item = &'a Record>,
 ) -> (bool, Option<Micros>) {

@@ -222,7 +222,7 @@ impl Machine {
             };
             let Some(record) = record else { continue };
             if let Some(session) = &record.session {
-                // Only a start loads such a session. The shard looks at its forks from then on.
+                // The shard looks at the forks of such a session without a request.
                 if reach == Reach::Bases && session.is_ending() {
                     return self.load_relatives(source, first, Reach::Family);
                 }
@@ -286,5 +286,6 @@ impl Machine {
         // Lists find a clean record by its keys in the tables. `touch` adds it to their index.
         let slot = self.admit(id, session, Keys::default());
         self.reload_to_backlog(slot);
+        self.restore_expiry_times(slot);
     }
 }

@@ -56,6 +56,7 @@ impl Machine {
                 self.sessions.get_mut(root).lacks_forks = true;
             }
             let id = self.sessions.id(slot).clone();
+            self.keep_expiry_times(slot);
             self.unload_from_backlog(slot);
             self.unindex(slot);
             self.sessions.unlink(id.as_str());
@@ -103,8 +104,10 @@ impl Machine {
 
     fn is_record_idle(&self, id: &SessionId, slot: Option<Slot>, is_needed: IsNeeded<'_>) -> bool {
         let key = keys::record(self.divisions.placement, id.as_str());
+        let has_duties = self.has_duties(id, slot.map(|slot| self.sessions.get(slot)))
+            && !slot.is_some_and(|slot| self.may_wait_on_disk(slot));
         !(self.residency.changes.has_touched(&key)
-            || self.has_duties(id, slot.map(|slot| self.sessions.get(slot)))
+            || has_duties
             || self.unerased.has(id)
             || is_needed(id, &key, slot))
     }

@@ -2,6 +2,7 @@
 
 mod archiving;
 mod equality;
+mod expired;
 mod faults;
 mod forks;
 mod lists;
@@ -12,7 +13,7 @@ use model::ask::Query;
 use model::command::{Command, Create, Principal};
 use model::error::Code;
 use model::expiry::{CreateExpiring, Expiry};
-use model::ids::Seq;
+use model::ids::{Micros, Seq};
 
 use crate::effect::{FileName, Ticket};
 use crate::readers::lists::Lists;
@@ -218,7 +219,7 @@ fn sessions_leave_memory_again_after_the_clock_has_jumped_back() {
 fn a_shard_without_groups_to_list_responds_without_a_search() {
     let world = with_chats(300);
     let (list, machine) = (List { limit: 20, ..List::default() }, &world.shard.machine);
-    let reply = Lists::default().open(Ticket(0), list, Vec::new(), machine);
+    let reply = Lists::default().open(Ticket(0), list, Vec::new(), Micros(0), machine);
     assert_eq!(reply, Some(Reply::Sessions { rows: Vec::new(), more: false, groups: Vec::new() }));
 }
 
