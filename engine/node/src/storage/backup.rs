@@ -34,8 +34,8 @@ use crate::storage::open::{OpenError, corrupt, failed, list};
 const TRIES: u32 = 5;
 
 /// Copies a data directory to one that does not exist yet, or is empty, and marks it as a copy. The
-/// manifest is written last; without it the copy is not recognized as a data directory. Returns what
-/// a check of the copy has found.
+/// manifest is written last; without it the copy is not recognized as a data directory. Returns
+/// what a check of the copy has found.
 ///
 /// # Errors
 /// If there is no data directory, if `to` is not empty, or if files cannot be read, decoded or

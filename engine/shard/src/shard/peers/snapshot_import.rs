@@ -16,8 +16,8 @@
 //!
 //! If this node cannot read some of its records of the group, the snapshot *heals*: it supersedes
 //! them all. It then need not be ahead of the log, so the group applies no entry during the import.
-//! If the log has committed the snapshot's last entry, step 4 only skips the entries up to it. Term,
-//! vote and log stay, and a crash before the next checkpoint leads back to the damaged state.
+//! If the log has committed the snapshot's last entry, step 4 only skips the entries up to it.
+//! Term, vote and log stay, and a crash before the next checkpoint leads back to the damaged state.
 
 mod install;
 
@@ -644,19 +644,22 @@ impl Shard {
     /// Whether a group must not wait for the import that heals it: this node leads it, or its log
     /// has a division. Only a stalled group skips that, and loses the child's sessions. It cannot
     /// if the child has entries here.
-    fn must_apply(&self, import: &Import) -> bool {
+    fn must_apply(&mut self, import: &Import) -> bool {
         let Some(heals) = import.heals else { return false };
-        let group = &self.groups[import.slot];
-        let mut divisions = import.lineage.iter().zip(1..).filter(|((term, index), _)| {
-            group.applied().1 < *index && group.node.term_at(*index) == Some(*term)
-        });
-        let is_parked = |doubling| {
-            let placement = self.options.placement;
-            placement.made_by(group.id) < doubling
-                && self.dividing.is_parked(self.slot_of(placement.child(group.id, doubling)))
-        };
-        group.node.status().role.leads()
-            || divisions.any(|(_, doubling)| heals == Heals::Running || is_parked(doubling))
+        let placement = self.options.placement;
+        for (division, doubling) in import.lineage.iter().zip(1..) {
+            let is_parked = placement.made_by(import.group) < doubling
+                && self.dividing.is_parked(self.slot_of(placement.child(import.group, doubling)));
+            let group = &mut self.groups[import.slot];
+            // The leader may no longer have the entries with which it would commit the division.
+            if (heals == Heals::Running || is_parked)
+                && group.applied().1 < division.1
+                && group.node.commit_known(*division)
+            {
+                return true;
+            }
+        }
+        self.groups[import.slot].node.status().role.leads()
     }
 
     fn may_install(&mut self, import: &Import) -> bool {
