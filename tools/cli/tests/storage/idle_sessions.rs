@@ -174,6 +174,13 @@ fn damage_keeps_no_other_chat_from_an_export_a_backup_a_list_or_a_feed() {
     assert!(status == 1 && text.contains(&id(7)) && text.contains(&id(20)), "{text}");
     let (status, text) = run(&server, &["export", &copy]);
     assert_eq!((status, text.matches("<title ").count()), (1, CHATS - 3));
+
+    let (target, file) = (Server::start(), server.directory().join("export.jsonl"));
+    fs::write(&file, starcite().args(["export", &copy]).output().unwrap().stdout).unwrap();
+    let (status, text) = run(&target, &["import", file.to_str().unwrap()]);
+    assert!(status == 1 && text.contains("lacks damaged sessions"), "{text}");
+    let imported = target.api().get("/v1/sessions?limit=1000").expect(200);
+    assert_eq!(imported["sessions"].as_array().unwrap().len(), CHATS - 3);
 }
 
 #[test]

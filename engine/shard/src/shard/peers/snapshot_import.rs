@@ -665,8 +665,8 @@ impl Shard {
     fn may_install(&mut self, import: &Import) -> bool {
         let group = &self.groups[import.slot];
         if import.heals.is_none() {
-            return !(self.flush.is_running() || group.is_behind || group.is_loading)
-                && !self.divides_first(import.slot, &import.lineage);
+            let waits = self.flush.is_running() || group.is_behind || group.is_loading;
+            return !waits && !self.divides_first(import.slot, &import.lineage);
         }
         let last = import.head().last.1;
         let handed = Index(group.applied().1.0 + group.committed().len() as u64);

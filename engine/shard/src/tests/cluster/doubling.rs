@@ -54,7 +54,7 @@ impl World {
 }
 
 impl Net {
-    fn double(&mut self) {
+    pub(super) fn double(&mut self) {
         self.tell_all(&OperatorTargets { doublings: running(1), ..targets(1, &[1, 2, 3]) });
         self.pass(100);
     }

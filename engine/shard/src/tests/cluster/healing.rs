@@ -1,5 +1,6 @@
 //! A node replaces the damaged parts of its tables without an operator.
 
+use histories::dice::noise;
 use model::api::{List, Reply};
 use model::ask::Query;
 use model::cluster::{PROTOCOL_5, PROTOCOL_6};
@@ -7,6 +8,7 @@ use model::ids::GroupId;
 use raft::NodeId;
 
 use crate::cluster::operator_targets::OperatorTargets;
+use crate::cluster::peer::PeerMessage;
 use crate::effect::{FileName, Input};
 use crate::start::recovery::{verify_pages, visit_stored};
 use crate::tests::cluster::{Net, founders};
@@ -156,7 +158,7 @@ fn a_crash_during_the_healing_loses_nothing() {
         for is_saved in [false, true] {
             let (mut net, own) = with_tables();
             net.damage_record(own, &chat(7));
-            (0..appends).for_each(|_| _ = net.append(&chat(7), &histories::dice::noise(1, 900)));
+            (0..appends).for_each(|_| _ = net.append(&chat(7), &noise(1, 900)));
             net.restart(own);
             net.disk(own).full_for_checkpoints = true;
             assert!((0..1_000).any(|_| {
@@ -210,4 +212,26 @@ fn nothing_is_superseded_before_the_upgrade() {
     net.give(own, Input::Targets(OperatorTargets::of(&net.nodes[&own].options.cluster)));
     net.pass(8_000);
     net.check_healed(own, CHATS);
+}
+
+#[test]
+fn a_damaged_node_far_behind_first_applies_the_division_in_its_log() {
+    let (mut net, own) = with_tables();
+    net.restart(own);
+    net.pass(1_500);
+    // An entry of a child would prove to the next start that the division is committed.
+    net.holds = |it| matches!(it, PeerMessage::Raft { group, .. } if GROUPS <= group.0);
+    net.double();
+    net.kill(own);
+    net.holds = |_| false;
+    net.held.clear();
+    net.damage_record(own, &chat(7));
+    net.pass(3_000);
+    for name in (0..10 * CHATS).map(|number| chat(number % CHATS)) {
+        net.append(&name, &noise(1, 900));
+    }
+    net.restart(own);
+    net.pass(40_000);
+    assert!(net.has_intact_tables(own));
+    assert!((0..CHATS).all(|number| net.events(own, &chat(number)).len() == 11));
 }
