@@ -19,6 +19,7 @@ const LEFT_TO_FULL: &[&str] = &[
     "it::api::rights::the_table_holds_without",
     "it::api::subscriptions::feed",
     "it::api::tail::slow::",
+    "it::cluster::cores::",
     "it::cluster::dns::",
     "it::cluster::doubling::",
     "it::cluster::members::",

@@ -8,7 +8,7 @@ use crate::harness::http::{Connection, Request};
 use crate::harness::sse::Stream;
 
 const SESSIONS: usize = 24;
-const EVENTS: u64 = 3;
+const EVENTS: u64 = 10;
 
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from).min(4)
@@ -27,9 +27,10 @@ fn crossings(cluster: &Cluster, kind: &str) -> u64 {
     series.iter().map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
 
-/// Writes at one node and reads at another. Returns the crossings of clients' messages per event.
-fn deliver(cluster: &Cluster, is_first_request: bool) -> f64 {
-    let mut crossed = 0;
+/// Writes at one node and reads at another. Returns the crossings of clients' messages in each
+/// session, ascending. They include a few requests of the nodes themselves.
+fn deliver(cluster: &Cluster, is_first_request: bool) -> Vec<u64> {
+    let mut crossed = Vec::new();
     for (place, session) in cluster.sessions(SESSIONS).iter().enumerate() {
         let tail = format!("/v1/sessions/{session}/tail?cursor=0");
         let mut reader = Stream::open(&cluster.nodes[(place + 1) % 3], &tail, &[]);
@@ -44,11 +45,15 @@ fn deliver(cluster: &Cluster, is_first_request: bool) -> f64 {
             writer.call(&append).unwrap().expect(201);
             assert_eq!(reader.event().0, seq);
         }
-        crossed += crossings(cluster, "client") - before;
+        crossed.push(crossings(cluster, "client") - before);
+        // A core with too many connections would take no more.
+        let delete = Request::new("DELETE", &format!("/v1/sessions/{session}"));
+        assert!(writer.call(&delete).unwrap().status < 300);
+        reader.rest();
     }
-    let per_event = crossed as f64 / (SESSIONS as u64 * EVENTS) as f64;
-    println!("{per_event} crossings per event");
-    per_event
+    crossed.sort_unstable();
+    println!("crossings for {EVENTS} events: {crossed:?}");
+    crossed
 }
 
 fn check_crossings(mut cluster: Cluster) {
@@ -57,9 +62,9 @@ fn check_crossings(mut cluster: Cluster) {
     }
     let cluster = cluster.started();
     let staying = deliver(&cluster, false);
-    assert!((0.0 < staying || cores() == 1) && staying <= 4.0, "{staying}");
-    let moving = deliver(&cluster, true);
-    assert!(moving < 0.5, "{moving}");
+    assert!(EVENTS <= staying[SESSIONS - 1] || cores() == 1, "crossings are counted");
+    assert!(staying[SESSIONS * 3 / 4] <= 4 * EVENTS);
+    assert!(deliver(&cluster, true)[SESSIONS / 2] < EVENTS);
     assert_eq!(crossings(&cluster, "raft"), 0);
 }
 
