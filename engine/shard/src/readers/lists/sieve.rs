@@ -5,8 +5,8 @@ use crate::state::index::list_keys::Key;
 use crate::tables::keys::{self, KeyRange};
 use crate::tables::{PageSource, Tables, Unread};
 
-/// Records that a list reads in vain before it consults other keys. Most lists fill their page from
-/// their first candidates, and further pages of keys would only slow them.
+/// A list consults other keys after so many records that do not match. Most lists fill their page
+/// from their first candidates, and further pages of keys would only slow them.
 const MISSES_MIN: usize = 8;
 /// How many times more pages a condition may have than the rarest one. Beyond that, few candidates
 /// share a page of it, and their records are cheaper.

@@ -1,4 +1,4 @@
-//! Gets rid of damage in tables. It examines each damaged page again and again, until no current
+//! Repairs damage in tables. The shard examines each damaged page periodically, until no current
 //! record depends on it:
 //!
 //! | what is damaged | remedy |
