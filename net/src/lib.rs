@@ -190,7 +190,9 @@ fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
     let server = Server::new(gateway.clone(), meters, config.tls.clone(), connections, *idle);
     let (settings, sockets) = (config.contexts.clone(), config.context_sockets.clone());
     let api_key = settings.api_key.clone();
-    let shared = Rc::new(Shared::new(server, config.auth.clone(), api_key, exposition));
+    let shared = Shared::new(server, config.auth.clone(), api_key, exposition);
+    let archive = config.operator.as_ref().and_then(|operator| operator.archive_lookup.clone());
+    let shared = Rc::new(Shared { archive, ..shared });
     let (operator, exposition) = (config.operator.clone(), exposition.clone());
     Router {
         contexts: Contexts { settings, sockets },

@@ -127,7 +127,7 @@ pub struct Operator {
     config: Arc<OperatorConfig>,
     /// `None` for a node without an archive.
     archive: Option<ArchiveWatch>,
-    archive_lookup: Option<Arc<dyn ArchiveLookup>>,
+    pub(crate) archive_lookup: Option<Arc<dyn ArchiveLookup>>,
     notices: Vec<(Cause, Notices)>,
     bounds: Bounds,
     other_archive: OtherArchive,

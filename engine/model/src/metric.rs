@@ -253,7 +253,7 @@ metrics! {
     ChunkReadFailures "starcite_chunk_read_failures_total" Counter, Count, ["shard"],
         "Blocks of sealed chunks that could not be read or failed their checksum.";
     ChunkBlocksRepaired "starcite_chunk_blocks_repaired_total" Counter, Count, ["shard"],
-        "Damaged blocks that were repaired from another node.";
+        "Damaged blocks that were repaired from another node or from the archive.";
     ChunksMerged "starcite_chunks_merged_total" Counter, Count, ["shard"],
         "Small chunks that were merged into larger ones.";
     TableReads "starcite_table_reads_total" Counter, Count, ["shard"],

@@ -104,7 +104,7 @@ pub struct ChunkBytes {
     pub kept: u64,
     /// The archive has other events, they continue another archive, or their chunk is damaged.
     pub blocked: u64,
-    /// The clients' sessions that have events in chunks or in memory.
+    /// About how many sessions of clients have events in chunks or in memory; 0 only if none has.
     pub sessions: u64,
 }
 

@@ -1,11 +1,13 @@
-//! Chunks and checkpoints: their formats, and how they are written and read.
+//! A shard's files beside the log: their owner, their formats, and how they are written and read.
 
 pub(crate) mod block_reads;
 pub mod checkpoint;
 pub mod chunk;
 pub(crate) mod chunk_writer;
+pub(crate) mod file_set;
 pub(crate) mod file_writer;
 pub(crate) mod flush;
+pub(crate) mod frame_reader;
 pub(crate) mod kept_blocks;
 pub(crate) mod merge;
 pub(crate) mod read_ahead;

@@ -25,9 +25,9 @@
 //! | [`wal`] | the write-ahead log |
 //! | `tables` | sorted files of keys and values, and the cache of their pages |
 //! | `state` | the replicated state: sessions, and what each command does to them |
-//! | `files` | chunks and checkpoints, and the flush that writes them |
+//! | `files` | the owner of all files beside the log; chunks, checkpoints and the flush |
 //! | `readers` | tails, pages and watches |
-//! | [`shard`] | the turn: groups, clients, disk and peers |
+//! | [`shard`] | the turn: groups, clients, disk, peers and background jobs |
 //! | `start` | recovery from the files |
 #![forbid(unsafe_code)]
 

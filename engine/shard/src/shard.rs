@@ -1,21 +1,20 @@
 //! The shard: owns groups, log, sessions and tails. `step` handles one input and changes state.
 //! `settle` runs once a turn and produces the effects of all its inputs.
 //!
-//! The modules below extend [`Shard`], in the same four parts as its fields: `groups`, `clients`,
-//! `disk` and `peers`.
+//! The modules `groups`, `clients`, `disk` and `peers` extend [`Shard`], in the same four parts as
+//! its fields. The background work is in `jobs`.
 
 mod clients;
 mod digest;
 mod disk;
 pub(crate) mod groups;
+mod jobs;
 pub(crate) mod peers;
 mod turn;
-mod warm_up;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use model::cluster::PROTOCOL_5;
-use model::command::Decoder;
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, Now, Placement, ShardId};
 use model::limits::{
@@ -30,43 +29,31 @@ use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::stall_detector::StallDetector;
 use crate::cluster::{Cluster, tag};
 use crate::effect::{
-    DamagedBlock, Effect, Facts, FileName, FromShard, Gauges, Input, Lack, Ticket, ToShard,
+    ChunkBytes, DamagedBlock, Effect, Facts, FromShard, Gauges, Input, Lack, Ticket, ToShard,
 };
 use crate::files::block_reads::{Purpose, Reads};
 use crate::files::chunk::Format;
-use crate::files::flush::Flush;
+use crate::files::file_set::FileSet;
+use crate::files::file_set::locks::GroupLock;
 use crate::readers::tails::Tails;
-use crate::shard::clients::held::Held;
-use crate::shard::clients::id_reuse::IdReuse;
-use crate::shard::clients::keeper_copies::KeeperCopies;
-use crate::shard::clients::parked::Parked;
+use crate::shard::clients::Waiting;
 use crate::shard::clients::proposals::Proposals;
 use crate::shard::clients::requests::Queries;
-use crate::shard::disk::archive_erasure::ArchiveErasure;
-use crate::shard::disk::erasure::Erasure;
-use crate::shard::disk::eviction::Eviction;
-use crate::shard::disk::healing::Healing;
 use crate::shard::disk::log_reads::LogReads;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::disk::recycling::Recycling;
-use crate::shard::disk::scrub::Scrub;
-use crate::shard::disk::space::Space;
-use crate::shard::disk::table_merges::TableMerges;
-use crate::shard::disk::text_erasure::TextErasure;
-use crate::shard::disk::unloading::Unloading;
 use crate::shard::groups::active_groups::ActiveGroups;
-use crate::shard::groups::cleanup::Cleanup;
 use crate::shard::groups::dividing::Dividing;
 use crate::shard::groups::group::Group;
+use crate::shard::jobs::Notice;
+use crate::shard::jobs::scheduler::Jobs;
 use crate::shard::peers::event_server::EventServer;
 use crate::shard::peers::neighbours::{NeighbourStatus, Neighbours};
-use crate::shard::peers::repairs::Repairs;
 use crate::shard::peers::snapshot_export::Exports;
-use crate::shard::peers::snapshot_import::Imports;
 use crate::shard::turn::Turn;
-use crate::shard::warm_up::WarmUp;
 use crate::state::divisions::Lineage;
 use crate::state::machine::Machine;
+use crate::state::session::Extent;
 use crate::tables::cache::PageCache;
 use crate::wal::{LogIdentity, Wal};
 
@@ -110,7 +97,7 @@ pub struct Options {
     pub expired_kept_micros: u64,
     /// Monotonic microseconds within which the scrub reads each block; `None` for no scrub.
     pub scrub_interval_micros: Option<u64>,
-    /// Monotonic microseconds between two surveys for small chunks; `None` for no merges.
+    /// Monotonic microseconds between two searches for small chunks; `None` for no merges.
     pub merge_pause_micros: Option<u64>,
     pub has_archive: bool,
     /// Earlier archives for which deletions do not wait.
@@ -193,62 +180,34 @@ pub struct Shard {
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
     dividing: Dividing,
-    cleanup: Cleanup,
     pub(crate) machine: Machine,
-    decoder: Decoder,
 
     // What clients ask for.
     proposals: Proposals,
-    id_reuse: IdReuse,
-    held: Held,
-    parked: Parked,
+    waiting: Waiting,
     queries: Queries,
     tails: Tails,
 
-    // The disk and the archive.
+    // The disk.
     wal: Wal,
     log_writes: LogWrites,
     pub(crate) log_reads: LogReads,
     recycling: Recycling,
-    flush: Flush,
+    pub(crate) files: FileSet,
     reads: Reads,
-    pages: PageCache,
-    table_merges: TableMerges,
-    healing: Healing,
-    unloading: Unloading,
-    pub(crate) eviction: Eviction,
-    erasure: Erasure,
-    archive_erasure: ArchiveErasure,
-    text_erasure: TextErasure,
-    keeper_copies: KeeperCopies,
-    scrub: Scrub,
-    /// The block that was last found damaged.
-    damaged: Option<DamagedBlock>,
-    files: OldFiles,
-    space: Space,
+    pub(crate) pages: PageCache,
 
     // Other nodes.
     neighbours: Neighbours,
     targets: OperatorTargets,
     exports: Exports,
-    imports: Imports,
     event_server: EventServer,
-    repairs: Repairs,
 
+    /// `None` while they run.
+    jobs: Option<Box<Jobs>>,
     turn: Turn,
-    warm_up: WarmUp,
     stalls: StallDetector,
     facts: Facts,
-}
-
-/// Files that exist beside the newest checkpoint and its chunks.
-#[derive(Debug)]
-pub(crate) struct OldFiles {
-    /// Installed snapshots that no checkpoint covers yet: group and last index of each.
-    pub(crate) snapshots: BTreeMap<u64, (GroupId, u64)>,
-    /// Files of earlier runs that nothing refers to. They stay until this run's first log batch is
-    /// durable: until then, a late batch of the previous run may reach the disk and refer to them.
-    pub(crate) unnamed: Vec<FileName>,
 }
 
 impl Shard {
@@ -257,8 +216,7 @@ impl Shard {
         groups: Vec<Group>,
         machine: Machine,
         wal: Wal,
-        flush: Flush,
-        files: OldFiles,
+        files: FileSet,
         dividing: Dividing,
     ) -> Shard {
         let newest = wal.durable_batch();
@@ -270,43 +228,25 @@ impl Shard {
         let mut shard = Shard {
             active_groups: ActiveGroups::new(&groups, options.cluster.own),
             dividing,
-            cleanup: Cleanup::default(),
             machine,
-            decoder: Decoder::default(),
             proposals: Proposals::default(),
-            id_reuse: IdReuse::default(),
-            held: Held::default(),
-            parked: Parked::default(),
+            waiting: Waiting::default(),
             queries: Queries::new(options.life),
             tails: Tails::default(),
             wal,
             log_writes: LogWrites::default(),
             log_reads: LogReads::of(&groups),
             recycling: Recycling::default(),
-            flush,
+            files,
             reads: Reads::default(),
             pages: PageCache::default(),
-            table_merges: TableMerges::default(),
-            healing: Healing::default(),
-            unloading: Unloading::default(),
-            eviction: Eviction::default(),
-            erasure: Erasure::default(),
-            archive_erasure: ArchiveErasure::default(),
-            text_erasure: TextErasure::default(),
-            keeper_copies: KeeperCopies::default(),
-            scrub: Scrub::new(options.scrub_interval_micros, options.placement, options.life),
-            damaged: None,
-            files,
-            space: Space::new(options.segment_bytes),
             neighbours: Neighbours::new(options.placement),
             targets: OperatorTargets::of(&options.cluster),
             // A run that sends snapshots has led, and so has written at least one batch.
             exports: Exports::new(newest.0 << EXPORT_NUMBER_BITS),
-            imports: Imports::default(),
             event_server: EventServer::default(),
-            repairs: Repairs::default(),
+            jobs: Some(Box::new(Jobs::new(&options))),
             turn: Turn::default(),
-            warm_up: WarmUp::of(&groups),
             stalls: StallDetector::default(),
             facts: Facts::default(),
             options,
@@ -325,7 +265,7 @@ impl Shard {
             Input::Client(ToShard::Close { tail }) => {
                 self.tails.close(tail, &mut self.machine);
                 self.reads.forget(Purpose::Tail(tail));
-                self.repairs.forget(Purpose::Tail(tail));
+                self.turn.notices.push_back(Notice::ReaderGone(Purpose::Tail(tail)));
             }
             Input::Client(ToShard::Cancel { ticket }) => {
                 if self.queries.lists.cancel(ticket) {
@@ -336,10 +276,14 @@ impl Shard {
             Input::Peer { from, message } => self.peer(from, message, now),
             Input::Link { node, protocol } => self.link(node, protocol, now),
             Input::Targets(targets) => self.intent(targets),
-            Input::Evict(order) => self.eviction.order(order, now),
-            Input::FreeSpace(bytes) => self.space.free_bytes = Some(bytes),
+            Input::Evict(order) => {
+                self.files.space.note_above_bound(now);
+                self.turn.notices.push_back(Notice::Evict(order));
+            }
+            Input::FreeSpace(bytes) => self.files.space.free_bytes = Some(bytes),
             Input::Tick => self.tick(now),
         }
+        self.deliver_notices(now);
     }
 
     /// Produces the effects of all inputs of a turn. A second call in a row adds only the next
@@ -347,30 +291,21 @@ impl Shard {
     pub fn settle(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.machine.clock = now.monotonic;
         self.resume_loads(now);
-        self.check_erasing_groups(now);
         self.ask_rounds(now);
         self.drain_groups(now);
-        self.work_on_lists(now);
+        self.continue_lists(now);
         self.answer_archivers(now);
-        self.work_on_import(now);
+        self.turn.more_work = false;
         self.resume_exports(now);
-        self.work_on_index(now);
-        self.work_on_repairs(now);
-        self.work_on_scrub();
-        self.work_on_eviction(now);
-        self.work_on_keepers(now);
-        self.work_on_divisions(now);
-        self.work_on_cleanup();
+        self.end_divisions(now);
         self.look_at_id_waiters(now);
-        self.work_on_erasure(now);
-        self.work_on_removals(now);
-        self.work_on_healing();
-        self.work_on_table_merge(now);
-        self.work_on_flush(now);
+        self.poll_jobs(now);
         self.read_log(now);
         self.write_log(now);
         self.tails.pump(now.monotonic, &mut self.machine, &mut self.reads);
-        self.work_on_residency(now);
+        self.poll_unloading(now);
+        self.files.submit(&mut self.turn.ops);
+        self.pages.end_turn(self.cache_bytes() / 4, &mut self.turn.ops);
         self.turn.ops.append(&mut self.reads.ops);
         self.turn.end(effects);
         let messages = self.tails.messages.drain(..);
@@ -381,17 +316,14 @@ impl Shard {
 
     /// Whether the next turn should follow at once: background work can continue without an input.
     pub fn has_work(&self) -> bool {
-        self.turn.more_work
-            || !self.active_groups.behind.is_empty()
-            || self.queries.have_work()
-            || self.erasure.is_checking()
+        self.turn.more_work || !self.active_groups.behind.is_empty() || self.queries.have_work()
     }
 
     /// Whether the shard waits for time to pass, so that ticks should come every few milliseconds.
     pub fn busy(&self) -> bool {
         self.has_work()
-            || self.flush.is_running()
-            || self.eviction.is_repacking()
+            || self.files.locks.checkpoint
+            || self.files.locks.chunks
             || self.wal.in_flight().is_some()
             || self.wal.wants_mark()
             || self.tails.has_stalled()
@@ -451,7 +383,7 @@ impl Shard {
             tails: self.tails.len() as u64,
             hot_bytes: self.machine.hot_bytes.held,
             session_bytes: self.machine.budgeted_bytes(),
-            chunks_to_repack: self.flush.plain_chunks() as u64,
+            chunks_to_repack: self.files.chunks.plain() as u64,
             chunks_repacked: self.facts.chunks_repacked,
             log_segments: self.wal.segments_in_use() as u64,
             groups_not_ready: (self.active_groups.failing().count() as u64).max(unwritable),
@@ -463,8 +395,8 @@ impl Shard {
             groups_to_give: to_give,
             targets: self.targets.number,
             groups_quiet: (self.groups.len() - self.active_groups.ticking.len()) as u64,
-            start_entries: self.warm_up.entries,
-            start_entries_left: self.warm_up.left,
+            start_entries: self.log_reads.entries,
+            start_entries_left: self.log_reads.unapplied,
             no_space: self.no_space(),
             slow: self.is_slow(),
         }
@@ -533,7 +465,7 @@ impl Shard {
         self.options.hot_bytes_max / 4 * 3 <= self.machine.hot_bytes.held
             || SEGMENTS_PER_CHECKPOINT * 3 / 2 <= self.wal.segments_in_use()
             || !self.log_reads.is_over()
-            || self.imports.running.is_some()
+            || !matches!(self.files.locks.group, GroupLock::Free | GroupLock::Dropping)
     }
 
     /// Whether a part of the log that was read when the shard was opened can no longer be read.
@@ -543,7 +475,20 @@ impl Shard {
 
     /// The block of a chunk that was last found damaged.
     pub fn damaged_block(&self) -> Option<&DamagedBlock> {
-        self.damaged.as_ref()
+        self.files.damage.block.as_ref()
+    }
+
+    /// Why events stay in chunks, as of the last order to evict.
+    pub fn chunk_bytes(&self) -> ChunkBytes {
+        self.files.chunks.held
+    }
+
+    /// The archives that alone hold events of this shard. Visits every session in memory.
+    pub fn archives(&self) -> BTreeSet<ArchiveId> {
+        let sessions = self.machine.sessions.after(None);
+        let extents = sessions.flat_map(|(_, slot)| &self.machine.sessions.get(slot).extents);
+        let on_disk = self.machine.residency.archives.keys().copied();
+        extents.filter_map(Extent::archive).chain(on_disk).collect()
     }
 
     /// Whether the shard gets too little CPU to lead groups that another node can lead.
@@ -551,9 +496,9 @@ impl Shard {
         self.stalls.is_starved() && !self.neighbours.are_slow()
     }
 
-    /// Whether it has chunks that it will repack.
-    pub(crate) fn has_plain_chunks(&self) -> bool {
-        0 < self.flush.plain_chunks()
+    #[cfg(test)]
+    pub(crate) fn request_chunks(&mut self) {
+        self.turn.notices.push_back(Notice::ChunksNeeded);
     }
 
     /// The format of new chunks.
@@ -610,9 +555,7 @@ impl Shard {
             self.look_for_silence(now);
             self.look_at_waiting(now);
             self.check_exports(now);
-            self.check_import(now);
             self.look_at_hosting(now);
-            self.look_at_repairs(now);
             self.order_divisions(now);
         }
         let stalled = self.drop_leaderships_if_stalled(now);
@@ -632,10 +575,7 @@ impl Shard {
             self.spread_leaders(now);
             self.order_members();
         }
-        self.check_erasures(now);
-        self.check_damage(now);
-        self.check_cleanup(now);
         self.look_at_times(now);
-        self.scrub.tick(now, &self.machine);
+        self.tick_jobs(now);
     }
 }

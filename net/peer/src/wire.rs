@@ -71,6 +71,9 @@ enum WireMessage<'a> {
         group: u32,
         leader: u32,
     },
+    NoRoom {
+        group: u32,
+    },
 }
 
 /// A position in a Raft log: index and term.
@@ -239,6 +242,7 @@ impl<'a> WireMessage<'a> {
                 let unheard = unheard.iter().take(NODES_MAX).map(|name| name.0).collect();
                 WireMessage::LinkReport { unheard }
             }
+            PeerMessage::NoRoom { group } => WireMessage::NoRoom { group: group.0 },
             PeerMessage::Leader { group, leader } => {
                 WireMessage::Leader { group: group.0, leader: leader.0 }
             }
@@ -417,6 +421,9 @@ impl Ends {
             ArchivedWireMessage::LinkReport { unheard } => PeerMessage::LinkReport {
                 unheard: unheard.iter().map(|name| NameTag(name.to_native())).collect(),
             },
+            ArchivedWireMessage::NoRoom { group } => {
+                PeerMessage::NoRoom { group: GroupId(group.to_native()) }
+            }
             ArchivedWireMessage::Leader { group, leader } => PeerMessage::Leader {
                 group: GroupId(group.to_native()),
                 leader: NameTag(leader.to_native()),

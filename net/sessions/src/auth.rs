@@ -241,6 +241,11 @@ impl Caller {
         self.fence.as_ref().is_none_or(|fence| fence.admits(creator).is_ok())
     }
 
+    /// Whether the caller reaches the sessions of every principal.
+    pub(crate) fn reaches_all(&self) -> bool {
+        self.fence.is_none()
+    }
+
     /// The sessions that lists show to the caller.
     pub fn audience(&self) -> Audience {
         let fence = self.fence.as_ref();

@@ -1,6 +1,7 @@
 //! Deletes a session, and the forks that keep its events. [`redaction`] erases single events.
 
 mod bridge;
+pub mod damaged;
 pub mod keeping_forks;
 pub mod redaction;
 
@@ -61,7 +62,16 @@ async fn delete_one(
     created_at: Option<Micros>,
     with: Option<&SessionId>,
 ) -> Result<Box<Deletion>, Problem> {
-    let fork = holder(client, &session).await?.filter(|row| {
+    let row = match holder(client, &session).await {
+        Err(problem) if problem.code() == Code::ArchiveReadUnavailable => {
+            if !damaged::mark_deleted(client, &session, created_at).await? {
+                return Err(problem);
+            }
+            None
+        }
+        row => row?,
+    };
+    let fork = row.filter(|row| {
         let is_it = created_at.is_none_or(|at| at == row.created_at);
         is_it && row.forked_from.is_some() && client.caller.reaches(&row.creator)
     });

@@ -1,8 +1,10 @@
 //! The state that all APIs of one core share.
 
+pub mod archive_lookup;
 pub(crate) mod list_turns;
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
 use http::meters::exposition::Exposition;
@@ -15,6 +17,7 @@ use node::Gateway;
 use crate::auth::{Auth, Caller, Gate, Head, api_key};
 use crate::changes::Changes;
 use crate::meters::Meters;
+use crate::shared::archive_lookup::ArchiveLookup;
 use crate::shared::list_turns::ListTurns;
 
 #[derive(Debug)]
@@ -30,6 +33,7 @@ pub struct Shared {
     /// The same with the sessions' activity, for topics and streams.
     pub activity: Changes,
     pub list_turns: ListTurns,
+    pub archive: Option<Arc<dyn ArchiveLookup>>,
 }
 
 impl Shared {
@@ -48,6 +52,7 @@ impl Shared {
             changes: Changes::new(Watch::Group),
             activity: Changes::new(Watch::Activity),
             list_turns: ListTurns::new(Instant::now()),
+            archive: None,
         }
     }
 

@@ -1,7 +1,6 @@
 //! Imports sessions with their history, one part at a time. Events that a session already has are
 //! compared, so an import can be repeated.
 
-mod archive_lookup;
 mod attach;
 mod position;
 mod restore;
@@ -21,8 +20,8 @@ use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
 
 use super::Operator;
-pub use archive_lookup::{ArchiveLookup, MarkedLife, MarkedRange};
 pub use position::{FoundSession, Position, PositionQuery};
+pub use sessions::shared::archive_lookup::{ArchiveLookup, MarkedLife, MarkedRange};
 
 /// The most sessions in one request for their positions, or in one batch of parts.
 pub const IMPORT_BATCH_SESSIONS_MAX: usize = 256;

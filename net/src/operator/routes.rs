@@ -54,6 +54,8 @@ sessions::routes! {
     ImportMarks GET "/ops/import/marks" Operator OpsImport "List the archive's deletion marks";
     ImportRedactions GET "/ops/import/redactions" Operator OpsImport
         "List the archive's redaction marks";
+    ImportDamaged POST "/ops/import/damaged/{id}" Operator OpsImport
+        "Give up a damaged record, so that its session can be restored";
     DeleteAny POST "/ops/delete/{id}" Operator SessionDelete "Delete a session of any tenant";
     RedactAny POST "/ops/redact/{id}" Operator SessionRedact "Redact events of any session";
     Callers GET "/ops/callers" Operator OpsStatus "List the node's heaviest callers";
@@ -211,6 +213,7 @@ async fn handle(
             erasures::redact(connection, shared, route.session()?, &request).await?
         }
         Operation::ImportMarks => import::marks(operator).await?,
+        Operation::ImportDamaged => import::damaged(connection, route.session()?, &request).await?,
         Operation::ImportRedactions => import::redactions(operator).await?,
         _ => command(connection, operator, route, &input::query(&request)?).await?,
     };

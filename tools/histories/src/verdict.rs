@@ -90,6 +90,7 @@ kinds! {
     LeaderOutOfReach "a member cannot reach the leader, although all reach another voter",
     CannotOpen "a node cannot start after a crash",
     NotHealed "a damaged table is not healed",
+    StaysFull "deletions do not free a full disk",
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,6 +8,7 @@ mod doubling;
 mod drill;
 mod erasure_audit;
 pub(crate) mod event;
+mod full_disk_audit;
 mod health;
 mod links;
 mod operations;
@@ -330,6 +331,7 @@ impl World {
         match &message {
             PeerMessage::Raft { group, .. }
             | PeerMessage::Snapshot { group, .. }
+            | PeerMessage::NoRoom { group }
             | PeerMessage::Leader { group, .. }
             | PeerMessage::Erased { group, .. } => {
                 self.input(node, placement.shard(*group).0, input(message));
@@ -469,7 +471,10 @@ impl World {
         if let PeerMessage::Raft { group, message } = &message {
             observe::said(&mut self.checker, group.0, message, &mut self.counters);
         }
-        if let PeerMessage::LinkReport { .. } | PeerMessage::Leader { .. } = message {
+        if let PeerMessage::LinkReport { .. }
+        | PeerMessage::NoRoom { .. }
+        | PeerMessage::Leader { .. } = message
+        {
             assert!(self.options.upgrade_micros() <= now.0, "an older node cannot read this");
         }
         let lane = match &message {
@@ -477,6 +482,7 @@ impl World {
             | PeerMessage::Pulse(_)
             | PeerMessage::Clock(_)
             | PeerMessage::LinkReport { .. }
+            | PeerMessage::NoRoom { .. }
             | PeerMessage::Leader { .. }
             | PeerMessage::Erased { .. } => Lane::Log,
             PeerMessage::Snapshot { group, step } => {

@@ -3,6 +3,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::command::Principal;
 use crate::ending::NumberedLife;
 use crate::ids::{ArchiveId, Micros, Seq, SessionId};
 use crate::life::Life;
@@ -15,6 +16,27 @@ pub enum Reconcile {
     Inventory(ArchiveId, Cursor),
     /// Replaces the shard's hold. The reply is an empty page.
     Hold(Hold),
+    /// Looks for damage in a session's record on a single node, which no replica can heal. The
+    /// reply is an empty page once the remedy is durable, and `SessionNotFound` without damage.
+    Damaged(SessionId, Option<Remedy>),
+}
+
+/// What takes the place of a record that cannot be read.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub enum Remedy {
+    /// The session's deletion.
+    Delete(KnownSession),
+    /// Nothing, so that a restore can follow. Forks keep an importing session without events.
+    Restore(KnownSession),
+}
+
+/// What an archive knows of a session whose record cannot be read.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct KnownSession {
+    pub created_at: Micros,
+    pub generation: u64,
+    pub creator: Principal,
+    pub last_seq: Seq,
 }
 
 /// Where a page of the inventory begins. `None` is the first page of its kind.

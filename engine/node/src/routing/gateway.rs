@@ -410,6 +410,7 @@ impl Gateway {
         match &message {
             PeerMessage::Raft { group, .. }
             | PeerMessage::Erased { group, .. }
+            | PeerMessage::NoRoom { group }
             | PeerMessage::Leader { group, .. }
             | PeerMessage::Snapshot { group, .. } => {
                 if !self.0.placement.can_have(*group) {

@@ -38,6 +38,7 @@ impl PeerLane {
             | PeerMessage::Pulse(_)
             | PeerMessage::Clock(_)
             | PeerMessage::LinkReport { .. }
+            | PeerMessage::NoRoom { .. }
             | PeerMessage::Leader { .. }
             | PeerMessage::Erased { .. } => PeerLane::Log,
             PeerMessage::Snapshot { .. } => PeerLane::Bulk,

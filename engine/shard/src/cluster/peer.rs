@@ -36,6 +36,8 @@ pub enum PeerMessage {
     /// Answers a link report that names the leader of a group, if the report's sender is no member.
     /// From protocol 6.
     Leader { group: GroupId, leader: NameTag },
+    /// Answers a leader's entries while the sender's disk is full. From protocol 6.
+    NoRoom { group: GroupId },
 }
 
 /// A shard's pulse, sent at intervals. Quiet groups send no heartbeats and rely on it: when the
@@ -173,6 +175,7 @@ impl PeerMessage {
                 PeerMessage::Pulse(_)
                 | PeerMessage::Clock(_)
                 | PeerMessage::Erased { .. }
+                | PeerMessage::NoRoom { .. }
                 | PeerMessage::Leader { .. } => 0,
                 PeerMessage::LinkReport { unheard } => size_of_val(unheard.as_slice()),
                 PeerMessage::Snapshot { step, .. } => match step {

@@ -11,6 +11,7 @@ use model::limits::{ARCHIVE_READS_PER_SHARD, BLOCK_BYTES, READS_IN_FLIGHT_MAX};
 use model::packed::{Block, Decompressor};
 
 use crate::base::aligned::AlignedBuffer;
+use crate::cluster::peer::Run;
 use crate::effect::{ArchiveRead, DiskOp, FileName, ReadId, TailId, Ticket};
 use crate::files::chunk::{Damage, read_block};
 use crate::files::kept_blocks::KeptBlocks;
@@ -26,8 +27,12 @@ pub(crate) enum Purpose {
     Blocks(Ticket, usize),
     /// A part of a request for events from another replica.
     EventRequest(u64, usize),
-    /// Eviction of a block, by its number.
-    Eviction(u64),
+    /// A block that is moved to another chunk, by the number of the request.
+    Move(u64),
+    /// The same for a block with redacted text. That cannot wait until a reader repairs it.
+    Redaction(u64),
+    /// The archive's copy of a damaged block, by the number of the request.
+    Repair(u64),
     /// A copy for a keeper, by the `born` of the session that is read.
     Keeper(u64),
     /// The scrub, which needs only the checksum.
@@ -161,9 +166,21 @@ impl Reads {
         in_flight.chain(waiting).map(|read| read.life.session())
     }
 
-    fn name(&mut self) -> ReadId {
+    /// A number for a request to the disk or the archive. None is used twice, so a late response
+    /// matches no later request.
+    pub(crate) fn take_number(&mut self) -> u64 {
         self.next += 1;
-        ReadId(self.next)
+        self.next
+    }
+
+    fn name(&mut self) -> ReadId {
+        ReadId(self.take_number())
+    }
+
+    /// Checks the block that another replica has sent.
+    pub(crate) fn checked(&mut self, run: Run) -> Option<Run> {
+        let block = run.block.map(|block| block.checked(&mut self.decompressor));
+        Some(Run { block: block.transpose().ok()?, ..run })
     }
 
     /// Drops the pending read of a reader that is gone. The result of a read in flight is ignored.

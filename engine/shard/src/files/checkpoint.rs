@@ -48,6 +48,10 @@ const FORMAT_DIVIDED: u16 = 5;
 const FORMAT_TABLES: u16 = 6;
 /// The same with superseded ranges. Used only while the tables have some.
 const FORMAT_SUPERSEDED: u16 = 7;
+/// The same with a snapshot file. Used only while that file replaces the sessions of a group.
+const FORMAT_REPLACING: u16 = 8;
+/// In place of the live bytes of a chunk that has no count.
+const UNCOUNTED: u64 = u64::MAX;
 
 /// The state of the shard as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,6 +83,11 @@ pub struct StoredIn {
     /// The archive for which the tables name all sessions that it may lack.
     pub awaited: Option<ArchiveId>,
     pub superseded: Vec<Superseded>,
+    /// A group whose records are not all of its last entry, and the snapshot file that has its
+    /// state.
+    pub replacing: Option<(GroupId, u64)>,
+    /// The bytes in use of each of the head's chunks, or of none. Earlier releases ignore them.
+    pub live_bytes: Vec<Option<u64>>,
 }
 
 /// One group at the moment of a checkpoint.
@@ -120,10 +129,20 @@ impl GroupMark {
     }
 }
 
+/// The last entry of a group that a checkpoint covers.
+pub(crate) fn covered(marks: &[GroupMark], group: GroupId) -> u64 {
+    mark_of(marks, group).map_or(0, |mark| mark.index.0)
+}
+
+pub(crate) fn mark_of(marks: &[GroupMark], group: GroupId) -> Option<&GroupMark> {
+    marks.binary_search_by_key(&group, |mark| mark.group).ok().map(|place| &marks[place])
+}
+
 pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
     put_frame(out, |out| {
         let least = if head.leftovers.is_empty() { FORMAT } else { FORMAT_DIVIDED };
         let least = match &head.stored {
+            Some(stored) if stored.replacing.is_some() => FORMAT_REPLACING,
             Some(stored) if stored.superseded.is_empty() => FORMAT_TABLES,
             Some(_) => FORMAT_SUPERSEDED,
             None => least,
@@ -169,11 +188,11 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
                 out.put_u64(*chunk);
             }
         }
-        head.stored.iter().for_each(|stored| put_stored(out, stored));
+        head.stored.iter().for_each(|stored| put_stored(out, stored, format));
     });
 }
 
-fn put_stored(out: &mut Vec<u8>, stored: &StoredIn) {
+fn put_stored(out: &mut Vec<u8>, stored: &StoredIn, format: u16) {
     out.put_u32(u32::try_from(stored.tables.len()).expect("tables are merged"));
     for TableMark { number, pages, index, filtered, sections } in &stored.tables {
         out.put_u64(*number);
@@ -190,15 +209,19 @@ fn put_stored(out: &mut Vec<u8>, stored: &StoredIn) {
         out.put_u64(*sessions);
     }
     put_optional(out, stored.awaited.map(|archive| archive.0));
-    if stored.superseded.is_empty() {
-        return;
+    if FORMAT_SUPERSEDED <= format {
+        out.put_u32(u32::try_from(stored.superseded.len()).expect("a shard's groups are few"));
     }
-    out.put_u32(u32::try_from(stored.superseded.len()).expect("a shard's groups are few"));
     for Superseded { range, tables } in &stored.superseded {
         out.put_bytes(&range.start);
         out.put_bytes(&range.end);
         out.put_u32(u32::try_from(*tables).expect("tables are merged"));
     }
+    if let Some((group, file)) = stored.replacing {
+        out.put_u32(group.0);
+        out.put_u64(file);
+    }
+    stored.live_bytes.iter().for_each(|bytes| out.put_u64(bytes.unwrap_or(UNCOUNTED)));
 }
 
 fn take_stored(take: &mut Take<'_>, format: u16) -> Option<StoredIn> {
@@ -213,12 +236,20 @@ fn take_stored(take: &mut Take<'_>, format: u16) -> Option<StoredIn> {
         archives: (0..take.u32()?).map(|_| take_archive(take)).collect::<Option<_>>()?,
         awaited: take_optional(take)?.map(ArchiveId),
         superseded: Vec::new(),
+        replacing: None,
+        live_bytes: Vec::new(),
     };
     let count = if FORMAT_SUPERSEDED <= format { take.u32()? } else { 0 };
     for _ in 0..count {
         let range = KeyRange { start: take.bytes()?.into(), end: take.bytes()?.into(), hash: None };
         let tables = Some(take.u32()? as usize).filter(|it| *it <= stored.tables.len())?;
         stored.superseded.push(Superseded { range, tables });
+    }
+    if FORMAT_REPLACING <= format {
+        stored.replacing = Some((GroupId(take.u32()?), take.u64()?));
+    }
+    while let Some(bytes) = take.u64() {
+        stored.live_bytes.push((bytes != UNCOUNTED).then_some(bytes));
     }
     Some(stored)
 }
@@ -254,7 +285,7 @@ impl<'a> Reader<'a> {
             return Err("not a checkpoint".to_owned());
         }
         let format = take.u16().ok_or("checkpoint head is cut short")?;
-        if !(FORMAT..=FORMAT_SUPERSEDED).contains(&format) {
+        if !(FORMAT..=FORMAT_REPLACING).contains(&format) {
             return Err(format!("checkpoint format {format} is unknown to this program"));
         }
         let whose = (take.u64(), take.u32());

@@ -13,7 +13,6 @@
 //! 64 KiB of JSON, or a single larger event. It names its shard, chunk, session and first seq, so a
 //! read notices a block that was written to the wrong place.
 
-mod encoder;
 mod erase;
 
 use bytes::Bytes;
@@ -22,7 +21,6 @@ use model::ids::Seq;
 use model::limits::BLOCK_BYTES;
 use model::packed::{Block, Pack};
 
-pub(crate) use crate::files::chunk::encoder::BlockEncoder;
 pub use crate::files::chunk::erase::{Erasable, blocks_of, erase_blocks};
 
 use crate::base::codec::{Put, Take, put_frame};
@@ -89,11 +87,14 @@ pub fn read_block(
     Ok(Block::Plain(events))
 }
 
-/// Appends the directory and the trailer. `offset` is where `out` will begin in the file.
-fn put_directory(out: &mut Vec<u8>, offset: u64, entries: &[Entry]) {
-    let directory_offset = offset + out.len() as u64;
-    entries.chunks(ENTRIES_PER_FRAME).for_each(|some| put_entries(out, some));
-    put_trailer(out, offset, (directory_offset, entries.len()));
+pub(crate) fn put_header(out: &mut Vec<u8>, identity: LogIdentity, chunk: u64, format: Format) {
+    put_frame(out, |out| {
+        out.put(HEADER_MAGIC);
+        out.put_u16(format as u16);
+        out.put_u64(identity.log_id);
+        out.put_u32(identity.shard.0);
+        out.put_u64(chunk);
+    });
 }
 
 pub(crate) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
@@ -189,16 +190,18 @@ pub fn read_directory(bytes: &[u8], trailer: Trailer, chunk: u64) -> Result<Vec<
     let mut frames = Take(bytes);
     let mut entries = Vec::new();
     while !frames.0.is_empty() {
-        let mut take = Take(frames.frame().ok_or(damaged)?);
-        while !take.0.is_empty() {
-            let session = take.str().ok_or(damaged)?.into();
-            let first = Seq(take.u64().ok_or(damaged)?);
-            let count = take.u32().ok_or(damaged)?;
-            let offset = take.u64().ok_or(damaged)?;
-            let bytes = take.u32().ok_or(damaged)?;
-            let extent = Extent { first, chunk, offset, bytes };
-            entries.push(Entry { session, count, extent });
-        }
+        take_entries(frames.frame().ok_or(damaged)?, chunk, &mut entries).ok_or(damaged)?;
     }
     if entries.len() as u64 == trailer.entries { Ok(entries) } else { Err(damaged) }
+}
+
+/// Adds the entries in one frame of a directory. `None` if the frame is invalid.
+pub(crate) fn take_entries(frame: &[u8], chunk: u64, entries: &mut Vec<Entry>) -> Option<()> {
+    let mut take = Take(frame);
+    while !take.0.is_empty() {
+        let (session, first, count) = (take.str()?.into(), Seq(take.u64()?), take.u32()?);
+        let extent = Extent { first, chunk, offset: take.u64()?, bytes: take.u32()? };
+        entries.push(Entry { session, count, extent });
+    }
+    Some(())
 }

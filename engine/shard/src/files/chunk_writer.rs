@@ -1,99 +1,178 @@
-//! Writes a chunk outside a flush: its blocks replace other blocks.
+//! Writes the header, the blocks and the directory of one chunk.
 
-use model::packed::Block;
+use model::api::Event;
+use model::ids::Seq;
+use model::limits::CHUNK_BLOCK_BYTES;
+use model::packed::{Block, Compressor, Packing};
 
-use crate::effect::{DiskOp, FileName};
-use crate::files::chunk::{BlockEncoder, Format};
-use crate::files::file_writer::FileWriter;
+use crate::base::codec::{Put, put_frame};
+use crate::effect::FileName;
+use crate::files::chunk::{
+    ENTRIES_PER_FRAME, Entry, Format, Trailer, put_entries, put_header, put_trailer,
+};
+use crate::files::file_set::chunks::ChunkMeta;
+use crate::files::file_set::{FileSet, Origin};
+use crate::files::file_writer::{FileState, FileWriter};
 use crate::state::session::Extent;
-use crate::wal::LogIdentity;
 
 #[derive(Debug)]
 pub(crate) struct ChunkWriter {
-    chunk: BlockEncoder,
-    stage: Stage,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    /// Blocks can be added.
-    Open,
-    /// The last bytes are being written.
-    Ending,
-    Publishing,
-    Durable,
+    number: u64,
+    /// The blocks so far. Those in the directory have lost their names.
+    pub(crate) entries: Vec<Entry>,
+    block_bytes: u64,
+    /// The part of the directory that is written.
+    directory: Option<Trailer>,
+    pub(crate) format: Format,
+    shard: u32,
+    compressor: Compressor,
+    frame: Vec<u8>,
 }
 
 impl ChunkWriter {
-    pub(crate) fn new(identity: LogIdentity, number: u64, format: Format) -> ChunkWriter {
-        ChunkWriter { chunk: BlockEncoder::new(identity, number, format), stage: Stage::Open }
-    }
-
-    pub(crate) fn number(&self) -> u64 {
-        self.chunk.stream.file().number()
-    }
-
-    pub(crate) fn format(&self) -> Format {
-        self.chunk.format
-    }
-
-    /// The stream of the chunk, if this is its file.
-    pub(crate) fn stream(&mut self, file: FileName) -> Option<&mut FileWriter> {
-        Some(&mut self.chunk.stream).filter(|stream| stream.file() == file)
-    }
-
-    pub(crate) fn is_open(&self) -> bool {
-        self.stage == Stage::Open
-    }
-
-    pub(crate) fn is_durable(&self) -> bool {
-        self.stage == Stage::Durable
-    }
-
-    /// Whether the writer should wait for the disk before it adds more.
-    pub(crate) fn is_full(&self) -> bool {
-        self.chunk.stream.is_full()
-    }
-
-    pub(crate) fn blocks(&self) -> usize {
-        self.chunk.entries.len()
-    }
-
-    /// Writes consecutive blocks of a session. Returns their extents.
-    pub(crate) fn put(&mut self, session: &str, blocks: &[Block]) -> Vec<Extent> {
-        assert!(self.is_open(), "a chunk is written before it ends");
-        self.chunk.put(session, blocks).iter().map(|entry| entry.extent).collect()
-    }
-
-    /// Writes the directory. No more blocks can be added.
-    pub(crate) fn end(&mut self) {
-        assert!(self.is_open(), "a chunk ends once");
-        self.chunk.end();
-        self.stage = Stage::Ending;
-    }
-
-    /// Gives the next piece to the disk. Once all is written, asks to publish the file.
-    pub(crate) fn work(&mut self, ops: &mut Vec<DiskOp>) {
-        match self.stage {
-            Stage::Open => ops.extend(self.chunk.stream.write()),
-            Stage::Ending => {
-                ops.extend(self.chunk.stream.finish());
-                if self.chunk.stream.is_written() {
-                    self.stage = Stage::Publishing;
-                    ops.push(DiskOp::FilePublish { file: self.chunk.stream.file() });
-                }
-            }
-            Stage::Publishing | Stage::Durable => {}
+    pub(crate) fn create(
+        files: &mut FileSet,
+        number: u64,
+        format: Format,
+        origin: Origin,
+    ) -> ChunkWriter {
+        let (identity, mut frame) = (files.identity(), Vec::new());
+        put_header(&mut frame, identity, number, format);
+        files.create(FileName::Chunk(number), origin);
+        files.writer(FileName::Chunk(number)).put(&frame);
+        let (entries, compressor, shard) = (Vec::new(), Compressor::default(), identity.shard.0);
+        ChunkWriter {
+            number,
+            entries,
+            block_bytes: 0,
+            directory: None,
+            format,
+            shard,
+            compressor,
+            frame,
         }
     }
 
-    /// Notes that a file is durable under its name. Returns whether it is this chunk.
-    pub(crate) fn published(&mut self, file: FileName) -> bool {
-        if self.chunk.stream.file() != file {
+    pub(crate) fn file(&self) -> FileName {
+        FileName::Chunk(self.number)
+    }
+
+    pub(crate) fn block_bytes(&self) -> u64 {
+        self.block_bytes
+    }
+
+    /// Whether blocks can be added.
+    pub(crate) fn is_open(&self) -> bool {
+        self.directory.is_none()
+    }
+
+    /// Writes consecutive blocks of a session, and joins them where it can. They must have been
+    /// [checked](Block::checked). Returns the new entries.
+    pub(crate) fn put(&mut self, files: &mut FileSet, session: &str, blocks: &[Block]) -> &[Entry] {
+        assert!(self.is_open(), "the directory follows the blocks");
+        let (known, file) = (self.entries.len(), files.writer(self.file()));
+        match (self.format, blocks) {
+            (Format::Plain, _) => {
+                blocks.iter().for_each(|block| self.put_plain(file, session, &block.to_events()));
+            }
+            (Format::Packed, [block]) if block.whole_pack().is_some() => {
+                self.put_as_it_is(file, session, block);
+            }
+            (Format::Packed, _) => {
+                Packing::repack(blocks)
+                    .iter()
+                    .for_each(|block| self.put_as_it_is(file, session, block));
+            }
+        }
+        &self.entries[known..]
+    }
+
+    fn put_as_it_is(&mut self, file: &mut FileWriter, session: &str, block: &Block) {
+        let Some(pack) = block.whole_pack() else {
+            return self.put_plain(file, session, &block.to_events());
+        };
+        self.put_block(file, (session, block.first()), pack.events(), |out, compressor| {
+            out.put_u32(0);
+            pack.put_compressed(compressor, out);
+        });
+    }
+
+    fn put_plain(&mut self, file: &mut FileWriter, session: &str, mut events: &[Event]) {
+        while let Some(first) = events.first().map(|event| event.seq) {
+            let mut bytes = 0;
+            let fits = |event: &&Event| {
+                bytes += size_of::<u32>() + event.json.len();
+                bytes <= CHUNK_BLOCK_BYTES
+            };
+            let (some, rest) = events.split_at(events.iter().take_while(fits).count().max(1));
+            self.put_block(file, (session, first), some.len(), |out, _| {
+                out.put_u32(u32::try_from(some.len()).expect("a block is bounded"));
+                some.iter().for_each(|event| out.put_bytes(&event.json));
+            });
+            events = rest;
+        }
+    }
+
+    fn put_block(
+        &mut self,
+        file: &mut FileWriter,
+        (session, first): (&str, Seq),
+        count: usize,
+        put_events: impl FnOnce(&mut Vec<u8>, &mut Compressor),
+    ) {
+        let chunk = self.number;
+        self.frame.clear();
+        put_frame(&mut self.frame, |out| {
+            out.put_u32(self.shard);
+            out.put_u64(chunk);
+            out.put_bytes(session.as_bytes());
+            out.put_u64(first.0);
+            put_events(out, &mut self.compressor);
+        });
+        let short = |number| u32::try_from(number).expect("a block is bounded by a record");
+        let (offset, bytes) = (file.position(), short(self.frame.len()));
+        file.put(&self.frame);
+        self.block_bytes += u64::from(bytes);
+        let extent = Extent { first, chunk, offset, bytes };
+        self.entries.push(Entry { session: session.into(), count: short(count), extent });
+    }
+
+    /// Writes the next frame of the directory, and has the file published after the last. Returns
+    /// whether more can be done at once.
+    pub(crate) fn finish(&mut self, files: &mut FileSet) -> bool {
+        let file = files.writer(self.file());
+        let empty = Trailer { offset: file.position(), bytes: 0, entries: 0 };
+        let directory = self.directory.get_or_insert(empty);
+        if file.state() != FileState::Open || file.is_full() {
             return false;
         }
-        assert_eq!(self.stage, Stage::Publishing, "published when asked for");
-        self.stage = Stage::Durable;
-        true
+        let next = usize::try_from(directory.entries).expect("they are in memory");
+        let end = self.entries.len().min(next + ENTRIES_PER_FRAME);
+        self.frame.clear();
+        if next < end {
+            put_entries(&mut self.frame, &self.entries[next..end]);
+        }
+        // A million names would take long to free at once.
+        self.entries[next..end].iter_mut().for_each(|entry| entry.session = Box::default());
+        (directory.bytes, directory.entries) =
+            (directory.bytes + self.frame.len() as u64, end as u64);
+        if end < self.entries.len() {
+            file.put(&self.frame);
+            return true;
+        }
+        put_trailer(&mut self.frame, file.position(), (directory.offset, end));
+        file.put(&self.frame);
+        file.finish();
+        false
+    }
+
+    /// Adds the durable chunk to those that checkpoints name. The file stays open until sessions
+    /// refer to its blocks.
+    pub(crate) fn adopt(&self, files: &mut FileSet) {
+        assert_eq!(files.state(self.file()), FileState::Durable, "a named chunk exists");
+        let (format, directory) = (self.format, self.directory.expect("it was published"));
+        files
+            .chunks
+            .add(self.number, ChunkMeta { format, directory, live: Some(self.block_bytes) });
     }
 }

@@ -8,14 +8,13 @@ use std::sync::Arc;
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use crate::effect::{DiskOp, ReadId};
+use crate::files::file_set::FileSet;
 use crate::files::table_writer::TableWriter;
 use crate::tables::TableDamage;
-use crate::tables::builder::Builder;
 use crate::tables::cache::READ_ATTEMPTS;
 use crate::tables::keys::Section;
 use crate::tables::page::{Entry, Page};
 use crate::tables::table::Table;
-use crate::wal::LogIdentity;
 
 const INPUTS_MIN: usize = 4;
 const INPUTS_MAX: usize = 16;
@@ -23,8 +22,6 @@ const INPUTS_MAX: usize = 16;
 const PAGES_PER_READ: usize = 16;
 /// No read takes a further page beyond this size.
 const READ_BYTES: u64 = 256 * 1024;
-/// The first number of these reads. A merge adds its own number and the place of the input.
-const FIRST_READ: u64 = 1 << 63;
 
 /// The tables to merge next. A table joins the later ones unless it is larger than they are
 /// together, so each byte is rewritten a logarithmic number of times.
@@ -97,29 +94,24 @@ impl Input {
 
 impl Merge {
     pub(crate) fn new(
-        (identity, number): (LogIdentity, u64),
+        files: &mut FileSet,
         tables: &[Arc<Table>],
         places: Range<usize>,
         page_bytes: usize,
     ) -> Merge {
         let tables = &tables[places.clone()];
         let filtered = tables.iter().map(|table| table.mark.filtered).sum();
-        let input = |(table, place): (&Arc<Table>, u64)| Input {
+        let writer = TableWriter::create(files, filtered, page_bytes);
+        let input = |table: &Arc<Table>| Input {
             table: Arc::clone(table),
-            read: ReadId(FIRST_READ + number * INPUTS_MAX as u64 + place),
+            read: files.take_read_id(),
             reading: None,
             next_page: 0,
             attempts: (None, 0),
             pages: Vec::new(),
             entry: 0,
         };
-        let writer = TableWriter::new(number, Builder::new(identity, number, filtered, page_bytes));
-        Merge { places, inputs: tables.iter().zip(0..).map(input).collect(), writer }
-    }
-
-    /// Whether a read is that of a merge, which may have ended since.
-    pub(crate) fn is_read(read: ReadId) -> bool {
-        FIRST_READ <= read.0
+        Merge { places, inputs: tables.iter().map(input).collect(), writer }
     }
 
     /// Completes a read. `bytes` is `None` if it has failed.
@@ -147,16 +139,16 @@ impl Merge {
     }
 
     /// Does a slice of work. Returns whether more can be done at once.
-    pub(crate) fn work(&mut self, ops: &mut Vec<DiskOp>) -> bool {
+    pub(crate) fn work(&mut self, files: &mut FileSet, ops: &mut Vec<DiskOp>) -> bool {
         let (mut room, mut waits) = (CHECKPOINT_BYTES_PER_TURN, false);
-        while 0 < room && self.writer.has_room() {
+        while 0 < room && self.writer.has_room(files) {
             self.inputs.iter_mut().for_each(|input| waits |= input.waits(ops));
             if waits {
                 break;
             }
             room = room.saturating_sub(self.put_next());
         }
-        (self.writer.work(ops) && !waits) || self.writer.is_complete()
+        self.writer.end_slice(files) && !waits
     }
 
     /// Writes the newest version of the least key, or ends the table. Returns the work in bytes.

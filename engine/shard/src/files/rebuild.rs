@@ -7,18 +7,17 @@ use std::sync::Arc;
 use model::ids::ArchiveId;
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
-use crate::effect::{DiskOp, FileName};
+use crate::effect::FileName;
+use crate::files::file_set::FileSet;
+use crate::files::flush::TablePlan;
 use crate::files::flush::other_keys::OtherKeys;
-use crate::files::flush::{Flush, TablePlan};
 use crate::files::table_writer::TableWriter;
 use crate::state::residency::Residency;
 use crate::state::residency::filing::Filing;
 use crate::state::residency::stored_record::StoredRecord;
-use crate::tables::builder::Builder;
 use crate::tables::keys::{self, Key, KeyRange};
 use crate::tables::table::Table;
 use crate::tables::{PageSource, Unread};
-use crate::wal::LogIdentity;
 
 /// The work of a step beside its bytes.
 const STEP_WORK: usize = 64;
@@ -27,13 +26,12 @@ const DECODING_WEIGHT: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Rebuild {
-    identity: LogIdentity,
     /// Its earlier tables are the inputs.
     plan: TablePlan,
     /// The records that are left: some keys, and the ranges after them.
     next: VecDeque<Key>,
     rest: VecDeque<KeyRange>,
-    pub(crate) writer: Option<TableWriter>,
+    writer: Option<TableWriter>,
     left_for_table: usize,
     others: OtherKeys,
     outputs: Vec<Arc<Table>>,
@@ -53,14 +51,12 @@ impl Rebuild {
     /// The plan must have the tables of the durable checkpoint. `ranges` are those of the shard's
     /// groups, ascending: a damaged page that is superseded for all of them still spans their gaps.
     pub(crate) fn new(
-        identity: LogIdentity,
         plan: TablePlan,
         ranges: VecDeque<KeyRange>,
         residency: &Residency,
     ) -> Rebuild {
         let (sessions, archives) = (residency.stored_sessions, residency.archives.clone());
         Rebuild {
-            identity,
             plan,
             next: VecDeque::new(),
             rest: ranges,
@@ -83,7 +79,7 @@ impl Rebuild {
 
     /// The files that it has begun.
     pub(crate) fn files(&self) -> impl Iterator<Item = FileName> {
-        let open = self.writer.iter().map(|writer| writer.stream.file());
+        let open = self.writer.iter().map(TableWriter::file);
         self.outputs.iter().map(|table| table.file()).chain(open)
     }
 
@@ -91,37 +87,36 @@ impl Rebuild {
     pub(crate) fn work(
         &mut self,
         source: &mut dyn PageSource,
-        flush: &mut Flush,
-        ops: &mut Vec<DiskOp>,
+        files: &mut FileSet,
     ) -> Result<bool, Unread> {
-        if let Some(writer) = self.writer.take_if(|writer| writer.is_complete()) {
-            self.outputs.extend(writer.into_table().map(Arc::new));
+        if let Some(writer) = self.writer.take_if(|writer| writer.is_complete(files)) {
+            self.outputs.extend(writer.into_table(files).map(Arc::new));
         }
         if self.writer.is_none() && self.has_records_left() {
-            self.begin_table(flush.take_number());
+            self.begin_table(files);
         }
         let Some(mut writer) = self.writer.take() else { return Ok(false) };
-        let outcome = self.put_some(&mut writer, source);
-        let goes_on = outcome.map(|()| writer.work(ops) || writer.is_complete());
+        let outcome = self.put_some(&mut writer, source, files);
+        let goes_on = writer.end_slice(files);
         self.writer = Some(writer);
-        goes_on
+        outcome.map(|()| goes_on)
     }
 
-    fn begin_table(&mut self, number: u64) {
+    fn begin_table(&mut self, files: &mut FileSet) {
         self.left_for_table = OtherKeys::records_max(self.plan.key_bytes_max);
         let records: u64 = self.plan.earlier.files.iter().map(|table| table.mark.filtered).sum();
         let filtered = records.min(self.left_for_table as u64);
-        let builder = Builder::new(self.identity, number, filtered, self.plan.page_bytes);
-        self.writer = Some(TableWriter::new(number, builder));
+        self.writer = Some(TableWriter::create(files, filtered, self.plan.page_bytes));
     }
 
     fn put_some(
         &mut self,
         writer: &mut TableWriter,
         source: &mut dyn PageSource,
+        files: &FileSet,
     ) -> Result<(), Unread> {
         let mut room = CHECKPOINT_BYTES_PER_TURN;
-        while 0 < room && writer.has_room() {
+        while 0 < room && writer.has_room(files) {
             let work = if self.left_for_table == 0 || !self.has_records_left() {
                 self.others.put_next(writer)
             } else {

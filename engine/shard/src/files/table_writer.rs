@@ -1,97 +1,87 @@
-//! Writes the file of one table, and publishes it.
+//! Writes the file of one table.
 
-use crate::effect::{DiskOp, FileName};
-use crate::files::file_writer::FileWriter;
+use crate::effect::FileName;
+use crate::files::file_set::{FileSet, Origin};
+use crate::files::file_writer::FileState;
 use crate::tables::builder::Builder;
 use crate::tables::table::Table;
 
 #[derive(Debug)]
 pub(crate) struct TableWriter {
     builder: Builder,
-    pub(crate) stream: FileWriter,
+    file: FileName,
     stage: Stage,
-    scratch: Vec<u8>,
+    /// The bytes of the present slice.
+    slice: Vec<u8>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Keys,
     Index,
-    /// The last bytes are being written.
-    Ending,
     Publishing,
-    /// The file is durable, or was never written since the table has no key.
-    Complete,
+    /// The table has no key, so its file is never written.
+    Empty,
 }
 
 impl TableWriter {
-    pub(crate) fn new(number: u64, builder: Builder) -> TableWriter {
-        let stream = FileWriter::new(FileName::Table(number));
-        TableWriter { builder, stream, stage: Stage::Keys, scratch: Vec::new() }
+    /// `filtered` is about the number of keys in its filter.
+    pub(crate) fn create(files: &mut FileSet, filtered: u64, page_bytes: usize) -> TableWriter {
+        let number = files.take_number();
+        let builder = Builder::new(files.identity(), number, filtered, page_bytes);
+        let file = FileName::Table(number);
+        files.create(file, Origin::Local);
+        TableWriter { builder, file, stage: Stage::Keys, slice: Vec::new() }
+    }
+
+    pub(crate) fn file(&self) -> FileName {
+        self.file
     }
 
     /// Whether it takes a key now.
-    pub(crate) fn has_room(&self) -> bool {
-        self.stage == Stage::Keys && !self.stream.is_full()
+    pub(crate) fn has_room(&self, files: &FileSet) -> bool {
+        self.stage == Stage::Keys && !files.is_full(self.file)
     }
 
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
-        self.scratch.clear();
-        self.builder.put(key, value, &mut self.scratch);
-        self.stream.put(&self.scratch);
+        self.builder.put(key, value, &mut self.slice);
     }
 
     /// Notes that no further key follows.
     pub(crate) fn end(&mut self) {
-        self.stage = if self.builder.is_empty() { Stage::Complete } else { Stage::Index };
+        self.stage = if self.builder.is_empty() { Stage::Empty } else { Stage::Index };
     }
 
-    /// Gives the next piece to the disk. Returns whether more can be done at once.
-    pub(crate) fn work(&mut self, ops: &mut Vec<DiskOp>) -> bool {
-        if self.stage == Stage::Index && !self.stream.is_full() {
-            self.scratch.clear();
-            if self.builder.put_index(&mut self.scratch) {
-                self.stage = Stage::Ending;
-            }
-            self.stream.put(&self.scratch);
+    /// Ends a slice of work. Returns whether more can be done at once.
+    pub(crate) fn end_slice(&mut self, files: &mut FileSet) -> bool {
+        if matches!(self.stage, Stage::Publishing | Stage::Empty) {
+            return self.is_complete(files);
         }
-        match self.stage {
-            Stage::Keys | Stage::Index => {
-                ops.extend(self.stream.write());
-                return !self.stream.is_full();
+        let file = files.writer(self.file);
+        file.put(&self.slice);
+        self.slice.clear();
+        if self.stage == Stage::Index && !file.is_full() {
+            let is_last = self.builder.put_index(&mut self.slice);
+            file.put(&std::mem::take(&mut self.slice));
+            if is_last {
+                file.finish();
+                self.stage = Stage::Publishing;
+                return false;
             }
-            Stage::Ending => {
-                ops.extend(self.stream.finish());
-                if self.stream.is_written() {
-                    self.stage = Stage::Publishing;
-                    ops.push(DiskOp::FilePublish { file: self.stream.file() });
-                }
-            }
-            Stage::Publishing | Stage::Complete => {}
         }
-        false
+        !file.is_full()
     }
 
-    /// Notes that a file is durable under its name. Returns whether it is this table.
-    pub(crate) fn published(&mut self, file: FileName) -> bool {
-        let is_own = self.stream.file() == file;
-        if is_own {
-            assert_eq!(self.stage, Stage::Publishing, "published when asked for");
-            self.stage = Stage::Complete;
+    pub(crate) fn is_complete(&self, files: &FileSet) -> bool {
+        self.stage == Stage::Empty || files.state(self.file) == FileState::Durable
+    }
+
+    /// The complete table, whose file stays open; `None` if it has no key.
+    pub(crate) fn into_table(self, files: &mut FileSet) -> Option<Table> {
+        if self.stage == Stage::Empty {
+            files.discard(self.file);
+            return None;
         }
-        is_own
-    }
-
-    pub(crate) fn is_publishing(&self) -> bool {
-        self.stage == Stage::Publishing
-    }
-
-    pub(crate) fn is_complete(&self) -> bool {
-        self.stage == Stage::Complete
-    }
-
-    /// The complete table; `None` if it has no key.
-    pub(crate) fn into_table(self) -> Option<Table> {
-        (!self.builder.is_empty()).then(|| self.builder.into_table())
+        Some(self.builder.into_table())
     }
 }

@@ -1,13 +1,22 @@
 //! Requests of clients, and the commands that a leader proposes on its own.
 
 mod contexts;
+mod damaged_records;
 mod deadlines;
 mod growth;
-pub(crate) mod held;
-pub(crate) mod id_reuse;
+mod held;
+mod id_reuse;
 mod imports;
-pub(crate) mod keeper_copies;
-pub(crate) mod parked;
+mod parked;
 pub(crate) mod proposals;
+mod receipts;
 mod reconciling;
 pub(crate) mod requests;
+
+/// Requests that wait before they can be handled.
+#[derive(Debug, Default)]
+pub(crate) struct Waiting {
+    id_reuse: id_reuse::IdReuse,
+    held: held::Held,
+    parked: parked::Parked,
+}

@@ -1,8 +1,7 @@
-//! The exchange of a shard with other nodes: pulses, snapshots and repairs.
+//! A shard and other nodes: pulses, and the snapshots and events that they request.
 
 pub(crate) mod event_server;
+mod full_members;
 pub mod neighbours;
 pub(crate) mod partitions;
-pub(crate) mod repairs;
 pub(crate) mod snapshot_export;
-pub(crate) mod snapshot_import;

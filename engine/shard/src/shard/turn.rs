@@ -1,11 +1,15 @@
 //! What a turn has produced so far. It leaves the shard at the end of the turn.
 
+use std::collections::VecDeque;
+
 use model::api::Reply;
+use model::command::Decoder;
 use model::limits::QUEUE_SLOTS_KEPT;
 use raft::NodeId;
 
 use crate::cluster::peer::PeerMessage;
 use crate::effect::{DiskOp, Effect, FromShard, Ticket};
+use crate::shard::jobs::Notice;
 
 #[derive(Debug, Default)]
 pub(crate) struct Turn {
@@ -14,6 +18,9 @@ pub(crate) struct Turn {
     pub(super) ops: Vec<DiskOp>,
     /// The buffers in which each group's Raft node hands over its work.
     pub(super) ready: raft::Ready,
+    pub(super) decoder: Decoder,
+    /// The jobs get them before the input or the turn ends.
+    pub(super) notices: VecDeque<Notice>,
     /// Whether background work can continue without another input.
     pub(super) more_work: bool,
 }

@@ -16,14 +16,15 @@ use crate::base::sabotage::Sabotage;
 use crate::cluster::membership::{read_membership, read_snapshot_record};
 use crate::effect::FileName;
 use crate::files::checkpoint::{GroupMark, Head, Reader};
-use crate::files::chunk;
-use crate::files::flush::Flush;
+use crate::files::chunk::{self, Trailer};
+use crate::files::file_set::chunks::{ChunkMeta, Chunks};
+use crate::files::file_set::{FileSet, Found};
 use crate::shard::groups::dividing::{Dividing, ParkedLog};
 use crate::shard::groups::group::Group;
-use crate::shard::{OldFiles, Options, Shard};
+use crate::shard::{Options, Shard};
 use crate::state::divisions::doublings;
-use crate::state::ending::leftovers::Leftover;
-use crate::state::ending::leftovers::Leftovers;
+use crate::state::ending::Doubts;
+use crate::state::ending::leftovers::{Leftover, Leftovers};
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 use crate::wal::{self, LogFloor, LogPlace, Record, RecordKind, Recovered, Wal};
@@ -37,8 +38,8 @@ pub struct Opening {
     groups: BTreeMap<GroupId, GroupLog>,
     /// Chunks whose files must exist.
     chunks: BTreeSet<u64>,
-    /// The formats of those whose headers were read.
-    formats: BTreeMap<u64, chunk::Format>,
+    /// Those of them that were opened.
+    opened: Chunks,
     /// Bytes of commands that are held in memory.
     command_bytes: u64,
 }
@@ -80,7 +81,7 @@ impl Opening {
             head: None,
             groups,
             chunks: BTreeSet::new(),
-            formats: BTreeMap::new(),
+            opened: Chunks::default(),
             command_bytes: 0,
             options,
         }
@@ -111,6 +112,9 @@ impl Opening {
             log.numbers_lives = mark.numbers_lives;
             log.is_dropped = mark.is_dropped;
             self.machine.divisions.set(*group, mark.lineage.clone());
+        }
+        if let Some((group, file)) = head.stored.as_ref().and_then(|stored| stored.replacing) {
+            self.log_of(group).ok_or("checkpoint names a foreign group")?.snapshot = Some(file);
         }
         let placement = self.options.placement;
         let is_own = |(range, _): &Leftover| {
@@ -173,8 +177,15 @@ impl Opening {
         self.head.as_ref().map(|head| head.floor)
     }
 
-    pub(crate) fn note_format(&mut self, chunk: u64, format: chunk::Format) {
-        self.formats.insert(chunk, format);
+    /// Takes what both ends of a chunk say.
+    pub(crate) fn note_chunk(&mut self, chunk: u64, format: chunk::Format, directory: Trailer) {
+        let live = self.head.as_ref().and_then(|head| {
+            let place = head.chunks.binary_search(&chunk).ok()?;
+            *head.stored.as_ref()?.live_bytes.get(place)?
+        });
+        if self.opened.get(chunk).is_none() {
+            self.opened.add(chunk, ChunkMeta { format, directory, live });
+        }
     }
 
     /// Chunks whose files must exist, as far as is known by now.
@@ -312,10 +323,15 @@ impl Opening {
             self.machine.remove_missing(id);
         }
         while !self.machine.free_deleted().is_empty() {}
-        if heals {
-            self.machine.erase_unknown(&reader.deletions);
+        self.machine.erase_pending(group);
+        let own = self.machine.deletions.of_group(group, None).map(|(key, _)| key.clone());
+        let mut stale: BTreeSet<_> = own.collect();
+        let mut doubts = Doubts { has_skipped_entries: true, has_lost_records: heals };
+        for (key, record) in reader.deletions {
+            stale.remove(&key);
+            self.machine.install_receipt(key, record, &mut doubts);
         }
-        self.machine.replace_deletions(group, reader.deletions, true);
+        stale.iter().for_each(|key| self.machine.forget_receipt(key));
         self.chunks.extend(&head.chunks);
         Ok(head.chunks)
     }
@@ -323,11 +339,14 @@ impl Opening {
     /// Selects files that can be removed at once: nothing refers to them, and nothing ever will.
     /// `files` are all files of the shard except its log.
     ///
-    /// This never selects snapshots or the chunks that came with them: a late batch of the previous
-    /// run may reach the disk after its log was read, and refer to one.
+    /// This never selects a snapshot, or a chunk that such a snapshot may name: a late batch of the
+    /// previous run may reach the disk after its log was read, and refer to the snapshot.
     pub fn removable(&self, files: &[FileName]) -> Vec<FileName> {
+        let is_unnamed =
+            |name: &FileName| matches!(name, FileName::Snapshot(_)) && !self.names(*name);
+        let has_unnamed_snapshot = files.iter().any(is_unnamed);
         let removable = |name: &FileName| match name {
-            FileName::Chunk(file) => !files.contains(&FileName::Snapshot(*file)),
+            FileName::Chunk(_) => !has_unnamed_snapshot,
             FileName::Checkpoint(_) | FileName::Table(_) => true,
             FileName::Snapshot(_) | FileName::Segment(_) => false,
         };
@@ -377,7 +396,7 @@ impl Opening {
         let identity = self.options.identity();
         let mut unnamed = files.clone();
         unnamed.retain(|name| !self.names(*name));
-        let mut snapshot_files = BTreeMap::new();
+        let mut snapshots = BTreeMap::new();
         let placement = self.options.placement;
         let named = self.groups.keys().next_back().map_or(0, |last| placement.made_by(*last));
         for group in self.options.groups_after(named.max(self.machine.divisions.most())) {
@@ -393,7 +412,7 @@ impl Opening {
                 dividing.park(groups.len(), ParkedLog { entries, commit: log.commit });
             }
             if let Some(file) = log.snapshot {
-                snapshot_files.insert(file, (id, log.floor.1.0));
+                snapshots.insert(file, (id, log.floor.1));
             }
             let HardState { term, vote } = log.hard_state;
             let vote = vote.map(|node| node.0);
@@ -402,17 +421,16 @@ impl Opening {
             }
             groups.push(open_group(&self.options, id, log, entries, exists));
         }
-        let number = self.head.as_ref().map(|head| head.number);
-        // Rewriting is harmless for a chunk of any format.
-        let format = |chunk| self.formats.get(&chunk).copied().unwrap_or(chunk::Format::Plain);
-        let chunks = self.chunks.iter().map(|chunk| (*chunk, format(*chunk))).collect();
+        assert!(self.opened.numbers().eq(self.chunks), "each chunk was opened");
         // No file number is reused: a record that refers to the first file may still be in flight
         // to the log.
         let newest = files.iter().map(|name| name.number()).max().unwrap_or(0);
-        let flush = Flush::new(identity, number, chunks, newest);
-        let wal = Wal::new(identity, self.options.segment_bytes, recovered);
-        let files = OldFiles { snapshots: snapshot_files, unnamed };
-        Shard::assemble(self.options, groups, self.machine, wal, flush, files, dividing)
+        let (checkpoint, segment_bytes) =
+            (self.head.map(|it| it.number), self.options.segment_bytes);
+        let found = Found { checkpoint, chunks: self.opened, snapshots, unnamed, newest };
+        let files = FileSet::new(identity, segment_bytes, found);
+        let wal = Wal::new(identity, segment_bytes, recovered);
+        Shard::assemble(self.options, groups, self.machine, wal, files, dividing)
     }
 }
 

@@ -308,11 +308,12 @@ fn open_chunk<F: Files>(
     let damaged = |what: &str| files.damaged(name, what);
     let length = files.length(name)?;
     let head = files.read(name, 0..BLOCK_BYTES as u64)?;
-    opening.note_format(number, chunk::read_header(&head, identity, number).map_err(damaged)?);
+    let format = chunk::read_header(&head, identity, number).map_err(damaged)?;
     let tail = files.read(name, length.saturating_sub(TRAILER_BYTES)..length)?;
     let trailer = chunk::read_trailer(&tail).map_err(damaged)?;
     if length < trailer.offset.saturating_add(trailer.bytes) {
         return Err(damaged("the directory lies beyond the end of the file"));
     }
+    opening.note_chunk(number, format, trailer);
     Ok(trailer)
 }

@@ -30,6 +30,7 @@ pub(crate) struct Contents {
     pub(crate) lineage: Option<Lineage>,
 }
 
+#[derive(Debug)]
 pub(crate) enum Frame {
     Session(Box<Loaded>),
     Deletion(deletions::Key, Record),

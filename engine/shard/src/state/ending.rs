@@ -1,5 +1,5 @@
 //! Closes and deletes sessions. A deleted session leaves the index at once, and its id can be used
-//! again. It keeps its slot until no flush and no snapshot needs its former state.
+//! again. It keeps its slot until no flush needs its former state.
 
 pub(crate) mod deletions;
 pub(crate) mod expiry;
@@ -25,6 +25,15 @@ use crate::state::sessions::Slot;
 
 /// Sessions whose slots are freed in one turn.
 const FREED_PER_TURN: usize = 256;
+
+/// Why this node may have parts of sessions that a snapshot shows as erased.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Doubts {
+    /// The snapshot takes the place of entries that are in the log and were never applied.
+    pub(crate) has_skipped_entries: bool,
+    /// It supersedes records that cannot be read.
+    pub(crate) has_lost_records: bool,
+}
 
 impl Machine {
     pub(crate) fn close(&mut self, close: &ArchivedClose) -> Applied {
@@ -144,14 +153,9 @@ impl Machine {
         self.unindex_sharing(slot);
     }
 
-    /// Frees the memory of some deleted sessions, unless a snapshot needs their slots. No flush may
-    /// be running. Returns their slots.
+    /// Frees the memory of some deleted sessions. No flush may be running. Returns their slots.
     pub(crate) fn free_deleted(&mut self) -> Vec<Slot> {
-        let is_free = |slot: &Slot| {
-            let group = self.sessions.get(*slot).group;
-            !self.frames.values().any(|frames| frames.group() == group)
-        };
-        let free: Vec<Slot> = self.sessions.gone().filter(is_free).take(FREED_PER_TURN).collect();
+        let free: Vec<Slot> = self.sessions.gone().take(FREED_PER_TURN).collect();
         free.iter().for_each(|slot| self.free(*slot));
         free
     }
@@ -220,28 +224,32 @@ impl Machine {
         (slot, is_deleted)
     }
 
-    /// Replaces the deletions of a group by those of a snapshot. `skips_entries` is set if the
-    /// snapshot may take the place of entries that this node has in its log and never applied.
-    pub(crate) fn replace_deletions(
-        &mut self,
-        group: GroupId,
-        deletions: Vec<(Key, Record)>,
-        skips_entries: bool,
-    ) {
-        // Those entries may hold any session that is erased elsewhere. A pass for one of them
-        // renews the whole log.
-        let erased =
-            deletions.iter().find(|(_, record)| skips_entries && record.erased_at.is_some());
-        if let Some((key, _)) = erased {
-            self.unerased.add(key.1.clone());
-        }
+    /// Has this node erase the sessions of a group's pending deletions, since a snapshot is about
+    /// to replace their receipts.
+    pub(crate) fn erase_pending(&mut self, group: GroupId) {
         for (index, key) in self.deletions.pending_of(group, Index(0)) {
             self.unerased.add_deleted(group, index, &key.1);
         }
-        self.forget_deletions(group);
-        for (key, record) in deletions {
-            self.touch(key.1.as_str());
-            self.deletions.add(key, record);
+    }
+
+    /// Takes a receipt from a snapshot. Its id must be loaded.
+    pub(crate) fn install_receipt(&mut self, key: Key, record: Record, doubts: &mut Doubts) {
+        // A pass for any one session renews the whole log.
+        if record.erased_at.is_some()
+            && (std::mem::take(&mut doubts.has_skipped_entries)
+                || (doubts.has_lost_records && self.deletions.get(&key).is_none()))
+        {
+            self.unerased.add(key.1.clone());
+        }
+        self.forget_receipt(&key);
+        self.deletions.add(key, record);
+    }
+
+    /// Forgets a receipt, if there is one. Its id must be loaded.
+    pub(crate) fn forget_receipt(&mut self, key: &Key) {
+        self.touch(key.1.as_str());
+        if self.deletions.get(key).is_some() {
+            self.deletions.remove(key);
         }
     }
 
@@ -265,10 +273,7 @@ impl Machine {
     }
 
     fn forget_these(&mut self, keys: Vec<Key>) {
-        for key in keys {
-            self.touch(key.1.as_str());
-            self.deletions.remove(&key);
-        }
+        keys.iter().for_each(|key| self.forget_receipt(key));
     }
 }
 

@@ -37,7 +37,6 @@ use crate::state::session::Session;
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::{Sessions, Slot};
 use crate::state::snapshot_frames::Frames;
-use crate::state::snapshot_frames::spans::Spans;
 use crate::state::timetable::Timetable;
 use crate::state::unarchived::Archiving;
 
@@ -278,38 +277,9 @@ impl Machine {
         session.dirty_until = flushes + 1;
         self.capture.take(id, slot, session);
         for frames in self.frames.values_mut() {
-            frames.take(id, slot, session);
+            frames.take(id, session);
         }
         session
-    }
-
-    /// Begins to encode the present state of a group's sessions for a snapshot.
-    pub(crate) fn begin_frames(&mut self, number: u64, at: Place) -> &mut Frames {
-        let frames = Frames::begin(
-            at,
-            self.divisions.lineage(at.group),
-            self.by_group.ends(at.group),
-            &self.sessions,
-        );
-        let before = self.frames.insert(number, frames);
-        assert!(before.is_none(), "a snapshot is begun once");
-        self.frames.get_mut(&number).expect("it was just begun")
-    }
-
-    /// The next of these frames; empty after the last. `None` if the state of that moment is lost.
-    pub(crate) fn next_frames(&mut self, number: u64) -> Option<Vec<u8>> {
-        let frames = self.frames.get_mut(&number)?;
-        frames.next(&self.by_group, &self.sessions, &self.deletions)
-    }
-
-    /// Where the blocks of a snapshot's sessions lie, if it has these frames and is of this group.
-    pub(crate) fn spans(&self, number: u64, group: GroupId) -> Option<&Spans> {
-        self.frames.get(&number).filter(|frames| frames.group() == group).map(|it| &it.spans)
-    }
-
-    /// Ends the encoding: no more frames are needed.
-    pub(crate) fn end_frames(&mut self, number: u64) {
-        self.frames.remove(&number);
     }
 
     /// Adds a session that a command makes: a new life of its id.

@@ -9,6 +9,7 @@ pub(crate) mod changes;
 mod expired;
 pub(crate) mod filing;
 pub(crate) mod former_filings;
+pub(crate) mod holds;
 pub(crate) mod loading;
 pub(crate) mod stored_record;
 mod superseding;
@@ -21,6 +22,7 @@ use model::ids::{ArchiveId, Micros, SessionId};
 
 use self::changes::Changes;
 use self::expired::ExpiredOnDisk;
+use self::holds::Holds;
 use crate::state::ending::deletions::Key;
 use crate::state::sessions::Slot;
 use crate::tables::Tables;
@@ -35,6 +37,7 @@ pub(crate) struct Residency {
     /// The number of sessions according to the durable checkpoint.
     pub(crate) stored_sessions: u64,
     pub(crate) changes: Changes,
+    pub(crate) holds: Holds,
     /// The number of sessions that are only in tables.
     pub(crate) unloaded: u64,
     /// For each archive, the number of records in tables with events that it alone holds.

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use model::api::{Unarchived, UnarchivedPage, UnarchivedRow};
 use model::archived::whole_objects;
 use model::error::{Code, Refusal};
-use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId};
 use model::intent::INTENT_SESSION;
 use model::limits::{ARCHIVE_OBJECT_EVENTS, RECORD_BYTES_MAX};
 
@@ -17,7 +17,7 @@ use crate::state::machine::Machine;
 use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
 use crate::state::sessions::{Sessions, Slot};
-use crate::tables::keys::{KeyRange, Section};
+use crate::tables::keys::{self, Key, KeyRange, Section};
 use crate::tables::{PageSource, Unread};
 
 /// The state for one archive. While the archive is unavailable, a million sessions may wait for it,
@@ -38,9 +38,16 @@ pub(crate) struct Archiving {
     first_look: Option<FirstLook>,
     /// The groups that this node led at the archiver's last request, ascending.
     led: Vec<GroupId>,
-    /// Other groups whose waiting sessions have left memory. The tables name those, and are
-    /// searched again once this node leads such a group. `None` until the first session has left.
+    /// The groups whose waiting sessions have left memory. The tables name those, and are searched
+    /// again once this node leads such a group. `None` until the first session has left.
     unloaded: Option<BTreeSet<GroupId>>,
+    /// About how many sessions and events of each group wait there.
+    on_disk: BTreeMap<GroupId, (u64, u64)>,
+    /// The key, without its section, from which on the first scan has yet to count them.
+    uncounted: Option<Key>,
+    /// Waiting sessions of the led groups that stay in memory, and how many more there are.
+    resident_max: u64,
+    surplus: u64,
 }
 
 /// The first scan visits all sessions twice, some each turn: first to find since when the archive
@@ -55,6 +62,13 @@ struct FirstLook {
     cursor: Option<SessionId>,
     /// The search of the tables, once the sessions in memory are visited.
     walk: Option<Walk>,
+    /// Whether it only searches the tables again. Memory has a complete backlog of its sessions.
+    is_repeated: bool,
+    /// In monotonic microseconds, when it takes a step although memory has enough sessions for the
+    /// archiver. Those may all wait for something else.
+    step_at: u64,
+    /// When it tries damaged records again.
+    retry_at: u64,
 }
 
 /// What an archive lacks of a group's sessions.
@@ -95,6 +109,8 @@ enum RowProgress {
 
 /// Sessions that the first scan visits in one turn.
 const SESSIONS_PER_TURN: usize = 512;
+/// Monotonic microseconds between two steps of a scan that waits.
+const SCAN_PAUSE_MICROS: u64 = 2_000_000;
 /// Requests for which a member that does not lead remembers a row that was marked.
 const LOOKS_AFTER_MARK: u64 = 3;
 /// The least time for which it remembers the row: an archiver with a backlog requests page after
@@ -161,83 +177,82 @@ impl Machine {
     }
 
     /// Continues the first scan for this archive. Returns whether the archiver can get a page: the
-    /// scan is complete, or `is_crowded` and the archiver or a flush must first make room.
+    /// scan is complete, or waits for damaged records, or for the archiver or a flush to make room.
     pub(crate) fn knows_unarchived(
         &mut self,
         (archive, led): (ArchiveId, &[GroupId]),
         source: &mut dyn PageSource,
         is_crowded: bool,
     ) -> Result<bool, Unread> {
-        let mut archiving = self.archiving.take().filter(|known| known.archive == archive);
-        let known = archiving.get_or_insert_with(|| Archiving::new(archive));
+        self.archiving.take_if(|known| known.archive != archive);
+        let known = self.archiving.get_or_insert_with(|| Archiving::new(archive));
         known.note_led(led);
-        let waits = is_crowded && known.has_led_backlog();
+        let (clock, is_full) = (self.clock, known.is_full());
+        let is_stuck = is_crowded && 0 < known.led_sessions();
+        let waits = |look: &FirstLook| {
+            let is_slow = is_stuck || (look.is_repeated && is_full);
+            look.is_walking() && ((is_slow && clock < look.step_at) || clock < look.retry_at)
+        };
+        let Some(mut look) = known.first_look.take_if(|look| !waits(look)) else { return Ok(true) };
+        let slots = self.next_to_scan(&mut look, archive, source);
+        let known = self.archiving.as_mut().expect("it was just set");
         let mut unfiled = Vec::new();
-        let outcome = match known.first_look.take() {
-            None => Ok(true),
-            Some(look) if waits && look.are_times_known && look.walk.is_some() => {
-                known.first_look = Some(look);
-                Ok(true)
-            }
-            Some(mut look) => {
-                let is_through = self.look_at_some(&mut look, known, source, &mut unfiled);
-                let is_complete = is_through == Ok(true) && look.are_times_known;
-                // One step for each request lets the scan end also if the shard stays crowded.
-                let pauses = is_crowded && look.are_times_known && look.walk.is_some();
-                look.are_times_known |= is_through == Ok(true);
-                known.first_look = (!is_complete).then_some(look);
-                is_through.map(|_| is_complete || pauses)
-            }
-        };
-        // The node may have come to lead a group whose sessions have left memory during the scan.
-        known.note_led(led);
-        self.archiving = archiving;
-        unfiled.iter().for_each(|id| self.touch(id.as_str()));
-        outcome
-    }
-
-    /// Visits some sessions for the first scan. Returns whether those were the last. Adds the ids
-    /// whose records must be written again, since the tables do not name them as unarchived.
-    fn look_at_some(
-        &mut self,
-        look: &mut FirstLook,
-        archiving: &mut Archiving,
-        source: &mut dyn PageSource,
-        unfiled: &mut Vec<SessionId>,
-    ) -> Result<bool, Unread> {
-        let slots: Vec<Slot> = if let Some(walk) = &mut look.walk {
-            self.walk(source, walk)?
-        } else {
-            let after = look.cursor.take();
-            let next = self.sessions.after(after.as_ref().map(SessionId::as_str));
-            let slots: Vec<Slot> = next.take(SESSIONS_PER_TURN).map(|(_, slot)| slot).collect();
-            look.cursor = slots.get(SESSIONS_PER_TURN - 1).map(|it| self.sessions.id(*it).clone());
-            if look.cursor.is_none() && self.residency.is_converted {
-                let is_filed = self.residency.awaited == Some(archiving.archive);
-                let section = if is_filed { Section::Unarchived } else { Section::Records };
-                look.walk = Some(Walk::over(KeyRange::section(section)));
-            }
-            slots
-        };
-        for slot in slots {
-            let (id, session) = (self.sessions.id(slot), self.sessions.get(slot));
+        for slot in slots.iter().flatten() {
+            let (id, session) = (self.sessions.id(*slot), self.sessions.get(*slot));
             if id.as_str() != INTENT_SESSION {
-                look.visit(archiving, slot, session);
+                look.visit(known, *slot, session);
             }
-            if !session.is_filed_unarchived && archiving.has(slot, session) {
+            // The tables do not name it as unarchived, so its record must be written again.
+            if !session.is_filed_unarchived && known.has(*slot, session) {
                 unfiled.push(id.clone());
             }
         }
-        look.walk.take_if(|walk| walk.is_over());
-        Ok(look.cursor.is_none() && look.walk.is_none())
+        let is_complete = slots.is_ok() && look.end_step(known, self.divisions.placement, clock);
+        // One step for each request lets the scan end also if the shard stays crowded.
+        let pauses = is_crowded && look.is_walking();
+        known.first_look = (!is_complete).then_some(look);
+        // The node may have come to lead a group whose sessions have left memory during the scan.
+        known.note_led(led);
+        unfiled.iter().for_each(|id| self.touch(id.as_str()));
+        slots.map(|_| is_complete || pauses)
     }
 
-    /// Whether a session must stay in memory for the archiver. One of a group that another node
-    /// leads may leave, if the tables name it.
+    /// The next sessions of the scan: first those in memory, and then those in the tables.
+    fn next_to_scan(
+        &mut self,
+        look: &mut FirstLook,
+        archive: ArchiveId,
+        source: &mut dyn PageSource,
+    ) -> Result<Vec<Slot>, Unread> {
+        if let Some(walk) = &mut look.walk {
+            return self.walk(source, walk);
+        }
+        let after = look.cursor.take();
+        let next = self.sessions.after(after.as_ref().map(SessionId::as_str));
+        let slots: Vec<Slot> = next.take(SESSIONS_PER_TURN).map(|(_, slot)| slot).collect();
+        look.cursor = slots.get(SESSIONS_PER_TURN - 1).map(|it| self.sessions.id(*it).clone());
+        if look.cursor.is_none() && self.residency.is_converted {
+            let is_filed = self.residency.awaited == Some(archive);
+            let section = if is_filed { Section::Unarchived } else { Section::Records };
+            look.walk = Some(Walk::over(KeyRange::section(section)).past_damage());
+        }
+        Ok(slots)
+    }
+
+    /// Bounds the waiting sessions that stay in memory for the archiver.
+    pub(crate) fn limit_backlog(&mut self, sessions: u64) {
+        if let Some(known) = &mut self.archiving {
+            known.resident_max = sessions;
+            known.surplus = known.led_sessions().saturating_sub(sessions);
+        }
+    }
+
+    /// Whether a session must stay in memory for the archiver. It may leave once the tables name
+    /// it, if another node leads its group or the backlog is long.
     pub(crate) fn waits_for_archiver(&self, slot: Slot) -> bool {
         let session = self.sessions.get(slot);
         self.archiving.as_ref().filter(|known| known.has(slot, session)).is_some_and(|known| {
-            !session.is_filed_unarchived || known.led.binary_search(&session.group).is_ok()
+            !session.is_filed_unarchived || (known.surplus == 0 && known.leads(session.group))
         })
     }
 
@@ -245,6 +260,9 @@ impl Machine {
     pub(crate) fn unload_from_backlog(&mut self, slot: Slot) {
         let session = self.sessions.get(slot);
         if let Some(known) = self.archiving.as_mut().filter(|known| known.has(slot, session)) {
+            let key = keys::record(self.divisions.placement, self.sessions.id(slot).as_str());
+            known.count_on_disk(&key, session, u64::saturating_add);
+            known.surplus = known.surplus.saturating_sub(known.leads(session.group).into());
             known.forget(slot, session);
             known.unloaded.get_or_insert_default().insert(session.group);
         }
@@ -257,6 +275,11 @@ impl Machine {
             self.note_installed_row(slot);
             let id = self.sessions.id(slot).clone();
             self.note_events(id.as_str(), slot);
+            let session = self.sessions.get(slot);
+            if let Some(known) = self.archiving.as_mut().filter(|it| it.has(slot, session)) {
+                let key = keys::record(self.divisions.placement, id.as_str());
+                known.count_on_disk(&key, session, u64::saturating_sub);
+            }
         }
     }
 
@@ -266,7 +289,7 @@ impl Machine {
 
     /// Whether the tables must name a session for the first scan after a start.
     pub(crate) fn may_be_unarchived(&self, slot: Slot) -> bool {
-        let scanned = self.archiving.as_ref().filter(|known| known.first_look.is_none());
+        let scanned = self.archiving.as_ref().filter(|known| known.is_scanned());
         let awaited = self.residency.awaited;
         self.is_in_backlog(slot)
             || self.sessions.get(slot).is_only_in_packs()
@@ -276,7 +299,7 @@ impl Machine {
     /// The archive for which a flush that begins now names all sessions that it may lack.
     pub(crate) fn awaited_archive(&self) -> Option<ArchiveId> {
         let Some(known) = &self.archiving else { return self.residency.awaited };
-        let is_filed = known.first_look.is_none() || self.residency.awaited == Some(known.archive);
+        let is_filed = known.is_scanned() || self.residency.awaited == Some(known.archive);
         is_filed.then_some(known.archive)
     }
 
@@ -297,11 +320,14 @@ impl Machine {
             archiving.looks += 1;
             archiving.forget_written(&led, *clock);
         }
-        let Archiving { archive, backlogs, last, .. } = archiving;
+        let Archiving { archive, backlogs, last, on_disk, .. } = archiving;
         let groups: Vec<GroupId> = backlogs.keys().copied().filter(|group| led(*group)).collect();
         let (mut page, mut rows_count) = (UnarchivedPage::default(), 0);
+        for (_, (sessions, events)) in on_disk.iter().filter(|(group, _)| led(**group)) {
+            (page.sessions, page.events) = (page.sessions + sessions, page.events + events);
+        }
         // The backlog must not look empty while the tables have more.
-        page.sessions = u64::from(is_partial);
+        page.sessions = page.sessions.max(is_partial.into());
         for backlog in groups.iter().map(|group| &backlogs[group]) {
             page.sessions += backlog.sessions_count;
             page.events += backlog.events_count;
@@ -441,6 +467,33 @@ impl Session {
 }
 
 impl FirstLook {
+    /// Whether it searches the tables for what the archive may lack.
+    fn is_walking(&self) -> bool {
+        self.are_times_known && self.walk.is_some()
+    }
+
+    /// Returns whether the scan is complete.
+    fn end_step(&mut self, archiving: &mut Archiving, placement: Placement, now: u64) -> bool {
+        self.step_at = now + SCAN_PAUSE_MICROS;
+        if self.is_walking() && archiving.uncounted.is_some() {
+            archiving.uncounted =
+                self.walk.as_ref().and_then(Walk::next_key).map(|key| key[1..].into());
+        }
+        if let Some(walk) = self.walk.take_if(|walk| walk.is_over())
+            && self.are_times_known
+        {
+            // A snapshot may replace the damaged records, or the disk may recover.
+            (self.walk, self.retry_at) = (walk.retry(placement), now + SCAN_PAUSE_MICROS);
+        }
+        let is_through = self.cursor.is_none() && self.walk.is_none();
+        let is_complete = is_through && std::mem::replace(&mut self.are_times_known, true);
+        if is_complete {
+            archiving.uncounted = None;
+            archiving.forget_loaded();
+        }
+        is_complete
+    }
+
     fn visit(&mut self, archiving: &mut Archiving, slot: Slot, session: &Session) {
         if !self.are_times_known {
             self.newest = self.newest.max(session.changed_at()).max(session.last_at);
@@ -474,6 +527,10 @@ impl Archiving {
             first_look: Some(FirstLook::default()),
             led: Vec::new(),
             unloaded: None,
+            on_disk: BTreeMap::new(),
+            uncounted: Some(Key::default()),
+            resident_max: u64::MAX,
+            surplus: 0,
         }
     }
 
@@ -489,13 +546,44 @@ impl Archiving {
         };
         if led.iter().any(|group| unloaded.contains(group)) {
             unloaded.retain(|group| led.binary_search(group).is_err());
-            let walk = Some(Walk::over(KeyRange::section(Section::Unarchived)));
-            self.first_look = Some(FirstLook { are_times_known: true, walk, ..Default::default() });
+            let walk = Some(Walk::over(KeyRange::section(Section::Unarchived)).past_damage());
+            let look = FirstLook { are_times_known: true, walk, ..Default::default() };
+            self.first_look = Some(FirstLook { is_repeated: true, ..look });
         }
     }
 
-    fn has_led_backlog(&self) -> bool {
-        self.led.iter().filter_map(|it| self.backlogs.get(it)).any(|it| 0 < it.sessions_count)
+    fn leads(&self, group: GroupId) -> bool {
+        self.led.binary_search(&group).is_ok()
+    }
+
+    /// The waiting sessions of the led groups that are in memory.
+    fn led_sessions(&self) -> u64 {
+        self.led.iter().filter_map(|it| self.backlogs.get(it)).map(|it| it.sessions_count).sum()
+    }
+
+    /// Whether the archiver has enough sessions. Further ones would soon leave memory again.
+    fn is_full(&self) -> bool {
+        self.resident_max / 2 <= self.led_sessions()
+    }
+
+    /// Whether the backlog has each session in memory that the archive may lack.
+    fn is_scanned(&self) -> bool {
+        self.first_look.as_ref().is_none_or(|look| look.is_repeated)
+    }
+
+    /// Counts a session that leaves memory or enters it.
+    fn count_on_disk(&mut self, record: &[u8], session: &Session, change: fn(u64, u64) -> u64) {
+        if self.uncounted.as_ref().is_none_or(|first| record[1..] < **first) {
+            let lacking = self.lacking_events(session);
+            let (sessions, events) = self.on_disk.entry(session.group).or_default();
+            (*sessions, *events) = (change(*sessions, 1), change(*events, lacking));
+        }
+    }
+
+    /// Corrects the counts after a search of the tables.
+    fn forget_loaded(&mut self) {
+        let unloaded = self.unloaded.as_ref();
+        self.on_disk.retain(|group, _| unloaded.is_some_and(|groups| groups.contains(group)));
     }
 
     /// Notes that a group has taken half of another one's sessions, also of those on disk.

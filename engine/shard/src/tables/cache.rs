@@ -26,6 +26,16 @@ pub(crate) const READ_ATTEMPTS: u8 = 3;
 /// The number of a table, and the place of a page in it.
 type PageId = (u64, usize);
 
+/// Why the last attempt at a page has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The disk returned no bytes, which may yet be intact.
+    Read,
+    Page,
+    /// The page's other values can be used.
+    Value,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct PageCache {
     /// Each page with the turn of its last use, and the same in that order.
@@ -38,7 +48,7 @@ pub(crate) struct PageCache {
     reads: u64,
     ops: Vec<DiskOp>,
     /// How often the reads of pages have failed lately, or have brought a damaged value.
-    failures: BTreeMap<PageId, u8>,
+    failures: BTreeMap<PageId, (u8, Cause)>,
     /// The last page that could not be read at all.
     failed: Option<PageId>,
     retry_at: u64,
@@ -61,7 +71,8 @@ impl PageSource for PageCache {
             }
             return Ok(Arc::clone(page));
         }
-        if self.failures.get(&id).is_some_and(|failures| READ_ATTEMPTS <= *failures) {
+        let is_lost = |(count, cause): &_| READ_ATTEMPTS <= *count && *cause != Cause::Value;
+        if self.failures.get(&id).is_some_and(is_lost) {
             return Err(Unread::Damaged(table.damage(place)));
         }
         if !self.is_busy() && self.in_flight.values().all(|(page, ..)| *page != id) {
@@ -77,7 +88,7 @@ impl PageSource for PageCache {
     /// After the last attempt the page stays, since its other values may be intact.
     fn reject(&mut self, table: &Table, place: usize) -> Unread {
         let id = (table.mark.number, place);
-        if self.count_failure(table, id) {
+        if self.count_failure(table, id, Cause::Value) {
             return Unread::Damaged(table.damage(place));
         }
         self.drop_pages(id..(id.0, place + 1));
@@ -92,6 +103,11 @@ impl PageCache {
 
     pub(crate) fn is_idle(&self) -> bool {
         self.in_flight.is_empty()
+    }
+
+    /// Whether a page counts as damaged only because the disk has not returned it.
+    pub(crate) fn has_failing_reads(&self) -> bool {
+        self.failures.values().any(|(_, cause)| *cause == Cause::Read)
     }
 
     /// Whether no further read can begin now.
@@ -112,7 +128,7 @@ impl PageCache {
             return;
         };
         let Some(page) = bytes.and_then(|bytes| table.page(id.1, bytes, offset)) else {
-            if self.count_failure(table, id) {
+            if self.count_failure(table, id, bytes.map_or(Cause::Read, |_| Cause::Page)) {
                 self.failed = Some(id);
             }
             return;
@@ -127,10 +143,10 @@ impl PageCache {
     }
 
     /// Returns whether the page counts as damaged now.
-    fn count_failure(&mut self, table: &Table, id: PageId) -> bool {
-        let failures = self.failures.entry(id).or_default();
-        *failures = failures.saturating_add(1);
-        let is_damaged = READ_ATTEMPTS <= *failures;
+    fn count_failure(&mut self, table: &Table, id: PageId, cause: Cause) -> bool {
+        let failures = self.failures.entry(id).or_insert((0, cause));
+        *failures = (failures.0.saturating_add(1), cause);
+        let is_damaged = READ_ATTEMPTS <= failures.0;
         if is_damaged {
             self.damage = Some(table.damage(id.1));
         }

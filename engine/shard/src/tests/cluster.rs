@@ -5,6 +5,7 @@ mod cleanup;
 mod doubling;
 mod erasure;
 mod healing;
+mod large_snapshots;
 mod leadership;
 mod log;
 pub(crate) mod operators;
@@ -58,6 +59,8 @@ pub(super) struct Net {
     pub(super) nodes: BTreeMap<NodeId, Machine>,
     /// The most sessions that one turn of a node brought it.
     pub(super) most_new_sessions: usize,
+    /// The most sessions that a node had in memory after a turn.
+    resident_peak: u64,
     wire: VecDeque<(NodeId, NodeId, PeerMessage)>,
     /// Isolated nodes.
     pub(super) cut: BTreeSet<NodeId>,
@@ -106,6 +109,7 @@ impl Net {
         let cut = BTreeSet::new();
         let mut net = Net {
             nodes,
+            resident_peak: 0,
             wire,
             cut,
             broken: BTreeSet::new(),
@@ -179,6 +183,7 @@ impl Net {
                 shard.settle(self.now, &mut effects);
                 let new_sessions = shard.machine.sessions.len().saturating_sub(before);
                 self.most_new_sessions = self.most_new_sessions.max(new_sessions);
+                self.resident_peak = self.resident_peak.max(shard.machine.sessions.len() as u64);
                 let mut outbox = Outbox::default();
                 quiet &= effects.is_empty() && !shard.has_work();
                 perform(&mut effects, &mut machine.disk, &mut machine.clients, &mut outbox);

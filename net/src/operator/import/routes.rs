@@ -8,9 +8,14 @@ use serde_json::{Value, json};
 use sessions::audit::{Action, Actor, Entry};
 use sessions::input;
 
-use super::archive_lookup::look_up;
 use super::{IMPORT_BATCH_SESSIONS_MAX, ImportRequest, Imported, import, parse, position};
 use crate::operator::Operator;
+use model::command::Principal;
+use model::ids::{Seq, SessionId};
+use model::reconcile::{KnownSession, Remedy};
+use sessions::deletion::damaged::discard;
+use sessions::session;
+use sessions::shared::archive_lookup::look_up;
 
 /// Each command of a batch follows its length.
 const LENGTH_BYTES: usize = size_of::<u32>();
@@ -64,6 +69,30 @@ pub(crate) async fn redactions(operator: &Operator) -> Result<Value, Problem> {
     let Some(archive) = &operator.archive_lookup else { return Ok(json!([])) };
     let marks = look_up(archive, |archive| archive.marked_ranges()).await;
     Ok(json!(marks.map_err(|why| Problem::because(Code::ArchiveReadUnavailable, why))?))
+}
+
+/// Whether a single node cannot read a session's record. With the archive's `created_at`,
+/// `generation` and `last_seq` of the session, the node gives that record up.
+pub(crate) async fn damaged(
+    connection: &Connection,
+    id: SessionId,
+    request: &Request,
+) -> Result<Value, Problem> {
+    let (gateway, params) = (&connection.server.gateway, input::query(request)?);
+    let number = |name| {
+        let number = params.get(name).and_then(Value::as_str).and_then(|text| text.parse().ok());
+        number.ok_or_else(|| Problem::field(Code::InvalidParameter, name, None, "a number"))
+    };
+    let Some(created_at) = session::created_at(&params)? else {
+        return Ok(json!({"damaged": discard(gateway, &id, None).await?}));
+    };
+    let (generation, last_seq) = (number("generation")?, Seq(number("last_seq")?));
+    let known = KnownSession { created_at, generation, creator: Principal::service(), last_seq };
+    let change =
+        Entry::new(Action::OpsImport, Some(id.as_str())).begin(Actor::operator(connection));
+    let outcome = discard(gateway, &id, Some(Remedy::Restore(known))).await;
+    change.end(outcome.as_ref().map(drop).map_err(|refusal| refusal.code));
+    Ok(json!({"damaged": outcome?}))
 }
 
 fn parse_batch(mut body: &[u8]) -> Result<Vec<ImportRequest>, Refusal> {

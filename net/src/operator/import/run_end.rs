@@ -12,8 +12,8 @@ use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
 
-use super::archive_lookup::look_up;
 use super::{ArchiveLookup, Imported, TRIES, ask};
+use sessions::shared::archive_lookup::look_up;
 
 /// Returns `Known` if the run needs no end: it has one, it is active here, or its session is gone.
 ///

@@ -4,8 +4,10 @@ use std::fs;
 
 use serde_json::json;
 
+use crate::harness::archive::{borrowed, local};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
+use crate::harness::directory::Directory;
 use crate::harness::disk::{chunks, flip};
 use crate::harness::http::Request;
 use crate::harness::operator::{metric, run};
@@ -181,6 +183,65 @@ fn damage_keeps_no_other_chat_from_an_export_a_backup_a_list_or_a_feed() {
     assert!(status == 1 && text.contains("lacks damaged sessions"), "{text}");
     let imported = target.api().get("/v1/sessions?limit=1000").expect(200);
     assert_eq!(imported["sessions"].as_array().unwrap().len(), CHATS - 3);
+}
+
+#[test]
+fn a_single_node_deletes_a_damaged_chat() {
+    let mut server = Server::start_with(&SETTINGS);
+    fill(&server.api());
+    server.kill();
+    damage_title(&server, b"<title 7>");
+    server.run();
+    let api = server.api();
+    api.delete(&id(7));
+    api.await_erased(&id(7));
+    assert!(!has_text(server.data(), "=title 7>"));
+    api.post("/v1/sessions", &json!({"id": id(7)})).expect(201);
+    server.kill();
+    server.run();
+    let page = server.api().get("/v1/sessions?limit=1000").expect(200);
+    assert_eq!(page["sessions"].as_array().unwrap().len(), CHATS);
+    assert_eq!(server.api().events(&id(7)).len(), 0);
+}
+
+#[test]
+fn the_archive_replaces_a_damaged_chat_that_is_named_and_its_fork_stays() {
+    let directory = Directory::new();
+    let archive = local(&directory);
+    let prompt = [("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100")];
+    let mut server = Server::start_with(&[&SETTINGS[..], &borrowed(&archive), &prompt].concat());
+    let api = server.api();
+    fill(&api);
+    let fork = json!({"id": "fork", "title": "its own", "fork": {"session": id(7)}});
+    api.post("/v1/sessions", &fork).expect(201);
+    api.append("fork", &loose("of the fork")).expect(201);
+    let (events, forked) = (api.events(&id(7)), api.events("fork"));
+    let restore = |server: &Server, what: &str| {
+        let mut command = starcite();
+        command.args(["archive", "restore", what]).envs(borrowed(&archive));
+        let output = command.env("STARCITE_DATA_DIR", server.data()).output().unwrap();
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+    };
+    until("all is archived", || {
+        let pending = ["starcite_archive_pending_rows", "starcite_archive_pending_sessions"];
+        pending.iter().all(|name| metric(&api, name) == 0.0)
+    });
+    api.flush();
+    server.kill();
+    damage_title(&server, b"<title 7>");
+    server.run();
+
+    let api = server.api();
+    restore(&server, "--all");
+    api.get(&format!("/v1/sessions/{}", id(7))).refused(503, "archive_read_unavailable");
+    let (is_restored, text) = restore(&server, &id(7));
+    assert!(is_restored && text.contains("any later events and changes are lost"), "{text}");
+    assert_eq!(api.row(&id(7))["title"], "<title 7>");
+    server.kill();
+    server.run();
+    let api = server.api();
+    assert_eq!((api.events(&id(7)), api.events("fork")), (events, forked));
+    assert_eq!(api.append(&id(7), &loose("again")).expect(201)["seq"], 2);
 }
 
 #[test]

@@ -5,8 +5,10 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
+use crate::harness::archive::{borrowed, local};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::AT_ONCE;
+use crate::harness::directory::Directory;
 use crate::harness::disk::{chunks, flip};
 use crate::harness::operator::metric;
 use crate::harness::random::noise;
@@ -54,6 +56,26 @@ fn a_single_node_reports_the_file_and_the_session_of_a_damaged_block() {
         server.log().lines().any(|line| line.contains("is damaged") && names(line))
     });
     until("the alert fires", || 0.0 < metric(&api, "starcite_chunk_read_failures_total"));
+}
+
+#[test]
+fn a_single_node_repairs_a_block_from_its_archive() {
+    let directory = Directory::new();
+    let archive = local(&directory);
+    let prompt = [("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100")];
+    let mut server = Server::start_with(&[&SETTINGS[..], &borrowed(&archive), &prompt].concat());
+    let api = server.api();
+    let chat = idle_chat(&api);
+    api.redact(&chat, 3, 4);
+    api.await_redacted(&chat);
+    let events = api.events(&chat);
+    damage(&server, &chat);
+    until("the block is repaired", || 0.0 < metric(&api, "starcite_chunk_blocks_repaired_total"));
+    api.flush();
+    server.kill();
+    fs::remove_dir_all(directory.path().join("archive")).unwrap();
+    server.run();
+    assert_eq!(server.api().events(&chat), events);
 }
 
 #[test]

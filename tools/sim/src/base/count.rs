@@ -98,6 +98,7 @@ names! {
         SegmentRecycled "segment recycled",
         ReserveShort "no room for the reserve",
         ReserveUsed "write with room from the reserve",
+        FullDiskFreed "full disk freed by deletions",
         BatchRefused "batch refused for lack of room",
         SnapshotOffered "snapshot offered",
         SnapshotPart "part of a snapshot sent",

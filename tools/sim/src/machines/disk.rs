@@ -124,8 +124,10 @@ pub(crate) struct Disk {
     /// The size of the reserve, and the bytes that it has released on a full disk.
     reserved: u64,
     released: u64,
-    /// Whether the process has a segment, and the one that began without its space.
-    has_segment: bool,
+    /// The bytes that the shard may use, if other programs have taken the rest for good.
+    pub(crate) capacity: Option<u64>,
+    /// The first segment of the process, and the one that began without its space.
+    first_segment: Option<SegmentNumber>,
     sparse: Option<SegmentNumber>,
     pub(crate) health: Health,
     /// Microseconds spent on log writes since the counter was last reset.
@@ -150,6 +152,12 @@ enum Removed {
     File(FileName, Arc<Vec<u8>>),
 }
 
+/// The space of some bytes within a capacity. Simulated files are so small that their padding would
+/// outweigh them, so zeros count as holes.
+fn stored_bytes(bytes: &[u8]) -> u64 {
+    bytes.iter().map(|byte| u64::from(*byte != 0)).sum()
+}
+
 impl Disk {
     pub(crate) fn new(segment_bytes: u64, health: Health, dice: Dice) -> Disk {
         Disk {
@@ -163,7 +171,8 @@ impl Disk {
             late: Vec::new(),
             reserved: 0,
             released: 0,
-            has_segment: false,
+            capacity: None,
+            first_segment: None,
             sparse: None,
             health,
             log_micros: 0,
@@ -242,11 +251,12 @@ impl Disk {
 
     pub(crate) fn finish(&mut self, number: OpNumber, counters: &mut Counters) -> Finished {
         let Some(op) = self.in_flight.remove(&number) else { return Finished::Forgotten };
+        self.released = self.free_bytes().unwrap_or(self.released);
         let completion = match op {
             DiskOp::LogWrite(write) => return self.finish_log(write, counters),
             DiskOp::SegmentPrepare { number, recycle } => self.prepare(number, recycle, counters),
             DiskOp::FileWrite { file, offset, buffer } => {
-                if !self.take_room(buffer.len() as u64, self.reserved, counters) {
+                if !self.take_room(buffer.as_slice(), self.reserved, counters) {
                     self.files.unnamed.remove(&file);
                     Completion::NoSpace { what: NoSpace::File(file) }
                 } else {
@@ -255,7 +265,7 @@ impl Disk {
                 }
             }
             DiskOp::Reserve { bytes } => {
-                let all = if self.health.full { self.reserved + self.released } else { bytes };
+                let all = if self.is_limited() { self.reserved + self.released } else { bytes };
                 self.reserved = bytes.min(all);
                 self.released = all - self.reserved;
                 counters.reach_times(Reached::ReserveShort, u64::from(all < bytes));
@@ -296,12 +306,55 @@ impl Disk {
         Finished::Done(completion)
     }
 
+    /// Has other programs take all space that the shard does not use now.
+    pub(crate) fn take_free_space(&mut self) {
+        self.capacity = Some(self.used_bytes());
+    }
+
+    /// What takes its space, for a report.
+    pub(crate) fn describe_space(&self) -> String {
+        let files = self.files.named.iter().map(|(name, bytes)| (name, stored_bytes(bytes)));
+        format!(
+            "{:?} bytes free, {} reserved, {} segments of {}, {:?}",
+            self.free_bytes(),
+            self.reserved,
+            self.files.segments.len(),
+            self.segment_bytes,
+            files.collect::<Vec<_>>()
+        )
+    }
+
+    fn is_limited(&self) -> bool {
+        self.health.full || self.capacity.is_some()
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        Some(self.capacity?.saturating_sub(self.used_bytes()))
+    }
+
+    fn used_bytes(&self) -> u64 {
+        let Files { segments, named, unnamed, .. } = &self.files;
+        let segments = segments.iter().map(|(number, bytes)| {
+            // A start has trimmed the earlier ones.
+            let is_own = self.first_segment.is_some_and(|first| first <= *number);
+            if is_own && self.sparse != Some(*number) {
+                bytes.len() as u64
+            } else {
+                stored_bytes(bytes)
+            }
+        });
+        let files = named.values().chain(unnamed.values()).map(|bytes| stored_bytes(bytes));
+        self.reserved + segments.chain(files).sum::<u64>()
+    }
+
     /// Takes room for a write, up to `from_reserve` bytes of it from the reserve. Returns whether
     /// there was enough.
-    fn take_room(&mut self, bytes: u64, from_reserve: u64, counters: &mut Counters) -> bool {
-        if !self.health.full {
+    fn take_room(&mut self, written: &[u8], from_reserve: u64, counters: &mut Counters) -> bool {
+        if !self.is_limited() {
             return true;
         }
+        let bytes =
+            if self.capacity.is_some() { stored_bytes(written) } else { written.len() as u64 };
         if self.released + from_reserve < bytes {
             return false;
         }
@@ -313,7 +366,7 @@ impl Disk {
 
     fn finish_log(&mut self, write: LogWrite, counters: &mut Counters) -> Finished {
         let needs_room = self.health.copies_on_write || self.sparse == Some(write.segment);
-        if needs_room && !self.take_room(write.buffer.len() as u64, 0, counters) {
+        if needs_room && !self.take_room(write.buffer.as_slice(), 0, counters) {
             counters.reach(Reached::BatchRefused);
             let offset = usize::try_from(write.offset).expect("an offset fits the memory");
             // Blocks before the one without room may have been written.
@@ -360,10 +413,11 @@ impl Disk {
         recycle: Option<SegmentNumber>,
         counters: &mut Counters,
     ) -> Completion {
-        let is_first = !std::mem::replace(&mut self.has_segment, true);
-        if self.health.full && is_first {
+        let lacks_room = self.health.full
+            || self.free_bytes().is_some_and(|free| free < self.segment_bytes as u64);
+        if *self.first_segment.get_or_insert(number) == number && lacks_room {
             self.sparse = Some(number);
-        } else if self.health.full && recycle.is_none() {
+        } else if lacks_room && recycle.is_none() {
             return Completion::NoSpace { what: NoSpace::Segment(number) };
         }
         counters.reach_times(Reached::SegmentRecycled, u64::from(recycle.is_some()));
@@ -409,7 +463,7 @@ impl Disk {
                 _ => {}
             }
         }
-        (self.mishap, self.has_segment, self.sparse) = (None, false, None);
+        (self.mishap, self.first_segment, self.sparse) = (None, None, None);
         self.files.crash();
         if end == End::PowerCut {
             self.late.clear();

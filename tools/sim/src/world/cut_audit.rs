@@ -87,7 +87,7 @@ impl World {
     }
 
     /// The leader of the newest term, among those that a majority of the voters reaches.
-    fn leader_with_quorum(&self, group: GroupId) -> Option<usize> {
+    pub(super) fn leader_with_quorum(&self, group: GroupId) -> Option<usize> {
         let voters = &self.checker.members(group.0).voters;
         let term = |node: usize| {
             let status = self.raft_status(node, group)?;
@@ -97,7 +97,7 @@ impl World {
         (0..self.nodes.len()).filter_map(term).max().map(|(_, node)| node)
     }
 
-    fn raft_status(&self, node: usize, group: GroupId) -> Option<Status> {
+    pub(super) fn raft_status(&self, node: usize, group: GroupId) -> Option<Status> {
         let mut statuses = self.shard_of(node, group)?.statuses();
         statuses.find(|(id, _)| *id == group).map(|(_, status)| status)
     }

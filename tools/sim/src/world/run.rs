@@ -134,6 +134,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     world.audit_deletions();
     world.audit_erasure();
     world.audit_restore();
+    world.audit_full_disk();
     world.audit_rollback(past);
     world.report(&logs, recovery)
 }

@@ -201,6 +201,7 @@ fn is_said(trigger: Trigger, message: &PeerMessage) -> bool {
         | PeerMessage::Clock(_)
         | PeerMessage::Erased { .. }
         | PeerMessage::LinkReport { .. }
+        | PeerMessage::NoRoom { .. }
         | PeerMessage::Leader { .. } => return false,
     };
     match (&message.body, trigger) {

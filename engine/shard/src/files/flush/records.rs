@@ -4,21 +4,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::ids::ArchiveId;
+use model::ids::{ArchiveId, GroupId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use super::other_keys::OtherKeys;
-use super::{Job, Stage};
-use crate::effect::{DiskOp, FileName};
-use crate::files::checkpoint::{Head, StoredIn, put_head};
+use super::{Flush, Stage};
+use crate::effect::FileName;
+use crate::files::checkpoint::StoredIn;
+use crate::files::file_set::FileSet;
 use crate::files::table_writer::TableWriter;
 use crate::state::machine::Machine;
 use crate::state::residency::changes::Flushed;
 use crate::state::residency::stored_record::put_record;
 use crate::tables::Tables;
-use crate::tables::builder::Builder;
 use crate::tables::table::Table;
-use crate::wal::LogIdentity;
 
 /// The work of a key, in bytes.
 const KEY_WORK: usize = 64;
@@ -47,16 +46,16 @@ pub(crate) struct PublishedTables {
 
 #[derive(Debug)]
 pub(super) struct Records {
-    identity: LogIdentity,
-    /// The checkpoint's head. It is written once the tables are known.
-    head: Head,
+    /// Its tables and counts are added at the end.
     stored: StoredIn,
+    /// The live bytes of the earlier chunks, if the checkpoint has them.
+    counts: Option<Vec<Option<u64>>>,
     page_bytes: usize,
     key_bytes_max: usize,
     /// The tables that the checkpoint names. Those from `first_new` on are this flush's.
     tables: Vec<Arc<Table>>,
     first_new: usize,
-    pub(super) writer: Option<TableWriter>,
+    writer: Option<TableWriter>,
     /// The records that are left for the flush, and for the present table.
     left: usize,
     left_for_table: usize,
@@ -67,9 +66,9 @@ pub(super) struct Records {
 
 impl Records {
     pub(super) fn new(
-        identity: LogIdentity,
-        head: Head,
         plan: TablePlan,
+        replacing: Option<(GroupId, u64)>,
+        counts: Option<Vec<Option<u64>>>,
         machine: &mut Machine,
     ) -> Records {
         let left = machine.residency.changes.dirty();
@@ -78,10 +77,18 @@ impl Records {
         machine.residency.awaited = awaited;
         let archives = machine.residency.archives.clone();
         let Tables { files, superseded } = plan.earlier;
+        let (tables, live_bytes) = (Vec::new(), Vec::new());
         Records {
-            identity,
-            head,
-            stored: StoredIn { tables: Vec::new(), sessions, archives, awaited, superseded },
+            stored: StoredIn {
+                tables,
+                sessions,
+                archives,
+                awaited,
+                superseded,
+                replacing,
+                live_bytes,
+            },
+            counts,
             page_bytes: plan.page_bytes,
             key_bytes_max: plan.key_bytes_max,
             first_new: files.len(),
@@ -94,15 +101,15 @@ impl Records {
         }
     }
 
-    /// The flush's tables, except one that is being published: that goes once it is.
-    pub(super) fn files_to_remove(&self) -> impl Iterator<Item = FileName> {
-        let open = self.writer.iter().filter(|writer| !writer.is_publishing());
+    /// The flush's tables.
+    pub(super) fn files(&self) -> impl Iterator<Item = FileName> {
         let complete = self.tables[self.first_new..].iter().map(|table| table.file());
-        complete.chain(open.map(|writer| writer.stream.file()))
+        complete.chain(self.writer.iter().map(TableWriter::file))
     }
 
     /// What the shard adopts once the checkpoint is durable.
-    pub(super) fn into_published(self) -> PublishedTables {
+    pub(super) fn into_published(self, files: &mut FileSet) -> PublishedTables {
+        self.files().for_each(|file| files.close(file));
         let written = self.tables[self.first_new..].iter().map(|table| table.bytes()).sum();
         let StoredIn { sessions, archives, superseded, .. } = self.stored;
         PublishedTables {
@@ -143,39 +150,32 @@ impl Records {
     }
 }
 
-impl Job {
+impl Flush {
     /// Does a slice of work on the tables. Returns whether more can be done at once.
-    pub(super) fn write_records(
-        &mut self,
-        machine: &mut Machine,
-        next_number: &mut u64,
-        ops: &mut Vec<DiskOp>,
-    ) -> bool {
+    pub(super) fn write_records(&mut self, machine: &mut Machine, files: &mut FileSet) -> bool {
         let mut records = self.records.take().expect("the flush writes tables");
-        if let Some(writer) = records.writer.take_if(|writer| writer.is_complete()) {
-            records.tables.extend(writer.into_table().map(Arc::new));
+        if let Some(writer) = records.writer.take_if(|writer| writer.is_complete(files)) {
+            records.tables.extend(writer.into_table(files).map(Arc::new));
         }
         if records.writer.is_none() && 0 < records.left {
             let most = OtherKeys::records_max(records.key_bytes_max);
             records.left_for_table = records.left.min(most);
-            let (number, filtered) = (*next_number, records.left_for_table as u64);
-            *next_number += 1;
-            let builder = Builder::new(records.identity, number, filtered, records.page_bytes);
-            records.writer = Some(TableWriter::new(number, builder));
+            let filtered = records.left_for_table as u64;
+            records.writer = Some(TableWriter::create(files, filtered, records.page_bytes));
         }
         let mut room = CHECKPOINT_BYTES_PER_TURN;
-        while 0 < room && !self.is_full() && records.writer.iter().any(TableWriter::has_room) {
+        while 0 < room && records.writer.iter().any(|writer| writer.has_room(files)) {
             let work = if records.left_for_table == 0 {
                 records.put_other()
             } else {
-                self.put_record(&mut records, machine)
+                self.put_record(&mut records, machine, files)
             };
             room = room.saturating_sub(work + KEY_WORK);
         }
         let goes_on = match &mut records.writer {
-            Some(writer) => writer.work(ops) || writer.is_complete(),
+            Some(writer) => writer.end_slice(files),
             None => {
-                self.put_head(&records);
+                self.end_records(&mut records, files);
                 true
             }
         };
@@ -184,13 +184,18 @@ impl Job {
     }
 
     /// Writes a record's next block, or the record after its last. Returns the work in bytes.
-    fn put_record(&mut self, records: &mut Records, machine: &mut Machine) -> usize {
+    fn put_record(
+        &mut self,
+        records: &mut Records,
+        machine: &mut Machine,
+        files: &mut FileSet,
+    ) -> usize {
         let (mut record, first) = records.current.take().unwrap_or_else(|| {
             (machine.next_flushed().expect("records are left"), self.slots.len())
         });
         let captured = &mut record.captured;
         if let Some(run) = captured.run.as_mut().filter(|run| run.first <= run.last) {
-            let work = self.put_block(run, machine.sessions.get(run.slot));
+            let work = self.put_block(files, run, machine.sessions.get(run.slot));
             records.current = Some((record, first));
             return work;
         }
@@ -202,15 +207,16 @@ impl Job {
         self.scratch.len()
     }
 
-    fn put_head(&mut self, records: &Records) {
-        let stored = StoredIn {
-            tables: records.tables.iter().map(|table| table.mark.clone()).collect(),
-            ..records.stored.clone()
-        };
-        let head = Head { newest_chunk: None, stored: Some(stored), ..records.head.clone() };
-        self.scratch.clear();
-        put_head(&mut self.scratch, records.identity, &head);
-        self.checkpoint.put(&self.scratch);
+    /// Writes the checkpoint's head, now that its tables are known.
+    fn end_records(&mut self, records: &mut Records, files: &mut FileSet) {
+        let mut stored = records.stored.clone();
+        stored.tables = records.tables.iter().map(|table| table.mark.clone()).collect();
+        if let Some(counts) = records.counts.take() {
+            stored.live_bytes = counts;
+            stored.live_bytes.extend(self.chunk.iter().map(|chunk| Some(chunk.block_bytes())));
+        }
+        (self.head.newest_chunk, self.head.stored) = (None, Some(stored));
+        self.put_head(files);
         self.stage = Stage::Unerased;
     }
 }

@@ -43,7 +43,7 @@ impl Shard {
             && self.proposals.bytes + reserved.bytes <= REQUEST_BYTES_PER_SHARD
         {
             self.proposals.add(reserved);
-            return self.held.0.push_back((now.monotonic + WAIT_MICROS, request));
+            return self.waiting.held.0.push_back((now.monotonic + WAIT_MICROS, request));
         }
         match request {
             Read::Ask(ticket, _) => self.refuse(ticket, Code::EventStoreBackpressure),
@@ -55,10 +55,10 @@ impl Shard {
     /// ended in this turn.
     pub(crate) fn release_held(&mut self, has_ended: bool, now: Now) {
         let is_late = |(until, _): &(u64, Read)| *until <= now.monotonic;
-        if !has_ended && !self.held.0.front().is_some_and(is_late) {
+        if !has_ended && !self.waiting.held.0.front().is_some_and(is_late) {
             return;
         }
-        for held in std::mem::take(&mut self.held.0) {
+        for held in std::mem::take(&mut self.waiting.held.0) {
             let slot = self.home_of(&held.1);
             let waits = match &held.1 {
                 Read::Ask(_, ask) if !ask.is_read() => {
@@ -69,7 +69,7 @@ impl Shard {
                 }
             };
             if waits && !is_late(&held) {
-                self.held.0.push_back(held);
+                self.waiting.held.0.push_back(held);
                 continue;
             }
             self.proposals.release(reserved(&held.1));

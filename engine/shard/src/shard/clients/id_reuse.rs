@@ -36,7 +36,7 @@ impl Shard {
     pub(crate) fn note_ending(&mut self, group: usize, command: &Command) {
         if matches!(command, Command::Delete(_) | Command::Expire(_)) {
             let index = self.groups[group].node.status().last;
-            self.id_reuse.ending.insert(command.session().clone(), (group, index));
+            self.waiting.id_reuse.ending.insert(command.session().clone(), (group, index));
         }
     }
 
@@ -48,26 +48,26 @@ impl Shard {
         let slot = self.machine.sessions.resident(id.as_str())?;
         let is_leaving =
             self.machine.sessions.get(slot).has_ended() && self.machine.leaves_in_steps(slot);
-        (is_leaving || self.id_reuse.ending.contains_key(id)).then_some(slot)
+        (is_leaving || self.waiting.id_reuse.ending.contains_key(id)).then_some(slot)
     }
 
     pub(crate) fn wait_for_id(&mut self, ticket: Ticket, ask: Ask, now: Now) {
-        if self.id_reuse.waiters.len() == ID_WAITERS_PER_SHARD {
+        if self.waiting.id_reuse.waiters.len() == ID_WAITERS_PER_SHARD {
             return self.turn.replies.push((ticket, id_is_not_free().into()));
         }
-        self.id_reuse.waiters.push((now.monotonic + WAIT_MICROS, ticket, ask));
+        self.waiting.id_reuse.waiters.push((now.monotonic + WAIT_MICROS, ticket, ask));
     }
 
     pub(crate) fn look_at_id_waiters(&mut self, now: Now) {
-        self.id_reuse.ending.retain(|_, (group, index)| {
+        self.waiting.id_reuse.ending.retain(|_, (group, index)| {
             self.groups[*group].is_serving() && self.groups[*group].applied().1 < *index
         });
-        for (until, ticket, ask) in std::mem::take(&mut self.id_reuse.waiters) {
+        for (until, ticket, ask) in std::mem::take(&mut self.waiting.id_reuse.waiters) {
             if until <= now.monotonic {
                 self.turn.replies.push((ticket, id_is_not_free().into()));
             } else if let Some(holder) = self.holder_of_id(&ask) {
                 self.delete_if_expired(holder, now);
-                self.id_reuse.waiters.push((until, ticket, ask));
+                self.waiting.id_reuse.waiters.push((until, ticket, ask));
             } else {
                 self.ask(ticket, ask, now);
                 self.turn.more_work = true;
@@ -78,11 +78,12 @@ impl Shard {
     /// Begins the deletion of an expired session, which would otherwise follow in an hour.
     fn delete_if_expired(&mut self, slot: Slot, now: Now) {
         let (id, session) = (self.machine.sessions.id(slot), self.machine.sessions.get(slot));
-        let is_due = session.is_expired() && !self.id_reuse.ending.contains_key(id);
+        let is_due = session.is_expired() && !self.waiting.id_reuse.ending.contains_key(id);
         let Some(expires_at) = session.expires_at().filter(|_| is_due) else { return };
         let (life, last_seq, step) = (session.life, session.last_seq.0, ExpiryStep::Delete);
         let expire = Expire { session: id.clone(), life, expires_at, last_seq, step, at: 0 };
         self.propose_own(self.slot_of(session.group), Command::Expire(Box::new(expire)), now);
-        self.turn.more_work |= self.id_reuse.ending.contains_key(self.machine.sessions.id(slot));
+        self.turn.more_work |=
+            self.waiting.id_reuse.ending.contains_key(self.machine.sessions.id(slot));
     }
 }

@@ -46,7 +46,7 @@ impl Shard {
     ) -> Result<(), Unread> {
         match id {
             None => Ok(()),
-            Some(id) if self.parked.ids.contains(id) => Err(Unread::Pending),
+            Some(id) if self.waiting.parked.ids.contains(id) => Err(Unread::Pending),
             Some(id) => self.machine.load(&mut self.pages, id.as_str(), reach),
         }
     }
@@ -67,8 +67,8 @@ impl Shard {
         let refusal = match unread {
             Unread::Pending if has_room => {
                 self.proposals.add(reserved);
-                self.parked.ids.extend(session_of(&request).cloned());
-                return self.parked.requests.push((request, resume));
+                self.waiting.parked.ids.extend(session_of(&request).cloned());
+                return self.waiting.parked.requests.push((request, resume));
             }
             Unread::Pending => Refusal::from(Code::EventStoreBackpressure),
             // The leader has its own copy.
@@ -95,7 +95,7 @@ impl Shard {
 
     /// Has each request try again.
     pub(crate) fn resume_parked(&mut self, now: Now) {
-        for (request, resume) in std::mem::take(&mut self.parked).requests {
+        for (request, resume) in std::mem::take(&mut self.waiting.parked).requests {
             self.proposals.release(reserved(&request));
             let slot = self.home_of(&request);
             let group = &self.groups[slot];

@@ -73,7 +73,7 @@ impl Shard {
         }
         // A deletion frees room, so it needs none but a few bytes of the log.
         let frees = matches!(command, Command::Delete(_)) && self.proposals.has_place();
-        if !frees && !self.admits(slot, &command, bytes) {
+        if !(frees || self.admits(slot, &command, bytes)) || self.is_discarding(slot) {
             return self.refuse(ticket, Code::EventStoreBackpressure);
         }
         if let Command::Delete(delete) = &mut command
@@ -104,6 +104,7 @@ impl Shard {
     /// it.
     pub(crate) fn propose_own(&mut self, slot: usize, mut command: Command, now: Now) {
         if !self.groups[slot].is_serving()
+            || self.is_discarding(slot)
             || !(self.wal.has_room() || self.may_use_reserve(&command))
         {
             return;
@@ -162,8 +163,9 @@ impl Shard {
     fn admits(&self, slot: usize, command: &Command, bytes: usize) -> bool {
         // No flush may be able to free memory before such a command has freed the disk.
         let is_urgent = self.no_space() && frees_space(command);
+        let has_disk_room = self.has_disk_room() && !self.needs_full_member(slot);
         let has_room = (is_urgent || self.has_memory_for(bytes))
-            && (self.has_disk_room() || self.may_use_reserve(command));
+            && (has_disk_room || self.may_use_reserve(command));
         has_room && self.has_place_for(bytes) && !self.waits_for_learner(slot)
     }
 

@@ -5,7 +5,7 @@ use model::api::{Follow, Reply};
 use model::ask::{Ask, Query, What};
 use model::command::Command;
 use model::error::{Code, Refusal};
-use model::ids::{ArchiveId, Seq, SessionId};
+use model::ids::{ArchiveId, Now, Seq, SessionId};
 use model::intent::INTENT_SESSION;
 use model::life::Life;
 use model::reconcile::{Cursor, Hold, Inventory, Reconcile, Reliance};
@@ -18,6 +18,8 @@ use crate::state::unarchived::left_to_others;
 use crate::tables::Unread;
 use crate::tables::keys::{KeyRange, Section};
 
+/// The comparison takes one step at a time, but any deletion may look for damage.
+const WAITING_STEPS_MAX: usize = 256;
 const UNCOMPARED: &str = "the node started on a copy, and has yet to compare it with the archive";
 const BEHIND: &str = "the archive is newer than the node; an operator must restore from it";
 
@@ -76,14 +78,24 @@ impl Shard {
         found.is_none_or(|it| tips[place].is_ahead_of(it.last_seq, it.updated_at))
     }
 
-    /// Answers a step, or keeps it until pages of tables are read.
-    pub(super) fn reconcile(&mut self, ticket: Ticket, step: Reconcile) {
+    /// Answers a step, or keeps it while it waits for the disk.
+    pub(super) fn reconcile(&mut self, ticket: Ticket, step: Reconcile, now: Now) {
+        if WAITING_STEPS_MAX <= self.queries.inventories.len() {
+            return self.refuse(ticket, Code::EventStoreBackpressure);
+        }
         let page = match &step {
             Reconcile::Hold(hold) => {
                 self.queries.hold = hold.clone();
                 Ok(Inventory::default())
             }
             Reconcile::Inventory(archive, cursor) => self.inventory(*archive, cursor),
+            Reconcile::Damaged(id, remedy) => {
+                match self.discard_damaged(id, remedy.as_ref(), now) {
+                    Ok(true) => Ok(Inventory::default()),
+                    Ok(false) => Err(Unread::Pending),
+                    Err(refusal) => return self.turn.replies.push((ticket, refusal.into())),
+                }
+            }
         };
         let reply = match page {
             Ok(page) => Reply::Inventory(Box::new(page)),

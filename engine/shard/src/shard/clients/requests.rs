@@ -27,6 +27,7 @@ use crate::readers::block_pages::BlockPages;
 use crate::readers::lists::{Listed, Lists, Writes};
 use crate::readers::pages::Pages;
 use crate::shard::Shard;
+use crate::shard::clients::damaged_records::Discarding;
 use crate::shard::clients::parked::Resume;
 use crate::shard::groups::group::{Group, Read};
 use crate::state::context::not_found;
@@ -53,9 +54,10 @@ pub(crate) struct Queries {
     archivers: VecDeque<(Ticket, Unarchived)>,
     /// Whether they wait for pages of tables.
     archivers_wait: bool,
-    /// Steps of the node's comparison that wait for pages of tables. It takes one at a time.
+    /// Steps of the node's comparison that wait for the disk.
     pub(super) inventories: Vec<(Ticket, Reconcile)>,
     pub(super) hold: Hold,
+    pub(super) discarding: Option<Discarding>,
 }
 
 impl Queries {
@@ -71,6 +73,7 @@ impl Queries {
             archivers_wait: false,
             inventories: Vec::new(),
             hold: Hold::NONE,
+            discarding: None,
         }
     }
 
@@ -90,7 +93,7 @@ impl Queries {
 
 impl Shard {
     /// Continues the list that has waited longest.
-    pub(crate) fn work_on_lists(&mut self, now: Now) {
+    pub(crate) fn continue_lists(&mut self, now: Now) {
         self.queries.lists.end_pauses(now.monotonic);
         self.queries.lists.rank_changed(&mut self.machine);
         if self.queries.lists.is_empty() {
@@ -132,9 +135,10 @@ impl Shard {
     /// Answers archivers once there are events to archive.
     pub(crate) fn answer_archivers(&mut self, now: Now) {
         for (ticket, step) in std::mem::take(&mut self.queries.inventories) {
-            self.reconcile(ticket, step);
+            self.reconcile(ticket, step, now);
         }
         while let Some((ticket, ask)) = self.queries.archivers.pop_front() {
+            self.limit_backlog();
             let is_crowded = self.is_crowded();
             let groups = self.groups_that(Group::is_serving);
             let knows =
@@ -185,7 +189,7 @@ impl Shard {
             return self.turn.replies.push((ticket, refusal.into()));
         }
         match ask.what {
-            What::See(Query::Reconcile(step)) => self.reconcile(ticket, *step),
+            What::See(Query::Reconcile(step)) => self.reconcile(ticket, *step, now),
             What::See(Query::List(list)) => {
                 let groups = self.groups_that(|group| self.is_listed(group.id));
                 let overdue_before = self.overdue_in_list(&list, &groups, now);

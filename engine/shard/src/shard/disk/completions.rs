@@ -7,11 +7,11 @@ use crate::base::aligned::AlignedBuffer;
 use crate::effect::{Completion, DamagedBlock, FileName, NoSpace};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
-use crate::files::merge::Merge;
+use crate::files::file_set::FileSet;
+use crate::files::file_set::space::SPACE_RETRY_MICROS;
+use crate::files::file_writer::FileState;
 use crate::shard::Shard;
-
-/// Monotonic microseconds between retries when the disk has no room.
-const SPACE_RETRY_MICROS: u64 = 500_000;
+use crate::shard::jobs::Notice;
 
 impl Shard {
     pub(crate) fn completed(&mut self, completion: Completion, now: Now) {
@@ -19,32 +19,21 @@ impl Shard {
             Completion::LogDurable { batch, buffer } => self.batch_durable(batch, buffer, now),
             Completion::LogRefused(write) => self.batch_refused(write, now),
             Completion::Reserved { bytes } => {
-                self.space.reserve.resized(bytes, self.log_writes.refused.is_some(), now);
+                self.files.space.reserve.resized(bytes, self.log_writes.refused.is_some(), now);
             }
             Completion::SegmentReady { number } => {
                 self.wal.segment_ready(number);
                 self.log_writes.segment_retry_at = None;
             }
-            Completion::FileWritten { file, buffer } => {
-                let import = self.imports.stream(file);
-                let import = import.or(self.table_merges.stream(file));
-                match import.or(self.repairs.stream(file)).or(self.eviction.stream(file)) {
-                    Some(stream) => stream.written(buffer),
-                    None => self.flush.written(file, buffer, &mut self.turn.ops),
-                }
+            Completion::FileWritten { file, buffer } => self.files.written(file, buffer),
+            Completion::FilePublished { file } => self.files.ended(file, FileState::Durable),
+            Completion::NoSpace { what: NoSpace::File(file) } => {
+                self.files.ended(file, FileState::NoSpace);
             }
-            Completion::FilePublished { file } => {
-                self.space.reserve.note_write();
-                if !self.imports.published(file)
-                    && !self.table_merges.published(file)
-                    && !self.repairs.published(file)
-                    && !self.eviction.published(file)
-                    && let Some(floor) = self.flush.published(file, &mut self.turn.ops)
-                {
-                    self.flushed(floor);
-                }
+            Completion::NoSpace { what: NoSpace::Segment(number) } => {
+                self.log_writes.segment_retry_at = Some(now.monotonic + SPACE_RETRY_MICROS);
+                self.wal.prepare_failed(number);
             }
-            Completion::NoSpace { what } => self.no_space_for(what, now),
             Completion::FileRead { read, result } if self.log_reads.is_own(read) => {
                 self.log_piece_read(result, now);
             }
@@ -52,8 +41,8 @@ impl Shard {
                 let bytes = result.as_ref().ok().map(AlignedBuffer::as_slice);
                 self.pages.done(&self.machine.residency.tables, read, bytes);
             }
-            Completion::FileRead { read, result } if Merge::is_read(read) => {
-                self.merge_read_done(read, result.as_ref().ok().map(AlignedBuffer::as_slice), now);
+            Completion::FileRead { read, result } if FileSet::is_read_of_job(read) => {
+                self.turn.notices.push_back(Notice::FileRead(read, result.ok()));
             }
             Completion::FileRead { read, result } if self.reads.ahead.is_own(read) => {
                 self.facts.chunk_reads += 1;
@@ -75,7 +64,7 @@ impl Shard {
                     Ok(events) => self.fetched(read.purpose, Ok(events)),
                     Err(damage) => {
                         self.note_damage(&read, damage);
-                        self.block_lost(read, damage);
+                        self.turn.notices.push_back(Notice::BlockLost(Box::new(read), damage));
                     }
                 }
             }
@@ -85,11 +74,15 @@ impl Shard {
                 self.facts.archive_read_failures += u64::from(events.is_err());
                 self.fetched(read.purpose, events);
             }
-            Completion::ArchiveCompared { number, outcome } => self.compared(number, outcome),
-            Completion::BlocksErased { file, erased } => self.blocks_erased(file, erased),
-            Completion::RemovalsDone => self.removals_done(),
+            Completion::ArchiveCompared { number, outcome } => {
+                self.turn.notices.push_back(Notice::Compared(number, outcome));
+            }
+            Completion::BlocksErased { file, erased } => {
+                self.turn.notices.push_back(Notice::BlocksErased(file, erased));
+            }
+            Completion::RemovalsDone => self.turn.notices.push_back(Notice::RemovalsDone),
             Completion::ArchiveForgot { number, is_done } => {
-                self.archive_forgot(number, is_done, now)
+                self.turn.notices.push_back(Notice::ArchiveForgot { number, is_done });
             }
         }
     }
@@ -110,9 +103,14 @@ impl Shard {
                 self.turn.replies.extend(reply.map(|reply| (ticket, reply)));
             }
             Purpose::EventRequest(id, place) => self.served_block_fetched(id, place, events),
-            Purpose::Eviction(number) => self.eviction_block_fetched(number, events),
-            Purpose::Keeper(born) => self.keeper_copies.fetched(born, events),
-            Purpose::Scrub => self.scrub.read_ended(),
+            Purpose::Move(_)
+            | Purpose::Redaction(_)
+            | Purpose::Repair(_)
+            | Purpose::Keeper(_)
+            | Purpose::Scrub => {
+                self.turn.notices.push_back(Notice::BlockRead(purpose, events));
+                self.turn.more_work = true;
+            }
         }
     }
 
@@ -124,28 +122,8 @@ impl Shard {
         if block.is_some_and(|(extent, _)| extent == read.extent) {
             self.facts.chunk_read_failures += 1;
             let (file, offset) = (FileName::Chunk(read.extent.chunk), read.extent.offset);
-            self.damaged = Some(DamagedBlock { file, offset, session: id.clone(), cause });
-        }
-    }
-
-    fn no_space_for(&mut self, what: NoSpace, now: Now) {
-        let retry_at = now.monotonic + SPACE_RETRY_MICROS;
-        match what {
-            NoSpace::Segment(number) => {
-                self.log_writes.segment_retry_at = Some(retry_at);
-                self.wal.prepare_failed(number);
-            }
-            NoSpace::File(file) => {
-                self.space.reserve.note_write();
-                if self.imports.stream(file).is_some() {
-                    self.end_import(false);
-                } else if !self.repairs.give_up(file)
-                    && !self.table_merges.give_up(file, now, &mut self.turn.ops)
-                    && !self.eviction.give_up(file)
-                {
-                    self.flush.give_up(&mut self.machine, file, retry_at, &mut self.turn.ops);
-                }
-            }
+            self.files.damage.block =
+                Some(DamagedBlock { file, offset, session: id.clone(), cause });
         }
     }
 }

@@ -31,6 +31,9 @@ const READ: ReadId = ReadId(u64::MAX);
 /// Which entries are still on disk, and what waits for them.
 #[derive(Debug, Default)]
 pub(crate) struct LogReads {
+    /// Entries that the log held when the shard was opened, and how many are not applied yet.
+    pub(crate) entries: u64,
+    pub(crate) unapplied: u64,
     /// Slots of groups that have such entries.
     groups: BTreeSet<usize>,
     /// Of those, groups whose entries are needed before they are committed.
@@ -68,7 +71,10 @@ impl LogReads {
     /// Finds the groups that have entries on disk.
     pub(crate) fn of(groups: &[Group]) -> LogReads {
         let has_stored = |slot: &usize| groups[*slot].node.stored(false).next().is_some();
-        LogReads { groups: (0..groups.len()).filter(has_stored).collect(), ..LogReads::default() }
+        let statuses = groups.iter().map(|group| group.node.status());
+        let entries = statuses.map(|status| status.last.0 - status.applied.0).sum();
+        let groups = (0..groups.len()).filter(has_stored).collect();
+        LogReads { entries, unapplied: entries, groups, ..LogReads::default() }
     }
 
     /// Adds a group that has got its entries after the start.
@@ -142,7 +148,7 @@ impl Shard {
         // start. Entries that were read before are applied first.
         let is_full = !self.active_groups.behind.is_empty()
             || (self.options.hot_bytes_max <= self.machine.hot_bytes.held
-                && self.flush.retry_at.is_none());
+                && self.files.space.checkpoint_retry_at.is_none());
         let of_groups = reads.groups.iter().filter(|_| !is_full).filter_map(|slot| {
             let committed_only = !reads.urgent.contains(slot);
             self.groups[*slot].node.stored(committed_only).next()

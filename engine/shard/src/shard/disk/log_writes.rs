@@ -72,14 +72,14 @@ impl Shard {
         }
         if let Some(refused) = &mut self.log_writes.refused
             && refused.retry_at <= now.monotonic
-            && !self.space.reserve.is_resizing()
+            && !self.files.space.reserve.is_resizing()
             && let Some(write) = refused.write.take()
         {
             self.turn.ops.insert(0, DiskOp::LogWrite(write));
         }
         let idle = MARK_AFTER_MICROS <= now.monotonic.saturating_sub(self.log_writes.active_at);
         let write = match self.wal.seal() {
-            None if self.erasure.wants_segment(self.wal.current_segment()) => {
+            None if self.recycling.wants_segment(self.wal.current_segment()) => {
                 self.wal.begin_segment()
             }
             None if idle => self.wal.mark(),
@@ -105,8 +105,8 @@ impl Shard {
         let is_full =
             !self.wal.has_room() || self.options.hot_bytes_max <= self.machine.hot_bytes.held;
         let is_refused = self.log_writes.segment_retry_at.is_some()
-            || self.space.reserve.is_short()
-            || (self.flush.retry_at.is_some() && is_full);
+            || self.files.space.reserve.is_short()
+            || (self.files.space.checkpoint_retry_at.is_some() && is_full);
         let is_lacking = is_over || is_refused || !self.wal.has_begun();
         self.log_writes.lacks_room = !self.options.cluster.is_alone() && is_lacking;
     }
@@ -117,7 +117,7 @@ impl Shard {
         let is_stuck = self.log_writes.refused.is_some();
         let retry_at = now.monotonic + if is_stuck { REFUSED_RETRY_MICROS } else { 0 };
         self.turn.ops.extend(self.wal.shrink());
-        self.turn.ops.extend(self.space.reserve.release(write.buffer.len() as u64, now));
+        self.turn.ops.extend(self.files.space.reserve.release(write.buffer.len() as u64, now));
         self.log_writes.refused = Some(RefusedBatch { write: Some(write), retry_at, is_stuck });
     }
 
@@ -127,8 +127,7 @@ impl Shard {
         self.log_writes.refused = None;
         self.recycling.note_durable(batch, &mut self.wal);
         self.log_writes.active_at = now.monotonic;
-        let unnamed = self.files.unnamed.drain(..);
-        self.turn.ops.extend(unnamed.map(|file| DiskOp::FileRemove { file }));
+        self.files.remove_unnamed();
         while let Some(after) = self.log_writes.waiting.pop_front_if(|after| after.batch <= batch) {
             self.groups[after.slot].node.persisted(after.receipt);
             if !after.messages.is_empty() {

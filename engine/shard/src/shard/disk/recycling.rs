@@ -5,10 +5,9 @@
 use std::collections::BTreeMap;
 
 use model::ids::{GroupId, Now};
-use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT, UNFLUSHED_JSON_BYTES};
+use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT};
 
 use crate::effect::{BatchNumber, SegmentNumber};
-use crate::files::flush::covered;
 use crate::shard::Shard;
 use crate::wal::{LogFloor, RecordKind, Wal};
 
@@ -20,7 +19,9 @@ const REWRITE_AFTER_MICROS: u64 = 3_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Recycling {
     /// Whether the log is long and a flush would free a part of it.
-    flush_due: bool,
+    pub(crate) flush_due: bool,
+    /// The last segment that must go, since it may hold erased events.
+    pub(crate) must_go: Option<SegmentNumber>,
     /// The segment that the log was in at the last check for `flush_due`.
     looked_at: Option<SegmentNumber>,
     /// Since when entries that are not applied keep the oldest segment from being recycled.
@@ -35,6 +36,16 @@ pub(crate) struct Recycling {
 impl Recycling {
     pub(crate) fn is_rewriting(&self) -> bool {
         !self.rewriting.is_empty()
+    }
+
+    /// Whether the log must begin another segment.
+    pub(crate) fn wants_segment(&self, current: Option<SegmentNumber>) -> bool {
+        self.must_go.is_some_and(|last| current <= Some(last))
+    }
+
+    /// Whether only a checkpoint keeps such segments from going.
+    fn waits_for_checkpoint(&self, current: Option<SegmentNumber>) -> bool {
+        self.must_go.is_some_and(|last| Some(last) < current)
     }
 
     /// Records which rewrites are durable.
@@ -52,70 +63,25 @@ impl Recycling {
 }
 
 impl Shard {
-    pub(crate) fn work_on_flush(&mut self, now: Now) {
+    /// Checks the log if it has begun another segment.
+    pub(crate) fn check_new_segment(&mut self, now: Now) {
         if self.recycling.looked_at != self.wal.current_segment() {
             self.recycling.looked_at = self.wal.current_segment();
             self.look_at_log(now);
         }
-        let retry = self.flush.retry_at.is_none_or(|at| at <= now.monotonic);
-        let is_consistent = !self.replaces_sessions() && !self.cleanup.is_running();
-        if !self.flush.is_running() && self.wants_flush(now) && retry && is_consistent {
-            let divisions = &self.machine.divisions;
-            let groups = self.groups.iter().filter(|group| divisions.exists(group.id));
-            let marks: Vec<_> =
-                groups.map(|group| group.mark(divisions.lineage(group.id).to_vec())).collect();
-            let floor = self.wal.floor_after(|group| covered(&marks, group));
-            #[cfg(feature = "sabotage")]
-            if self.options.sabotage
-                == Some(crate::base::sabotage::Sabotage::ReleaseBeforeCheckpoint)
-            {
-                self.turn.ops.extend(self.wal.release(floor));
-            }
-            let leftovers = self.leftovers_for_checkpoint();
-            let format = (self.chunk_format(), self.plan_tables(now));
-            self.flush.begin(&mut self.machine, floor, marks, leftovers, format);
-            self.pause_record_flushes(now);
-            self.erasure.needs_flush = false;
-            self.eviction.needs_flush = false;
-            self.recycling.flush_due = false;
-            self.dividing.wants_checkpoint = false;
-        }
-        self.turn.more_work |= self.flush.work(&mut self.machine, &mut self.turn.ops);
     }
 
     #[cfg(test)]
     pub(crate) fn flush_now(&mut self) {
-        self.eviction.needs_flush = true;
+        self.files.request_checkpoint();
     }
 
-    fn wants_flush(&self, now: Now) -> bool {
-        let (hot, half) = (self.machine.hot_bytes, self.options.hot_bytes_max / 2);
-        // Only events in chunks can be evicted, and packed events take long to fill the memory.
-        let json_max = if self.eviction.is_wanted(now) { half } else { UNFLUSHED_JSON_BYTES };
-        let memory = half <= hot.held || json_max.min(UNFLUSHED_JSON_BYTES) <= hot.json;
-        // After a flush that found no room, the next one is tried even if it is not due yet. Only a
-        // complete flush shows that there is room, since an incomplete one removes what it has
-        // written.
-        let failed = self.flush.retry_at.is_some();
-        BatchNumber(0) < self.wal.durable_batch()
-            && (self.recycling.flush_due
-                || failed
-                || self.table_merges.wants_checkpoint()
-                || self.machine.residency.is_superseding
-                || self.wants_records_flushed(now)
-                || self.dividing.wants_checkpoint
-                || self.machine.leftovers.wants_checkpoint()
-                || self.eviction.has_emptied_chunks()
-                || self.eviction.needs_flush
-                || self.erasure.needs_flush
-                || self.erasure_needs_checkpoint()
-                || (memory && self.flush.has_changes))
-    }
-
-    /// Whether deleted sessions wait for a checkpoint that lets old segments go.
-    fn erasure_needs_checkpoint(&self) -> bool {
+    /// Whether a checkpoint would free segments that should go.
+    pub(crate) fn log_wants_checkpoint(&self) -> bool {
         let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
-        self.erasure.wants_checkpoint(self.wal.current_segment()) && self.wal.would_release(applied)
+        self.recycling.flush_due
+            || (self.recycling.waits_for_checkpoint(self.wal.current_segment())
+                && self.wal.would_release(applied))
     }
 
     /// Checks whether the log is long enough for a flush that frees a part of it, or an erasure
@@ -123,10 +89,10 @@ impl Shard {
     /// end of the log.
     pub(crate) fn look_at_log(&mut self, now: Now) {
         self.recycling.flush_due = false;
-        if self.flush.is_running() {
+        if self.files.locks.checkpoint {
             return;
         }
-        let erasure_waits = self.erasure.wants_checkpoint(self.wal.current_segment());
+        let erasure_waits = self.recycling.waits_for_checkpoint(self.wal.current_segment());
         if self.wal.segments_in_use() < SEGMENTS_PER_CHECKPOINT && !erasure_waits {
             self.recycling.pinned_since = None;
             self.recycling.flush_due = self.flush_frees_space();
@@ -157,7 +123,7 @@ impl Shard {
     fn may_rewrite(&self, group: GroupId) -> bool {
         let Some((began, ended)) = self.recycling.rewritten.get(&group) else { return true };
         let next = SegmentNumber(ended.0 + SEGMENTS_PER_CHECKPOINT as u64);
-        let is_to_erase = self.erasure.log_waits_for().is_some_and(|last| *began <= last);
+        let is_to_erase = self.recycling.must_go.is_some_and(|last| *began <= last);
         is_to_erase || self.wal.current_segment().is_some_and(|current| next <= current)
     }
 
@@ -192,22 +158,10 @@ impl Shard {
         }
     }
 
-    /// Recycles the segments before `floor`, and removes files, once a checkpoint is durable.
-    pub(crate) fn flushed(&mut self, floor: LogFloor) {
-        self.facts.checkpoints += 1;
-        self.adopt_tables();
-        self.machine.leftovers.checkpoint_is_durable();
-        self.turn.more_work = true;
-        #[cfg(feature = "sabotage")]
-        if self.options.sabotage == Some(crate::base::sabotage::Sabotage::ReleaseBeforeCheckpoint) {
-            self.drop_snapshot_files();
-            return self.drop_emptied_chunks();
-        }
+    /// Recycles the segments before `floor`, once a checkpoint is durable.
+    pub(crate) fn release_log(&mut self, floor: LogFloor) {
         self.turn.ops.extend(self.wal.release(floor));
         // A released segment makes room for the next one.
         self.log_writes.segment_retry_at = self.log_writes.segment_retry_at.map(|_| 0);
-        self.drop_snapshot_files();
-        // After the snapshot files: such a file names chunks that must exist as long as it does.
-        self.drop_emptied_chunks();
     }
 }

@@ -1,33 +1,15 @@
-//! What a shard does when disk space runs out. It keeps a [reserve](super::reserve), refuses what
+//! What a shard does when disk space runs out. It keeps a reserve, refuses what
 //! would fill the disk further, and frees what it can.
 
 use model::command::Command;
 use model::ids::{GroupId, Now};
 use model::intent::is_reserved;
+use model::limits::MERGED_CHUNKS_MIN;
 
 use crate::shard::Shard;
-use crate::shard::disk::reserve::Reserve;
 
 /// About the most that a session's record adds to a table, beside the session's own bytes.
 const RECORD_OVERHEAD_BYTES: u64 = 256;
-
-#[derive(Debug)]
-pub(crate) struct Space {
-    pub(crate) reserve: Reserve,
-    /// The shard's share of the free bytes on the disk, once it is known.
-    pub(crate) free_bytes: Option<u64>,
-}
-
-impl Space {
-    pub(crate) fn new(segment_bytes: u64) -> Space {
-        Space { reserve: Reserve::new(segment_bytes), free_bytes: None }
-    }
-
-    /// Whether so many bytes are free beside the reserve, as far as that is known.
-    pub(crate) fn has_free(&self, bytes: u64) -> bool {
-        self.free_bytes.is_none_or(|free| bytes <= free)
-    }
-}
 
 /// Whether a command leads to free space, and takes only a few bytes of the log itself.
 pub(crate) fn frees_space(command: &Command) -> bool {
@@ -44,19 +26,27 @@ pub(crate) fn frees_space(command: &Command) -> bool {
 impl Shard {
     /// Whether the disk lacks room for the reserve, the log or a flush.
     pub fn no_space(&self) -> bool {
-        self.space.reserve.is_short() || self.is_disk_full()
+        self.files.space.reserve.is_short() || self.is_disk_full()
+    }
+
+    /// Whether the shard may soon rewrite chunks or tables, and must know the free space for that.
+    pub fn needs_free_space(&self) -> bool {
+        0 < self.files.chunks.plain()
+            || self.machine.residency.is_converted
+            || !self.writes_old_files()
+            || MERGED_CHUNKS_MIN <= self.files.chunks.numbers().len()
     }
 
     /// Whether the last attempt to write the log, a segment or a checkpoint found no room.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.log_writes.segment_retry_at.is_some()
             || self.log_writes.refused.is_some()
-            || self.flush.retry_at.is_some()
+            || self.files.space.checkpoint_retry_at.is_some()
     }
 
     /// Whether the disk has room for a client's write.
     pub(crate) fn has_disk_room(&self) -> bool {
-        self.wal.has_room() && !self.space.reserve.is_short()
+        self.wal.has_room() && !self.files.space.reserve.is_short()
     }
 
     /// Whether a command may take the room that is left once clients' writes are refused.
@@ -81,8 +71,8 @@ impl Shard {
     /// Whether the disk lacks room, and a flush would free some.
     pub(crate) fn flush_frees_space(&self) -> bool {
         let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
-        let shrinks = self.space.reserve.shrinks_after(self.unflushed_bytes());
-        self.no_space() && ((shrinks && self.flush.has_changes) || self.wal.would_release(applied))
+        let shrinks = self.files.space.reserve.shrinks_after(self.unflushed_bytes());
+        self.no_space() && ((shrinks && self.files.has_changes) || self.wal.would_release(applied))
     }
 
     /// Keeps the reserve at the size that the next flush needs.
@@ -92,9 +82,9 @@ impl Shard {
             return;
         }
         let unflushed_bytes = self.unflushed_bytes();
-        if self.space.reserve.is_short() {
+        if self.files.space.reserve.is_short() {
             self.turn.ops.extend(self.wal.shrink());
         }
-        self.turn.ops.extend(self.space.reserve.adjust(unflushed_bytes, now));
+        self.turn.ops.extend(self.files.space.reserve.adjust(unflushed_bytes, now));
     }
 }

@@ -28,6 +28,8 @@ pub(crate) struct ActiveGroups {
     pub(crate) awake: Vec<usize>,
     /// Groups that have more committed entries than a turn applies, in the order of their turns.
     pub(crate) behind: VecDeque<usize>,
+    /// Groups whose next entry waits for pages of tables.
+    pub(crate) loading: Vec<usize>,
     /// Groups in which this node has a part, or should have one.
     pub(crate) involved: SlotSet,
     /// Groups that this node has had entries of, and is no member of.

@@ -13,6 +13,7 @@ use raft::{Content, Entry};
 use crate::base::sabotage::Sabotage;
 use crate::shard::Shard;
 use crate::shard::groups::group::Group;
+use crate::shard::jobs::{Notice, SOON_MICROS};
 use crate::state::divisions::Divided;
 use crate::state::machine::{Applied, Place};
 use crate::state::sessions::Slot;
@@ -37,7 +38,7 @@ impl Shard {
     /// Applies a group's committed entries within the turn's share.
     pub(super) fn apply_some(&mut self, slot: usize, room: &mut usize, now: Now) {
         let mut last = None;
-        let mut decoder = std::mem::take(&mut self.decoder);
+        let mut decoder = std::mem::take(&mut self.turn.decoder);
         while 0 < *room
             && let Some(entry) = self.groups[slot].next_committed()
         {
@@ -61,9 +62,9 @@ impl Shard {
             *room = room.saturating_sub(self.apply(slot, &entry, command.as_ref(), now));
             last = Some(entry.index);
         }
-        self.decoder = decoder;
+        self.turn.decoder = decoder;
         if let Some(last) = last {
-            self.flush.has_changes = true;
+            self.files.has_changes = true;
             self.groups[slot].node.applied(last);
             self.keep_some(slot);
         }
@@ -79,7 +80,7 @@ impl Shard {
             }
         }
         self.groups[slot].wait_for_load(entry);
-        self.unloading.loading_groups.push(slot);
+        self.active_groups.loading.push(slot);
     }
 
     /// Applies an entry. Returns the work that took, in bytes of unpacked entries.
@@ -97,7 +98,7 @@ impl Shard {
         let bytes = entry.bytes();
         group.kept_bytes += bytes;
         group.kept.push_back(u32::try_from(bytes).expect("requests are bounded"));
-        self.warm_up.left = self.warm_up.left.saturating_sub(1);
+        self.log_reads.unapplied = self.log_reads.unapplied.saturating_sub(1);
         let work = match command {
             Some(Decoded::Append(it)) => {
                 bytes.max(it.text_bytes() + it.events.len() * EVENT_WORK_BYTES)
@@ -312,7 +313,7 @@ impl Shard {
             self.tails.announce(session.group, SessionChange::Updated(session.row(id.as_str())));
         }
         self.tails.wake(slot);
-        self.check_redactions_soon(now);
+        self.turn.notices.push_back(Notice::ReceiptsDue(now.monotonic + SOON_MICROS));
     }
 
     /// Tells watches of activity that a session was closed or deleted.

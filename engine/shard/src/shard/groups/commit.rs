@@ -163,7 +163,7 @@ impl Shard {
             batch = Some(self.wal.accept_hard_state(id, state.term.0, vote));
         }
         if let Some(Snapshot { last: (term, index), membership }) = &ready.snapshot.take() {
-            let file = self.import_file(id, *index);
+            let file = self.files.snapshot_of(id, *index);
             let payload = snapshot_record(file, membership);
             let kind = RecordKind::Snapshot { term: term.0, index: index.0, payload: &payload };
             batch = Some(self.wal.accept(id, kind));

@@ -21,8 +21,10 @@ use model::ids::{GroupId, Now};
 use model::limits::{DIVISIONS_PER_SHARD, EARLY_MESSAGES_PER_GROUP};
 use raft::{Body, Entry, Index, Life, Message, NodeId, Restored, Role, Snapshot, Term};
 
+use crate::files::file_set::Barrier;
 use crate::shard::Shard;
 use crate::shard::groups::group::{Group, open_node};
+use crate::shard::jobs::Notice;
 use crate::state::divisions::Lineage;
 
 /// Divisions that are under way. Groups are named by their slots.
@@ -40,10 +42,8 @@ pub(crate) struct Dividing {
     /// Groups that do not exist here, and whose members this process has asked what it may have
     /// lost.
     asked: BTreeSet<usize>,
-    /// The first checkpoint that has all groups which began here by an entry.
-    saved_by: Option<u64>,
-    /// Whether a snapshot waits for that checkpoint.
-    pub(crate) wants_checkpoint: bool,
+    /// When a group last began here by an entry.
+    last_begun: Barrier,
 }
 
 #[derive(Debug)]
@@ -134,7 +134,7 @@ impl Shard {
 
     /// Ends the divisions that are complete or have failed, and carries out what has waited for
     /// them.
-    pub(crate) fn work_on_divisions(&mut self, now: Now) {
+    pub(crate) fn end_divisions(&mut self, now: Now) {
         let (groups, own) = (&self.groups, self.options.cluster.own);
         let before = self.dividing.running();
         self.dividing
@@ -185,7 +185,7 @@ impl Shard {
             }
         }
         self.dividing.asked.remove(&slot);
-        self.dividing.saved_by = Some(self.flush.next_number());
+        self.dividing.last_begun = self.files.barrier();
         let group = &mut self.groups[slot];
         group.note_begun();
         group.note_installed(&start);
@@ -201,7 +201,7 @@ impl Shard {
         }
         self.tails.divide_watches(parent, HashRange { group: child, doublings });
         self.queries.lists.divide(parent, child);
-        self.archive_erasure.forget_requests(parent);
+        self.turn.notices.push_back(Notice::GroupChanged(parent));
         for message in self.dividing.early.remove(&slot).unwrap_or_default().into_values() {
             self.raft_message(slot, message);
         }
@@ -210,9 +210,8 @@ impl Shard {
 
     /// Gives a group the entries that it had before the start.
     fn unpark(&mut self, slot: usize, start: &Snapshot, ParkedLog { entries, commit }: ParkedLog) {
-        let count = entries.len() as u64;
-        (self.warm_up.entries, self.warm_up.left) =
-            (self.warm_up.entries + count, self.warm_up.left + count);
+        self.log_reads.entries += entries.len() as u64;
+        self.log_reads.unapplied += entries.len() as u64;
         let group = &mut self.groups[slot];
         let restored = Restored {
             hard_state: group.node.hard_state(),
@@ -326,9 +325,7 @@ impl Shard {
             self.wake(slot);
             return true;
         }
-        self.dividing.wants_checkpoint =
-            self.dividing.saved_by.is_some_and(|number| !self.flush.has_published(number));
-        self.dividing.wants_checkpoint
+        !self.files.require(self.dividing.last_begun)
     }
 
     /// Gives a group the lineage of the snapshot that is being installed. If the group begins by
@@ -340,7 +337,7 @@ impl Shard {
             let ancestor = divisions.nearest(group.0);
             self.drop_exports(self.slot_of(ancestor), now);
             self.tails.end_watches(ancestor);
-            self.archive_erasure.forget_requests(ancestor);
+            self.turn.notices.push_back(Notice::GroupChanged(ancestor));
             self.groups[slot].note_begun();
             self.ask_members_once(slot, None);
             self.dividing.asked.remove(&slot);

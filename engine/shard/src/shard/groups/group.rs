@@ -37,6 +37,8 @@ pub(crate) struct Group {
     pub(crate) is_loading: bool,
     /// Whether a snapshot is replacing the group's sessions. Committed entries behind it wait.
     pub(crate) is_replaced: bool,
+    /// Whether a snapshot was requested for records that cannot be read, and is not installed yet.
+    pub(crate) needs_healing: bool,
     /// Reads that came in this turn.
     gathering: Vec<Read>,
     /// Reads that wait for a heartbeat round, oldest first.
@@ -181,6 +183,7 @@ impl Group {
             is_behind: false,
             is_loading: false,
             is_replaced: false,
+            needs_healing: false,
             gathering: Vec::new(),
             rounds: VecDeque::new(),
             applied,

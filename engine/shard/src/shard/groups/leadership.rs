@@ -11,6 +11,10 @@ use crate::cluster::tag;
 use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 
+/// Milliseconds before a failed transfer is repeated while a link is broken. The clients behind
+/// that link wait meanwhile.
+const DECLINED_BEHIND_CUT_MS: u64 = 1_500;
+
 impl Shard {
     /// Takes new targets from operators. Groups move, and leaderships are transferred, from the
     /// next tick on.
@@ -132,7 +136,7 @@ impl Shard {
             let missed = self.neighbours.partitions.connectivity.missed_if_better(*id, &members)?;
             let is_fit = self.can_lead(*id, group.id)
                 && is_caught_up(&group.node, *id)
-                && !has_declined(group, *id, now);
+                && !has_declined_within(group, *id, DECLINED_BEHIND_CUT_MS, now);
             let place = group.wanted.iter().position(|name| *name == tag(*id));
             is_fit.then_some((missed, place.unwrap_or(usize::MAX), *id))
         };
@@ -196,8 +200,12 @@ fn member_names(group: &Group) -> Vec<NameTag> {
 
 /// Whether a recent transfer to a node did not succeed.
 fn has_declined(group: &Group, node: NodeId, now: Now) -> bool {
+    has_declined_within(group, node, DECLINED_MS, now)
+}
+
+fn has_declined_within(group: &Group, node: NodeId, millis: u64, now: Now) -> bool {
     group.offered.is_some_and(|(transferee, at)| {
-        transferee == node && now.monotonic.saturating_sub(at) < DECLINED_MS * 1_000
+        transferee == node && now.monotonic.saturating_sub(at) < millis * 1_000
     })
 }
 

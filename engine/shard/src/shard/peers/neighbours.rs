@@ -19,6 +19,8 @@ use crate::cluster::connectivity::SETTLED_MICROS;
 use crate::cluster::peer::{PeerMessage, Pulse};
 use crate::cluster::pulse_pace::PulsePace;
 use crate::shard::Shard;
+use crate::shard::jobs::Notice;
+use crate::shard::peers::full_members::FullMembers;
 use crate::shard::peers::partitions::Partitions;
 
 /// Records that may wait for the log's disk before append messages are dropped, in segments.
@@ -44,6 +46,7 @@ pub(crate) struct Neighbours {
     /// What the last pulse of this shard said.
     said: Option<Pulse>,
     pub(crate) partitions: Partitions,
+    pub(super) full: FullMembers,
 }
 
 /// The state of another node, for status reports. Only the first shard sees all of its shards.
@@ -220,6 +223,7 @@ impl Shard {
         match message {
             PeerMessage::Raft { group, message } => {
                 let Some(slot) = self.slot_of_named(group) else { return };
+                self.report_no_room(slot, &message);
                 if message.from != from || !self.has_room_for(&message) || !is_readable(&message) {
                     return;
                 }
@@ -241,7 +245,10 @@ impl Shard {
             }
             PeerMessage::LinkReport { unheard } => self.link_report(from, unheard, now),
             PeerMessage::Leader { group, leader } => self.note_leader(group, leader, now),
-            PeerMessage::Erased { group, index } => self.erasure.reported(from, group, index),
+            PeerMessage::NoRoom { .. } => drop(self.neighbours.full.nodes.insert(from)),
+            PeerMessage::Erased { group, index } => {
+                self.machine.unerased.note_report(from, group, index);
+            }
             PeerMessage::Snapshot { group, step } => {
                 if let Some(slot) = self.slot_of_named(group)
                     && !self.dividing.is_parked(slot)
@@ -304,12 +311,16 @@ impl Shard {
         neighbour.seen = now.monotonic;
         neighbour.intent = pulse.intent;
         neighbour.draining = pulse.draining;
+        let has_room = neighbour.is_ready();
         if was_silent {
             // It has probably missed the pulses of this shard too.
             neighbour.pace.hurry();
             neighbour.since = now.monotonic;
             neighbour.resigned_under = None;
             self.returned(from, pulse.shard, shards);
+        }
+        if has_room {
+            self.neighbours.full.nodes.remove(&from);
         }
     }
 
@@ -340,7 +351,8 @@ impl Shard {
         // then.
         neighbour.pace.hurry();
         if protocol.is_none() {
-            self.lose_sender(node);
+            self.turn.notices.push_back(Notice::LinkLost(node));
+            self.neighbours.full.nodes.remove(&node);
             let neighbour = self.nodes_entry(node, now);
             let (shards, watched) = (neighbour.shards, neighbour.watched.iter_mut());
             let silenced: Vec<usize> =
@@ -478,6 +490,7 @@ impl Shard {
             draining: self.is_draining() || self.stalls.is_slow(),
             rounds: 1,
         };
+        self.neighbours.full.told.clear();
         let is_news = self.neighbours.said.replace(pulse) != Some(pulse);
         let slow_rounds = self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses);
         for (node, neighbour) in self.neighbours.nodes.iter_mut().filter(|(_, it)| it.linked) {

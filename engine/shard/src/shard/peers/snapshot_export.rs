@@ -1,6 +1,6 @@
 //! Sends snapshots to nodes that need entries that have left the log. The sessions of a group are
-//! encoded as of one moment, in slices, as the receiver asks for them. Events never change, so the
-//! receiver can fetch those it lacks from any replica at any time.
+//! read and encoded as of one moment, in slices, as the receiver asks for them. Events never
+//! change, so the receiver can fetch those it lacks from any replica at any time.
 //!
 //! 1. A follower needs entries that are gone from the log. The leader offers it a snapshot, which
 //!    costs nothing yet.
@@ -28,7 +28,9 @@ use raft::{Index, NodeId, PeerState, Snapshot, Term};
 
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::shard::Shard;
+use crate::shard::jobs::Notice;
 use crate::state::machine::Place;
+use crate::state::snapshot_frames::NextFrames;
 
 /// Snapshots that are being sent, and those that wait for their turn.
 #[derive(Debug, Default)]
@@ -66,8 +68,8 @@ struct Export {
     part: (u64, Bytes),
     /// Encoded frames after that part.
     rest: Bytes,
-    /// Whether the first request for frames waits until the sessions are in memory.
-    waits_for_load: bool,
+    /// Whether the receiver waits for the next part, which is being encoded.
+    is_encoding: bool,
 }
 
 /// A follower that replicates from an installed snapshot.
@@ -144,13 +146,6 @@ impl Exports {
         heads.chain(catching_up.map(|(_, catching_up)| catching_up.has)).min()
     }
 
-    /// The groups whose sessions must all be in memory. An offer holds none: it may expire while
-    /// its receiver installs another snapshot.
-    pub(crate) fn slots(&self) -> impl Iterator<Item = usize> {
-        let requested = |export: &&Export| export.waits_for_load || export.head.is_some();
-        self.running.values().filter(requested).map(|export| export.slot)
-    }
-
     /// Whether a follower has just installed a snapshot of a group.
     pub(crate) fn has_installed(&self, slot: usize, follower: NodeId) -> bool {
         self.catching_up.contains_key(&(slot, follower))
@@ -194,6 +189,53 @@ impl Export {
 }
 
 impl Shard {
+    /// Handles a message about a snapshot. Those for its receiver go to the jobs.
+    pub(crate) fn snapshot_step(
+        &mut self,
+        from: NodeId,
+        slot: usize,
+        step: SnapshotStep,
+        now: Now,
+    ) {
+        match step {
+            SnapshotStep::Request => self.snapshot_requested(slot, from, now),
+            SnapshotStep::PullFrames { number, offset } => {
+                self.pull_frames(from, slot, (number, offset), now);
+            }
+            SnapshotStep::PullEvents { number, wants } => {
+                self.serve_events(from, self.groups[slot].id, number, &wants);
+            }
+            SnapshotStep::End { number, installed } => {
+                self.export_ended(from, number, installed, now);
+            }
+            SnapshotStep::Offer { .. }
+            | SnapshotStep::Frames { .. }
+            | SnapshotStep::FramesEnd { .. }
+            | SnapshotStep::Events { .. }
+            | SnapshotStep::Gone { .. } => {
+                self.turn.notices.push_back(Notice::Snapshot { from, slot, step: Box::new(step) });
+            }
+        }
+    }
+
+    /// Asks a leader for the state of a group that was dropped here, or is damaged.
+    pub(crate) fn request_snapshot(&mut self, slot: usize, leader: NodeId) {
+        let (group, step) = (self.groups[slot].id, SnapshotStep::Request);
+        self.turn.sends.push((leader, PeerMessage::Snapshot { group, step }));
+    }
+
+    /// Handles a request for a snapshot. A snapshot that names the node as a member is newer than
+    /// all entries that the node acknowledged before it dropped them.
+    fn snapshot_requested(&mut self, slot: usize, from: NodeId, now: Now) {
+        let node = &self.groups[slot].node;
+        if node.status().role.leads()
+            && node.membership_applied().is_member(from)
+            && !self.exports.has_installed(slot, from)
+        {
+            self.begin_export(slot, from, now);
+        }
+    }
+
     /// Queues a snapshot that a follower needs.
     pub(crate) fn begin_export(&mut self, slot: usize, to: NodeId, now: Now) {
         if let Some(catching_up) = self.exports.catching_up.get_mut(&(slot, to)) {
@@ -239,7 +281,7 @@ impl Shard {
                 begun_at: now.monotonic,
                 part: (0, Bytes::new()),
                 rest: Bytes::new(),
-                waits_for_load: false,
+                is_encoding: false,
             };
             self.offer(self.exports.newest, &export);
             self.exports.running.insert(self.exports.newest, export);
@@ -366,26 +408,27 @@ impl Shard {
         }
     }
 
-    /// Handles the requests for frames whose sessions have been loaded since.
+    /// Continues to encode the parts that receivers wait for.
     pub(crate) fn resume_exports(&mut self, now: Now) {
-        let is_due = |(_, export): &(&u64, &Export)| {
-            export.waits_for_load && self.is_held(self.machine.divisions.range(export.group))
-        };
-        let due = self.exports.running.iter().find(is_due);
-        if let Some((number, to, slot)) = due.map(|(number, it)| (*number, it.to, it.slot)) {
-            self.exports.running.entry(number).and_modify(|it| it.waits_for_load = false);
-            self.pull_frames(to, slot, (number, 0), now);
+        if self.exports.running.is_empty() {
+            return;
+        }
+        let encoding = self.exports.running.iter().filter(|(_, export)| export.is_encoding);
+        let requests = encoding.map(|(number, it)| (it.to, it.slot, (*number, it.next_offset())));
+        for (to, slot, request) in requests.collect::<Vec<_>>() {
+            self.send_part(to, slot, request, now);
         }
     }
 
     /// Handles a receiver's request for frames.
-    pub(crate) fn pull_frames(
-        &mut self,
-        from: NodeId,
-        slot: usize,
-        (number, offset): (u64, u64),
-        now: Now,
-    ) {
+    fn pull_frames(&mut self, from: NodeId, slot: usize, (number, offset): (u64, u64), now: Now) {
+        let known = self.exports.running.get_mut(&number);
+        let is_asked = |it: &&mut Export| (it.to, it.slot) == (from, slot) && it.is_asked(offset);
+        known.filter(is_asked).into_iter().for_each(|export| export.heard_at = now.monotonic);
+        self.send_part(from, slot, (number, offset), now);
+    }
+
+    fn send_part(&mut self, from: NodeId, slot: usize, (number, offset): (u64, u64), now: Now) {
         let group = self.groups[slot].id;
         let part = self.next_part((from, slot), number, offset, now);
         if offset == 0 && matches!(part, Part::Bytes(_)) {
@@ -416,7 +459,6 @@ impl Shard {
         offset: u64,
         now: Now,
     ) -> Part {
-        let is_held = self.is_held(self.machine.divisions.range(self.groups[slot].id));
         let known = self.exports.running.get_mut(&number);
         let is_whole = self.machine.divisions.is_whole(self.groups[slot].id);
         let known = known.filter(|export| export.to == from && export.slot == slot);
@@ -429,11 +471,6 @@ impl Shard {
             let silence = now.monotonic.saturating_sub(export.heard_at);
             let has_restarted = 2 * SNAPSHOT_RETRY_MS * 1_000 < silence;
             return if has_restarted { Part::Gone } else { Part::Nothing };
-        }
-        export.heard_at = now.monotonic;
-        export.waits_for_load = export.head.is_none() && !is_held;
-        if export.waits_for_load {
-            return Part::Nothing;
         }
         if export.head.is_none() {
             let group = &self.groups[slot];
@@ -452,8 +489,14 @@ impl Shard {
         }
         if offset == export.next_offset() {
             if export.rest.is_empty() {
-                let Some(frames) = self.machine.next_frames(number) else { return Part::Gone };
-                export.rest = frames.into();
+                let next = self.machine.next_frames(number, &mut self.pages);
+                export.is_encoding = matches!(next, NextFrames::Again | NextFrames::Pending);
+                self.turn.more_work |= next == NextFrames::Again;
+                match next {
+                    NextFrames::Part(frames) => export.rest = frames.into(),
+                    NextFrames::Again | NextFrames::Pending => return Part::Nothing,
+                    NextFrames::Lost => return Part::Gone,
+                }
             }
             let length = export.rest.len().min(SNAPSHOT_PART_BYTES);
             export.part = (offset, export.rest.split_to(length));
@@ -465,7 +508,7 @@ impl Shard {
     }
 
     /// Ends a snapshot that the receiver has installed, or refused.
-    pub(crate) fn export_ended(&mut self, from: NodeId, number: u64, installed: bool, now: Now) {
+    fn export_ended(&mut self, from: NodeId, number: u64, installed: bool, now: Now) {
         let known = self.exports.running.get(&number);
         let Some(export) = known.filter(|export| export.to == from) else { return };
         let key = (export.slot, from);
@@ -487,7 +530,7 @@ impl Shard {
 enum Part {
     Bytes(Bytes),
     End(Snapshot),
-    /// Nothing is sent: the receiver has this part already, or the sessions are being loaded.
+    /// Nothing is sent: the receiver has this part already, or the part is being encoded.
     Nothing,
     /// The snapshot no longer exists.
     Gone,

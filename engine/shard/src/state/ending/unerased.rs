@@ -10,12 +10,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use model::ids::{GroupId, SessionId};
-use raft::Index;
+use raft::{Index, NodeId};
 
 #[derive(Debug, Default)]
 pub(crate) struct Unerased {
     /// For each group the entry up to which passes of this process have erased deleted sessions.
     erased: BTreeMap<GroupId, Index>,
+    /// The same as the other members have reported it.
+    reports: BTreeMap<(GroupId, NodeId), Index>,
     /// The sessions, and whether the running pass covers each.
     sessions: BTreeMap<SessionId, bool>,
     /// All ids of the running pass.
@@ -29,6 +31,15 @@ impl Unerased {
     /// covered any.
     pub(crate) fn erased_up_to(&self, group: GroupId) -> Option<Index> {
         self.erased.get(&group).copied()
+    }
+
+    pub(crate) fn reported_by(&self, member: NodeId, group: GroupId) -> Option<Index> {
+        self.reports.get(&(group, member)).copied()
+    }
+
+    pub(crate) fn note_report(&mut self, from: NodeId, group: GroupId, index: Index) {
+        let known = self.reports.entry((group, from)).or_insert(index);
+        *known = index.max(*known);
     }
 
     /// Adds a session for the next pass.

@@ -138,6 +138,9 @@ impl Machine {
         let key = keys::record(self.divisions.placement, id.as_str());
         let session = Session { dirty_until: self.residency.changes.flushes + 1, ..session };
         let list_keys = Keys::of(&session);
+        for frames in self.frames.values_mut() {
+            frames.pass(id.as_str(), session.group);
+        }
         if self.is_loaded(&id, &key) {
             self.touch(id.as_str());
             return self.admit(id, session, list_keys);

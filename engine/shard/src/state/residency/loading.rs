@@ -6,9 +6,10 @@ use model::ask::{Ask, Query, What};
 use model::command::{ArchivedCommand, Command, Decoded, owned};
 use model::creation::CreateSession;
 use model::fork::Fork;
-use model::ids::SessionId;
+use model::ids::{Seq, SessionId};
 
 use super::stored_record::StoredRecord;
+use crate::state::forks::Sharing;
 use crate::state::index::list_keys::Keys;
 use crate::state::machine::Machine;
 use crate::state::session::Session;
@@ -17,9 +18,10 @@ use crate::tables::keys::{self, KeyRange};
 use crate::tables::{PageSource, Unread};
 
 /// Which other sessions are loaded with one that shares events.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Reach {
     /// Those from which it reads.
+    #[default]
     Bases,
     /// Its whole tree of forks, which may have thousands. See [`Machine::forks_of`].
     Family,
@@ -272,6 +274,23 @@ impl Machine {
         }))?;
         wanted.append(&mut forks);
         Ok(())
+    }
+
+    /// The forks of a base that is not in memory, each with the last event that it shares and the
+    /// life of the base.
+    pub(crate) fn stored_forks(
+        &self,
+        source: &mut dyn PageSource,
+        base: &SessionId,
+    ) -> Result<Vec<(SessionId, Seq, u64)>, Unread> {
+        let (mut ids, mut forks) = (Vec::new(), Vec::new());
+        self.find_forks(source, base, &mut ids)?;
+        for id in ids {
+            let sharing = self.inspect(source, &id, |fork| fork.sharing().cloned())?.flatten();
+            let Some(Sharing { shared, base: Some((named, life)), .. }) = sharing else { continue };
+            forks.extend((named == *base).then_some((id, shared, life)));
+        }
+        Ok(forks)
     }
 
     fn admit_record(&mut self, id: SessionId, record: StoredRecord) {

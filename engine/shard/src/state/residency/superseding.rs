@@ -4,7 +4,6 @@
 use model::doubling::HashRange;
 use model::ids::SessionId;
 
-use crate::state::ending::deletions::{Key, Record};
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 use crate::tables::Superseded;
@@ -38,13 +37,13 @@ impl Machine {
         self.residency.is_superseding = true;
     }
 
-    /// Has this node erase the sessions of a snapshot's receipts that are new to it. It cannot tell
-    /// which of them it had among the superseded records.
-    pub(crate) fn erase_unknown(&mut self, receipts: &[(Key, Record)]) {
-        for (key, receipt) in receipts {
-            if receipt.erased_at.is_some() && self.deletions.get(key).is_none() {
-                self.unerased.add(key.1.clone());
-            }
-        }
+    /// The same for one id that is not in memory.
+    pub(crate) fn supersede_record(&mut self, id: &SessionId) {
+        let key = keys::record(self.divisions.placement, id.as_str());
+        let range = KeyRange { hash: None, ..KeyRange::only(key) };
+        let tables = &mut self.residency.tables;
+        tables.superseded.push(Superseded { range, tables: tables.files.len() });
+        self.residency.is_superseding = true;
+        self.sessions.forget_unloaded(|other| other == id);
     }
 }

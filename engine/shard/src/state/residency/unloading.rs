@@ -7,8 +7,8 @@ use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 use crate::tables::keys;
 
-/// Whether work outside the state machine needs a record: by its id, its key and its slot.
-pub(crate) type IsNeeded<'a> = &'a dyn Fn(&SessionId, &[u8], Option<Slot>) -> bool;
+/// Whether a reader needs a record: by its id and its slot.
+pub(crate) type IsNeeded<'a> = &'a dyn Fn(&SessionId, Option<Slot>) -> bool;
 
 impl Machine {
     /// Moves the hand by one slot. Returns the slots that have become free.
@@ -75,7 +75,8 @@ impl Machine {
         while let Some(slot) = members.pop() {
             let id = self.sessions.id(slot);
             let key = keys::record(self.divisions.placement, id.as_str());
-            if self.sessions.get(slot).is_ending() || is_needed(id, &key, None) {
+            let is_held = self.residency.holds.has(id, &key) || is_needed(id, None);
+            if self.sessions.get(slot).is_ending() || is_held {
                 return true;
             }
             members.extend(self.resident_forks(slot).into_iter().flatten().map(|(_, fork)| *fork));
@@ -89,6 +90,8 @@ impl Machine {
             || self.residency.changes.has_changed(session)
             || session.hot.is_some()
             || !session.tails.is_empty()
+            || (session.sharing().is_some()
+                && self.residency.holds.replaced == Some(session.group))
             || self.waits_for_archiver(slot);
         if is_busy || !self.is_record_idle(id, Some(slot), is_needed) {
             return false;
@@ -109,7 +112,8 @@ impl Machine {
         !(self.residency.changes.has_touched(&key)
             || has_duties
             || self.unerased.has(id)
-            || is_needed(id, &key, slot))
+            || self.residency.holds.has(id, &key)
+            || is_needed(id, slot))
     }
 
     /// Looks at some receipts, and unloads those of ids without a session. Returns whether it has

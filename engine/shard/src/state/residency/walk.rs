@@ -1,20 +1,26 @@
-//! Visits the records under a range of keys once, in the order of the keys.
+//! Visits records once, in the order of their keys: those under a range of keys, or listed ones.
 
-use model::ids::SessionId;
+use std::collections::BTreeSet;
+
+use model::ids::{Placement, SessionId};
 
 use super::loading::{Reach, all};
+use crate::base::sort_key::SortKey;
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 use crate::tables::keys::{self, Key, KeyRange, Section};
-use crate::tables::{Loss, PageSource, Unread};
+use crate::tables::{Loss, PageSource, TableDamage, Unread};
 
 /// Records that one step loads.
 const RECORDS_PER_STEP: usize = 64;
 
-#[derive(Debug, Clone)]
+/// The default one is over.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Walk {
     /// The keys that it has yet to visit; `None` at its end.
     rest: Option<KeyRange>,
+    /// The same for a walk without a range.
+    listed: BTreeSet<SortKey>,
     /// Whether it includes all dirty records.
     has_dirty: bool,
     reach: Reach,
@@ -30,14 +36,17 @@ impl Walk {
     /// ones.
     pub(crate) fn over(range: KeyRange) -> Walk {
         let has_dirty = range.start[0] == Section::Records as u8;
-        Walk {
-            has_dirty,
-            rest: Some(range),
-            reach: Reach::Bases,
-            passes_damage: false,
-            first_damaged: None,
-            losses: Vec::new(),
-        }
+        Walk { has_dirty, rest: Some(range), ..Walk::listed() }
+    }
+
+    /// Visits the ids that are [added](Walk::add) to it.
+    pub(crate) fn listed() -> Walk {
+        Walk::default()
+    }
+
+    pub(crate) fn add(&mut self, placement: Placement, id: &str) {
+        assert!(self.rest.is_none(), "a walk over a range has no list");
+        self.listed.insert(SortKey::new(keys::record(placement, id)));
     }
 
     pub(crate) fn all() -> Walk {
@@ -54,13 +63,37 @@ impl Walk {
         Walk { passes_damage: true, ..self }
     }
 
+    /// A walk over what a complete one has omitted, if it has omitted anything.
+    pub(crate) fn retry(self, placement: Placement) -> Option<Walk> {
+        let mut walk = Walk::listed().with(self.reach).past_damage();
+        for loss in &self.losses {
+            let Some(id) = &loss.session else {
+                let start = self.first_damaged?;
+                let end = KeyRange::under(start[..1].into()).end;
+                return Some(Walk::over(KeyRange { start, end, hash: None }).past_damage());
+            };
+            walk.add(placement, id.as_str());
+        }
+        (!walk.is_over()).then_some(walk)
+    }
+
     /// The key from which it has yet to visit records, or has omitted some.
     pub(crate) fn first_unvisited(self) -> Option<Key> {
         self.first_damaged.or(self.rest.map(|rest| rest.start))
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.rest.is_none()
+        self.rest.is_none() && self.listed.is_empty()
+    }
+
+    /// Where a walk over a range continues.
+    pub(crate) fn next_key(&self) -> Option<&Key> {
+        self.rest.as_ref().map(|rest| &rest.start)
+    }
+
+    /// Whether a key of its range is still to come.
+    pub(crate) fn is_before(&self, key: &[u8]) -> bool {
+        self.rest.as_ref().is_some_and(|rest| rest.contains(key))
     }
 }
 
@@ -82,17 +115,14 @@ impl Machine {
         source: &mut dyn PageSource,
         walk: &mut Walk,
     ) -> Result<Vec<SessionId>, Unread> {
-        let Some(rest) = &walk.rest else { return Ok(Vec::new()) };
-        let (part, pages) = self.residency.tables.readable_keys(source, rest, RECORDS_PER_STEP)?;
-        let mut losses = Vec::new();
-        let mut pass = |id: Option<&SessionId>, outcome| match outcome {
-            Err(Unread::Damaged(damage)) if walk.passes_damage => {
-                losses.push(Loss { session: id.cloned(), damage });
-                Ok(())
-            }
-            outcome => outcome,
+        let Some(rest) = walk.rest.clone() else {
+            let next = walk.listed.iter().take(RECORDS_PER_STEP);
+            let ids: Vec<SessionId> = next.map(|key| keys::id_of(&key.to_bytes())).collect();
+            self.load_step(source, walk, &ids, Vec::new())?;
+            ids.iter().for_each(|_| drop(walk.listed.pop_first()));
+            return Ok(ids);
         };
-        pages.into_iter().try_for_each(|page| pass(None, Err(Unread::Damaged(page))))?;
+        let (part, pages) = self.residency.tables.readable_keys(source, &rest, RECORDS_PER_STEP)?;
         let (mut found, mut end) = (part.items, part.next.unwrap_or_else(|| rest.end.clone()));
         if walk.has_dirty {
             let dirty = self.residency.changes.keys_from(&rest.start, RECORDS_PER_STEP + 1);
@@ -104,6 +134,31 @@ impl Machine {
             end = cut;
         }
         let ids: Vec<SessionId> = found.iter().map(|key| keys::id_of(key)).collect();
+        if self.load_step(source, walk, &ids, pages)? {
+            walk.first_damaged.get_or_insert_with(|| rest.start.clone());
+        }
+        walk.rest = (end < rest.end).then_some(KeyRange { start: end, ..rest });
+        Ok(ids)
+    }
+
+    /// Loads the ids of a step, beside which some pages are damaged. Returns whether the walk has
+    /// omitted anything.
+    fn load_step(
+        &mut self,
+        source: &mut dyn PageSource,
+        walk: &mut Walk,
+        ids: &[SessionId],
+        pages: Vec<TableDamage>,
+    ) -> Result<bool, Unread> {
+        let mut losses = Vec::new();
+        let mut pass = |id: Option<&SessionId>, outcome| match outcome {
+            Err(Unread::Damaged(damage)) if walk.passes_damage => {
+                losses.push(Loss { session: id.cloned(), damage });
+                Ok(())
+            }
+            outcome => outcome,
+        };
+        pages.into_iter().try_for_each(|page| pass(None, Err(Unread::Damaged(page))))?;
         all(ids.iter().map(|id| pass(Some(id), self.load_in_passing(source, id.as_str()))))?;
         // One family at a time, since the ids of a step often have the same. A family stays for the
         // next steps, unless the cache is full.
@@ -112,11 +167,8 @@ impl Machine {
                 pass(None, self.load_relatives(source, id.as_str(), Reach::Family).map(drop))?;
             }
         }
-        if !losses.is_empty() {
-            walk.first_damaged.get_or_insert_with(|| rest.start.clone());
-            walk.losses.append(&mut losses);
-        }
-        walk.rest = (end < rest.end).then(|| KeyRange { start: end, ..rest.clone() });
-        Ok(ids)
+        let has_losses = !losses.is_empty();
+        walk.losses.append(&mut losses);
+        Ok(has_losses)
     }
 }

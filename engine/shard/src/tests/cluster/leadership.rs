@@ -3,7 +3,7 @@
 
 use histories::dice::noise;
 use model::api::Reply;
-use model::cluster::{NameTag, replicas};
+use model::cluster::{NameTag, PROTOCOL_6, replicas};
 use model::command::Command;
 use model::error::Code;
 use model::ids::GroupId;
@@ -14,6 +14,7 @@ use crate::cluster::peer::PeerMessage;
 use crate::cluster::tag;
 use crate::effect::{Input, Lack};
 use crate::tests::cluster::{Net, founders, node};
+use crate::tests::state::ending::delete;
 use crate::tests::world::{append, create};
 
 const GROUPS: u32 = 8;
@@ -120,6 +121,26 @@ fn a_node_without_room_for_its_log_hands_over_what_it_leads() {
     net.pass(6_000);
     assert_eq!((net.gauges(full).groups_not_ready, net.led(full)), (0, led), "it is back");
     assert_eq!(net.append_all(&text), 0);
+}
+
+#[test]
+fn a_leader_with_room_refuses_what_only_full_members_could_commit() {
+    let mut net = spread();
+    net.want(&OperatorTargets { protocol: PROTOCOL_6, ..targets(2, &[1, 2, 3], &[]) });
+    let (text, full) = (noise(1, 700), [node(1, 1), node(2, 1)]);
+    full.into_iter().for_each(|own| net.set_full(own, true));
+    let mut rounds = 0;
+    while net.led(node(3, 1)) < u64::from(GROUPS) || net.append_all(&text) < GROUPS as usize * 4 {
+        net.append_all(&text);
+        net.pass(1_000);
+        rounds += 1;
+        assert!(rounds < 20, "all is refused in the end");
+    }
+    assert!(!net.gauges(node(3, 1)).no_space);
+    assert!(matches!(net.call(&delete("s0")), Reply::Deletion(_)));
+    net.set_full(full[0], false);
+    net.pass(6_000);
+    assert!(matches!(net.call(&Command::Append(append("s1", None, &text))), Reply::Appended(_)));
 }
 
 #[test]

@@ -365,7 +365,7 @@ fn an_eviction_that_is_cut_short_loses_nothing_and_the_next_one_ends_it() {
         let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40, has_tails: false };
         world.shard.step(Input::Evict(order), world.now);
         let is_over = world.run_some(steps);
-        world.shard.eviction.cut_short();
+        world.shard.request_chunks();
         world.run();
         world.pass(1_000_000);
         partial += usize::from(evicted(&world.shard, "s") < 2_000);
@@ -385,17 +385,19 @@ fn an_eviction_that_is_cut_short_loses_nothing_and_the_next_one_ends_it() {
 fn a_pass_of_erasure_cuts_a_slow_eviction_short() {
     let mut world = filled(2_100);
     archive(&mut world);
+    let order = EvictionOrder { archive: ArchiveId(ARCHIVE), bytes: 1 << 40, has_tails: false };
+    world.shard.step(Input::Evict(order), world.now);
+    while !world.shard.files.has_open_before(u64::MAX) {
+        assert!(!world.run_some(1), "the eviction begins its chunk");
+    }
     world.disk.hold_reads = true;
-    evict(&mut world);
-    assert!(world.shard.eviction.unplaced().is_some());
     world.answer(delete("short"));
     for _ in 0..3 {
         world.pass(world.options.erase_pause_micros);
     }
-    assert_eq!(world.shard.facts().erased_bytes, 0, "the pass waits for the eviction");
+    assert!(0 < world.shard.facts().erased_bytes, "the pass does not wait for the reads");
     world.disk.hold_reads = false;
     world.disk.release();
     world.pass(1_000_000);
     assert!(evicted(&world.shard, "s") < 2_000);
-    assert!(0 < world.shard.facts().erased_bytes);
 }

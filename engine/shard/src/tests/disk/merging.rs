@@ -73,7 +73,7 @@ fn enough_small_chunks_become_one_with_one_block_for_each_session() {
 #[test]
 fn a_crash_at_any_step_of_a_merge_loses_nothing() {
     let all = events(&mut with_chunks(MERGED_CHUNKS_MIN), "a");
-    for steps in 0..200 {
+    for steps in 0..500 {
         let mut world = with_chunks(MERGED_CHUNKS_MIN);
         let is_done = merge_some(&mut world, steps);
         let mut world = world.restart();
@@ -90,7 +90,7 @@ fn a_crash_at_any_step_of_a_merge_loses_nothing() {
 #[test]
 fn a_deletion_at_any_step_of_a_merge_leaves_no_text() {
     let all = events(&mut with_chunks(MERGED_CHUNKS_MIN), "b");
-    for steps in 0..200 {
+    for steps in 0..500 {
         let mut world = with_chunks(MERGED_CHUNKS_MIN);
         let is_done = merge_some(&mut world, steps);
         world.answer(delete("a"));

@@ -10,8 +10,8 @@ use model::error::Code;
 use model::limits::SEGMENTS_MAX;
 use proptest::prelude::*;
 
-use crate::base::aligned::AlignedBuffer;
 use crate::effect::{Disk, DiskOp, FileName, Ticket};
+use crate::files::file_set::Origin;
 use crate::tests::world::{World, append, create, id};
 
 fn texts(world: &mut World, name: &str) -> Vec<String> {
@@ -102,9 +102,11 @@ fn what_a_late_batch_may_name_stays_until_one_of_this_life_is_durable() {
     fill(&mut world);
     let before: Vec<FileName> = world.disk.files.keys().copied().collect();
     assert!(!before.is_empty(), "a flush has moved events to files");
-    // A flush that was cut short, and a snapshot whose record may still be on its way.
-    let (cut_short, taken) = (FileName::Chunk(70), [FileName::Chunk(80), FileName::Snapshot(80)]);
-    for name in [cut_short, taken[0], taken[1]] {
+    // A flush that was cut short, and a snapshot whose record may still be on its way. That may
+    // name any chunk.
+    let cut_short = FileName::Table(60);
+    let taken = [FileName::Chunk(70), FileName::Chunk(80), FileName::Snapshot(80)];
+    for name in taken.into_iter().chain([cut_short]) {
         world.disk.files.insert(name, vec![0; 4096]);
     }
     world.disk.hold_log = true;
@@ -364,16 +366,18 @@ proptest! {
 
 /// The write creates the file again after the shard has removed it.
 #[test]
-fn a_file_is_removed_again_if_its_write_ends_after_it_was_abandoned() {
-    let (mut world, file) = (World::new(1, 1 << 20), FileName::Chunk(1));
-    world.create("s");
-    world.append(append("s", None, "text")).unwrap();
-    world.disk.full_for_checkpoints = true;
-    world.shard.flush_now();
-    world.run();
-    assert!(world.shard.no_space());
-    world.disk.submit(DiskOp::FileWrite { file, offset: 0, buffer: AlignedBuffer::zeroed(4_096) });
+fn a_file_is_removed_only_after_its_write_in_flight() {
+    let (mut world, file) = (World::new(1, 1 << 20), FileName::Chunk(70));
+    let (files, mut ops) = (&mut world.shard.files, Vec::new());
+    files.create(file, Origin::Local);
+    files.writer(file).put(b"text");
+    files.writer(file).finish();
+    files.submit(&mut ops);
+    files.discard(file);
+    files.submit(&mut ops);
+    assert!(matches!(ops[..], [DiskOp::FileWrite { .. }]), "{ops:?}");
+    world.disk.submit(ops.remove(0));
     assert!(world.disk.temporary.contains_key(&file));
     world.run();
-    assert!(world.disk.temporary.is_empty());
+    assert!(world.disk.temporary.is_empty() && !world.shard.files.is_open(file));
 }

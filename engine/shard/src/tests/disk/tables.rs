@@ -1,6 +1,8 @@
 //! Idle sessions leave memory, and are read from tables on demand.
 
 mod archiving;
+mod compaction;
+mod discarding;
 mod equality;
 mod expired;
 mod faults;
@@ -154,7 +156,7 @@ fn a_flush_writes_only_what_has_changed() {
 }
 
 #[test]
-fn the_search_for_unused_chunks_waits_after_an_erasure() {
+fn an_erased_chunk_goes_without_a_look_at_other_chats() {
     let mut world = with_chats(2_000);
     world.add_chats(2_000..2_001);
     world.rest();
@@ -168,8 +170,6 @@ fn the_search_for_unused_chunks_waits_after_an_erasure() {
     world.finish_erasure();
     assert!(!world.has_text_of(&chat(2_000)));
     assert!(world.shard.facts().table_reads < 20, "{:?}", world.shard.facts());
-    assert_eq!(chunks(&world), before);
-    (0..3).for_each(|_| world.pass(SECOND));
     assert_eq!(chunks(&world), before - 1);
 }
 

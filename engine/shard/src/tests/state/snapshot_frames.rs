@@ -10,7 +10,9 @@ use rkyv::util::AlignedVec;
 use crate::state::encoding::{Contents, put_session, take_contents};
 use crate::state::machine::{Machine, Place};
 use crate::state::session::Extent;
+use crate::state::snapshot_frames::NextFrames;
 use crate::state::snapshot_frames::spans::Spans;
+use crate::tables::cache::PageCache;
 use crate::tests::state::ending::delete;
 use crate::tests::world::{append, create};
 
@@ -43,6 +45,17 @@ impl Replica {
     fn append(&mut self, number: u32, producer: &str, bytes: usize) {
         let append = append(&name(number), Some((producer, 1)), &"x".repeat(bytes));
         self.apply(&Command::Append(append), number % GROUPS);
+    }
+
+    /// `None` if the state of the snapshot's moment is lost.
+    fn next_part(&mut self, number: u64) -> Option<Vec<u8>> {
+        loop {
+            match self.machine.next_frames(number, &mut PageCache::default()) {
+                NextFrames::Part(part) => return Some(part),
+                NextFrames::Again => {}
+                NextFrames::Pending | NextFrames::Lost => return None,
+            }
+        }
     }
 
     /// A group's sessions as they are, each as a frame, by id.
@@ -125,7 +138,7 @@ proptest! {
                     made += 1;
                 }
                 Step::Next => {
-                    let next = replica.machine.next_frames(7).unwrap();
+                    let next = replica.next_part(7).unwrap();
                     is_over |= next.is_empty();
                     prop_assert!(!is_over || next.is_empty(), "nothing follows the end");
                     sent.extend(next);
@@ -133,7 +146,7 @@ proptest! {
             }
         }
         loop {
-            let next = replica.machine.next_frames(7).unwrap();
+            let next = replica.next_part(7).unwrap();
             if next.is_empty() {
                 break;
             }
@@ -152,7 +165,7 @@ fn frames_come_in_slices() {
     let whole: usize = replica.frames_of(0).iter().map(|(_, frame)| frame.len()).sum();
     replica.machine.begin_frames(1, at(0));
     let mut parts = Vec::new();
-    while let Some(part) = replica.machine.next_frames(1).filter(|part| !part.is_empty()) {
+    while let Some(part) = replica.next_part(1).filter(|part| !part.is_empty()) {
         assert!(part.len() < 2 * SNAPSHOT_PART_BYTES);
         parts.push(part.len());
     }
@@ -167,14 +180,14 @@ fn frames_are_read_however_they_are_cut() {
         replica.create(number);
         replica.append(number, "producer", 3);
     }
-    replica.machine.begin_frames(1, at(1));
-    let whole = replica.machine.next_frames(1).unwrap();
+    replica.machine.begin_frames(1, at(0));
+    let whole = replica.next_part(1).unwrap();
     for cut in 0..=whole.len() {
         let mut contents = Contents::default();
         let taken = take_contents(&whole[..cut], &mut contents).unwrap();
         assert!(taken <= cut);
         let rest = take_contents(&whole[taken..], &mut contents);
-        assert_eq!((rest, contents.sessions.len()), (Some(whole.len() - taken), 2));
+        assert_eq!((rest, contents.sessions.len()), (Some(whole.len() - taken), 3));
     }
     for place in 0..whole.len() {
         let mut damaged = whole.clone();
@@ -220,6 +233,6 @@ fn frames_omit_a_later_deletion() {
     replica.machine.apply(later, &Decoder::default().decode(&replica.scratch).unwrap());
     assert!(replica.machine.deletions.has_pending());
     let mut contents = Contents::default();
-    take_contents(&replica.machine.next_frames(7).unwrap(), &mut contents).unwrap();
+    take_contents(&replica.next_part(7).unwrap(), &mut contents).unwrap();
     assert_eq!((contents.sessions.len(), contents.deletions.len()), (1, 0));
 }

@@ -23,6 +23,7 @@ fn is_harmless(message: &PeerMessage) -> bool {
         PeerMessage::Pulse(_)
         | PeerMessage::Clock(_)
         | PeerMessage::LinkReport { .. }
+        | PeerMessage::NoRoom { .. }
         | PeerMessage::Leader { .. }
         | PeerMessage::Snapshot { .. }
         | PeerMessage::Erased { .. } => true,
@@ -49,6 +50,7 @@ impl Story {
             }
             PeerMessage::Snapshot { group, .. }
             | PeerMessage::Erased { group, .. }
+            | PeerMessage::NoRoom { group }
             | PeerMessage::Leader { group, .. } => group.0 %= GROUPS,
             PeerMessage::Pulse(_) | PeerMessage::Clock(_) | PeerMessage::LinkReport { .. } => {}
         }

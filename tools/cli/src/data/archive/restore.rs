@@ -27,7 +27,8 @@ use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::parallel::{READERS, join};
 use crate::base::progress::Progress;
-use crate::data::export_format::GivenArchive;
+use crate::base::text::escaped;
+use crate::data::export_format::{GivenArchive, known_session};
 use crate::data::import::{CutRuns, Marks, Sender, Sum, Target};
 use crate::operate::ops::LocalServer;
 use reader::Listed;
@@ -115,6 +116,7 @@ impl Restore {
         if self.take_over {
             restoring.claimant().take_over()?;
         }
+        named.iter().try_for_each(|session| restoring.discard_if_damaged(session))?;
         let attached = OnceLock::new();
         let (mut listed, mut senders) =
             restoring.restore((!self.all).then_some(named), &attached)?;
@@ -151,6 +153,29 @@ impl Restore {
 }
 
 impl Restoring<'_> {
+    /// Has a single node give up a session whose record it cannot read. That may lose events, so
+    /// the operator must name the session.
+    fn discard_if_damaged(&self, session: &SessionId) -> Result<(), Failure> {
+        if !self.target.damaged(session, None)? {
+            return Ok(());
+        }
+        let known = known_session(&self.source.browser, session);
+        let unrestorable = |why| {
+            let text = format!("session {session} is damaged on the server, and {why}");
+            Failure::new(Fatal::Corruption, escaped(&text))
+        };
+        let known = known.map_err(|why| unrestorable(format!("in the archive: {why}")))?;
+        let known = known.ok_or_else(|| unrestorable("the archive lacks it".to_owned()))?;
+        if self.target.damaged(session, Some(&known))? {
+            output::note(&escaped(&format!(
+                "session {session} is damaged on the server, and is replaced by the archive's copy \
+                 with {} events; any later events and changes are lost",
+                known.last_seq
+            )));
+        }
+        Ok(())
+    }
+
     /// Runs the threads. A failure of one of them is left in `target`. `known` remembers the
     /// archive to attach.
     fn restore(

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use archive::{Browser, RedactionMark};
+use archive::{Attachment, Browser, RedactionMark};
 use model::config::{Adapter, ArchiveSettings};
-use model::ids::{ArchiveId, Seq};
+use model::ids::{ArchiveId, Seq, SessionId};
 use model::life::Life;
+use model::reconcile::KnownSession;
 use net::{ArchiveLookup, MarkedLife, MarkedRange};
 
 use super::archived_end;
@@ -44,6 +45,21 @@ pub(crate) fn configured_archive(flags: ArchiveFlags) -> Option<GivenArchive> {
     open().map_err(note).ok()?
 }
 
+/// The newest session with an id.
+pub(crate) fn known_session(
+    browser: &Browser,
+    id: &SessionId,
+) -> Result<Option<KnownSession>, String> {
+    let Some(Attachment { row, generation, .. }) = browser.attachment(id)? else { return Ok(None) };
+    let last_seq = archived_end(browser, &Life { session: row.id, created_at: row.created_at })?;
+    Ok(Some(KnownSession {
+        created_at: row.created_at,
+        generation,
+        creator: row.creator,
+        last_seq,
+    }))
+}
+
 /// A server's archive, for imports. They need it too rarely to keep a connection.
 #[derive(Debug)]
 struct Lookup(ArchiveSettings);
@@ -55,6 +71,10 @@ pub(crate) fn archive_lookup(settings: &ArchiveSettings) -> Option<Arc<dyn Archi
 impl ArchiveLookup for Lookup {
     fn last_seq(&self, life: &Life) -> Result<Seq, String> {
         archived_end(&Browser::new(&self.0)?, life)
+    }
+
+    fn session(&self, id: &SessionId) -> Result<Option<KnownSession>, String> {
+        known_session(&Browser::new(&self.0)?, id)
     }
 
     fn marked_lives(&self) -> Result<Vec<MarkedLife>, String> {

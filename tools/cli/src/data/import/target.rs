@@ -11,6 +11,7 @@ use model::error::Code;
 use model::history::{Restore, RestoreStep, RestoredPart};
 use model::ids::{Micros, SessionId};
 use model::life::Life;
+use model::reconcile::KnownSession;
 use net::{FoundSession, MarkedLife, MarkedRange, Position, PositionQuery};
 use serde_json::Value;
 
@@ -99,6 +100,19 @@ impl Target {
     /// For a cluster that [is upgraded](Target::is_upgraded).
     pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>, Failure> {
         self.request(|console| console.positions(queries)).map_err(|trouble| self.failed(trouble))
+    }
+
+    /// See [`Console::damaged`].
+    pub(crate) fn damaged(
+        &self,
+        id: &SessionId,
+        known: Option<&KnownSession>,
+    ) -> Result<bool, Failure> {
+        match self.request(|console| console.damaged(id, known)) {
+            // Earlier releases lack the route.
+            Err(trouble) if is(&trouble, &[Code::NotFound]) => Ok(false),
+            outcome => outcome.map_err(|trouble| self.failed(trouble)),
+        }
     }
 
     /// A life of a session on the server; `None` also if the server cannot tell.

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use model::command::Command;
 use model::config::Secret;
+use model::ids::SessionId;
 use model::life::Life;
+use model::reconcile::KnownSession;
 use net::{BackendRequest, ClientTls, MarkedLife, MarkedRange, Position, PositionQuery};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -327,6 +329,24 @@ impl Console {
     pub(crate) fn erase(&self, verb: &str, life: &Life, query: &str) -> Result<Value, Trouble> {
         let (id, at) = (escape(life.session.as_str()), escape(&life.created_at.to_string()));
         self.ask("POST", &format!("/ops/{verb}/{id}?created_at={at}{query}"))
+    }
+
+    /// Whether the server cannot read a session's record. With what the archive knows of the
+    /// session, the server gives that record up.
+    pub(crate) fn damaged(
+        &self,
+        id: &SessionId,
+        known: Option<&KnownSession>,
+    ) -> Result<bool, Trouble> {
+        let query = known.map_or_else(
+            String::new,
+            |KnownSession { created_at, generation, last_seq, .. }| {
+                let at = escape(&created_at.to_string());
+                format!("?created_at={at}&generation={generation}&last_seq={last_seq}")
+            },
+        );
+        let target = format!("/ops/import/damaged/{}{query}", escape(id.as_str()));
+        Ok(self.ask("POST", &target)?["damaged"] == true)
     }
 
     /// The lives that have a deletion mark in the server's archive.

@@ -45,6 +45,7 @@ impl Meter {
             | PeerMessage::Clock(_)
             | PeerMessage::Erased { .. }
             | PeerMessage::LinkReport { .. }
+            | PeerMessage::NoRoom { .. }
             | PeerMessage::Leader { .. } => 0,
         };
         self.sent.others += 1;

@@ -1,11 +1,13 @@
 //! The archiver finds the sessions on disk that the archive lacks.
 
+use std::collections::BTreeSet;
+
 use model::api::{Reply, Unarchived};
 use model::ask::Query;
 use model::command::{ArchivedMark, Command, MarkArchived};
 use model::ids::{ArchiveId, GroupId};
 
-use super::{chat, with_chats};
+use super::{SECOND, chat, with_chats};
 use crate::start::records::BlockingPages;
 use crate::tables::cache::PageCache;
 use crate::tests::world::{World, append, id};
@@ -23,13 +25,37 @@ fn lacking(world: &mut World, archive: ArchiveId) -> Vec<(String, u64)> {
     rows
 }
 
+/// Marks sessions as an archiver does, until the backlog is empty. Returns them.
+pub(super) fn archive_all(world: &mut World, archive: ArchiveId) -> BTreeSet<String> {
+    let mut marked = BTreeSet::new();
+    for _ in 0..1_000 {
+        for (name, seq) in lacking(world, archive) {
+            let marks = vec![ArchivedMark { session: id(&name), seq }];
+            world.answer(Command::MarkArchived(Box::new(MarkArchived {
+                archive: archive.0,
+                marks,
+            })));
+            marked.insert(name);
+        }
+        if backlog(world, archive) == (0, 0) {
+            return marked;
+        }
+        world.pass(SECOND / 8);
+    }
+    panic!("the backlog ends");
+}
+
+/// The sessions and the events that an archive lacks.
+fn backlog(world: &mut World, archive: ArchiveId) -> (u64, u64) {
+    let reply = world.answer(Query::Unarchived(Unarchived { archive, limit: 0 }));
+    let Reply::Unarchived(page) = reply else { panic!("{reply:?}") };
+    (page.sessions, page.events)
+}
+
 /// A shard whose chats are all archived, except the second event of one.
 fn with_one_lacking() -> World {
     let mut world = with_chats(CHATS).restart_from_checkpoint();
-    for (name, seq) in lacking(&mut world, ARCHIVE) {
-        let marks = vec![ArchivedMark { session: id(&name), seq }];
-        world.answer(Command::MarkArchived(Box::new(MarkArchived { archive: ARCHIVE.0, marks })));
-    }
+    archive_all(&mut world, ARCHIVE);
     world.append(append(&chat(3), None, "later")).unwrap();
     world.rest();
     world
@@ -40,7 +66,7 @@ fn a_start_reads_only_the_sessions_that_the_archive_lacks() {
     let mut world = with_one_lacking().restart_from_checkpoint();
     assert_eq!(lacking(&mut world, ARCHIVE), [(chat(3), 2)]);
     assert!(world.shard.facts().table_reads < 10, "{:?}", world.shard.facts());
-    assert_eq!(lacking(&mut world, ArchiveId(8)).len(), CHATS);
+    assert_eq!(archive_all(&mut world, ArchiveId(8)).len(), CHATS);
 }
 
 #[test]
@@ -94,8 +120,32 @@ fn a_node_that_comes_to_lead_during_its_scan_reports_the_backlog_on_disk() {
     let led: Vec<GroupId> = (0..world.options.placement.groups()).map(GroupId).collect();
     while !scan(&mut world, &led) {}
     let ask = Unarchived { archive: ARCHIVE, limit: 0 };
-    assert!(world.shard.machine.unarchived(ask, |_| true).sessions < 2_000);
-    assert_eq!(world.shard.machine.awaited_archive(), None, "the scan is not complete");
+    assert!(world.shard.gauges().sessions_resident < 2_000);
     let reply = world.answer(Query::Unarchived(ask));
     assert!(matches!(&reply, Reply::Unarchived(it) if it.sessions == 2_000), "{reply:?}");
+}
+
+#[test]
+fn a_leaders_backlog_waits_on_disk_and_is_counted() {
+    let mut world = with_chats(0);
+    (world.options.session_bytes_max, world.options.session_cache_bytes) = (200_000, None);
+    let mut world = world.restart();
+    assert_eq!(backlog(&mut world, ARCHIVE), (0, 0));
+    for first in (0..2_000).step_by(20) {
+        world.add_chats(first..first + 20);
+        // The archiver takes pages, and fails to write them.
+        assert!(!lacking(&mut world, ARCHIVE).is_empty());
+        world.pass(SECOND / 8);
+    }
+    for _ in 0..2 {
+        assert_eq!(backlog(&mut world, ARCHIVE), (2_000, 2_000));
+        assert!(world.shard.gauges().sessions_resident < 300, "{:?}", world.shard.gauges());
+        world = world.restart_from_checkpoint();
+        for _ in 0..80 {
+            lacking(&mut world, ARCHIVE);
+            world.pass(SECOND / 8);
+        }
+    }
+    assert_eq!(archive_all(&mut world, ARCHIVE).len(), 2_000);
+    assert_eq!(backlog(&mut world.restart_from_checkpoint(), ARCHIVE), (0, 0));
 }

@@ -1,0 +1,390 @@
+//! The owner of a shard's files beside the log. It numbers them, writes and publishes them,
+//! accounts for their space, and alone removes them.
+//!
+//! ```text
+//!  create -> open -> durable -> referenced -> obsolete -> removed
+//!              |        |                         after a checkpoint without it is durable
+//!              `--------`-- discard ------------> removed after its operation in flight
+//! ```
+//!
+//! A job fills its file and polls the file's state. It ends with [`FileSet::close`] once sessions
+//! or a checkpoint refer to the file, or else with [`FileSet::discard`].
+
+pub(crate) mod chunks;
+pub(crate) mod locks;
+mod reserve;
+pub(crate) mod space;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use model::ids::GroupId;
+use raft::Index;
+
+use self::chunks::Chunks;
+use self::locks::Locks;
+use self::space::Space;
+use crate::base::aligned::AlignedBuffer;
+use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId};
+use crate::files::checkpoint::{GroupMark, covered};
+use crate::files::file_writer::{FileState, FileWriter};
+use crate::tables::TableDamage;
+use crate::tables::table::Table;
+use crate::wal::LogIdentity;
+
+/// The first id of jobs' reads. Those of blocks and of the page cache lie below.
+const FIRST_READ: u64 = 1 << 63;
+/// Further damage is found again, by its next reader or by a rebuild.
+const DAMAGED_PAGES_MAX: usize = 64;
+
+/// A moment in the life of a shard. It has passed once a checkpoint that began later is durable.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Barrier(u64);
+
+#[derive(Debug)]
+pub(crate) struct FileSet {
+    identity: LogIdentity,
+    next_number: u64,
+    next_read: u64,
+    open: BTreeMap<FileName, OpenFile>,
+    pub(crate) chunks: Chunks,
+    /// The number of the newest durable checkpoint; 0 if there is none.
+    checkpoint: u64,
+    /// The latest barrier that a job waits for.
+    requested: Barrier,
+    /// Whether a checkpoint would differ from the newest one.
+    pub(crate) has_changes: bool,
+    /// When blocks were last moved to another chunk.
+    moved: Barrier,
+    /// Installed snapshots that no checkpoint covers yet: group and last index of each.
+    snapshots: BTreeMap<u64, (GroupId, Index)>,
+    /// The output of a merge, until a durable checkpoint names it.
+    pub(crate) merged: Option<MergedTables>,
+    /// Chunks that no session refers to, each with the moment from which on none does.
+    obsolete: Vec<(Barrier, u64)>,
+    /// Files of earlier runs that nothing refers to. They stay until this run's first log batch is
+    /// durable: until then, a late batch of the previous run may reach the disk and refer to them.
+    unnamed: Vec<FileName>,
+    pub(crate) space: Space,
+    pub(crate) locks: Locks,
+    pub(crate) damage: KnownDamage,
+    ops: Vec<DiskOp>,
+}
+
+#[derive(Debug)]
+struct OpenFile {
+    writer: FileWriter,
+    origin: Origin,
+    is_discarded: bool,
+}
+
+/// Where the content of a new file comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Local,
+    /// Another replica or the archive.
+    Remote,
+}
+
+/// Tables that replace others.
+#[derive(Debug)]
+pub(crate) struct MergedTables {
+    pub(crate) inputs: Range<usize>,
+    pub(crate) outputs: Vec<Arc<Table>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct KnownDamage {
+    /// The block that was last found damaged.
+    pub(crate) block: Option<DamagedBlock>,
+    /// The pages on which records may depend.
+    pub(crate) pages: Vec<TableDamage>,
+    /// Whether the tables have damage that a rebuild removes.
+    pub(crate) wants_rebuild: bool,
+}
+
+impl KnownDamage {
+    pub(crate) fn add_page(&mut self, damage: TableDamage) {
+        if self.pages.len() < DAMAGED_PAGES_MAX && !self.pages.contains(&damage) {
+            self.pages.push(damage);
+        }
+    }
+}
+
+/// The files that a start has found.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) checkpoint: Option<u64>,
+    pub(crate) chunks: Chunks,
+    pub(crate) snapshots: BTreeMap<u64, (GroupId, Index)>,
+    pub(crate) unnamed: Vec<FileName>,
+    /// The highest number of any file.
+    pub(crate) newest: u64,
+}
+
+impl FileSet {
+    pub(crate) fn new(identity: LogIdentity, segment_bytes: u64, found: Found) -> FileSet {
+        let Found { checkpoint, chunks, snapshots, unnamed, newest } = found;
+        let checkpoint = checkpoint.unwrap_or(0);
+        let newest = chunks.numbers().fold(newest.max(checkpoint), u64::max);
+        FileSet {
+            identity,
+            next_number: newest + 1,
+            next_read: FIRST_READ,
+            open: BTreeMap::new(),
+            chunks,
+            checkpoint,
+            requested: Barrier::default(),
+            has_changes: false,
+            moved: Barrier::default(),
+            snapshots,
+            merged: None,
+            obsolete: Vec::new(),
+            unnamed,
+            space: Space::new(segment_bytes),
+            locks: Locks::default(),
+            damage: KnownDamage::default(),
+            ops: Vec::new(),
+        }
+    }
+
+    pub(crate) fn identity(&self) -> LogIdentity {
+        self.identity
+    }
+
+    pub(crate) fn take_number(&mut self) -> u64 {
+        self.next_number += 1;
+        self.next_number - 1
+    }
+
+    /// The number that the next file gets.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.next_number
+    }
+
+    pub(crate) fn create(&mut self, file: FileName, origin: Origin) {
+        let open = OpenFile { writer: FileWriter::new(file), origin, is_discarded: false };
+        assert!(self.open.insert(file, open).is_none(), "a number is taken once");
+    }
+
+    pub(crate) fn writer(&mut self, file: FileName) -> &mut FileWriter {
+        &mut self.open.get_mut(&file).expect("the file is open").writer
+    }
+
+    pub(crate) fn state(&self, file: FileName) -> FileState {
+        self.open[&file].writer.state()
+    }
+
+    /// Whether the file's job should wait for the disk before it adds more.
+    pub(crate) fn is_full(&self, file: FileName) -> bool {
+        self.open[&file].writer.is_full()
+    }
+
+    /// Keeps a durable file.
+    pub(crate) fn close(&mut self, file: FileName) {
+        let open = self.open.remove(&file).expect("the file is open");
+        assert_eq!(open.writer.state(), FileState::Durable, "only a durable file is referred to");
+        self.remove_obsolete();
+    }
+
+    /// Removes an open file that nothing refers to.
+    pub(crate) fn discard(&mut self, file: FileName) {
+        self.open.get_mut(&file).expect("the file is open").is_discarded = true;
+        self.remove_if_discarded(file);
+    }
+
+    fn remove_if_discarded(&mut self, file: FileName) {
+        // An operation in flight could create the file again.
+        let open = &self.open[&file];
+        if open.is_discarded && !open.writer.is_in_flight() {
+            if open.writer.is_on_disk() {
+                self.remove(file);
+            }
+            self.open.remove(&file);
+            self.remove_obsolete();
+        }
+    }
+
+    fn remove(&mut self, file: FileName) {
+        self.ops.push(DiskOp::FileRemove { file });
+    }
+
+    pub(crate) fn is_open(&self, file: FileName) -> bool {
+        self.open.contains_key(&file)
+    }
+
+    /// Whether a file with a lower number may get events, or has events that sessions do not refer
+    /// to yet.
+    pub(crate) fn has_open_before(&self, number: u64) -> bool {
+        self.open.keys().any(|file| !matches!(file, FileName::Table(_)) && file.number() < number)
+    }
+
+    /// The first chunk that may get blocks of a session which is not on this node now.
+    pub(crate) fn first_chunk_for_newcomers(&self) -> u64 {
+        let open =
+            self.open.iter().filter(|(_, it)| it.origin == Origin::Remote && !it.is_discarded);
+        open.map(|(file, _)| file.number()).fold(self.next_number, u64::min)
+    }
+
+    /// The present moment.
+    pub(crate) fn barrier(&self) -> Barrier {
+        Barrier(self.next_number)
+    }
+
+    pub(crate) fn has_passed(&self, barrier: Barrier) -> bool {
+        barrier.0 <= self.checkpoint
+    }
+
+    /// Requests a checkpoint, unless the barrier has passed or the running one passes it. Returns
+    /// whether it has passed.
+    pub(crate) fn require(&mut self, barrier: Barrier) -> bool {
+        self.requested = self.requested.max(barrier);
+        self.has_passed(barrier)
+    }
+
+    /// Requests a checkpoint of the present state.
+    pub(crate) fn request_checkpoint(&mut self) -> Barrier {
+        self.requested = self.barrier();
+        self.requested
+    }
+
+    pub(crate) fn wants_checkpoint(&self) -> bool {
+        !self.has_passed(self.requested)
+    }
+
+    /// Notes that sessions have got new places for some blocks.
+    pub(crate) fn note_moves(&mut self) {
+        self.moved = self.barrier();
+    }
+
+    /// Until it has passed, a start would look for blocks at places from which they were moved.
+    pub(crate) fn last_moves(&self) -> Barrier {
+        self.moved
+    }
+
+    /// Has a chunk that no session refers to removed, after a checkpoint without it.
+    pub(crate) fn retire_chunk(&mut self, chunk: u64) {
+        self.chunks.remove(chunk);
+        let barrier = self.request_checkpoint();
+        self.obsolete.push((barrier, chunk));
+    }
+
+    pub(crate) fn has_obsolete_chunks(&self) -> bool {
+        !self.obsolete.is_empty()
+    }
+
+    /// Whether a retired chunk with a lower number has yet to be removed.
+    pub(crate) fn has_obsolete_before(&self, number: u64) -> bool {
+        self.obsolete.iter().any(|(_, chunk)| *chunk < number)
+    }
+
+    fn remove_obsolete(&mut self) {
+        for (barrier, chunk) in std::mem::take(&mut self.obsolete) {
+            // A snapshot file names chunks, which must exist as long as it does.
+            let is_earlier =
+                |file: &FileName| matches!(file, FileName::Snapshot(it) if *it < barrier.0);
+            let may_be_named =
+                self.has_snapshot_before(barrier.0) || self.open.keys().any(is_earlier);
+            if self.has_passed(barrier) && !may_be_named {
+                self.remove(FileName::Chunk(chunk));
+            } else {
+                self.obsolete.push((barrier, chunk));
+            }
+        }
+    }
+
+    /// Keeps a snapshot file until a checkpoint has the group's state up to an entry.
+    pub(crate) fn add_snapshot(&mut self, file: u64, group: GroupId, last: Index) {
+        self.snapshots.insert(file, (group, last));
+    }
+
+    /// The file with the state that a group's Raft node restarted from.
+    pub(crate) fn snapshot_of(&self, group: GroupId, last: Index) -> u64 {
+        let found = self.snapshots.iter().rfind(|(_, place)| **place == (group, last));
+        *found.expect("a snapshot is installed from a file").0
+    }
+
+    pub(crate) fn has_snapshot_before(&self, number: u64) -> bool {
+        self.snapshots.keys().any(|file| *file < number)
+    }
+
+    /// Removes what a durable checkpoint replaces: the previous one, the `tables` that only that
+    /// has named, the snapshots that it covers, and obsolete chunks. It may name one `snapshot`.
+    pub(crate) fn replace_checkpoint(
+        &mut self,
+        number: u64,
+        groups: &[GroupMark],
+        snapshot: Option<u64>,
+        tables: impl Iterator<Item = FileName>,
+    ) {
+        assert_eq!(self.state(FileName::Checkpoint(number)), FileState::Durable);
+        let previous = std::mem::replace(&mut self.checkpoint, number);
+        let previous = (0 < previous).then_some(FileName::Checkpoint(previous));
+        let is_covered = |file: &u64, (group, last): &mut (GroupId, Index)| {
+            last.0 <= covered(groups, *group) && Some(*file) != snapshot
+        };
+        let snapshots = self.snapshots.extract_if(.., is_covered);
+        let snapshots: Vec<_> = snapshots.map(|(file, _)| FileName::Snapshot(file)).collect();
+        previous.into_iter().chain(tables).chain(snapshots).for_each(|file| self.remove(file));
+        self.remove_obsolete();
+    }
+
+    #[cfg(feature = "sabotage")]
+    pub(crate) fn remove_referenced(&mut self, file: FileName) {
+        self.remove(file);
+    }
+
+    /// Notes that a batch of this run is durable.
+    pub(crate) fn remove_unnamed(&mut self) {
+        if !self.unnamed.is_empty() {
+            std::mem::take(&mut self.unnamed).into_iter().for_each(|file| self.remove(file));
+        }
+    }
+
+    pub(crate) fn erase(&mut self, blocks: EraseBlocks) {
+        self.ops.push(DiskOp::EraseBlocks(blocks));
+    }
+
+    /// Requests a completion for the moment at which all files that were removed so far are gone.
+    pub(crate) fn await_removals(&mut self) {
+        self.ops.push(DiskOp::AwaitRemovals);
+    }
+
+    /// Begins a job's read of whole blocks.
+    pub(crate) fn read(&mut self, file: FileName, offset: u64, bytes: usize) -> ReadId {
+        let read = self.take_read_id();
+        self.ops.push(DiskOp::FileRead { read, file, offset, bytes });
+        read
+    }
+
+    pub(crate) fn take_read_id(&mut self) -> ReadId {
+        self.next_read += 1;
+        ReadId(self.next_read)
+    }
+
+    pub(crate) fn is_read_of_job(read: ReadId) -> bool {
+        FIRST_READ <= read.0
+    }
+
+    /// Takes the buffer of a completed write.
+    pub(crate) fn written(&mut self, file: FileName, buffer: AlignedBuffer) {
+        self.writer(file).written(buffer);
+        self.remove_if_discarded(file);
+    }
+
+    /// Notes that a file is durable under its name, or has found no room.
+    pub(crate) fn ended(&mut self, file: FileName, state: FileState) {
+        self.space.reserve.note_write();
+        self.writer(file).ended(state);
+        self.remove_if_discarded(file);
+    }
+
+    /// Hands the turn's operations to the disk.
+    pub(crate) fn submit(&mut self, ops: &mut Vec<DiskOp>) {
+        if !(self.ops.is_empty() && self.open.is_empty()) {
+            ops.append(&mut self.ops);
+            ops.extend(self.open.values_mut().filter_map(|open| open.writer.next_op()));
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The chunks that hold events, and how much of each is in use.
+//!
+//! The counts only select chunks for compaction. They may be too low, since an erasure that is
+//! repeated reports its blocks again. Only a look at a chunk's sessions permits its removal.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::effect::ChunkBytes;
+use crate::files::chunk::{Format, Trailer};
+
+#[derive(Debug, Default)]
+pub(crate) struct Chunks {
+    all: BTreeMap<u64, ChunkMeta>,
+    /// How many of them are plain.
+    plain: usize,
+    /// Those that may have no block in use.
+    unused: BTreeSet<u64>,
+    /// Those with a block that cannot be read.
+    pub(crate) unreadable: BTreeSet<u64>,
+    /// Why their bytes stay, as of the last order to evict.
+    pub(crate) held: ChunkBytes,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ChunkMeta {
+    pub(crate) format: Format,
+    pub(crate) directory: Trailer,
+    /// Bytes of the blocks that sessions refer to; `None` if no checkpoint has stored the count.
+    pub(crate) live: Option<u64>,
+}
+
+impl ChunkMeta {
+    pub(crate) fn live_bytes(&self) -> u64 {
+        self.live.unwrap_or(self.directory.offset)
+    }
+}
+
+impl Chunks {
+    pub(crate) fn add(&mut self, chunk: u64, meta: ChunkMeta) {
+        assert!(self.all.insert(chunk, meta).is_none(), "a chunk is added once");
+        self.plain += usize::from(meta.format == Format::Plain);
+        self.unused.extend((meta.live == Some(0)).then_some(chunk));
+    }
+
+    pub(super) fn remove(&mut self, chunk: u64) {
+        let meta = self.all.remove(&chunk).expect("a chunk is removed once");
+        self.plain -= usize::from(meta.format == Format::Plain);
+        self.unused.remove(&chunk);
+        self.unreadable.remove(&chunk);
+    }
+
+    pub(crate) fn get(&self, chunk: u64) -> Option<&ChunkMeta> {
+        self.all.get(&chunk)
+    }
+
+    /// The oldest first.
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (u64, &ChunkMeta)> {
+        self.all.iter().map(|(chunk, meta)| (*chunk, meta))
+    }
+
+    pub(crate) fn numbers(&self) -> impl ExactSizeIterator<Item = u64> {
+        self.all.keys().copied()
+    }
+
+    /// The oldest chunk from a number on.
+    pub(crate) fn first_from(&self, chunk: u64) -> Option<u64> {
+        self.all.range(chunk..).next().map(|(chunk, _)| *chunk)
+    }
+
+    /// The number of chunks in the format of earlier releases.
+    pub(crate) fn plain(&self) -> usize {
+        self.plain
+    }
+
+    /// Notes that blocks with so many bytes are no longer in use. A chunk without a count gets one
+    /// from the look that follows.
+    pub(crate) fn release(&mut self, chunk: u64, bytes: u64) {
+        if let Some(meta) = self.all.get_mut(&chunk).filter(|_| 0 < bytes) {
+            meta.live = meta.live.map(|live| live.saturating_sub(bytes));
+            self.unused.extend(meta.live.is_none_or(|live| live == 0).then_some(chunk));
+        }
+    }
+
+    /// Corrects a count after a look at the chunk's sessions.
+    pub(crate) fn set_live(&mut self, chunk: u64, bytes: u64) {
+        if let Some(meta) = self.all.get_mut(&chunk) {
+            meta.live = Some(bytes);
+        }
+    }
+
+    /// Has a chunk checked, whatever its count says.
+    pub(crate) fn suspect_unused(&mut self, chunk: u64) {
+        self.unused.extend(self.all.contains_key(&chunk).then_some(chunk));
+    }
+
+    pub(crate) fn has_unused(&self) -> bool {
+        !self.unused.is_empty()
+    }
+
+    /// Takes the chunks that may have no block in use.
+    pub(crate) fn take_unused(&mut self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.unused)
+    }
+}

@@ -1,0 +1,90 @@
+//! Background jobs. Each is a type with its own state behind the interface [`Job`], and names no
+//! other job. They meet in the [file set](crate::files::file_set), with its barriers and locks, and
+//! in [notices](Notice).
+
+mod cleanup;
+mod compaction;
+mod erasure;
+mod flushing;
+mod healing;
+mod imports;
+mod indexing;
+mod keeper_copies;
+mod receipts;
+mod repairs;
+pub(super) mod scheduler;
+mod scrub;
+mod table_merges;
+mod unloading;
+
+use model::ids::{GroupId, Now, Seq};
+use model::packed::Block;
+use raft::NodeId;
+
+use crate::base::aligned::AlignedBuffer;
+use crate::cluster::peer::SnapshotStep;
+use crate::effect::{Compared, EvictionOrder, FileName, ReadId};
+use crate::files::block_reads::{PendingRead, Purpose};
+use crate::files::chunk::Damage;
+use crate::shard::Shard;
+use crate::state::session::Extent;
+use crate::state::sessions::Slot;
+
+/// Monotonic microseconds after which receipts are checked when one of them has changed. Further
+/// changes share that check.
+pub(super) const SOON_MICROS: u64 = 50_000;
+
+trait Job {
+    /// Does one bounded slice of work. Sets `more_work` in the turn if the next slice needs no
+    /// further input.
+    fn poll(&mut self, shard: &mut Shard, now: Now);
+
+    /// Checks its deadlines.
+    fn tick(&mut self, _shard: &mut Shard, _now: Now) {}
+
+    /// Returns the notice, unless it is for this job alone.
+    fn receive(&mut self, _shard: &mut Shard, notice: Notice, _now: Now) -> Option<Notice> {
+        Some(notice)
+    }
+
+    /// What keeps it from completing deletions until an operator acts.
+    fn obstacle(&self, _shard: &Shard) -> Option<String> {
+        None
+    }
+}
+
+/// An event or a request for whichever job handles it.
+#[derive(Debug)]
+pub(crate) enum Notice {
+    /// The bytes of a file, or `None` if the read has failed.
+    FileRead(ReadId, Option<AlignedBuffer>),
+    BlockRead(Purpose, Result<Block, Damage>),
+    /// A block cannot be read, and its reader waits.
+    BlockLost(Box<PendingRead>, Damage),
+    ReaderGone(Purpose),
+    /// The bytes that were overwritten in a file, or why they cannot be.
+    BlocksErased(FileName, Result<u64, String>),
+    RemovalsDone,
+    Compared(u64, Compared),
+    ArchiveForgot {
+        number: u64,
+        is_done: bool,
+    },
+    /// A message for the receiver of a snapshot or of events.
+    Snapshot {
+        from: NodeId,
+        slot: usize,
+        step: Box<SnapshotStep>,
+    },
+    LinkLost(NodeId),
+    /// Some sessions of the group have gone to another one, or have left the node.
+    GroupChanged(GroupId),
+    /// A receipt may be able to advance from this monotonic time on.
+    ReceiptsDue(u64),
+    Evict(EvictionOrder),
+    /// Copy these blocks, each given with its last event, without their redacted text. The chunks
+    /// must not be locked.
+    RewriteBlocks(Vec<(Slot, Extent, Seq)>),
+    /// End a rewrite of chunks that can wait, after the blocks that it has begun.
+    ChunksNeeded,
+}

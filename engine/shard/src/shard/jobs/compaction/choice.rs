@@ -1,0 +1,92 @@
+//! Chooses the chunks of an eviction, and how idle a session must be to leave them.
+//!
+//! The sessions that have been idle for longest leave first. Chunks of which a large part can leave
+//! come first, since the rest must be rewritten.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::limits::EVICTION_BYTES_MAX;
+
+/// The most blocks in one sweep, unless it has only one chunk. Their new places wait in memory.
+pub(super) const SWEPT_BLOCKS_MAX: u64 = 64 * 1024;
+/// A chunk is worth rewriting if at least this fraction of it can leave, as a divisor.
+const LEAVING_SHARE: u64 = 4;
+
+/// The live blocks of a chunk.
+#[derive(Debug, Default)]
+pub(super) struct Share {
+    pub(super) blocks: u64,
+    pub(super) bytes: u64,
+    /// The bytes that could leave, by the idle class of their sessions.
+    pub(super) leaving: BTreeMap<u32, u64>,
+}
+
+/// The chunks to empty.
+#[derive(Debug, Default)]
+pub(super) struct Choice {
+    pub(super) chunks: BTreeSet<u64>,
+    /// Bytes of their blocks.
+    pub(super) bytes: u64,
+    /// See [`Rule::idle_min`](super::rule::Rule::idle_min).
+    pub(super) idle_min: u32,
+    /// Whether little of them can leave.
+    pub(super) is_wasteful: bool,
+    /// Whether a further chunk is not needed, or would be too much for one sweep.
+    pub(super) is_full: bool,
+}
+
+/// Chunks that free the `wanted` bytes. The events that stay have at most `room` bytes.
+pub(super) fn choose<'a>(
+    shares: impl Iterator<Item = (u64, &'a Share)>,
+    wanted: u64,
+    room: u64,
+) -> Choice {
+    let mut chunks: Vec<(u64, &Share, u64)> = shares.map(|(chunk, it)| (chunk, it, 0)).collect();
+    let classes = chunks.iter().flat_map(|(_, share, _)| share.leaving.keys().copied());
+    let classes: BTreeSet<u32> = classes.chain([0]).collect();
+    let mut choice = Choice::default();
+    for idle_min in classes.into_iter().rev() {
+        for (_, share, leaving) in &mut chunks {
+            *leaving += share.leaving.get(&idle_min).unwrap_or(&0);
+        }
+        let worth =
+            chunks.iter().filter(|(_, share, leaving)| share.bytes <= leaving * LEAVING_SHARE);
+        choice = Choice { idle_min, ..first(worth, wanted, room) };
+        if choice.is_full {
+            break;
+        }
+    }
+    if !choice.chunks.is_empty() {
+        return choice;
+    }
+    chunks.retain(|(_, _, leaving)| 0 < *leaving);
+    chunks.sort_by_key(|(_, share, leaving)| Reverse(leaving * 1_000 / share.bytes));
+    Choice { is_wasteful: true, ..first(chunks.iter(), wanted, room) }
+}
+
+/// The first of some chunks, each with its bytes that would leave.
+fn first<'a>(
+    chunks: impl Iterator<Item = &'a (u64, &'a Share, u64)>,
+    wanted: u64,
+    room: u64,
+) -> Choice {
+    let (mut choice, mut free, mut blocks) = (Choice::default(), 0, 0);
+    for (chunk, share, leaving) in chunks {
+        if room < choice.bytes + share.bytes - free - leaving {
+            continue;
+        }
+        blocks += share.blocks;
+        let is_too_much =
+            EVICTION_BYTES_MAX < choice.bytes + share.bytes || SWEPT_BLOCKS_MAX < blocks;
+        choice.is_full |= 0 < choice.bytes && is_too_much;
+        if choice.is_full {
+            break;
+        }
+        choice.chunks.insert(*chunk);
+        choice.bytes += share.bytes;
+        free += leaving;
+        choice.is_full = wanted <= free;
+    }
+    choice
+}

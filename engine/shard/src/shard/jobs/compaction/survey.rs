@@ -1,0 +1,232 @@
+//! Finds out how much of each chunk can leave the disk.
+//!
+//! A survey begins with the oldest chunks, whose sessions have mostly been idle for longest, and
+//! ends once it has found enough for one sweep. What it has learnt of the other chunks serves the
+//! next surveys for a while, so that those do not read the same records again.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use model::ids::{ArchiveId, Now, Seq};
+use model::intent::is_reserved;
+
+use super::choice::{Choice, Share, choose};
+use super::rule::{Evictable, Mismatched, Rule};
+use super::survey_pause;
+use super::visit::Visit;
+use crate::effect::ChunkBytes;
+use crate::shard::Shard;
+use crate::state::residency::loading::Reach;
+use crate::state::sessions::Slot;
+
+/// Bounds of the directory entries whose chunks are surveyed together.
+const BATCH_ENTRIES_MIN: u64 = 16;
+const BATCH_ENTRIES_MAX: u64 = 16 * 1024;
+/// Slots that one turn looks at for events in memory.
+const SLOTS_PER_TURN: usize = 1024;
+
+/// What surveys have found in chunks.
+#[derive(Debug, Default)]
+pub(super) struct Shares {
+    /// The archive for which that holds, and whether it has tails.
+    archive: Option<(ArchiveId, bool)>,
+    by_chunk: BTreeMap<u64, Surveyed>,
+}
+
+#[derive(Debug, Default)]
+struct Surveyed {
+    share: Share,
+    held: ChunkBytes,
+    /// In monotonic microseconds.
+    expires_at: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Survey {
+    pub(super) rule: Rule,
+    /// The chunks that it has yet to visit. Those that no earlier survey knows come first.
+    unvisited: VecDeque<u64>,
+    /// Chunks from this number on were written after it began.
+    first_new: u64,
+    /// The chunks whose sessions are being visited.
+    batch: BTreeMap<u64, Surveyed>,
+    pub(super) visit: Visit,
+    /// Once no chunk has anything to evict, the next slot to look at.
+    next_slot: Option<usize>,
+    /// Whether events in memory could leave once they are in a chunk.
+    pub(super) has_unflushed: bool,
+    /// The clients' sessions that have events only in memory.
+    only_in_memory: u64,
+}
+
+impl Shares {
+    pub(super) fn forget(&mut self, chunks: &BTreeSet<u64>) {
+        self.by_chunk.retain(|chunk, _| !chunks.contains(chunk));
+    }
+
+    /// On a full disk, chunks come first whose remaining events fit into the room that is left.
+    fn choose(&self, shard: &Shard, wanted: u64) -> Choice {
+        let shares = || self.by_chunk.iter().map(|(chunk, it)| (*chunk, &it.share));
+        let space = &shard.files.space;
+        let room = space.reserve.room_to_rewrite().saturating_add(space.free_bytes.unwrap_or(0));
+        let fitting = shard.no_space().then(|| choose(shares(), wanted, room));
+        fitting
+            .filter(|it| !it.chunks.is_empty())
+            .unwrap_or_else(|| choose(shares(), wanted, u64::MAX))
+    }
+}
+
+impl Survey {
+    /// `chunks` are those that a sweep may take, ascending.
+    pub(super) fn new(
+        shard: &Shard,
+        rule: Rule,
+        chunks: Vec<u64>,
+        shares: &mut Shares,
+        now: Now,
+    ) -> Box<Survey> {
+        let archive = Some((rule.order.archive, rule.order.has_tails));
+        let is_same = std::mem::replace(&mut shares.archive, archive) == archive;
+        shares.by_chunk.retain(|chunk, it| {
+            is_same && now.monotonic < it.expires_at && chunks.binary_search(chunk).is_ok()
+        });
+        let mut unvisited = chunks;
+        unvisited.sort_by_key(|chunk| shares.by_chunk.contains_key(chunk));
+        Box::new(Survey {
+            rule,
+            unvisited: unvisited.into(),
+            first_new: shard.files.next_number(),
+            batch: BTreeMap::new(),
+            visit: Visit::default(),
+            next_slot: None,
+            has_unflushed: false,
+            only_in_memory: 0,
+        })
+    }
+
+    /// Does a slice of work. Returns the choice at its end.
+    pub(super) fn work(
+        &mut self,
+        shard: &mut Shard,
+        shares: &mut Shares,
+        mismatched: &Mismatched,
+        now: Now,
+    ) -> Option<Choice> {
+        if let Some(first) = self.next_slot {
+            let is_over = self.look_at_memory(shard, first, mismatched);
+            return is_over.then(|| self.end(shard, shares, Choice::default()));
+        }
+        if self.batch.is_empty() {
+            self.begin_batch(shard);
+        }
+        for slot in self.visit.next(shard) {
+            self.add(shard, slot, mismatched);
+        }
+        if !self.visit.is_over() {
+            return None;
+        }
+        let expires_at = now.monotonic + survey_pause(shard);
+        let batch = std::mem::take(&mut self.batch).into_iter();
+        shares.by_chunk.extend(batch.map(|(chunk, it)| (chunk, Surveyed { expires_at, ..it })));
+        let choice = shares.choose(shard, self.rule.order.bytes);
+        let has_unknown =
+            self.unvisited.front().is_some_and(|it| !shares.by_chunk.contains_key(it));
+        // On a full disk, a later chunk may be the only one that fits.
+        if has_unknown && (!choice.is_full || choice.is_wasteful || shard.no_space()) {
+            return None;
+        }
+        if choice.chunks.is_empty() {
+            self.next_slot = Some(0);
+            return None;
+        }
+        Some(self.end(shard, shares, choice))
+    }
+
+    fn begin_batch(&mut self, shard: &Shard) {
+        let share = shard.cache_bytes() / shard.record_bytes();
+        let (mut entries, most) = (0, share.clamp(BATCH_ENTRIES_MIN, BATCH_ENTRIES_MAX));
+        while entries < most
+            && let Some(chunk) = self.unvisited.pop_front()
+        {
+            entries += shard.files.chunks.get(chunk).map_or(0, |meta| meta.directory.entries);
+            self.batch.insert(chunk, Surveyed::default());
+        }
+        // Which events may leave depends on a session's forks too.
+        self.visit = Visit::new(self.batch.keys().copied(), Reach::Family);
+    }
+
+    fn add(&mut self, shard: &Shard, slot: Slot, mismatched: &Mismatched) {
+        let (machine, session) = (&shard.machine, shard.machine.sessions.get(slot));
+        let evictable = Evictable::new(machine, slot, self.rule, mismatched);
+        // The server's own sessions are never archived, and count as its state.
+        let is_own = is_reserved(machine.sessions.id(slot).as_str());
+        let (mut is_counted, has_damaged_fork) = (is_own, machine.lacks_forks(slot));
+        for (place, extent) in session.extents.iter().enumerate() {
+            let Some(Surveyed { share, held, .. }) = self.batch.get_mut(&extent.chunk) else {
+                continue;
+            };
+            let (all, events) = (u64::from(extent.bytes), session.end_of(place).0 - extent.first.0);
+            let up_to = |last: Seq| {
+                all * (last.0 + 1).saturating_sub(extent.first.0).min(events) / events.max(1)
+            };
+            (share.blocks, share.bytes) = (share.blocks + 1, share.bytes + all);
+            held.sessions += u64::from(!std::mem::replace(&mut is_counted, true));
+            if evictable.differs || extent.first <= evictable.after || has_damaged_fork {
+                held.blocked += all;
+                continue;
+            }
+            let (leaving, archived) = (up_to(evictable.of(extent)), up_to(evictable.archived));
+            if 0 < leaving {
+                *share.leaving.entry(evictable.idle).or_default() += leaving;
+                held.evictable += leaving;
+            }
+            if !is_own {
+                held.kept += archived - leaving;
+                held.unarchived += all - archived;
+            }
+        }
+    }
+
+    /// Looks at some sessions for events in memory. Returns whether those were the last.
+    fn look_at_memory(&mut self, shard: &mut Shard, first: usize, mismatched: &Mismatched) -> bool {
+        let (machine, sessions) = (&shard.machine, &shard.machine.sessions);
+        let end = sessions.slots().min(first + SLOTS_PER_TURN);
+        for slot in (first..end).map(Slot::at) {
+            let Some(session) = sessions.living(slot).filter(|it| it.hot_first() <= it.last_seq)
+            else {
+                continue;
+            };
+            let Evictable { after, last, .. } =
+                Evictable::new(machine, slot, self.rule, mismatched);
+            self.has_unflushed |= after < session.hot_first() && session.hot_first() <= last;
+            let has_blocks = session.extents.iter().any(|extent| extent.archive().is_none());
+            self.only_in_memory +=
+                u64::from(!has_blocks && !is_reserved(sessions.id(slot).as_str()));
+        }
+        (self.next_slot, shard.turn.more_work) = (Some(end), true);
+        end == sessions.slots()
+    }
+
+    /// Reports why the bytes of the chunks are on the disk.
+    fn end(&self, shard: &mut Shard, shares: &Shares, choice: Choice) -> Choice {
+        let mut all = ChunkBytes { sessions: self.only_in_memory, ..ChunkBytes::default() };
+        let unvisited: BTreeSet<&u64> = self.unvisited.iter().collect();
+        for (chunk, meta) in shard.files.chunks.iter() {
+            let (bytes, none) =
+                (meta.live_bytes(), ChunkBytes { sessions: 1, ..Default::default() });
+            let held = match shares.by_chunk.get(&chunk) {
+                Some(surveyed) => surveyed.held,
+                // It has ended early, since eviction makes progress.
+                None if unvisited.contains(&chunk) => ChunkBytes { evictable: bytes, ..none },
+                None if chunk < self.first_new => ChunkBytes { blocked: bytes, ..none },
+                None => ChunkBytes { unarchived: bytes, ..none },
+            };
+            all.evictable += held.evictable;
+            all.unarchived += held.unarchived;
+            all.kept += held.kept;
+            all.blocked += held.blocked;
+            all.sessions += held.sessions;
+        }
+        shard.files.chunks.held = all;
+        choice
+    }
+}

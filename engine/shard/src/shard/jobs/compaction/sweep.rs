@@ -1,0 +1,404 @@
+//! Copies the live blocks of some chunks to a new one.
+//!
+//! The blocks are read some at a time. In an eviction, the events that may leave are compared with
+//! the archive's copy. Only identical events leave, whatever the replicated progress of the archive
+//! says. A session's blocks are compared together, since an object holds the events of several
+//! blocks. Adjacent blocks that stay become one pack.
+//!
+//! Once the new chunk is durable, the sessions get the new extents, while no job has copies of the
+//! old ones.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use model::api::Event;
+use model::archived::Point;
+use model::ending::NumberedLife;
+use model::ids::{ArchiveId, Now, Seq};
+use model::limits::{EVICTION_BLOCKS_MAX, PACK_EVENTS_MAX, READS_IN_FLIGHT_MAX};
+use model::packed::Block;
+
+use super::rule::{Evictable, Mismatched};
+use super::visit::Visit;
+use super::{Reason, has_room_to_rewrite};
+use crate::base::sort_key::SortKey;
+use crate::effect::{ArchiveCompare, Compared, DiskOp};
+use crate::files::block_reads::{PendingRead, Purpose};
+use crate::files::chunk::Damage;
+use crate::files::chunk_writer::ChunkWriter;
+use crate::files::file_set::Origin;
+use crate::files::file_writer::FileState;
+use crate::shard::Shard;
+use crate::state::residency::loading::Reach;
+use crate::state::session::Extent;
+use crate::state::sessions::Slot;
+use crate::tables::{Unread, keys};
+
+/// Sessions that get their new extents in one turn.
+const PLACED_PER_TURN: usize = 64;
+/// Monotonic microseconds between two reads of blocks that all stay. That is about 100 MB a second,
+/// and leaves the disk to the clients.
+const COPY_PAUSE_MICROS: u64 = 10_000;
+/// Blocks of such a read. Those of short sessions are small.
+const COPIED_BLOCKS_MAX: usize = 2 * READS_IN_FLIGHT_MAX;
+/// Bytes of blocks after which no more are read at once.
+const READ_BYTES: u32 = 1024 * 1024;
+
+#[derive(Debug)]
+pub(super) struct Sweep {
+    pub(super) reason: Reason,
+    /// The chunks that it empties.
+    pub(super) chunks: BTreeSet<u64>,
+    pub(super) visit: Visit,
+    /// When the next blocks may be read.
+    read_at: u64,
+    waiting: VecDeque<OldBlock>,
+    /// Blocks whose reads are in flight, and then those that were read.
+    reading: BTreeMap<u64, OldBlock>,
+    read: Vec<OldBlock>,
+    /// Blocks that the archive compares, of one session each, and the bytes of the compared events.
+    comparing: BTreeMap<u64, (Vec<OldBlock>, u64)>,
+    evicted_bytes: u64,
+    /// Writes the chunk with the events that stay.
+    writer: ChunkWriter,
+    /// By the key of their session's record, and in seq order.
+    moves: BTreeMap<SortKey, Vec<Move>>,
+    step: Step,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// Blocks are read, compared and written.
+    Moving,
+    /// The archive cannot compare them.
+    Failed,
+    /// The new chunk is being written to the disk.
+    Writing,
+    /// Sessions get the new extents.
+    Placing,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Progress {
+    Running,
+    /// All blocks stay as they are.
+    Aborted,
+    Complete,
+}
+
+#[derive(Debug)]
+struct OldBlock {
+    owner: NumberedLife,
+    /// See [`ArchiveCompare::stored`].
+    stored: Option<Point>,
+    extent: Extent,
+    last: Seq,
+    /// The last event that may leave.
+    evictable: Seq,
+    /// `None` until it is read.
+    events: Option<Block>,
+}
+
+impl OldBlock {
+    /// The events that may leave: its first ones.
+    fn leaving(&self) -> Vec<Event> {
+        let events = self.events.as_ref().expect("it was read");
+        events.events(self.extent.first..=self.evictable, usize::MAX)
+    }
+
+    fn count(&self) -> u64 {
+        self.last.0 + 1 - self.extent.first.0
+    }
+}
+
+/// Adjacent blocks of a session, and the extents that replace them.
+#[derive(Debug)]
+struct Move {
+    before: Vec<Extent>,
+    after: Vec<Extent>,
+}
+
+impl Sweep {
+    pub(super) fn of_chunks(
+        shard: &mut Shard,
+        reason: Reason,
+        chunks: BTreeSet<u64>,
+    ) -> Box<Sweep> {
+        let (number, format) = (shard.files.take_number(), shard.chunk_format());
+        let reach = if matches!(reason, Reason::Evict(_)) { Reach::Family } else { Reach::Bases };
+        Box::new(Sweep {
+            reason,
+            visit: Visit::new(chunks.iter().copied(), reach),
+            chunks,
+            read_at: 0,
+            waiting: VecDeque::new(),
+            reading: BTreeMap::new(),
+            read: Vec::new(),
+            comparing: BTreeMap::new(),
+            evicted_bytes: 0,
+            writer: ChunkWriter::create(&mut shard.files, number, format, Origin::Local),
+            moves: BTreeMap::new(),
+            step: Step::Moving,
+        })
+    }
+
+    /// Copies some blocks, each given with its last event, without their redacted text.
+    pub(super) fn of_blocks(shard: &mut Shard, blocks: &[(Slot, Extent, Seq)]) -> Box<Sweep> {
+        let mut sweep = Sweep::of_chunks(shard, Reason::Redact, BTreeSet::new());
+        let sessions = &shard.machine.sessions;
+        sweep.waiting.extend(blocks.iter().map(|&(slot, extent, last)| {
+            let owner = sessions.get(slot).numbered_life(sessions.id(slot).clone());
+            OldBlock { owner, stored: None, extent, last, evictable: Seq(0), events: None }
+        }));
+        sweep
+    }
+
+    /// Has an eviction or a merge end after the blocks that it has begun. Those keep their new
+    /// places, and a later sweep takes the others.
+    pub(super) fn cut_short(&mut self) {
+        if matches!(self.reason, Reason::Evict(_) | Reason::Merge) {
+            (self.waiting, self.visit) = Default::default();
+        }
+    }
+
+    fn archive(&self) -> Option<ArchiveId> {
+        if let Reason::Evict(rule) = self.reason { Some(rule.order.archive) } else { None }
+    }
+
+    pub(super) fn work(
+        &mut self,
+        shard: &mut Shard,
+        mismatched: &Mismatched,
+        now: Now,
+    ) -> Progress {
+        let (file, can_wait) =
+            (self.writer.file(), matches!(self.reason, Reason::Repack | Reason::Merge));
+        let state = shard.files.state(file);
+        let lacks_room = self.step == Step::Moving && can_wait && !has_room_to_rewrite(shard);
+        if self.step == Step::Failed || state == FileState::NoSpace || lacks_room {
+            shard.files.discard(file);
+            return Progress::Aborted;
+        }
+        match self.step {
+            Step::Moving => self.move_blocks(shard, mismatched, now),
+            Step::Writing if state != FileState::Durable => {
+                shard.turn.more_work |= self.writer.finish(&mut shard.files);
+            }
+            _ if !shard.files.locks.may_change_extents() => {}
+            Step::Writing | Step::Failed => {
+                // From the next checkpoint on, the chunk must exist.
+                self.writer.adopt(&mut shard.files);
+                (self.step, shard.turn.more_work) = (Step::Placing, true);
+            }
+            Step::Placing if self.moves.is_empty() => {
+                shard.facts.evicted_bytes += self.evicted_bytes;
+                match state {
+                    FileState::Durable => shard.files.close(file),
+                    _ => shard.files.discard(file),
+                }
+                return Progress::Complete;
+            }
+            Step::Placing => self.place_blocks(shard),
+        }
+        Progress::Running
+    }
+
+    /// Finds and reads the next blocks.
+    fn move_blocks(&mut self, shard: &mut Shard, mismatched: &Mismatched, now: Now) {
+        let blocks_max = self.archive().map_or(COPIED_BLOCKS_MAX, |_| EVICTION_BLOCKS_MAX);
+        // A step of the visit may find only a few blocks. The visit therefore continues during a
+        // pause or a comparison, which costs as much for one block as for many.
+        if self.waiting.len() < blocks_max && !self.visit.is_over() {
+            self.visit.next(shard).into_iter().for_each(|slot| self.add(shard, slot, mismatched));
+        }
+        if !(self.reading.is_empty() && self.comparing.is_empty()) {
+            return;
+        }
+        if self.visit.is_over() && self.waiting.is_empty() {
+            self.step = if self.writer.entries.is_empty() { Step::Placing } else { Step::Writing };
+            shard.turn.more_work = true;
+        } else if self.read_at <= now.monotonic && !shard.files.is_full(self.writer.file()) {
+            self.read_blocks(shard, blocks_max, now);
+        }
+    }
+
+    fn add(&mut self, shard: &Shard, slot: Slot, mismatched: &Mismatched) {
+        let (machine, session) = (&shard.machine, shard.machine.sessions.get(slot));
+        let evictable = match self.reason {
+            // A fork that cannot be read may be in use.
+            Reason::Evict(rule) if !machine.lacks_forks(slot) => {
+                Evictable::new(machine, slot, rule, mismatched)
+            }
+            _ => Evictable::default(),
+        };
+        for (place, extent) in session.extents.iter().enumerate() {
+            if self.chunks.contains(&extent.chunk) {
+                self.waiting.push_back(OldBlock {
+                    owner: session.numbered_life(machine.sessions.id(slot).clone()),
+                    stored: self.archive().and_then(|archive| session.stored_in(archive)),
+                    extent: *extent,
+                    last: Seq(session.end_of(place).0 - 1),
+                    evictable: evictable.of(extent),
+                    events: None,
+                });
+            }
+        }
+    }
+
+    fn read_blocks(&mut self, shard: &mut Shard, blocks_max: usize, now: Now) {
+        let purpose =
+            if matches!(self.reason, Reason::Redact) { Purpose::Redaction } else { Purpose::Move };
+        let (mut events, mut bytes) = (0, 0);
+        // The bound on events keeps their JSON within a few megabytes.
+        while self.reading.len() < blocks_max
+            && events < PACK_EVENTS_MAX as u64
+            && bytes < READ_BYTES
+            && let Some(block) = self.waiting.pop_front()
+        {
+            let number = shard.reads.take_number();
+            shard.reads.request(PendingRead {
+                purpose: purpose(number),
+                life: block.owner.clone(),
+                stored: None,
+                extent: block.extent,
+                cursor: Seq(block.extent.first.0 - 1),
+                last: block.last,
+            });
+            (events, bytes) = (events + block.count(), bytes + block.extent.bytes);
+            self.reading.insert(number, block);
+            if self.archive().is_none() {
+                self.read_at = now.monotonic + COPY_PAUSE_MICROS;
+            }
+        }
+    }
+
+    /// Takes a block that was read, or cannot be read.
+    pub(super) fn block_read(
+        &mut self,
+        shard: &mut Shard,
+        number: u64,
+        events: Result<Block, Damage>,
+    ) {
+        let Some(block) = self.reading.remove(&number) else { return };
+        match events.ok().filter(|events| events.last() == block.last) {
+            Some(events) => {
+                let owner = (block.owner.session(), block.owner.number);
+                let events = Some(shard.machine.without_text(owner, events));
+                self.read.push(OldBlock { events, ..block });
+            }
+            // The next reader of the block starts its repair. The chunk stays until then, or until
+            // the next start.
+            None => drop(shard.files.chunks.unreadable.insert(block.extent.chunk)),
+        }
+        if self.reading.is_empty() {
+            self.compare_blocks(shard);
+        }
+    }
+
+    /// Has the archive compare the events that may leave of the blocks that were read.
+    fn compare_blocks(&mut self, shard: &mut Shard) {
+        let mut sessions: BTreeMap<SortKey, Vec<OldBlock>> = BTreeMap::new();
+        for block in std::mem::take(&mut self.read) {
+            sessions.entry(key_of(shard, &block)).or_default().push(block);
+        }
+        for mut blocks in sessions.into_values() {
+            blocks.sort_unstable_by_key(|block| block.extent.first);
+            let events: Vec<Event> = blocks.iter().flat_map(OldBlock::leaving).collect();
+            let Some(archive) = self.archive().filter(|_| !events.is_empty()) else {
+                self.write_blocks(shard, &blocks, None);
+                continue;
+            };
+            let bytes = events.iter().map(|event| event.json.len() as u64).sum();
+            let (number, life) = (shard.reads.take_number(), blocks[0].owner.clone());
+            let compare =
+                ArchiveCompare { number, archive, life, stored: blocks[0].stored, events };
+            shard.turn.ops.push(DiskOp::ArchiveCompare(compare));
+            self.comparing.insert(number, (blocks, bytes));
+        }
+    }
+
+    /// Takes the archive's response for some blocks.
+    pub(super) fn compared(
+        &mut self,
+        shard: &mut Shard,
+        number: u64,
+        outcome: Compared,
+        mismatched: &mut Mismatched,
+    ) {
+        let Some((blocks, bytes)) = self.comparing.remove(&number) else { return };
+        match outcome {
+            Compared::Same => {
+                self.evicted_bytes += bytes;
+                self.write_blocks(shard, &blocks, self.archive());
+            }
+            Compared::Different => {
+                shard.facts.evictions_refused += blocks.len() as u64;
+                mismatched.insert((blocks[0].owner.session().clone(), blocks[0].owner.number));
+                self.write_blocks(shard, &blocks, None);
+            }
+            Compared::Unavailable => self.step = Step::Failed,
+        }
+    }
+
+    /// Writes blocks of one session to the new chunk, in seq order. With an archive, the events
+    /// that may leave are evicted instead.
+    fn write_blocks(&mut self, shard: &mut Shard, blocks: &[OldBlock], archive: Option<ArchiveId>) {
+        let leaves = |old: &OldBlock| archive.filter(|_| old.extent.first <= old.evictable);
+        let joins = |old: &OldBlock, next: &OldBlock| {
+            old.last.next() == next.extent.first && leaves(old).or(leaves(next)).is_none()
+        };
+        let moves = self.moves.entry(key_of(shard, &blocks[0])).or_default();
+        for adjacent in blocks.chunk_by(joins) {
+            let (old, last) = (&adjacent[0], adjacent[adjacent.len() - 1].last);
+            let left = leaves(old).map(|archive| Extent::in_archive(old.extent.first, archive));
+            let first = if left.is_some() { old.evictable.next() } else { old.extent.first };
+            let staying = |old: &OldBlock| old.events.clone()?.within(first..=last);
+            let staying: Vec<Block> = adjacent.iter().filter_map(staying).collect();
+            let written = self.writer.put(&mut shard.files, old.owner.session().as_str(), &staying);
+            let after = left.into_iter().chain(written.iter().map(|entry| entry.extent)).collect();
+            moves.reserve_exact(usize::from(moves.is_empty()));
+            moves.push(Move { before: adjacent.iter().map(|old| old.extent).collect(), after });
+        }
+    }
+
+    /// Gives some sessions the new extents of their blocks.
+    fn place_blocks(&mut self, shard: &mut Shard) {
+        let (machine, pages) = (&mut shard.machine, &mut shard.pages);
+        let next = self.moves.keys().take(PLACED_PER_TURN);
+        let ids: Vec<_> = next.map(|key| keys::id_of(&key.to_bytes())).collect();
+        let loads = ids.iter().map(|id| machine.load_in_passing(pages, id.as_str()));
+        if 0 < loads.filter(|load| *load == Err(Unread::Pending)).count() {
+            return;
+        }
+        for id in &ids {
+            let (_, moves) = self.moves.pop_first().expect("each id has some");
+            // A session that was deleted since has its blocks erased with the others. A damaged
+            // record keeps its extents, and its chunks stay.
+            if let Some(slot) = machine.sessions.resident(id.as_str()) {
+                machine.touch(id.as_str());
+                replace(&mut machine.sessions.get_mut(slot).extents, &moves);
+                machine.recount(slot);
+            }
+        }
+        shard.files.note_moves();
+        shard.turn.more_work = true;
+    }
+}
+
+fn key_of(shard: &Shard, block: &OldBlock) -> SortKey {
+    SortKey::new(keys::record(shard.options.placement, block.owner.session().as_str()))
+}
+
+/// Replaces the extents of moved blocks. Both lists are in seq order. Blocks that are not found
+/// were replaced meanwhile, by a repair.
+fn replace(extents: &mut Vec<Extent>, moves: &[Move]) {
+    let mut moves = moves.iter().peekable();
+    let before = std::mem::take(extents);
+    let mut rest = &before[..];
+    while let Some(extent) = rest.first() {
+        while moves.next_if(|known| known.before[0].first < extent.first).is_some() {}
+        let known = moves.next_if(|known| rest.starts_with(&known.before));
+        let (replaced, after) = known.map_or((1, &rest[..1]), |it| (it.before.len(), &it.after));
+        after.iter().for_each(|place| place.push_to(extents));
+        rest = &rest[replaced..];
+    }
+}

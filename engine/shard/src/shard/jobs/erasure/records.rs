@@ -1,0 +1,113 @@
+//! The step of a pass that overwrites the earlier versions of records in tables.
+//!
+//! It follows the checkpoint that lets the log go. The newest version of each record is then free
+//! of what the pass erases, and no start needs an earlier one. No merge runs meanwhile, since its
+//! output could keep a copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
+
+use model::ids::{Placement, SessionId};
+
+use super::{Pass, Step};
+use crate::base::sort_key::SortKey;
+use crate::base::sorter::Sorter;
+use crate::effect::{EraseBlocks, FileName};
+use crate::shard::Shard;
+use crate::tables::Unread;
+use crate::tables::keys::{self, KeyRange};
+
+/// Ranges that one turn looks at.
+const RANGES_PER_TURN: usize = 16;
+/// Ids whose keys one turn computes.
+const IDS_PER_TURN: usize = 512;
+/// Values that are collected before they are overwritten.
+const VALUES_AT_ONCE: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct RecordErasure {
+    /// Where the pass's ids continue that are not in `keys` yet.
+    unsorted: Option<Bound<SessionId>>,
+    /// The keys of the records that are left. In their order, each page is read once.
+    keys: Sorter<SortKey>,
+    /// The ranges that come before those, the next ones last.
+    ranges: Vec<KeyRange>,
+    values: BTreeMap<FileName, Vec<Range<u64>>>,
+    pub(super) is_writing: bool,
+}
+
+impl RecordErasure {
+    /// Adds the keys of the next ids. Returns whether any were left.
+    fn sort_some(&mut self, ids: &BTreeSet<SessionId>, placement: Placement) -> bool {
+        let Some(start) = self.unsorted.take() else { return false };
+        let mut rest = ids.range((start, Bound::Unbounded));
+        for id in rest.by_ref().take(IDS_PER_TURN) {
+            self.keys.push(SortKey::new(keys::record(placement, id.as_str())));
+        }
+        self.unsorted = rest.next().cloned().map(Bound::Included);
+        true
+    }
+}
+
+impl Pass {
+    /// The step after the log has moved on.
+    pub(super) fn step_after_log(&mut self, shard: &Shard) -> Step {
+        if !shard.machine.residency.is_converted {
+            return Step::Memory;
+        }
+        #[cfg(feature = "sabotage")]
+        if shard.options.sabotage == Some(crate::base::sabotage::Sabotage::KeepEarlierRecords) {
+            return Step::Memory;
+        }
+        let placement = shard.options.placement;
+        let left = shard.machine.leftovers.in_chunk(0).into_iter();
+        self.records.ranges = left.map(|range| KeyRange::records(placement, range)).collect();
+        self.records.unsorted = Some(Bound::Unbounded);
+        Step::Records
+    }
+
+    pub(super) fn erase_records(&mut self, shard: &mut Shard) {
+        if self.records.sort_some(&self.sessions, shard.options.placement) {
+            shard.turn.more_work = true;
+            return;
+        }
+        let RecordErasure { keys, ranges, values, is_writing, .. } = &mut self.records;
+        if *is_writing || shard.files.locks.tables.is_some() {
+            return;
+        }
+        while ranges.len() < RANGES_PER_TURN
+            && let Some(key) = keys.pop_first()
+        {
+            ranges.push(KeyRange::only(key.to_bytes()));
+        }
+        if ranges.is_empty() || VALUES_AT_ONCE <= values.values().map(Vec::len).sum() {
+            match values.pop_first() {
+                Some((file, parts)) => {
+                    let blocks = EraseBlocks::of_table(file, parts, shard.options.placement);
+                    shard.files.erase(blocks);
+                    *is_writing = true;
+                }
+                None => self.step = Step::Memory,
+            }
+            return;
+        }
+        let mut damaged = Vec::new();
+        for range in ranges.split_off(ranges.len().saturating_sub(RANGES_PER_TURN)) {
+            match shard.machine.residency.tables.overridden(&mut shard.pages, &range) {
+                Ok(part) => {
+                    for (file, value) in part.items {
+                        values.entry(file).or_default().push(value);
+                    }
+                    ranges.extend(part.next.map(|start| KeyRange { start, ..range }));
+                }
+                Err(Unread::Pending) => {
+                    ranges.push(range);
+                    continue;
+                }
+                Err(Unread::Damaged(damage)) => damaged.push(damage),
+            }
+            shard.turn.more_work = true;
+        }
+        damaged.into_iter().for_each(|damage| self.fail(shard, damage.to_string()));
+    }
+}

@@ -1,0 +1,163 @@
+//! Repairs damage in tables. The shard examines each damaged page periodically, until no current
+//! record depends on it:
+//!
+//! | what is damaged | remedy |
+//! | --- | --- |
+//! | nothing any more: reads had failed for a while | none |
+//! | a record that memory has | the next flush writes it again |
+//! | other records | a snapshot of their group supersedes them |
+//! | only keys that follow from records, or superseded records | a rebuild of the tables |
+//!
+//! A single record of another replica would not do: it may be newer, and this replica would then
+//! apply entries to it twice.
+
+use std::collections::BTreeSet;
+
+use model::doubling::HashRange;
+use model::ids::Now;
+use raft::Index;
+
+use super::Job;
+use crate::files::file_set::locks::GroupLock;
+use crate::shard::Shard;
+use crate::state::residency::stored_record::StoredRecord;
+use crate::tables::keys::{self, KeyRange, Section};
+use crate::tables::{PageSource, TableDamage, Unread};
+
+/// Monotonic microseconds between two examinations. The cache reads a damaged page again by then.
+const EXAMINE_MICROS: u64 = 2_500_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Healing {
+    /// How many of the damaged pages the present examination has yet to look at: the first ones.
+    unexamined: usize,
+    examine_at: u64,
+    /// Whether it has requested snapshots since the tables were last without damage.
+    has_requests: bool,
+}
+
+/// What a damaged page costs.
+#[derive(Debug)]
+enum Finding {
+    Nothing,
+    Rebuild,
+    /// The ranges of the groups that lack records.
+    Records(BTreeSet<HashRange>),
+}
+
+impl Job for Healing {
+    /// Examines the next page.
+    fn poll(&mut self, shard: &mut Shard, _: Now) {
+        let Some(place) = self.unexamined.checked_sub(1) else { return };
+        let damage = shard.files.damage.pages[place];
+        let Ok(finding) = examine(shard, damage) else { return };
+        (self.unexamined, shard.turn.more_work) = (place, true);
+        match finding {
+            Finding::Records(ranges) => {
+                shard.pages.damage = Some(damage);
+                return ranges.into_iter().for_each(|range| self.replace_records(shard, range));
+            }
+            Finding::Rebuild => shard.files.damage.wants_rebuild = true,
+            Finding::Nothing => {
+                shard.pages.damage.take_if(|last| *last == damage);
+            }
+        }
+        shard.files.damage.pages.remove(place);
+    }
+
+    /// Begins an examination, if one is due.
+    fn tick(&mut self, shard: &mut Shard, now: Now) {
+        let files = &mut shard.files;
+        if files.locks.is_rebuilding() || 0 < self.unexamined {
+            return;
+        }
+        if files.damage.pages.is_empty() {
+            if std::mem::take(&mut self.has_requests) {
+                shard.groups.iter_mut().for_each(|group| group.needs_healing = false);
+            }
+            (files.locks.superseding, self.examine_at) = (false, now.monotonic + EXAMINE_MICROS);
+        }
+        shard.pages.damage.into_iter().for_each(|damage| files.damage.add_page(damage));
+        if self.examine_at <= now.monotonic {
+            self.examine_at = now.monotonic + EXAMINE_MICROS;
+            (self.unexamined, files.locks.superseding) = (files.damage.pages.len(), false);
+        }
+    }
+}
+
+impl Healing {
+    /// Requests a snapshot for a range, unless this node has no state of it. A group that has left
+    /// the node is dropped anyway.
+    fn replace_records(&mut self, shard: &mut Shard, range: HashRange) {
+        if !shard.may_supersede() {
+            return;
+        }
+        let home = shard.machine.divisions.home_of_slot(range.group.0);
+        let slot = shard.machine.divisions.exists(home).then(|| shard.slot_of(home));
+        let has_state = |slot: &usize| {
+            !shard.groups[*slot].is_dropped && Index(0) < shard.groups[*slot].applied().1
+        };
+        let Some(slot) = slot.filter(has_state) else {
+            if shard.files.locks.group == GroupLock::Free && shard.files.locks.try_supersede() {
+                shard.machine.supersede(range);
+            }
+            return;
+        };
+        let leader = shard.groups[slot].node.status().leader;
+        if let Some(leader) = leader.filter(|leader| *leader != shard.options.cluster.own) {
+            (shard.groups[slot].needs_healing, self.has_requests) = (true, true);
+            shard.request_snapshot(slot, leader);
+        }
+    }
+}
+
+/// Fails only while pages are being read.
+fn examine(shard: &mut Shard, damage: TableDamage) -> Result<Finding, Unread> {
+    let (machine, placement) = (&shard.machine, shard.options.placement);
+    let (tables, doublings) = (&machine.residency.tables, machine.divisions.most());
+    let Some(age) = tables.files.iter().position(|table| table.file() == damage.file) else {
+        // A merge may have copied a damaged value.
+        return Ok(Finding::Rebuild);
+    };
+    let (table, place) = (&tables.files[age], tables.files[age].place_of_damage(damage));
+    let page = match shard.pages.page(table, place) {
+        Err(Unread::Damaged(_)) => {
+            let is_lost = |range: &HashRange| {
+                let range = KeyRange::records(placement, *range);
+                table.overlaps(place, &range) && !tables.is_superseded(age, &range)
+            };
+            let groups = shard.options.groups_after(doublings);
+            let lost = groups.map(|group| HashRange { group, doublings }).filter(is_lost);
+            let lost: BTreeSet<HashRange> = lost.collect();
+            return Ok(if lost.is_empty() { Finding::Rebuild } else { Finding::Records(lost) });
+        }
+        page => page?,
+    };
+    let (mut lost, mut resident) = (BTreeSet::new(), Vec::new());
+    for entry in page.from(&[]).take_while(|entry| entry.key[0] == Section::Records as u8) {
+        let id = keys::id_of(entry.key);
+        let decode = |value: &[u8]| StoredRecord::decode(&id, value);
+        if entry.value.is_none_or(|value| decode(value).is_some()) {
+            continue;
+        }
+        match tables.get(&mut shard.pages, entry.key, decode) {
+            // Erasure overwrites earlier versions.
+            Ok(_) => {}
+            Err(Unread::Pending) => return Err(Unread::Pending),
+            Err(Unread::Damaged(_)) if machine.is_loaded(&id, entry.key) => resident.push(id),
+            Err(Unread::Damaged(_)) => {
+                let group = placement.group_after(id.as_str(), doublings);
+                lost.insert(HashRange { group, doublings });
+            }
+        }
+    }
+    resident.iter().for_each(|id| shard.machine.touch(id.as_str()));
+    if !resident.is_empty() {
+        shard.files.request_checkpoint();
+    }
+    Ok(if lost.is_empty() && resident.is_empty() {
+        Finding::Nothing
+    } else {
+        Finding::Records(lost)
+    })
+}

@@ -1,0 +1,369 @@
+//! Installs a snapshot: replaces a group's state with that of another node. A large group passes
+//! through files, so that memory holds little more than the ids of its sessions.
+//!
+//! 1. The sender offers a snapshot. This node [downloads](download) the frames of all sessions.
+//! 2. For each session it [fetches](fetch) the events of which it has no block, and writes them to
+//!    a chunk. It writes the session, with the extents of all its events, to a snapshot file.
+//! 3. The chunk is published, then the snapshot file.
+//! 4. While no flush runs, the group's Raft node restarts after the snapshot's last entry, and a
+//!    record in the log says so. The node acknowledges the snapshot only once that record is
+//!    durable. A crash before leaves unused files. After it, the record leads to the file, until a
+//!    checkpoint covers it.
+//! 5. The sessions are [replaced](replacement), some each turn. Until that is complete, no entry
+//!    after the snapshot is applied, and no node is sent a snapshot of the group.
+//!
+//! If this node cannot read some of its records of the group, the snapshot *heals*: it supersedes
+//! them all. It then need not be ahead of the log, so the group applies no entry during the import.
+//! If the log has committed the snapshot's last entry, step 4 only skips the entries up to it.
+//! Term, vote and log stay, and a crash before the next checkpoint leads back to the damaged state.
+
+mod download;
+mod fetch;
+mod install;
+mod replacement;
+mod spill;
+
+use std::collections::BTreeMap;
+
+use model::doubling::HashRange;
+use model::ids::{GroupId, Now};
+use model::limits::{OFFERS_PER_SHARD, SNAPSHOT_RETRY_MS, SNAPSHOT_SILENCE_MS};
+use raft::{Index, NodeId, Snapshot, Term};
+
+use self::download::Download;
+use self::fetch::Fetch;
+use self::replacement::Replacement;
+use super::{Job, Notice};
+use crate::base::aligned::AlignedBuffer;
+use crate::cluster::peer::{PeerMessage, SnapshotStep};
+use crate::effect::FileName;
+use crate::files::chunk_writer::ChunkWriter;
+use crate::files::file_set::Origin;
+use crate::files::file_set::locks::GroupLock;
+use crate::files::file_writer::FileState;
+use crate::shard::Shard;
+use crate::state::residency::holds::Hold;
+
+/// A snapshot that another node has offered.
+#[derive(Debug, Clone, Copy)]
+struct Offer {
+    from: NodeId,
+    /// The sender's number for the snapshot.
+    number: u64,
+    last: (Term, Index),
+    at: u64,
+}
+
+/// The snapshot that is being installed, and those that wait for it.
+#[derive(Debug, Default)]
+pub(super) struct Imports {
+    running: Option<Box<Import>>,
+    /// The newest offer for each group, by slot. Senders repeat their offers, so an offer that is
+    /// not repeated can be dropped.
+    offers: BTreeMap<usize, Offer>,
+    /// The slot after that of the last import. A busy group may need one snapshot after the other.
+    next_slot: usize,
+}
+
+/// A snapshot that is being installed.
+#[derive(Debug)]
+struct Import {
+    slot: usize,
+    group: GroupId,
+    /// The sessions here that the snapshot may replace.
+    range: HashRange,
+    /// Set if those stay in memory meanwhile.
+    hold: Option<Hold>,
+    heals: Option<Heals>,
+    from: NodeId,
+    /// The sender's number for the snapshot.
+    number: u64,
+    /// The number of the chunk and of the snapshot file.
+    file: u64,
+    /// The snapshot's index, term and members. They come after the last frame.
+    head: Option<Snapshot>,
+    stage: Stage,
+    download: Download,
+    fetch: Fetch,
+    /// `None` once it is known that no event was missing.
+    chunk: Option<ChunkWriter>,
+    replacement: Replacement,
+    /// When the last useful message arrived, and when the sender was last sent a sign of progress.
+    heard_at: u64,
+    told_at: u64,
+}
+
+/// The state in which a healing import has found its group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Heals {
+    Running,
+    /// Its next entry waits for a record.
+    Stalled,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    /// This node's own sessions of the group are being loaded, if they must stay in memory.
+    Loading,
+    Frames,
+    PublishFrames,
+    Events,
+    Publish,
+    /// All files are durable. Waits until no flush runs and all committed entries are applied.
+    Install,
+    Replace,
+}
+
+/// How an import ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum End {
+    Installed,
+    /// This node has all entries of the snapshot.
+    Needless,
+    Failed,
+    /// The sender has ended it, or is gone.
+    Withdrawn,
+}
+
+impl Job for Imports {
+    fn poll(&mut self, shard: &mut Shard, now: Now) {
+        if self.running.is_none() && !self.offers.is_empty() {
+            self.begin(shard, now);
+        }
+        let end = self.running.as_mut().and_then(|import| import.work(shard, now).err());
+        self.end(shard, end);
+    }
+
+    fn tick(&mut self, shard: &mut Shard, now: Now) {
+        let end = self.running.as_mut().and_then(|import| import.check(shard, now).err());
+        self.end(shard, end);
+    }
+
+    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
+        let end = match (notice, &mut self.running) {
+            (Notice::Snapshot { from, slot, step }, running) => match (*step, running) {
+                (SnapshotStep::Offer { number, last }, _) => {
+                    self.offered(slot, Offer { from, number, last, at: now.monotonic })
+                }
+                (SnapshotStep::Events { number, runs }, Some(it))
+                    if (it.slot, it.number) == (slot, number) && it.expects(from, &runs) =>
+                {
+                    it.fetch.received = runs.into();
+                    None
+                }
+                (step @ SnapshotStep::Events { .. }, _) => {
+                    return Some(Notice::Snapshot { from, slot, step: Box::new(step) });
+                }
+                (step, Some(it)) if (it.slot, it.from, it.stage) == (slot, from, Stage::Frames) => {
+                    it.frames_came(shard, step, now).err()
+                }
+                _ => None,
+            },
+            (Notice::LinkLost(node), running) => {
+                self.offers.retain(|_, offer| offer.from != node);
+                let pulls =
+                    running.as_ref().is_some_and(|it| (it.from, it.stage) == (node, Stage::Frames));
+                pulls.then_some(End::Withdrawn)
+            }
+            (Notice::FileRead(read, bytes), Some(import)) => {
+                let piece = bytes.as_ref().map(AlignedBuffer::as_slice);
+                let readers = [import.fetch.frames.as_mut(), import.replacement.frames.as_mut()];
+                let is_own = readers.into_iter().flatten().any(|reader| reader.done(read, piece));
+                return (!is_own).then_some(Notice::FileRead(read, bytes));
+            }
+            (notice, _) => return Some(notice),
+        };
+        self.end(shard, end);
+        None
+    }
+}
+
+impl Imports {
+    /// Takes an offer. The snapshot is installed when its turn comes.
+    fn offered(&mut self, slot: usize, offer: Offer) -> Option<End> {
+        let mut end = None;
+        if let Some(import) = &mut self.running
+            && (import.slot, import.from) == (slot, offer.from)
+        {
+            // An earlier release repeats its offer while it loads the group from its tables.
+            if offer.number == import.number && import.stage == Stage::Frames {
+                import.heard_at = offer.at;
+            }
+            // A sender's numbers rise, so an offer with a lower number is out of date.
+            if offer.number <= import.number || Stage::Events < import.stage {
+                return None;
+            }
+            end = Some(End::Withdrawn);
+        }
+        let known = self.offers.get(&slot);
+        let is_old = known.is_some_and(|it| it.from == offer.from && offer.number < it.number);
+        if !is_old && (self.offers.len() < OFFERS_PER_SHARD || known.is_some()) {
+            self.offers.insert(slot, offer);
+        }
+        end
+    }
+
+    /// Begins with the next snapshot that was offered.
+    fn begin(&mut self, shard: &mut Shard, now: Now) {
+        while shard.files.locks.group == GroupLock::Free
+            && let Some((slot, offer)) = self.take_offer()
+        {
+            let group = &shard.groups[slot];
+            if 2 * SNAPSHOT_RETRY_MS * 1_000 < now.monotonic.saturating_sub(offer.at) {
+                continue;
+            }
+            if offer.last.1 <= group.applied().1 && !group.needs_healing {
+                let step = SnapshotStep::End { number: offer.number, installed: true };
+                shard
+                    .turn
+                    .sends
+                    .push((offer.from, PeerMessage::Snapshot { group: group.id, step }));
+                continue;
+            }
+            self.running = Some(Import::new(shard, slot, offer, now));
+            shard.files.locks.group = GroupLock::Copying;
+        }
+    }
+
+    fn take_offer(&mut self) -> Option<(usize, Offer)> {
+        let slot = *self.offers.range(self.next_slot..).chain(&self.offers).next()?.0;
+        self.next_slot = slot + 1;
+        self.offers.remove_entry(&slot)
+    }
+
+    /// Ends the running import, if there is an outcome.
+    fn end(&mut self, shard: &mut Shard, end: Option<End>) {
+        let Some(end) = end else { return };
+        let mut import = self.running.take().expect("it has just ended");
+        if end != End::Withdrawn {
+            let step = SnapshotStep::End { number: import.number, installed: end != End::Failed };
+            import.send(shard, import.from, step);
+        }
+        if end != End::Installed {
+            import.files().for_each(|file| shard.files.discard(file));
+        }
+        if import.heals.is_some() || end == End::Installed {
+            shard.groups[import.slot].is_replaced = false;
+            shard.wake(import.slot);
+        }
+        import.hold.take().into_iter().for_each(|hold| shard.machine.release(hold));
+        (shard.files.locks.group, shard.turn.more_work) = (GroupLock::Free, true);
+    }
+}
+
+impl Import {
+    fn new(shard: &mut Shard, slot: usize, offer: Offer, now: Now) -> Box<Import> {
+        let (group, format) = (shard.groups[slot].id, shard.chunk_format());
+        let made_by = shard.options.placement.made_by(group);
+        let range = HashRange {
+            group,
+            doublings: shard.machine.divisions.range(group).doublings.max(made_by),
+        };
+        // Damage must be found before the group's log is replaced, unless it can be superseded
+        // later. A healing must know of it from the beginning.
+        let may_supersede = shard.may_supersede();
+        let has_damage = shard.pages.damage.is_some() || shard.groups[slot].needs_healing;
+        let hold = (has_damage || !may_supersede).then(|| shard.machine.hold(range, may_supersede));
+        let file = shard.files.take_number();
+        shard.files.create(FileName::Snapshot(file), Origin::Remote);
+        Box::new(Import {
+            slot,
+            group,
+            range,
+            hold,
+            heals: None,
+            from: offer.from,
+            number: offer.number,
+            file,
+            head: None,
+            stage: Stage::Loading,
+            download: Download::default(),
+            fetch: Fetch::new(offer.from),
+            chunk: Some(ChunkWriter::create(&mut shard.files, file, format, Origin::Remote)),
+            replacement: Replacement::default(),
+            heard_at: now.monotonic,
+            told_at: now.monotonic,
+        })
+    }
+
+    fn head(&self) -> &Snapshot {
+        self.head.as_ref().expect("it came with the end of the frames")
+    }
+
+    fn snapshot_file(&self) -> FileName {
+        FileName::Snapshot(self.file)
+    }
+
+    /// Its open files.
+    fn files(&self) -> impl Iterator<Item = FileName> + use<> {
+        let chunk = self.chunk.as_ref().map(ChunkWriter::file);
+        [self.download.frames.file(), chunk, Some(self.snapshot_file())].into_iter().flatten()
+    }
+
+    fn send(&self, shard: &mut Shard, to: NodeId, step: SnapshotStep) {
+        shard.turn.sends.push((to, PeerMessage::Snapshot { group: self.group, step }));
+    }
+
+    /// Does a slice of work.
+    fn work(&mut self, shard: &mut Shard, now: Now) -> Result<(), End> {
+        if self.stage == Stage::Replace {
+            return self.replace(shard, now);
+        }
+        if self.files().any(|it| shard.files.state(it) == FileState::NoSpace)
+            || self.must_apply(shard)
+        {
+            return Err(End::Failed);
+        }
+        if let Some(hold) = &mut self.hold {
+            shard.turn.more_work |= shard.machine.load_held(&mut shard.pages, hold);
+        }
+        let before = self.stage;
+        match self.stage {
+            Stage::Loading => self.begin_frames(shard, now),
+            Stage::Frames => self.continue_frames(shard, now),
+            Stage::PublishFrames => self.publish_frames(shard),
+            Stage::Events => self.fetch_events(shard, now)?,
+            Stage::Publish => self.publish(shard),
+            Stage::Install | Stage::Replace => self.install(shard, now)?,
+        }
+        shard.turn.more_work |= self.stage != before;
+        Ok(())
+    }
+
+    /// Asks for the first frames once the held sessions are in memory.
+    fn begin_frames(&mut self, shard: &mut Shard, now: Now) {
+        if self.hold.as_ref().is_some_and(|hold| !hold.is_loaded()) {
+            return;
+        }
+        let group = &mut shard.groups[self.slot];
+        group.is_replaced = self.hold.as_ref().is_some_and(Hold::has_losses);
+        let found = if group.is_loading { Heals::Stalled } else { Heals::Running };
+        self.heals = group.is_replaced.then_some(found);
+        (self.stage, self.heard_at) = (Stage::Frames, now.monotonic);
+        self.request_frames(shard, now);
+    }
+
+    /// Repeats requests without a response, and gives up when nothing arrives.
+    fn check(&mut self, shard: &mut Shard, now: Now) -> Result<(), End> {
+        let since = |at: u64| now.monotonic.saturating_sub(at);
+        let is_loading = self.hold.as_ref().is_some_and(|hold| !hold.is_loaded());
+        let is_stalled = self.stage == Stage::Install && shard.groups[self.slot].is_loading;
+        // The next import begins with the damage known.
+        let is_stuck =
+            shard.pages.damage.is_some() && (is_loading || (is_stalled && self.heals.is_none()));
+        let waits = self.stage == Stage::Frames || self.fetch.is_waiting() || is_stuck;
+        if waits
+            && self.stage != Stage::Replace
+            && SNAPSHOT_SILENCE_MS * 1_000 <= since(self.heard_at)
+        {
+            return Err(End::Failed);
+        }
+        self.repeat_request(shard, now);
+        // Also after the last frame: the sender's log keeps entries only for a receiver that shows
+        // progress.
+        if self.stage != Stage::Loading && SNAPSHOT_RETRY_MS * 1_000 <= since(self.told_at) {
+            self.request_frames(shard, now);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! The first step of an import: fetches and checks the frames of all sessions. The sender keeps
+//! the state of their moment until then, so this step does not wait for events.
+
+use model::doubling::HashRange;
+use model::ids::{Now, SessionId};
+use model::limits::SNAPSHOT_FRAMES_BYTES_MAX;
+use raft::Snapshot;
+
+use super::spill::Spill;
+use super::{End, Import, Stage};
+use crate::cluster::peer::SnapshotStep;
+use crate::effect::FileName;
+use crate::files::file_set::Origin;
+use crate::files::file_writer::FileState;
+use crate::shard::Shard;
+use crate::state::divisions::{Lineage, doublings};
+use crate::state::encoding::{Contents, take_contents};
+use crate::state::session::Session;
+
+#[derive(Debug, Default)]
+pub(super) struct Download {
+    /// Bytes received, and the beginning of an incomplete frame.
+    offset: u64,
+    partial: Vec<u8>,
+    pub(super) frames: Spill,
+    /// Whether the next part has yet to be requested.
+    is_due: bool,
+    pub(super) lineage: Lineage,
+    pub(super) numbers_lives: bool,
+    pub(super) has_later_commands: bool,
+}
+
+impl Import {
+    /// The sessions that the snapshot stands for.
+    pub(super) fn snapshot_range(&self) -> HashRange {
+        HashRange { group: self.group, doublings: doublings(&self.download.lineage) }
+    }
+
+    pub(super) fn request_frames(&mut self, shard: &mut Shard, now: Now) {
+        (self.told_at, self.download.is_due) = (now.monotonic, false);
+        let step = SnapshotStep::PullFrames { number: self.number, offset: self.download.offset };
+        self.send(shard, self.from, step);
+    }
+
+    pub(super) fn continue_frames(&mut self, shard: &mut Shard, now: Now) {
+        if self.download.is_due && !self.download.frames.is_full(&shard.files) {
+            self.request_frames(shard, now);
+        }
+    }
+
+    /// Takes a message of the sender. Each of its shards counts its snapshots by itself, so the
+    /// caller must have checked the group.
+    pub(super) fn frames_came(
+        &mut self,
+        shard: &mut Shard,
+        step: SnapshotStep,
+        now: Now,
+    ) -> Result<(), End> {
+        let expected = (self.number, self.download.offset);
+        match step {
+            SnapshotStep::Frames { number, offset, bytes } if (number, offset) == expected => {
+                self.heard_at = now.monotonic;
+                // A repeated request has brought them. The next one brings them again.
+                if self.download.frames.is_full(&shard.files) {
+                    return Ok(());
+                }
+                self.take_frames(shard, &bytes).ok_or(End::Failed)
+            }
+            SnapshotStep::FramesEnd { number, offset, head } if (number, offset) == expected => {
+                self.heard_at = now.monotonic;
+                self.end_frames(shard, head)
+            }
+            SnapshotStep::Gone { number } if number == self.number => Err(End::Withdrawn),
+            _ => Ok(()),
+        }
+    }
+
+    /// `None` if the frames are invalid.
+    fn take_frames(&mut self, shard: &mut Shard, bytes: &[u8]) -> Option<()> {
+        let download = &mut self.download;
+        (download.offset, download.is_due) = (download.offset + bytes.len() as u64, true);
+        download.partial.extend_from_slice(bytes);
+        let mut contents = Contents::default();
+        let taken = take_contents(&download.partial, &mut contents)?;
+        download.frames.put(&mut shard.files, download.partial.drain(..taken).as_slice());
+        if download.frames.is_large(shard) {
+            // It is removed before anything could refer to it.
+            let file = FileName::Snapshot(shard.files.take_number());
+            shard.files.create(file, Origin::Remote);
+            download.frames.move_to(&mut shard.files, file);
+        }
+        // It is the first frame, if there is one.
+        if let Some(lineage) = contents.lineage {
+            download.lineage = lineage;
+        }
+        download.numbers_lives |= contents.numbers_lives;
+        download.has_later_commands |= contents.sessions.iter().any(|it| it.1.extras.is_some());
+        let placement = shard.options.placement;
+        let range = Some(self.snapshot_range()).filter(|range| placement.can_have_range(*range))?;
+        let is_own = |(id, session): &(SessionId, Session)| {
+            session.group == self.group
+                && placement.contains(range, placement.hash_slot(id.as_str()))
+        };
+        let is_valid = self.download.offset <= SNAPSHOT_FRAMES_BYTES_MAX
+            && contents.sessions.iter().all(is_own)
+            && contents.deletions.iter().all(|((group, ..), _)| *group == self.group);
+        is_valid.then_some(())
+    }
+
+    fn end_frames(&mut self, shard: &Shard, head: Snapshot) -> Result<(), End> {
+        let applied = shard.groups[self.slot].applied().1;
+        if !(applied < head.last.1 || (applied == head.last.1 && self.heals.is_some())) {
+            return Err(End::Needless);
+        }
+        if !std::mem::take(&mut self.download.partial).is_empty() {
+            return Err(End::Failed);
+        }
+        (self.head, self.stage) = (Some(head), Stage::PublishFrames);
+        Ok(())
+    }
+
+    /// Only a published file can be read.
+    pub(super) fn publish_frames(&mut self, shard: &mut Shard) {
+        if let Some(file) = self.download.frames.file()
+            && shard.files.state(file) != FileState::Durable
+        {
+            return shard.files.writer(file).finish();
+        }
+        (self.fetch.frames, self.stage) = (Some(self.download.frames.reader()), Stage::Events);
+    }
+}

@@ -1,0 +1,108 @@
+//! Runs the background jobs. After the clients' work, each gets one slice of a turn.
+
+use model::ids::Now;
+
+use super::Job;
+use super::cleanup::Cleanup;
+use super::compaction::Compaction;
+use super::erasure::Erasure;
+use super::flushing::Flushing;
+use super::healing::Healing;
+use super::imports::Imports;
+use super::indexing::Indexing;
+use super::keeper_copies::KeeperCopies;
+use super::receipts::Receipts;
+use super::repairs::Repairs;
+use super::scrub::Scrub;
+use super::table_merges::TableMerges;
+use super::unloading::Unloading;
+use crate::shard::{Options, Shard};
+
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    imports: Imports,
+    indexing: Indexing,
+    repairs: Repairs,
+    scrub: Scrub,
+    compaction: Compaction,
+    keeper_copies: KeeperCopies,
+    cleanup: Cleanup,
+    erasure: Erasure,
+    receipts: Receipts,
+    healing: Healing,
+    table_merges: TableMerges,
+    flushing: Flushing,
+    unloading: Unloading,
+}
+
+impl Jobs {
+    pub(crate) fn new(options: &Options) -> Jobs {
+        let scrub = Scrub::new(options.scrub_interval_micros, options.placement, options.life);
+        Jobs { scrub, ..Jobs::default() }
+    }
+
+    /// Visits the jobs that run before the log is written. A lock that one releases is free for
+    /// the later ones in the same turn, and for the earlier ones before it can take it again.
+    #[inline(always)]
+    fn each(&mut self, mut visit: impl FnMut(&mut dyn Job)) {
+        visit(&mut self.imports);
+        visit(&mut self.indexing);
+        visit(&mut self.repairs);
+        visit(&mut self.scrub);
+        visit(&mut self.compaction);
+        visit(&mut self.keeper_copies);
+        visit(&mut self.cleanup);
+        visit(&mut self.erasure);
+        visit(&mut self.receipts);
+        visit(&mut self.healing);
+        visit(&mut self.table_merges);
+        visit(&mut self.flushing);
+    }
+}
+
+impl Shard {
+    /// A job gets the shard without the jobs.
+    #[inline(always)]
+    fn with_jobs(&mut self, work: impl FnOnce(&mut Jobs, &mut Shard)) {
+        let mut jobs = self.jobs.take().expect("no job runs another");
+        work(&mut jobs, self);
+        self.jobs = Some(jobs);
+    }
+
+    pub(crate) fn poll_jobs(&mut self, now: Now) {
+        self.deliver_notices(now);
+        self.with_jobs(|jobs, shard| jobs.each(|job| job.poll(shard, now)));
+        self.deliver_notices(now);
+    }
+
+    /// The last work of a turn: all that needs a session in memory is known by then.
+    pub(crate) fn poll_unloading(&mut self, now: Now) {
+        self.with_jobs(|jobs, shard| jobs.unloading.poll(shard, now));
+    }
+
+    pub(crate) fn tick_jobs(&mut self, now: Now) {
+        self.with_jobs(|jobs, shard| jobs.each(|job| job.tick(shard, now)));
+    }
+
+    #[inline]
+    pub(crate) fn deliver_notices(&mut self, now: Now) {
+        while !self.turn.notices.is_empty() {
+            self.deliver_notice(now);
+        }
+    }
+
+    /// A notice that no job takes is a response to work that has ended.
+    #[inline(never)]
+    fn deliver_notice(&mut self, now: Now) {
+        let mut notice = self.turn.notices.pop_front();
+        self.with_jobs(|jobs, shard| {
+            jobs.each(|job| notice = notice.take().and_then(|it| job.receive(shard, it, now)));
+        });
+    }
+
+    /// What keeps this shard from completing deletions until an operator acts.
+    pub fn erasure_obstacle(&self) -> Option<String> {
+        let Jobs { erasure, receipts, keeper_copies, .. } = self.jobs.as_deref()?;
+        [erasure as &dyn Job, receipts, keeper_copies].iter().find_map(|job| job.obstacle(self))
+    }
+}

@@ -1,0 +1,47 @@
+//! Keeps a leader with room from filling the logs of members without any. A member whose reserve is
+//! short takes entries until its log ends, and may then be unable to flush. Without a quorum that
+//! can write, not even a deletion would commit.
+
+use std::collections::BTreeSet;
+
+use model::cluster::PROTOCOL_6;
+use raft::{Body, Message, NodeId};
+
+use crate::cluster::peer::PeerMessage;
+use crate::shard::Shard;
+
+#[derive(Debug, Default)]
+pub(crate) struct FullMembers {
+    /// The nodes that have reported a full disk, until their pulses say that they are ready.
+    pub(super) nodes: BTreeSet<NodeId>,
+    /// The slots of the groups whose leaders this shard has told since its last pulse.
+    pub(super) told: BTreeSet<usize>,
+}
+
+impl Shard {
+    /// Tells the sender of entries if the disk is full.
+    pub(super) fn report_no_room(&mut self, slot: usize, message: &Message) {
+        if self.log_writes.lacks_room
+            && matches!(&message.body, Body::Append { entries, .. } if !entries.is_empty())
+            && self.no_space()
+            && self.all_nodes_speak(PROTOCOL_6)
+            && self.neighbours.full.told.insert(slot)
+        {
+            let group = self.groups[slot].id;
+            self.turn.sends.push((message.from, PeerMessage::NoRoom { group }));
+        }
+    }
+
+    /// Whether a group's entries could commit only with a member whose disk is full.
+    pub(crate) fn needs_full_member(&self, slot: usize) -> bool {
+        let (full, own) = (&self.neighbours.full.nodes, self.options.cluster.own);
+        if full.is_empty() {
+            return false;
+        }
+        let voters = &self.groups[slot].node.membership().voters;
+        let has_room =
+            |id: &&NodeId| **id == own || (!full.contains(id) && self.is_alive(**id, slot));
+        voters.iter().any(|id| full.contains(id))
+            && 2 * voters.iter().filter(has_room).count() <= voters.len()
+    }
+}

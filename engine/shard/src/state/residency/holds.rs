@@ -1,0 +1,81 @@
+//! The records that background jobs keep in memory.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::doubling::HashRange;
+use model::ids::{GroupId, SessionId};
+
+use super::loading::Reach;
+use super::walk::Walk;
+use crate::state::machine::Machine;
+use crate::tables::PageSource;
+use crate::tables::keys::KeyRange;
+
+#[derive(Debug, Default)]
+pub(crate) struct Holds {
+    ranges: Vec<KeyRange>,
+    /// The ids that are being erased; `None` between two passes.
+    pub(crate) erased: Option<Arc<BTreeSet<SessionId>>>,
+    /// The sessions whose blocks are being repaired.
+    pub(crate) repaired: BTreeSet<SessionId>,
+    /// The group whose sessions are being replaced. Its forks stay, as they may lack their bases.
+    pub(crate) replaced: Option<GroupId>,
+}
+
+/// Keeps all records of a range in memory, until it is [released](Machine::release).
+#[derive(Debug)]
+pub(crate) struct Hold {
+    range: KeyRange,
+    walk: Walk,
+}
+
+impl Holds {
+    pub(super) fn has(&self, id: &SessionId, key: &[u8]) -> bool {
+        self.erased.as_ref().is_some_and(|ids| ids.contains(id))
+            || self.repaired.contains(id)
+            || self.ranges.iter().any(|range| range.contains(key))
+    }
+}
+
+impl Hold {
+    /// Whether memory has all records of the range that can be read.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.walk.is_over()
+    }
+
+    /// Whether some cannot be read. Only work that replaces or drops all of them may continue.
+    pub(crate) fn has_losses(&self) -> bool {
+        !self.walk.losses.is_empty()
+    }
+}
+
+impl Machine {
+    /// Begins to hold a range. Unless it `passes_damage`, its loading waits at a damaged record.
+    pub(crate) fn hold(&mut self, range: HashRange, passes_damage: bool) -> Hold {
+        let mut hold = self.hold_resident(range);
+        if !self.residency.tables.files.is_empty() {
+            hold.walk = Walk::over(hold.range.clone()).with(Reach::Family);
+            hold.walk.passes_damage = passes_damage;
+        }
+        hold
+    }
+
+    /// Holds the records of a range that are in memory, and loads no others.
+    pub(crate) fn hold_resident(&mut self, range: HashRange) -> Hold {
+        let range = KeyRange::records(self.divisions.placement, range);
+        self.residency.holds.ranges.push(range.clone());
+        Hold { range, walk: Walk::listed() }
+    }
+
+    /// Loads some records of a hold. Returns whether it has made progress.
+    pub(crate) fn load_held(&mut self, source: &mut dyn PageSource, hold: &mut Hold) -> bool {
+        !hold.is_loaded() && self.walk(source, &mut hold.walk).is_ok()
+    }
+
+    pub(crate) fn release(&mut self, hold: Hold) {
+        let ranges = &mut self.residency.holds.ranges;
+        let place = ranges.iter().position(|range| *range == hold.range);
+        ranges.swap_remove(place.expect("a hold is released once"));
+    }
+}

@@ -1,0 +1,108 @@
+//! A compaction reads only the sessions of its chunks.
+
+use model::api::Reply;
+use model::ids::ArchiveId;
+use model::limits::IN_USE_SECONDS;
+
+use super::archiving::archive_all;
+use super::{SECOND, chat, with_chats};
+use crate::chunk::{TRAILER_BYTES, read_trailer};
+use crate::effect::{EvictionOrder, FileName, Input};
+use crate::tests::state::ending::delete;
+use crate::tests::world::{FakeArchive, World, id};
+
+const ARCHIVE: ArchiveId = ArchiveId(7);
+const CHATS_PER_CHUNK: usize = 40;
+
+/// A shard with idle chats in so many chunks, all of them archived.
+fn with_chunks(chunks: usize) -> World {
+    let mut world = with_chats(0);
+    (world.options.session_cache_bytes, world.options.scrub_interval_micros) = (None, None);
+    world.options.merge_pause_micros = None;
+    let (mut world, mut archive) = (world.restart(), FakeArchive::default());
+    for first in (0..chunks).map(|chunk| chunk * CHATS_PER_CHUNK) {
+        world.add_chats(first..first + CHATS_PER_CHUNK);
+        for name in (first..first + CHATS_PER_CHUNK).map(chat) {
+            let Reply::Events { events, .. } = world.page(&name) else { panic!("{name}") };
+            archive.events.insert(id(&name), events.into_iter().map(|it| (it.seq, it)).collect());
+        }
+        archive_all(&mut world, ARCHIVE);
+        world.rest();
+    }
+    world.disk.archive = Some(FakeArchive { id: ARCHIVE.0, ..archive });
+    let mut world = world.unloading();
+    world.pass(IN_USE_SECONDS * SECOND * 2);
+    world
+}
+
+fn chunks(world: &World) -> Vec<FileName> {
+    world.disk.files.keys().copied().filter(|name| matches!(name, FileName::Chunk(_))).collect()
+}
+
+/// Evicts the oldest chunk. Returns how many records that has loaded.
+fn evict_one(world: &mut World) -> u64 {
+    let (before, loaded) = (chunks(world), world.shard.machine.sessions.inserted());
+    let order = EvictionOrder { archive: ARCHIVE, bytes: 1, has_tails: true };
+    world.shard.step(Input::Evict(order), world.now);
+    world.run();
+    assert_eq!(chunks(world), before[1..]);
+    world.shard.machine.sessions.inserted() - loaded
+}
+
+#[test]
+fn an_eviction_reads_as_many_records_among_ten_times_the_chats() {
+    let loaded = [3, 30].map(|chunks| evict_one(&mut with_chunks(chunks)));
+    assert!(loaded.iter().all(|it| *it <= 6 * CHATS_PER_CHUNK as u64), "{loaded:?}");
+}
+
+#[test]
+fn a_damaged_directory_leads_to_a_walk_over_all_records() {
+    let mut world = with_chunks(3);
+    let (file, before) = (chunks(&world)[0], world.page(&chat(1)));
+    let bytes = world.disk.files.get_mut(&file).unwrap();
+    let directory = read_trailer(&bytes[bytes.len() - TRAILER_BYTES..]).unwrap();
+    bytes[usize::try_from(directory.offset).unwrap() + 20] ^= 1;
+    assert!(3 * CHATS_PER_CHUNK as u64 <= evict_one(&mut world));
+    assert_eq!(world.restart().page(&chat(1)), before);
+}
+
+#[test]
+fn a_damaged_record_keeps_only_its_chunk() {
+    let mut world = with_chunks(3);
+    let before = chunks(&world);
+    world.damage_title(&chat(1));
+    for _ in 0..4 {
+        let order = EvictionOrder { archive: ARCHIVE, bytes: 1 << 30, has_tails: true };
+        world.shard.step(Input::Evict(order), world.now);
+        world.pass(20 * SECOND);
+    }
+    assert_eq!(chunks(&world), before[..1]);
+    assert!(0 < world.shard.chunk_bytes().blocked, "{:?}", world.shard.chunk_bytes());
+}
+
+#[test]
+fn live_bytes_survive_a_restart_and_end_a_chunk_at_zero() {
+    let mut world = with_chunks(2);
+    let file = chunks(&world)[0];
+    let live = |world: &World| world.shard.files.chunks.get(file.number()).and_then(|it| it.live);
+    let all = live(&world).unwrap();
+    (1..CHATS_PER_CHUNK).for_each(|number| drop(world.answer(delete(&chat(number)))));
+    world.finish_erasure();
+    let mut world = world.restart();
+    assert!(live(&world).is_some_and(|bytes| 0 < bytes && bytes < all / 20), "{:?}", live(&world));
+    world.answer(delete(&chat(0)));
+    world.finish_erasure();
+    assert!(!chunks(&world).contains(&file));
+}
+
+#[test]
+fn a_count_that_is_too_low_removes_nothing() {
+    let mut world = with_chunks(2);
+    let (before, page) = (chunks(&world), world.page(&chat(1)));
+    let live = |world: &World| world.shard.files.chunks.get(before[0].number()).unwrap().live;
+    let all = live(&world);
+    world.shard.files.chunks.release(before[0].number(), u64::MAX);
+    world.rest();
+    assert_eq!((chunks(&world), live(&world)), (before.clone(), all));
+    assert_eq!(world.restart().page(&chat(1)), page);
+}
