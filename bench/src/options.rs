@@ -551,7 +551,7 @@ pub(crate) struct IdleChats {
     #[arg(long, num_args = 0.., value_delimiter = ',', value_name = "NAME")]
     pub(crate) operations: Option<Vec<Operation>>,
     /// Keep the node in this directory, and continue with the chats that an earlier run has left
-    /// there. A deletion, a doubling or new nodes change the node, so the run removes it then.
+    /// there. The run removes the node after any operation that changes it.
     #[arg(long, value_name = "DIR", conflicts_with = "versus")]
     pub(crate) keep: Option<PathBuf>,
     /// Measure only those operations, in turns with this other binary of the server.
@@ -568,6 +568,14 @@ pub(crate) enum Operation {
     Backup,
     /// The export of a backup.
     Export,
+    /// Flushes of 1,000 changed chats each, and the merges of their tables.
+    Flushes,
+    /// The redaction of a question in 1,000 chats.
+    Redaction,
+    /// A scrub that takes an hour for all chats.
+    Scrub,
+    /// The archiving of all chats to a directory, and then the eviction of 16 long ones.
+    Archive,
     /// The deletion of a tenth of the chats.
     Deletion,
     Doubling,

@@ -3,6 +3,7 @@
 
 mod comparison;
 mod costs;
+mod jobs;
 mod kept;
 mod operations;
 
@@ -10,6 +11,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Instant;
 
+use clap::ValueEnum;
 use model::config;
 
 use self::kept::Kept;
@@ -90,8 +92,9 @@ fn measure(
         return node.server.process.stop();
     }
     let case = format!("{} chats", node.chats);
-    let changing = [Operation::Deletion, Operation::Doubling, Operation::Nodes];
-    let consumed = kept.filter(|_| changing.into_iter().any(|it| options.measures(it)));
+    let reading = [Operation::List, Operation::Backup, Operation::Export, Operation::Scrub];
+    let mut changing = Operation::value_variants().iter().filter(|it| !reading.contains(it));
+    let consumed = kept.filter(|_| changing.any(|it| options.measures(*it)));
     consumed.iter().try_for_each(Kept::forget)?;
     operations::measure(node, options, &case, report)?;
     consumed.map_or(Ok(()), Kept::remove)
@@ -153,6 +156,14 @@ impl Node {
                 return Ok(());
             }
         }
+    }
+
+    /// Starts again with a further setting, until the next start.
+    fn restart_with(&mut self, name: &'static str, value: &str) -> Result<(), String> {
+        self.environment.push((name, value.to_owned()));
+        self.restart()?;
+        self.environment.pop();
+        Ok(())
     }
 
     fn restart(&mut self) -> Result<(), String> {

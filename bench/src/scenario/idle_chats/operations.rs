@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use model::config;
 use model::metric::Metric;
 
-use super::Node;
+use super::{Node, jobs};
 use crate::client::blocking::Client;
 use crate::options::{IdleChats, Operation};
 use crate::report::{Figure, Latencies, Report, Unit};
@@ -27,13 +28,15 @@ const LISTING: Duration = Duration::from_secs(10);
 /// The timeout of the commands that wait for the cluster, in milliseconds.
 const WAIT: &str = "86400000";
 
+type Work<'a> = &'a dyn Fn() -> Result<Vec<Figure>, String>;
+
 pub(super) fn measure(
     mut node: Node,
     options: &IdleChats,
     case: &str,
     report: &mut Report,
 ) -> Result<(), String> {
-    let mut add = |name: &str, node: &Node, work: &dyn Fn() -> Result<Vec<Figure>, String>| {
+    let mut add = |name: &str, node: &Node, work: Work<'_>| {
         report.add(&format!("{case}, {name}"), beside_appends(node, work)?);
         Ok::<_, String>(())
     };
@@ -52,6 +55,7 @@ pub(super) fn measure(
             add("its export", &node, &|| command(&node, &["export", &copy]))?;
         }
     }
+    measure_jobs(&mut node, options, &mut add)?;
     if options.measures(Operation::Deletion) {
         add("a tenth deleted", &node, &|| delete(&node, node.chats / 10))?;
     }
@@ -79,11 +83,41 @@ pub(super) fn measure(
     })
 }
 
+fn measure_jobs(
+    node: &mut Node,
+    options: &IdleChats,
+    add: &mut dyn FnMut(&str, &Node, Work<'_>) -> Result<(), String>,
+) -> Result<(), String> {
+    if options.measures(Operation::Flushes) {
+        add("flushes and merges", node, &|| jobs::flushes(node))?;
+    }
+    if options.measures(Operation::Redaction) {
+        add("redactions", node, &|| jobs::redactions(node))?;
+    }
+    if options.measures(Operation::Scrub) {
+        node.restart_with(config::SCRUB_INTERVAL.name, "1h")?;
+        add("the scrub", node, &|| jobs::scrub(node))?;
+        node.restart()?;
+    }
+    if options.measures(Operation::Archive) {
+        jobs::lengthen(node)?;
+        node.environment.extend([
+            (config::ARCHIVE_ADAPTER.name, "local".to_owned()),
+            (config::ARCHIVE_LAYOUT.name, "packed".to_owned()),
+            (config::ARCHIVE_DIR.name, node.parent.join("archive").to_string_lossy().into_owned()),
+        ]);
+        node.restart()?;
+        add("archiving", node, &|| jobs::archiving(node))?;
+        node.rest()?;
+        node.restart_with(config::DISK_MAX_SIZE.name, "1MB")?;
+        add("an eviction", node, &|| jobs::eviction(node))?;
+        node.restart()?;
+    }
+    Ok(())
+}
+
 /// Runs some work while one client appends. The node's peak memory is that since its start.
-fn beside_appends(
-    node: &Node,
-    work: &dyn Fn() -> Result<Vec<Figure>, String>,
-) -> Result<Vec<Figure>, String> {
+fn beside_appends(node: &Node, work: Work<'_>) -> Result<Vec<Figure>, String> {
     let (target, is_over) = (&node.target, AtomicBool::new(false));
     let line = format!("POST /v1/sessions/{}/append", target.session(node.chats - 1));
     let request = target.request(&line, r#"{"type":"message","payload":{"text":"hello"}}"#);
