@@ -15,6 +15,7 @@
 //! | the archive's id and layout | `archive.json` |
 //! | the owner, in the layout `v1` | `owner.json` |
 //! | a node's counter | `counters/v1/<cluster>-<node>.json` |
+//! | its witness | `counters/v1/<cluster>-<node>.witness.json` |
 //! | whether the store supports conditional writes | `conditions/<hash of the place>.json` |
 //!
 //! `<session>` is the session's id in URL-safe Base64. If that is too long for a file name, it is

@@ -420,7 +420,7 @@ impl<B: Bucket> Store for Objects<B> {
     }
 
     async fn counter(&self, node: &str) -> Result<Option<Counted>, Trouble> {
-        counters::read(self.bucket(), node).await.map(Some)
+        counters::read(self.bucket(), node, self.conditional()).await.map(Some)
     }
 
     async fn replace_counter(
@@ -429,6 +429,6 @@ impl<B: Bucket> Store for Objects<B> {
         found: u64,
         new: &Counter,
     ) -> Result<bool, Trouble> {
-        counters::replace(self.bucket(), node, found, new).await
+        counters::replace(self.bucket(), node, found, new, self.conditional()).await
     }
 }

@@ -4,6 +4,7 @@ mod checks;
 mod chunk;
 mod conditions;
 mod copying;
+mod counters;
 mod deletions;
 mod event;
 mod keys;

@@ -1,13 +1,24 @@
 //! The nodes' counters in a bucket.
+//!
+//! Without conditional writes, a new count would hide a rollback that happens just before its
+//! write. On such a store a node therefore writes each count to a second object first, the
+//! *witness*. That rollback takes the witness back, and the lower of the two counts is valid.
 
 use crate::bucket::{Bucket, Only, Put, put_if};
 use crate::keys;
 use crate::store::Trouble;
 use crate::store::evidence::{Counted, Counter};
 
-pub(super) async fn read(bucket: &impl Bucket, node: &str) -> Result<Counted, Trouble> {
-    let object = bucket.get(&key(node)).await?;
-    Ok(Counted { count: Counter::count_in(object.as_ref().map(|it| &it.body[..])), store_run: 0 })
+pub(super) async fn read(
+    bucket: &impl Bucket,
+    node: &str,
+    is_conditional: bool,
+) -> Result<Counted, Trouble> {
+    let mut count = count_at(bucket, &key(node)).await?;
+    if !is_conditional {
+        count = count.min(count_at(bucket, &witness_key(node)).await?);
+    }
+    Ok(Counted { count, store_run: 0 })
 }
 
 pub(super) async fn replace(
@@ -15,13 +26,33 @@ pub(super) async fn replace(
     node: &str,
     found: u64,
     new: &Counter,
+    is_conditional: bool,
 ) -> Result<bool, Trouble> {
+    if !is_conditional {
+        // After a rollback, `found` is the witness's count, and the counter may be ahead of it.
+        return Ok(write(bucket, &witness_key(node), new, &Only::Always).await?
+            && (found..new.count).contains(&count_at(bucket, &key(node)).await?)
+            && write(bucket, &key(node), new, &Only::Always).await?);
+    }
     let object = bucket.get(&key(node)).await?;
     if Counter::count_in(object.as_ref().map(|it| &it.body[..])) != found {
         return Ok(false);
     }
     let only = object.map_or(Only::IfAbsent, |object| Only::IfUnchanged(object.tag));
-    match put_if(bucket, &key(node), new.json().into(), &only).await {
+    write(bucket, &key(node), new, &only).await
+}
+
+async fn count_at(bucket: &impl Bucket, key: &str) -> Result<u64, Trouble> {
+    Ok(Counter::count_in(bucket.get(key).await?.as_ref().map(|it| &it.body[..])))
+}
+
+async fn write(
+    bucket: &impl Bucket,
+    key: &str,
+    counter: &Counter,
+    only: &Only,
+) -> Result<bool, Trouble> {
+    match put_if(bucket, key, counter.json().into(), only).await {
         // The next check writes it. The store takes other objects meanwhile.
         Err(Trouble::Throttled(_)) => Ok(false),
         put => Ok(matches!(put?, Put::Done(_))),
@@ -42,4 +73,8 @@ pub(super) async fn newest(
 
 fn key(node: &str) -> String {
     format!("{}{node}.json", keys::COUNTERS)
+}
+
+fn witness_key(node: &str) -> String {
+    format!("{}{node}.witness.json", keys::COUNTERS)
 }
