@@ -8,6 +8,7 @@ use model::reconcile::Remedy;
 
 use crate::files::file_set::Barrier;
 use crate::shard::Shard;
+use crate::state::residency::loading::StoredFork;
 use crate::state::session::Session;
 use crate::tables::Unread;
 
@@ -63,15 +64,19 @@ impl Shard {
         let Some(forks) = if_read(self.machine.stored_forks(&mut self.pages, id))? else {
             return Ok(false);
         };
-        let needs_more = |(_, shared, _): &&(SessionId, _, u64)| match remedy {
-            Remedy::Delete(_) => true,
-            Remedy::Restore(known) => known.last_seq < *shared,
+        let obstacle = match remedy {
+            Remedy::Delete(_) => {
+                forks.first().zip(Some("an operator must restore the session first"))
+            }
+            Remedy::Restore(known) => {
+                let other = forks.iter().find(|it| !it.created_at.contains(&known.created_at.0));
+                let longer = forks.iter().find(|it| known.last_seq < it.shared);
+                other
+                    .zip(Some("the archive has another life of the id, so restore a backup"))
+                    .or(longer.zip(Some("the archive lacks some of those, so restore a backup")))
+            }
         };
-        if let Some((fork, ..)) = forks.iter().find(needs_more) {
-            let remedy = match remedy {
-                Remedy::Delete(_) => "an operator must restore the session first",
-                Remedy::Restore(_) => "the archive lacks some of those, so restore a backup",
-            };
+        if let Some((StoredFork { id: fork, .. }, remedy)) = obstacle {
             let cause =
                 format!("the session's record is damaged, and {fork} shows its events; {remedy}");
             return Err(Refusal::because(Code::ArchiveReadUnavailable, cause));
@@ -80,7 +85,7 @@ impl Shard {
             return Err(Refusal::because(Code::EventStoreBackpressure, "the disk has no room"));
         }
         if self.files.locks.try_supersede() {
-            self.put_remedy(id, remedy, forks.first().map(|(.., life)| *life), now);
+            self.put_remedy(id, remedy, forks.first().map(|fork| fork.base_life), now);
         }
         Ok(false)
     }

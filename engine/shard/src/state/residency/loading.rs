@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use std::ops::RangeInclusive;
+
 use model::ask::{Ask, Query, What};
 use model::command::{ArchivedCommand, Command, Decoded, owned};
 use model::creation::CreateSession;
@@ -48,6 +50,17 @@ impl Reach {
             _ => Reach::Family,
         }
     }
+}
+
+/// What a fork knows of its base.
+#[derive(Debug)]
+pub(crate) struct StoredFork {
+    pub(crate) id: SessionId,
+    /// The last event that it shares.
+    pub(crate) shared: Seq,
+    pub(crate) base_life: u64,
+    /// When the base may have been created. A fork of a fork knows only the age of their tree.
+    pub(crate) created_at: RangeInclusive<u64>,
 }
 
 /// Combines the results of loads that have all begun. Damage counts more than a pending read.
@@ -276,19 +289,25 @@ impl Machine {
         Ok(())
     }
 
-    /// The forks of a base that is not in memory, each with the last event that it shares and the
-    /// life of the base.
+    /// The forks of a base that is not in memory.
     pub(crate) fn stored_forks(
         &self,
         source: &mut dyn PageSource,
         base: &SessionId,
-    ) -> Result<Vec<(SessionId, Seq, u64)>, Unread> {
+    ) -> Result<Vec<StoredFork>, Unread> {
         let (mut ids, mut forks) = (Vec::new(), Vec::new());
         self.find_forks(source, base, &mut ids)?;
         for id in ids {
-            let sharing = self.inspect(source, &id, |fork| fork.sharing().cloned())?.flatten();
-            let Some(Sharing { shared, base: Some((named, life)), .. }) = sharing else { continue };
-            forks.extend((named == *base).then_some((id, shared, life)));
+            let of_base = |fork: &Session| {
+                let Sharing { shared, base: named, tree, .. } = fork.sharing()?;
+                let (_, base_life) = named.as_ref().filter(|(named, _)| named == base)?;
+                let origin = fork.forked_from().filter(|origin| origin.session == *base);
+                let created_at =
+                    origin.map_or(*tree..=u64::MAX, |it| it.created_at.0..=it.created_at.0);
+                let (id, shared, base_life) = (id.clone(), *shared, *base_life);
+                Some(StoredFork { id, shared, base_life, created_at })
+            };
+            forks.extend(self.inspect(source, &id, of_base)?.flatten());
         }
         Ok(forks)
     }

@@ -90,9 +90,13 @@ fn a_damaged_base_stays_until_a_restore_has_all_that_its_forks_show() {
     let mut world = with_chats(CHATS);
     let fork = world.options.placement.id_beside(&chat(7), "fork").to_string();
     assert!(matches!(world.fork(&chat(7), &fork, 1), Reply::Session(_)));
+    let Reply::Session(base) = world.answer(Query::Session(id(&chat(7)))) else { panic!() };
     let mut world = world.restart_from_checkpoint();
     world.damage_title(&chat(7));
-    for remedy in [Remedy::Delete(known(1)), Remedy::Restore(known(0))] {
+    let earlier_life = KnownSession { created_at: Micros(base.created_at.0 - 1), ..known(1) };
+    let known = |last_seq| KnownSession { created_at: base.created_at, ..known(last_seq) };
+    let restores = [known(0), earlier_life].map(Remedy::Restore);
+    for remedy in restores.into_iter().chain([Remedy::Delete(known(1))]) {
         let reply = world.answer(step(&chat(7), Some(remedy)));
         assert!(matches!(&reply, Reply::Refused(it) if it.message.contains(&fork)), "{reply:?}");
     }
