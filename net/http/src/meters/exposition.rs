@@ -152,6 +152,8 @@ fn with_older_names(text: &str) -> String {
 }
 
 /// Renders pages until every [`Exposition`] is dropped.
+// Inlined, this periodic work would have no name in a profile.
+#[inline(never)]
 fn serve(handle: &PrometheusHandle, cells: &CoreCells, pages: &Receiver<Page>, history: &History) {
     let mut kept_at = Instant::now();
     loop {
