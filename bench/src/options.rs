@@ -557,7 +557,11 @@ pub(crate) struct IdleChats {
     /// Measure only those operations, in turns with this other binary of the server.
     #[arg(long, value_name = "BINARY", requires = "operations")]
     pub(crate) versus: Option<PathBuf>,
-    /// The other binary's memory for sessions. A binary without tables needs room for all chats.
+    /// Write the chats with this binary of 0.2.0, and measure their repacking before those
+    /// operations.
+    #[arg(long, value_name = "BINARY", requires = "operations", conflicts_with = "keep")]
+    pub(crate) from: Option<PathBuf>,
+    /// The other binaries' memory for sessions. A binary without tables needs room for all chats.
     #[arg(long, default_value = "1365MB", value_name = "SIZE")]
     pub(crate) versus_session_memory: String,
 }
@@ -574,7 +578,7 @@ pub(crate) enum Operation {
     Redaction,
     /// A scrub that takes an hour for all chats.
     Scrub,
-    /// The archiving of all chats to a directory, and then the eviction of 16 long ones.
+    /// The archiving of all chats to a directory, and then the eviction of up to 256 MiB.
     Archive,
     /// The deletion of a tenth of the chats.
     Deletion,

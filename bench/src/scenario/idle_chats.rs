@@ -43,13 +43,14 @@ pub(crate) fn run(options: &IdleChats, common: &Common) -> Result<Report, String
     if !options.chats.is_sorted_by(|one, next| one < next) {
         return Err("the numbers of --chats must ascend".to_owned());
     }
-    if options.versus.is_some() && options.chats.len() != 1 {
-        return Err("--versus needs --chats with one number".to_owned());
+    let has_other_binary = options.versus.is_some() || options.from.is_some();
+    if has_other_binary && options.chats.len() != 1 {
+        return Err("--versus and --from need --chats with one number".to_owned());
     }
     let mut report = Report::new("idle-chats");
     report.set("session_memory", options.session_memory.clone());
     let scratch = Scratch::new(&common.dir)?;
-    let outcome = if options.versus.is_some() {
+    let outcome = if has_other_binary {
         report.set("versus_session_memory", options.versus_session_memory.clone());
         comparison::measure(scratch.path(), options, common, &mut report)
     } else {

@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 
 use crate::options::{
     Answers, Append, ArchiveCost, Callers, Careless, Common, Footprint, IdleChats, Layout,
-    ObjectStore, Store, Upgrade, Way, Writes,
+    ObjectStore, Operation, Store, Upgrade, Way, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
@@ -233,6 +233,7 @@ fn more_idle_chats_than_the_memory_holds_are_measured() {
             operations: None,
             keep: Some(keep.clone()),
             versus: None,
+            from: None,
             versus_session_memory: String::new(),
         };
         idle_chats::run(&options, &common(Some(server.clone())))
@@ -245,6 +246,33 @@ fn more_idle_chats_than_the_memory_holds_are_measured() {
     let reads = report.median("2000 chats, started", "a chat's first read, disk reads").unwrap();
     assert!(1.0 <= reads, "{}", report.table());
     assert!(0.0 < report.median("2000 chats, filled", "the same with merges").unwrap());
+}
+
+#[test]
+fn appends_are_measured_during_each_job_after_an_upgrade() {
+    let Some(from) = services::released_binary() else { return };
+    let Some(server) = server() else {
+        println!("skipped: there is no server binary in {}", folder().display());
+        return;
+    };
+    let jobs = [Operation::Flushes, Operation::Redaction, Operation::Scrub, Operation::Archive];
+    let options = IdleChats {
+        chats: vec![NonZeroU32::new(100).unwrap()],
+        session_memory: "1MB".to_owned(),
+        operations: Some(jobs.to_vec()),
+        keep: None,
+        versus: None,
+        from: Some(from),
+        versus_session_memory: "1MB".to_owned(),
+    };
+    let report = idle_chats::run(&options, &common(Some(server))).unwrap();
+    let jobs =
+        ["repacking", "flushes and merges", "redactions", "the scrub", "archiving", "an eviction"];
+    for job in jobs {
+        has(&report, &format!("100 chats, Starcite, {job}"), &["append p99"]);
+    }
+    let merges = report.median("100 chats, Starcite, flushes and merges", "merges of tables");
+    assert!(Some(0.0) < merges, "{}", report.table());
 }
 
 #[test]

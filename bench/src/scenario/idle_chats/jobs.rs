@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hasher};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use model::metric::Metric;
 
@@ -23,12 +23,15 @@ const FLUSHES: usize = 8;
 const SCRUBBING: Duration = Duration::from_secs(5);
 /// A chat in use keeps its newest events, so only long chats have some to evict.
 const LONG_CHATS: usize = 16;
-const BATCHES: u64 = 10;
 const BATCH_EVENTS: u64 = 100;
-/// Each word has 16 bytes.
+/// Each word has 16 digits, which take at least 8 bytes in a chunk.
 const EVENT_WORDS: u64 = 64;
-/// Half of the long chats' text.
-const EVICTED_BYTES_MIN: f64 = 8e6;
+const EVICTED_BYTES_MIN: u64 = 4 << 20;
+const EVICTED_BYTES_MAX: u64 = 256 << 20;
+/// A node with 100,000 chats evicts the most.
+const EVICTED_BYTES_PER_CHAT: u64 = 4_096;
+/// The timeout of the jobs that visit all chats.
+const TIMEOUT: Duration = Duration::from_secs(3_600);
 
 pub(super) fn flushes(node: &Node) -> Result<Vec<Figure>, String> {
     let Node { server, target, chats, .. } = node;
@@ -68,12 +71,22 @@ pub(super) fn scrub(node: &Node) -> Result<Vec<Figure>, String> {
 /// Waits until the archive has all chats. The appending client's own is never complete.
 pub(super) fn archiving(node: &Node) -> Result<Vec<Figure>, String> {
     let (server, events) = (&node.server, quotient((node.chats * EVENTS) as u128, 1));
-    while server.metric(Metric::ArchiveInserted)? < events
-        || 1.0 < server.metric(Metric::ArchivePendingSessions)?
-    {
-        thread::sleep(METRICS_DELAY);
-    }
+    await_job(|| {
+        Ok(events <= server.metric(Metric::ArchiveInserted)?
+            && server.metric(Metric::ArchivePendingSessions)? <= 1.0)
+    })?;
     Ok(Vec::new())
+}
+
+/// Waits until the node has moved its sessions to tables, and has packed all chunks.
+pub(super) fn repacking(node: &Node) -> Result<Vec<Figure>, String> {
+    let metric = |metric| node.server.metric(metric);
+    await_job(|| Ok(0.0 < metric(Metric::TableBytes)? && metric(Metric::ChunksToRepack)? == 0.0))?;
+    Ok(vec![Figure::new("reads of tables", Unit::Count, metric(Metric::TableReads)?)])
+}
+
+fn evicted_bytes(node: &Node) -> u64 {
+    (node.chats as u64 * EVICTED_BYTES_PER_CHAT).clamp(EVICTED_BYTES_MIN, EVICTED_BYTES_MAX)
 }
 
 /// Makes some chats long, with text that packs badly.
@@ -88,7 +101,9 @@ pub(super) fn lengthen(node: &Node) -> Result<(), String> {
         }
         format!(r#"{{"type":"message","payload":{{"text":"{text}"}}}}"#)
     };
-    for chat in (1..=LONG_CHATS).flat_map(|back| (0..BATCHES).map(move |_| node.chats - 1 - back)) {
+    // The newest events of each chat stay.
+    let batches = 5 + evicted_bytes(node) / (LONG_CHATS as u64 * BATCH_EVENTS * EVENT_WORDS * 8);
+    for chat in (1..=LONG_CHATS).flat_map(|back| (0..batches).map(move |_| node.chats - 1 - back)) {
         let events: Vec<String> = (0..BATCH_EVENTS).map(|_| event()).collect();
         let line = format!("POST /v1/sessions/{}/append", target.session(chat));
         client.send(&target.request(&line, &format!(r#"{{"events":[{}]}}"#, events.join(","))))?;
@@ -97,9 +112,22 @@ pub(super) fn lengthen(node: &Node) -> Result<(), String> {
 }
 
 pub(super) fn eviction(node: &Node) -> Result<Vec<Figure>, String> {
-    while node.server.metric(Metric::ArchiveEvictedBytes)? < EVICTED_BYTES_MIN {
-        thread::sleep(METRICS_DELAY);
-    }
+    // The metric counts their JSON.
+    let bytes = quotient((2 * evicted_bytes(node)).into(), 1);
+    await_job(|| Ok(bytes <= node.server.metric(Metric::ArchiveEvictedBytes)?))?;
     let reads = node.server.metric(Metric::TableReads)?;
     Ok(vec![Figure::new("reads of tables", Unit::Count, reads)])
+}
+
+fn await_job(is_done: impl Fn() -> Result<bool, String>) -> Result<(), String> {
+    let began = Instant::now();
+    loop {
+        thread::sleep(METRICS_DELAY);
+        if is_done()? {
+            return Ok(());
+        }
+        if TIMEOUT < began.elapsed() {
+            return Err("the job takes more than an hour".to_owned());
+        }
+    }
 }

@@ -20,9 +20,9 @@ use crate::server::{Server, command};
 use crate::workload::delete_sessions;
 
 /// The pause between two appends.
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(2);
 /// How long the appends are measured by themselves.
-const ALONE: Duration = Duration::from_secs(2);
+const ALONE: Duration = Duration::from_secs(5);
 /// The least time for which lists are repeated. A quick list would meet too few appends.
 const LISTING: Duration = Duration::from_secs(10);
 /// The timeout of the commands that wait for the cluster, in milliseconds.
@@ -37,8 +37,7 @@ pub(super) fn measure(
     report: &mut Report,
 ) -> Result<(), String> {
     let mut add = |name: &str, node: &Node, work: Work<'_>| {
-        report.add(&format!("{case}, {name}"), beside_appends(node, work)?);
-        Ok::<_, String>(())
+        add_operation(report, &format!("{case}, {name}"), node, work)
     };
     add("no operation", &node, &|| {
         thread::sleep(ALONE);
@@ -81,6 +80,26 @@ pub(super) fn measure(
             Figure::new("reads of chunks/chat", Unit::Ratio, reads),
         ])
     })
+}
+
+/// For a node that has just started on the data of 0.2.0.
+pub(super) fn measure_repacking(
+    node: &Node,
+    case: &str,
+    report: &mut Report,
+) -> Result<(), String> {
+    add_operation(report, &format!("{case}, repacking"), node, &|| jobs::repacking(node))
+}
+
+fn add_operation(
+    report: &mut Report,
+    name: &str,
+    node: &Node,
+    work: Work<'_>,
+) -> Result<(), String> {
+    let figures = beside_appends(node, work).map_err(|reason| format!("{name}: {reason}"))?;
+    report.add(name, figures);
+    Ok(())
 }
 
 fn measure_jobs(
