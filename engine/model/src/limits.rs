@@ -183,6 +183,8 @@ pub const ERASE_PASSES: u64 = 24;
 pub const CLEANUP_SECONDS: u64 = 60;
 /// Deleted sessions that one pass erases. The others wait for the next one.
 pub const ERASED_PER_PASS: usize = 100_000;
+/// Deletions that a leader lists at once for a follower with a full disk.
+pub const DELETIONS_PER_MESSAGE: usize = 512;
 /// Separate ranges of redacted events in one session. Every row of the session has them.
 pub const REDACTED_RANGES_MAX: usize = 4_096;
 /// Deleted sessions of one group that the archive deletes at the same time.

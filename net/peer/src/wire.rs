@@ -20,7 +20,7 @@ use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snaps
 use rkyv::rancor::Error;
 use rkyv::with::InlineAsBox;
 use rkyv::{Archive, Serialize};
-use shard::peer::{PeerMessage, Pulse, Run, SnapshotStep, Want};
+use shard::peer::{DeletedLife, PeerMessage, Pulse, Run, SnapshotStep, Want};
 
 use crate::wire::blocks::WireBlock;
 
@@ -166,6 +166,21 @@ enum WireStep<'a> {
         number: u64,
         runs: Vec<WireBlockRun<'a>>,
     },
+    PullDeletions {
+        after: u64,
+    },
+    Deletions {
+        applied: u64,
+        deleted: Vec<WireDeletedLife<'a>>,
+    },
+}
+
+#[derive(Debug, Archive, Serialize)]
+struct WireDeletedLife<'a> {
+    index: u64,
+    #[rkyv(with = InlineAsBox)]
+    session: &'a str,
+    life: u64,
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -364,6 +379,14 @@ impl<'a> WireStep<'a> {
             }
             SnapshotStep::Request => WireStep::Request,
             SnapshotStep::Gone { number } => WireStep::Gone { number: *number },
+            SnapshotStep::PullDeletions { after } => WireStep::PullDeletions { after: after.0 },
+            SnapshotStep::Deletions { applied, deleted } => {
+                let life = |DeletedLife { index, session, life }: &'a DeletedLife| {
+                    WireDeletedLife { index: index.0, session: session.as_str(), life: *life }
+                };
+                let deleted = deleted.iter().map(life).collect();
+                WireStep::Deletions { applied: applied.0, deleted }
+            }
         }
     }
 }
@@ -549,7 +572,19 @@ fn snapshot_step(wire: &ArchivedWireStep<'_>) -> Option<SnapshotStep> {
         }
         W::Request => SnapshotStep::Request,
         W::Gone { number } => SnapshotStep::Gone { number: number.to_native() },
+        W::PullDeletions { after } => {
+            SnapshotStep::PullDeletions { after: Index(after.to_native()) }
+        }
+        W::Deletions { applied, deleted } => SnapshotStep::Deletions {
+            applied: Index(applied.to_native()),
+            deleted: deleted.iter().map(deleted_life).collect::<Option<_>>()?,
+        },
     })
+}
+
+fn deleted_life(wire: &ArchivedWireDeletedLife<'_>) -> Option<DeletedLife> {
+    let (index, life) = (Index(wire.index.to_native()), wire.life.to_native());
+    Some(DeletedLife { index, session: SessionId::new(&*wire.session)?, life })
 }
 
 fn want(wire: &ArchivedWireWant<'_>) -> Option<Want> {

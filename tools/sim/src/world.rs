@@ -473,6 +473,9 @@ impl World {
         }
         if let PeerMessage::LinkReport { .. }
         | PeerMessage::NoRoom { .. }
+        | PeerMessage::Snapshot {
+            step: shard::peer::SnapshotStep::PullDeletions { .. }, ..
+        }
         | PeerMessage::Leader { .. } = message
         {
             assert!(self.options.upgrade_micros() <= now.0, "an older node cannot read this");

@@ -140,6 +140,26 @@ pub enum SnapshotStep {
     Gone {
         number: u64,
     },
+    /// A follower without room for entries or a snapshot asks for the deletions after an entry.
+    /// From protocol 6.
+    PullDeletions {
+        after: Index,
+    },
+    /// The first of those, in the order of their entries.
+    Deletions {
+        /// The last entry that the sender has applied.
+        applied: Index,
+        deleted: Vec<DeletedLife>,
+    },
+}
+
+/// A session that a committed entry has deleted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeletedLife {
+    pub index: Index,
+    pub session: SessionId,
+    /// The life of its id.
+    pub life: u64,
 }
 
 /// A request for events `(after, last]` of a session.
@@ -188,7 +208,11 @@ impl PeerMessage {
                         let run = |run: &Run| FIXED + run.block.as_ref().map_or(0, block);
                         runs.iter().map(run).sum()
                     }
+                    SnapshotStep::Deletions { deleted, .. } => {
+                        deleted.iter().map(|it| it.session.as_str().len() + FIXED).sum()
+                    }
                     SnapshotStep::Request
+                    | SnapshotStep::PullDeletions { .. }
                     | SnapshotStep::Offer { .. }
                     | SnapshotStep::PullFrames { .. }
                     | SnapshotStep::FramesEnd { .. }

@@ -63,6 +63,8 @@ pub(crate) struct FileSet {
     pub(crate) merged: Option<MergedTables>,
     /// Chunks that no session refers to, each with the moment from which on none does.
     obsolete: Vec<(Barrier, u64)>,
+    /// The file in which the disk is overwriting blocks.
+    erasing: Option<FileName>,
     /// Files of earlier runs that nothing refers to. They stay until this run's first log batch is
     /// durable: until then, a late batch of the previous run may reach the disk and refer to them.
     unnamed: Vec<FileName>,
@@ -141,6 +143,7 @@ impl FileSet {
             snapshots,
             merged: None,
             obsolete: Vec::new(),
+            erasing: None,
             unnamed,
             space: Space::new(segment_bytes),
             locks: Locks::default(),
@@ -274,9 +277,10 @@ impl FileSet {
         !self.obsolete.is_empty()
     }
 
-    /// Whether a retired chunk with a lower number has yet to be removed.
-    pub(crate) fn has_obsolete_before(&self, number: u64) -> bool {
-        self.obsolete.iter().any(|(_, chunk)| *chunk < number)
+    /// The first chunk on the disk from a number on. It may be retired.
+    pub(crate) fn first_chunk_from(&self, number: u64) -> Option<u64> {
+        let retired = self.obsolete.iter().map(|(_, chunk)| *chunk).filter(|it| number <= *it);
+        retired.chain(self.chunks.first_from(number)).min()
     }
 
     fn remove_obsolete(&mut self) {
@@ -286,7 +290,8 @@ impl FileSet {
                 |file: &FileName| matches!(file, FileName::Snapshot(it) if *it < barrier.0);
             let may_be_named =
                 self.has_snapshot_before(barrier.0) || self.open.keys().any(is_earlier);
-            if self.has_passed(barrier) && !may_be_named {
+            let is_in_use = may_be_named || self.erasing == Some(FileName::Chunk(chunk));
+            if self.has_passed(barrier) && !is_in_use {
                 self.remove(FileName::Chunk(chunk));
             } else {
                 self.obsolete.push((barrier, chunk));
@@ -343,7 +348,14 @@ impl FileSet {
     }
 
     pub(crate) fn erase(&mut self, blocks: EraseBlocks) {
+        self.erasing = Some(blocks.file);
         self.ops.push(DiskOp::EraseBlocks(blocks));
+    }
+
+    /// Notes that the disk has overwritten the blocks, or has failed to.
+    pub(crate) fn erased(&mut self) {
+        self.erasing = None;
+        self.remove_obsolete();
     }
 
     /// Requests a completion for the moment at which all files that were removed so far are gone.

@@ -4,6 +4,7 @@
 
 mod cleanup;
 mod compaction;
+mod early_deletions;
 mod erasure;
 mod flushing;
 mod healing;
@@ -19,10 +20,10 @@ mod unloading;
 
 use model::ids::{GroupId, Now, Seq};
 use model::packed::Block;
-use raft::NodeId;
+use raft::{Index, NodeId};
 
 use crate::base::aligned::AlignedBuffer;
-use crate::cluster::peer::SnapshotStep;
+use crate::cluster::peer::{DeletedLife, SnapshotStep};
 use crate::effect::{Compared, EvictionOrder, FileName, ReadId};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
@@ -75,6 +76,12 @@ pub(crate) enum Notice {
         from: NodeId,
         slot: usize,
         step: Box<SnapshotStep>,
+    },
+    /// See [`SnapshotStep::Deletions`].
+    Deletions {
+        slot: usize,
+        applied: Index,
+        deleted: Vec<DeletedLife>,
     },
     LinkLost(NodeId),
     /// Some sessions of the group have gone to another one, or have left the node.

@@ -3,6 +3,7 @@
 
 mod cleanup;
 mod doubling;
+mod early_deletions;
 mod erasure;
 mod healing;
 mod large_snapshots;

@@ -8,7 +8,7 @@ use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
 use model::packed::{Block, Packing, Stamps};
 use proptest::prelude::*;
 use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
-use shard::peer::{PeerMessage, Pulse, Run, SnapshotStep, Want};
+use shard::peer::{DeletedLife, PeerMessage, Pulse, Run, SnapshotStep, Want};
 
 use crate::wire::{decode, encode};
 
@@ -48,6 +48,10 @@ pub(super) fn samples() -> Vec<PeerMessage> {
     let mut samples = samples_before_lives();
     samples.push(snapshot(SnapshotStep::PullEvents { number: 12, wants: vec![want] }));
     samples.push(snapshot(SnapshotStep::Request));
+    samples.push(snapshot(SnapshotStep::PullDeletions { after: Index(15) }));
+    let session = SessionId::new("ses_1").unwrap();
+    let deleted = vec![DeletedLife { index: Index(16), session, life: 1 << 40 }];
+    samples.push(snapshot(SnapshotStep::Deletions { applied: Index(17), deleted }));
     samples.push(events_of(packed_block()));
     samples.push(PeerMessage::Erased { group: GroupId(255), index: Index(17) });
     let (shard, ready, draining) = (ShardId(1), true, false);

@@ -17,7 +17,7 @@ use crate::harness::disk::SmallDisk;
 use crate::harness::http::Request;
 use crate::harness::operator::ask;
 use crate::harness::random::noise;
-use crate::harness::server::Server;
+use crate::harness::server::{Server, alone};
 use crate::harness::session::Api;
 use crate::harness::wait::until;
 
@@ -227,4 +227,30 @@ fn three_full_nodes_stay_in_service_and_recover_after_deletions() {
     until("all nodes are ready", || all_say("/health/ready", 200));
     cluster.nodes.iter().for_each(|node| chats.check_first(&node.api()));
     drop(cluster);
+}
+
+#[test]
+fn a_full_node_that_is_far_behind_recovers_after_deletions() {
+    let _alone = alone();
+    let mut cluster = Cluster::stopped(3);
+    let Some(disk) = small_disk(cluster.nodes[0].directory(), "data", 180 * MIB) else { return };
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[ONE_SHARD, AT_ONCE]));
+    let mut cluster = cluster.started();
+    let api = cluster.nodes[1].api();
+    let mut chats = Chats::create(&api);
+    chats.append_to_each(&api, 1);
+    let rounds = 3 * SEGMENT_BYTES / (EVENT_BYTES * (CHATS - 1)) as u64;
+    for chat in (0..rounds).flat_map(|_| 1..CHATS) {
+        until("the other nodes take the append", || chats.append(&api, chat));
+    }
+    // Without the entries in its memory, it has no way to the deletions but a snapshot.
+    cluster.nodes[0].kill();
+    chats.delete_all_but_the_first(&api);
+    cluster.nodes[0].run();
+    cluster.await_ready();
+    api.await_erased(&chats.ids[1]);
+    until("appends are taken", || chats.append(&api, 0));
+    chats.check_first(&cluster.nodes[0].api());
+    drop(cluster);
+    drop(disk);
 }

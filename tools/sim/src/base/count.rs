@@ -99,6 +99,7 @@ names! {
         ReserveShort "no room for the reserve",
         ReserveUsed "write with room from the reserve",
         FullDiskFreed "full disk freed by deletions",
+        DeletionListed "deletion listed for a full replica",
         BatchRefused "batch refused for lack of room",
         SnapshotOffered "snapshot offered",
         SnapshotPart "part of a snapshot sent",

@@ -198,7 +198,11 @@ pub(crate) fn stepped(step: &shard::peer::SnapshotStep, counters: &mut Counters)
         SnapshotStep::Frames { .. } | SnapshotStep::Events { .. } => {
             counters.reach(Reached::SnapshotPart);
         }
+        SnapshotStep::Deletions { deleted, .. } => {
+            counters.reach_times(Reached::DeletionListed, deleted.len() as u64);
+        }
         SnapshotStep::PullFrames { .. }
+        | SnapshotStep::PullDeletions { .. }
         | SnapshotStep::FramesEnd { .. }
         | SnapshotStep::PullEvents { .. }
         | SnapshotStep::Gone { .. } => {}

@@ -82,3 +82,10 @@ fn a_damaged_table_heals_without_an_operator() {
     let options = "extras=none nodes=3 cache=1000 faults=rot think=300 calm=100 seconds=4";
     reaches(options, &[Reached::TableHealed]);
 }
+
+/// A full replica was too far behind to get the deletions that would have freed its disk.
+#[test]
+fn a_full_replica_that_is_far_behind_recovers_after_deletions() {
+    let options = "extras=none nodes=3 deletions=on faults=disk-full load=light seconds=2 calm=300";
+    reaches(options, &[Reached::DeletionListed]);
+}

@@ -1,6 +1,7 @@
 //! A run that has met a full disk ends with one that stays full: another program takes all free
-//! space of a group's replicas, and never returns it. Appends go on until the first replica is
-//! full. Deletions alone must then let them continue, also after a power cut.
+//! space of a group's replicas, or of one of them, and never returns it. Appends go on until they
+//! are refused, or until a full replica is far behind. Deletions alone must then let all replicas
+//! continue, also after a power cut.
 
 use std::fmt::Write;
 
@@ -23,6 +24,8 @@ const CHATS: usize = 4;
 const EVENT_BYTES: usize = 2_000;
 /// The text of the chats, in segments of the log. An erasure needs room for a new one.
 const FILLED_SEGMENTS: u64 = 5;
+/// Further text, for the reserve.
+const FILLED_BYTES: u64 = 48 * 1024;
 /// Microseconds within which each step must succeed.
 const RECOVERY: u64 = 60 * SECOND;
 
@@ -49,25 +52,23 @@ impl World {
         let hosts = (0..self.nodes.len()).filter(|node| wanted.contains(&self.nodes[*node].tag));
         let hosts: Vec<usize> = hosts.collect();
         chats.iter().chain([&kept]).try_for_each(|chat| self.retry(&create(chat)))?;
-        let events = FILLED_SEGMENTS * self.options.segment_bytes / EVENT_BYTES as u64;
+        let events =
+            (FILLED_SEGMENTS * self.options.segment_bytes + FILLED_BYTES) / EVENT_BYTES as u64;
         for (number, chat) in (0..events).zip(chats.iter().cycle()) {
             self.retry(&append(chat, number))?;
         }
         self.await_replicas(&hosts)?;
-        for node in &hosts {
+        let limited = if self.turns.permille(500) { &hosts[..] } else { &hosts[..1] };
+        for node in limited {
             let shard = self.placement(*node).shard(group).0 as usize;
             self.nodes[*node].disks[shard].take_free_space();
         }
         // An archive may free space as fast as these appends take it.
-        let mut is_full = false;
-        for number in events..4 * events {
+        for number in events..self.turns.pick(&[2, 4]) * events {
             self.ask_leader(append(&chats[0], number));
-            self.await_replicas(&hosts)?;
-            is_full = hosts.iter().any(|it| self.shard_of(*it, group).is_some_and(Shard::no_space));
-            if is_full {
-                break;
-            }
+            self.run_until(self.now() + 20 * MILLI);
         }
+        let is_full = hosts.iter().any(|it| self.shard_of(*it, group).is_some_and(Shard::no_space));
         let cut = hosts[self.turns.index(hosts.len())];
         if self.turns.permille(500) && !self.nodes[cut].scarred {
             self.end(cut, End::PowerCut, Some(100 * MILLI));

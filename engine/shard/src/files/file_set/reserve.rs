@@ -11,6 +11,8 @@ use crate::effect::DiskOp;
 const RETRY_MICROS: u64 = 500_000;
 /// The reserve grows in steps of this fraction of a segment, as a divisor.
 const STEP_SHARE: u64 = 16;
+/// A batch and the head of a checkpoint do not shrink with the segments.
+const STEP_BYTES_MIN: u64 = 8 * 1024;
 /// Steps beyond the unflushed bytes. They are for the chunk of an eviction, for the log after a
 /// start, and for the writes that arrive while the reserve grows.
 const SPARE_STEPS: u64 = 3;
@@ -30,7 +32,7 @@ pub(crate) struct Reserve {
 
 impl Reserve {
     pub(crate) fn new(segment_bytes: u64) -> Reserve {
-        let step_bytes = segment_bytes / STEP_SHARE;
+        let step_bytes = STEP_BYTES_MIN.max(segment_bytes / STEP_SHARE);
         Reserve { step_bytes, bytes: 0, requested: None, may_be_used: false, retry_at: None }
     }
 

@@ -33,6 +33,7 @@ impl Shard {
             Completion::NoSpace { what: NoSpace::Segment(number) } => {
                 self.log_writes.segment_retry_at = Some(now.monotonic + SPACE_RETRY_MICROS);
                 self.wal.prepare_failed(number);
+                self.look_at_log(now);
             }
             Completion::FileRead { read, result } if self.log_reads.is_own(read) => {
                 self.log_piece_read(result, now);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use model::ids::{GroupId, Now};
 use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT};
+use raft::Node;
 
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::shard::Shard;
@@ -14,6 +15,8 @@ use crate::wal::{LogFloor, RecordKind, Wal};
 /// Monotonic microseconds for which unapplied entries may keep an old segment before they are
 /// rewritten. Most are applied within the time of an election.
 const REWRITE_AFTER_MICROS: u64 = 3_000_000;
+/// Entries whose size a full shard adds up at each tick.
+const FEW_ENTRIES_MAX: u64 = 4_096;
 
 /// Which segments of the log can be recycled, and what keeps the others.
 #[derive(Debug, Default)]
@@ -93,7 +96,9 @@ impl Shard {
             return;
         }
         let erasure_waits = self.recycling.waits_for_checkpoint(self.wal.current_segment());
-        if self.wal.segments_in_use() < SEGMENTS_PER_CHECKPOINT && !erasure_waits {
+        // Without a spare, this segment is the last one with room for rewritten entries.
+        let is_last = self.log_writes.segment_retry_at.is_some() && 1 < self.wal.segments_in_use();
+        if self.wal.segments_in_use() < SEGMENTS_PER_CHECKPOINT && !erasure_waits && !is_last {
             self.recycling.pinned_since = None;
             self.recycling.flush_due = self.flush_frees_space();
             return;
@@ -110,19 +115,31 @@ impl Shard {
         }
         let since = *self.recycling.pinned_since.get_or_insert(now.monotonic);
         let may_wait = now.monotonic.saturating_sub(since) < REWRITE_AFTER_MICROS
-            && self.wal.segments_in_use() < SEGMENTS_MAX;
-        if !may_wait {
-            let due = |group: &GroupId| self.may_rewrite(*group);
+            && self.wal.segments_in_use() < SEGMENTS_MAX
+            && !is_last;
+        if !may_wait && (!self.no_space() || self.are_few(&pinning)) {
+            let due = |group: &GroupId| self.may_rewrite(*group, is_last);
             let pinning: Vec<_> = pinning.into_iter().filter(due).collect();
             pinning.into_iter().for_each(|group| self.rewrite(group));
         }
     }
 
+    /// Whether a full disk has room for a copy of these groups' unapplied entries. After a start,
+    /// they may be the whole log.
+    fn are_few(&self, groups: &[GroupId]) -> bool {
+        let nodes = || groups.iter().map(|group| &self.groups[self.slot_of(*group)].node);
+        let count = nodes().map(|node| node.status()).map(|it| it.last.0 - it.applied.0);
+        count.sum::<u64>() <= FEW_ENTRIES_MAX
+            && nodes().flat_map(Node::unapplied).map(|entry| entry.bytes() as u64).sum::<u64>()
+                <= self.files.space.reserve.room_to_rewrite()
+    }
+
     /// Whether enough was written since the last rewrite of a group's entries. If they alone make
     /// the log long enough for the next check, rewriting them frees nothing and would never end.
-    fn may_rewrite(&self, group: GroupId) -> bool {
+    fn may_rewrite(&self, group: GroupId, is_last: bool) -> bool {
         let Some((began, ended)) = self.recycling.rewritten.get(&group) else { return true };
-        let next = SegmentNumber(ended.0 + SEGMENTS_PER_CHECKPOINT as u64);
+        let next =
+            SegmentNumber(ended.0 + if is_last { 1 } else { SEGMENTS_PER_CHECKPOINT as u64 });
         let is_to_erase = self.recycling.must_go.is_some_and(|last| *began <= last);
         is_to_erase || self.wal.current_segment().is_some_and(|current| next <= current)
     }

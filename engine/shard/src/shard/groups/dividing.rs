@@ -221,7 +221,7 @@ impl Shard {
         };
         group.node = open_node(&self.options, group.id, restored);
         if let Some(entry) = commit {
-            group.node.commit_known(entry);
+            group.commit_known(entry);
         }
         self.log_reads.add(slot, group);
         let (placement, id) = (self.options.placement, group.id);
@@ -243,9 +243,9 @@ impl Shard {
         };
         let Some(parent) = self.options.placement.parent(self.groups[child].id) else { return };
         let (index, slot) = (Index(first.index.0 - 1), self.slot_of(parent));
-        let node = &mut self.groups[slot].node;
-        if let Some(term) = node.term_at(index) {
-            node.commit_known((term, index));
+        let group = &mut self.groups[slot];
+        if let Some(term) = group.node.term_at(index) {
+            group.commit_known((term, index));
             self.wake(slot);
         }
     }
@@ -256,7 +256,7 @@ impl Shard {
         let group = &mut self.groups[slot];
         if let Some(entry) = self.machine.divisions.next_division(group.id)
             && !group.is_replaced
-            && group.node.commit_known(entry)
+            && group.commit_known(entry)
         {
             self.wake(slot);
         }
@@ -320,7 +320,7 @@ impl Shard {
         let group = &mut self.groups[slot];
         let applied = group.applied().1;
         let mut ahead = lineage.iter().rev().filter(|(_, index)| applied < *index);
-        if ahead.any(|entry| group.node.commit_known(*entry)) {
+        if ahead.any(|entry| group.commit_known(*entry)) {
             self.turn.more_work |= group.node.has_ready();
             self.wake(slot);
             return true;

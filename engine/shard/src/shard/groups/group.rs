@@ -10,7 +10,7 @@ use model::ask::{Ask, RetrySafety};
 use model::cluster::{MemberId, NameTag};
 use model::ids::{GroupId, Placement};
 use model::limits::{APPEND_BYTES_MAX, APPENDS_IN_FLIGHT_MAX};
-use raft::{Config, Entry, HardState, Index, Node, NodeId, Restored, Role, Snapshot, Term};
+use raft::{Body, Config, Entry, HardState, Index, Node, NodeId, Restored, Role, Snapshot, Term};
 
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
@@ -102,6 +102,8 @@ pub(crate) struct Group {
     /// Whether the group has left this node and its sessions were dropped. It needs a snapshot
     /// before any entry.
     pub(crate) is_dropped: bool,
+    /// Whether sessions were removed before the entries that delete them. It needs a snapshot too.
+    pub(crate) has_deleted_early: bool,
 }
 
 #[derive(Debug)]
@@ -209,6 +211,7 @@ impl Group {
             rejoined_at: None,
             is_expected: false,
             is_dropped: false,
+            has_deleted_early: false,
         }
     }
 
@@ -462,6 +465,24 @@ impl Group {
         self.kept_bytes = 0;
     }
 
+    /// Whether a leader's message must wait for a snapshot. After an early deletion, the group
+    /// still takes entries from a leader that has no newer state to send: it may need this vote
+    /// for a commit.
+    pub(crate) fn needs_snapshot_for(&self, body: &Body) -> bool {
+        match body {
+            Body::Append { committed, .. } => {
+                self.is_dropped || (self.has_deleted_early && self.applied.1 < *committed)
+            }
+            Body::Quiesce { .. } => self.is_dropped || self.has_deleted_early,
+            _ => false,
+        }
+    }
+
+    /// See [`Node::commit_known`]. No entry may be applied after an early deletion.
+    pub(crate) fn commit_known(&mut self, entry: (Term, Index)) -> bool {
+        !self.has_deleted_early && self.node.commit_known(entry)
+    }
+
     /// Records that the group's state and entries were dropped.
     pub(crate) fn note_dropped(&mut self) {
         (self.is_dropped, self.caught_up) = (true, false);
@@ -532,6 +553,7 @@ impl Group {
             has_later_commands: self.has_later_commands,
             numbers_lives: self.numbers_lives,
             is_dropped: self.is_dropped,
+            has_deleted_early: self.has_deleted_early,
             lineage,
         }
     }

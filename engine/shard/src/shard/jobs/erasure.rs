@@ -84,9 +84,8 @@ struct Pass {
     to_forget: Vec<(NumberedLife, Forget)>,
     /// The numbers of requests that it has not answered.
     asked: BTreeSet<u64>,
-    /// The batch that makes the deletions durable, and the last entries that they depend on.
+    /// The batch that makes the deletions durable.
     batch: BatchNumber,
-    entries: Vec<(GroupId, Index)>,
     /// Files with a lower number were begun before the pass.
     files: u64,
     /// The lives of its ids that may have blocks in those files, and are not known to have ended.
@@ -98,6 +97,8 @@ struct Pass {
     commits: Option<BatchNumber>,
     /// From when on it cuts an eviction short that it waits for, in monotonic microseconds.
     waits_until: u64,
+    /// Whether it has taken as many sessions as a pass may.
+    is_capped: bool,
     /// Whether a chunk may still hold events of the sessions.
     is_incomplete: bool,
     /// The newest reason for that, until it is reported.
@@ -221,6 +222,7 @@ impl Erasure {
         // The group that a session would belong to now may not exist here.
         let hash_slots = completed.iter().map(|id| shard.options.placement.hash_slot(id.as_str()));
         let homes: BTreeSet<_> = hash_slots.map(|it| shard.machine.divisions.nearest(it)).collect();
+        let is_capped = completed.len() == room;
         sessions.extend(completed);
         if sessions.is_empty() && !shard.machine.leftovers.are_due() {
             self.has_none_due = true;
@@ -238,7 +240,6 @@ impl Erasure {
         let wait = shard.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
         self.pass = Some(Pass {
             up_to,
-            entries: in_memory.clone(),
             in_memory,
             sessions,
             step: if redacted.is_empty() { Step::Chunks(0) } else { Step::Flush(0) },
@@ -251,6 +252,7 @@ impl Erasure {
             checkpoint: shard.files.barrier(),
             commits: None,
             waits_until: now.monotonic.saturating_add(wait),
+            is_capped,
             is_incomplete: false,
             error: None,
             records: RecordErasure::default(),
@@ -267,7 +269,7 @@ impl Erasure {
     fn end_pass(&mut self, shard: &mut Shard, now: Now) {
         let pass = self.take_pass(shard);
         // Deletions that found no room in this pass have waited already.
-        if pass.is_incomplete || pass.sessions.len() < ERASED_PER_PASS {
+        if pass.is_incomplete || !pass.is_capped {
             self.rests_until = now.monotonic + shard.options.erase_pause_micros;
         }
         if pass.is_incomplete {
@@ -298,8 +300,9 @@ impl Erasure {
             || (matches!(pass.step, Step::Chunks(_)) && shard.log_writes.is_full());
         if waits_for_log
             && shard.is_disk_full()
-            && pass.sessions.len() < ERASED_PER_PASS
-            && shard.machine.erasing_groups().into_iter().any(has_later)
+            && !pass.is_capped
+            && (shard.machine.erasing_groups().into_iter().any(has_later)
+                || shard.machine.unerased.has_uncovered())
         {
             self.take_pass(shard);
             self.rests_until = 0;
@@ -318,10 +321,7 @@ impl Pass {
             Step::Chunk(_) | Step::Removals => {}
             Step::Log(last) => {
                 let is_gone = shard.wal.oldest_segment().is_some_and(|oldest| last < oldest);
-                // The pass has not visited retired chunks, and a later snapshot may keep them.
-                let has_copies = shard.files.has_snapshot_before(self.files)
-                    || shard.files.has_obsolete_before(self.files);
-                if is_gone && !has_copies {
+                if is_gone && !shard.files.has_snapshot_before(self.files) {
                     (self.step, shard.recycling.must_go) = (self.step_after_log(shard), None);
                 }
             }
@@ -348,24 +348,17 @@ impl Pass {
         false
     }
 
-    /// A full log may need the space that this pass frees. Its batch may then hold only later
-    /// records, or a checkpoint may replace it.
-    fn are_deletions_durable(&self, shard: &mut Shard) -> bool {
-        let is_logged = |(group, index): &(GroupId, Index)| {
-            *index <= shard.groups[shard.slot_of(*group)].node.status().durable
-        };
-        self.batch <= shard.wal.durable_batch()
-            || (shard.log_writes.is_full()
-                && (self.entries.iter().all(is_logged) || shard.files.require(self.checkpoint)))
-    }
-
     /// Overwrites blocks in the next chunk, if everything that was begun before the pass is
     /// complete.
     fn erase_next_chunk(&mut self, shard: &mut Shard, next: u64) {
-        if !self.are_deletions_durable(shard) || shard.files.has_open_before(self.files) {
+        // A full log may need the space that this pass frees. A deletion that it lacks is durable
+        // on a quorum of other nodes.
+        let is_logged = self.batch <= shard.wal.durable_batch() || shard.log_writes.is_full();
+        if !is_logged || shard.files.has_open_before(self.files) {
             return;
         }
-        let from = |next| shard.files.chunks.first_from(next).filter(|chunk| *chunk < self.files);
+        // On a full disk, the checkpoint that lets retired chunks go may need their room.
+        let from = |next| shard.files.first_chunk_from(next).filter(|chunk| *chunk < self.files);
         let chunk = from(next);
         #[cfg(feature = "sabotage")]
         let chunk = chunk.filter(|chunk| {
@@ -397,7 +390,6 @@ impl Pass {
                 living.retain(|life| !has_ended(life));
                 (self.checkpoint, self.commits) = (shard.files.barrier(), None);
                 self.batch = shard.wal.newest_batch();
-                self.entries = shard.groups.iter().map(|it| (it.id, it.applied().1)).collect();
                 shard.turn.more_work = true;
             }
             return;
@@ -417,6 +409,7 @@ impl Pass {
         let moved = shard.files.last_moves();
         if shard.is_disk_full() && !shard.files.has_passed(moved) {
             self.postpone_redactions();
+            self.postpone_reused_ids(&shard.machine);
         }
         self.leave_removed(&shard.machine);
         let find = |id: &SessionId| shard.machine.sessions.find(id.as_str());
@@ -441,6 +434,16 @@ impl Pass {
         self.step = Step::Chunk(chunk);
     }
 
+    /// Leaves the ids that have a new session to the next pass. They need a checkpoint, and the
+    /// other ids free room for it.
+    fn postpone_reused_ids(&mut self, machine: &Machine) {
+        for (id, _) in machine.unerased.in_use() {
+            if self.sessions.contains(id) && machine.sessions.find(id.as_str()).is_some() {
+                self.is_incomplete |= Arc::make_mut(&mut self.sessions).remove(id);
+            }
+        }
+    }
+
     /// Has a start apply the pass's deletions without a quorum. This takes no new file.
     fn record_commits(&mut self, shard: &mut Shard) {
         if !is_state_logged(shard) {
@@ -462,6 +465,7 @@ impl Pass {
 
     /// Notes that a file holds nothing more of the sessions, or cannot be written.
     fn blocks_erased(&mut self, shard: &mut Shard, file: FileName, erased: Result<u64, String>) {
+        shard.files.erased();
         if self.step == Step::Records {
             self.records.is_writing = false;
         } else {

@@ -5,6 +5,7 @@ use model::ids::Now;
 use super::Job;
 use super::cleanup::Cleanup;
 use super::compaction::Compaction;
+use super::early_deletions::EarlyDeletions;
 use super::erasure::Erasure;
 use super::flushing::Flushing;
 use super::healing::Healing;
@@ -27,6 +28,7 @@ pub(crate) struct Jobs {
     compaction: Compaction,
     keeper_copies: KeeperCopies,
     cleanup: Cleanup,
+    early_deletions: EarlyDeletions,
     erasure: Erasure,
     receipts: Receipts,
     healing: Healing,
@@ -52,6 +54,7 @@ impl Jobs {
         visit(&mut self.compaction);
         visit(&mut self.keeper_copies);
         visit(&mut self.cleanup);
+        visit(&mut self.early_deletions);
         visit(&mut self.erasure);
         visit(&mut self.receipts);
         visit(&mut self.healing);

@@ -50,7 +50,12 @@ impl Running {
 
 impl Job for TableMerges {
     fn poll(&mut self, shard: &mut Shard, now: Now) {
-        let Some(running) = &mut self.running else { return self.begin(shard, now) };
+        let Some(running) = &mut self.running else {
+            if shard.files.merged.is_some() {
+                return self.discard_without_checkpoint(shard, now);
+            }
+            return self.begin(shard, now);
+        };
         let state = running.files().last().map(|file| shard.files.state(*file));
         // The log needs the room more.
         if state == Some(FileState::NoSpace) || (state == Some(FileState::Open) && shard.no_space())
@@ -145,6 +150,18 @@ impl TableMerges {
         self.running = Some(Running::Rebuild(Box::new(rebuild)));
         shard.files.damage.wants_rebuild = false;
         (shard.files.locks.tables, shard.turn.more_work) = (Some(TableLock::Rebuild), true);
+    }
+
+    /// Gives up a complete merge if its checkpoint has found no room.
+    fn discard_without_checkpoint(&mut self, shard: &mut Shard, now: Now) {
+        let files = &mut shard.files;
+        if files.space.checkpoint_retry_at.is_some()
+            && !(files.locks.checkpoint || files.locks.is_rebuilding())
+            && let Some(merged) = files.merged.take()
+        {
+            merged.outputs.iter().for_each(|table| files.discard(table.file()));
+            (files.locks.tables, self.retry_at) = (None, now.monotonic + RETRY_MICROS);
+        }
     }
 
     fn abort(&mut self, shard: &mut Shard) {

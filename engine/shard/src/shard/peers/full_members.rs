@@ -2,7 +2,7 @@
 //! short takes entries until its log ends, and may then be unable to flush. Without a quorum that
 //! can write, not even a deletion would commit.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::cluster::PROTOCOL_6;
 use raft::{Body, Message, NodeId};
@@ -16,20 +16,30 @@ pub(crate) struct FullMembers {
     pub(super) nodes: BTreeSet<NodeId>,
     /// The slots of the groups whose leaders this shard has told since its last pulse.
     pub(super) told: BTreeSet<usize>,
+    /// The leaders that have committed entries for which this shard has had no room, by slot.
+    ahead: BTreeMap<usize, NodeId>,
 }
 
 impl Shard {
-    /// Tells the sender of entries if the disk is full.
+    /// Tells a leader with further entries if the disk is full.
     pub(super) fn report_no_room(&mut self, slot: usize, message: &Message) {
-        if self.log_writes.lacks_room
-            && matches!(&message.body, Body::Append { entries, .. } if !entries.is_empty())
-            && self.no_space()
-            && self.all_nodes_speak(PROTOCOL_6)
-            && self.neighbours.full.told.insert(slot)
-        {
-            let group = self.groups[slot].id;
-            self.turn.sends.push((message.from, PeerMessage::NoRoom { group }));
+        if !(self.log_writes.lacks_room && self.no_space() && self.all_nodes_speak(PROTOCOL_6)) {
+            return;
         }
+        let Body::Append { entries, committed, .. } = &message.body else { return };
+        let (group, full) = (&self.groups[slot], &mut self.neighbours.full);
+        let is_behind = group.node.status().last < *committed;
+        if is_behind {
+            full.ahead.insert(slot, message.from);
+        }
+        if (is_behind || !entries.is_empty()) && full.told.insert(slot) {
+            self.turn.sends.push((message.from, PeerMessage::NoRoom { group: group.id }));
+        }
+    }
+
+    /// The groups that have continued without this full shard since the last call.
+    pub(crate) fn take_leaders_ahead(&mut self) -> BTreeMap<usize, NodeId> {
+        std::mem::take(&mut self.neighbours.full.ahead)
     }
 
     /// Whether a group's entries could commit only with a member whose disk is full.

@@ -274,8 +274,18 @@ impl Shard {
         };
         let (from, term) = (message.from, message.term);
         let group = &mut self.groups[slot];
-        if group.is_dropped && matches!(message.body, Body::Append { .. } | Body::Quiesce { .. }) {
+        if group.needs_snapshot_for(&message.body) {
             return self.request_snapshot(slot, from);
+        }
+        // As a leader, it would have to apply entries.
+        let elects = matches!(
+            message.body,
+            Body::PreVoteReply { granted: true }
+                | Body::VoteReply { granted: true }
+                | Body::TimeoutNow
+        );
+        if elects && group.has_deleted_early {
+            return;
         }
         group.node.step(message);
         let status = group.node.status();

@@ -208,6 +208,10 @@ impl Shard {
             SnapshotStep::End { number, installed } => {
                 self.export_ended(from, number, installed, now);
             }
+            SnapshotStep::PullDeletions { after } => self.send_deletions(from, slot, after),
+            SnapshotStep::Deletions { applied, deleted } => {
+                self.turn.notices.push_back(Notice::Deletions { slot, applied, deleted });
+            }
             SnapshotStep::Offer { .. }
             | SnapshotStep::Frames { .. }
             | SnapshotStep::FramesEnd { .. }
@@ -218,7 +222,7 @@ impl Shard {
         }
     }
 
-    /// Asks a leader for the state of a group that was dropped here, or is damaged.
+    /// Asks a leader for the state of a group that is incomplete here.
     pub(crate) fn request_snapshot(&mut self, slot: usize, leader: NodeId) {
         let (group, step) = (self.groups[slot].id, SnapshotStep::Request);
         self.turn.sends.push((leader, PeerMessage::Snapshot { group, step }));
@@ -460,7 +464,8 @@ impl Shard {
         now: Now,
     ) -> Part {
         let known = self.exports.running.get_mut(&number);
-        let is_whole = self.machine.divisions.is_whole(self.groups[slot].id);
+        let group = &self.groups[slot];
+        let is_whole = self.machine.divisions.is_whole(group.id) && !group.has_deleted_early;
         let known = known.filter(|export| export.to == from && export.slot == slot);
         let Some(export) = known.filter(|_| is_whole) else {
             return Part::Gone;

@@ -101,6 +101,11 @@ impl Unerased {
         self.sessions.extract_if(.., |_, is_covered| *is_covered).count() != 0
     }
 
+    /// Whether a session was added after the running pass began.
+    pub(crate) fn has_uncovered(&self) -> bool {
+        self.sessions.values().any(|is_covered| !is_covered)
+    }
+
     pub(crate) fn has(&self, session: &SessionId) -> bool {
         self.sessions.contains_key(session)
     }

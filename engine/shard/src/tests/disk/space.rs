@@ -1,6 +1,7 @@
 //! The reserve of disk space, and batches for which the disk has no room.
 
 use histories::dice::noise;
+use histories::stored_text;
 use model::api::Reply;
 use model::error::Code;
 
@@ -18,7 +19,7 @@ fn the_reserve_covers_the_next_flush_and_shrinks_after_it() {
     world.create("s");
     world.pass(10_000);
     let idle = world.disk.reserved;
-    assert!((1..=SEGMENT_BYTES / 4).contains(&idle), "{idle} bytes");
+    assert!((1..SEGMENT_BYTES / 2).contains(&idle), "{idle} bytes");
     for n in 0..40 {
         world.append(append("s", None, &noise(n, 1_000))).unwrap();
     }
@@ -64,4 +65,26 @@ fn a_refused_batch_is_repeated_with_room_from_the_reserve() {
     assert_eq!(world.disk.reserved, whole);
     world.append(append("s", None, "second")).unwrap();
     assert_eq!(events(&mut world.restart(), "s"), 2);
+}
+
+#[test]
+fn a_chunk_without_live_blocks_is_erased_although_no_checkpoint_has_room() {
+    let mut world = World::new(2, 1 << 20);
+    for name in ["earlier", "s"] {
+        world.create(name);
+        world.append(append(name, None, &format!("<of {name}>"))).unwrap();
+        world.shard.flush_now();
+        world.pass(10_000);
+    }
+    // The pass for this deletion delays the next one, until the chunk is retired.
+    world.answer(delete("earlier"));
+    world.pass(1_000_000);
+    world.disk.full_for_files = true;
+    world.answer(delete("s"));
+    let chunks = &mut world.shard.files.chunks;
+    chunks.numbers().collect::<Vec<_>>().into_iter().for_each(|it| chunks.suspect_unused(it));
+    (0..20).for_each(|_| world.pass(500_000));
+    assert!(world.shard.files.has_obsolete_chunks());
+    let mut files = world.disk.files.values();
+    assert!(files.all(|bytes| stored_text::find(bytes, "<of s>").is_none()));
 }

@@ -24,7 +24,7 @@ impl Import {
             // The leader may no longer have the entries with which it would commit the division.
             if (heals == Heals::Running || is_parked)
                 && group.applied().1 < division.1
-                && group.node.commit_known(*division)
+                && group.commit_known(*division)
             {
                 return true;
             }
@@ -81,7 +81,8 @@ impl Import {
             group.skip_committed(head.last.1);
             shard.machine.merges.remove(&self.group);
         }
-        (group.is_replaced, group.is_dropped, group.needs_healing) = (true, false, false);
+        (group.is_replaced, group.needs_healing) = (true, false);
+        (group.is_dropped, group.has_deleted_early) = (false, false);
         // So that checkpoints are written in a format that has them.
         group.has_later_commands |= self.download.has_later_commands;
         group.numbers_lives = self.download.numbers_lives;

@@ -1,0 +1,119 @@
+//! A follower with a full disk carries out deletions that its log cannot take.
+
+use histories::dice::noise;
+use histories::stored_text;
+use model::cluster::{NameTag, PROTOCOL_6};
+use raft::NodeId;
+
+use crate::cluster::operator_targets::OperatorTargets;
+use crate::cluster::peer::{PeerMessage, SnapshotStep};
+use crate::effect::Input;
+use crate::shard::Shard;
+use crate::tests::cluster::{Net, founders};
+use crate::tests::state::ending::delete;
+use crate::tests::world::{SEGMENT_BYTES, create};
+
+const EVENT_BYTES: usize = 2_000;
+
+fn record_upgrade(net: &mut Net) {
+    let write = (1..=3).map(|name| NameTag(name).into()).collect();
+    let (number, seq, complete, protocol) = (2, 2, true, PROTOCOL_6);
+    let targets = OperatorTargets { number, seq, complete, protocol, write, ..Default::default() };
+    for own in net.alive().collect::<Vec<_>>() {
+        net.give(own, Input::Targets(targets.clone()));
+    }
+}
+
+/// A cluster with a full follower that is too far behind to get another entry.
+fn with_full_follower() -> (Net, NodeId) {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(2_000);
+    record_upgrade(&mut net);
+    for name in ["deleted", "kept", "busy"] {
+        net.call(&create(name));
+        net.append(name, &format!("<of {name}>"));
+    }
+    net.nodes.values_mut().filter_map(|node| node.shard.as_mut()).for_each(Shard::flush_now);
+    net.pass(500);
+    let full = net.follower();
+    net.disk(full).full = true;
+    for number in 0..6 * SEGMENT_BYTES / EVENT_BYTES as u64 {
+        net.append("busy", &noise(number, EVENT_BYTES));
+    }
+    (net, full)
+}
+
+fn has_text(net: &Net, at: NodeId, text: &str) -> bool {
+    net.nodes[&at].disk.files.values().any(|bytes| stored_text::find(bytes, text).is_some())
+}
+
+/// Deletes an id, uses it again, and waits until the full follower has erased its first life.
+fn delete_and_reuse(net: &mut Net, full: NodeId) {
+    assert!(has_text(net, full, "<of deleted>"));
+    net.call(&delete("deleted"));
+    net.call(&create("deleted"));
+    net.append("deleted", "<second life>");
+    net.pass(12_000);
+    assert!(!has_text(net, full, "<of deleted>") && has_text(net, full, "<of kept>"));
+}
+
+fn check_that_it_catches_up(net: &mut Net, full: NodeId) {
+    net.pass(20_000);
+    assert!(net.shard(full).is_ready());
+    let leader = net.leaders()[&0];
+    for name in ["deleted", "kept", "busy"] {
+        assert_eq!(net.events(full, name), net.events(leader, name), "{name}");
+    }
+    assert_eq!(net.events(full, "deleted").len(), 1);
+}
+
+#[test]
+fn a_full_follower_erases_a_deleted_session_and_then_takes_a_snapshot() {
+    let (mut net, full) = with_full_follower();
+    delete_and_reuse(&mut net, full);
+    net.disk(full).full = false;
+    check_that_it_catches_up(&mut net, full);
+    assert!(0 < net.shard(full).facts().snapshots_installed);
+}
+
+#[test]
+fn a_follower_that_restarts_before_a_checkpoint_catches_up() {
+    let (mut net, full) = with_full_follower();
+    delete_and_reuse(&mut net, full);
+    net.kill(full);
+    net.disk(full).full = false;
+    net.restart(full);
+    record_upgrade(&mut net);
+    check_that_it_catches_up(&mut net, full);
+}
+
+#[test]
+fn no_entry_follows_an_early_deletion_after_a_restart() {
+    let (mut net, full) = with_full_follower();
+    delete_and_reuse(&mut net, full);
+    net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });
+    net.disk(full).full = false;
+    net.pass(3_000);
+    let applied = |net: &Net| net.shard(full).groups[0].applied();
+    let before = applied(&net);
+    net.kill(full);
+    net.restart(full);
+    record_upgrade(&mut net);
+    net.pass(3_000);
+    assert!(net.shard(full).groups[0].has_deleted_early && applied(&net) == before);
+    net.holds = |_| false;
+    check_that_it_catches_up(&mut net, full);
+}
+
+#[test]
+fn a_follower_that_has_deleted_early_is_no_leader_and_still_counts_for_a_quorum() {
+    let (mut net, full) = with_full_follower();
+    delete_and_reuse(&mut net, full);
+    let others: Vec<_> = founders().into_iter().filter(|own| *own != full).collect();
+    others.iter().for_each(|own| net.kill(*own));
+    net.disk(full).full = false;
+    net.pass(3_000);
+    net.restart(others[0]);
+    record_upgrade(&mut net);
+    check_that_it_catches_up(&mut net, full);
+}
