@@ -26,6 +26,8 @@ const EVENT_BYTES: usize = 2_000;
 const FILLED_SEGMENTS: u64 = 5;
 /// Further text, for the reserve.
 const FILLED_BYTES: u64 = 48 * 1024;
+/// Refused appends in a row after which the deletions begin.
+const REFUSALS: u32 = 10;
 /// Microseconds within which each step must succeed.
 const RECOVERY: u64 = 60 * SECOND;
 
@@ -64,9 +66,14 @@ impl World {
             self.nodes[*node].disks[shard].take_free_space();
         }
         // An archive may free space as fast as these appends take it.
+        let mut refusals = 0;
         for number in events..self.turns.pick(&[2, 4]) * events {
-            self.ask_leader(append(&chats[0], number));
+            let reply = self.ask_leader(append(&chats[0], number));
             self.run_until(self.now() + 20 * MILLI);
+            refusals = if matches!(reply, Some(Reply::Refused(_))) { refusals + 1 } else { 0 };
+            if refusals == REFUSALS {
+                break;
+            }
         }
         let is_full = hosts.iter().any(|it| self.shard_of(*it, group).is_some_and(Shard::no_space));
         let cut = hosts[self.turns.index(hosts.len())];
