@@ -119,16 +119,19 @@ impl Shard {
             let due = slot as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
             // A learner has no vote, so it is outside before it knows that its removal is
             // committed. It may not know that of its addition either.
-            if due && status.committed < status.last && self.is_member_since_applied(slot) {
+            if due
+                && status.committed < status.last
+                && self.is_member_since(slot, self.groups[slot].applied().1)
+            {
                 self.ask_wanted_nodes(slot);
             }
         }
     }
 
-    /// Whether this node is a member of a group as of the last applied entry, or of a later one.
-    pub(crate) fn is_member_since_applied(&self, slot: usize) -> bool {
+    /// Whether this node is a member of a group as of an entry, or of a later one.
+    pub(crate) fn is_member_since(&self, slot: usize, index: Index) -> bool {
         let (group, own) = (&self.groups[slot], self.options.cluster.own);
-        let mut indexes = group.applied().1.0..=group.node.status().last.0;
+        let mut indexes = index.0..=group.node.status().last.0;
         indexes.any(|index| group.node.membership_at(Index(index)).is_member(own))
     }
 

@@ -9,15 +9,16 @@
 use std::collections::BTreeMap;
 
 use model::api::TailEnd;
+use model::command::{ArchivedCommand, Decoded, Decoder};
 use model::ids::{Now, SessionId};
 use model::limits::CLEANUP_SECONDS;
-use raft::{Index, Life, Restored, Snapshot};
+use raft::{Content, Entry, Index, Life, Restored, Snapshot, Term};
 
 use super::{Job, Notice};
 use crate::cluster::tag;
 use crate::files::file_set::locks::GroupLock;
 use crate::shard::Shard;
-use crate::shard::groups::group::open_node;
+use crate::shard::groups::group::{Group, open_node};
 use crate::state::residency::holds::Hold;
 
 const SESSIONS_PER_TURN: usize = 256;
@@ -112,13 +113,17 @@ impl Cleanup {
     fn begin_drop(&mut self, shard: &mut Shard, slot: usize, now: Now) {
         shard.drop_exports(slot, now);
         let group = &mut shard.groups[slot];
+        let last = last_committed(group);
+        let snapshot = Snapshot { last, membership: group.node.membership_at(last.1) };
+        if group.applied() != last {
+            group.skip_committed(last.1);
+            group.note_installed(&snapshot);
+            shard.machine.merges.remove(&group.id);
+        }
         // Entries behind the removal hold events too. No quorum has counted this node for them.
         let restored = Restored {
             hard_state: group.node.hard_state(),
-            snapshot: Snapshot {
-                last: group.applied(),
-                membership: group.node.membership_applied(),
-            },
+            snapshot,
             entries: Vec::new(),
             tail_uncertain: group.node.is_rejoining().then_some(Life(shard.options.life)),
         };
@@ -136,8 +141,23 @@ impl Cleanup {
     }
 }
 
-/// Whether this node has state of a group, has applied its own removal, and has nothing more to
-/// do in it.
+/// The last entry that a group has applied, or waits to apply. A damaged record stalls a group that
+/// has left for good, since no leader sends it a snapshot.
+fn last_committed(group: &Group) -> (Term, Index) {
+    group.committed().last().map_or(group.applied(), Entry::position)
+}
+
+/// Whether an entry that a group waits to apply makes another group.
+fn will_divide(group: &Group) -> bool {
+    let mut decoder = Decoder::default();
+    group.committed().any(|entry| {
+        matches!(&entry.content, Content::Command(payload)
+            if matches!(decoder.decode(payload), Ok(Decoded::Other(ArchivedCommand::Divide(_)))))
+    })
+}
+
+/// Whether this node has state of a group, knows that its removal is committed, and has nothing
+/// more to do in it.
 fn has_left(shard: &Shard, slot: usize) -> bool {
     let (group, own) = (&shard.groups[slot], shard.options.cluster.own);
     let (applied, status) = (group.applied().1, group.node.status());
@@ -149,7 +169,8 @@ fn has_left(shard: &Shard, slot: usize) -> bool {
     };
     let is_idle = || {
         !(group.awake || group.has_waiting() || group.has_reads())
-            && applied == status.committed
+            && (applied == status.committed || (group.is_loading && !will_divide(group)))
+            && last_committed(group).1 == status.committed
             && shard.log_writes.waiting.iter().all(|write| write.slot != slot)
     };
     !group.wanted.contains(&tag(own))
@@ -157,5 +178,5 @@ fn has_left(shard: &Shard, slot: usize) -> bool {
         && group.node.is_outside()
         && has_state()
         && is_idle()
-        && !shard.is_member_since_applied(slot)
+        && !shard.is_member_since(slot, status.committed)
 }

@@ -8,12 +8,13 @@ use model::ids::GroupId;
 use raft::NodeId;
 
 use crate::cluster::operator_targets::OperatorTargets;
-use crate::cluster::peer::PeerMessage;
+use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{FileName, Input};
 use crate::start::recovery::{verify_pages, visit_stored};
-use crate::tests::cluster::{Net, founders};
+use crate::tests::cluster::operators::targets;
+use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{create, id};
+use crate::tests::world::{FakeDisk, create, id};
 
 const CHATS: usize = 30;
 const GROUPS: u32 = 4;
@@ -234,4 +235,24 @@ fn a_damaged_node_far_behind_first_applies_the_division_in_its_log() {
     net.pass(40_000);
     assert!(net.has_intact_tables(own));
     assert!((0..CHATS).all(|number| net.events(own, &chat(number)).len() == 11));
+}
+
+#[test]
+fn a_stalled_group_that_leaves_the_node_is_dropped() {
+    let (mut net, own) = with_tables();
+    net.damage_record(own, &chat(7));
+    net.add(options(node(4, 1), GROUPS, 1 << 20), FakeDisk::default());
+    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+    let is_request =
+        |it: &PeerMessage| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Request, .. });
+    net.holds = is_request;
+    net.restart(own);
+    net.pass(2_000);
+    net.append(&chat(7), "later");
+    net.pass(500);
+    assert!(net.shard(own).groups.iter().any(|group| group.is_loading));
+    net.tell_all(&OperatorTargets { protocol: PROTOCOL_6, ..targets(2, &[2, 3, 4]) });
+    net.pass(40_000);
+    assert_eq!(net.shard(own).dropped().count(), GROUPS as usize);
+    assert_eq!((net.shard(own).damaged_table(), net.gauges(own).sessions), (None, 0));
 }
