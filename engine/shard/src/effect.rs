@@ -137,6 +137,9 @@ pub enum DiskOp {
         number: SegmentNumber,
         /// A file that is no longer needed and can be renamed, which saves making a new one.
         recycle: Option<SegmentNumber>,
+        /// Whether the log's only segment has ended. No checkpoint can release that one, so the new
+        /// one may get its space as the first does.
+        has_ended: bool,
     },
     /// Grows or shrinks the reserve to `bytes`, as far as the disk has room; answered by
     /// [`Completion::Reserved`]. The reserve is allocated space that no other program can take.

@@ -347,7 +347,8 @@ impl Wal {
     /// accepted records will allow old segments to be released once they are durable: a full log
     /// accepts those all the same.
     pub fn segments_wanted(&mut self, frees: bool) -> Option<DiskOp> {
-        self.segments.wanted(frees)
+        let next_bytes = self.batches.front().map_or(0, |batch| batch.builder.bytes());
+        self.segments.wanted(frees, next_bytes.next_multiple_of(BLOCK_BYTES))
     }
 
     /// Notes that a requested segment can be written to.

@@ -307,10 +307,12 @@ impl Disk for ShardDisk {
                 self.0.segments.borrow_mut().retain(|number, _| write.segment <= *number);
                 return self.log_write(write);
             }
-            DiskOp::SegmentPrepare { number, .. } if self.0.segments.borrow().is_empty() => {
+            DiskOp::SegmentPrepare { number, has_ended, .. }
+                if has_ended || self.0.segments.borrow().is_empty() =>
+            {
                 Work::FirstSegment { number }
             }
-            DiskOp::SegmentPrepare { number, recycle } => {
+            DiskOp::SegmentPrepare { number, recycle, .. } => {
                 Work::SegmentPrepare { number, recycle, priority: self.0.segment_priority.clone() }
             }
             DiskOp::Reserve { bytes } => Work::Reserve { bytes },

@@ -57,7 +57,8 @@ pub(crate) enum Work {
         /// Whether the log needs it soon.
         priority: WritePriority,
     },
-    /// Prepare the first segment of this process, even on a full disk.
+    /// Prepare a segment even on a full disk: the first of this process, or the first after the
+    /// log has ended.
     FirstSegment {
         number: SegmentNumber,
     },
@@ -327,6 +328,7 @@ impl FileWorker {
                 Ok(Completion::BlocksErased { file: blocks.file, erased })
             }
             Work::SegmentRemove { number } => {
+                self.sparse.remove(&(shard, number));
                 let removed = remove(&dir.segment(number)).and_then(|()| sync_dir(dir.log()));
                 return removed.map(|()| None).map_err(failed);
             }
@@ -369,7 +371,7 @@ impl FileWorker {
         }
     }
 
-    /// Prepares the segment without which the log cannot continue after a start. On a full disk
+    /// Prepares the segment without which the log cannot continue, as after a start. On a full disk
     /// the file gets only its length.
     fn first_segment(
         &mut self,

@@ -4,6 +4,7 @@ mod files;
 mod layout;
 mod lives;
 mod rot;
+mod spare;
 mod tear;
 
 use model::ids::{GroupId, ShardId};

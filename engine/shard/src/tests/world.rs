@@ -193,7 +193,7 @@ impl Disk for FakeDisk {
                 }
                 done
             }
-            DiskOp::SegmentPrepare { number, recycle } => {
+            DiskOp::SegmentPrepare { number, recycle, .. } => {
                 let old = recycle.map(|old| self.segments.remove(&old).expect("it is there"));
                 if self.full && old.is_none() {
                     Completion::NoSpace { what: NoSpace::Segment(number) }

@@ -173,14 +173,15 @@ impl Segments {
 
     /// The disk operation that prepares a spare, if one is needed. `frees` means that pending
     /// records will allow old segments to be released once they are durable. Then the only bound is
-    /// the disk's.
-    pub(super) fn wanted(&mut self, frees: bool) -> Option<DiskOp> {
+    /// the disk's. `next_bytes` is the size of the batch that waits.
+    pub(super) fn wanted(&mut self, frees: bool, next_bytes: usize) -> Option<DiskOp> {
         if self.spare != Spare::Missing || !(frees || self.may_prepare()) {
             return None;
         }
         self.spare = Spare::Preparing;
         let recycle = self.recyclable.pop_front();
-        Some(DiskOp::SegmentPrepare { number: self.spare_number, recycle })
+        let has_ended = recycle.is_none() && self.used.len() == 1 && !self.fits(next_bytes);
+        Some(DiskOp::SegmentPrepare { number: self.spare_number, recycle, has_ended })
     }
 
     /// Notes that the spare is on disk.

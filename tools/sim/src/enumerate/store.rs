@@ -15,7 +15,7 @@ impl Files {
     pub(crate) fn carry_out(&mut self, op: &DiskOp, segment_bytes: usize) {
         match op {
             DiskOp::LogWrite(write) => self.land(write, |_| true),
-            DiskOp::SegmentPrepare { number, recycle } => {
+            DiskOp::SegmentPrepare { number, recycle, .. } => {
                 self.prepare(*number, *recycle, segment_bytes);
             }
             DiskOp::SegmentRemove { number } => {
@@ -143,7 +143,7 @@ impl Store {
     pub(crate) fn refuse_next(&mut self) -> Completion {
         let op = self.queue.pop_front().expect("something is to be done");
         match op {
-            DiskOp::SegmentPrepare { number, recycle } => {
+            DiskOp::SegmentPrepare { number, recycle, .. } => {
                 if let Some(old) = recycle {
                     self.files.segments.remove(&old);
                 }

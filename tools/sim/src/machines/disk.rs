@@ -254,7 +254,9 @@ impl Disk {
         self.released = self.free_bytes().unwrap_or(self.released);
         let completion = match op {
             DiskOp::LogWrite(write) => return self.finish_log(write, counters),
-            DiskOp::SegmentPrepare { number, recycle } => self.prepare(number, recycle, counters),
+            DiskOp::SegmentPrepare { number, recycle, has_ended } => {
+                self.prepare(number, recycle, has_ended, counters)
+            }
             DiskOp::FileWrite { file, offset, buffer } => {
                 if !self.take_room(buffer.as_slice(), self.reserved, counters) {
                     self.files.unnamed.remove(&file);
@@ -411,11 +413,13 @@ impl Disk {
         &mut self,
         number: SegmentNumber,
         recycle: Option<SegmentNumber>,
+        has_ended: bool,
         counters: &mut Counters,
     ) -> Completion {
         let lacks_room = self.health.full
             || self.free_bytes().is_some_and(|free| free < self.segment_bytes as u64);
-        if *self.first_segment.get_or_insert(number) == number && lacks_room {
+        if (*self.first_segment.get_or_insert(number) == number || has_ended) && lacks_room {
+            counters.reach_times(Reached::EndedLogContinued, has_ended.into());
             self.sparse = Some(number);
         } else if lacks_room && recycle.is_none() {
             return Completion::NoSpace { what: NoSpace::Segment(number) };
@@ -452,11 +456,13 @@ impl Disk {
         for (_, op) in std::mem::take(&mut self.in_flight) {
             match op {
                 DiskOp::LogWrite(write) => self.end_log(end, write, counters),
-                DiskOp::SegmentPrepare { number, recycle } if self.dice.permille(500) => {
+                DiskOp::SegmentPrepare { number, recycle, has_ended }
+                    if self.dice.permille(500) =>
+                {
                     let room = !self.health.full || recycle.is_some();
                     // A file that did not get enough space is removed again.
                     if room {
-                        self.prepare(number, recycle, counters);
+                        self.prepare(number, recycle, has_ended, counters);
                     }
                 }
                 DiskOp::FilePublish { file } if self.dice.permille(500) => self.files.publish(file),

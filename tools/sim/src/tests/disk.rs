@@ -24,7 +24,7 @@ fn rig(seed: u64) -> Rig {
         disk: Disk::new(SEGMENT_BYTES, Health::good((1, 9)), dice),
         counters: Counters::new(),
     };
-    let done = rig.run(DiskOp::SegmentPrepare { number: FIRST, recycle: None });
+    let done = rig.run(DiskOp::SegmentPrepare { number: FIRST, recycle: None, has_ended: false });
     assert!(matches!(done, Completion::SegmentReady { .. }));
     rig
 }
@@ -187,14 +187,15 @@ fn a_full_disk_recycles_and_refuses() {
     let mut rig = rig(1);
     rig.disk.health.full = true;
     let second = SegmentNumber(2);
-    let done = rig.run(DiskOp::SegmentPrepare { number: second, recycle: None });
+    let done = rig.run(DiskOp::SegmentPrepare { number: second, recycle: None, has_ended: false });
     assert!(
         matches!(done, Completion::NoSpace { what: NoSpace::Segment(number) } if number == second)
     );
     let file = FileName::Chunk(1);
     let done = rig.run(DiskOp::FileWrite { file, offset: 0, buffer: buffer(1) });
     assert!(matches!(done, Completion::NoSpace { what: NoSpace::File(name) } if name == file));
-    let done = rig.run(DiskOp::SegmentPrepare { number: second, recycle: Some(FIRST) });
+    let done =
+        rig.run(DiskOp::SegmentPrepare { number: second, recycle: Some(FIRST), has_ended: false });
     assert!(matches!(done, Completion::SegmentReady { number } if number == second));
     assert_eq!(rig.disk.files.segments.keys().collect::<Vec<_>>(), [&second]);
 }

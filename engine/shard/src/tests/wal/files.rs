@@ -61,7 +61,7 @@ impl Files {
 
     pub(super) fn perform(&mut self, op: &DiskOp) {
         match op {
-            DiskOp::SegmentPrepare { number, recycle } => {
+            DiskOp::SegmentPrepare { number, recycle, .. } => {
                 let (image, inode) = match recycle {
                     Some(old) => self.remove(*old),
                     None => {

@@ -161,7 +161,7 @@ impl World {
             assert_eq!(self.wal.has_room(), self.spare_ready);
             return;
         };
-        let DiskOp::SegmentPrepare { number, recycle } = op else { panic!("{op:?}") };
+        let DiskOp::SegmentPrepare { number, recycle, .. } = op else { panic!("{op:?}") };
         assert!(!self.spare_ready);
         assert_eq!(self.wal.has_room(), had_room, "only the disk's answer changes it");
         assert!(self.wal.segments_wanted(false).is_none(), "one at a time");
