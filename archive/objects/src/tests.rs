@@ -6,6 +6,7 @@ mod conditions;
 mod copying;
 mod counters;
 mod deletions;
+mod disturbed;
 mod event;
 mod keys;
 mod memory;
