@@ -36,7 +36,7 @@ pub enum PeerMessage {
     /// Answers a link report that names the leader of a group, if the report's sender is no member.
     /// From protocol 6.
     Leader { group: GroupId, leader: NameTag },
-    /// Answers a leader's entries while the sender's disk is full. From protocol 6.
+    /// Tells a leader with further entries that the sender's disk is full. From protocol 6.
     NoRoom { group: GroupId },
 }
 

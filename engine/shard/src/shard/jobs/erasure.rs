@@ -4,9 +4,9 @@
 //! beginning, those that [others have completed](crate::state::ending::unerased), and the
 //! [leftovers](crate::state::ending::leftovers) of groups that have left the node:
 //!
-//! 1. It waits until the log has them durably, and until all files that were begun before are
-//!    complete: a flush, an eviction, a repair or a snapshot may still have brought events of those
-//!    sessions to the disk.
+//! 1. It waits until the log has them durably or is full, and until all files that were begun
+//!    before are complete: a flush, an eviction, a repair or a snapshot may still have brought
+//!    events of those sessions to the disk.
 //! 2. Their blocks in chunks are overwritten, whose directories name the session of each block.
 //!    This needs no free space, and frees some. A node of a cluster first writes a checkpoint with
 //!    the deletions. On a full disk it records that they are committed, if its log has room.
