@@ -268,8 +268,9 @@ fn appends_are_measured_during_each_job_after_an_upgrade() {
     let report = idle_chats::run(&options, &common(Some(server))).unwrap();
     let jobs =
         ["repacking", "flushes and merges", "redactions", "the scrub", "archiving", "an eviction"];
+    // A short job on a busy machine meets too few appends for a percentile.
     for job in jobs {
-        has(&report, &format!("100 chats, Starcite, {job}"), &["append p99"]);
+        has(&report, &format!("100 chats, Starcite, {job}"), &["time", "append max"]);
     }
     let merges = report.median("100 chats, Starcite, flushes and merges", "merges of tables");
     assert!(Some(0.0) < merges, "{}", report.table());

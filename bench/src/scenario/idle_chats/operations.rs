@@ -145,7 +145,7 @@ fn beside_appends(node: &Node, work: Work<'_>) -> Result<Vec<Figure>, String> {
     let (figures, appends) = thread::scope(|scope| {
         let appends = scope.spawn(|| {
             let (mut latencies, mut failed) = (Latencies::default(), 0);
-            while !is_over.load(Ordering::Relaxed) {
+            while latencies.count() == 0 || !is_over.load(Ordering::Relaxed) {
                 let sent = Instant::now();
                 failed += u64::from(client.send(&request).is_err());
                 latencies.record(sent.elapsed());
