@@ -12,6 +12,10 @@
 //! A member that gets the parent's snapshot in place of the entry loses the child's sessions, and
 //! needs the child's snapshot too. It votes in the child meanwhile. No member whose log has the
 //! entry takes that way, so the quorum that committed the entry keeps all events.
+//!
+//! The exception is a member whose parent is stalled by a damaged record. If its log has entries of
+//! the child too, the child is an *orphan*: it keeps them, and casts no vote until it has installed
+//! a snapshot that covers them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -250,6 +254,30 @@ impl Shard {
         }
     }
 
+    /// Whether a group's entries are parked, and its ancestor here has skipped the division.
+    fn is_orphan(&self, slot: usize) -> bool {
+        let (divisions, group) = (&self.machine.divisions, self.groups[slot].id);
+        self.dividing.is_parked(slot)
+            && divisions.home_of_slot(group.0) != divisions.nearest(group.0)
+    }
+
+    /// Whether a group may take a snapshot that ends at this entry or later.
+    pub(crate) fn accepts_snapshot(&self, slot: usize, last: (Term, Index)) -> bool {
+        let parked = self.dividing.parked.get(&slot).and_then(|log| log.entries.last());
+        parked.is_none_or(|entry| self.is_orphan(slot) && entry.position() <= last)
+    }
+
+    /// Has the leaders of orphans contact this node, even if they are quiet or have removed it. The
+    /// entries of an orphan keep the log from being recycled.
+    pub(crate) fn ask_for_orphans(&mut self) {
+        let parked = self.dividing.parked.keys().copied();
+        for slot in parked.filter(|slot| self.is_orphan(*slot)).collect::<Vec<_>>() {
+            let linked: Vec<NodeId> = self.neighbours.linked().collect();
+            self.groups[slot].node.ask_others_whether_member(&linked);
+            self.wake(slot);
+        }
+    }
+
     /// Commits the division that a descendant's snapshot has proved. A leader with a gap sends no
     /// snapshot, so it could wait for ever for a quorum that needs one.
     pub(crate) fn close_gap(&mut self, slot: usize) {
@@ -280,6 +308,11 @@ impl Shard {
         let is_question = matches!(message.body, Body::Rejoin { .. } | Body::RejoinReply { .. });
         if self.dividing.is_parked(slot) {
             // The empty node knows nothing of the entries that this one has acknowledged.
+            if self.is_orphan(slot)
+                && matches!(message.body, Body::Append { .. } | Body::Quiesce { .. })
+            {
+                self.request_snapshot(slot, message.from);
+            }
         } else if is_question {
             self.raft_message(slot, message);
         } else if self.is_about_to_divide(group) {
@@ -328,7 +361,7 @@ impl Shard {
         !self.files.require(self.dividing.last_begun)
     }
 
-    /// Gives a group the lineage of the snapshot that is being installed. If the group begins by
+    /// Gives a group the lineage of a snapshot, or of entries that it skips. If the group begins by
     /// that, the ancestor that had its sessions is left with a gap: its snapshots and watches would
     /// be incomplete.
     pub(crate) fn take_lineage(&mut self, slot: usize, lineage: Lineage, now: Now) {
@@ -342,6 +375,7 @@ impl Shard {
             self.ask_members_once(slot, None);
             self.dividing.asked.remove(&slot);
             self.dividing.early.remove(&slot);
+            self.dividing.parked.remove(&slot);
         }
         self.machine.take_range(group, lineage);
         self.grow(self.machine.divisions.most());

@@ -19,6 +19,7 @@ use crate::cluster::tag;
 use crate::files::file_set::locks::GroupLock;
 use crate::shard::Shard;
 use crate::shard::groups::group::{Group, open_node};
+use crate::state::divisions::Lineage;
 use crate::state::residency::holds::Hold;
 
 const SESSIONS_PER_TURN: usize = 256;
@@ -107,11 +108,13 @@ impl Cleanup {
         if supersedes {
             shard.machine.supersede(range);
         }
-        supersedes || !hold.has_losses()
+        // A group that only waits for a read must not skip a division.
+        supersedes || !(hold.has_losses() || shard.groups[slot].is_loading)
     }
 
     fn begin_drop(&mut self, shard: &mut Shard, slot: usize, now: Now) {
         shard.drop_exports(slot, now);
+        let lineage = committed_lineage(shard, slot);
         let group = &mut shard.groups[slot];
         let last = last_committed(group);
         let snapshot = Snapshot { last, membership: group.node.membership_at(last.1) };
@@ -133,6 +136,7 @@ impl Cleanup {
         shard.machine.forget_deletions(group.id);
         shard.machine.recent.forget(group.id);
         shard.turn.notices.push_back(Notice::GroupChanged(group.id));
+        shard.take_lineage(slot, lineage, now);
         self.dropping.push(slot);
         shard.files.locks.group = GroupLock::Dropping;
         shard.facts.groups_dropped += 1;
@@ -147,13 +151,19 @@ fn last_committed(group: &Group) -> (Term, Index) {
     group.committed().last().map_or(group.applied(), Entry::position)
 }
 
-/// Whether an entry that a group waits to apply makes another group.
-fn will_divide(group: &Group) -> bool {
-    let mut decoder = Decoder::default();
-    group.committed().any(|entry| {
-        matches!(&entry.content, Content::Command(payload)
-            if matches!(decoder.decode(payload), Ok(Decoded::Other(ArchivedCommand::Divide(_)))))
-    })
+/// A group's lineage, with the divisions that it waits to apply.
+fn committed_lineage(shard: &Shard, slot: usize) -> Lineage {
+    let (group, mut decoder) = (&shard.groups[slot], Decoder::default());
+    let mut lineage = shard.machine.divisions.lineage(group.id).to_vec();
+    for entry in group.committed() {
+        if let Content::Command(payload) = &entry.content
+            && let Ok(Decoded::Other(ArchivedCommand::Divide(divide))) = decoder.decode(payload)
+            && usize::from(divide.doubling) == lineage.len() + 1
+        {
+            lineage.push(entry.position());
+        }
+    }
+    lineage
 }
 
 /// Whether this node has state of a group, knows that its removal is committed, and has nothing
@@ -169,7 +179,7 @@ fn has_left(shard: &Shard, slot: usize) -> bool {
     };
     let is_idle = || {
         !(group.awake || group.has_waiting() || group.has_reads())
-            && (applied == status.committed || (group.is_loading && !will_divide(group)))
+            && (applied == status.committed || group.is_loading)
             && last_committed(group).1 == status.committed
             && shard.log_writes.waiting.iter().all(|write| write.slot != slot)
     };

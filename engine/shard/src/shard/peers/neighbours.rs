@@ -250,9 +250,7 @@ impl Shard {
                 self.machine.unerased.note_report(from, group, index);
             }
             PeerMessage::Snapshot { group, step } => {
-                if let Some(slot) = self.slot_of_named(group)
-                    && !self.dividing.is_parked(slot)
-                {
+                if let Some(slot) = self.slot_of_named(group) {
                     self.snapshot_step(from, slot, step, now);
                 }
             }

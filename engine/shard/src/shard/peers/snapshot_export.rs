@@ -202,6 +202,7 @@ impl Shard {
             SnapshotStep::PullFrames { number, offset } => {
                 self.pull_frames(from, slot, (number, offset), now);
             }
+            SnapshotStep::PullEvents { .. } if self.dividing.is_parked(slot) => {}
             SnapshotStep::PullEvents { number, wants } => {
                 self.serve_events(from, self.groups[slot].id, number, &wants);
             }
@@ -212,6 +213,7 @@ impl Shard {
             SnapshotStep::Deletions { applied, deleted } => {
                 self.turn.notices.push_back(Notice::Deletions { slot, applied, deleted });
             }
+            SnapshotStep::Offer { last, .. } if !self.accepts_snapshot(slot, last) => {}
             SnapshotStep::Offer { .. }
             | SnapshotStep::Frames { .. }
             | SnapshotStep::FramesEnd { .. }
@@ -228,12 +230,15 @@ impl Shard {
         self.turn.sends.push((leader, PeerMessage::Snapshot { group, step }));
     }
 
-    /// Handles a request for a snapshot. A snapshot that names the node as a member is newer than
-    /// all entries that the node acknowledged before it dropped them.
+    /// Handles a request for a snapshot. It must be newer than all entries that the node
+    /// acknowledged before it dropped them, as one is that names the node as a member. A removed
+    /// node that takes no entries learns of its removal only from a snapshot.
     fn snapshot_requested(&mut self, slot: usize, from: NodeId, now: Now) {
-        let node = &self.groups[slot].node;
+        let (node, applied) = (&self.groups[slot].node, self.groups[slot].applied().1);
+        let is_removed = !node.membership().is_member(from)
+            && node.progress().any(|peer| peer.id == from && peer.matched <= applied);
         if node.status().role.leads()
-            && node.membership_applied().is_member(from)
+            && (node.membership_applied().is_member(from) || is_removed)
             && !self.exports.has_installed(slot, from)
         {
             self.begin_export(slot, from, now);

@@ -4,6 +4,7 @@ use histories::dice::noise;
 use model::api::{List, Reply};
 use model::ask::Query;
 use model::cluster::{PROTOCOL_5, PROTOCOL_6};
+use model::doubling::Doublings;
 use model::ids::GroupId;
 use raft::NodeId;
 
@@ -237,22 +238,92 @@ fn a_damaged_node_far_behind_first_applies_the_division_in_its_log() {
     assert!((0..CHATS).all(|number| net.events(own, &chat(number)).len() == 11));
 }
 
+fn is_request(message: &PeerMessage) -> bool {
+    matches!(message, PeerMessage::Snapshot { step: SnapshotStep::Request, .. })
+}
+
+impl Net {
+    /// Replaces the first node by a fourth in all groups.
+    fn replace_first(&mut self, doublings: u8) {
+        let doublings = Doublings { ordered: doublings, done: doublings };
+        self.add(options(node(4, 1), GROUPS, 1 << 20), FakeDisk::default());
+        self.tell_all(&OperatorTargets { protocol: PROTOCOL_6, doublings, ..targets(9, &[2, 3, 4]) });
+        self.pass(60_000);
+    }
+
+    fn check_emptied(&mut self, own: NodeId) {
+        assert_eq!((self.shard(own).damaged_table(), self.gauges(own).sessions), (None, 0));
+        assert!(!self.disk(own).has_text("<text of"));
+    }
+}
+
 #[test]
 fn a_stalled_group_that_leaves_the_node_is_dropped() {
+    for doublings in [0, 1] {
+        let (mut net, own) = with_tables();
+        net.damage_record(own, &chat(7));
+        net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+        net.holds = is_request;
+        net.restart(own);
+        net.pass(2_000);
+        net.append(&chat(7), "later");
+        net.pass(500);
+        (0..doublings).for_each(|_| net.double());
+        assert!(net.shard(own).groups.iter().any(|group| group.is_loading));
+        net.replace_first(doublings);
+        net.check_emptied(own);
+    }
+}
+
+/// A node that has restarted with entries of a child in its log, and whose parent stalls before the
+/// division. Its requests for snapshots are held.
+fn with_parked_child() -> (Net, NodeId) {
     let (mut net, own) = with_tables();
+    net.restart(own);
+    net.pass(1_500);
+    net.disk(own).full_for_checkpoints = true;
+    net.append(&chat(7), "before the division");
+    net.double();
+    (0..CHATS).for_each(|number| _ = net.append(&chat(number), "<text of a child>"));
+    net.pass(200);
+    net.kill(own);
+    net.disk(own).full_for_checkpoints = false;
     net.damage_record(own, &chat(7));
-    net.add(options(node(4, 1), GROUPS, 1 << 20), FakeDisk::default());
     net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
-    let is_request =
-        |it: &PeerMessage| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Request, .. });
     net.holds = is_request;
     net.restart(own);
     net.pass(2_000);
-    net.append(&chat(7), "later");
-    net.pass(500);
-    assert!(net.shard(own).groups.iter().any(|group| group.is_loading));
-    net.tell_all(&OperatorTargets { protocol: PROTOCOL_6, ..targets(2, &[2, 3, 4]) });
-    net.pass(40_000);
-    assert_eq!(net.shard(own).dropped().count(), GROUPS as usize);
-    assert_eq!((net.shard(own).damaged_table(), net.gauges(own).sessions), (None, 0));
+    assert_eq!(net.shard(own).lineages().count(), 2 * (GROUPS as usize - 1));
+    (net, own)
+}
+
+#[test]
+fn a_child_heals_whose_entries_wait_for_a_stalled_division() {
+    for restarts in [false, true] {
+        let (mut net, own) = with_parked_child();
+        net.holds = |it| {
+            is_request(it) && matches!(it, PeerMessage::Snapshot { group, .. } if GROUPS <= group.0)
+        };
+        net.pass(10_000);
+        assert_eq!(net.shard(own).lineages().count(), 2 * GROUPS as usize - 1);
+        if restarts {
+            net.kill(own);
+            net.restart(own);
+        }
+        net.holds = |_| false;
+        net.pass(20_000);
+        for number in 0..CHATS {
+            assert_eq!(net.events(own, &chat(number)).len(), 2 + usize::from(number == 7));
+        }
+        assert!(net.has_intact_tables(own) && net.shard(own).is_ready());
+    }
+}
+
+#[test]
+fn such_a_child_is_erased_after_it_has_left_the_node() {
+    let (mut net, own) = with_parked_child();
+    net.replace_first(1);
+    net.holds = |_| false;
+    net.pass(30_000);
+    net.check_emptied(own);
 }

@@ -12,24 +12,14 @@ use crate::state::residency::holds::Hold;
 
 impl Import {
     /// Whether a group must not wait for the import that heals it: this node leads it, or its log
-    /// has a division. Only a stalled group skips that, and loses the child's sessions. It cannot
-    /// if the child has entries here.
+    /// has a division. Only a stalled group skips that, and loses the child's sessions.
     pub(super) fn must_apply(&self, shard: &mut Shard) -> bool {
         let Some(heals) = self.heals else { return false };
-        let placement = shard.options.placement;
-        for (division, doubling) in self.download.lineage.iter().zip(1..) {
-            let is_parked = placement.made_by(self.group) < doubling
-                && shard.dividing.is_parked(shard.slot_of(placement.child(self.group, doubling)));
-            let group = &mut shard.groups[self.slot];
-            // The leader may no longer have the entries with which it would commit the division.
-            if (heals == Heals::Running || is_parked)
-                && group.applied().1 < division.1
-                && group.commit_known(*division)
-            {
-                return true;
-            }
-        }
-        shard.groups[self.slot].node.status().role.leads()
+        let group = &mut shard.groups[self.slot];
+        // The leader may no longer have the entries with which it would commit the division.
+        let mut divisions = self.download.lineage.iter().filter(|_| heals == Heals::Running);
+        divisions.any(|division| group.applied().1 < division.1 && group.commit_known(*division))
+            || group.node.status().role.leads()
     }
 
     fn may_install(&mut self, shard: &mut Shard) -> bool {
