@@ -183,8 +183,8 @@ pub const ERASE_PASSES: u64 = 24;
 pub const CLEANUP_SECONDS: u64 = 60;
 /// Deleted sessions that one pass erases. The others wait for the next one.
 pub const ERASED_PER_PASS: usize = 100_000;
-/// Deletions that a leader lists at once for a follower with a full disk.
-pub const DELETIONS_PER_MESSAGE: usize = 512;
+/// Deletions or marks that a leader lists at once for a follower with a full disk.
+pub const EARLY_CHANGES_PER_MESSAGE: usize = 512;
 /// Separate ranges of redacted events in one session. Every row of the session has them.
 pub const REDACTED_RANGES_MAX: usize = 4_096;
 /// Deleted sessions of one group that the archive deletes at the same time.
@@ -630,6 +630,8 @@ pub const UNFLUSHED_JSON_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 pub const SNAPSHOT_JSON_BYTES: usize = 2 * PACK_TEXT_BYTES_MAX;
 /// Bytes that a checkpoint writes to its buffer in one turn.
 pub const CHECKPOINT_BYTES_PER_TURN: usize = 64 * 1024;
+/// The same for tables, while the core has turns to spare. A request may wait for such a slice.
+pub const SLICE_BYTES_MIN: usize = CHECKPOINT_BYTES_PER_TURN / 4;
 /// Bytes of one write to a chunk or checkpoint file. Each open file has two buffers that are a
 /// quarter larger.
 pub const FILE_WRITE_BYTES: usize = 256 * 1024;

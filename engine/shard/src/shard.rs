@@ -294,12 +294,18 @@ impl Shard {
         self.ask_rounds(now);
         self.drain_groups(now);
         self.continue_lists(now);
-        self.answer_archivers(now);
-        self.turn.more_work = false;
+        let has_slice = self.plan_slice();
+        if has_slice {
+            self.answer_archivers(now);
+        }
+        self.turn.more_work = !has_slice;
         self.resume_exports(now);
         self.end_divisions(now);
         self.look_at_id_waiters(now);
-        self.poll_jobs(now);
+        self.deliver_notices(now);
+        if has_slice {
+            self.poll_jobs(now);
+        }
         self.read_log(now);
         self.write_log(now);
         self.tails.pump(now.monotonic, &mut self.machine, &mut self.reads);

@@ -15,12 +15,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::cluster::{MemberId, NameTag};
 use model::config::NODES_MAX;
-use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
+use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId, ShardId};
 use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
 use rkyv::rancor::Error;
 use rkyv::with::InlineAsBox;
 use rkyv::{Archive, Serialize};
-use shard::peer::{DeletedLife, PeerMessage, Pulse, Run, SnapshotStep, Want};
+use shard::peer::{DeletedLife, EarlyMark, PeerMessage, Pulse, Run, SnapshotStep, Want};
 
 use crate::wire::blocks::WireBlock;
 
@@ -173,6 +173,23 @@ enum WireStep<'a> {
         applied: u64,
         deleted: Vec<WireDeletedLife<'a>>,
     },
+    PullMarks {
+        after: u64,
+        sessions: Vec<Box<str>>,
+    },
+    Marks {
+        applied: u64,
+        marks: Vec<WireEarlyMark<'a>>,
+    },
+}
+
+#[derive(Debug, Archive, Serialize)]
+struct WireEarlyMark<'a> {
+    #[rkyv(with = InlineAsBox)]
+    session: &'a str,
+    life: u64,
+    archive: u64,
+    seq: u64,
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -387,6 +404,19 @@ impl<'a> WireStep<'a> {
                 let deleted = deleted.iter().map(life).collect();
                 WireStep::Deletions { applied: applied.0, deleted }
             }
+            SnapshotStep::PullMarks { after, sessions } => {
+                let sessions = sessions.iter().map(|id| id.as_str().into()).collect();
+                WireStep::PullMarks { after: after.0, sessions }
+            }
+            SnapshotStep::Marks { applied, marks } => {
+                let mark = |it: &'a EarlyMark| WireEarlyMark {
+                    session: it.session.as_str(),
+                    life: it.life,
+                    archive: it.archive.0,
+                    seq: it.seq.0,
+                };
+                WireStep::Marks { applied: applied.0, marks: marks.iter().map(mark).collect() }
+            }
         }
     }
 }
@@ -579,6 +609,23 @@ fn snapshot_step(wire: &ArchivedWireStep<'_>) -> Option<SnapshotStep> {
             applied: Index(applied.to_native()),
             deleted: deleted.iter().map(deleted_life).collect::<Option<_>>()?,
         },
+        W::PullMarks { after, sessions } => SnapshotStep::PullMarks {
+            after: Index(after.to_native()),
+            sessions: sessions.iter().map(|id| SessionId::new(&**id)).collect::<Option<_>>()?,
+        },
+        W::Marks { applied, marks } => SnapshotStep::Marks {
+            applied: Index(applied.to_native()),
+            marks: marks.iter().map(early_mark).collect::<Option<_>>()?,
+        },
+    })
+}
+
+fn early_mark(wire: &ArchivedWireEarlyMark<'_>) -> Option<EarlyMark> {
+    Some(EarlyMark {
+        session: SessionId::new(&*wire.session)?,
+        life: wire.life.to_native(),
+        archive: ArchiveId(wire.archive.to_native()),
+        seq: Seq(wire.seq.to_native()),
     })
 }
 

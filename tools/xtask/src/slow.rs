@@ -44,6 +44,7 @@ const LEFT_TO_FULL: &[&str] = &[
     "it::storage::memory::",
     "it::storage::release::the_chunks",
     "it::storage::restoring::",
+    "it::storage::space::a_full_node_that_is_far_behind_recovers_once",
     "it::storage::transfer::",
     "shard::tests::disk::tables::forks::a_family_is_loaded",
 ];

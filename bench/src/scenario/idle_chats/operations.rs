@@ -91,12 +91,14 @@ pub(super) fn measure_repacking(
     add_operation(report, &format!("{case}, repacking"), node, &|| jobs::repacking(node))
 }
 
+#[expect(clippy::print_stderr, reason = "a run can take an hour, so it shows its progress")]
 fn add_operation(
     report: &mut Report,
     name: &str,
     node: &Node,
     work: Work<'_>,
 ) -> Result<(), String> {
+    eprintln!("Measuring {name}");
     let figures = beside_appends(node, work).map_err(|reason| format!("{name}: {reason}"))?;
     report.add(name, figures);
     Ok(())

@@ -91,24 +91,42 @@ fn overwrite_copy(
 fn overwrite(file: &File, parts: &[Range<u64>]) -> io::Result<()> {
     let adjacent = parts.chunk_by(|one, next| one.end == next.start);
     let parts: Vec<_> = adjacent.map(|run| run[0].start..run[run.len() - 1].end).collect();
-    // A hole that is smaller than a block frees nothing, and the kernel writes that block again.
-    let hole_bytes_min = match write_zeros(file, &parts) {
-        Ok(()) => file.metadata()?.blksize().min(BLOCK_BYTES as u64),
+    let (holes, are_zeros) = match write_zeros(file, &parts) {
+        Ok(()) => (empty_blocks(file, &parts)?, true),
         // Zeros need room on a file system that copies on write, and where a part is a hole
         // already.
-        Err(error) if no_space(&error) => 0,
+        Err(error) if no_space(&error) => (parts, false),
         Err(error) => return Err(error),
     };
-    for part in parts.iter().filter(|part| hole_bytes_min <= part.end - part.start) {
+    for part in holes {
         let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         match fallocate(file, hole, part.start, part.end - part.start) {
             Ok(()) => {}
             // The space stays taken until the chunk is removed.
-            Err(Errno::OPNOTSUPP) if 0 < hole_bytes_min => return Ok(()),
+            Err(Errno::OPNOTSUPP) if are_zeros => return Ok(()),
+            // A hole can need room in the file's index of extents.
+            Err(Errno::NOSPC | Errno::DQUOT) if are_zeros => {}
             Err(error) => return Err(error.into()),
         }
     }
     file.sync_data()
+}
+
+/// The blocks of the file system that have only zeros, now that these parts are overwritten. Short
+/// chats share a block, and earlier passes may have erased the others.
+fn empty_blocks(file: &File, parts: &[Range<u64>]) -> io::Result<Vec<Range<u64>>> {
+    let size = file.metadata()?.blksize().clamp(512, BLOCK_BYTES as u64);
+    let mut block = vec![0; usize::try_from(size).expect("a block is small")];
+    let mut is_empty =
+        |start| file.read_exact_at(&mut block, start).is_ok() && block == ZEROS[..block.len()];
+    let mut blocks = Vec::new();
+    for part in parts {
+        let (first, last) = (part.start / size * size, part.end.saturating_sub(1) / size * size);
+        let start = if is_empty(first) { first } else { first + size };
+        let end = if start <= last && is_empty(last) { last + size } else { last };
+        blocks.extend((start < end).then_some(start..end));
+    }
+    Ok(blocks)
 }
 
 fn write_zeros(file: &File, parts: &[Range<u64>]) -> io::Result<()> {

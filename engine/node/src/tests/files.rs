@@ -1,15 +1,16 @@
 //! The operations of the file threads, on a real file system and on a full one.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use model::ids::ShardId;
+use model::ids::{Placement, ShardId};
 use runtime::SyncStrategy;
 use runtime::write_priority::WritePriority;
 use shard::aligned::AlignedBuffer;
-use shard::effect::{Completion, FileName, NoSpace, ReadId, SegmentNumber};
+use shard::effect::{Completion, EraseBlocks, FileName, NoSpace, ReadId, SegmentNumber};
 
 use super::TempDir;
 use crate::storage::disk::probe;
@@ -257,4 +258,28 @@ fn fill_a_small_file_system(dir: &Path) {
     }
     assert!(matches!(bench.done(Work::Publish { file }), Completion::FilePublished { .. }));
     assert!(matches!(bench.prepare(6, Some(2)), Completion::SegmentReady { .. }));
+}
+
+#[test]
+fn short_parts_free_their_blocks_once_the_neighbours_are_erased_too() {
+    const PART: u64 = 700;
+    let (temp, file) = (TempDir::new(), FileName::Table(1));
+    let mut bench = Bench::new(temp.path(), SEGMENT);
+    let (path, mut expected) = (bench.dir.file(file), vec![7; 700 * 200]);
+    fs::write(&path, &expected).unwrap();
+    let mut erase = |first: u64| {
+        bench.done(Work::Erase(Box::new(EraseBlocks {
+            file,
+            sessions: Arc::default(),
+            kept: Default::default(),
+            ranges: Default::default(),
+            placement: Placement::new(1, 1),
+            values: (first..199).step_by(2).map(|it| it * PART..(it + 1) * PART).collect(),
+        })));
+        fs::metadata(&path).unwrap().blocks() * 512
+    };
+    let (half, all) = (erase(1), erase(2));
+    expected[700..700 * 199].fill(0);
+    assert!(fs::read(&path).unwrap() == expected);
+    assert!(all < half / 4, "{all} bytes are left of {half}");
 }

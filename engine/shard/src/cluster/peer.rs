@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use model::cluster::NameTag;
-use model::ids::{GroupId, Micros, Placement, Seq, SessionId, ShardId};
+use model::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId, ShardId};
 use model::packed::Block;
 use raft::{Index, Snapshot, Term};
 
@@ -151,6 +151,27 @@ pub enum SnapshotStep {
         applied: Index,
         deleted: Vec<DeletedLife>,
     },
+    /// Such a follower asks how far some sessions are archived. From protocol 6.
+    PullMarks {
+        /// The last entry that it has applied.
+        after: Index,
+        sessions: Vec<SessionId>,
+    },
+    Marks {
+        /// The last entry that the sender has applied.
+        applied: Index,
+        marks: Vec<EarlyMark>,
+    },
+}
+
+/// The last event of a session that committed marks allow a node to evict.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EarlyMark {
+    pub session: SessionId,
+    /// The life of its id.
+    pub life: u64,
+    pub archive: ArchiveId,
+    pub seq: Seq,
 }
 
 /// A session that a committed entry has deleted.
@@ -210,6 +231,12 @@ impl PeerMessage {
                     }
                     SnapshotStep::Deletions { deleted, .. } => {
                         deleted.iter().map(|it| it.session.as_str().len() + FIXED).sum()
+                    }
+                    SnapshotStep::PullMarks { sessions, .. } => {
+                        sessions.iter().map(|id| id.as_str().len() + FIXED).sum()
+                    }
+                    SnapshotStep::Marks { marks, .. } => {
+                        marks.iter().map(|it| it.session.as_str().len() + FIXED).sum()
                     }
                     SnapshotStep::Request
                     | SnapshotStep::PullDeletions { .. }

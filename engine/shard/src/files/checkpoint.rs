@@ -110,9 +110,9 @@ pub struct GroupMark {
     /// Whether the group has left this node and its sessions were dropped. Entries after `index` do
     /// not count then. In a snapshot: whether it may supersede records that cannot be read.
     pub is_dropped: bool,
-    /// Whether the group lacks sessions that entries after `index` delete. Those entries must not
-    /// be applied then.
-    pub has_deleted_early: bool,
+    /// Whether the group has deletions or marks of entries after `index`. Those entries must not be
+    /// applied then.
+    pub has_early_changes: bool,
     /// It decides which sessions the group has. Their frames may name a group that was divided from
     /// it later.
     pub lineage: Lineage,
@@ -125,7 +125,7 @@ impl GroupMark {
             GroupMark { lineage, is_dropped, .. } if *is_dropped || !lineage.is_empty() => {
                 FORMAT_DIVIDED
             }
-            GroupMark { has_deleted_early: true, .. } => FORMAT_DIVIDED,
+            GroupMark { has_early_changes: true, .. } => FORMAT_DIVIDED,
             GroupMark { numbers_lives: true, .. } => FORMAT_ENDING,
             GroupMark { has_later_commands: true, .. } => FORMAT_LATER,
             GroupMark { .. } => FORMAT,
@@ -173,7 +173,7 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
                     u16::from(mark.has_later_commands)
                         | u16::from(mark.numbers_lives) << 1
                         | u16::from(mark.is_dropped) << 2
-                        | u16::from(mark.has_deleted_early) << 3,
+                        | u16::from(mark.has_early_changes) << 3,
                 );
             }
             if FORMAT_DIVIDED <= format {
@@ -344,13 +344,13 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
             has_later_commands: false,
             numbers_lives: false,
             is_dropped: false,
-            has_deleted_early: false,
+            has_early_changes: false,
             lineage: Lineage::new(),
         });
         let mark = groups.last_mut().expect("it was just added");
         let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
         (mark.has_later_commands, mark.numbers_lives) = (flags & 1 != 0, flags & 2 != 0);
-        (mark.is_dropped, mark.has_deleted_early) = (flags & 4 != 0, flags & 8 != 0);
+        (mark.is_dropped, mark.has_early_changes) = (flags & 4 != 0, flags & 8 != 0);
         let known = if FORMAT_DIVIDED <= format { 0b1111 } else { 0b11 };
         if known < flags {
             return None;

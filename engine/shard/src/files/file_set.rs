@@ -20,6 +20,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::ids::GroupId;
+use model::limits::CHECKPOINT_BYTES_PER_TURN;
 use raft::Index;
 
 use self::chunks::Chunks;
@@ -55,6 +56,8 @@ pub(crate) struct FileSet {
     requested: Barrier,
     /// Whether a checkpoint would differ from the newest one.
     pub(crate) has_changes: bool,
+    /// The work on tables that each job may do in this turn, in bytes.
+    pub(crate) slice_bytes: usize,
     /// When blocks were last moved to another chunk.
     moved: Barrier,
     /// Installed snapshots that no checkpoint covers yet: group and last index of each.
@@ -138,6 +141,7 @@ impl FileSet {
             chunks,
             checkpoint,
             requested: Barrier::default(),
+            slice_bytes: CHECKPOINT_BYTES_PER_TURN,
             has_changes: false,
             moved: Barrier::default(),
             snapshots,

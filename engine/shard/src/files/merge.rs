@@ -5,8 +5,6 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-use model::limits::CHECKPOINT_BYTES_PER_TURN;
-
 use crate::effect::{DiskOp, ReadId};
 use crate::files::file_set::FileSet;
 use crate::files::table_writer::TableWriter;
@@ -140,7 +138,7 @@ impl Merge {
 
     /// Does a slice of work. Returns whether more can be done at once.
     pub(crate) fn work(&mut self, files: &mut FileSet, ops: &mut Vec<DiskOp>) -> bool {
-        let (mut room, mut waits) = (CHECKPOINT_BYTES_PER_TURN, false);
+        let (mut room, mut waits) = (files.slice_bytes, false);
         while 0 < room && self.writer.has_room(files) {
             self.inputs.iter_mut().for_each(|input| waits |= input.waits(ops));
             if waits {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use model::ids::ArchiveId;
-use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use crate::effect::FileName;
 use crate::files::file_set::FileSet;
@@ -115,7 +114,7 @@ impl Rebuild {
         source: &mut dyn PageSource,
         files: &FileSet,
     ) -> Result<(), Unread> {
-        let mut room = CHECKPOINT_BYTES_PER_TURN;
+        let mut room = files.slice_bytes;
         while 0 < room && writer.has_room(files) {
             let work = if self.left_for_table == 0 || !self.has_records_left() {
                 self.others.put_next(writer)

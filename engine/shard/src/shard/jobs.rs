@@ -4,7 +4,7 @@
 
 mod cleanup;
 mod compaction;
-mod early_deletions;
+mod early_changes;
 mod erasure;
 mod flushing;
 mod healing;
@@ -20,10 +20,10 @@ mod unloading;
 
 use model::ids::{GroupId, Now, Seq};
 use model::packed::Block;
-use raft::{Index, NodeId};
+use raft::NodeId;
 
 use crate::base::aligned::AlignedBuffer;
-use crate::cluster::peer::{DeletedLife, SnapshotStep};
+use crate::cluster::peer::SnapshotStep;
 use crate::effect::{Compared, EvictionOrder, FileName, ReadId};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
@@ -77,11 +77,11 @@ pub(crate) enum Notice {
         slot: usize,
         step: Box<SnapshotStep>,
     },
-    /// See [`SnapshotStep::Deletions`].
-    Deletions {
+    /// A request of a follower with a full disk, or the response.
+    EarlyChange {
+        from: NodeId,
         slot: usize,
-        applied: Index,
-        deleted: Vec<DeletedLife>,
+        step: Box<SnapshotStep>,
     },
     LinkLost(NodeId),
     /// Some sessions of the group have gone to another one, or have left the node.

@@ -66,7 +66,7 @@ struct GroupLog {
     numbers_lives: bool,
     /// See [`GroupMark::is_dropped`].
     is_dropped: bool,
-    has_deleted_early: bool,
+    has_early_changes: bool,
 }
 
 impl Opening {
@@ -111,7 +111,7 @@ impl Opening {
             log.membership = Arc::clone(membership);
             log.has_later_commands = mark.has_later_commands;
             log.numbers_lives = mark.numbers_lives;
-            (log.is_dropped, log.has_deleted_early) = (mark.is_dropped, mark.has_deleted_early);
+            (log.is_dropped, log.has_early_changes) = (mark.is_dropped, mark.has_early_changes);
             self.machine.divisions.set(*group, mark.lineage.clone());
         }
         if let Some((group, file)) = head.stored.as_ref().and_then(|stored| stored.replacing) {
@@ -450,7 +450,7 @@ fn open_group(
     let tail_uncertain = exists.then_some(Life(options.life));
     let restored = Restored { hard_state: log.hard_state, snapshot, entries, tail_uncertain };
     let mut group = Group::open(options, id, restored);
-    (group.is_dropped, group.has_deleted_early) = (log.is_dropped, log.has_deleted_early);
+    (group.is_dropped, group.has_early_changes) = (log.is_dropped, log.has_early_changes);
     if let Some(entry) = log.commit {
         group.commit_known(entry);
     }
@@ -478,7 +478,7 @@ impl GroupLog {
             has_later_commands: false,
             numbers_lives: false,
             is_dropped: false,
-            has_deleted_early: false,
+            has_early_changes: false,
         }
     }
 
@@ -558,6 +558,6 @@ impl GroupLog {
         self.floor = place;
         self.below = BTreeMap::from([(place.1, place.0)]);
         self.membership = Arc::new(members);
-        (self.snapshot, self.is_dropped, self.has_deleted_early) = (Some(file), false, false);
+        (self.snapshot, self.is_dropped, self.has_early_changes) = (Some(file), false, false);
     }
 }

@@ -22,7 +22,7 @@ impl Session {
     }
 
     /// The archive that its marks refer to.
-    fn marked_in(&self) -> Option<ArchiveId> {
+    pub(crate) fn marked_in(&self) -> Option<ArchiveId> {
         self.extras.as_ref()?.archive.map(ArchiveId)
     }
 
@@ -57,6 +57,11 @@ impl Session {
     pub(crate) fn evictable(&self, archive: ArchiveId, has_tails: bool) -> Seq {
         let last = self.stored_in(archive).map_or(self.archived_in(archive), |point| point.seq);
         if has_tails { last } else { Seq(last.0 / ARCHIVE_OBJECT_EVENTS * ARCHIVE_OBJECT_EVENTS) }
+    }
+
+    /// The bytes of its blocks in chunks.
+    pub(crate) fn chunk_bytes(&self) -> u64 {
+        self.extents.iter().filter(|it| it.archive().is_none()).map(|it| u64::from(it.bytes)).sum()
     }
 
     /// The archives that have some of it, as far as this replica knows. The marked one is first.
@@ -171,6 +176,26 @@ impl Machine {
             last = Some(slot);
         }
         last.map_or_else(|| Code::SessionNotFound.into(), Applied::Session)
+    }
+
+    /// Lets events up to `seq` be evicted, ahead of the log. The leader's history may end after
+    /// this replica's last event, so the mark has no digest. Returns whether anything has changed.
+    pub(crate) fn mark_early(
+        &mut self,
+        id: &str,
+        slot: Slot,
+        archive: ArchiveId,
+        seq: Seq,
+    ) -> bool {
+        let seq = seq.min(self.sessions.get(slot).last_seq);
+        let advances = self.sessions.get(slot).evictable(archive, true) < seq;
+        if advances {
+            let session = self.change(id, slot);
+            session.mark_in(archive);
+            (session.archived_seq, session.extras_mut().progress) = (seq, None);
+            self.note_events(id, slot);
+        }
+        advances
     }
 
     /// Has sessions remember a further archive, so that their deletion reaches all of them.

@@ -3,7 +3,7 @@
 
 mod cleanup;
 mod doubling;
-mod early_deletions;
+mod early_changes;
 mod erasure;
 mod healing;
 mod large_snapshots;

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use expect_test::expect;
 use model::api::Event;
 use model::cluster::{MemberId, NameTag};
-use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
+use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId, ShardId};
 use model::packed::{Block, Packing, Stamps};
 use proptest::prelude::*;
 use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
-use shard::peer::{DeletedLife, PeerMessage, Pulse, Run, SnapshotStep, Want};
+use shard::peer::{DeletedLife, EarlyMark, PeerMessage, Pulse, Run, SnapshotStep, Want};
 
 use crate::wire::{decode, encode};
 
@@ -50,6 +50,10 @@ pub(super) fn samples() -> Vec<PeerMessage> {
     samples.push(snapshot(SnapshotStep::Request));
     samples.push(snapshot(SnapshotStep::PullDeletions { after: Index(15) }));
     let session = SessionId::new("ses_1").unwrap();
+    let sessions = vec![session.clone()];
+    samples.push(snapshot(SnapshotStep::PullMarks { after: Index(15), sessions }));
+    let mark = EarlyMark { session: session.clone(), life: 3, archive: ArchiveId(7), seq: Seq(9) };
+    samples.push(snapshot(SnapshotStep::Marks { applied: Index(17), marks: vec![mark] }));
     let deleted = vec![DeletedLife { index: Index(16), session, life: 1 << 40 }];
     samples.push(snapshot(SnapshotStep::Deletions { applied: Index(17), deleted }));
     samples.push(events_of(packed_block()));

@@ -66,6 +66,14 @@ impl Chats {
         assert!(chats.any(|chat| !self.append(api, chat)), "a full disk takes every append");
     }
 
+    /// The newest events of a chat stay on the disk, so all but the first get small ones.
+    fn make_evictable(&self, api: &Api) {
+        let small = json!({"events": vec![json!({"type": "t", "payload": {}}); 400]});
+        for id in &self.ids[1..] {
+            until("the batch is taken", || api.append(id, &small).status == 201);
+        }
+    }
+
     fn delete_all_but_the_first(&self, api: &Api) {
         for id in &self.ids[1..] {
             let request = Request::new("DELETE", &format!("/v1/sessions/{id}"));
@@ -153,11 +161,7 @@ fn an_archive_frees_a_disk_that_another_program_has_filled() {
     await_spare_segment(&server);
     let mut chats = Chats::create(&server.api());
     chats.append_to_each(&server.api(), 6);
-    // The newest events of a chat stay on the disk.
-    let small = json!({"events": vec![json!({"type": "t", "payload": {}}); 400]});
-    for id in &chats.ids[1..] {
-        server.api().append(id, &small).expect(201);
-    }
+    chats.make_evictable(&server.api());
     disk.fill(0);
     while chats.append(&server.api(), 0) {}
     server.kill();
@@ -251,6 +255,47 @@ fn a_full_node_that_is_far_behind_recovers_after_deletions() {
     api.await_erased(&chats.ids[1]);
     until("appends are taken", || chats.append(&api, 0));
     chats.check_first(&cluster.nodes[0].api());
+    drop(cluster);
+    drop(disk);
+}
+
+#[test]
+fn a_full_node_that_is_far_behind_recovers_once_the_archive_returns() {
+    let _alone = alone();
+    let (mut cluster, archive) = (Cluster::stopped(3), Directory::new());
+    let Some(disk) = small_disk(cluster.nodes[0].directory(), "data", 400 * MIB) else { return };
+    // A file in the place of its directory makes the archive unavailable.
+    let obstacle = archive.path().join("archive");
+    fs::write(&obstacle, "").unwrap();
+    for node in &mut cluster.nodes {
+        node.add_environment(&borrowed(&local(&archive)));
+        node.add_environment(&[ONE_SHARD, ("STARCITE_DISK_MAX_SIZE", "1MB")]);
+    }
+    let mut cluster = cluster.started();
+    await_spare_segment(&cluster.nodes[0]);
+    let api = cluster.nodes[1].api();
+    let mut chats = Chats::create(&api);
+    chats.append_to_each(&api, 1);
+    let mut append = |rounds| {
+        for chat in (0..rounds).flat_map(|_| 1..CHATS) {
+            until("the append is taken", || chats.append(&api, chat));
+        }
+        chats.make_evictable(&api);
+    };
+    append(16);
+    cluster.await_ready();
+    disk.fill(0);
+    append(12);
+    until("the node is full", || ask(&cluster.nodes[0], "/ops/status")["local_ready"] == false);
+    // Its log would have had room for these events, but no flush of them.
+    cluster.nodes[0].kill();
+    cluster.nodes[0].spawn();
+    fs::remove_file(obstacle).unwrap();
+    until("the node evicts", || 0 < cluster.sum(0, "starcite_archive_evicted_bytes_total"));
+    cluster.await_ready();
+    until("appends are taken", || chats.append(&api, 0));
+    chats.check_first(&cluster.nodes[0].api());
+    assert!(cluster.nodes[0].api().events(&chats.ids[1]) == api.events(&chats.ids[1]));
     drop(cluster);
     drop(disk);
 }

@@ -100,6 +100,7 @@ names! {
         ReserveUsed "write with room from the reserve",
         FullDiskFreed "full disk freed by deletions",
         DeletionListed "deletion listed for a full replica",
+        MarkListed "mark listed for a full replica",
         EndedLogContinued "ended log continued in a sparse segment",
         BatchRefused "batch refused for lack of room",
         SnapshotOffered "snapshot offered",

@@ -201,8 +201,12 @@ pub(crate) fn stepped(step: &shard::peer::SnapshotStep, counters: &mut Counters)
         SnapshotStep::Deletions { deleted, .. } => {
             counters.reach_times(Reached::DeletionListed, deleted.len() as u64);
         }
+        SnapshotStep::Marks { marks, .. } => {
+            counters.reach_times(Reached::MarkListed, marks.len() as u64);
+        }
         SnapshotStep::PullFrames { .. }
         | SnapshotStep::PullDeletions { .. }
+        | SnapshotStep::PullMarks { .. }
         | SnapshotStep::FramesEnd { .. }
         | SnapshotStep::PullEvents { .. }
         | SnapshotStep::Gone { .. } => {}

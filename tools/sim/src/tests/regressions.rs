@@ -89,3 +89,10 @@ fn a_full_replica_that_is_far_behind_recovers_after_deletions() {
     let options = "extras=none nodes=3 deletions=on faults=disk-full load=light seconds=2 calm=300";
     reaches(options, &[Reached::DeletionListed]);
 }
+
+/// Nor did it get the marks that would have let it evict.
+#[test]
+fn a_full_replica_that_is_far_behind_learns_of_marks() {
+    let options = "extras=none nodes=3 archive=on faults=disk-full load=light seconds=2 calm=300";
+    reaches(options, &[Reached::MarkListed]);
+}

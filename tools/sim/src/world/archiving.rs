@@ -157,7 +157,10 @@ impl World {
         let bytes: u64 =
             self.nodes[node].disks.iter().map(crate::machines::disk::Disk::file_bytes).sum();
         let most = self.options.archive.as_ref().map_or(u64::MAX, |it| it.disk_bytes_max);
-        if self.archive_store.is_first() { bytes.saturating_sub(most) } else { 0 }
+        // As a server does, a full node evicts even below its bound.
+        let full = self.shards_of(node).filter(|shard| shard.no_space()).count() as u64;
+        let excess = bytes.saturating_sub(most).max(full * self.options.segment_bytes);
+        if self.archive_store.is_first() { excess } else { 0 }
     }
 
     /// Counts the evictions of a process that ends.

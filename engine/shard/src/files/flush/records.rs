@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::ids::{ArchiveId, GroupId};
-use model::limits::CHECKPOINT_BYTES_PER_TURN;
 
 use super::other_keys::OtherKeys;
 use super::{Flush, Stage};
@@ -163,7 +162,7 @@ impl Flush {
             let filtered = records.left_for_table as u64;
             records.writer = Some(TableWriter::create(files, filtered, records.page_bytes));
         }
-        let mut room = CHECKPOINT_BYTES_PER_TURN;
+        let mut room = files.slice_bytes;
         while 0 < room && records.writer.iter().any(|writer| writer.has_room(files)) {
             let work = if records.left_for_table == 0 {
                 records.put_other()

@@ -94,7 +94,7 @@ impl Shard {
         }
         self.write(slot, ready);
         let group = &mut self.groups[slot];
-        assert!(!group.has_deleted_early || ready.committed.is_empty(), "a snapshot comes first");
+        assert!(!group.has_early_changes || ready.committed.is_empty(), "a snapshot comes first");
         group.take_committed(&mut ready.committed);
         if !group.is_behind && group.has_committed() {
             self.apply_some(slot, room, now);

@@ -67,6 +67,10 @@ impl Dividing {
         self.parked.contains_key(&slot)
     }
 
+    pub(crate) fn has_parked(&self) -> bool {
+        !self.parked.is_empty()
+    }
+
     pub(crate) fn is_proposed(&self, slot: usize) -> bool {
         self.proposed.contains_key(&slot)
     }

@@ -102,8 +102,8 @@ pub(crate) struct Group {
     /// Whether the group has left this node and its sessions were dropped. It needs a snapshot
     /// before any entry.
     pub(crate) is_dropped: bool,
-    /// Whether sessions were removed before the entries that delete them. It needs a snapshot too.
-    pub(crate) has_deleted_early: bool,
+    /// Whether sessions were removed or marked ahead of the log. It needs a snapshot too.
+    pub(crate) has_early_changes: bool,
 }
 
 #[derive(Debug)]
@@ -211,7 +211,7 @@ impl Group {
             rejoined_at: None,
             is_expected: false,
             is_dropped: false,
-            has_deleted_early: false,
+            has_early_changes: false,
         }
     }
 
@@ -465,22 +465,22 @@ impl Group {
         self.kept_bytes = 0;
     }
 
-    /// Whether a leader's message must wait for a snapshot. After an early deletion, the group
+    /// Whether a leader's message must wait for a snapshot. After an early change, the group
     /// still takes entries from a leader that has no newer state to send: it may need this vote
     /// for a commit.
     pub(crate) fn needs_snapshot_for(&self, body: &Body) -> bool {
         match body {
             Body::Append { committed, .. } => {
-                self.is_dropped || (self.has_deleted_early && self.applied.1 < *committed)
+                self.is_dropped || (self.has_early_changes && self.applied.1 < *committed)
             }
-            Body::Quiesce { .. } => self.is_dropped || self.has_deleted_early,
+            Body::Quiesce { .. } => self.is_dropped || self.has_early_changes,
             _ => false,
         }
     }
 
-    /// See [`Node::commit_known`]. No entry may be applied after an early deletion.
+    /// See [`Node::commit_known`]. No entry may be applied after an early change.
     pub(crate) fn commit_known(&mut self, entry: (Term, Index)) -> bool {
-        !self.has_deleted_early && self.node.commit_known(entry)
+        !self.has_early_changes && self.node.commit_known(entry)
     }
 
     /// Records that the group's state and entries were dropped.
@@ -553,7 +553,7 @@ impl Group {
             has_later_commands: self.has_later_commands,
             numbers_lives: self.numbers_lives,
             is_dropped: self.is_dropped,
-            has_deleted_early: self.has_deleted_early,
+            has_early_changes: self.has_early_changes,
             lineage,
         }
     }

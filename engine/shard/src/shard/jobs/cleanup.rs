@@ -65,8 +65,10 @@ impl Job for Cleanup {
     /// needs no snapshot.
     fn tick(&mut self, shard: &mut Shard, now: Now) {
         let (locks, machine) = (&shard.files.locks, &shard.machine);
-        let erases_leftovers =
-            machine.residency.holds.erased.is_some() && machine.leftovers.are_in_pass();
+        // That pass waits for parked entries, which may wait for the drop of their parent.
+        let erases_leftovers = machine.residency.holds.erased.is_some()
+            && machine.leftovers.are_in_pass()
+            && !shard.dividing.has_parked();
         let is_locked = locks.checkpoint || locks.group != GroupLock::Free || erases_leftovers;
         if now.monotonic < self.check_at || is_locked {
             return;
@@ -146,7 +148,7 @@ impl Cleanup {
 }
 
 /// The last entry that a group has applied, or waits to apply. A damaged record stalls a group that
-/// has left for good, since no leader sends it a snapshot.
+/// has left for good, since it follows no leader that could heal it.
 fn last_committed(group: &Group) -> (Term, Index) {
     group.committed().last().map_or(group.applied(), Entry::position)
 }

@@ -1,11 +1,16 @@
 //! Runs the background jobs. After the clients' work, each gets one slice of a turn.
+//!
+//! A turn's writes and replies leave only at its end, so a slice delays them. Running jobs
+//! therefore sit out a turn with such output. If further ones follow at once, the slices grow
+//! instead, so that flushes keep up with a busy core.
 
 use model::ids::Now;
+use model::limits::{CHECKPOINT_BYTES_PER_TURN, SLICE_BYTES_MIN};
 
 use super::Job;
 use super::cleanup::Cleanup;
 use super::compaction::Compaction;
-use super::early_deletions::EarlyDeletions;
+use super::early_changes::EarlyChanges;
 use super::erasure::Erasure;
 use super::flushing::Flushing;
 use super::healing::Healing;
@@ -28,7 +33,7 @@ pub(crate) struct Jobs {
     compaction: Compaction,
     keeper_copies: KeeperCopies,
     cleanup: Cleanup,
-    early_deletions: EarlyDeletions,
+    early_changes: EarlyChanges,
     erasure: Erasure,
     receipts: Receipts,
     healing: Healing,
@@ -54,7 +59,7 @@ impl Jobs {
         visit(&mut self.compaction);
         visit(&mut self.keeper_copies);
         visit(&mut self.cleanup);
-        visit(&mut self.early_deletions);
+        visit(&mut self.early_changes);
         visit(&mut self.erasure);
         visit(&mut self.receipts);
         visit(&mut self.healing);
@@ -72,8 +77,23 @@ impl Shard {
         self.jobs = Some(jobs);
     }
 
+    /// Sets the size of this turn's slice. Returns whether there is one.
+    #[inline]
+    pub(crate) fn plan_slice(&mut self) -> bool {
+        let is_urgent =
+            self.wal.pending() || !self.turn.replies.is_empty() || !self.turn.sends.is_empty();
+        let urgent = if is_urgent { self.turn.urgent_in_a_row + 1 } else { 0 };
+        self.turn.urgent_in_a_row = urgent.min(CHECKPOINT_BYTES_PER_TURN / SLICE_BYTES_MIN);
+        let is_running = self.turn.more_work || self.queries.have_work();
+        if is_running && (self.is_room_short() || self.is_crowded()) {
+            self.files.slice_bytes = CHECKPOINT_BYTES_PER_TURN;
+            return true;
+        }
+        self.files.slice_bytes = SLICE_BYTES_MIN * self.turn.urgent_in_a_row.max(1);
+        !(is_running && urgent == 1)
+    }
+
     pub(crate) fn poll_jobs(&mut self, now: Now) {
-        self.deliver_notices(now);
         self.with_jobs(|jobs, shard| jobs.each(|job| job.poll(shard, now)));
         self.deliver_notices(now);
     }

@@ -1,6 +1,6 @@
-//! Keeps a leader with room from filling the logs of members without any. A member whose reserve is
-//! short takes entries until its log ends, and may then be unable to flush. Without a quorum that
-//! can write, not even a deletion would commit.
+//! Keeps a leader with room from filling the logs of members without any. A member that takes
+//! entries while its reserve is short may become unable to flush. Without a quorum that can write,
+//! not even a deletion would commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +8,7 @@ use model::cluster::PROTOCOL_6;
 use raft::{Body, Message, NodeId};
 
 use crate::cluster::peer::PeerMessage;
+use crate::cluster::tag;
 use crate::shard::Shard;
 
 #[derive(Debug, Default)]
@@ -35,6 +36,27 @@ impl Shard {
         if (is_behind || !entries.is_empty()) && full.told.insert(slot) {
             self.turn.sends.push((message.from, PeerMessage::NoRoom { group: group.id }));
         }
+    }
+
+    /// Whether this node declines a group's entries and snapshots, and leaves the group to the
+    /// other voters. An eviction ends with a flush, which needs what is left of the reserve.
+    pub(super) fn spares_reserve(&self, slot: usize, is_committed: bool) -> bool {
+        let (group, own) = (&self.groups[slot], self.options.cluster.own);
+        let members = group.node.membership();
+        // If another voter is full too, a deletion may need this node for its commit.
+        let continues = |id: &&NodeId| {
+            **id != own
+                && self.is_alive(**id, slot)
+                && (is_committed || self.neighbours.is_ready(**id))
+        };
+        self.files.space.reserve.is_short()
+            && self.options.has_archive
+            && self.all_nodes_speak(PROTOCOL_6)
+            // Only entries or a snapshot bring a removal or a division.
+            && group.wanted.contains(&tag(own))
+            && self.targets.doublings.ordered <= self.machine.divisions.range(group.id).doublings
+            && !members.is_joint()
+            && members.voters.len() < 2 * members.voters.iter().filter(continues).count()
     }
 
     /// The groups that have continued without this full shard since the last call.

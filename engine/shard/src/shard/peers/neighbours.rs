@@ -128,6 +128,10 @@ impl Neighbours {
         })
     }
 
+    pub(super) fn is_ready(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(Neighbour::is_ready)
+    }
+
     /// Whether a node of this name is connected and the pulses of its first shard arrive. All
     /// shards of all nodes get these, so they agree unless a link is broken.
     pub(crate) fn hears(&self, name: NameTag) -> bool {
@@ -224,7 +228,10 @@ impl Shard {
             PeerMessage::Raft { group, message } => {
                 let Some(slot) = self.slot_of_named(group) else { return };
                 self.report_no_room(slot, &message);
-                if message.from != from || !self.has_room_for(&message) || !is_readable(&message) {
+                if message.from != from
+                    || !self.has_room_for(slot, &message)
+                    || !is_readable(&message)
+                {
                     return;
                 }
                 if self.machine.divisions.exists(group) {
@@ -257,12 +264,15 @@ impl Shard {
         }
     }
 
-    /// Whether the log's queue has room for a message's entries. If not, the message is dropped,
-    /// and the leader sends them again.
-    fn has_room_for(&self, message: &Message) -> bool {
-        let Body::Append { entries, .. } = &message.body else { return true };
+    /// Whether the disk and the log's queue have room for a message's entries. If not, the message
+    /// is dropped, and the leader sends them again.
+    fn has_room_for(&self, slot: usize, message: &Message) -> bool {
+        let Body::Append { entries, committed, .. } = &message.body else { return true };
         let backlog = self.wal.backlog_bytes() as u64;
-        entries.is_empty() || backlog < LOG_BACKLOG_SEGMENTS * self.options.segment_bytes
+        entries.last().is_none_or(|last| {
+            backlog < LOG_BACKLOG_SEGMENTS * self.options.segment_bytes
+                && !self.spares_reserve(slot, last.index <= *committed)
+        })
     }
 
     pub(crate) fn raft_message(&mut self, slot: usize, message: Message) {
@@ -282,7 +292,7 @@ impl Shard {
                 | Body::VoteReply { granted: true }
                 | Body::TimeoutNow
         );
-        if elects && group.has_deleted_early {
+        if elects && group.has_early_changes {
             return;
         }
         group.node.step(message);

@@ -209,11 +209,19 @@ impl Shard {
             SnapshotStep::End { number, installed } => {
                 self.export_ended(from, number, installed, now);
             }
-            SnapshotStep::PullDeletions { after } => self.send_deletions(from, slot, after),
-            SnapshotStep::Deletions { applied, deleted } => {
-                self.turn.notices.push_back(Notice::Deletions { slot, applied, deleted });
+            SnapshotStep::PullDeletions { .. }
+            | SnapshotStep::Deletions { .. }
+            | SnapshotStep::PullMarks { .. }
+            | SnapshotStep::Marks { .. } => {
+                let step = Box::new(step);
+                self.turn.notices.push_back(Notice::EarlyChange { from, slot, step });
             }
-            SnapshotStep::Offer { last, .. } if !self.accepts_snapshot(slot, last) => {}
+            // An ignored offer would keep the sender from serving other nodes.
+            SnapshotStep::Offer { number, last } if self.declines_offer(slot, last) => {
+                let (group, step) =
+                    (self.groups[slot].id, SnapshotStep::End { number, installed: false });
+                self.turn.sends.push((from, PeerMessage::Snapshot { group, step }));
+            }
             SnapshotStep::Offer { .. }
             | SnapshotStep::Frames { .. }
             | SnapshotStep::FramesEnd { .. }
@@ -222,6 +230,12 @@ impl Shard {
                 self.turn.notices.push_back(Notice::Snapshot { from, slot, step: Box::new(step) });
             }
         }
+    }
+
+    /// A damaged group frees no room before it has healed.
+    fn declines_offer(&self, slot: usize, last: (Term, Index)) -> bool {
+        !self.accepts_snapshot(slot, last)
+            || (self.spares_reserve(slot, true) && !self.groups[slot].needs_healing)
     }
 
     /// Asks a leader for the state of a group that is incomplete here.
@@ -470,7 +484,7 @@ impl Shard {
     ) -> Part {
         let known = self.exports.running.get_mut(&number);
         let group = &self.groups[slot];
-        let is_whole = self.machine.divisions.is_whole(group.id) && !group.has_deleted_early;
+        let is_whole = self.machine.divisions.is_whole(group.id) && !group.has_early_changes;
         let known = known.filter(|export| export.to == from && export.slot == slot);
         let Some(export) = known.filter(|_| is_whole) else {
             return Part::Gone;

@@ -245,9 +245,13 @@ fn is_request(message: &PeerMessage) -> bool {
 impl Net {
     /// Replaces the first node by a fourth in all groups.
     fn replace_first(&mut self, doublings: u8) {
-        let doublings = Doublings { ordered: doublings, done: doublings };
+        let doublings = Doublings { ordered: doublings, complete: 0 };
         self.add(options(node(4, 1), GROUPS, 1 << 20), FakeDisk::default());
-        self.tell_all(&OperatorTargets { protocol: PROTOCOL_6, doublings, ..targets(9, &[2, 3, 4]) });
+        self.tell_all(&OperatorTargets {
+            protocol: PROTOCOL_6,
+            doublings,
+            ..targets(9, &[2, 3, 4])
+        });
         self.pass(60_000);
     }
 

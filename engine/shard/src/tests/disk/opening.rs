@@ -50,7 +50,7 @@ fn opened(
         has_later_commands: false,
         numbers_lives: false,
         is_dropped: false,
-        has_deleted_early: false,
+        has_early_changes: false,
         lineage: Vec::new(),
     };
     let head = Head {

@@ -293,3 +293,27 @@ fn one_pass_erases_more_records_than_a_turn_sorts() {
     let titles = |table| world.disk.files[&table].windows(4).filter(|it| it == b"<of ").count();
     assert_eq!(world.tables().into_iter().map(titles).sum::<usize>(), 1);
 }
+
+#[test]
+fn a_flush_sits_out_the_turn_of_a_reply_but_keeps_up_with_many() {
+    // The turns that a flush takes if each so many have a request.
+    let turns = |period: usize| {
+        let mut world = World::new(1, 64 << 20);
+        world.rest();
+        (0..600).for_each(|it| _ = world.ask(Command::Create(titled(&chat(it), "ada"))));
+        world.run();
+        let before = world.shard.machine.residency.changes.flushes;
+        world.shard.flush_now();
+        let is_last = |turn: &usize| {
+            if turn.is_multiple_of(period) {
+                world.ask(Query::Session(id(&chat(0))));
+            }
+            world.run_some(1);
+            before < world.shard.machine.residency.changes.flushes
+                && !world.shard.files.locks.checkpoint
+        };
+        (1..10_000).find(is_last).unwrap()
+    };
+    let [busy, alternating, idle] = [1, 2, usize::MAX].map(turns);
+    assert!(busy < idle && 3 * idle < 2 * alternating, "{busy} {idle} {alternating}");
+}

@@ -3,7 +3,11 @@
 //! A survey begins with the oldest chunks, whose sessions have mostly been idle for longest, and
 //! ends once it has found enough for one sweep. What it has learnt of the other chunks serves the
 //! next surveys for a while, so that those do not read the same records again.
+//!
+//! If nothing can leave the oldest chunks, their age says little about the others. The survey then
+//! continues with the largest blocks, which free the most for each record that it reads.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::ids::{ArchiveId, Now, Seq};
@@ -45,6 +49,8 @@ pub(super) struct Survey {
     pub(super) rule: Rule,
     /// The chunks that it has yet to visit. Those that no earlier survey knows come first.
     unvisited: VecDeque<u64>,
+    /// Whether those with the largest blocks come first, instead of the oldest.
+    is_by_size: bool,
     /// Chunks from this number on were written after it began.
     first_new: u64,
     /// The chunks whose sessions are being visited.
@@ -94,6 +100,7 @@ impl Survey {
         Box::new(Survey {
             rule,
             unvisited: unvisited.into(),
+            is_by_size: false,
             first_new: shard.files.next_number(),
             batch: BTreeMap::new(),
             visit: Visit::default(),
@@ -125,13 +132,18 @@ impl Survey {
             return None;
         }
         let expires_at = now.monotonic + survey_pause(shard);
+        let is_fruitless = self.batch.values().all(|it| it.share.leaving.is_empty());
         let batch = std::mem::take(&mut self.batch).into_iter();
         shares.by_chunk.extend(batch.map(|(chunk, it)| (chunk, Surveyed { expires_at, ..it })));
         let choice = shares.choose(shard, self.rule.order.bytes);
         let has_unknown =
             self.unvisited.front().is_some_and(|it| !shares.by_chunk.contains_key(it));
+        let is_enough = (choice.is_full || is_fruitless) && !choice.is_wasteful;
         // On a full disk, a later chunk may be the only one that fits.
-        if has_unknown && (!choice.is_full || choice.is_wasteful || shard.no_space()) {
+        if has_unknown && (!is_enough || shard.no_space()) {
+            if is_fruitless && !std::mem::replace(&mut self.is_by_size, true) {
+                self.order_by_size(shard, shares);
+            }
             return None;
         }
         if choice.chunks.is_empty() {
@@ -139,6 +151,15 @@ impl Survey {
             return None;
         }
         Some(self.end(shard, shares, choice))
+    }
+
+    /// Among chunks with blocks of a similar size, the oldest still come first.
+    fn order_by_size(&mut self, shard: &Shard, shares: &Shares) {
+        self.unvisited.make_contiguous().sort_by_cached_key(|chunk| {
+            let meta = shard.files.chunks.get(*chunk);
+            let block_bytes = meta.and_then(|it| it.live_bytes().checked_div(it.directory.entries));
+            (shares.by_chunk.contains_key(chunk), Reverse(block_bytes.and_then(u64::checked_ilog2)))
+        });
     }
 
     fn begin_batch(&mut self, shard: &Shard) {

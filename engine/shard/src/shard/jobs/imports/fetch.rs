@@ -296,7 +296,7 @@ impl Import {
             numbers_lives: self.download.numbers_lives,
             // A start may find damage whose superseding no checkpoint has recorded.
             is_dropped: shard.may_supersede(),
-            has_deleted_early: false,
+            has_early_changes: false,
             lineage: self.download.lineage.clone(),
         };
         // Including chunks of earlier snapshots: no checkpoint may have named them yet.

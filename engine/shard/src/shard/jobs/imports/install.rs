@@ -72,7 +72,7 @@ impl Import {
             shard.machine.merges.remove(&self.group);
         }
         (group.is_replaced, group.needs_healing) = (true, false);
-        (group.is_dropped, group.has_deleted_early) = (false, false);
+        (group.is_dropped, group.has_early_changes) = (false, false);
         // So that checkpoints are written in a format that has them.
         group.has_later_commands |= self.download.has_later_commands;
         group.numbers_lives = self.download.numbers_lives;

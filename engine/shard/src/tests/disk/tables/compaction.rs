@@ -1,15 +1,16 @@
 //! A compaction reads only the sessions of its chunks.
 
+use histories::dice::noise;
 use model::api::Reply;
 use model::ids::ArchiveId;
-use model::limits::IN_USE_SECONDS;
+use model::limits::{IN_USE_KEPT_EVENTS, IN_USE_SECONDS};
 
 use super::archiving::archive_all;
 use super::{SECOND, chat, with_chats};
 use crate::chunk::{TRAILER_BYTES, read_trailer};
 use crate::effect::{EvictionOrder, FileName, Input};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{FakeArchive, World, id};
+use crate::tests::world::{FakeArchive, World, append, id};
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
 const CHATS_PER_CHUNK: usize = 40;
@@ -53,6 +54,31 @@ fn evict_one(world: &mut World) -> u64 {
 fn an_eviction_reads_as_many_records_among_ten_times_the_chats() {
     let loaded = [3, 30].map(|chunks| evict_one(&mut with_chunks(chunks)));
     assert!(loaded.iter().all(|it| *it <= 6 * CHATS_PER_CHUNK as u64), "{loaded:?}");
+}
+
+#[test]
+fn an_eviction_finds_a_long_chat_without_reading_all_short_ones() {
+    let loaded = [6, 30].map(|chunks| {
+        let mut world = with_chunks(chunks);
+        world.options.in_use_micros = u64::MAX;
+        let mut world = world.restart();
+        world.create("long");
+        for number in 0..4 * IN_USE_KEPT_EVENTS {
+            world.append(append("long", None, &noise(number, 100))).unwrap();
+        }
+        let tail = world.tail("long", 0);
+        let events = world.drain(tail).into_iter().map(|it| (it.seq, it)).collect();
+        world.disk.archive.as_mut().unwrap().events.insert(id("long"), events);
+        archive_all(&mut world, ARCHIVE);
+        world.rest();
+        let before = world.shard.machine.sessions.inserted();
+        let order = EvictionOrder { archive: ARCHIVE, bytes: 1 << 30, has_tails: true };
+        world.shard.step(Input::Evict(order), world.now);
+        world.run();
+        assert!(0 < world.shard.facts().evicted_bytes);
+        world.shard.machine.sessions.inserted() - before
+    });
+    assert!(loaded.iter().all(|it| *it <= 4 * CHATS_PER_CHUNK as u64), "{loaded:?}");
 }
 
 #[test]

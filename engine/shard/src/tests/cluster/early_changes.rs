@@ -1,17 +1,22 @@
-//! A follower with a full disk carries out deletions that its log cannot take.
+//! A follower with a full disk carries out deletions and marks that its log cannot take.
 
 use histories::dice::noise;
 use histories::stored_text;
+use model::archived::{MarkPacked, PackedMark, Point};
 use model::cluster::{NameTag, PROTOCOL_6};
+use model::command::Command;
+use model::ids::{ArchiveId, GroupId, Seq};
+use model::limits::CLEANUP_SECONDS;
 use raft::NodeId;
 
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
-use crate::effect::Input;
+use crate::effect::{EvictionOrder, Input};
 use crate::shard::Shard;
-use crate::tests::cluster::{Net, founders};
+use crate::tests::cluster::operators::targets;
+use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{SEGMENT_BYTES, create};
+use crate::tests::world::{FakeDisk, SEGMENT_BYTES, create, id};
 
 const EVENT_BYTES: usize = 2_000;
 
@@ -31,7 +36,7 @@ fn with_full_follower() -> (Net, NodeId) {
     record_upgrade(&mut net);
     for name in ["deleted", "kept", "busy"] {
         net.call(&create(name));
-        net.append(name, &format!("<of {name}>"));
+        net.append(name, &format!("<of {name}>{}", noise(0, 3 * EVENT_BYTES)));
     }
     net.nodes.values_mut().filter_map(|node| node.shard.as_mut()).for_each(Shard::flush_now);
     net.pass(500);
@@ -100,7 +105,7 @@ fn no_entry_follows_an_early_deletion_after_a_restart() {
     net.restart(full);
     record_upgrade(&mut net);
     net.pass(3_000);
-    assert!(net.shard(full).groups[0].has_deleted_early && applied(&net) == before);
+    assert!(net.shard(full).groups[0].has_early_changes && applied(&net) == before);
     net.holds = |_| false;
     check_that_it_catches_up(&mut net, full);
 }
@@ -116,4 +121,50 @@ fn a_follower_that_has_deleted_early_is_no_leader_and_still_counts_for_a_quorum(
     net.restart(others[0]);
     record_upgrade(&mut net);
     check_that_it_catches_up(&mut net, full);
+}
+
+#[test]
+fn a_follower_with_early_changes_learns_of_its_removal() {
+    let (mut net, full) = with_full_follower();
+    delete_and_reuse(&mut net, full);
+    net.add(options(node(4, 1), 1, 1 << 20), FakeDisk::default());
+    let others: Vec<u32> = (1..=4).filter(|name| node(*name, 1) != full).collect();
+    net.tell_all(&OperatorTargets { protocol: PROTOCOL_6, ..targets(3, &others) });
+    net.pass(20_000);
+    assert!(!net.shard(node(4, 1)).groups[0].node.membership().is_member(full));
+    net.disk(full).full = false;
+    net.pass(3 * CLEANUP_SECONDS * 1_000);
+    assert_eq!(net.shard(full).dropped().count(), 1);
+}
+
+#[test]
+fn a_full_follower_takes_only_the_marks_of_the_lives_and_events_that_it_has() {
+    let (mut net, full) = with_full_follower();
+    let archive = ArchiveId(7);
+    net.holds =
+        |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Deletions { .. }, .. });
+    net.call(&delete("deleted"));
+    net.call(&create("deleted"));
+    net.append("deleted", "<second life>");
+    net.append("kept", "an event that the follower lacks");
+    let session = |net: &Net, at, name: &str| {
+        let sessions = &net.shard(at).machine.sessions;
+        let session = sessions.get(sessions.find(name).unwrap());
+        (session.life, session.evictable(archive, true))
+    };
+    let marks = [("deleted", 1), ("kept", 2)].map(|(name, seq)| PackedMark {
+        session: id(name),
+        life: session(&net, net.leaders()[&0], name).0,
+        point: Point { seq: Seq(seq), digest: 1 },
+        is_stored: true,
+    });
+    net.call(&Command::MarkPacked(Box::new(MarkPacked { archive, marks: marks.into() })));
+    net.give(full, Input::Evict(EvictionOrder { archive, bytes: 1, has_tails: true }));
+    net.pass(8_000);
+    let evictable = ["deleted", "kept", "busy"].map(|name| session(&net, full, name).1);
+    assert_eq!(evictable, [Seq(0), Seq(1), Seq(0)]);
+    net.disk(full).full = false;
+    check_that_it_catches_up(&mut net, full);
+    let digest = |at| net.shard(at).digest(GroupId(0), &net.nodes[&at].disk).unwrap();
+    assert_eq!(digest(full), digest(net.leaders()[&0]));
 }

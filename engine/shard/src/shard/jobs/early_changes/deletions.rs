@@ -1,0 +1,119 @@
+//! Learns from the leader which sessions of a stuck group were deleted, and removes them.
+
+use std::collections::BTreeMap;
+
+use model::api::TailEnd;
+use model::ids::SessionId;
+use model::limits::EARLY_CHANGES_PER_MESSAGE;
+use raft::{Index, NodeId};
+
+use super::{Behind, has_divided, send};
+use crate::cluster::peer::{DeletedLife, SnapshotStep};
+use crate::files::file_set::locks::GroupLock;
+use crate::shard::Shard;
+use crate::state::residency::loading::Reach;
+use crate::tables::Unread;
+
+const SESSIONS_PER_TURN: usize = 16;
+
+#[derive(Debug, Default)]
+pub(super) struct Deletions {
+    /// The responses for other groups are dropped meanwhile, and requested again.
+    running: Option<Response>,
+    /// The slots that this round has yet to ask for.
+    unasked: Vec<usize>,
+}
+
+/// A leader's list of deletions, while they are being carried out.
+#[derive(Debug)]
+struct Response {
+    slot: usize,
+    /// The last entry that the leader had applied.
+    applied: Index,
+    /// The rest of them, the oldest last.
+    deleted: Vec<DeletedLife>,
+}
+
+impl Deletions {
+    /// Begins to ask for the stuck groups, or continues after a lost response.
+    pub(super) fn begin_round(
+        &mut self,
+        shard: &mut Shard,
+        behind: &BTreeMap<usize, Behind>,
+        stuck: Vec<usize>,
+    ) {
+        if self.unasked.is_empty() {
+            self.unasked = stuck;
+        }
+        if self.running.is_none() {
+            self.ask_next(shard, behind);
+        }
+    }
+
+    pub(super) fn received(&mut self, slot: usize, applied: Index, mut deleted: Vec<DeletedLife>) {
+        deleted.reverse();
+        self.running.get_or_insert(Response { slot, applied, deleted });
+    }
+
+    /// Removes some sessions.
+    #[inline]
+    pub(super) fn work(&mut self, shard: &mut Shard, behind: &mut BTreeMap<usize, Behind>) {
+        let Some(Response { slot, applied, deleted }) = &mut self.running else { return };
+        let group = behind.get_mut(slot).filter(|it| it.may_change(shard, *slot, *applied));
+        let Some(group) = group.filter(|_| !deleted.is_empty()) else {
+            self.running = None;
+            return self.ask_next(shard, behind);
+        };
+        // An import relies on the blocks that it has found here.
+        if shard.files.locks.group != GroupLock::Free {
+            return;
+        }
+        for _ in 0..SESSIONS_PER_TURN {
+            let Some(next) = deleted.last() else { break };
+            if remove(shard, *slot, &next.session, next.life) == Err(Unread::Pending) {
+                return;
+            }
+            group.done = next.index;
+            deleted.pop();
+        }
+        shard.turn.more_work = true;
+    }
+
+    fn ask_next(&mut self, shard: &mut Shard, behind: &BTreeMap<usize, Behind>) {
+        while let Some(slot) = self.unasked.pop() {
+            if let Some(&Behind { leader, done, .. }) = behind.get(&slot) {
+                return send(shard, leader, slot, SnapshotStep::PullDeletions { after: done });
+            }
+        }
+    }
+}
+
+/// Responds with the pending deletions after an entry. They all wait for the requester.
+pub(super) fn respond(shard: &mut Shard, to: NodeId, slot: usize, after: Index) {
+    let (group, applied) = (shard.groups[slot].id, shard.groups[slot].applied().1);
+    let pending = shard.machine.deletions.pending_of(group, Index(after.0.saturating_add(1)));
+    let count = if has_divided(shard, slot, after) { 0 } else { EARLY_CHANGES_PER_MESSAGE };
+    let deleted = pending.take(count).map(|(index, (_, session, life))| DeletedLife {
+        index,
+        session: session.clone(),
+        life: *life,
+    });
+    let step = SnapshotStep::Deletions { applied, deleted: deleted.collect() };
+    send(shard, to, slot, step);
+}
+
+/// Removes a session, unless forks still show its events.
+fn remove(shard: &mut Shard, slot: usize, id: &SessionId, life: u64) -> Result<(), Unread> {
+    let (machine, group) = (&mut shard.machine, &mut shard.groups[slot]);
+    machine.load(&mut shard.pages, id.as_str(), Reach::Family)?;
+    let found = machine.sessions.find(id.as_str()).filter(|place| {
+        let session = machine.sessions.get(*place);
+        (session.group, session.life) == (group.id, life) && machine.forks_of(*place).is_none()
+    });
+    if found.is_some() {
+        let (place, _) = machine.remove_missing(id);
+        shard.tails.close_session(place, TailEnd::SessionDeleted, machine);
+        (group.has_early_changes, shard.files.has_changes) = (true, true);
+    }
+    Ok(())
+}
