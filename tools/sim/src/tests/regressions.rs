@@ -96,3 +96,12 @@ fn a_full_replica_that_is_far_behind_learns_of_marks() {
     let options = "extras=none nodes=3 archive=on faults=disk-full load=light seconds=2 calm=300";
     reaches(options, &[Reached::MarkListed]);
 }
+
+/// Constant flushes and merges kept a node from examining and superseding its damaged records.
+#[test]
+fn a_damaged_table_heals_on_a_busy_shard() {
+    let options = "extras=none nodes=4 factor=3 cache=1000 doublings=on deletions=on \
+                   faults=rot,rot,kill,members think=300 calm=200 seconds=4";
+    let healed = |seed| counts_of(&format!("{seed} {options}")).reached(Reached::TableHealed);
+    assert!(0 < healed(167) + healed(991));
+}

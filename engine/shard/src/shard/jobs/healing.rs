@@ -34,6 +34,9 @@ pub(super) struct Healing {
     examine_at: u64,
     /// Whether it has requested snapshots since the tables were last without damage.
     has_requests: bool,
+    /// Damaged ranges of which this node has no state, until no other job uses the tables. On a
+    /// busy shard, an examination rarely meets such a moment.
+    unsuperseded: BTreeSet<HashRange>,
 }
 
 /// What a damaged page costs.
@@ -48,6 +51,10 @@ enum Finding {
 impl Job for Healing {
     /// Examines the next page.
     fn poll(&mut self, shard: &mut Shard, _: Now) {
+        if !self.unsuperseded.is_empty() && try_supersede(shard) {
+            let ranges = std::mem::take(&mut self.unsuperseded);
+            ranges.into_iter().for_each(|range| self.replace_records(shard, range));
+        }
         let Some(place) = self.unexamined.checked_sub(1) else { return };
         let damage = shard.files.damage.pages[place];
         let Ok(finding) = examine(shard, damage) else { return };
@@ -72,6 +79,7 @@ impl Job for Healing {
             return;
         }
         if files.damage.pages.is_empty() {
+            self.unsuperseded.clear();
             if std::mem::take(&mut self.has_requests) {
                 shard.groups.iter_mut().for_each(|group| group.needs_healing = false);
             }
@@ -98,8 +106,10 @@ impl Healing {
             !shard.groups[*slot].is_dropped && Index(0) < shard.groups[*slot].applied().1
         };
         let Some(slot) = slot.filter(has_state) else {
-            if shard.files.locks.group == GroupLock::Free && shard.files.locks.try_supersede() {
+            if try_supersede(shard) {
                 shard.machine.supersede(range);
+            } else {
+                self.unsuperseded.insert(range);
             }
             return;
         };
@@ -109,6 +119,10 @@ impl Healing {
             shard.request_snapshot(slot, leader);
         }
     }
+}
+
+fn try_supersede(shard: &mut Shard) -> bool {
+    shard.files.locks.group == GroupLock::Free && shard.files.locks.try_supersede()
 }
 
 /// Fails only while pages are being read.

@@ -119,7 +119,11 @@ impl TableMerges {
             return self.begin_rebuild(shard);
         }
         let unreadable = self.unreadable.filter(|(_, until)| now.monotonic < *until);
-        let unreadable = tables.iter().position(|it| Some(it.file()) == unreadable.map(|it| it.0));
+        // Merges could move a damaged value again and again before it is examined.
+        let unreadable = tables.iter().map(|table| table.file()).rposition(|file| {
+            unreadable.is_some_and(|it| it.0 == file)
+                || shard.files.damage.pages.iter().any(|page| page.file == file)
+        });
         // A merge would mix superseded records with current ones.
         let first = unreadable.map_or(0, |place| place + 1).max(superseded.unwrap_or(0));
         let Some(places) = merge::choose(&tables[first..]) else { return };

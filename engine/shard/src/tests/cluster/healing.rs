@@ -331,3 +331,22 @@ fn such_a_child_is_erased_after_it_has_left_the_node() {
     net.pass(30_000);
     net.check_emptied(own);
 }
+
+#[test]
+fn no_merge_hides_known_damage() {
+    let (mut net, own) = with_tables();
+    net.damage_record(own, &chat(7));
+    net.holds = is_request;
+    net.restart(own);
+    net.pass(1_500);
+    net.ask(own, Query::Session(id(&chat(7))));
+    net.pass(1_500);
+    let damage = net.shard(own).damaged_table().unwrap();
+    for _ in 0..12 {
+        (8..CHATS).for_each(|number| _ = net.append(&chat(number), "later"));
+        net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap().flush_now();
+        net.pass(100);
+    }
+    assert!(0 < net.shard(own).facts().table_merges);
+    assert_eq!(net.shard(own).damaged_table(), Some(damage));
+}
