@@ -303,7 +303,7 @@ impl Opening {
         if heals {
             self.machine.supersede(self.range_of_snapshot(file));
         }
-        self.machine.take_range(group, mark.lineage.clone());
+        self.machine.take_range(group, mark.lineage.clone(), true);
         let range = HashRange { group, doublings: doublings(&mark.lineage) };
         let mut missing = self.machine.lives_of(group);
         while let Some((id, session)) = reader.next_session()? {

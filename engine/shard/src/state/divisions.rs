@@ -139,13 +139,14 @@ impl Machine {
             return Divided::Nothing;
         }
         self.recent.share(group, child);
-        self.take_range(child, lineage);
+        self.take_range(child, lineage, false);
         Divided::Made(child)
     }
 
     /// Gives a group the lineage that an entry or a snapshot shows. If the group begins by that, it
-    /// takes its sessions and deletions from the ancestor that had them here.
-    pub(crate) fn take_range(&mut self, group: GroupId, lineage: Lineage) {
+    /// takes its sessions and deletions from the ancestor that had them here. Skipped entries may
+    /// hold text of sessions that never existed here.
+    pub(crate) fn take_range(&mut self, group: GroupId, lineage: Lineage, skips_entries: bool) {
         let placement = self.divisions.placement;
         let ancestor = (!self.divisions.exists(group)).then(|| self.divisions.nearest(group.0));
         let before = self.divisions.range(group).doublings.max(placement.made_by(group));
@@ -154,7 +155,8 @@ impl Machine {
             self.take_from(ancestor, group);
         }
         // The snapshot lacks the sessions that went to the children of these doublings.
-        let had_state = 0 < self.by_group.len(group) || self.deletions.has_group(group);
+        let had_state =
+            skips_entries || 0 < self.by_group.len(group) || self.deletions.has_group(group);
         for doublings in (before + 1..=self.divisions.range(group).doublings).filter(|_| had_state)
         {
             self.leftovers.add(HashRange { group: placement.child(group, doublings), doublings });

@@ -368,7 +368,13 @@ impl Shard {
     /// Gives a group the lineage of a snapshot, or of entries that it skips. If the group begins by
     /// that, the ancestor that had its sessions is left with a gap: its snapshots and watches would
     /// be incomplete.
-    pub(crate) fn take_lineage(&mut self, slot: usize, lineage: Lineage, now: Now) {
+    pub(crate) fn take_lineage(
+        &mut self,
+        slot: usize,
+        lineage: Lineage,
+        skips_entries: bool,
+        now: Now,
+    ) {
         let (group, divisions) = (self.groups[slot].id, &self.machine.divisions);
         if !divisions.exists(group) {
             let ancestor = divisions.nearest(group.0);
@@ -381,7 +387,7 @@ impl Shard {
             self.dividing.early.remove(&slot);
             self.dividing.parked.remove(&slot);
         }
-        self.machine.take_range(group, lineage);
+        self.machine.take_range(group, lineage, skips_entries);
         self.grow(self.machine.divisions.most());
     }
 }

@@ -138,7 +138,7 @@ impl Cleanup {
         shard.machine.forget_deletions(group.id);
         shard.machine.recent.forget(group.id);
         shard.turn.notices.push_back(Notice::GroupChanged(group.id));
-        shard.take_lineage(slot, lineage, now);
+        shard.take_lineage(slot, lineage, true, now);
         self.dropping.push(slot);
         shard.files.locks.group = GroupLock::Dropping;
         shard.facts.groups_dropped += 1;

@@ -242,6 +242,23 @@ fn a_member_far_behind_gets_both_halves_by_snapshots() {
 }
 
 #[test]
+fn a_snapshot_that_skips_a_division_erases_the_unapplied_text_of_the_child() {
+    let mut net = cluster(64 * 1024);
+    let behind = net.follower();
+    net.append(&session_of(1, 0), "<of the child>");
+    net.kill(behind);
+    net.double();
+    for number in 0..200 {
+        net.append(&session_of(0, 0), &histories::dice::noise(number, 900));
+    }
+    assert!(net.disk(behind).has_text("<of the child>"));
+    net.holds = |it| matches!(it, PeerMessage::Snapshot { group: GroupId(1), .. });
+    net.restart(behind);
+    net.pass(10_000);
+    assert!(!net.disk(behind).has_text("<of the child>"));
+}
+
+#[test]
 fn a_leader_with_a_gap_brings_up_the_member_that_its_quorum_needs() {
     let mut net = cluster(64 * 1024);
     let (leader, behind, stays) = (net.leaders()[&0], net.follower(), session_of(0, 0));

@@ -58,7 +58,10 @@ impl Import {
         let (slot, head) = (self.slot, self.head().clone());
         shard.wake(slot);
         let group = &mut shard.groups[slot];
-        let has_skipped_entries = group.applied().1 < group.node.status().last;
+        let skips_entries =
+            group.applied().1 < group.node.status().last || shard.dividing.is_parked(slot);
+        // The entries of an ancestor may hold text of a group that begins here.
+        let has_skipped_entries = skips_entries || !shard.machine.divisions.exists(self.group);
         let is_in_log = self.heals.is_none() || group.node.status().committed < head.last.1;
         if is_in_log {
             group.node.restore(head.clone()).then_some(()).ok_or(End::Needless)?;
@@ -84,7 +87,7 @@ impl Import {
         shard.drop_exports(slot, now);
         shard.tails.end_watches(self.group);
         shard.give_up_waiting(slot, true);
-        shard.take_lineage(slot, self.download.lineage.clone(), now);
+        shard.take_lineage(slot, self.download.lineage.clone(), skips_entries, now);
         shard.wake(slot);
         let machine = &mut shard.machine;
         machine.erase_pending(self.group);
