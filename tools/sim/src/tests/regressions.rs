@@ -102,6 +102,14 @@ fn a_full_replica_that_is_far_behind_learns_of_marks() {
 fn a_damaged_table_heals_on_a_busy_shard() {
     let options = "extras=none nodes=4 factor=3 cache=1000 doublings=on deletions=on \
                    faults=rot,rot,kill,members think=300 calm=200 seconds=4";
-    let healed = |seed| counts_of(&format!("{seed} {options}")).reached(Reached::TableHealed);
-    assert!(0 < healed(167) + healed(991));
+    for seed in [167, 991] {
+        counts_of(&format!("{seed} {options}"));
+    }
+    reaches(options, &[Reached::TableHealed]);
+}
+
+/// A removed node asked for the members as of an entry that a snapshot had just replaced.
+#[test]
+fn a_removed_node_checks_its_membership_during_a_snapshot() {
+    counts_of("550123001060 features=some");
 }

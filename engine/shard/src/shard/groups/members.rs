@@ -131,7 +131,9 @@ impl Shard {
     /// Whether this node is a member of a group as of an entry, or of a later one.
     pub(crate) fn is_member_since(&self, slot: usize, index: Index) -> bool {
         let (group, own) = (&self.groups[slot], self.options.cluster.own);
-        let mut indexes = index.0..=group.node.status().last.0;
+        // While a snapshot replaces the sessions, the log already begins after it.
+        let status = group.node.status();
+        let mut indexes = index.0.max(status.first.0 - 1)..=status.last.0;
         indexes.any(|index| group.node.membership_at(Index(index)).is_member(own))
     }
 
