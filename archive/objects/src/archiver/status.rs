@@ -18,6 +18,8 @@ use crate::store::{Identity, Layout};
 /// An archive that throttles all writes for this long counts as unavailable. Some stores allow five
 /// writes of one object in five minutes.
 const THROTTLED_MAX: Duration = Duration::from_secs(10 * 60);
+/// A failed write that is not retried for this long is no longer needed, or is another node's now.
+const WRITE_RETRY_MAX: Duration = Duration::from_secs(3 * 60);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
@@ -45,6 +47,8 @@ pub struct Status {
     pub error: Option<String>,
     /// Whether the error concerns more than reads.
     pub refuses_writes: bool,
+    /// Whether it concerns more than writes.
+    pub refuses_reads: bool,
     /// Advice to the operator about a working archive.
     pub advice: Option<String>,
     /// When the status last changed, by [`Clock::now`](super::Clock::now).
@@ -85,6 +89,7 @@ struct Inner {
     directory: Option<NodeDirectory>,
     /// The last error of each operation, if its last attempt failed.
     errors: BTreeMap<ArchiveOperation, String>,
+    write_failed_at: Duration,
     /// If all writes are throttled: since when, and the time of the last refusal.
     throttled: Option<(Duration, Duration)>,
     /// Whether the throttling of an object was logged.
@@ -111,6 +116,8 @@ pub(crate) enum ArchiveOperation {
     /// Reading who owns it.
     Owner,
     Write,
+    /// Checks and removals. They can succeed while the archive refuses new objects.
+    Cleanup,
     Read,
     /// Reading for a comparison with the node.
     Reconcile,
@@ -131,6 +138,7 @@ impl StatusBoard {
             unrestored: Vec::new(),
             error: None,
             refuses_writes: false,
+            refuses_reads: false,
             advice: None,
             since: Duration::ZERO,
             conflicts: Vec::new(),
@@ -141,6 +149,7 @@ impl StatusBoard {
             status,
             directory: None,
             errors,
+            write_failed_at: Duration::ZERO,
             throttled: None,
             is_throttling_logged: false,
             conflicts,
@@ -154,10 +163,11 @@ impl StatusBoard {
     }
 
     pub fn status(&self) -> Status {
-        let inner = self.inner();
+        let (inner, writes) = (self.inner(), [ArchiveOperation::Write, ArchiveOperation::Cleanup]);
         Status {
             error: inner.errors.values().next().cloned(),
             refuses_writes: inner.errors.keys().any(|it| *it < ArchiveOperation::Read),
+            refuses_reads: inner.errors.keys().any(|it| !writes.contains(it)),
             conflicts: inner.conflicting().cloned().collect(),
             ..inner.status.clone()
         }
@@ -176,10 +186,21 @@ impl StatusBoard {
     /// An operation succeeded.
     pub(crate) fn works(&self, operation: ArchiveOperation, now: Duration) {
         let mut inner = self.inner();
+        // The end of an outage also outdates the writes that have failed during it.
+        let is_write_stale =
+            inner.write_failed_at + WRITE_RETRY_MAX <= now || inner.errors.contains_key(&operation);
+        let implied = match operation {
+            ArchiveOperation::Write => ArchiveOperation::Cleanup,
+            ArchiveOperation::Cleanup | ArchiveOperation::Owner if is_write_stale => {
+                ArchiveOperation::Write
+            }
+            _ => operation,
+        };
         if operation == ArchiveOperation::Write {
             inner.throttled = None;
         }
-        let failed = inner.errors.remove(&operation).is_some();
+        let failed = !inner.errors.is_empty();
+        inner.errors.retain(|it, _| *it != operation && *it != implied);
         if !failed || !inner.errors.is_empty() {
             return;
         }
@@ -198,6 +219,9 @@ impl StatusBoard {
         let mut inner = self.inner();
         let worked = inner.errors.is_empty();
         inner.errors.insert(operation, error.to_owned());
+        if operation == ArchiveOperation::Write {
+            inner.write_failed_at = now;
+        }
         if !worked {
             return;
         }

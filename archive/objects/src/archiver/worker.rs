@@ -169,7 +169,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             Job::Sweep { now, after } => {
                 let sweep =
                     async |_| crate::redacting::sweep(&self.store, now, after.as_deref()).await;
-                self.change(sweep).await.map(JobOutcome::Swept)
+                self.as_owner(ArchiveOperation::Cleanup, sweep).await.map(JobOutcome::Swept)
             }
             Job::Redactions { after } => {
                 let list = async |_| self.store.all_redactions(after.as_deref()).await;
@@ -285,6 +285,14 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         &self,
         work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
     ) -> Result<T, Trouble> {
+        self.as_owner(ArchiveOperation::Write, work).await
+    }
+
+    async fn as_owner<T>(
+        &self,
+        operation: ArchiveOperation,
+        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
         let _permit = self.writes.acquire().await;
         self.must_own().await?;
         // The retries may outlast the lease. Losing it is no failure of the store.
@@ -292,7 +300,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             Ok(()) => work(archive).await.map(Ok),
             Err(trouble) => Ok(Err(trouble)),
         };
-        self.attempts(ArchiveOperation::Write, fenced).await?
+        self.attempts(operation, fenced).await?
     }
 
     async fn packed(&self, archive: ArchiveId, job: &PackedJob) -> Result<PackedOutcome, Trouble> {
@@ -301,9 +309,13 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             let redacted = |life: &NumberedLife| self.redactions(life);
             self.store.run_packed(job, is_forgotten, redacted).await
         };
+        let operation = match job {
+            PackedJob::PutPack { .. } | PackedJob::PutObject(_) => ArchiveOperation::Write,
+            _ => ArchiveOperation::Cleanup,
+        };
         let write = async || {
             self.check_archive(Some(archive)).await?;
-            self.change(&run).await
+            self.as_owner(operation, &run).await
         };
         match job {
             PackedJob::Encode(_) => run(archive).await,

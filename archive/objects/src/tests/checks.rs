@@ -11,6 +11,7 @@ use super::memory::{Memory, done, lines, session};
 use super::ownership::Record;
 use crate::archiver::{Job, Status, StatusBoard, Worker, WorkerSettings};
 use crate::ownership::{Holder, NodeDirectory, Ownership};
+use crate::packed::jobs::PackedJob;
 use crate::store::Store;
 use crate::{Objects, keys};
 
@@ -78,4 +79,19 @@ fn an_outage_of_the_store_gives_no_copy_the_seat() {
     assert!(claims() && claims());
     assert_eq!(original(1, Job::CheckOwner).ownership, Ownership::Owner);
     assert_eq!(copy(1, Job::CheckOwner).ownership, Ownership::RejectedCopy { owner: 1 });
+}
+
+#[test]
+fn a_check_that_writes_nothing_does_not_hide_refused_writes() {
+    let (bucket, (life, row)) = (Memory::default(), session("a", 1));
+    let run = start(&bucket, 1);
+    let archive = run(1, Job::CheckOwner).id.unwrap();
+    let check = || Job::Packed { archive, job: PackedJob::CheckLiving(life.clone()) };
+    bucket.is_full.set(true);
+    let write = Job::Session { row: Box::new(row), life: life.clone(), context: None };
+    assert!(run(1, write).refuses_writes);
+    let status = run(1, check());
+    assert!(status.refuses_writes && !status.refuses_reads);
+    // Another node may have taken the write over.
+    assert!(!run(180, Job::CheckOwner).refuses_writes);
 }

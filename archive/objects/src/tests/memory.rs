@@ -31,6 +31,8 @@ pub(super) struct Memory {
     pub(super) now: Rc<Cell<Duration>>,
     /// Gets and lists, and puts.
     pub(super) requests: Rc<Cell<(u32, u32)>>,
+    /// Whether it refuses all puts but those of the note about its owner.
+    pub(super) is_full: Rc<Cell<bool>>,
 }
 
 fn tag(body: &[u8]) -> Tag {
@@ -79,6 +81,9 @@ impl Bucket for Memory {
 
     async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
         self.count(0, 1);
+        if self.is_full.get() && key != crate::keys::OWNER {
+            return Err(Trouble::Lasting("the bucket is full".to_owned()));
+        }
         let there = self.objects.borrow().get(key).map(|body| tag(body));
         let holds = match only {
             Only::Always => true,
