@@ -5,7 +5,8 @@
 //! next surveys for a while, so that those do not read the same records again.
 //!
 //! If nothing can leave the oldest chunks, their age says little about the others. The survey then
-//! continues with the largest blocks, which free the most for each record that it reads.
+//! continues with the largest blocks, which free the most for each record that it reads. A chunk
+//! of short chats names a hundred thousand sessions, so a sample decides whether it can wait.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,6 +26,8 @@ use crate::state::sessions::Slot;
 /// Bounds of the directory entries whose chunks are surveyed together.
 const BATCH_ENTRIES_MIN: u64 = 16;
 const BATCH_ENTRIES_MAX: u64 = 16 * 1024;
+/// Sessions of a batch that show whether it is worth reading now.
+const SAMPLE_SESSIONS: usize = 256;
 /// Slots that one turn looks at for events in memory.
 const SLOTS_PER_TURN: usize = 1024;
 
@@ -56,6 +59,8 @@ pub(super) struct Survey {
     /// The chunks whose sessions are being visited.
     batch: BTreeMap<u64, Surveyed>,
     pub(super) visit: Visit,
+    /// How many of those it has visited.
+    visited: usize,
     /// Once no chunk has anything to evict, the next slot to look at.
     next_slot: Option<usize>,
     /// Whether events in memory could leave once they are in a chunk.
@@ -104,6 +109,7 @@ impl Survey {
             first_new: shard.files.next_number(),
             batch: BTreeMap::new(),
             visit: Visit::default(),
+            visited: 0,
             next_slot: None,
             has_unflushed: false,
             only_in_memory: 0,
@@ -125,16 +131,24 @@ impl Survey {
         if self.batch.is_empty() {
             self.begin_batch(shard);
         }
+        let was_sampled = SAMPLE_SESSIONS <= self.visited;
         for slot in self.visit.next(shard) {
             self.add(shard, slot, mismatched);
+            self.visited += 1;
         }
-        if !self.visit.is_over() {
+        let has_sample = !was_sampled && SAMPLE_SESSIONS <= self.visited;
+        let is_fruitless = self.batch.values().all(|it| it.share.leaving.is_empty());
+        if self.visit.is_over() {
+            let expires_at = now.monotonic + survey_pause(shard);
+            for (chunk, surveyed) in std::mem::take(&mut self.batch) {
+                shares.by_chunk.insert(chunk, Surveyed { expires_at, ..surveyed });
+            }
+        } else if has_sample && is_fruitless && self.may_postpone(shard, shares) {
+            let batch = std::mem::take(&mut self.batch).into_keys();
+            batch.rev().for_each(|chunk| self.unvisited.push_front(chunk));
+        } else {
             return None;
         }
-        let expires_at = now.monotonic + survey_pause(shard);
-        let is_fruitless = self.batch.values().all(|it| it.share.leaving.is_empty());
-        let batch = std::mem::take(&mut self.batch).into_iter();
-        shares.by_chunk.extend(batch.map(|(chunk, it)| (chunk, Surveyed { expires_at, ..it })));
         let choice = shares.choose(shard, self.rule.order.bytes);
         let has_unknown =
             self.unvisited.front().is_some_and(|it| !shares.by_chunk.contains_key(it));
@@ -153,6 +167,13 @@ impl Survey {
         Some(self.end(shard, shares, choice))
     }
 
+    /// Whether other chunks may be better than those of the batch, or are known to be good enough.
+    fn may_postpone(&self, shard: &Shard, shares: &Shares) -> bool {
+        !shard.no_space()
+            && self.batch.keys().all(|chunk| !shares.by_chunk.contains_key(chunk))
+            && !(self.is_by_size && shares.choose(shard, self.rule.order.bytes).is_wasteful)
+    }
+
     /// Among chunks with blocks of a similar size, the oldest still come first.
     fn order_by_size(&mut self, shard: &Shard, shares: &Shares) {
         self.unvisited.make_contiguous().sort_by_cached_key(|chunk| {
@@ -165,12 +186,15 @@ impl Survey {
     fn begin_batch(&mut self, shard: &Shard) {
         let share = shard.cache_bytes() / shard.record_bytes();
         let (mut entries, most) = (0, share.clamp(BATCH_ENTRIES_MIN, BATCH_ENTRIES_MAX));
-        while entries < most
-            && let Some(chunk) = self.unvisited.pop_front()
-        {
+        while let Some(&chunk) = self.unvisited.front() {
             entries += shard.files.chunks.get(chunk).map_or(0, |meta| meta.directory.entries);
+            if most < entries && !self.batch.is_empty() {
+                break;
+            }
+            self.unvisited.pop_front();
             self.batch.insert(chunk, Surveyed::default());
         }
+        self.visited = 0;
         // Which events may leave depends on a session's forks too.
         self.visit = Visit::new(self.batch.keys().copied(), Reach::Family);
     }

@@ -17,13 +17,17 @@ const CHATS_PER_CHUNK: usize = 40;
 
 /// A shard with idle chats in so many chunks, all of them archived.
 fn with_chunks(chunks: usize) -> World {
+    with_chunks_of(chunks, CHATS_PER_CHUNK)
+}
+
+fn with_chunks_of(chunks: usize, chats: usize) -> World {
     let mut world = with_chats(0);
     (world.options.session_cache_bytes, world.options.scrub_interval_micros) = (None, None);
     world.options.merge_pause_micros = None;
     let (mut world, mut archive) = (world.restart(), FakeArchive::default());
-    for first in (0..chunks).map(|chunk| chunk * CHATS_PER_CHUNK) {
-        world.add_chats(first..first + CHATS_PER_CHUNK);
-        for name in (first..first + CHATS_PER_CHUNK).map(chat) {
+    for first in (0..chunks).map(|chunk| chunk * chats) {
+        world.add_chats(first..first + chats);
+        for name in (first..first + chats).map(chat) {
             let Reply::Events { events, .. } = world.page(&name) else { panic!("{name}") };
             archive.events.insert(id(&name), events.into_iter().map(|it| (it.seq, it)).collect());
         }
@@ -56,29 +60,49 @@ fn an_eviction_reads_as_many_records_among_ten_times_the_chats() {
     assert!(loaded.iter().all(|it| *it <= 6 * CHATS_PER_CHUNK as u64), "{loaded:?}");
 }
 
+/// Evicts a part of a new chat, while all others are in use. Returns the records that were loaded.
+fn evict_long_chat(mut world: World) -> u64 {
+    world.options.in_use_micros = u64::MAX;
+    let mut world = world.restart();
+    world.create("long");
+    for number in 0..4 * IN_USE_KEPT_EVENTS {
+        world.append(append("long", None, &noise(number, 100))).unwrap();
+    }
+    let tail = world.tail("long", 0);
+    let events = world.drain(tail).into_iter().map(|it| (it.seq, it)).collect();
+    world.disk.archive.as_mut().unwrap().events.insert(id("long"), events);
+    archive_all(&mut world, ARCHIVE);
+    world.rest();
+    let before = world.shard.machine.sessions.inserted();
+    let order = EvictionOrder { archive: ARCHIVE, bytes: 1 << 30, has_tails: true };
+    world.shard.step(Input::Evict(order), world.now);
+    world.run();
+    assert!(0 < world.shard.facts().evicted_bytes);
+    world.shard.machine.sessions.inserted() - before
+}
+
 #[test]
 fn an_eviction_finds_a_long_chat_without_reading_all_short_ones() {
-    let loaded = [6, 30].map(|chunks| {
-        let mut world = with_chunks(chunks);
-        world.options.in_use_micros = u64::MAX;
-        let mut world = world.restart();
-        world.create("long");
-        for number in 0..4 * IN_USE_KEPT_EVENTS {
-            world.append(append("long", None, &noise(number, 100))).unwrap();
-        }
-        let tail = world.tail("long", 0);
-        let events = world.drain(tail).into_iter().map(|it| (it.seq, it)).collect();
-        world.disk.archive.as_mut().unwrap().events.insert(id("long"), events);
-        archive_all(&mut world, ARCHIVE);
-        world.rest();
-        let before = world.shard.machine.sessions.inserted();
-        let order = EvictionOrder { archive: ARCHIVE, bytes: 1 << 30, has_tails: true };
-        world.shard.step(Input::Evict(order), world.now);
-        world.run();
-        assert!(0 < world.shard.facts().evicted_bytes);
-        world.shard.machine.sessions.inserted() - before
-    });
+    let loaded = [6, 30].map(|chunks| evict_long_chat(with_chunks(chunks)));
     assert!(loaded.iter().all(|it| *it <= 4 * CHATS_PER_CHUNK as u64), "{loaded:?}");
+}
+
+#[test]
+fn an_eviction_reads_only_a_sample_of_a_chunk_with_many_short_chats() {
+    let loaded = evict_long_chat(with_chunks_of(1, 900));
+    assert!(loaded < 600, "{loaded}");
+}
+
+#[test]
+fn a_chunk_whose_sample_has_nothing_to_evict_is_read_if_no_other_has_anything() {
+    let mut world = with_chunks_of(1, 900);
+    world.options.in_use_micros = u64::MAX;
+    let mut world = world.restart();
+    let order = EvictionOrder { archive: ARCHIVE, bytes: 1 << 30, has_tails: true };
+    world.shard.step(Input::Evict(order), world.now);
+    world.run();
+    let held = world.shard.chunk_bytes();
+    assert_eq!((held.sessions, held.evictable), (900, 0));
 }
 
 #[test]
