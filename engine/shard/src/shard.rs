@@ -577,7 +577,7 @@ impl Shard {
             self.ask_for_newer_terms(self.neighbours.looks);
             self.hurry_pulses(self.active_groups.involved.to_vec());
             self.ask_where_unwanted(self.neighbours.looks);
-            self.ask_for_orphans();
+            self.ask_for_detached();
             self.forget_neighbours(now);
             self.spread_leaders(now);
             self.order_members();

@@ -14,7 +14,7 @@
 //! entry takes that way, so the quorum that committed the entry keeps all events.
 //!
 //! The exception is a member whose parent is stalled by a damaged record. If its log has entries of
-//! the child too, the child is an *orphan*: it keeps them, and casts no vote until it has installed
+//! the child too, the child is *detached*: it keeps them, and casts no vote until it has installed
 //! a snapshot that covers them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -259,7 +259,7 @@ impl Shard {
     }
 
     /// Whether a group's entries are parked, and its ancestor here has skipped the division.
-    fn is_orphan(&self, slot: usize) -> bool {
+    fn is_detached(&self, slot: usize) -> bool {
         let (divisions, group) = (&self.machine.divisions, self.groups[slot].id);
         self.dividing.is_parked(slot)
             && divisions.home_of_slot(group.0) != divisions.nearest(group.0)
@@ -268,14 +268,14 @@ impl Shard {
     /// Whether a group may take a snapshot that ends at this entry or later.
     pub(crate) fn accepts_snapshot(&self, slot: usize, last: (Term, Index)) -> bool {
         let parked = self.dividing.parked.get(&slot).and_then(|log| log.entries.last());
-        parked.is_none_or(|entry| self.is_orphan(slot) && entry.position() <= last)
+        parked.is_none_or(|entry| self.is_detached(slot) && entry.position() <= last)
     }
 
-    /// Has the leaders of orphans contact this node, even if they are quiet or have removed it. The
-    /// entries of an orphan keep the log from being recycled.
-    pub(crate) fn ask_for_orphans(&mut self) {
+    /// Has the leaders of detached children contact this node, even if they are quiet or have
+    /// removed it. The entries of such a child keep the log from being recycled.
+    pub(crate) fn ask_for_detached(&mut self) {
         let parked = self.dividing.parked.keys().copied();
-        for slot in parked.filter(|slot| self.is_orphan(*slot)).collect::<Vec<_>>() {
+        for slot in parked.filter(|slot| self.is_detached(*slot)).collect::<Vec<_>>() {
             let linked: Vec<NodeId> = self.neighbours.linked().collect();
             self.groups[slot].node.ask_others_whether_member(&linked);
             self.wake(slot);
@@ -312,7 +312,7 @@ impl Shard {
         let is_question = matches!(message.body, Body::Rejoin { .. } | Body::RejoinReply { .. });
         if self.dividing.is_parked(slot) {
             // The empty node knows nothing of the entries that this one has acknowledged.
-            if self.is_orphan(slot)
+            if self.is_detached(slot)
                 && matches!(message.body, Body::Append { .. } | Body::Quiesce { .. })
             {
                 self.request_snapshot(slot, message.from);

@@ -1,7 +1,7 @@
 //! Runs the background jobs. After the clients' work, each gets one slice of a turn.
 //!
 //! A turn's writes and replies leave only at its end, so a slice delays them. Running jobs
-//! therefore sit out a turn with such output. If further ones follow at once, the slices grow
+//! therefore skip a turn with such output. If further ones follow at once, the slices grow
 //! instead, so that flushes keep up with a busy core.
 
 use model::ids::Now;

@@ -295,7 +295,7 @@ fn one_pass_erases_more_records_than_a_turn_sorts() {
 }
 
 #[test]
-fn a_flush_sits_out_the_turn_of_a_reply_but_keeps_up_with_many() {
+fn a_flush_skips_the_turn_of_a_reply_but_keeps_up_with_many() {
     // The turns that a flush takes if each so many have a request.
     let turns = |period: usize| {
         let mut world = World::new(1, 64 << 20);
