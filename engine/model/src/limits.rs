@@ -519,8 +519,9 @@ pub const TAIL_WINDOW_BYTES: u64 = 256 * 1024;
 pub const TAIL_CREDIT_BYTES: u64 = 16 * 1024;
 /// Seconds that a tail's window may stay full before the tail is closed as too slow.
 pub const TAIL_STALL_SECONDS: u64 = 30;
-/// Milliseconds without a leader after which the tails of a group end: several elections. Other
-/// nodes may have its later events, and a client must not take silence for a lack of events.
+/// Milliseconds without a leader, or behind it, after which the tails of a group end: several
+/// elections. Other nodes may have its later events, and a client must not take silence for a lack
+/// of events.
 pub const LEADERLESS_TAIL_MS: u64 = 5_000;
 /// Bytes of changes that a watch may have in flight before it ends: two of the largest sessions, or
 /// some fifty thousand usual ones.

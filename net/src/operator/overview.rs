@@ -130,11 +130,17 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
         let tag = name.tag();
         let Share { votes, leads, .. } = shares.get(&tag).copied().unwrap_or_default();
         let report = reports.get(&tag).cloned().unwrap_or_default();
+        // Pulses are small, so they pass a link that drops the packets of a report.
+        let says_unready = matches!(status.liveness(tag), NodeLiveness::Alive { ready: false, .. });
+        let state = match state(status, &elsewhere, tag, &report) {
+            "ready" if report.is_null() && says_unready => "starting",
+            state => state,
+        };
         json!({
             "node": name.as_str(),
             "address": place(cluster, &intent, name).map(|at| format!("{}:{}", at.host, at.port)),
             "zone": intent.zone(name),
-            "state": state(status, &elsewhere, tag, &report),
+            "state": state,
             "data": write.contains(name),
             "groups": votes,
             "leads": leads,

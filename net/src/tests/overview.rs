@@ -49,6 +49,7 @@ fn the_worst_comes_first_and_decides() {
         // A node of an older version reports nothing about itself.
         (vec![node("ready", Value::Null)], 0, Verdict::Healthy, None),
         (vec![node("lost", Value::Null)], 0, Verdict::Degraded, Some("no sign of life")),
+        (vec![node("starting", Value::Null)], 0, Verdict::Degraded, Some("sends no report")),
         (vec![node("starting", behind)], 0, Verdict::Degraded, Some("7 groups")),
         (vec![node("starting", starting)], 0, Verdict::Degraded, Some("43 % of its log")),
         (vec![node("", started_on("backup"))], 0, Verdict::Degraded, Some("a started on a backup")),

@@ -67,6 +67,8 @@ pub(super) struct Net {
     pub(super) cut: BTreeSet<NodeId>,
     /// Links that lose all messages, by sender and receiver.
     broken: BTreeSet<(NodeId, NodeId)>,
+    /// The node whose links lose each message with entries.
+    without_entries: Option<NodeId>,
     /// Messages between nodes that arrive when the test wants.
     pub(super) holds: fn(&PeerMessage) -> bool,
     pub(super) held: Vec<(NodeId, NodeId, PeerMessage)>,
@@ -102,6 +104,11 @@ pub(super) fn options(own: NodeId, groups: u32, hot_bytes_max: u64) -> Options {
     }
 }
 
+fn has_entries(message: &PeerMessage) -> bool {
+    let PeerMessage::Raft { message, .. } = message else { return false };
+    matches!(&message.body, Body::Append { entries, .. } if !entries.is_empty())
+}
+
 impl Net {
     pub(super) fn new(groups: u32, hot_bytes_max: u64) -> Net {
         let now = Now { monotonic: 1_000_000, wall: Micros(1_700_000_000_000_000) };
@@ -114,6 +121,7 @@ impl Net {
             wire,
             cut,
             broken: BTreeSet::new(),
+            without_entries: None,
             holds: |_| false,
             held,
             now,
@@ -201,6 +209,7 @@ impl Net {
             }
             while let Some((from, to, message)) = self.wire.pop_front() {
                 let cut = self.cut.contains(&from)
+                    || (self.without_entries == Some(to) && has_entries(&message))
                     || self.cut.contains(&to)
                     || self.broken.contains(&(from, to));
                 if !cut && (self.holds)(&message) {

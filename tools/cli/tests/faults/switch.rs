@@ -36,6 +36,8 @@ pub(crate) struct Link {
     pub(crate) delay: Duration,
     /// The share of dropped packets, in thousandths.
     pub(crate) loss_permille: u32,
+    /// Larger packets are dropped, and the sender is not told.
+    pub(crate) mtu: Option<usize>,
 }
 
 /// Indexed by sender and receiver.
@@ -182,7 +184,9 @@ impl Port {
     fn pass(&mut self, packet: &[u8]) {
         let Some(to) = receiver(packet).filter(|to| *to < HOSTS) else { return };
         let link = self.shared.links()[self.host][to];
-        let dropped = link.cut || self.dice.permille(link.loss_permille);
+        let dropped = link.cut
+            || link.mtu.is_some_and(|mtu| mtu < packet.len())
+            || self.dice.permille(link.loss_permille);
         let arrives = if dropped {
             false
         } else if link.delay.is_zero() {

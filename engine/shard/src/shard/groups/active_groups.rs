@@ -135,7 +135,10 @@ impl Shard {
         active_groups.ticking.put(slot, !is_quiet(group));
         active_groups.unsteady.put(slot, !group.is_steady(own));
         active_groups.waiting.put(slot, group.has_waiting() || group.has_reads());
-        active_groups.note_lack(slot, group.lack(own));
+        let lack = group.lack(own);
+        let is_lagging = lack.is_some() && !group.is_ready() && !group.node.knows_all();
+        group.lagging_since = is_lagging.then(|| group.lagging_since.unwrap_or(active_groups.now));
+        active_groups.note_lack(slot, lack);
     }
 
     /// The same for a group that [only appends](Group::only_appends).

@@ -81,6 +81,8 @@ pub(crate) struct Group {
     /// Whether no leader has been heard for so long that the group's tails were closed.
     /// Invariant: only with `leaderless_since`.
     pub(crate) leaderless_too_long: bool,
+    /// Since when the state here may be behind the leader's, or when that last ended the tails.
+    pub(crate) lagging_since: Option<u64>,
     /// The target and the time of the last leadership transfer, until the target is seen to lead. A
     /// transfer can fail and still depose the leader, so every voter remembers it across terms.
     /// Invariant: the target is never this node.
@@ -204,6 +206,7 @@ impl Group {
             leaderless_since: None,
             leaderless_and_unwanted_since: None,
             leaderless_too_long: false,
+            lagging_since: None,
             offered: None,
             presumed_removed: false,
             has_later_commands: false,
@@ -275,7 +278,7 @@ impl Group {
     }
 
     /// Whether the group can commit and what is applied here is not behind.
-    fn is_ready(&self) -> bool {
+    pub(super) fn is_ready(&self) -> bool {
         let status = self.node.status();
         match status.role {
             Role::Leader => self.is_serving(),
@@ -450,6 +453,7 @@ impl Group {
     pub(crate) fn note_begun(&mut self) {
         (self.leaderless_since, self.leaderless_and_unwanted_since) = (None, None);
         (self.leaderless_too_long, self.presumed_removed) = (false, false);
+        self.lagging_since = None;
         // Its sessions bring their tails along, which must end if this node is no member.
         self.was_hosted = true;
         // The entry that made it is of the newest format.

@@ -50,10 +50,10 @@ impl Shard {
         self.targets.seq < self.neighbours.intent_known()
     }
 
-    /// Ends the tails and reads of groups that have left this node, and the tails of groups without
-    /// a leader: they get no events here, but may elsewhere. A node that was disconnected when it
-    /// was removed does not learn of it, since no leader sends to it any more. It is presumed
-    /// removed if it also should not hold the group.
+    /// Ends the tails and reads of groups that have left this node, and the tails of groups that
+    /// lack a leader or stay behind it: they get no events here, but may elsewhere. A node that was
+    /// disconnected when it was removed does not learn of it, since no leader sends to it any more.
+    /// It is presumed removed if it also should not hold the group.
     pub(crate) fn look_at_hosting(&mut self, now: Now) {
         let own = self.options.cluster.own;
         let timeout = PRESUMED_REMOVED_TIMEOUTS * self.options.cluster.timing.election_micros();
@@ -81,6 +81,16 @@ impl Shard {
                 reads.append(&mut group.give_up_reads());
             }
             self.active_groups.unsteady.put(slot, !group.is_steady(own));
+        }
+        // Heartbeats still arrive if a link drops only large packets, or if the disk is full.
+        for slot in self.active_groups.failing() {
+            let group = &mut self.groups[slot];
+            if let Some(since) = &mut group.lagging_since
+                && *since + LEADERLESS_TAIL_MS * 1_000 <= now.monotonic
+            {
+                *since = now.monotonic;
+                without_tails.insert(group.id);
+            }
         }
         if !without_tails.is_empty() {
             self.tails.close_groups(&without_tails, &mut self.machine);

@@ -223,6 +223,24 @@ fn a_tail_ends_when_its_group_leaves_the_node() {
 }
 
 #[test]
+fn a_tail_ends_if_its_node_gets_heartbeats_but_no_entries() {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(4_000);
+    net.call(&create("s"));
+    let (tail, at) = (TailId(77), net.follower());
+    let open = TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false };
+    net.give(at, Input::Client(ToShard::Open { tail, what: open.into() }));
+    net.pass(100);
+    net.without_entries = Some(at);
+    net.append("s", "an event");
+    net.pass(4_000);
+    assert_eq!(net.nodes[&at].clients.tails[&tail], [TailMessage::Opened]);
+    net.pass(2_000);
+    assert!(net.shard(at).groups[0].hears_leader() && !net.shard(at).is_ready());
+    assert_eq!(net.nodes[&at].clients.tails[&tail][1..], [TailMessage::Closed(TailEnd::Lost)]);
+}
+
+#[test]
 fn a_node_that_was_cut_off_when_it_was_removed_notices() {
     let (mut net, fourth) = four();
     let gone = node(1, 1);

@@ -3,6 +3,7 @@
 
 use std::time::Instant;
 
+use histories::dice::noise;
 use histories::time::MILLI;
 
 use crate::client::{CallResult, Client};
@@ -39,19 +40,55 @@ fn under_a_lasting_cut_tails_deliver_or_end_and_nodes_serve_or_turn_unready() {
     stage.finish();
 }
 
+#[test]
+fn behind_a_wrong_mtu_tails_end_and_status_is_not_healthy() {
+    let Some(mut stage) = Stage::steady("a wrong MTU", None) else { return };
+    stage.phase_and_ready("a's links drop large packets".to_owned(), |stage| {
+        let session = &stage.fleet.sessions(1)[0];
+        let tail = open_tail(0, session);
+        for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0)] {
+            stage.fleet.switch.set(from, to, Link { mtu: Some(1_000), ..Link::default() });
+        }
+        let target = format!("/v1/sessions/{session}/append");
+        let mut event = numbered("writer", 1);
+        event["payload"]["text"] = noise(1, 8_000).into();
+        until("the other nodes commit a large event", || {
+            let result = Client::new().post(client_address(BRIDGE), &target, &event.to_string());
+            matches!(result, CallResult::Answer(reply) if matches!(reply.status, 200 | 201))
+        });
+        check_tail(0, tail);
+        until("the node turns unready", || !is_ready(0));
+        until("status says so", || {
+            stage.fleet.run(BRIDGE, &["status"]).1.contains("a is not ready")
+        });
+    });
+    stage.finish();
+}
+
+fn open_tail(node: usize, session: &str) -> Tail {
+    let mut tail = None;
+    until("a tail opens", || {
+        tail = Tail::open(client_address(node), session, "cursor=0").ok();
+        tail.is_some()
+    });
+    tail.expect("it has opened")
+}
+
+fn check_tail(node: usize, mut tail: Tail) {
+    let began = Instant::now();
+    let mut frame = tail.next();
+    while frame == Frame::Ping && began.elapsed() < TIMEOUT {
+        frame = tail.next();
+    }
+    let is_silent = matches!(frame, Frame::Ping | Frame::Silence);
+    assert!(!is_silent, "a tail at {} neither delivers nor ends", NAMES[node]);
+}
+
 /// Cuts directed links, and waits until tails and nodes have adapted. Returns the tails' sessions.
 fn check_cut(stage: &Stage, cuts: &[(usize, usize)]) -> Vec<String> {
     let sessions = stage.fleet.sessions(2 * GROUPS as usize);
-    let open = |node, session: &String| {
-        let mut tail = None;
-        until("a tail opens", || {
-            tail = Tail::open(client_address(node), session, "cursor=0").ok();
-            tail.is_some()
-        });
-        tail.expect("it has opened")
-    };
     let places = (0..NODES).flat_map(|node| sessions.iter().map(move |session| (node, session)));
-    let tails: Vec<_> = places.map(|(node, session)| (node, open(node, session))).collect();
+    let tails: Vec<_> = places.map(|(node, session)| (node, open_tail(node, session))).collect();
     until("some groups are idle", || 0 < stage.fleet.sum(BRIDGE, "starcite_groups_quiet"));
     let at = stage.record.now();
     for (from, to) in cuts {
@@ -62,15 +99,7 @@ fn check_cut(stage: &Stage, cuts: &[(usize, usize)]) -> Vec<String> {
         stage.fleet.run(BRIDGE, &["status"]).1.contains("is broken")
     });
     until("the node that all reach serves", || serves(BRIDGE, &sessions));
-    for (node, mut tail) in tails {
-        let began = Instant::now();
-        let mut frame = tail.next();
-        while frame == Frame::Ping && began.elapsed() < TIMEOUT {
-            frame = tail.next();
-        }
-        let is_silent = matches!(frame, Frame::Ping | Frame::Silence);
-        assert!(!is_silent, "a tail at {} neither delivers nor ends", NAMES[node]);
-    }
+    tails.into_iter().for_each(|(node, tail)| check_tail(node, tail));
     for node in 0..NODES {
         until("a node serves or turns unready", || !is_ready(node) || serves(node, &sessions));
     }
