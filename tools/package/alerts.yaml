@@ -64,7 +64,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Appends are refused because the disk is full; free some space."
+          summary: "The disk lacks space for appends or for a copy of a group; free some space."
       - alert: StarciteDiskLow
         expr: "starcite_problem{cause='disk_low'} > 0"
         for: 5m

@@ -231,7 +231,7 @@ metrics! {
     LearnerWaits "starcite_learner_waits_total" Counter, Count, ["shard"],
         "Times a group began to wait for a learner. During the wait, the group refuses writes that its log cannot retain.";
     NoSpace "starcite_no_space" Gauge, Count, ["shard"],
-        "1 while appends are refused for lack of disk space, else 0.";
+        "1 while the disk lacks space for appends or for a copy of a group, else 0.";
     Slow "starcite_slow" Gauge, Count, ["shard"],
         "1 while a shard is short of CPU time and leads only groups that no other node can lead, else 0.";
     LogBatches "starcite_log_batches_total" Counter, Count, ["shard"],

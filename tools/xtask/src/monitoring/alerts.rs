@@ -71,7 +71,7 @@ fn alert(cause: Cause) -> Alert {
         Cause::ShortOfCpu => ("StarciteShortOfCpu", WARNING, "10m",
             "A core gets too little CPU time, so the node transfers leaderships to other nodes."),
         Cause::DiskFull => ("StarciteDiskFull", CRITICAL, "1m",
-            "Appends are refused because the disk is full; free some space."),
+            "The disk lacks space for appends or for a copy of a group; free some space."),
         Cause::DiskLow => ("StarciteDiskLow", CRITICAL, "5m",
             "Less than 10 % of the disk is free; free space or enlarge the disk."),
         Cause::DiskFilling => ("StarciteDiskFilling", WARNING, "15m",

@@ -86,6 +86,11 @@ impl Reserve {
         self.may_be_used = true;
     }
 
+    /// Whether the disk has reported its size since the last file was complete.
+    pub(crate) fn is_measured(&self) -> bool {
+        !self.may_be_used && !self.is_resizing()
+    }
+
     pub(crate) fn is_resizing(&self) -> bool {
         self.requested.is_some()
     }

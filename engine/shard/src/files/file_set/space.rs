@@ -16,6 +16,8 @@ pub(crate) struct Space {
     pub(crate) free_bytes: Option<u64>,
     /// When to retry a checkpoint that has found no room. Set until one is durable.
     pub(crate) checkpoint_retry_at: Option<u64>,
+    /// Whether a group waits for a snapshot that has found no room.
+    pub(crate) lacks_snapshot_room: bool,
     /// When the next attempt to convert the checkpoint to tables may begin.
     pub(crate) convert_at: u64,
     above_bound_until: u64,
@@ -27,6 +29,7 @@ impl Space {
             reserve: Reserve::new(segment_bytes),
             free_bytes: None,
             checkpoint_retry_at: None,
+            lacks_snapshot_room: false,
             convert_at: 0,
             above_bound_until: 0,
         }

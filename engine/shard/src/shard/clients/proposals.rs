@@ -162,7 +162,7 @@ impl Shard {
     /// Whether there is room for a client's command of so many bytes.
     fn admits(&self, slot: usize, command: &Command, bytes: usize) -> bool {
         // No flush may be able to free memory before such a command has freed the disk.
-        let is_urgent = self.no_space() && frees_space(command);
+        let is_urgent = self.no_space_to_write() && frees_space(command);
         let has_disk_room = self.has_disk_room() && !self.needs_full_member(slot);
         let has_room = (is_urgent || self.has_memory_for(bytes))
             && (has_disk_room || self.may_use_reserve(command));

@@ -117,7 +117,7 @@ impl Shard {
         let may_wait = now.monotonic.saturating_sub(since) < REWRITE_AFTER_MICROS
             && self.wal.segments_in_use() < SEGMENTS_MAX
             && !is_last;
-        if !may_wait && (!self.no_space() || self.are_few(&pinning)) {
+        if !may_wait && (!self.no_space_to_write() || self.are_few(&pinning)) {
             let due = |group: &GroupId| self.may_rewrite(*group, is_last);
             let pinning: Vec<_> = pinning.into_iter().filter(due).collect();
             pinning.into_iter().for_each(|group| self.rewrite(group));

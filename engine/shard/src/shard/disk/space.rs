@@ -24,8 +24,13 @@ pub(crate) fn frees_space(command: &Command) -> bool {
 }
 
 impl Shard {
-    /// Whether the disk lacks room for the reserve, the log or a flush.
+    /// Whether the disk lacks room for the reserve, the log, a flush or a snapshot.
     pub fn no_space(&self) -> bool {
+        self.no_space_to_write() || self.files.space.lacks_snapshot_room
+    }
+
+    /// The same without snapshots. While only one of those lacks room, other groups still grow.
+    pub(crate) fn no_space_to_write(&self) -> bool {
         self.files.space.reserve.is_short() || self.is_disk_full()
     }
 
@@ -72,7 +77,8 @@ impl Shard {
     pub(crate) fn flush_frees_space(&self) -> bool {
         let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
         let shrinks = self.files.space.reserve.shrinks_after(self.unflushed_bytes());
-        self.no_space() && ((shrinks && self.files.has_changes) || self.wal.would_release(applied))
+        self.no_space_to_write()
+            && ((shrinks && self.files.has_changes) || self.wal.would_release(applied))
     }
 
     /// Keeps the reserve at the size that the next flush needs.

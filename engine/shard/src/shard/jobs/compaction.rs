@@ -258,7 +258,7 @@ impl Compaction {
         }
         self.shares = Shares::default();
         // On a full disk, the log continues only in those segments.
-        if !shard.no_space() {
+        if !shard.no_space_to_write() {
             shard.turn.ops.extend(shard.wal.shrink());
         }
         // A flush brings events to a chunk, and lets segments of the log go.
@@ -284,7 +284,7 @@ fn survey_pause(shard: &Shard) -> u64 {
 /// old chunks can go. How much the new chunk takes is not known before it is written.
 fn has_room_to_rewrite(shard: &Shard) -> bool {
     let reserve = 3 * shard.options.segment_bytes + shard.machine.session_bytes;
-    !shard.no_space() && shard.files.space.has_free(reserve)
+    !shard.no_space_to_write() && shard.files.space.has_free(reserve)
 }
 
 /// As many chunks as one sweep takes, and at least one.

@@ -44,6 +44,12 @@ use crate::files::file_writer::FileState;
 use crate::shard::Shard;
 use crate::state::residency::holds::Hold;
 
+/// Monotonic microseconds after a snapshot without room in which no such group is tried again. An
+/// attempt takes the room and the locks that an eviction or an erasure needs.
+const NO_ROOM_PAUSE_MICROS: u64 = 2_000_000;
+/// Such a group without an offer for this long has caught up in another way, or has moved.
+const NO_OFFER_MICROS: u64 = 3 * SNAPSHOT_SILENCE_MS * 1_000;
+
 /// A snapshot that another node has offered.
 #[derive(Debug, Clone, Copy)]
 struct Offer {
@@ -63,6 +69,10 @@ pub(super) struct Imports {
     offers: BTreeMap<usize, Offer>,
     /// The slot after that of the last import. A busy group may need one snapshot after the other.
     next_slot: usize,
+    /// The groups whose last snapshot has found no room, by slot, and when each last had one.
+    without_room: BTreeMap<usize, u64>,
+    /// When one of them may be tried again.
+    retry_at: u64,
 }
 
 /// A snapshot that is being installed.
@@ -121,6 +131,7 @@ enum End {
     /// This node has all entries of the snapshot.
     Needless,
     Failed,
+    NoRoom,
     /// The sender has ended it, or is gone.
     Withdrawn,
 }
@@ -131,12 +142,18 @@ impl Job for Imports {
             self.begin(shard, now);
         }
         let end = self.running.as_mut().and_then(|import| import.work(shard, now).err());
-        self.end(shard, end);
+        self.end(shard, end, now);
     }
 
     fn tick(&mut self, shard: &mut Shard, now: Now) {
         let end = self.running.as_mut().and_then(|import| import.check(shard, now).err());
-        self.end(shard, end);
+        self.end(shard, end, now);
+        let running = self.running.as_ref().map(|import| (import.slot, import.stage));
+        self.without_room.retain(|slot, at| match running {
+            Some((running, stage)) if running == *slot => stage < Stage::Install,
+            _ => now.monotonic < *at + NO_OFFER_MICROS,
+        });
+        shard.files.space.lacks_snapshot_room = !self.without_room.is_empty();
     }
 
     fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
@@ -173,7 +190,7 @@ impl Job for Imports {
             }
             (notice, _) => return Some(notice),
         };
-        self.end(shard, end);
+        self.end(shard, end, now);
         None
     }
 }
@@ -181,6 +198,7 @@ impl Job for Imports {
 impl Imports {
     /// Takes an offer. The snapshot is installed when its turn comes.
     fn offered(&mut self, slot: usize, offer: Offer) -> Option<End> {
+        self.without_room.entry(slot).and_modify(|at| *at = offer.at);
         let mut end = None;
         if let Some(import) = &mut self.running
             && (import.slot, import.from) == (slot, offer.from)
@@ -209,7 +227,9 @@ impl Imports {
             && let Some((slot, offer)) = self.take_offer()
         {
             let group = &shard.groups[slot];
-            if 2 * SNAPSHOT_RETRY_MS * 1_000 < now.monotonic.saturating_sub(offer.at) {
+            if 2 * SNAPSHOT_RETRY_MS * 1_000 < now.monotonic.saturating_sub(offer.at)
+                || (now.monotonic < self.retry_at && self.without_room.contains_key(&slot))
+            {
                 continue;
             }
             if offer.last.1 <= group.applied().1 && !group.needs_healing {
@@ -232,12 +252,18 @@ impl Imports {
     }
 
     /// Ends the running import, if there is an outcome.
-    fn end(&mut self, shard: &mut Shard, end: Option<End>) {
+    fn end(&mut self, shard: &mut Shard, end: Option<End>, now: Now) {
         let Some(end) = end else { return };
         let mut import = self.running.take().expect("it has just ended");
+        let installed = matches!(end, End::Installed | End::Needless);
         if end != End::Withdrawn {
-            let step = SnapshotStep::End { number: import.number, installed: end != End::Failed };
-            import.send(shard, import.from, step);
+            import.send(shard, import.from, SnapshotStep::End { number: import.number, installed });
+        }
+        if end == End::NoRoom {
+            self.without_room.insert(import.slot, now.monotonic);
+            self.retry_at = now.monotonic + NO_ROOM_PAUSE_MICROS;
+        } else if installed {
+            self.without_room.remove(&import.slot);
         }
         if end != End::Installed {
             import.files().for_each(|file| shard.files.discard(file));
@@ -309,9 +335,10 @@ impl Import {
         if self.stage == Stage::Replace {
             return self.replace(shard, now);
         }
-        if self.files().any(|it| shard.files.state(it) == FileState::NoSpace)
-            || self.must_apply(shard)
-        {
+        if self.files().any(|it| shard.files.state(it) == FileState::NoSpace) {
+            return Err(End::NoRoom);
+        }
+        if self.must_apply(shard) {
             return Err(End::Failed);
         }
         if let Some(hold) = &mut self.hold {

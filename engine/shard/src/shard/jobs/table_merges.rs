@@ -58,7 +58,8 @@ impl Job for TableMerges {
         };
         let state = running.files().last().map(|file| shard.files.state(*file));
         // The log needs the room more.
-        if state == Some(FileState::NoSpace) || (state == Some(FileState::Open) && shard.no_space())
+        if state == Some(FileState::NoSpace)
+            || (state == Some(FileState::Open) && shard.no_space_to_write())
         {
             self.retry_at = now.monotonic + RETRY_MICROS;
             return self.abort(shard);
@@ -108,7 +109,7 @@ impl TableMerges {
         let tables = &residency.tables.files;
         let is_locked = locks.tables.is_some() || locks.values || locks.superseding;
         let waits = now.monotonic < self.retry_at || residency.is_superseding;
-        if tables.is_empty() || is_locked || waits || shard.no_space() {
+        if tables.is_empty() || is_locked || waits || shard.no_space_to_write() {
             return;
         }
         let superseded = residency.tables.superseded.iter().map(|it| it.tables).max();

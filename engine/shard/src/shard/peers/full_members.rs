@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::cluster::PROTOCOL_6;
-use raft::{Body, Message, NodeId};
+use raft::{Body, Index, Message, NodeId, PeerState, PeerStatus};
 
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::tag;
@@ -24,7 +24,9 @@ pub(crate) struct FullMembers {
 impl Shard {
     /// Tells a leader with further entries if the disk is full.
     pub(super) fn report_no_room(&mut self, slot: usize, message: &Message) {
-        if !(self.log_writes.lacks_room && self.no_space() && self.all_nodes_speak(PROTOCOL_6)) {
+        let is_full = self.log_writes.lacks_room && self.no_space_to_write();
+        if !((is_full || self.files.space.lacks_snapshot_room) && self.all_nodes_speak(PROTOCOL_6))
+        {
             return;
         }
         let Body::Append { entries, committed, .. } = &message.body else { return };
@@ -33,7 +35,7 @@ impl Shard {
         if is_behind {
             full.ahead.insert(slot, message.from);
         }
-        if (is_behind || !entries.is_empty()) && full.told.insert(slot) {
+        if is_full && (is_behind || !entries.is_empty()) && full.told.insert(slot) {
             self.turn.sends.push((message.from, PeerMessage::NoRoom { group: group.id }));
         }
     }
@@ -70,10 +72,17 @@ impl Shard {
         if full.is_empty() {
             return false;
         }
-        let voters = &self.groups[slot].node.membership().voters;
-        let has_room =
-            |id: &&NodeId| **id == own || (!full.contains(id) && self.is_alive(**id, slot));
+        let node = &self.groups[slot].node;
+        let (voters, first) = (&node.membership().voters, node.status().first);
+        // A new leader has matched nothing yet.
+        let is_far_behind = |it: PeerStatus| {
+            it.state == PeerState::Snapshot || (Index(0) < it.matched && it.matched.next() < first)
+        };
+        let needs_snapshot = |id| node.progress().any(|it| it.id == id && is_far_behind(it));
+        let takes_entries = |&&id: &&NodeId| {
+            id == own || (!full.contains(&id) && self.is_alive(id, slot) && !needs_snapshot(id))
+        };
         voters.iter().any(|id| full.contains(id))
-            && 2 * voters.iter().filter(has_room).count() <= voters.len()
+            && 2 * voters.iter().filter(takes_entries).count() <= voters.len()
     }
 }

@@ -2,6 +2,7 @@
 
 use histories::dice::noise;
 use histories::stored_text;
+use model::api::Reply;
 use model::archived::{MarkPacked, PackedMark, Point};
 use model::cluster::{NameTag, PROTOCOL_6};
 use model::command::Command;
@@ -167,4 +168,53 @@ fn a_full_follower_takes_only_the_marks_of_the_lives_and_events_that_it_has() {
     check_that_it_catches_up(&mut net, full);
     let digest = |at| net.shard(at).digest(GroupId(0), &net.nodes[&at].disk).unwrap();
     assert_eq!(digest(full), digest(net.leaders()[&0]));
+}
+
+/// A cluster with a follower that has its whole reserve, but no room for its snapshot.
+fn with_follower_without_snapshot_room() -> (Net, NodeId) {
+    let (mut net, full) = with_full_follower();
+    net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });
+    net.kill(full);
+    net.pass(12_000);
+    // Its erasure ends the leader's log.
+    net.call(&create("brief"));
+    net.call(&delete("brief"));
+    net.pass(12_000);
+    net.disk(full).full = false;
+    net.restart(full);
+    record_upgrade(&mut net);
+    net.pass(3_000);
+    assert!(!net.shard(full).no_space() && !net.shard(full).is_ready());
+    net.holds = |_| false;
+    net.disk(full).full_for_files = true;
+    net.pass(3_000);
+    (net, full)
+}
+
+#[test]
+fn a_follower_without_room_for_a_snapshot_reports_that_and_frees_room() {
+    let (mut net, full) = with_follower_without_snapshot_room();
+    for _ in 0..100 {
+        assert!(net.shard(full).gauges().no_space);
+        net.pass(100);
+    }
+    delete_and_reuse(&mut net, full);
+    net.disk(full).full_for_files = false;
+    check_that_it_catches_up(&mut net, full);
+    assert!(!net.shard(full).no_space());
+}
+
+#[test]
+fn a_leader_spares_a_full_follower_while_the_other_needs_a_snapshot() {
+    let (mut net, behind) = with_follower_without_snapshot_room();
+    let leader = net.leaders()[&0];
+    let full = founders().into_iter().find(|it| ![leader, behind].contains(it)).unwrap();
+    net.disk(full).full_for_reserve = true;
+    let appended = (0..100).take_while(|number| {
+        net.append("busy", &noise(*number, EVENT_BYTES));
+        net.pass(20);
+        !net.shard(leader).needs_full_member(0)
+    });
+    assert!(appended.count() < 20);
+    assert!(!matches!(net.call(&delete("busy")), Reply::Refused(_)));
 }

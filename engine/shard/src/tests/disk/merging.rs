@@ -49,6 +49,7 @@ fn merge_some(world: &mut World, steps: usize) -> bool {
     world.now.monotonic += MERGE_PAUSE_MICROS;
     for _ in 0..steps {
         world.now.monotonic += 10_000;
+        world.shard.step(Input::Tick, world.now);
         world.run_some(1);
     }
     chunks(world) == 1
@@ -122,4 +123,16 @@ fn a_merge_waits_for_room_and_for_the_upgrade() {
     let mut world = world.restart();
     wait_for_merge(&mut world);
     assert!(chunks(&world) == 1 && events(&mut world, "a") == all);
+}
+
+#[test]
+fn a_merge_that_has_taken_the_reserve_gives_it_back() {
+    let mut world = with_chunks(MERGED_CHUNKS_MIN);
+    let all = events(&mut world, "a");
+    while chunks(&world) == MERGED_CHUNKS_MIN {
+        merge_some(&mut world, 1);
+    }
+    (world.disk.reserved, world.disk.full_for_reserve, world.disk.full_for_files) = (0, true, true);
+    wait_for_merge(&mut world);
+    assert!(chunks(&world) == MERGED_CHUNKS_MIN && events(&mut world, "a") == all);
 }

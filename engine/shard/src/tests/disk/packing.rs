@@ -69,6 +69,7 @@ fn repack_some(world: &mut World, steps: usize) -> bool {
     world.speak(PROTOCOL_5);
     for _ in 0..steps {
         world.now.monotonic += 10_000;
+        world.shard.step(Input::Tick, world.now);
         world.run_some(1);
     }
     is_repacked(world)

@@ -173,8 +173,13 @@ impl Sweep {
         let (file, can_wait) =
             (self.writer.file(), matches!(self.reason, Reason::Repack | Reason::Merge));
         let state = shard.files.state(file);
-        let lacks_room = self.step == Step::Moving && can_wait && !has_room_to_rewrite(shard);
-        if self.step == Step::Failed || state == FileState::NoSpace || lacks_room {
+        let lacks_room = match self.step {
+            Step::Moving => !has_room_to_rewrite(shard),
+            // The new chunk may have taken the room for the checkpoint that frees the old ones.
+            Step::Writing => shard.no_space_to_write(),
+            Step::Failed | Step::Placing => false,
+        };
+        if self.step == Step::Failed || state == FileState::NoSpace || (can_wait && lacks_room) {
             shard.files.discard(file);
             return Progress::Aborted;
         }
@@ -183,6 +188,7 @@ impl Sweep {
             Step::Writing if state != FileState::Durable => {
                 shard.turn.more_work |= self.writer.finish(&mut shard.files);
             }
+            Step::Writing if can_wait && !shard.files.space.reserve.is_measured() => {}
             _ if !shard.files.locks.may_change_extents() => {}
             Step::Writing | Step::Failed => {
                 // From the next checkpoint on, the chunk must exist.

@@ -111,7 +111,7 @@ impl Import {
         } else if fills_cache
             && self.hold.is_none()
             && shard.writes_tables(now)
-            && !shard.no_space()
+            && !shard.no_space_to_write()
         {
             let barrier = shard.files.request_checkpoint();
             self.pause(shard, Pause::Checkpoint(barrier));
