@@ -113,3 +113,9 @@ fn a_damaged_table_heals_on_a_busy_shard() {
 fn a_removed_node_checks_its_membership_during_a_snapshot() {
     counts_of("550123001060 features=some");
 }
+
+/// A group began to wait for its learner only after the log had outrun the snapshot.
+#[test]
+fn a_slow_learner_becomes_a_voter_after_several_snapshots() {
+    counts_of("781231004165 features=some");
+}

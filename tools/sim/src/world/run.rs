@@ -254,7 +254,9 @@ impl World {
             [Fault::EmptiedDisk, Fault::RestoredDisk].map(|fault| self.counters.faults(fault));
         let changes =
             self.config + disks.iter().sum::<u64>() + self.counters.faults(Fault::Doubling);
-        let members = if changes == 0 { 0 } else { MEMBERS };
+        // Founders know no zones, so groups move once the zones are set.
+        let moves = 0 < self.options.zones && self.wanted(GroupId(0)).len() < self.write.len();
+        let members = if changes == 0 && !moves { 0 } else { MEMBERS };
         TIMEOUTS_MAX * self.options.election() + 5 * SECOND + members
     }
 

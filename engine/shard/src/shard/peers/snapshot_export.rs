@@ -170,6 +170,11 @@ impl Exports {
         lag.is_some_and(|lag| self.waits.entry(slot).or_default().begin(lag, now))
     }
 
+    /// Whether a snapshot's last entry is fixed.
+    fn has_begun(&self, number: u64) -> bool {
+        self.running.get(&number).is_some_and(|export| export.head.is_some())
+    }
+
     fn is_wanted(&self, slot: usize, to: NodeId) -> bool {
         self.waiting.contains(&(slot, to))
             || self.running.values().any(|export| export.slot == slot && export.to == to)
@@ -453,8 +458,10 @@ impl Shard {
 
     fn send_part(&mut self, from: NodeId, slot: usize, (number, offset): (u64, u64), now: Now) {
         let group = self.groups[slot].id;
+        let had_begun = self.exports.has_begun(number);
         let part = self.next_part((from, slot), number, offset, now);
-        if offset == 0 && matches!(part, Part::Bytes(_)) {
+        // The log could outrun the snapshot even while its first part is read from the tables.
+        if !had_begun && self.exports.has_begun(number) {
             self.facts.learner_waits += u64::from(self.exports.wait_for(slot, from, now));
         }
         let step = match part {
