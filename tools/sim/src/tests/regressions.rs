@@ -119,3 +119,9 @@ fn a_removed_node_checks_its_membership_during_a_snapshot() {
 fn a_slow_learner_becomes_a_voter_after_several_snapshots() {
     counts_of("781231004165 features=some");
 }
+
+/// The repair of a fork never ended. It needed shared events that the source's objects had lost.
+#[test]
+fn a_fork_with_objects_of_both_layouts_is_repaired_after_a_rollback() {
+    counts_of("791231001953 features=some");
+}

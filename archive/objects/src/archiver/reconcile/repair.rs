@@ -186,14 +186,20 @@ impl<H: Host> Reconciler<'_, H> {
             (None, _) => session.archived_seq,
         };
         let missing = Ranges::of(elsewhere.next(), claimed).without(&holding.events);
+        let (is_packed, mut to_read) = (status.layout != Some(Layout::V1), missing.clone());
+        // New objects also take the events that the archive has only in the layout `v1`.
+        let is_outdated = depth == Depth::Full && pair.is_newer();
+        let may_write = session.progress.is_some() || !missing.is_empty() || is_outdated;
+        if is_packed && may_write && pair.linked() < claimed {
+            to_read.add(pair.linked().next(), claimed);
+        }
         // A fork reads shared events from its source's objects, which may be lost too.
-        let shared = missing.without(&pair.lost).within(Seq(1), replica.local_after);
+        let shared = to_read.without(&replica.evicted).within(Seq(1), replica.local_after);
         for (from, to) in shared.iter() {
             if self.digest(&pair.session, Seq(from.0 - 1), to).await.is_err() {
                 pair.lost.add(from, to);
             }
         }
-        let is_packed = status.layout != Some(Layout::V1);
         // An object needs the digest of the earlier events, which only a later mark gives.
         let unwritable = match (is_packed, pair.session.progress) {
             (true, None) if !pair.lost.is_empty() => return Ok(false),
@@ -209,7 +215,7 @@ impl<H: Host> Reconciler<'_, H> {
             && pair.lost.is_empty()
             && pair.linked() < pair.stored().seq;
         let is_needed = !missing.is_empty() || is_unlinked;
-        if !(is_needed || depth == Depth::Full && pair.is_newer()) {
+        if !(is_needed || is_outdated) {
             return Ok(false);
         }
         let life = pair.session.numbered_life();
