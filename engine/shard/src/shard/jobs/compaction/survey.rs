@@ -177,18 +177,20 @@ impl Survey {
     /// Among chunks with blocks of a similar size, the oldest still come first.
     fn order_by_size(&mut self, shard: &Shard, shares: &Shares) {
         self.unvisited.make_contiguous().sort_by_cached_key(|chunk| {
-            let meta = shard.files.chunks.get(*chunk);
-            let block_bytes = meta.and_then(|it| it.live_bytes().checked_div(it.directory.entries));
-            (shares.by_chunk.contains_key(chunk), Reverse(block_bytes.and_then(u64::checked_ilog2)))
+            (shares.by_chunk.contains_key(chunk), Reverse(block_class(shard, *chunk)))
         });
     }
 
     fn begin_batch(&mut self, shard: &Shard) {
         let share = shard.cache_bytes() / shard.record_bytes();
         let (mut entries, most) = (0, share.clamp(BATCH_ENTRIES_MIN, BATCH_ENTRIES_MAX));
+        let class = self.unvisited.front().and_then(|chunk| block_class(shard, *chunk));
         while let Some(&chunk) = self.unvisited.front() {
             entries += shard.files.chunks.get(chunk).map_or(0, |meta| meta.directory.entries);
-            if most < entries && !self.batch.is_empty() {
+            // One long chat in the batch would keep a sample from postponing many short ones.
+            let needs_sample =
+                (SAMPLE_SESSIONS as u64) < entries && block_class(shard, chunk) != class;
+            if (most < entries || needs_sample) && !self.batch.is_empty() {
                 break;
             }
             self.unvisited.pop_front();
@@ -274,4 +276,10 @@ impl Survey {
         shard.files.chunks.held = all;
         choice
     }
+}
+
+/// Grows by one each time that the mean size of a chunk's blocks doubles.
+fn block_class(shard: &Shard, chunk: u64) -> Option<u32> {
+    let meta = shard.files.chunks.get(chunk)?;
+    meta.live_bytes().checked_div(meta.directory.entries)?.checked_ilog2()
 }

@@ -89,8 +89,14 @@ fn an_eviction_finds_a_long_chat_without_reading_all_short_ones() {
 
 #[test]
 fn an_eviction_reads_only_a_sample_of_a_chunk_with_many_short_chats() {
-    let loaded = evict_long_chat(with_chunks_of(1, 900));
-    assert!(loaded < 600, "{loaded}");
+    // A large cache has room for all chunks in one batch.
+    for large_cache in [None, Some(1 << 30)] {
+        let mut world = with_chunks_of(1, 900);
+        world.options.session_cache_bytes = large_cache.or(world.options.session_cache_bytes);
+        let loaded = evict_long_chat(world);
+        // Two samples, and at most as many sessions in the batch of the long chat.
+        assert!(loaded <= 3 * 256, "{loaded}");
+    }
 }
 
 #[test]
