@@ -69,7 +69,7 @@ pub(super) struct Imports {
     offers: BTreeMap<usize, Offer>,
     /// The slot after that of the last import. A busy group may need one snapshot after the other.
     next_slot: usize,
-    /// The groups whose last snapshot has found no room, by slot, and when each last had one.
+    /// The groups whose last snapshot did not fit, by slot, and their last offer or attempt.
     without_room: BTreeMap<usize, u64>,
     /// When one of them may be tried again.
     retry_at: u64,
