@@ -195,11 +195,7 @@ impl<H: Host> Reconciler<'_, H> {
         }
         // A fork reads shared events from its source's objects, which may be lost too.
         let shared = to_read.without(&replica.evicted).within(Seq(1), replica.local_after);
-        for (from, to) in shared.iter() {
-            if self.digest(&pair.session, Seq(from.0 - 1), to).await.is_err() {
-                pair.lost.add(from, to);
-            }
-        }
+        self.find_unreadable(pair, &shared).await;
         // An object needs the digest of the earlier events, which only a later mark gives.
         let unwritable = match (is_packed, pair.session.progress) {
             (true, None) if !pair.lost.is_empty() => return Ok(false),
@@ -231,6 +227,21 @@ impl<H: Host> Reconciler<'_, H> {
         let job = PackedJob::EraseIfDeleted(life);
         self.perform(Job::Packed { archive: pair.archive, job }).await?;
         written.map(|()| is_needed)
+    }
+
+    /// Counts those of the events as lost that two reads in a row do not return. It reads object
+    /// by object, since the events after a lost object can still be written.
+    async fn find_unreadable(&self, pair: &mut Pair, events: &Ranges) {
+        for (mut first, to) in events.iter() {
+            while first <= to {
+                let last = to.min(keys::object_end(first));
+                let read = || self.digest(&pair.session, Seq(first.0 - 1), last);
+                if read().await.is_err() && read().await.is_err() {
+                    pair.lost.add(first, last);
+                }
+                first = last.next();
+            }
+        }
     }
 
     /// Writes to the layout `v1` or to PostgreSQL. Returns false after a conflict, which the worker

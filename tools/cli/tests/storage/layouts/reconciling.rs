@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 use services::{MemoryStore, Rules};
 
@@ -312,4 +314,23 @@ fn a_start_on_an_archive_that_agrees_compares_no_session() {
     raise_counter(&server, "busy");
     assert_eq!(memory(&server)["doubt"], "none");
     assert!(!server.log().contains("were compared"));
+}
+
+#[test]
+fn a_fork_loses_only_the_events_of_its_sources_lost_object() {
+    let archive = Archive::local("v1");
+    let (mut server, _) = durably_evicted(&archive);
+    let api = server.api();
+    let fork = api.post("/v1/sessions", &json!({"fork": {"session": "cold"}})).expect(201);
+    let id = fork["id"].as_str().unwrap();
+    archive.await_events(id, &read(&api, id));
+    raise_counter(&server, id);
+    server.kill();
+    let [source, fork] = ["cold", id].map(|id| format!("/{}/", URL_SAFE_NO_PAD.encode(id)));
+    let lost = format!("{source}1.ndjson");
+    archive.remove(|key| key.ends_with(&lost) || key.contains(&fork) || key.contains("counters"));
+    server.run();
+    await_problem(&server, &format!("{id} (seq 1 to 256)"));
+    let repaired = format!("{fork}257.ndjson");
+    assert!(archive.snapshot().keys().any(|key| key.ends_with(&repaired)));
 }
