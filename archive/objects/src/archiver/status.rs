@@ -118,9 +118,17 @@ pub(crate) enum ArchiveOperation {
     Write,
     /// Checks and removals. They can succeed while the archive refuses new objects.
     Cleanup,
+    /// Adopting packs. It writes only if it finds one, so it can fail while checks succeed.
+    Adopt,
     Read,
     /// Reading for a comparison with the node.
     Reconcile,
+}
+
+impl ArchiveOperation {
+    fn is_change(self) -> bool {
+        matches!(self, Self::Write | Self::Cleanup | Self::Adopt)
+    }
 }
 
 impl StatusBoard {
@@ -163,11 +171,11 @@ impl StatusBoard {
     }
 
     pub fn status(&self) -> Status {
-        let (inner, writes) = (self.inner(), [ArchiveOperation::Write, ArchiveOperation::Cleanup]);
+        let inner = self.inner();
         Status {
             error: inner.errors.values().next().cloned(),
             refuses_writes: inner.errors.keys().any(|it| *it < ArchiveOperation::Read),
-            refuses_reads: inner.errors.keys().any(|it| !writes.contains(it)),
+            refuses_reads: inner.errors.keys().any(|it| !it.is_change()),
             conflicts: inner.conflicting().cloned().collect(),
             ..inner.status.clone()
         }
@@ -189,18 +197,17 @@ impl StatusBoard {
         // The end of an outage also outdates the writes that have failed during it.
         let is_write_stale =
             inner.write_failed_at + WRITE_RETRY_MAX <= now || inner.errors.contains_key(&operation);
-        let implied = match operation {
-            ArchiveOperation::Write => ArchiveOperation::Cleanup,
-            ArchiveOperation::Cleanup | ArchiveOperation::Owner if is_write_stale => {
-                ArchiveOperation::Write
+        let is_implied = |other: ArchiveOperation| match other {
+            ArchiveOperation::Write => {
+                is_write_stale && (operation.is_change() || operation == ArchiveOperation::Owner)
             }
-            _ => operation,
+            _ => other.is_change() && operation.is_change(),
         };
         if operation == ArchiveOperation::Write {
             inner.throttled = None;
         }
         let failed = !inner.errors.is_empty();
-        inner.errors.retain(|it, _| *it != operation && *it != implied);
+        inner.errors.retain(|it, _| *it != operation && !is_implied(*it));
         if !failed || !inner.errors.is_empty() {
             return;
         }

@@ -311,6 +311,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         };
         let operation = match job {
             PackedJob::PutPack { .. } | PackedJob::PutObject(_) => ArchiveOperation::Write,
+            PackedJob::Adopt { .. } => ArchiveOperation::Adopt,
             _ => ArchiveOperation::Cleanup,
         };
         let write = async || {

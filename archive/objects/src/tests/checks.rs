@@ -16,7 +16,7 @@ use crate::store::Store;
 use crate::{Objects, keys};
 
 /// Starts the worker of a node's directory. The result runs a job after some seconds.
-fn start(bucket: &Memory, directory: u64) -> impl Fn(u64, Job) -> Status {
+pub(super) fn start(bucket: &Memory, directory: u64) -> impl Fn(u64, Job) -> Status {
     let (holder, rejections) = (Holder { node: 1, directory }, Arc::new(Record::default()));
     let directory =
         NodeDirectory { holder, is_alone: false, is_copy: false, has_archived: true, rejections };

@@ -13,6 +13,7 @@ use model::life::Life;
 use model::redaction::Redaction;
 
 use super::memory::{Memory, done, lines, session};
+use crate::archiver::Job;
 use crate::comparing::first_to_keep;
 use crate::event::Line;
 use crate::forgetting::forget;
@@ -264,6 +265,24 @@ fn another_cluster_covers_the_packs_of_a_lost_one() {
     back.flush(2 * MINUTE);
     assert_whole(&back);
     assert!(back.may_evict("a"));
+}
+
+#[test]
+fn a_failed_adoption_does_not_let_a_check_hide_refused_writes() {
+    let lost = Node::on(&Memory::default());
+    lost.append("a", 7, "token");
+    lost.flush(5);
+    let run = super::checks::start(&lost.bucket, 1);
+    let archive = run(1, Job::CheckOwner).id.unwrap();
+    let is_refused = |job| run(1, Job::Packed { archive, job }).refuses_writes;
+    let adopt = || PackedJob::Adopt { now: lost.now().1, age: 0 };
+    lost.bucket.is_full.set(true);
+    assert!(is_refused(adopt()));
+    run(1, Job::Session { row: Box::new(lost.get("a").row), life: life("a"), context: None });
+    assert!(is_refused(PackedJob::CheckLiving(life("a"))));
+    assert!(is_refused(adopt()));
+    lost.bucket.is_full.set(false);
+    assert!(!is_refused(adopt()));
 }
 
 #[test]
