@@ -130,7 +130,8 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
 
 fn not_ready(report: &Value) -> String {
     if report.is_null() {
-        return "is not ready, and sends no report: check the network and its MTU".to_owned();
+        return "is not ready, and sends no report: check its load, the network and the MTU"
+            .to_owned();
     }
     let reason = report["reason"].as_str().unwrap_or_default();
     let behind = report["groups_not_ready"].as_u64().filter(|groups| 0 < *groups);
