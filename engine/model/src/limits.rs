@@ -522,7 +522,7 @@ pub const TAIL_STALL_SECONDS: u64 = 30;
 /// Milliseconds without a leader, or behind it, after which the tails of a group end: several
 /// elections. Other nodes may have its later events, and a client must not take silence for a lack
 /// of events.
-pub const LEADERLESS_TAIL_MS: u64 = 5_000;
+pub const STALE_TAIL_MS: u64 = 5_000;
 /// Bytes of changes that a watch may have in flight before it ends: two of the largest sessions, or
 /// some fifty thousand usual ones.
 pub const WATCH_WINDOW_BYTES: u64 = 2 * BODY_BYTES_MAX as u64;

@@ -68,7 +68,7 @@ pub(super) struct Net {
     /// Links that lose all messages, by sender and receiver.
     broken: BTreeSet<(NodeId, NodeId)>,
     /// The node whose links lose each message with entries.
-    without_entries: Option<NodeId>,
+    pub(super) without_entries: Option<NodeId>,
     /// Messages between nodes that arrive when the test wants.
     pub(super) holds: fn(&PeerMessage) -> bool,
     pub(super) held: Vec<(NodeId, NodeId, PeerMessage)>,
@@ -377,7 +377,7 @@ impl Net {
     }
 
     /// A founder that does not lead the first group.
-    fn follower(&self) -> NodeId {
+    pub(super) fn follower(&self) -> NodeId {
         founders().into_iter().find(|id| *id != self.leaders()[&0]).unwrap()
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use model::ids::Now;
 use model::limits::{
-    CHANGES_PER_SECOND, LEADERLESS_TAIL_MS, MEMBERSHIP_ASK_SECONDS, PRESUMED_REMOVED_TIMEOUTS,
+    CHANGES_PER_SECOND, MEMBERSHIP_ASK_SECONDS, PRESUMED_REMOVED_TIMEOUTS, STALE_TAIL_MS,
 };
 use raft::{ELECTION_TIMEOUTS_MAX, Index, Membership, NodeId};
 
@@ -19,7 +19,7 @@ use crate::shard::groups::leadership::is_caught_up;
 // A member that may still stand for election is not presumed removed, and its tails are not closed.
 const _: () = assert!((ELECTION_TIMEOUTS_MAX as u64) < PRESUMED_REMOVED_TIMEOUTS);
 const _: () = assert!(
-    ELECTION_TIMEOUTS_MAX as u64 * Timing::DEFAULT.election_micros() < LEADERLESS_TAIL_MS * 1_000
+    ELECTION_TIMEOUTS_MAX as u64 * Timing::DEFAULT.election_micros() < STALE_TAIL_MS * 1_000
 );
 
 impl Shard {
@@ -57,7 +57,8 @@ impl Shard {
     pub(crate) fn look_at_hosting(&mut self, now: Now) {
         let own = self.options.cluster.own;
         let timeout = PRESUMED_REMOVED_TIMEOUTS * self.options.cluster.timing.election_micros();
-        let (mut reads, mut without_tails, mut left) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let (mut without_tails, mut without_watches) = (BTreeSet::new(), Vec::new());
+        let mut reads = Vec::new();
         for slot in self.active_groups.unsteady.to_vec() {
             let group = &mut self.groups[slot];
             let is_led = group.is_led();
@@ -68,7 +69,7 @@ impl Shard {
             assert!(lost <= leaderless, "who is lost has no leader for at least as long");
             group.presumed_removed = lost.is_some_and(|lost| timeout <= lost);
             let leaderless_too_long =
-                leaderless.is_some_and(|silent| LEADERLESS_TAIL_MS * 1_000 <= silent);
+                leaderless.is_some_and(|silent| STALE_TAIL_MS * 1_000 <= silent);
             if !std::mem::replace(&mut group.leaderless_too_long, leaderless_too_long)
                 && leaderless_too_long
             {
@@ -77,7 +78,7 @@ impl Shard {
             let is_hosted = group.is_hosted(own);
             if std::mem::replace(&mut group.was_hosted, is_hosted) && !is_hosted {
                 without_tails.insert(group.id);
-                left.push(group.id);
+                without_watches.push(group.id);
                 reads.append(&mut group.give_up_reads());
             }
             self.active_groups.unsteady.put(slot, !group.is_steady(own));
@@ -86,10 +87,11 @@ impl Shard {
         for slot in self.active_groups.failing() {
             let group = &mut self.groups[slot];
             if let Some(since) = &mut group.lagging_since
-                && *since + LEADERLESS_TAIL_MS * 1_000 <= now.monotonic
+                && *since + STALE_TAIL_MS * 1_000 <= now.monotonic
             {
                 *since = now.monotonic;
                 without_tails.insert(group.id);
+                without_watches.extend(group.hears_leader().then_some(group.id));
             }
         }
         if !without_tails.is_empty() {
@@ -97,7 +99,7 @@ impl Shard {
         }
         // Without a leader nothing is committed, and entries committed later are applied here. So
         // the watches of such groups can stay.
-        left.into_iter().for_each(|group| self.tails.end_watches(group));
+        without_watches.into_iter().for_each(|group| self.tails.end_watches(group));
         reads.into_iter().for_each(|read| self.redirect(read, None));
     }
 

@@ -16,7 +16,7 @@ use crate::cluster::tag;
 use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 
-/// Seconds between two queries for a newer term. With `LEADERLESS_TAIL_MS`, they bound how long a
+/// Seconds between two queries for a newer term. With `STALE_TAIL_MS`, they bound how long a
 /// tail stays silent.
 const TERM_QUERY_SECONDS: u64 = 2;
 
