@@ -4,11 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use model::archived::Point;
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 use model::limits::{ARCHIVE_ORPHAN_BYTES, ARCHIVE_PART_BYTES};
+use model::redaction::Ranges;
 
 use super::folder::{self, Folder};
 use super::history::History;
@@ -19,6 +21,18 @@ use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all};
 use crate::store::Trouble;
 use crate::{chunk, digest, marks};
 
+type Parts = BTreeMap<NumberedLife, Vec<Frame>>;
+type Gaps = BTreeMap<NumberedLife, Ranges>;
+
+/// What to do with parts that do not follow their life's objects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AtGap {
+    /// Clocks differ, so a pack that is not due may have the events between them. An object after
+    /// those events would hide them from a restore.
+    Wait,
+    Write,
+}
+
 /// Covers and removes the oldest packs that were written more than `age` microseconds from `now`.
 /// Adopting a pack early is safe, so a wrong clock costs only requests.
 pub(super) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Result<Adopted, Trouble> {
@@ -26,7 +40,7 @@ pub(super) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Result
         |key: &String| packs::parse_key(key).is_some_and(|(at, _)| age < at.0.abs_diff(now.0));
     let mut old = packs::list(bucket).await?.into_iter().filter(is_old).peekable();
     let (mut keys, mut bytes, mut adopted) = (Vec::new(), 0, Adopted::default());
-    let mut parts: BTreeMap<NumberedLife, Vec<Frame>> = BTreeMap::new();
+    let mut parts = Parts::new();
     while let Some(key) = old.next_if(|_| bytes < ARCHIVE_ORPHAN_BYTES) {
         let pack = packs::get(bucket, &key).await?;
         for frame in pack.frames {
@@ -36,19 +50,75 @@ pub(super) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Result
         adopted.damage.extend(pack.damage);
         keys.push(key);
     }
-    let parts: Vec<(NumberedLife, Vec<Frame>)> = parts.into_iter().collect();
-    for some in parts.chunks(REQUESTS_AT_ONCE) {
-        let covered = join_all(some.iter().map(|(life, parts)| cover(bucket, life, parts)));
-        covered.await.into_iter().collect::<Result<(), Trouble>>()?;
+    adopted.lives = parts.keys().cloned().collect();
+    let mut gaps = cover_all(bucket, &parts, AtGap::Wait).await?;
+    while !gaps.is_empty() {
+        let mut filled = find_earlier_parts(bucket, &keys, &gaps).await?;
+        for (life, earlier) in &mut filled {
+            earlier.extend(parts.remove(life).into_iter().flatten());
+            gaps.remove(life);
+        }
+        cover_all(bucket, &filled, AtGap::Write).await?;
     }
     delete_all(bucket, &keys).await?;
-    adopted.lives = parts.into_iter().map(|(life, _)| life).collect();
     adopted.has_more = old.peek().is_some();
     Ok(adopted)
 }
 
-/// Writes what a life's objects lack of these parts.
-async fn cover(bucket: &impl Bucket, life: &NumberedLife, parts: &[Frame]) -> Result<(), Trouble> {
+/// Searches the packs that are not `adopted` for the events of the gaps. The result has as many of
+/// the lives as fit into memory, and at least one.
+async fn find_earlier_parts(
+    bucket: &impl Bucket,
+    adopted: &[String],
+    gaps: &Gaps,
+) -> Result<Parts, Trouble> {
+    let mut found: Parts = gaps.keys().map(|life| (life.clone(), Vec::new())).collect();
+    let (keys, mut bytes) = (packs::list(bucket).await?, 0);
+    for key in keys.iter().filter(|key| adopted.binary_search(key).is_err()) {
+        for frame in packs::get(bucket, key).await?.frames {
+            if let Some(parts) = found.get_mut(&frame.life)
+                && !gaps[&frame.life].within(frame.name.first, frame.name.end.seq).is_empty()
+            {
+                bytes += frame.bytes.len();
+                // A slice would keep the whole pack in memory.
+                parts.push(Frame { bytes: Bytes::copy_from_slice(&frame.bytes), ..frame });
+            }
+        }
+        while ARCHIVE_ORPHAN_BYTES < bytes && 1 < found.len() {
+            let dropped = found.pop_last().into_iter().flat_map(|(_, parts)| parts);
+            bytes -= dropped.map(|part| part.bytes.len()).sum::<usize>();
+        }
+    }
+    Ok(found)
+}
+
+async fn cover_all(bucket: &impl Bucket, parts: &Parts, at_gap: AtGap) -> Result<Gaps, Trouble> {
+    let mut gaps = Gaps::new();
+    for some in Vec::from_iter(parts).chunks(REQUESTS_AT_ONCE) {
+        let covered = join_all(some.iter().map(|(life, parts)| cover(bucket, life, parts, at_gap)));
+        for ((life, _), gap) in some.iter().zip(covered.await) {
+            gaps.extend(gap?.map(|gap| ((*life).clone(), gap)));
+        }
+    }
+    Ok(gaps)
+}
+
+/// The events between a life's objects and `last` that none of the parts has.
+fn gap(folder: &Folder, parts: &[Frame], last: Seq) -> Ranges {
+    // The first events of a session may be in another archive.
+    let origin = parts.iter().find(|part| part.name.base == 0).map_or(Seq(1), |it| it.name.first);
+    let first = folder.newest().map_or(origin, |head| head.end.seq.next());
+    let held = parts.iter().map(|part| (part.name.first, part.name.end.seq));
+    Ranges::of(first, last).without(&held.collect())
+}
+
+/// Writes what a life's objects lack of these parts, or returns the gap for which they wait.
+async fn cover(
+    bucket: &impl Bucket,
+    life: &NumberedLife,
+    parts: &[Frame],
+    at_gap: AtGap,
+) -> Result<Option<Ranges>, Trouble> {
     let folder = Folder::of_life(bucket, life).await?;
     let newest = parts.iter().map(|part| part.name).max_by_key(|name| name.recency());
     let newest = newest.expect("a life has a part");
@@ -56,14 +126,18 @@ async fn cover(bucket: &impl Bucket, life: &NumberedLife, parts: &[Frame]) -> Re
         .newest()
         .is_some_and(|head| head.end == newest.end && newest.recency() <= head.recency());
     if is_covered || marks::is_erasable(bucket, life).await? {
-        return Ok(());
+        return Ok(None);
+    }
+    let gap = gap(&folder, parts, newest.end.seq);
+    if at_gap == AtGap::Wait && !gap.is_empty() {
+        return Ok(Some(gap));
     }
     let joined = async {
         let history = History::read(bucket, folder, parts).await?.expect("it has a part");
         Ok(history.agrees_with(bucket, &newest).await?.then_some(history))
     };
     match joined.await {
-        Ok(Some(history)) if history.is_stored() => return Ok(()),
+        Ok(Some(history)) if history.is_stored() => return Ok(None),
         Ok(Some(history)) => put_tail(bucket, history).await?,
         // The parts are another history, or do not follow the objects. They stay as they are.
         Ok(None) | Err(Trouble::Broken(_)) => {
@@ -81,7 +155,7 @@ async fn cover(bucket: &impl Bucket, life: &NumberedLife, parts: &[Frame]) -> Re
     if marks::is_erasable(bucket, life).await? {
         folder::erase(bucket, life).await?;
     }
-    Ok(())
+    Ok(None)
 }
 
 async fn put_tail(bucket: &impl Bucket, history: History) -> Result<(), Trouble> {

@@ -268,6 +268,25 @@ fn another_cluster_covers_the_packs_of_a_lost_one() {
 }
 
 #[test]
+fn an_adoption_with_a_wrong_clock_hides_no_pack_from_a_restore() {
+    let (lost, mut times) = (Node::on(&Memory::default()), Vec::new());
+    lost.append("a", 7, "token");
+    lost.flush(2 * MINUTE);
+    for _ in 0..3 {
+        times.push(lost.now().1);
+        ["a", "b"].into_iter().for_each(|id| lost.append(id, 7, "token"));
+        lost.flush(5);
+    }
+    // The oldest and the newest pack are due, and the one between them is not.
+    done(lost.run(PackedJob::Adopt { now: times[1], age: 1_000_000 })).unwrap();
+    assert_eq!(lost.bucket.keys(keys::PACKS).len(), 1);
+    assert_whole(&lost);
+    Node::on(&lost.bucket).flush(3 * HOUR);
+    assert_eq!(lost.bucket.keys(keys::PACKS), [""; 0]);
+    assert_whole(&lost);
+}
+
+#[test]
 fn a_failed_adoption_does_not_let_a_check_hide_refused_writes() {
     let lost = Node::on(&Memory::default());
     lost.append("a", 7, "token");

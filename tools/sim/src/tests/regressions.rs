@@ -125,3 +125,9 @@ fn a_slow_learner_becomes_a_voter_after_several_snapshots() {
 fn a_fork_with_objects_of_both_layouts_is_repaired_after_a_rollback() {
     counts_of("791231001953 features=some");
 }
+
+/// An adoption wrote objects after events that only other packs had, so a restore missed those.
+#[test]
+fn a_delayed_adoption_leaves_no_gap_in_a_session() {
+    counts_of("811231003041 features=some");
+}
