@@ -233,11 +233,15 @@ impl<H: Host> Reconciler<'_, H> {
     /// by object, since the events after a lost object can still be written.
     async fn find_unreadable(&self, pair: &mut Pair, events: &Ranges) {
         for (mut first, to) in events.iter() {
+            let mut lost_from = first;
             while first <= to {
-                let last = to.min(keys::object_end(first));
+                // A failed read can take seconds, so the steps grow with the length of a loss.
+                let last = to.min(keys::object_end(Seq(first.0 + (first.0 - lost_from.0) / 4)));
                 let read = || self.digest(&pair.session, Seq(first.0 - 1), last);
                 if read().await.is_err() && read().await.is_err() {
                     pair.lost.add(first, last);
+                } else {
+                    lost_from = last.next();
                 }
                 first = last.next();
             }
