@@ -90,8 +90,10 @@ impl<B: Bucket> Objects<B> {
     ) -> Result<(), Trouble> {
         let (bucket, session) = (self.bucket(), life.session());
         let lacks = |seq| Trouble::Broken(format!("its packed objects lack event {seq} of v1"));
-        let history = History::read(bucket, Folder::of_life(bucket, life).await?, &[]).await?;
-        let history = history.filter(|it| it.is_linked()).ok_or_else(|| lacks(first))?;
+        let folder = Folder::of_life(bucket, life).await?;
+        let is_linked = folder.is_linked();
+        let history = History::read(bucket, folder, &[]).await?;
+        let history = history.filter(|_| is_linked).ok_or_else(|| lacks(first))?;
         let (mut next, mut packed) = (first, Vec::new());
         while next <= last {
             for line in self.browse(session, next, keys::object_end(next)).await? {

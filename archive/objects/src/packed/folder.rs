@@ -88,6 +88,12 @@ impl Folder {
         chain
     }
 
+    /// Whether no object is missing before the newest one.
+    pub(crate) fn is_linked(&self) -> bool {
+        let digest = self.newest().map_or(0, |head| head.end.digest);
+        self.chain(digest).last().map_or(digest, |oldest| oldest.base) == 0
+    }
+
     /// Gets an object, or the one that has replaced it since the listing.
     pub(crate) async fn get(
         &self,

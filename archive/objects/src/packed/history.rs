@@ -131,11 +131,6 @@ impl History {
         Ok(self.stored.seq <= part.end.seq || passes == Some(true))
     }
 
-    /// Whether no object is missing before its newest one.
-    pub(crate) fn is_linked(&self) -> bool {
-        self.chain.last().map_or(self.stored.digest, |oldest| oldest.base) == 0
-    }
-
     /// Whether its objects have the newest state.
     pub(crate) fn is_stored(&self) -> bool {
         self.folder.newest().is_some_and(|head| self.newest.recency() <= head.recency())

@@ -77,7 +77,7 @@ async fn find_earlier_parts(
     for key in keys.iter().filter(|key| adopted.binary_search(key).is_err()) {
         for frame in packs::get(bucket, key).await?.frames {
             if let Some(parts) = found.get_mut(&frame.life)
-                && !gaps[&frame.life].within(frame.name.first, frame.name.end.seq).is_empty()
+                && has_any(&frame, &gaps[&frame.life])
             {
                 bytes += frame.bytes.len();
                 // A slice would keep the whole pack in memory.
@@ -112,6 +112,19 @@ fn gap(folder: &Folder, parts: &[Frame], last: Seq) -> Ranges {
     Ranges::of(first, last).without(&held.collect())
 }
 
+/// The parts with events that are missing before the newest object. An archive that goes back in
+/// time loses objects and regains packs, which may then be the only copy of evicted events.
+fn returned_parts<'a>(folder: &Folder, parts: &'a [Frame]) -> Vec<&'a Frame> {
+    let Some(head) = folder.newest().filter(|_| !folder.is_linked()) else { return Vec::new() };
+    let held = folder.names().iter().map(|name| (name.first, name.end.seq));
+    let missing = Ranges::of(Seq(1), head.end.seq).without(&held.collect());
+    parts.iter().filter(|part| has_any(part, &missing)).collect()
+}
+
+fn has_any(Frame { name, .. }: &Frame, events: &Ranges) -> bool {
+    name.first <= name.end.seq && !events.within(name.first, name.end.seq).is_empty()
+}
+
 /// Writes what a life's objects lack of these parts, or returns the gap for which they wait.
 async fn cover(
     bucket: &impl Bucket,
@@ -125,19 +138,24 @@ async fn cover(
     let is_covered = folder
         .newest()
         .is_some_and(|head| head.end == newest.end && newest.recency() <= head.recency());
-    if is_covered || marks::is_erasable(bucket, life).await? {
+    let returned = returned_parts(&folder, parts);
+    if (is_covered && returned.is_empty()) || marks::is_erasable(bucket, life).await? {
         return Ok(None);
     }
     let gap = gap(&folder, parts, newest.end.seq);
     if at_gap == AtGap::Wait && !gap.is_empty() {
         return Ok(Some(gap));
     }
+    for part in &returned {
+        folder::put(bucket, part).await?;
+    }
     let joined = async {
         let history = History::read(bucket, folder, parts).await?.expect("it has a part");
         Ok(history.agrees_with(bucket, &newest).await?.then_some(history))
     };
     match joined.await {
-        Ok(Some(history)) if history.is_stored() => return Ok(None),
+        Ok(Some(history)) if history.is_stored() && returned.is_empty() => return Ok(None),
+        Ok(Some(history)) if history.is_stored() => {}
         Ok(Some(history)) => put_tail(bucket, history).await?,
         // The parts are another history, or do not follow the objects. They stay as they are.
         Ok(None) | Err(Trouble::Broken(_)) => {

@@ -287,6 +287,24 @@ fn an_adoption_with_a_wrong_clock_hides_no_pack_from_a_restore() {
 }
 
 #[test]
+fn packs_that_return_after_a_rollback_fill_the_gap_before_a_newer_object() {
+    let node = Node::on(&Memory::default());
+    for (count, seconds) in [(100, 2 * MINUTE), (200, 5), (200, 5)] {
+        node.append("a", count, "token");
+        node.flush(seconds);
+    }
+    let older = node.bucket.objects.borrow().clone();
+    node.flush(2 * MINUTE);
+    node.bucket.objects.replace(older);
+    node.append("a", 10, "token");
+    node.flush(2 * MINUTE);
+    assert_eq!(node.bucket.keys(keys::PACKS).len(), 2);
+    done(node.run(PackedJob::Adopt { now: node.now().1, age: 0 })).unwrap();
+    assert_eq!(node.bucket.keys(keys::PACKS), [""; 0]);
+    assert_whole(&node);
+}
+
+#[test]
 fn a_failed_adoption_does_not_let_a_check_hide_refused_writes() {
     let lost = Node::on(&Memory::default());
     lost.append("a", 7, "token");
