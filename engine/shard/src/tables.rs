@@ -59,6 +59,11 @@ pub(crate) trait PageSource {
 
     /// Notes that a value in a page has failed its checksum. The source may read the page again.
     fn reject(&mut self, table: &Table, place: usize) -> Unread;
+
+    /// Whether no further read can begin now.
+    fn is_busy(&self) -> bool {
+        false
+    }
 }
 
 /// The tables that the durable checkpoint names.

@@ -94,6 +94,10 @@ impl PageSource for PageCache {
         self.drop_pages(id..(id.0, place + 1));
         self.page(table, place).err().unwrap_or(Unread::Pending)
     }
+
+    fn is_busy(&self) -> bool {
+        READS_IN_FLIGHT_MAX <= self.in_flight.len()
+    }
 }
 
 impl PageCache {
@@ -108,11 +112,6 @@ impl PageCache {
     /// Whether a page counts as damaged only because the disk has not returned it.
     pub(crate) fn has_failing_reads(&self) -> bool {
         self.failures.values().any(|(_, cause)| *cause == Cause::Read)
-    }
-
-    /// Whether no further read can begin now.
-    fn is_busy(&self) -> bool {
-        READS_IN_FLIGHT_MAX <= self.in_flight.len()
     }
 
     pub(crate) fn reads(&self) -> u64 {

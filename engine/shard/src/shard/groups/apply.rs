@@ -17,6 +17,7 @@ use crate::shard::jobs::{Notice, SOON_MICROS};
 use crate::state::divisions::Divided;
 use crate::state::machine::{Applied, Place};
 use crate::state::sessions::Slot;
+use crate::tables::PageSource;
 
 /// Entries whose sessions are read while an earlier entry of their group waits for the disk.
 const ENTRIES_LOADED_AHEAD: usize = 16;
@@ -74,6 +75,9 @@ impl Shard {
     /// entries begin too.
     fn wait_for_load(&mut self, slot: usize, entry: Entry, decoder: &mut Decoder) {
         for later in self.groups[slot].committed().take(ENTRIES_LOADED_AHEAD) {
+            if self.pages.is_busy() {
+                break;
+            }
             if let Some(command) = command_of(decoder, later) {
                 // The entry's own turn handles the outcome.
                 _ = self.machine.load_for(&mut self.pages, &command);

@@ -113,7 +113,15 @@ impl Machine {
         ids: impl Iterator<Item = &'a str>,
         reach: Reach,
     ) -> Result<(), Unread> {
-        all(ids.map(|id| self.load(source, id, reach)))
+        let mut outcome = Ok(());
+        for id in ids {
+            outcome = all([outcome, self.load(source, id, reach)].into_iter());
+            // Each retry would otherwise look up all ids, although it can read only a few.
+            if outcome.is_err() && source.is_busy() {
+                break;
+            }
+        }
+        outcome
     }
 
     /// Loads an id with its bases for background work. They leave soon, unless a request uses them.

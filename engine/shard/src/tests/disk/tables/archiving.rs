@@ -1,6 +1,7 @@
 //! The archiver finds the sessions on disk that the archive lacks.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use model::api::{Reply, Unarchived};
 use model::ask::Query;
@@ -9,7 +10,11 @@ use model::ids::{ArchiveId, GroupId};
 
 use super::{SECOND, chat, with_chats};
 use crate::start::records::BlockingPages;
+use crate::state::residency::loading::Reach;
 use crate::tables::cache::PageCache;
+use crate::tables::page::Page;
+use crate::tables::table::Table;
+use crate::tables::{PageSource, Unread};
 use crate::tests::world::{World, append, id};
 
 const CHATS: usize = 40;
@@ -148,4 +153,32 @@ fn a_leaders_backlog_waits_on_disk_and_is_counted() {
     }
     assert_eq!(archive_all(&mut world, ARCHIVE).len(), 2_000);
     assert_eq!(backlog(&mut world.restart_from_checkpoint(), ARCHIVE), (0, 0));
+}
+
+/// A disk with all its reads in flight. It counts the requests for pages.
+struct BusyDisk(usize);
+
+impl PageSource for BusyDisk {
+    fn page(&mut self, _: &Table, _: usize) -> Result<Arc<Page>, Unread> {
+        self.0 += 1;
+        Err(Unread::Pending)
+    }
+
+    fn reject(&mut self, _: &Table, _: usize) -> Unread {
+        unreachable!("it returns no page")
+    }
+
+    fn is_busy(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn marks_that_wait_for_a_busy_disk_look_up_only_one_session() {
+    let (mut world, mut disk) = (with_chats(CHATS).restart_from_checkpoint(), BusyDisk(0));
+    let names: Vec<String> = (0..CHATS).map(chat).collect();
+    let ids = names.iter().map(String::as_str);
+    let outcome = world.shard.machine.load_all(&mut disk, ids, Reach::Bases);
+    assert!(matches!(outcome, Err(Unread::Pending)));
+    assert_eq!(disk.0, 1);
 }
