@@ -69,6 +69,8 @@ struct FirstLook {
     step_at: u64,
     /// When it tries damaged records again.
     retry_at: u64,
+    /// Sessions that the tables name although the archive has them.
+    stale: usize,
 }
 
 /// What an archive lacks of a group's sessions.
@@ -206,11 +208,16 @@ impl Machine {
             if !session.is_filed_unarchived && known.has(*slot, session) {
                 unfiled.push(id.clone());
             }
+            let is_stale = session.is_filed_unarchived && !known.has(*slot, session);
+            look.stale += usize::from(is_stale && look.is_walking() && !look.is_repeated);
         }
         let is_complete = slots.is_ok() && look.end_step(known, self.divisions.placement, clock);
         // One step for each request lets the scan end also if the shard stays crowded.
         let pauses = is_crowded && look.is_walking();
-        known.first_look = (!is_complete).then_some(look);
+        // Only a session that leaves memory after the first scan is taken off the tables' list.
+        // Without another search, every start would read the same ones.
+        let next = (SESSIONS_PER_TURN < look.stale).then(FirstLook::repeated);
+        known.first_look = if is_complete { next } else { Some(look) };
         // The node may have come to lead a group whose sessions have left memory during the scan.
         known.note_led(led);
         unfiled.iter().for_each(|id| self.touch(id.as_str()));
@@ -467,6 +474,11 @@ impl Session {
 }
 
 impl FirstLook {
+    fn repeated() -> FirstLook {
+        let walk = Some(Walk::over(KeyRange::section(Section::Unarchived)).past_damage());
+        FirstLook { are_times_known: true, is_repeated: true, walk, ..Default::default() }
+    }
+
     /// Whether it searches the tables for what the archive may lack.
     fn is_walking(&self) -> bool {
         self.are_times_known && self.walk.is_some()
@@ -546,9 +558,7 @@ impl Archiving {
         };
         if led.iter().any(|group| unloaded.contains(group)) {
             unloaded.retain(|group| led.binary_search(group).is_err());
-            let walk = Some(Walk::over(KeyRange::section(Section::Unarchived)).past_damage());
-            let look = FirstLook { are_times_known: true, walk, ..Default::default() };
-            self.first_look = Some(FirstLook { is_repeated: true, ..look });
+            self.first_look = Some(FirstLook::repeated());
         }
     }
 

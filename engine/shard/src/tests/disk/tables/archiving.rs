@@ -75,6 +75,29 @@ fn a_start_reads_only_the_sessions_that_the_archive_lacks() {
 }
 
 #[test]
+fn only_one_start_reads_the_sessions_that_were_flushed_before_the_scan() {
+    const CHATS: usize = 700;
+    let mut world = with_chats(CHATS);
+    lacking(&mut world, ARCHIVE);
+    let mut world = world.restart_from_checkpoint();
+    for name in (1..CHATS).map(chat) {
+        let marks = vec![ArchivedMark { session: id(&name), seq: 1 }];
+        world.answer(Command::MarkArchived(Box::new(MarkArchived { archive: ARCHIVE.0, marks })));
+    }
+    let mut loaded = Vec::new();
+    for _ in 0..2 {
+        world = world.restart_from_checkpoint();
+        for _ in 0..8 {
+            assert_eq!(lacking(&mut world, ARCHIVE), [(chat(0), 1)]);
+            world.pass(3 * SECOND);
+            world.rest();
+        }
+        loaded.push(world.shard.machine.sessions.inserted());
+    }
+    assert!(CHATS as u64 <= loaded[0] && loaded[1] < 10, "{loaded:?}");
+}
+
+#[test]
 fn a_follower_unloads_its_backlog_and_finds_it_again_as_a_leader() {
     let mut world = with_one_lacking();
     let knows =
