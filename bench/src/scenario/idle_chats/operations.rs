@@ -129,6 +129,9 @@ fn measure_jobs(
         ]);
         node.restart()?;
         add("archiving", node, &|| jobs::archiving(node))?;
+        // A start reads the sessions that were archived last, which is no part of an eviction.
+        node.rest()?;
+        node.restart()?;
         node.rest()?;
         node.restart_with(config::DISK_MAX_SIZE.name, "1MB")?;
         add("an eviction", node, &|| jobs::eviction(node))?;
