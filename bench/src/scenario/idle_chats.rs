@@ -13,6 +13,7 @@ use std::time::Instant;
 
 use clap::ValueEnum;
 use model::config;
+use model::metric::Metric;
 
 use self::kept::Kept;
 use crate::options::{Common, IdleChats, Operation};
@@ -141,22 +142,17 @@ impl Node {
         self.parent.join(server::FIRST_NODE)
     }
 
-    /// Flushes, and waits for the merges that are due. Their reads and writes would otherwise
-    /// count towards the next figure.
+    /// Flushes, and waits for the jobs that are due. Their reads and writes would otherwise count
+    /// towards the next figure.
     fn rest(&self) -> Result<(), String> {
+        await_constant(|| self.server.metric(Metric::TableReads))?;
         self.await_writes()?;
         flush(&self.target)?;
         self.await_writes()
     }
 
     fn await_writes(&self) -> Result<(), String> {
-        loop {
-            let before = self.server.process.written()?;
-            thread::sleep(METRICS_DELAY);
-            if self.server.process.written()? == before {
-                return Ok(());
-            }
-        }
+        await_constant(|| self.server.process.written())
     }
 
     /// Starts again with a further setting, until the next start.
@@ -172,5 +168,15 @@ impl Node {
         self.server = Server::start_with(&self.program, &self.dir(), &self.environment)?;
         self.target.address = self.server.address().into();
         Ok(())
+    }
+}
+
+fn await_constant<T: PartialEq>(counter: impl Fn() -> Result<T, String>) -> Result<(), String> {
+    loop {
+        let before = counter()?;
+        thread::sleep(METRICS_DELAY);
+        if counter()? == before {
+            return Ok(());
+        }
     }
 }

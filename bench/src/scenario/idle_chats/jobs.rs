@@ -55,11 +55,13 @@ pub(super) fn redactions(node: &Node) -> Result<Vec<Figure>, String> {
     let request = |number| {
         target.request(&format!("POST /v1/sessions/{}/redact", id(number)), r#"{"from":1,"to":1}"#)
     };
+    let before = node.server.metric(Metric::TableReads)?;
     once_each(target, count, &request)?;
     let mut client = Client::connect(target.address)?;
     let receipt = target.request(&format!("GET /v1/redactions/{}", id(count - 1)), "");
     until("the text is erased", || Ok(client.json(&receipt)?["erased_at"].is_string()))?;
-    Ok(Vec::new())
+    let reads = node.server.metric(Metric::TableReads)? - before;
+    Ok(vec![Figure::new("reads of tables", Unit::Count, reads)])
 }
 
 pub(super) fn scrub(node: &Node) -> Result<Vec<Figure>, String> {
@@ -68,21 +70,24 @@ pub(super) fn scrub(node: &Node) -> Result<Vec<Figure>, String> {
     Ok(vec![Figure::new("scrubbed blocks", Unit::Count, blocks)])
 }
 
-/// Waits until the archive has all chats. The appending client's own is never complete.
-pub(super) fn archiving(node: &Node) -> Result<Vec<Figure>, String> {
-    let (server, events) = (&node.server, quotient((node.chats * EVENTS) as u128, 1));
-    await_job(|| {
-        Ok(events <= server.metric(Metric::ArchiveInserted)?
-            && server.metric(Metric::ArchivePendingSessions)? <= 1.0)
-    })?;
-    Ok(Vec::new())
+/// Waits until all deleted chats are erased.
+pub(super) fn erasure(node: &Node) -> Result<Vec<Figure>, String> {
+    await_job(node, || Ok(node.server.metric(Metric::DeletionsPending)? == 0.0))?;
+    let bytes = node.server.metric(Metric::SessionStoreBytes)?;
+    Ok(vec![Figure::new("memory for sessions afterwards", Unit::Bytes, bytes)])
 }
 
-/// Waits until the node has moved its sessions to tables, and has packed all chunks.
-pub(super) fn repacking(node: &Node) -> Result<Vec<Figure>, String> {
+/// Whether the archive has all chats. The appending client's own is never complete.
+pub(super) fn is_archived(node: &Node) -> Result<bool, String> {
+    let (server, events) = (&node.server, quotient((node.chats * EVENTS) as u128, 1));
+    Ok(events <= server.metric(Metric::ArchiveInserted)?
+        && server.metric(Metric::ArchivePendingSessions)? <= 1.0)
+}
+
+/// Whether the node has moved its sessions to tables, and has packed all chunks.
+pub(super) fn is_repacked(node: &Node) -> Result<bool, String> {
     let metric = |metric| node.server.metric(metric);
-    await_job(|| Ok(0.0 < metric(Metric::TableBytes)? && metric(Metric::ChunksToRepack)? == 0.0))?;
-    Ok(vec![Figure::new("reads of tables", Unit::Count, metric(Metric::TableReads)?)])
+    Ok(0.0 < metric(Metric::TableBytes)? && metric(Metric::ChunksToRepack)? == 0.0)
 }
 
 fn evicted_bytes(node: &Node) -> u64 {
@@ -114,17 +119,20 @@ pub(super) fn lengthen(node: &Node) -> Result<(), String> {
 pub(super) fn eviction(node: &Node) -> Result<Vec<Figure>, String> {
     // The metric counts their JSON.
     let bytes = quotient((2 * evicted_bytes(node)).into(), 1);
-    await_job(|| Ok(bytes <= node.server.metric(Metric::ArchiveEvictedBytes)?))?;
-    let reads = node.server.metric(Metric::TableReads)?;
-    Ok(vec![Figure::new("reads of tables", Unit::Count, reads)])
+    await_job(node, || Ok(bytes <= node.server.metric(Metric::ArchiveEvictedBytes)?))
 }
 
-fn await_job(is_done: impl Fn() -> Result<bool, String>) -> Result<(), String> {
+/// Returns the pages of tables that the node has read since its start.
+pub(super) fn await_job(
+    node: &Node,
+    is_done: impl Fn() -> Result<bool, String>,
+) -> Result<Vec<Figure>, String> {
     let began = Instant::now();
     loop {
         thread::sleep(METRICS_DELAY);
         if is_done()? {
-            return Ok(());
+            let reads = node.server.metric(Metric::TableReads)?;
+            return Ok(vec![Figure::new("reads of tables", Unit::Count, reads)]);
         }
         if TIMEOUT < began.elapsed() {
             return Err("the job takes more than an hour".to_owned());

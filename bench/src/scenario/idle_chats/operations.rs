@@ -25,10 +25,12 @@ const PAUSE: Duration = Duration::from_millis(2);
 const ALONE: Duration = Duration::from_secs(5);
 /// The least time for which lists are repeated. A quick list would meet too few appends.
 const LISTING: Duration = Duration::from_secs(10);
+const FIRST_MINUTES: Duration = Duration::from_secs(180);
 /// The timeout of the commands that wait for the cluster, in milliseconds.
 const WAIT: &str = "86400000";
 
 type Work<'a> = &'a dyn Fn() -> Result<Vec<Figure>, String>;
+type Add<'a> = &'a mut dyn FnMut(&str, &Node, Work<'_>) -> Result<(), String>;
 
 pub(super) fn measure(
     mut node: Node,
@@ -56,7 +58,9 @@ pub(super) fn measure(
     }
     measure_jobs(&mut node, options, &mut add)?;
     if options.measures(Operation::Deletion) {
-        add("a tenth deleted", &node, &|| delete(&node, node.chats / 10))?;
+        let delete = || delete_sessions(&node.target, node.chats / 10).map(|()| Vec::new());
+        add("requests to delete a tenth", &node, &delete)?;
+        add("their erasure", &node, &|| jobs::erasure(&node))?;
     }
     if options.measures(Operation::Doubling) {
         add("a doubling", &node, &|| command(&node, &["ops", "groups", "double", WAIT]))?;
@@ -88,7 +92,26 @@ pub(super) fn measure_repacking(
     case: &str,
     report: &mut Report,
 ) -> Result<(), String> {
-    add_operation(report, &format!("{case}, repacking"), node, &|| jobs::repacking(node))
+    let mut add = |name: &str, node: &Node, work: Work<'_>| {
+        add_operation(report, &format!("{case}, {name}"), node, work)
+    };
+    add_long_job(&mut add, "repacking", node, &|| jobs::is_repacked(node))
+}
+
+/// The first minutes get a case of their own, which also exists for a version that never finishes.
+fn add_long_job(
+    add: Add<'_>,
+    name: &str,
+    node: &Node,
+    is_done: &dyn Fn() -> Result<bool, String>,
+) -> Result<(), String> {
+    let began = Instant::now();
+    let is_over = || Ok(FIRST_MINUTES < began.elapsed() || is_done()?);
+    add(name, node, &|| jobs::await_job(node, is_over))?;
+    if began.elapsed() <= FIRST_MINUTES {
+        return Ok(());
+    }
+    add(&format!("the rest of the {name}"), node, &|| jobs::await_job(node, is_done))
 }
 
 #[expect(clippy::print_stderr, reason = "a run can take an hour, so it shows its progress")]
@@ -104,11 +127,7 @@ fn add_operation(
     Ok(())
 }
 
-fn measure_jobs(
-    node: &mut Node,
-    options: &IdleChats,
-    add: &mut dyn FnMut(&str, &Node, Work<'_>) -> Result<(), String>,
-) -> Result<(), String> {
+fn measure_jobs(node: &mut Node, options: &IdleChats, add: Add<'_>) -> Result<(), String> {
     if options.measures(Operation::Flushes) {
         add("flushes and merges", node, &|| jobs::flushes(node))?;
     }
@@ -117,6 +136,7 @@ fn measure_jobs(
     }
     if options.measures(Operation::Scrub) {
         node.restart_with(config::SCRUB_INTERVAL.name, "1h")?;
+        node.await_writes()?;
         add("the scrub", node, &|| jobs::scrub(node))?;
         node.restart()?;
     }
@@ -128,7 +148,7 @@ fn measure_jobs(
             (config::ARCHIVE_DIR.name, node.parent.join("archive").to_string_lossy().into_owned()),
         ]);
         node.restart()?;
-        add("archiving", node, &|| jobs::archiving(node))?;
+        add_long_job(add, "archiving", node, &|| jobs::is_archived(node))?;
         // A start reads the sessions that were archived last, which is no part of an eviction.
         node.rest()?;
         node.restart()?;
@@ -190,19 +210,6 @@ fn list_all(node: &Node) -> Result<(), String> {
         query = page["next_cursor"].as_str().map(|cursor| format!("&cursor={cursor}"));
     }
     if listed == node.chats { Ok(()) } else { Err(format!("the list has {listed} chats")) }
-}
-
-/// Deletes the first chats, and waits until they are erased.
-fn delete(node: &Node, chats: usize) -> Result<Vec<Figure>, String> {
-    delete_sessions(&node.target, chats)?;
-    loop {
-        thread::sleep(METRICS_DELAY);
-        if node.server.metric(Metric::DeletionsPending)? == 0.0 {
-            let bytes = node.server.metric(Metric::SessionStoreBytes)?;
-            let name = "memory for sessions afterwards";
-            return Ok(vec![Figure::new(name, Unit::Bytes, bytes)]);
-        }
-    }
 }
 
 /// Runs a command of the server's program on the node's data, and discards its output.
