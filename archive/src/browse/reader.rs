@@ -421,7 +421,7 @@ pub(super) fn life((row, generation): &(SessionRow, u64)) -> NumberedLife {
 
 fn attachment(history: &History) -> Result<Attachment, Trouble> {
     let (row, generation) = row(&history.state.document)?;
-    let packed = history.state.record.clone().filter(|_| history.first() == Seq(1)).map(|record| {
+    let packed = history.state.record.clone().filter(|_| history.is_attachable()).map(|record| {
         Packed { record, stored: history.stored, tail: history.tail.iter().map(event).collect() }
     });
     let last_seq = if packed.is_some() { history.last() } else { Seq(0) };

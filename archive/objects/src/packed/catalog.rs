@@ -248,11 +248,8 @@ async fn living(
     for life in lives {
         let names = names.iter().filter(|name| name.life() == life).copied().collect();
         let parts: Vec<Frame> = parts.iter().filter(|it| it.name.life() == life).cloned().collect();
-        let Some(history) =
-            History::read(bucket, Folder::new(folder.clone(), names), &parts).await?
-        else {
-            continue;
-        };
+        let objects = Folder::new(folder.clone(), names).with_returned(&parts);
+        let Some(history) = History::read(bucket, objects, &parts).await? else { continue };
         if let Some(earlier) = &found {
             let row = |it: &History| it.state.document.row(it.last()).map_err(Trouble::Broken);
             must_follow(&row(earlier)?, &row(&history)?)?;

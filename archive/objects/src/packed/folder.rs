@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::archived::Point;
 use model::ending::NumberedLife;
 use model::ids::Seq;
+use model::limits::ARCHIVE_OVERLAP_EVENTS;
+use model::redaction::Ranges;
 
 use super::name::Name;
 use super::part::{Frame, State};
@@ -23,6 +25,8 @@ pub struct Folder {
     prefix: String,
     /// Sorted by [`Name::recency`].
     names: Vec<Name>,
+    /// Parts of packs that stand in for lost objects. `names` includes them.
+    returned: Vec<Frame>,
 }
 
 /// Stores a part as an object of its session.
@@ -43,7 +47,7 @@ async fn keys_of(bucket: &impl Bucket, life: &NumberedLife) -> Result<Vec<String
 impl Folder {
     pub(crate) fn new(prefix: String, mut names: Vec<Name>) -> Folder {
         names.sort_by_key(Name::recency);
-        Folder { prefix, names }
+        Folder { prefix, names, returned: Vec::new() }
     }
 
     pub async fn of_life(bucket: &impl Bucket, life: &NumberedLife) -> Result<Folder, Trouble> {
@@ -94,6 +98,37 @@ impl Folder {
         self.chain(digest).last().map_or(digest, |oldest| oldest.base) == 0
     }
 
+    /// The parts with events that are missing before the newest object. An archive that goes back
+    /// in time loses objects and regains packs, which may then be the only copy of evicted events.
+    pub(super) fn returned_parts<'a>(&self, parts: &'a [Frame]) -> Vec<&'a Frame> {
+        let Some(head) = self.newest().filter(|_| !parts.is_empty() && !self.is_linked()) else {
+            return Vec::new();
+        };
+        let continuing = || self.names.iter().filter(|name| name.base != name.end.digest);
+        let ends: BTreeSet<u64> = continuing().map(|name| name.end.digest).chain([0]).collect();
+        // The object after a gap may repeat the events of the parts that link it to the chain.
+        let held = continuing().map(|name| {
+            let repeated = if ends.contains(&name.base) { 0 } else { ARCHIVE_OVERLAP_EVENTS };
+            (Seq(name.first.0 + repeated as u64), name.end.seq)
+        });
+        let held = held.filter(|(first, last)| first <= last);
+        let missing = Ranges::of(Seq(1), head.end.seq).without(&held.collect());
+        let is_needed = |name: &Name| name.has_any(&missing) && !self.names.contains(name);
+        parts.iter().filter(|part| is_needed(&part.name)).collect()
+    }
+
+    /// Lets a reader see the returned parts as objects, before a node has adopted their packs.
+    pub(super) fn with_returned(mut self, parts: &[Frame]) -> Folder {
+        self.returned = self.returned_parts(parts).into_iter().cloned().collect();
+        self.names.extend(self.returned.iter().map(|part| part.name));
+        self.names.sort_by_key(Name::recency);
+        self
+    }
+
+    pub(super) fn has_returned(&self) -> bool {
+        !self.returned.is_empty()
+    }
+
     /// Gets an object, or the one that has replaced it since the listing.
     pub(crate) async fn get(
         &self,
@@ -119,6 +154,9 @@ impl Folder {
         bucket: &impl Bucket,
         name: &Name,
     ) -> Result<Option<(Frame, State)>, Trouble> {
+        if let Some(part) = self.returned.iter().find(|part| part.name == *name) {
+            return Ok(Some((part.clone(), part.state().map_err(Trouble::Broken)?)));
+        }
         let key = self.key(name);
         let Some(Object { body, .. }) = bucket.get(&key).await? else { return Ok(None) };
         if digest::of_bytes(&body) != name.hash {

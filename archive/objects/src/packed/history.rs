@@ -106,6 +106,11 @@ impl History {
         in_objects.or(self.tail.first().map(|line| line.seq)).unwrap_or(self.last().next())
     }
 
+    /// Whether a server finds all events before the tail. It reads no packs.
+    pub fn is_attachable(&self) -> bool {
+        self.first() == Seq(1) && !self.folder.has_returned()
+    }
+
     /// Consecutive events that include `seq`; none if it is missing.
     pub async fn events(&self, bucket: &impl Bucket, seq: Seq) -> Result<Vec<Line>, Trouble> {
         if self.stored.seq < seq {

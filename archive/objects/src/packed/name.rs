@@ -5,6 +5,7 @@ use std::fmt;
 
 use model::archived::Point;
 use model::ids::{Micros, Seq};
+use model::redaction::Ranges;
 
 pub(crate) const EXTENSION: &str = ".ndjson.zst";
 
@@ -79,6 +80,10 @@ impl Name {
 
     pub(crate) fn has(&self, seq: Seq) -> bool {
         self.first <= seq && seq <= self.end.seq
+    }
+
+    pub(super) fn has_any(&self, events: &Ranges) -> bool {
+        self.first <= self.end.seq && !events.within(self.first, self.end.seq).is_empty()
     }
 }
 

@@ -15,6 +15,7 @@ use model::redaction::Ranges;
 use super::folder::{self, Folder};
 use super::history::History;
 use super::jobs::Adopted;
+use super::name::Name;
 use super::part::{Frame, Part};
 use super::{packs, replacing};
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all};
@@ -29,7 +30,7 @@ type Gaps = BTreeMap<NumberedLife, Ranges>;
 enum AtGap {
     /// Clocks differ, so a pack that is not due may have the events between them. An object after
     /// those events would hide them from a restore.
-    Wait,
+    Defer,
     Write,
 }
 
@@ -51,7 +52,7 @@ pub(super) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Result
         keys.push(key);
     }
     adopted.lives = parts.keys().cloned().collect();
-    let mut gaps = cover_all(bucket, &parts, AtGap::Wait).await?;
+    let mut gaps = cover_all(bucket, &parts, AtGap::Defer).await?;
     while !gaps.is_empty() {
         let mut filled = find_earlier_parts(bucket, &keys, &gaps).await?;
         for (life, earlier) in &mut filled {
@@ -77,7 +78,7 @@ async fn find_earlier_parts(
     for key in keys.iter().filter(|key| adopted.binary_search(key).is_err()) {
         for frame in packs::get(bucket, key).await?.frames {
             if let Some(parts) = found.get_mut(&frame.life)
-                && has_any(&frame, &gaps[&frame.life])
+                && frame.name.has_any(&gaps[&frame.life])
             {
                 bytes += frame.bytes.len();
                 // A slice would keep the whole pack in memory.
@@ -112,19 +113,6 @@ fn gap(folder: &Folder, parts: &[Frame], last: Seq) -> Ranges {
     Ranges::of(first, last).without(&held.collect())
 }
 
-/// The parts with events that are missing before the newest object. An archive that goes back in
-/// time loses objects and regains packs, which may then be the only copy of evicted events.
-fn returned_parts<'a>(folder: &Folder, parts: &'a [Frame]) -> Vec<&'a Frame> {
-    let Some(head) = folder.newest().filter(|_| !folder.is_linked()) else { return Vec::new() };
-    let held = folder.names().iter().map(|name| (name.first, name.end.seq));
-    let missing = Ranges::of(Seq(1), head.end.seq).without(&held.collect());
-    parts.iter().filter(|part| has_any(part, &missing)).collect()
-}
-
-fn has_any(Frame { name, .. }: &Frame, events: &Ranges) -> bool {
-    name.first <= name.end.seq && !events.within(name.first, name.end.seq).is_empty()
-}
-
 /// Writes what a life's objects lack of these parts, or returns the gap for which they wait.
 async fn cover(
     bucket: &impl Bucket,
@@ -138,12 +126,18 @@ async fn cover(
     let is_covered = folder
         .newest()
         .is_some_and(|head| head.end == newest.end && newest.recency() <= head.recency());
-    let returned = returned_parts(&folder, parts);
+    let returned = folder.returned_parts(parts);
+    // An earlier attempt may have written objects, and failed before it applied the marks.
+    let is_copy = |name: &Name| name.marks == Some(0) || parts.iter().any(|it| it.name == *name);
+    let has_copies = folder.names().iter().any(is_copy);
     if (is_covered && returned.is_empty()) || marks::is_erasable(bucket, life).await? {
+        if has_copies {
+            apply_marks(bucket, life).await?;
+        }
         return Ok(None);
     }
     let gap = gap(&folder, parts, newest.end.seq);
-    if at_gap == AtGap::Wait && !gap.is_empty() {
+    if at_gap == AtGap::Defer && !gap.is_empty() {
         return Ok(Some(gap));
     }
     for part in &returned {
@@ -154,7 +148,9 @@ async fn cover(
         Ok(history.agrees_with(bucket, &newest).await?.then_some(history))
     };
     match joined.await {
-        Ok(Some(history)) if history.is_stored() && returned.is_empty() => return Ok(None),
+        Ok(Some(history)) if history.is_stored() && returned.is_empty() && !has_copies => {
+            return Ok(None);
+        }
         Ok(Some(history)) if history.is_stored() => {}
         Ok(Some(history)) => put_tail(bucket, history).await?,
         // The parts are another history, or do not follow the objects. They stay as they are.
@@ -165,7 +161,11 @@ async fn cover(
         }
         Err(trouble) => return Err(trouble),
     }
-    // A redaction or a deletion may have missed the new objects.
+    apply_marks(bucket, life).await.map(|()| None)
+}
+
+/// A redaction or a deletion may have missed the objects of an adoption.
+async fn apply_marks(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
     match replacing::replace(bucket, life).await {
         Ok(()) | Err(Trouble::Broken(_)) => {}
         Err(trouble) => return Err(trouble),
@@ -173,7 +173,7 @@ async fn cover(
     if marks::is_erasable(bucket, life).await? {
         folder::erase(bucket, life).await?;
     }
-    Ok(None)
+    Ok(())
 }
 
 async fn put_tail(bucket: &impl Bucket, history: History) -> Result<(), Trouble> {

@@ -288,8 +288,15 @@ fn an_adoption_with_a_wrong_clock_hides_no_pack_from_a_restore() {
 
 #[test]
 fn packs_that_return_after_a_rollback_fill_the_gap_before_a_newer_object() {
+    // The newer object repeats the events of small packs.
+    for (first, second) in [(200, 200), (200, 20), (5, 5)] {
+        assert_returned_packs_fill_the_gap(first, second);
+    }
+}
+
+fn assert_returned_packs_fill_the_gap(first: u64, second: u64) {
     let node = Node::on(&Memory::default());
-    for (count, seconds) in [(100, 2 * MINUTE), (200, 5), (200, 5)] {
+    for (count, seconds) in [(100, 2 * MINUTE), (first, 5), (second, 5)] {
         node.append("a", count, "token");
         node.flush(seconds);
     }
@@ -299,9 +306,18 @@ fn packs_that_return_after_a_rollback_fill_the_gap_before_a_newer_object() {
     node.append("a", 10, "token");
     node.flush(2 * MINUTE);
     assert_eq!(node.bucket.keys(keys::PACKS).len(), 2);
+    let is_attachable = || {
+        let catalog = Catalog::default();
+        done(catalog.refresh(&node.bucket)).unwrap();
+        let page = done(catalog.page(&node.bucket, &Marked::default(), None)).unwrap();
+        page.sessions[0].is_attachable()
+    };
+    assert_whole(&node);
+    assert!(!is_attachable());
     done(node.run(PackedJob::Adopt { now: node.now().1, age: 0 })).unwrap();
     assert_eq!(node.bucket.keys(keys::PACKS), [""; 0]);
     assert_whole(&node);
+    assert!(is_attachable());
 }
 
 #[test]
@@ -546,6 +562,22 @@ fn text_in_the_packs_of_a_lost_node_is_hidden_and_then_erased() {
         assert_eq!(lost.bucket.with_text("secret"), [""; 0]);
         assert_whole(&lost);
     }
+}
+
+#[test]
+fn a_repeated_adoption_erases_the_text_that_a_failed_one_has_copied() {
+    let lost = Node::on(&Memory::default());
+    lost.append("a", 5, "secret");
+    lost.flush(5);
+    let uncovered = lost.bucket.objects.borrow().clone();
+    let adopt = || done(lost.run(PackedJob::Adopt { now: Micros(0), age: 0 })).unwrap();
+    adopt();
+    // The redaction is complete before the first attempt writes its object and fails.
+    let written = lost.bucket.objects.replace(uncovered);
+    done(redacting::redact(&lost.objects, &life("a"), &[lost.redact("a", 1, 5)])).unwrap();
+    lost.bucket.objects.borrow_mut().extend(written);
+    adopt();
+    assert_eq!(lost.bucket.with_text("secret"), [""; 0]);
 }
 
 #[test]
