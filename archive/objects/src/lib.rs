@@ -23,6 +23,7 @@ pub mod digest;
 pub mod event;
 pub mod forgetting;
 pub mod keys;
+mod losses;
 mod marks;
 mod objects;
 pub mod ownership;

@@ -9,6 +9,7 @@ mod deletions;
 mod disturbed;
 mod event;
 mod keys;
+mod losses;
 mod memory;
 mod ownership;
 mod paced;

@@ -16,6 +16,7 @@ use super::{Host, Reconciler};
 use crate::archiver::job::{Job, JobOutcome};
 use crate::deletion::DeletionMark;
 use crate::event::Line;
+use crate::losses::find_losses;
 use crate::packed::copier::progress;
 use crate::packed::jobs::PackedJob;
 use crate::packed::part::{Part, State};
@@ -229,23 +230,14 @@ impl<H: Host> Reconciler<'_, H> {
         written.map(|()| is_needed)
     }
 
-    /// Counts those of the events as lost that two reads in a row do not return. It reads object
-    /// by object, since the events after a lost object can still be written.
+    /// Counts those of the events as lost that two reads in a row do not return.
     async fn find_unreadable(&self, pair: &mut Pair, events: &Ranges) {
-        for (mut first, to) in events.iter() {
-            let mut lost_from = first;
-            while first <= to {
-                // A failed read can take seconds, so the steps grow with the length of a loss.
-                let last = to.min(keys::object_end(Seq(first.0 + (first.0 - lost_from.0) / 4)));
-                let read = || self.digest(&pair.session, Seq(first.0 - 1), last);
-                if read().await.is_err() && read().await.is_err() {
-                    pair.lost.add(first, last);
-                } else {
-                    lost_from = last.next();
-                }
-                first = last.next();
-            }
-        }
+        let is_readable = async |first: Seq, last| {
+            let read = || self.digest(&pair.session, Seq(first.0 - 1), last);
+            read().await.is_ok() || read().await.is_ok()
+        };
+        let lost = find_losses(events, is_readable).await;
+        lost.iter().for_each(|(first, last)| pair.lost.add(first, last));
     }
 
     /// Writes to the layout `v1` or to PostgreSQL. Returns false after a conflict, which the worker
