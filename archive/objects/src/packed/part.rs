@@ -2,6 +2,7 @@
 //! frame. The first line has the state. Each line begins with the session's id, so that programs
 //! can read many objects together.
 
+use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Read};
 
 use base64::Engine as _;
@@ -14,6 +15,7 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 use model::limits::{ARCHIVE_OVERLAP_EVENTS, ARCHIVE_PART_BYTES, ARCHIVE_PART_BYTES_MAX};
 use serde::{Deserialize, Serialize};
+use zstd::bulk::Compressor;
 
 use super::name::Name;
 use crate::context::ContextDocument;
@@ -97,6 +99,16 @@ impl State {
     }
 }
 
+thread_local! {
+    /// Creating one takes longer than compressing a short chat.
+    static COMPRESSOR: RefCell<Compressor<'static>> = {
+        let mut compressor = Compressor::new(LEVEL).expect("the level is valid");
+        // It lets a restore use the other parts of a damaged pack.
+        compressor.include_checksum(true).expect("zstd has checksums");
+        RefCell::new(compressor)
+    };
+}
+
 impl Part {
     pub fn encode(&self) -> Frame {
         let Part { life, state, captured_at, base, lines, marks } = self;
@@ -126,13 +138,8 @@ impl Part {
             text.extend_from_slice(&line.json[1..]);
             text.push(b'\n');
         }
-        let compress = || {
-            let mut compressor = zstd::bulk::Compressor::new(LEVEL)?;
-            // It lets a restore use the other parts of a damaged pack.
-            compressor.include_checksum(true)?;
-            compressor.compress(&text)
-        };
-        let mut bytes = compress().expect("the buffer has room for any input");
+        let bytes = COMPRESSOR.with_borrow_mut(|compressor| compressor.compress(&text));
+        let mut bytes = bytes.expect("the buffer has room for any input");
         bytes.shrink_to_fit();
         let name = Name {
             created_at: life.life.created_at,

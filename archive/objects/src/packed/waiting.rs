@@ -3,6 +3,7 @@
 //! become [orphans](super::orphans).
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use model::ending::NumberedLife;
@@ -13,7 +14,12 @@ const ATTEMPTS_WITHOUT_PACKS: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    sessions: BTreeMap<NumberedLife, News>,
+    /// By the time of their oldest news. A core takes batch after batch from a long list, and
+    /// appends would wait for a search of all.
+    sessions: BTreeMap<(Duration, NumberedLife), News>,
+    oldest: BTreeMap<NumberedLife, Duration>,
+    /// How many sessions wait in each range of packs.
+    held: BTreeMap<(u64, u64), usize>,
     /// The node's packs by their numbers, with the times of their puts.
     packs: BTreeMap<u64, (String, Duration)>,
     newest_pack: u64,
@@ -108,18 +114,35 @@ impl Waiting {
     }
 
     pub(super) fn is_large(&self, life: &NumberedLife) -> bool {
-        self.sessions.get(life).is_some_and(|news| news.is_large)
+        self.oldest.get(life).is_some_and(|at| self.sessions[&(*at, life.clone())].is_large)
     }
 
     /// Returns false if the list is full.
-    fn add(&mut self, life: NumberedLife, news: News) -> bool {
-        let has_room = self.sessions.len() < ARCHIVE_WAITING_SESSIONS_MAX;
-        match self.sessions.get_mut(&life) {
-            Some(known) => known.join(news),
-            None if has_room => drop(self.sessions.insert(life, news)),
-            None => return false,
+    fn add(&mut self, life: NumberedLife, mut news: News) -> bool {
+        if let Some(mut known) = self.remove(&life) {
+            known.join(news);
+            news = known;
+        } else if ARCHIVE_WAITING_SESSIONS_MAX <= self.sessions.len() {
+            return false;
         }
+        if let Some(packs) = news.packs {
+            *self.held.entry(packs).or_default() += 1;
+        }
+        self.oldest.insert(life.clone(), news.oldest);
+        self.sessions.insert((news.oldest, life), news);
         true
+    }
+
+    fn remove(&mut self, life: &NumberedLife) -> Option<News> {
+        let (life, oldest) = self.oldest.remove_entry(life)?;
+        let news = self.sessions.remove(&(oldest, life)).expect("both maps have the session");
+        if let Some(Entry::Occupied(mut held)) = news.packs.map(|packs| self.held.entry(packs)) {
+            *held.get_mut() -= 1;
+            if *held.get() == 0 {
+                held.remove();
+            }
+        }
+        Some(news)
     }
 
     /// Takes some sessions that are due, those with the oldest news first. A list that is half full
@@ -127,14 +150,10 @@ impl Waiting {
     pub(super) fn take(&mut self, due: Due, most: usize) -> Vec<(NumberedLife, News)> {
         let is_crowded = ARCHIVE_WAITING_SESSIONS_MAX / 2 < self.sessions.len();
         let due = if is_crowded { Due { idle: Duration::ZERO, ..due } } else { due };
-        let mut found: Vec<_> = self.sessions.iter().filter(|(_, it)| it.is_due(due)).collect();
-        if most < found.len() {
-            found.select_nth_unstable_by_key(most, |(_, news)| news.oldest);
-        }
-        let taken: Vec<_> =
-            found.iter().take(most).map(|(life, it)| ((*life).clone(), **it)).collect();
+        let found = self.sessions.iter().filter(|(_, it)| it.is_due(due)).take(most);
+        let taken: Vec<_> = found.map(|((_, life), news)| (life.clone(), *news)).collect();
         for (life, _) in &taken {
-            self.sessions.remove(life);
+            self.remove(life);
         }
         taken
     }
@@ -157,12 +176,8 @@ impl Waiting {
     /// Takes the keys of the packs for which no session waits. No session may be taken meanwhile.
     /// Packs that were written before `abandoned` are left to become orphans.
     pub(super) fn take_covered(&mut self, abandoned: Duration) -> Vec<String> {
-        let mut ranges: BTreeMap<u64, u64> = BTreeMap::new();
-        for (first, last) in self.sessions.values().filter_map(|news| news.packs) {
-            let known = ranges.entry(first).or_default();
-            *known = last.max(*known);
-        }
-        let (mut ranges, mut held_to, mut covered) = (ranges.into_iter().peekable(), 0, Vec::new());
+        let mut ranges = self.held.keys().copied().peekable();
+        let (mut held_to, mut covered) = (0, Vec::new());
         self.packs.retain(|number, (key, at)| {
             while let Some((_, last)) = ranges.next_if(|(first, _)| first <= number) {
                 held_to = last.max(held_to);

@@ -11,7 +11,7 @@ use model::ask::Query;
 use model::ending::{LifeMark, mark_archived};
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, ShardId};
-use model::limits::{ARCHIVE_SESSIONS_PER_SCAN, GROUPS_PAGE_MAX};
+use model::limits::GROUPS_PAGE_MAX;
 use model::reconcile::Reconcile;
 use runtime::rt;
 use shard::effect::EvictionOrder;
@@ -23,6 +23,9 @@ use crate::routing::lists::Parts;
 
 /// Pause between two tries to reach a leader of every group for a list.
 const LIST_PAUSE: Duration = Duration::from_millis(20);
+/// The rate at which marks are proposed. A pack can have tens of thousands, and appends would wait
+/// for the turn that applies them all.
+const MARKS_PER_MILLISECOND: usize = 64;
 /// Timeout for another node's answer about the state of its groups.
 pub(crate) const GROUPS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -184,9 +187,16 @@ impl Gateway {
             let group = self.hub().group_of(self.hub().placement.hash_slot(mark.session.as_str()));
             by_group.entry(group).or_default().push(mark);
         }
-        let parts = by_group.values().flat_map(|it| it.chunks(ARCHIVE_SESSIONS_PER_SCAN as usize));
-        let call = |marks: &[PackedMark]| Box::pin(self.call(mark_packed(archive, marks.to_vec())));
-        let mut calls: Vec<_> = parts.map(call).collect();
+        let parts = by_group.values().flat_map(|it| it.chunks(MARKS_PER_MILLISECOND));
+        let (mut calls, mut earlier) = (Vec::new(), 0);
+        for marks in parts {
+            let delay = Duration::from_millis((earlier / MARKS_PER_MILLISECOND) as u64);
+            earlier += marks.len();
+            calls.push(Box::pin(async move {
+                rt::sleep(delay).await;
+                self.call(mark_packed(archive, marks.to_vec())).await
+            }));
+        }
         let mut all = true;
         std::future::poll_fn(|cx| {
             calls.retain_mut(|call| {
