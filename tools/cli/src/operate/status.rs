@@ -70,7 +70,9 @@ pub(crate) fn text(overview: &Value) -> String {
     };
     let mut lines: Vec<String> = rows.iter().map(line).collect();
     let groups = overview["leaders"].as_array().map_or(0, Vec::len);
-    let moving = overview["groups_moving"].as_u64().unwrap_or(0);
+    // The server counts a group as moving while no leader reports its members.
+    let count_of = |field: &str| overview[field].as_u64().unwrap_or(0);
+    let moving = count_of("groups_moving").saturating_sub(count_of("groups_without_leader"));
     let verdict = overview["verdict"].as_str().unwrap_or("unknown");
     let on_the_move = if 0 < moving { format!(", {moving} on the move") } else { String::new() };
     let count = nodes.len();

@@ -12,7 +12,7 @@ fn the_table_is_aligned_and_lists_the_problems() {
     let overview = json!({
         "verdict": "degraded", "problems": ["bb gives no sign of life"],
         "nodes": [node("a", "ready", &report), node("bb", "suspect", &json!(null))],
-        "leaders": ["a", "a", "a", "a"], "groups_moving": 1, "groups_without_leader": 0,
+        "leaders": ["a", "a", "a", null], "groups_moving": 2, "groups_without_leader": 1,
     });
     let expected = "\
 NODE  STATE    GROUPS  LEADS  LAG  DISK FREE      MEMORY   VERSION  UPTIME

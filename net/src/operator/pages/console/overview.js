@@ -101,7 +101,7 @@ function clusterFacts(overview) {
     Archive: archives.length ? h("div", {}, archives) : "None: the nodes keep all events",
     "Deleted sessions to erase": count(overview.deletions_pending ?? 0),
     "Slow readers dropped, last hour": count(sum(minutes.map(minute => minute[3]))),
-    "Groups moving": unlessZero(overview.groups_moving),
+    "Groups moving": unlessZero(overview.groups_moving - overview.groups_without_leader),
     "Doubling of the groups": overview.groups_doubling && "In progress",
     "Groups that depend on one zone": unlessZero(overview.groups_lost_with_a_zone),
     "Groups without a leader": overview.leaders

@@ -25,6 +25,7 @@ interface Overview {
   leaders: (string | null)[]
   deletions_pending?: number
   groups_moving: number
+  groups_without_leader: number
   groups_doubling?: boolean
   groups_lost_with_a_zone?: number
 }
