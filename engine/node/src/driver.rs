@@ -228,7 +228,8 @@ impl Driver {
                 rt::yield_to_all().await;
             }
         }
-        self.disk.begin(rt::runnable() == 0 && !self.inbox.waiting() && !self.shard.has_work());
+        let is_idle = rt::runnable() == 0 && !self.inbox.waiting();
+        self.disk.begin(is_idle && !self.shard.has_urgent_work());
     }
 
     fn show(&self, meters: &ShardMeters, refusals: &mut SessionRefusals) {

@@ -309,7 +309,9 @@ impl Shard {
         self.read_log(now);
         self.write_log(now);
         self.tails.pump(now.monotonic, &mut self.machine, &mut self.reads);
-        self.poll_unloading(now);
+        if has_slice {
+            self.poll_unloading(now);
+        }
         self.files.submit(&mut self.turn.ops);
         self.pages.end_turn(self.cache_bytes() / 4, &mut self.turn.ops);
         self.turn.ops.append(&mut self.reads.ops);
@@ -323,6 +325,14 @@ impl Shard {
     /// Whether the next turn should follow at once: background work can continue without an input.
     pub fn has_work(&self) -> bool {
         self.turn.more_work || !self.active_groups.behind.is_empty() || self.queries.have_work()
+    }
+
+    /// Whether clients wait for that work. Any other can pause while the core writes the log.
+    pub fn has_urgent_work(&self) -> bool {
+        self.has_work()
+            && (!self.active_groups.behind.is_empty()
+                || self.queries.have_work_for_clients()
+                || self.are_jobs_urgent())
     }
 
     /// Whether the shard waits for time to pass, so that ticks should come every few milliseconds.

@@ -185,6 +185,7 @@ impl Machine {
         (archive, led): (ArchiveId, &[GroupId]),
         source: &mut dyn PageSource,
         is_crowded: bool,
+        records: usize,
     ) -> Result<bool, Unread> {
         self.archiving.take_if(|known| known.archive != archive);
         let known = self.archiving.get_or_insert_with(|| Archiving::new(archive));
@@ -196,7 +197,7 @@ impl Machine {
             look.is_walking() && ((is_slow && clock < look.step_at) || clock < look.retry_at)
         };
         let Some(mut look) = known.first_look.take_if(|look| !waits(look)) else { return Ok(true) };
-        let slots = self.next_to_scan(&mut look, archive, source);
+        let slots = self.next_to_scan(&mut look, archive, source, records);
         let known = self.archiving.as_mut().expect("it was just set");
         let mut unfiled = Vec::new();
         for slot in slots.iter().flatten() {
@@ -230,9 +231,10 @@ impl Machine {
         look: &mut FirstLook,
         archive: ArchiveId,
         source: &mut dyn PageSource,
+        records: usize,
     ) -> Result<Vec<Slot>, Unread> {
         if let Some(walk) = &mut look.walk {
-            return self.walk(source, walk);
+            return self.walk(source, walk.in_steps_of(records));
         }
         let after = look.cursor.take();
         let next = self.sessions.after(after.as_ref().map(SessionId::as_str));

@@ -15,6 +15,8 @@ pub(crate) struct Chunks {
     plain: usize,
     /// Those that may have no block in use.
     unused: BTreeSet<u64>,
+    /// Those without a count that have lost blocks since the start.
+    to_count: BTreeSet<u64>,
     /// Those with a block that cannot be read.
     pub(crate) unreadable: BTreeSet<u64>,
     /// Why their bytes stay, as of the last order to evict.
@@ -46,6 +48,7 @@ impl Chunks {
         let meta = self.all.remove(&chunk).expect("a chunk is removed once");
         self.plain -= usize::from(meta.format == Format::Plain);
         self.unused.remove(&chunk);
+        self.to_count.remove(&chunk);
         self.unreadable.remove(&chunk);
     }
 
@@ -72,13 +75,18 @@ impl Chunks {
         self.plain
     }
 
-    /// Notes that blocks with so many bytes are no longer in use. A chunk without a count gets one
-    /// from the look that follows.
+    /// Notes that blocks with so many bytes are no longer in use.
     pub(crate) fn release(&mut self, chunk: u64, bytes: u64) {
         if let Some(meta) = self.all.get_mut(&chunk).filter(|_| 0 < bytes) {
             meta.live = meta.live.map(|live| live.saturating_sub(bytes));
-            self.unused.extend(meta.live.is_none_or(|live| live == 0).then_some(chunk));
+            self.unused.extend((meta.live == Some(0)).then_some(chunk));
+            self.to_count.extend(meta.live.is_none().then_some(chunk));
         }
+    }
+
+    /// The oldest chunk that needs its first count, with the number of its blocks.
+    pub(crate) fn next_to_count(&self) -> Option<(u64, u64)> {
+        self.to_count.first().map(|chunk| (*chunk, self.all[chunk].directory.entries))
     }
 
     /// Corrects a count after a look at the chunk's sessions.
@@ -90,6 +98,7 @@ impl Chunks {
 
     /// Has a chunk checked, whatever its count says.
     pub(crate) fn suspect_unused(&mut self, chunk: u64) {
+        self.to_count.remove(&chunk);
         self.unused.extend(self.all.contains_key(&chunk).then_some(chunk));
     }
 

@@ -85,9 +85,11 @@ impl Queries {
 
     /// Whether some can go on without another input.
     pub(crate) fn have_work(&self) -> bool {
-        !self.lists.is_empty()
-            || !(self.archivers.is_empty() || self.archivers_wait)
-            || !self.gathering.is_empty()
+        self.have_work_for_clients() || !(self.archivers.is_empty() || self.archivers_wait)
+    }
+
+    pub(crate) fn have_work_for_clients(&self) -> bool {
+        !self.lists.is_empty() || !self.gathering.is_empty()
     }
 }
 
@@ -139,10 +141,14 @@ impl Shard {
         }
         while let Some((ticket, ask)) = self.queries.archivers.pop_front() {
             self.limit_backlog();
-            let is_crowded = self.is_crowded();
+            let (is_crowded, records) = (self.is_crowded(), self.slice_records());
             let groups = self.groups_that(Group::is_serving);
-            let knows =
-                self.machine.knows_unarchived((ask.archive, &groups), &mut self.pages, is_crowded);
+            let knows = self.machine.knows_unarchived(
+                (ask.archive, &groups),
+                &mut self.pages,
+                is_crowded,
+                records,
+            );
             self.queries.archivers_wait = knows == Err(Unread::Pending);
             if let Err(Unread::Damaged(damage)) = knows {
                 let refusal = Refusal::because(Code::ArchiveReadUnavailable, damage.to_string());

@@ -96,6 +96,8 @@ impl Shard {
             self.groups[slot].is_loading = false;
             self.wake(slot);
         }
+        // A job that has waited for the page counts as running again.
+        self.turn.more_work |= self.files.locks.chunks || self.files.locks.values;
         self.queries.resume();
         self.resume_parked(now);
         self.resume_event_requests();

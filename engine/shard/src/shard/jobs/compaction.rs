@@ -43,6 +43,8 @@ const RECHECK_MICROS: u64 = 60 * PAUSE_MICROS;
 /// Bytes a microsecond, on average, that are rewritten to free few bytes: of chunks of which little
 /// can leave, and of checkpoints.
 const REWRITE_PACE: u64 = 8;
+/// The pause before the first count of a chunk, for each of its blocks.
+const COUNT_PAUSE_MICROS: u64 = 2_000;
 /// The pause after a failed repacking doubles this often, to about ten minutes.
 const REPACK_PAUSE_DOUBLINGS_MAX: u32 = 6;
 
@@ -77,6 +79,8 @@ pub(super) struct Compaction {
     repack_attempts: u32,
     /// When small chunks are searched for next. The first search waits for a pause too.
     merge_at: Option<u64>,
+    /// When the pause before the next chunk's first count began.
+    count_pause_began: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -121,6 +125,7 @@ impl Job for Compaction {
         let pause = shard.pages.damage.map_or(PAUSE_MICROS, |_| RECHECK_MICROS);
         let due = self.with_damaged_records.extract_if(.., |_, at| *at + pause <= now.monotonic);
         due.for_each(|(chunk, _)| shard.files.chunks.suspect_unused(chunk));
+        self.request_count(shard, now);
     }
 
     fn receive(&mut self, shard: &mut Shard, notice: Notice, _: Now) -> Option<Notice> {
@@ -171,6 +176,18 @@ impl Compaction {
     fn enter(&mut self, shard: &mut Shard, stage: Stage) {
         (shard.files.locks.chunks, shard.turn.more_work) = (!matches!(stage, Stage::Idle), true);
         self.stage = stage;
+    }
+
+    /// A count reads all sessions of its chunk. Without pauses, the first erasure after an upgrade
+    /// could make the shard read all of its records at once.
+    fn request_count(&mut self, shard: &mut Shard, now: Now) {
+        let began = self.count_pause_began.take().unwrap_or(now.monotonic);
+        let Some((chunk, blocks)) = shard.files.chunks.next_to_count() else { return };
+        if began + blocks * COUNT_PAUSE_MICROS <= now.monotonic || shard.no_space() {
+            shard.files.chunks.suspect_unused(chunk);
+        } else {
+            self.count_pause_began = Some(began);
+        }
     }
 
     fn begin(&mut self, shard: &mut Shard, now: Now) -> Option<Stage> {

@@ -1,8 +1,8 @@
 //! Runs the background jobs. After the clients' work, each gets one slice of a turn.
 //!
 //! A turn's writes and replies leave only at its end, so a slice delays them. Running jobs
-//! therefore skip a turn with such output. If further ones follow at once, the slices grow
-//! instead, so that flushes keep up with a busy core.
+//! therefore skip the turns that write a request and reply to it. If further ones follow at once,
+//! the slices grow instead, so that the jobs keep up with a busy core.
 
 use model::ids::Now;
 use model::limits::{CHECKPOINT_BYTES_PER_TURN, SLICE_BYTES_MIN};
@@ -23,6 +23,11 @@ use super::scrub::Scrub;
 use super::table_merges::TableMerges;
 use super::unloading::Unloading;
 use crate::shard::{Options, Shard};
+
+/// Turns with output in a row that have no slice.
+const SKIPPED_TURNS: usize = 2;
+/// Loading or moving a record takes about as long as flushing so many bytes.
+pub(super) const RECORD_COST_BYTES: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
@@ -85,12 +90,24 @@ impl Shard {
         let urgent = if is_urgent { self.turn.urgent_in_a_row + 1 } else { 0 };
         self.turn.urgent_in_a_row = urgent.min(CHECKPOINT_BYTES_PER_TURN / SLICE_BYTES_MIN);
         let is_running = self.turn.more_work || self.queries.have_work();
-        if is_running && (self.is_room_short() || self.is_crowded()) {
+        if is_running && self.are_jobs_urgent() {
             self.files.slice_bytes = CHECKPOINT_BYTES_PER_TURN;
             return true;
         }
         self.files.slice_bytes = SLICE_BYTES_MIN * self.turn.urgent_in_a_row.max(1);
-        !(is_running && urgent == 1)
+        !(is_running && (1..=SKIPPED_TURNS).contains(&urgent))
+    }
+
+    /// Whether clients may soon have to wait for the room that the jobs make.
+    pub(crate) fn are_jobs_urgent(&self) -> bool {
+        self.is_room_short() || self.is_crowded()
+    }
+
+    /// The records that a job may visit in this turn.
+    pub(crate) fn slice_records(&self) -> usize {
+        let bytes =
+            if self.are_jobs_urgent() { CHECKPOINT_BYTES_PER_TURN } else { self.files.slice_bytes };
+        bytes / RECORD_COST_BYTES
     }
 
     pub(crate) fn poll_jobs(&mut self, now: Now) {

@@ -59,8 +59,8 @@ impl Scrub {
 
     /// Finds the next sessions. Returns whether it has passed only receipts.
     fn find_scrubbed(&mut self, shard: &mut Shard) -> bool {
-        let machine = &mut shard.machine;
-        let Ok(slots) = machine.walk(&mut shard.pages, &mut self.walk) else { return false };
+        let (walk, machine) = (self.walk.in_steps_of(shard.slice_records()), &mut shard.machine);
+        let Ok(slots) = machine.walk(&mut shard.pages, walk) else { return false };
         let ids = slots.into_iter().map(|slot| (machine.sessions.id(slot).clone(), Seq(0)));
         self.walked.extend(ids);
         shard.turn.more_work = true;

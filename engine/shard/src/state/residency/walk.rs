@@ -11,7 +11,7 @@ use crate::state::sessions::Slot;
 use crate::tables::keys::{self, Key, KeyRange, Section};
 use crate::tables::{Loss, PageSource, TableDamage, Unread};
 
-/// Records that one step loads.
+/// Records that one step loads by default.
 const RECORDS_PER_STEP: usize = 64;
 
 /// The default one is over.
@@ -24,6 +24,7 @@ pub(crate) struct Walk {
     /// Whether it includes all dirty records.
     has_dirty: bool,
     reach: Reach,
+    records_per_step: Option<usize>,
     pub(crate) passes_damage: bool,
     /// Where the first step began that has passed damage.
     pub(crate) first_damaged: Option<Key>,
@@ -56,6 +57,11 @@ impl Walk {
     /// Has it load more than the bases of its sessions.
     pub(crate) fn with(self, reach: Reach) -> Walk {
         Walk { reach, ..self }
+    }
+
+    pub(crate) fn in_steps_of(&mut self, records: usize) -> &mut Walk {
+        self.records_per_step = Some(records);
+        self
     }
 
     /// Has it omit the records that it cannot read, for work that needs none of them for another.
@@ -115,22 +121,23 @@ impl Machine {
         source: &mut dyn PageSource,
         walk: &mut Walk,
     ) -> Result<Vec<SessionId>, Unread> {
+        let most = walk.records_per_step.unwrap_or(RECORDS_PER_STEP);
         let Some(rest) = walk.rest.clone() else {
-            let next = walk.listed.iter().take(RECORDS_PER_STEP);
+            let next = walk.listed.iter().take(most);
             let ids: Vec<SessionId> = next.map(|key| keys::id_of(&key.to_bytes())).collect();
             self.load_step(source, walk, &ids, Vec::new())?;
             ids.iter().for_each(|_| drop(walk.listed.pop_first()));
             return Ok(ids);
         };
-        let (part, pages) = self.residency.tables.readable_keys(source, &rest, RECORDS_PER_STEP)?;
+        let (part, pages) = self.residency.tables.readable_keys(source, &rest, most)?;
         let (mut found, mut end) = (part.items, part.next.unwrap_or_else(|| rest.end.clone()));
         if walk.has_dirty {
-            let dirty = self.residency.changes.keys_from(&rest.start, RECORDS_PER_STEP + 1);
+            let dirty = self.residency.changes.keys_from(&rest.start, most + 1);
             found.extend(dirty.into_iter().filter(|key| *key < end));
             found.sort_unstable();
             found.dedup();
         }
-        if let Some(cut) = found.drain(RECORDS_PER_STEP.min(found.len())..).next() {
+        if let Some(cut) = found.drain(most.min(found.len())..).next() {
             end = cut;
         }
         let ids: Vec<SessionId> = found.iter().map(|key| keys::id_of(key)).collect();

@@ -28,13 +28,12 @@ use crate::files::chunk_writer::ChunkWriter;
 use crate::files::file_set::Origin;
 use crate::files::file_writer::FileState;
 use crate::shard::Shard;
+use crate::shard::jobs::scheduler::RECORD_COST_BYTES;
 use crate::state::residency::loading::Reach;
 use crate::state::session::Extent;
 use crate::state::sessions::Slot;
 use crate::tables::{Unread, keys};
 
-/// Sessions that get their new extents in one turn.
-const PLACED_PER_TURN: usize = 64;
 /// Monotonic microseconds between two reads of blocks that all stay. That is about 100 MB a second,
 /// and leaves the disk to the clients.
 const COPY_PAUSE_MICROS: u64 = 10_000;
@@ -52,9 +51,9 @@ pub(super) struct Sweep {
     /// When the next blocks may be read.
     read_at: u64,
     waiting: VecDeque<OldBlock>,
-    /// Blocks whose reads are in flight, and then those that were read.
+    /// Blocks whose reads are in flight, and then those that were read, by their sessions.
     reading: BTreeMap<u64, OldBlock>,
-    read: Vec<OldBlock>,
+    read: BTreeMap<SortKey, Vec<OldBlock>>,
     /// Blocks that the archive compares, of one session each, and the bytes of the compared events.
     comparing: BTreeMap<u64, (Vec<OldBlock>, u64)>,
     evicted_bytes: u64,
@@ -132,7 +131,7 @@ impl Sweep {
             read_at: 0,
             waiting: VecDeque::new(),
             reading: BTreeMap::new(),
-            read: Vec::new(),
+            read: BTreeMap::new(),
             comparing: BTreeMap::new(),
             evicted_bytes: 0,
             writer: ChunkWriter::create(&mut shard.files, number, format, Origin::Local),
@@ -210,6 +209,10 @@ impl Sweep {
 
     /// Finds and reads the next blocks.
     fn move_blocks(&mut self, shard: &mut Shard, mismatched: &Mismatched, now: Now) {
+        if self.reading.is_empty() && !self.read.is_empty() {
+            shard.turn.more_work = true;
+            return self.compare_blocks(shard);
+        }
         let blocks_max = self.archive().map_or(COPIED_BLOCKS_MAX, |_| EVICTION_BLOCKS_MAX);
         // A step of the visit may find only a few blocks. The visit therefore continues during a
         // pause or a comparison, which costs as much for one block as for many.
@@ -289,24 +292,25 @@ impl Sweep {
             Some(events) => {
                 let owner = (block.owner.session(), block.owner.number);
                 let events = Some(shard.machine.without_text(owner, events));
-                self.read.push(OldBlock { events, ..block });
+                self.read
+                    .entry(key_of(shard, &block))
+                    .or_default()
+                    .push(OldBlock { events, ..block });
             }
             // The next reader of the block starts its repair. The chunk stays until then, or until
             // the next start.
             None => drop(shard.files.chunks.unreadable.insert(block.extent.chunk)),
         }
-        if self.reading.is_empty() {
-            self.compare_blocks(shard);
-        }
     }
 
-    /// Has the archive compare the events that may leave of the blocks that were read.
+    /// Takes a slice of the blocks that were read. The archive compares the events that may leave.
     fn compare_blocks(&mut self, shard: &mut Shard) {
-        let mut sessions: BTreeMap<SortKey, Vec<OldBlock>> = BTreeMap::new();
-        for block in std::mem::take(&mut self.read) {
-            sessions.entry(key_of(shard, &block)).or_default().push(block);
-        }
-        for mut blocks in sessions.into_values() {
+        let mut cost = 0;
+        while cost < shard.files.slice_bytes
+            && let Some((_, mut blocks)) = self.read.pop_first()
+        {
+            cost += RECORD_COST_BYTES;
+            cost += blocks.iter().map(|block| block.extent.bytes as usize).sum::<usize>();
             blocks.sort_unstable_by_key(|block| block.extent.first);
             let events: Vec<Event> = blocks.iter().flat_map(OldBlock::leaving).collect();
             let Some(archive) = self.archive().filter(|_| !events.is_empty()) else {
@@ -368,8 +372,8 @@ impl Sweep {
 
     /// Gives some sessions the new extents of their blocks.
     fn place_blocks(&mut self, shard: &mut Shard) {
+        let next = self.moves.keys().take(shard.slice_records());
         let (machine, pages) = (&mut shard.machine, &mut shard.pages);
-        let next = self.moves.keys().take(PLACED_PER_TURN);
         let ids: Vec<_> = next.map(|key| keys::id_of(&key.to_bytes())).collect();
         let loads = ids.iter().map(|id| machine.load_in_passing(pages, id.as_str()));
         if 0 < loads.filter(|load| *load == Err(Unread::Pending)).count() {

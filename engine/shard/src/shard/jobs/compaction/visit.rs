@@ -56,7 +56,8 @@ impl Visit {
             shard.turn.more_work |= self.read_directory(shard);
             return Vec::new();
         }
-        let slots = shard.machine.walk(&mut shard.pages, &mut self.walk);
+        let walk = self.walk.in_steps_of(shard.slice_records());
+        let slots = shard.machine.walk(&mut shard.pages, walk);
         shard.turn.more_work |= slots.is_ok();
         slots.unwrap_or_default()
     }

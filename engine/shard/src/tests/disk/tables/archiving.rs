@@ -101,7 +101,7 @@ fn only_one_start_reads_the_sessions_that_were_flushed_before_the_scan() {
 fn a_follower_unloads_its_backlog_and_finds_it_again_as_a_leader() {
     let mut world = with_one_lacking();
     let knows =
-        world.shard.machine.knows_unarchived((ARCHIVE, &[]), &mut PageCache::default(), false);
+        world.shard.machine.knows_unarchived((ARCHIVE, &[]), &mut PageCache::default(), false, 64);
     assert_eq!(knows, Ok(true));
     world.shard.options.session_cache_bytes = Some(0);
     world.rest();
@@ -119,7 +119,7 @@ fn a_follower_keeps_its_budget_while_it_scans_for_a_new_archive() {
     while !is_complete {
         let (is_crowded, shard) = (world.shard.is_crowded(), &mut world.shard);
         let mut pages = BlockingPages::new(&world.disk);
-        let knows = shard.machine.knows_unarchived((ARCHIVE, &[]), &mut pages, is_crowded);
+        let knows = shard.machine.knows_unarchived((ARCHIVE, &[]), &mut pages, is_crowded, 64);
         is_complete = shard.machine.awaited_archive().is_some();
         // The scan is faster than flushes, unless it pauses.
         if knows == Ok(true) || world.shard.machine.residency.changes.dirty() == 0 {
@@ -137,7 +137,7 @@ fn a_node_that_comes_to_lead_during_its_scan_reports_the_backlog_on_disk() {
     let mut world = with_chats(2_000).restart_from_checkpoint();
     let scan = |world: &mut World, led: &[GroupId]| {
         let mut pages = BlockingPages::new(&world.disk);
-        world.shard.machine.knows_unarchived((ARCHIVE, led), &mut pages, false) == Ok(true)
+        world.shard.machine.knows_unarchived((ARCHIVE, led), &mut pages, false, 64) == Ok(true)
     };
     let mut unloaded = 0;
     while unloaded < 200 {

@@ -2,13 +2,15 @@
 
 use histories::dice::noise;
 use model::api::Reply;
+use model::cluster::PROTOCOL_5;
+use model::command::Command;
 use model::ids::ArchiveId;
 use model::limits::{IN_USE_KEPT_EVENTS, IN_USE_SECONDS};
 
 use super::archiving::archive_all;
 use super::{SECOND, chat, with_chats};
 use crate::chunk::{TRAILER_BYTES, read_trailer};
-use crate::effect::{EvictionOrder, FileName, Input};
+use crate::effect::{EvictionOrder, FileName, Input, NoPeers, perform};
 use crate::tests::state::ending::delete;
 use crate::tests::world::{FakeArchive, World, append, id};
 
@@ -161,4 +163,56 @@ fn a_count_that_is_too_low_removes_nothing() {
     world.rest();
     assert_eq!((chunks(&world), live(&world)), (before.clone(), all));
     assert_eq!(world.restart().page(&chat(1)), page);
+}
+
+#[test]
+fn chunks_of_an_earlier_release_are_counted_with_pauses() {
+    let mut world = with_chunks_of(1, 400);
+    // Checkpoints of this protocol have no counts.
+    world.speak(PROTOCOL_5);
+    world.create("flushed");
+    world.rest();
+    let mut world = world.restart();
+    let files = chunks(&world);
+    files.iter().for_each(|file| world.shard.files.chunks.release(file.number(), 1));
+    let counted = [4, 40].map(|ticks| {
+        (0..ticks).for_each(|_| world.pass(SECOND / 10));
+        let counted = world.shard.files.chunks.iter().filter(|(_, meta)| meta.live.is_some());
+        counted.map(|(_, meta)| meta.directory.entries).sum::<u64>()
+    });
+    assert!(counted[0] <= 200 && counted[1] == 400, "{counted:?}");
+    (0..400).for_each(|number| drop(world.answer(delete(&chat(number)))));
+    world.finish_erasure();
+    assert!(files.iter().all(|file| !chunks(&world).contains(file)));
+}
+
+#[test]
+fn a_walk_pauses_for_the_write_and_the_reply_of_an_append() {
+    let mut world = with_chunks_of(1, 400);
+    world.options.session_cache_bytes = None;
+    let mut world = world.restart();
+    world.create("live");
+    let (chunk, &meta) = world.shard.files.chunks.iter().next().unwrap();
+    world.shard.files.chunks.suspect_unused(chunk);
+    // Takes a turn with all completions, and returns the records that it has loaded.
+    let turn = |world: &mut World| {
+        let (before, mut effects) = (world.shard.machine.sessions.inserted(), Vec::new());
+        for done in world.disk.take_done() {
+            world.shard.step(Input::Disk(done), world.now);
+        }
+        world.shard.settle(world.now, &mut effects);
+        perform(&mut effects, &mut world.disk, &mut world.clients, &mut NoPeers);
+        world.shard.machine.sessions.inserted() - before
+    };
+    turn(&mut world);
+    let mut slices = Vec::new();
+    while world.shard.files.locks.chunks {
+        world.ask(Command::Append(append("live", None, "hello")));
+        assert_eq!((turn(&mut world), turn(&mut world)), (0, 0));
+        assert!(!world.shard.has_urgent_work());
+        slices.push(turn(&mut world));
+        assert!(slices.len() < 200, "the walk progresses between the appends");
+    }
+    assert_eq!(slices.iter().max(), Some(&16));
+    assert_eq!(slices.iter().sum::<u64>(), meta.directory.entries);
 }
