@@ -120,6 +120,9 @@ impl Folder {
     /// Lets a reader see the returned parts as objects, before a node has adopted their packs.
     pub(super) fn with_returned(mut self, parts: &[Frame]) -> Folder {
         self.returned = self.returned_parts(parts).into_iter().cloned().collect();
+        // A later part continues the newest object, although it may begin within that.
+        let last = self.newest().map(|head| head.end.seq);
+        self.returned.retain(|part| Some(part.name.end.seq) <= last);
         self.names.extend(self.returned.iter().map(|part| part.name));
         self.names.sort_by_key(Name::recency);
         self

@@ -128,7 +128,7 @@ async fn cover(
         .is_some_and(|head| head.end == newest.end && newest.recency() <= head.recency());
     let returned = folder.returned_parts(parts);
     // An earlier attempt may have written objects, and failed before it applied the marks.
-    let is_copy = |name: &Name| name.marks == Some(0) || parts.iter().any(|it| it.name == *name);
+    let is_copy = |name: &Name| name.marks.is_some() || parts.iter().any(|it| it.name == *name);
     let has_copies = folder.names().iter().any(is_copy);
     if (is_covered && returned.is_empty()) || marks::is_erasable(bucket, life).await? {
         if has_copies {

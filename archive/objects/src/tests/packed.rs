@@ -321,6 +321,28 @@ fn assert_returned_packs_fill_the_gap(first: u64, second: u64) {
 }
 
 #[test]
+fn a_part_that_begins_within_the_newest_object_does_not_take_its_place() {
+    let node = Node::on(&Memory::default());
+    for _ in 0..2 {
+        node.append("a", 5, "token");
+        node.flush(2 * MINUTE);
+    }
+    let lost = node.bucket.keys(keys::PACKED);
+    let progress = || node.sessions.borrow().values().next().unwrap().progress;
+    node.append("a", 7, "token");
+    node.flush(5);
+    let stale = progress();
+    node.append("a", 3, "token");
+    node.flush(2 * MINUTE);
+    // The next pack is written before the mark of that object applies.
+    node.sessions.borrow_mut().values_mut().for_each(|session| session.progress = stale);
+    node.append("a", 5, "token");
+    node.flush(5);
+    node.bucket.objects.borrow_mut().retain(|key, _| !lost.contains(key));
+    assert_whole(&node);
+}
+
+#[test]
 fn a_failed_adoption_does_not_let_a_check_hide_refused_writes() {
     let lost = Node::on(&Memory::default());
     lost.append("a", 7, "token");
