@@ -15,7 +15,7 @@ pub(crate) struct Chunks {
     plain: usize,
     /// Those that may have no block in use.
     unused: BTreeSet<u64>,
-    /// Those without a count that have lost blocks since the start.
+    /// Those that wait for their first count.
     to_count: BTreeSet<u64>,
     /// Those with a block that cannot be read.
     pub(crate) unreadable: BTreeSet<u64>,
@@ -42,6 +42,9 @@ impl Chunks {
         assert!(self.all.insert(chunk, meta).is_none(), "a chunk is added once");
         self.plain += usize::from(meta.format == Format::Plain);
         self.unused.extend((meta.live == Some(0)).then_some(chunk));
+        // The repacking reads the sessions of a plain chunk anyway.
+        let needs_count = meta.live.is_none() && meta.format == Format::Packed;
+        self.to_count.extend(needs_count.then_some(chunk));
     }
 
     pub(super) fn remove(&mut self, chunk: u64) {

@@ -178,8 +178,8 @@ impl Compaction {
         self.stage = stage;
     }
 
-    /// A count reads all sessions of its chunk. Without pauses, the first erasure after an upgrade
-    /// could make the shard read all of its records at once.
+    /// A count reads all sessions of its chunk. Without pauses, the shard would read all of its
+    /// records at once after an upgrade.
     fn request_count(&mut self, shard: &mut Shard, now: Now) {
         let began = self.count_pause_began.take().unwrap_or(now.monotonic);
         let Some((chunk, blocks)) = shard.files.chunks.next_to_count() else { return };

@@ -174,7 +174,6 @@ fn chunks_of_an_earlier_release_are_counted_with_pauses() {
     world.rest();
     let mut world = world.restart();
     let files = chunks(&world);
-    files.iter().for_each(|file| world.shard.files.chunks.release(file.number(), 1));
     let counted = [4, 40].map(|ticks| {
         (0..ticks).for_each(|_| world.pass(SECOND / 10));
         let counted = world.shard.files.chunks.iter().filter(|(_, meta)| meta.live.is_some());
