@@ -18,6 +18,7 @@ mod counting;
 mod deleted;
 pub mod inventory;
 mod job;
+pub(crate) mod losses;
 mod node;
 pub mod reconcile;
 mod status;

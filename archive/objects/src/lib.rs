@@ -23,7 +23,6 @@ pub mod digest;
 pub mod event;
 pub mod forgetting;
 pub mod keys;
-mod losses;
 mod marks;
 mod objects;
 pub mod ownership;

@@ -7,7 +7,7 @@ use model::limits::ARCHIVE_OBJECT_EVENTS;
 use model::redaction::Ranges;
 
 use super::memory::done;
-use crate::losses::find_losses;
+use crate::archiver::losses::find_losses;
 
 #[test]
 fn the_end_of_a_long_loss_is_found_with_few_failed_reads() {
