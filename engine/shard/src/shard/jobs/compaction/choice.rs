@@ -22,6 +22,12 @@ pub(super) struct Share {
     pub(super) leaving: BTreeMap<u32, u64>,
 }
 
+impl Share {
+    pub(super) fn is_worth_rewriting(&self) -> bool {
+        !self.leaving.is_empty() && self.bytes <= self.leaving.values().sum::<u64>() * LEAVING_SHARE
+    }
+}
+
 /// The chunks to empty.
 #[derive(Debug, Default)]
 pub(super) struct Choice {

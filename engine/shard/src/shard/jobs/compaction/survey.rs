@@ -136,8 +136,11 @@ impl Survey {
             self.add(shard, slot, mismatched);
             self.visited += 1;
         }
-        let has_sample = !was_sampled && SAMPLE_SESSIONS <= self.visited;
-        let is_fruitless = self.batch.values().all(|it| it.share.leaving.is_empty());
+        let has_sample = !was_sampled && SAMPLE_SESSIONS <= self.visited && !self.visit.is_over();
+        // Almost any sample has the first events of a chat that has since become long.
+        let is_fruitless = self.batch.values().all(|Surveyed { share, .. }| {
+            if has_sample { !share.is_worth_rewriting() } else { share.leaving.is_empty() }
+        });
         if self.visit.is_over() {
             let expires_at = now.monotonic + survey_pause(shard);
             for (chunk, surveyed) in std::mem::take(&mut self.batch) {

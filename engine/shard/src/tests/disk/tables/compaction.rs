@@ -11,6 +11,7 @@ use super::archiving::archive_all;
 use super::{SECOND, chat, with_chats};
 use crate::chunk::{TRAILER_BYTES, read_trailer};
 use crate::effect::{EvictionOrder, FileName, Input, NoPeers, perform};
+use crate::tables::keys;
 use crate::tests::state::ending::delete;
 use crate::tests::world::{FakeArchive, World, append, id};
 
@@ -62,17 +63,17 @@ fn an_eviction_reads_as_many_records_among_ten_times_the_chats() {
     assert!(loaded.iter().all(|it| *it <= 6 * CHATS_PER_CHUNK as u64), "{loaded:?}");
 }
 
-/// Evicts a part of a new chat, while all others are in use. Returns the records that were loaded.
-fn evict_long_chat(mut world: World) -> u64 {
+/// Evicts a part of a long chat, while all others are in use. Returns the records that were loaded.
+fn evict_long_chat(mut world: World, name: &str) -> u64 {
     world.options.in_use_micros = u64::MAX;
     let mut world = world.restart();
-    world.create("long");
+    world.create(name);
     for number in 0..4 * IN_USE_KEPT_EVENTS {
-        world.append(append("long", None, &noise(number, 100))).unwrap();
+        world.append(append(name, None, &noise(number, 100))).unwrap();
     }
-    let tail = world.tail("long", 0);
+    let tail = world.tail(name, 0);
     let events = world.drain(tail).into_iter().map(|it| (it.seq, it)).collect();
-    world.disk.archive.as_mut().unwrap().events.insert(id("long"), events);
+    world.disk.archive.as_mut().unwrap().events.insert(id(name), events);
     archive_all(&mut world, ARCHIVE);
     world.rest();
     let before = world.shard.machine.sessions.inserted();
@@ -85,7 +86,7 @@ fn evict_long_chat(mut world: World) -> u64 {
 
 #[test]
 fn an_eviction_finds_a_long_chat_without_reading_all_short_ones() {
-    let loaded = [6, 30].map(|chunks| evict_long_chat(with_chunks(chunks)));
+    let loaded = [6, 30].map(|chunks| evict_long_chat(with_chunks(chunks), "long"));
     assert!(loaded.iter().all(|it| *it <= 4 * CHATS_PER_CHUNK as u64), "{loaded:?}");
 }
 
@@ -95,10 +96,19 @@ fn an_eviction_reads_only_a_sample_of_a_chunk_with_many_short_chats() {
     for large_cache in [None, Some(1 << 30)] {
         let mut world = with_chunks_of(1, 900);
         world.options.session_cache_bytes = large_cache.or(world.options.session_cache_bytes);
-        let loaded = evict_long_chat(world);
+        let loaded = evict_long_chat(world, "long");
         // Two samples, and at most as many sessions in the batch of the long chat.
         assert!(loaded <= 3 * 256, "{loaded}");
     }
+}
+
+#[test]
+fn a_chat_in_the_sample_that_has_become_long_does_not_cause_a_read_of_all() {
+    let mut world = with_chunks_of(1, 900);
+    world.options.session_cache_bytes = Some(1 << 30);
+    let first = (0..900).map(chat).min_by_key(|name| keys::record(world.options.placement, name));
+    let loaded = evict_long_chat(world, &first.unwrap());
+    assert!(loaded <= 3 * 256, "{loaded}");
 }
 
 #[test]
