@@ -58,9 +58,10 @@ pub(super) fn measure(
     }
     measure_jobs(&mut node, options, &mut add)?;
     if options.measures(Operation::Deletion) {
-        let delete = || delete_sessions(&node.target, node.chats / 10).map(|()| Vec::new());
-        add("requests to delete a tenth", &node, &delete)?;
-        add("their erasure", &node, &|| jobs::erasure(&node))?;
+        add("a tenth deleted", &node, &|| {
+            delete_sessions(&node.target, node.chats / 10)?;
+            jobs::erasure(&node)
+        })?;
     }
     if options.measures(Operation::Doubling) {
         add("a doubling", &node, &|| command(&node, &["ops", "groups", "double", WAIT]))?;
