@@ -670,7 +670,7 @@ pub const ARCHIVE_OVERLAP_EVENTS: usize = 100;
 pub const ARCHIVE_PACK_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes of other nodes' packs that a node covers at a time. A single pack may exceed it.
 pub const ARCHIVE_ORPHAN_BYTES: usize = 32 * 1024 * 1024;
-/// Sessions that wait for their own objects on one node: some 25 MB.
+/// Sessions that wait for their own objects on one node.
 pub const ARCHIVE_WAITING_SESSIONS_MAX: usize = 128 * 1024;
 /// Jobs for the archive that wait or are in progress.
 pub const ARCHIVE_JOBS_MAX: usize = 4 * 1024;

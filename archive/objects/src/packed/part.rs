@@ -100,7 +100,7 @@ impl State {
 }
 
 thread_local! {
-    /// Creating one takes longer than compressing a short chat.
+    /// Creating one for each short chat would take a fifth of the archiver's time.
     static COMPRESSOR: RefCell<Compressor<'static>> = {
         let mut compressor = Compressor::new(LEVEL).expect("the level is valid");
         // It lets a restore use the other parts of a damaged pack.

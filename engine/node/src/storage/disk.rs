@@ -1,7 +1,7 @@
 //! The disk of one shard. Log writes go through a [`LogWriter`], everything else to the file
 //! threads of the core.
 //!
-//! A core with nothing else to do writes the log itself and blocks until the write is durable. A
+//! A core without urgent work writes the log itself and blocks until the write is durable. A
 //! wake-up by the writer would take as long as the disk does, and most requests that arrive
 //! meanwhile would have to wait for that write anyway. The core does so only while the disk is
 //! quick. If the disk stalls during such a write, the core is blocked as if the whole process were
@@ -218,7 +218,7 @@ impl ShardDisk {
         self.0.next.borrow().is_some()
     }
 
-    /// Submits the waiting batch, if any. If the core has nothing else to do, the batch is durable
+    /// Submits the waiting batch, if any. If the core has no urgent work, the batch is durable
     /// when this returns.
     pub(crate) fn begin(&self, is_core_idle: bool) {
         let Some(NextBatch { place, file, buffer }) = self.0.next.take() else { return };

@@ -26,7 +26,7 @@ use crate::shard::{Options, Shard};
 
 /// Turns with output in a row that have no slice.
 const SKIPPED_TURNS: usize = 2;
-/// Loading or moving a record takes about as long as flushing so many bytes.
+/// Bytes that each record counts towards a slice.
 pub(super) const RECORD_COST_BYTES: usize = 1024;
 
 #[derive(Debug, Default)]

@@ -137,7 +137,7 @@ impl Survey {
             self.visited += 1;
         }
         let has_sample = !was_sampled && SAMPLE_SESSIONS <= self.visited && !self.visit.is_over();
-        // Almost any sample has the first events of a chat that has since become long.
+        // A sample may have the first events of a chat that has since become long.
         let is_fruitless = self.batch.values().all(|Surveyed { share, .. }| {
             if has_sample { !share.is_worth_rewriting() } else { share.leaving.is_empty() }
         });
