@@ -113,16 +113,17 @@ impl Folder {
         });
         let held = held.filter(|(first, last)| first <= last);
         let missing = Ranges::of(Seq(1), head.end.seq).without(&held.collect());
-        let is_needed = |name: &Name| name.has_any(&missing) && !self.names.contains(name);
+        // A later part would become the newest object, so it must lead further back than the chain.
+        let reach = self.chain(head.end.digest).last().unwrap_or(head).first;
+        let shortens = |name: &Name| head.end.seq < name.end.seq && reach <= name.first;
+        let is_needed =
+            |name: &Name| name.has_any(&missing) && !self.names.contains(name) && !shortens(name);
         parts.iter().filter(|part| is_needed(&part.name)).collect()
     }
 
     /// Lets a reader see the returned parts as objects, before a node has adopted their packs.
     pub(super) fn with_returned(mut self, parts: &[Frame]) -> Folder {
         self.returned = self.returned_parts(parts).into_iter().cloned().collect();
-        // A later part continues the newest object, although it may begin within that.
-        let last = self.newest().map(|head| head.end.seq);
-        self.returned.retain(|part| Some(part.name.end.seq) <= last);
         self.names.extend(self.returned.iter().map(|part| part.name));
         self.names.sort_by_key(Name::recency);
         self

@@ -340,6 +340,32 @@ fn a_part_that_begins_within_the_newest_object_does_not_take_its_place() {
     node.flush(5);
     node.bucket.objects.borrow_mut().retain(|key, _| !lost.contains(key));
     assert_whole(&node);
+
+    // An adoption can fail after any of its writes.
+    let before = node.bucket.objects.borrow().clone();
+    done(node.run(PackedJob::Adopt { now: Micros(0), age: 0 })).unwrap();
+    assert_whole(&node);
+    for written in node.bucket.objects.take() {
+        node.bucket.objects.replace(before.clone().into_iter().chain([written]).collect());
+        assert_whole(&node);
+    }
+}
+
+#[test]
+fn a_part_that_spans_a_lost_object_and_the_newest_one_fills_the_gap() {
+    let node = Node::on(&Memory::default());
+    let progress = || node.sessions.borrow().values().next().unwrap().progress;
+    let marks = [200, 150, 150].map(|count| {
+        node.append("a", count, "token");
+        node.flush(2 * MINUTE);
+        progress()
+    });
+    let lost = node.bucket.keys(keys::PACKED).remove(1);
+    node.sessions.borrow_mut().values_mut().for_each(|session| session.progress = marks[0]);
+    node.append("a", 10, "token");
+    node.flush(5);
+    node.bucket.objects.borrow_mut().remove(&lost);
+    assert_whole(&node);
 }
 
 #[test]
