@@ -1,7 +1,7 @@
 //! Erases what is left of deleted sessions and of redacted events.
 //!
-//! Each node makes passes over its own files. A pass covers the deletions that it finds at its
-//! beginning, those that [others have completed](crate::state::ending::unerased), and the
+//! Each node makes passes over its own files. A pass covers the deletions of a
+//! [selection], those that [others have completed](crate::state::ending::unerased), and the
 //! [leftovers](crate::state::ending::leftovers) of groups that have left the node:
 //!
 //! 1. It waits until the log has them durably or is full, and until all files that were begun
@@ -26,6 +26,7 @@
 
 mod records;
 mod rewriting;
+mod selection;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -33,12 +34,11 @@ use std::sync::Arc;
 
 use model::ending::NumberedLife;
 use model::ids::{GroupId, Now, Seq, SessionId};
-use model::limits::ERASED_PER_PASS;
-use model::redaction::{Ranges, TextStep};
 use raft::{Index, Role};
 
 use self::records::RecordErasure;
 use self::rewriting::Redacted;
+use self::selection::{IDS_PER_RECORD, Selection};
 use super::{Job, Notice};
 use crate::effect::{BatchNumber, EraseBlocks, FileName, Forget, SegmentNumber};
 use crate::files::file_set::Barrier;
@@ -59,6 +59,8 @@ const EVICTION_WAIT_MICROS: u64 = 3_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Erasure {
     pass: Option<Pass>,
+    /// What the next pass covers, until it begins.
+    selection: Option<Selection>,
     /// When the next pass may begin, and when the running one is checked next.
     rests_until: u64,
     check_at: u64,
@@ -107,16 +109,6 @@ struct Pass {
     step: Step,
 }
 
-/// What a pass takes of the pending deletions and redactions.
-#[derive(Debug, Default)]
-struct Due {
-    up_to: BTreeMap<GroupId, Index>,
-    /// The deleted sessions.
-    sessions: BTreeSet<SessionId>,
-    texts: BTreeMap<Slot, Ranges>,
-    to_forget: Vec<(NumberedLife, Forget)>,
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     /// Redacted text leaves memory. The sessions before this one have none there.
@@ -146,8 +138,8 @@ impl Job for Erasure {
     fn poll(&mut self, shard: &mut Shard, now: Now) {
         free_deleted(shard);
         let Some(pass) = &mut self.pass else {
-            if self.is_due(shard, now) {
-                self.begin_pass(shard, now);
+            if self.selection.is_some() || self.is_due(shard, now) {
+                self.select(shard, now);
             }
             return;
         };
@@ -204,9 +196,19 @@ impl Erasure {
         (self.rests_until <= now.monotonic || is_urgent) && is_state_logged(shard)
     }
 
-    fn begin_pass(&mut self, shard: &mut Shard, now: Now) {
-        let Due { up_to, mut sessions, mut texts, to_forget } = due(shard);
-        let room = ERASED_PER_PASS.saturating_sub(sessions.len() + texts.len());
+    fn select(&mut self, shard: &mut Shard, now: Now) {
+        self.selection.get_or_insert_with(|| Selection::new(&mut shard.machine)).work(shard);
+        if let Some(selection) =
+            self.selection.take_if(|it| it.is_complete() && is_state_logged(shard))
+        {
+            self.begin_pass(shard, selection, now);
+        }
+    }
+
+    fn begin_pass(&mut self, shard: &mut Shard, mut selection: Selection, now: Now) {
+        // A group dropped since its slice has lost the texts that the archiver must forget.
+        selection.up_to.retain(|group, _| !shard.groups[shard.slot_of(*group)].is_dropped);
+        let (mut texts, room) = (selection.collect_texts(&shard.machine), selection.room);
         let completed = shard.machine.unerased.begin_pass(room);
         for slot in completed.iter().filter_map(|id| shard.machine.sessions.find(id.as_str())) {
             let session = shard.machine.sessions.get(slot);
@@ -216,16 +218,23 @@ impl Erasure {
         let redacted = texts.into_iter().map(|(slot, ranges)| {
             let (id, born) =
                 (shard.machine.sessions.id(slot), shard.machine.sessions.get(slot).born);
-            Redacted { id: id.clone(), slot, born, ranges, shares_id: !sessions.insert(id.clone()) }
+            Redacted {
+                id: id.clone(),
+                slot,
+                born,
+                ranges,
+                shares_id: selection.sessions.contains(id),
+            }
         });
         let redacted: Vec<Redacted> = redacted.collect();
         // The group that a session would belong to now may not exist here.
         let hash_slots = completed.iter().map(|id| shard.options.placement.hash_slot(id.as_str()));
         let homes: BTreeSet<_> = hash_slots.map(|it| shard.machine.divisions.nearest(it)).collect();
         let is_capped = completed.len() == room;
-        sessions.extend(completed);
+        selection.add(shard, redacted.iter().map(|it| it.id.clone()).chain(completed));
+        let Selection { up_to, sessions, to_forget, .. } = selection;
         if sessions.is_empty() && !shard.machine.leftovers.are_due() {
-            self.has_none_due = true;
+            (self.has_none_due, shard.machine.residency.holds.erased) = (true, None);
             return;
         }
         shard.machine.leftovers.begin_pass();
@@ -233,10 +242,6 @@ impl Erasure {
         let applied = shard.groups.iter().filter(|it| it.is_dropped || homes.contains(&it.id));
         let applied = applied.map(|group| (group.id, group.applied().1));
         let in_memory: Vec<_> = applied.chain(up_to.clone()).collect();
-        let living = sessions.iter().filter_map(|id| Some((id.clone(), life_of(shard, id)?)));
-        let (in_use, sessions) = (living.collect(), Arc::new(sessions));
-        shard.machine.unerased.watch(Arc::clone(&sessions), in_use);
-        shard.machine.residency.holds.erased = Some(Arc::clone(&sessions));
         let wait = shard.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
         self.pass = Some(Pass {
             up_to,
@@ -336,7 +341,7 @@ impl Pass {
                     self.step = Step::Removals;
                 }
             }
-            Step::Archiver => return self.archiver_has_forgotten(shard),
+            Step::Archiver => return self.archiver_has_forgotten(shard) && self.free_ids(shard),
         }
         shard.files.locks.values = self.step == Step::Records;
         let waits = matches!(self.step, Step::Rewrite { .. })
@@ -498,6 +503,13 @@ impl Pass {
         }
         self.asked.is_empty()
     }
+
+    /// Frees a slice of its ids. Returns whether those were the last.
+    fn free_ids(&mut self, shard: &mut Shard) -> bool {
+        (shard.machine.residency.holds.erased, shard.turn.more_work) = (Some(Arc::default()), true);
+        let ids = Arc::make_mut(&mut self.sessions);
+        (0..shard.slice_records() * IDS_PER_RECORD).any(|_| ids.pop_first().is_none())
+    }
 }
 
 /// Frees the memory of deleted sessions, once no flush needs their former state.
@@ -534,37 +546,6 @@ fn lives_since_pass_began(shard: &Shard) -> Vec<(SessionId, u64)> {
         [first].into_iter().chain(present).map(|life| (id.clone(), life))
     });
     lives.collect()
-}
-
-/// The oldest deletions and redactions that no pass has covered, as many as one pass takes.
-fn due(shard: &Shard) -> Due {
-    let Machine { deletions, pending_texts, sessions, unerased, .. } = &shard.machine;
-    let mut due = Due::default();
-    for group in shard.machine.erasing_groups() {
-        let from = unerased.erased_up_to(group).unwrap_or(Index(0)).next();
-        let room = ERASED_PER_PASS.saturating_sub(due.sessions.len() + due.texts.len());
-        let deleted = deletions.pending_of(group, from).take(room).map(|it| it.0);
-        let redacted = pending_texts.of(group, from).take(room).map(|it| it.0);
-        let indexes: BTreeSet<Index> = deleted.chain(redacted).collect();
-        let Some(last) = indexes.into_iter().take(room).next_back() else { continue };
-        due.up_to.insert(group, last);
-        for (_, key) in deletions.pending_of(group, from).take_while(|it| it.0 <= last) {
-            let record = deletions.get(key).expect("what is pending is there");
-            due.to_forget.push((record.life(key), Forget::Writes));
-            due.sessions.insert(key.1.clone());
-        }
-        let entries = pending_texts.of(group, from).take_while(|it| it.0 <= last);
-        for slot in entries.flat_map(|it| it.1).collect::<BTreeSet<_>>() {
-            let session = sessions.get(*slot);
-            let life = session.numbered_life(sessions.id(*slot).clone());
-            let texts = session.pending_texts().iter();
-            let texts = texts.filter(|it| (from..=last).contains(&it.index));
-            let redactions: Vec<_> = texts.map(|it| it.redaction).collect();
-            due.texts.insert(*slot, redactions.iter().map(|it| (it.from, it.to)).collect());
-            due.to_forget.push((life, Forget::Text { redactions, step: TextStep::Writes }));
-        }
-    }
-    due
 }
 
 /// Drops entries of a group from memory. Returns whether that is done: a follower that answers

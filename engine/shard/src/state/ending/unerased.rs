@@ -78,8 +78,10 @@ impl Unerased {
         (self.watched, self.in_use) = (ids, in_use);
     }
 
-    pub(crate) fn end_watch(&mut self) {
-        (self.watched, self.in_use) = Default::default();
+    /// Returns the ids that were in use.
+    pub(crate) fn end_watch(&mut self) -> BTreeMap<SessionId, u64> {
+        self.watched = Arc::default();
+        std::mem::take(&mut self.in_use)
     }
 
     /// Notes that a session enters memory.

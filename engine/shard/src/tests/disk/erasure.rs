@@ -1,16 +1,17 @@
-//! Erasure in chunks that are damaged.
+//! Erasure in chunks that are damaged, and of many sessions.
 
 use std::ops::Range;
 
 use histories::stored_text;
 use model::api::{EventsPage, Reply};
 use model::ask::Query;
+use model::command::Command;
 use model::ids::Seq;
 
-use crate::effect::FileName;
+use crate::effect::{FileName, Input};
 use crate::files::chunk::{self, TRAILER_BYTES};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{World, append, id};
+use crate::tests::world::{World, append, create, id};
 
 const SESSIONS: [&str; 4] = ["a", "b", "c", "d"];
 const EVENTS: usize = 60;
@@ -119,4 +120,36 @@ fn shared_events_that_cannot_be_read_are_named_as_an_obstacle() {
     world.disk.unreadable = false;
     assert!(is_erased_in_time(&mut world, "a"));
     assert_eq!(world.shard.erasure_obstacle(), None);
+}
+
+#[test]
+fn many_deletions_are_selected_in_slices_while_an_id_is_used_again() {
+    let names: Vec<String> = (0..2_000).map(|number| format!("chat-{number}")).collect();
+    let (mut world, _) = with_chunks();
+    for name in &names {
+        world.create(name);
+        world.append(append(name, None, "<deleted>")).unwrap();
+    }
+    // The pass for this deletion delays the next one.
+    world.answer(delete("a"));
+    names.iter().for_each(|name| drop(world.answer(delete(name))));
+    assert_ne!(files_with(&world, "deleted"), []);
+
+    world.now.monotonic += world.options.erase_pause_micros;
+    world.shard.step(Input::Tick, world.now);
+    world.run_some(1);
+    let selected = world.shard.machine.residency.holds.erased.as_ref().unwrap();
+    assert!(selected.contains(&id("chat-0")) && selected.len() <= 512, "{}", selected.len());
+    for command in [create("chat-0"), Command::Append(append("chat-0", None, "<again>"))] {
+        let ticket = world.ask(command);
+        world.run_some(4);
+        let reply = &world.clients.replies[&ticket];
+        assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+    }
+    assert!(world.shard.machine.residency.holds.erased.as_ref().unwrap().len() < names.len());
+    world.shard.flush_now();
+    (0..10).for_each(|_| world.pass(100_000));
+
+    assert_eq!(files_with(&world, "deleted"), [], "one pass covers all");
+    assert_eq!(count_events(&mut world.restart(), "chat-0"), 1);
 }
