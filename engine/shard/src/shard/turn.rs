@@ -24,7 +24,7 @@ pub(crate) struct Turn {
     /// Whether background work can continue without another input.
     pub(super) more_work: bool,
     /// How many of the last turns have all had output that a slice would delay, up to a bound.
-    pub(super) urgent_in_a_row: usize,
+    pub(super) outputs_in_a_row: usize,
 }
 
 impl Turn {

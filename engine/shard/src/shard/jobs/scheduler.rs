@@ -85,17 +85,17 @@ impl Shard {
     /// Sets the size of this turn's slice. Returns whether there is one.
     #[inline]
     pub(crate) fn plan_slice(&mut self) -> bool {
-        let is_urgent =
+        let has_output =
             self.wal.pending() || !self.turn.replies.is_empty() || !self.turn.sends.is_empty();
-        let urgent = if is_urgent { self.turn.urgent_in_a_row + 1 } else { 0 };
-        self.turn.urgent_in_a_row = urgent.min(CHECKPOINT_BYTES_PER_TURN / SLICE_BYTES_MIN);
+        let in_a_row = if has_output { self.turn.outputs_in_a_row + 1 } else { 0 };
+        self.turn.outputs_in_a_row = in_a_row.min(CHECKPOINT_BYTES_PER_TURN / SLICE_BYTES_MIN);
         let is_running = self.turn.more_work || self.queries.have_work();
         if is_running && self.are_jobs_urgent() {
             self.files.slice_bytes = CHECKPOINT_BYTES_PER_TURN;
             return true;
         }
-        self.files.slice_bytes = SLICE_BYTES_MIN * self.turn.urgent_in_a_row.max(1);
-        !(is_running && (1..=SKIPPED_TURNS).contains(&urgent))
+        self.files.slice_bytes = SLICE_BYTES_MIN * self.turn.outputs_in_a_row.max(1);
+        !(is_running && (1..=SKIPPED_TURNS).contains(&in_a_row))
     }
 
     /// Whether clients may soon have to wait for the room that the jobs make.
