@@ -103,7 +103,7 @@
 //!    that hears no leader asks the voters it knows, and the leader sends it the log until it
 //!    knows. It does not count towards a quorum, but if it has a newer term, the leader steps down
 //!    once.
-//! 9. A rejoining node neither votes nor campaigns before it has asked the others. It never votes
+//! 9. A rejoining node asks the others before it votes, campaigns or acknowledges. It never votes
 //!    for a log that ends before the longest one reported to it. That is safe if no other node
 //!    loses entries in the meantime and all voters can be asked, including those listed in the
 //!    answers. If some do not answer, the node continues without them after two election timeouts.

@@ -122,7 +122,7 @@ impl Node {
             || !self.messages.is_empty()
             || !self.reads.is_empty()
             || self.restoring.as_ref().is_some_and(|restoring| !restoring.submitted)
-            || self.deferred.iter().any(|deferred| self.has_durable_state(deferred))
+            || self.deferred.iter().any(|deferred| self.may_send(deferred))
             || self.has_unsent()
     }
 
@@ -215,15 +215,19 @@ impl Node {
     fn release_deferred(&mut self, writes: bool) -> Vec<Message> {
         let mut after_persist = Vec::new();
         for deferred in std::mem::take(&mut self.deferred) {
-            if self.has_durable_state(&deferred) {
+            if self.may_send(&deferred) {
                 self.messages.push(deferred.message);
-            } else if writes {
+            } else if writes && !self.rejoin_withholds(&deferred.message.body) {
                 after_persist.push(deferred.message);
             } else {
                 self.deferred.push(deferred);
             }
         }
         after_persist
+    }
+
+    fn may_send(&self, deferred: &DeferredMessage) -> bool {
+        self.has_durable_state(deferred) && !self.rejoin_withholds(&deferred.message.body)
     }
 
     fn has_durable_state(&self, deferred: &DeferredMessage) -> bool {

@@ -8,6 +8,10 @@
 //! - two election timeouts have passed, and either some log holds everything that this node is
 //!   known to have acknowledged, or a leader has replicated all committed entries to it.
 //!
+//! A lost vote may also have elected a newer leader, which would replace what the old one commits
+//! with this node's help. So the node responds to appends only after all others have told their
+//! terms, or after those two timeouts.
+//!
 //! Its requests carry the node's life, and answers to another life are ignored: they may be
 //! outdated. A leader that receives the request no longer counts what an earlier life of the node
 //! acknowledged, even if that acknowledgement arrives later: [`Progress::begin_life`].
@@ -47,6 +51,8 @@ pub(crate) struct Rejoin {
     needs_all: bool,
     /// Whether the others have answered, or the timeout was sufficient.
     settled: bool,
+    /// Whether the others have answered or the timeout has passed, in any round of requests.
+    knows_term: bool,
     answered: Vec<NodeId>,
     /// Voters listed in answers, which this node's log may not know.
     named: Vec<NodeId>,
@@ -68,6 +74,7 @@ impl Rejoin {
             contact,
             needs_all: false,
             settled: false,
+            knows_term: false,
             answered: Vec::new(),
             named: Vec::new(),
             remembered: Index(0),
@@ -130,6 +137,12 @@ impl Node {
         self.rejoin.as_ref().is_none_or(|rejoin| rejoin.settled && rejoin.longest <= last)
     }
 
+    /// Whether a message must wait, since it could confirm a leader that a lost vote has deposed.
+    pub(crate) fn rejoin_withholds(&self, body: &Body) -> bool {
+        self.rejoin.as_ref().is_some_and(|rejoin| !rejoin.knows_term)
+            && matches!(body, Body::AppendAccepted { .. } | Body::AppendRejected { .. })
+    }
+
     fn send_rejoin_requests(&mut self) {
         let Some(life) = self.rejoin.as_ref().map(|rejoin| rejoin.life) else { return };
         let last = self.log.last();
@@ -158,7 +171,8 @@ impl Node {
         rejoin.contact_ticks = rejoin.contact_ticks.saturating_sub(1);
         if rejoin.settled && REJOIN_RETRY_TIMEOUTS * self.election_ticks <= rejoin.ticks {
             let Rejoin { needs_all, contact_ticks, life, contact, .. } = **rejoin;
-            **rejoin = Rejoin { needs_all, contact_ticks, ..Rejoin::new(life, contact) };
+            **rejoin =
+                Rejoin { needs_all, contact_ticks, knows_term: true, ..Rejoin::new(life, contact) };
         }
         if !rejoin.settled && rejoin.ticks.is_multiple_of(self.heartbeat_ticks) {
             self.send_rejoin_requests();
@@ -244,6 +258,7 @@ impl Node {
             let waited = 2 * self.election_ticks <= rejoin.ticks;
             let is_complete = rejoin.complete_at.is_some_and(|at| at <= durable);
             let is_held = !rejoin.needs_all && rejoin.remembered <= last.1.max(rejoin.longest.1);
+            rejoin.knows_term |= all_answered || waited;
             rejoin.settled = all_answered || (waited && (is_held || is_complete));
             if rejoin.settled {
                 // A vote for itself prevents a second vote in this term.

@@ -218,3 +218,36 @@ fn a_node_that_is_no_member_asks_only_while_it_is_needed() {
     assert!(node.is_rejoining() && !node.asks_to_rejoin());
     assert_eq!(requests_in(&mut node, 20), 0);
 }
+
+/// A rejoining node that has an append and an answer of its leader, but none of the third voter.
+fn with_withheld_acknowledgement() -> Node {
+    let mut node =
+        Node::new(config(1), Restored { tail_uncertain: Some(Life(7)), ..restored(3, 4, &[1]) });
+    node.step(from(2, 4, answer(Life(7))));
+    let (previous, committed) = (place(1, 1), Index(0));
+    node.step(from(2, 4, Body::Append { previous, entries: Vec::new(), committed, round: 1 }));
+    assert!(!acknowledges(&mut node));
+    node
+}
+
+fn acknowledges(node: &mut Node) -> bool {
+    said(node).iter().any(|body| matches!(body, Body::AppendAccepted { .. }))
+}
+
+#[test]
+fn a_rejoining_node_does_not_confirm_a_leader_that_its_lost_vote_has_deposed() {
+    for (term, is_current) in [(4, true), (5, false)] {
+        let mut node = with_withheld_acknowledgement();
+        node.step(from(3, term, answer(Life(7))));
+        assert_eq!(acknowledges(&mut node), is_current);
+    }
+}
+
+#[test]
+fn a_silent_voter_delays_acknowledgements_for_two_election_timeouts() {
+    let mut node = with_withheld_acknowledgement();
+    for tick in 1..=2 * ELECTION_TICKS {
+        node.tick();
+        assert_eq!(acknowledges(&mut node), tick == 2 * ELECTION_TICKS);
+    }
+}

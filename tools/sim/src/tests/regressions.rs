@@ -131,3 +131,9 @@ fn a_fork_with_objects_of_both_layouts_is_repaired_after_a_rollback() {
 fn a_delayed_adoption_leaves_no_gap_in_a_session() {
     counts_of("811231003041 features=some");
 }
+
+/// A node whose disk had lost a vote acknowledged entries of the deposed leader.
+#[test]
+fn a_lost_vote_does_not_revive_the_previous_leader() {
+    counts_of("8612519 features=some");
+}
