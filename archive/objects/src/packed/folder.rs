@@ -113,12 +113,17 @@ impl Folder {
         });
         let held = held.filter(|(first, last)| first <= last);
         let missing = Ranges::of(Seq(1), head.end.seq).without(&held.collect());
-        // A later part would become the newest object, so it must lead further back than the chain.
-        let reach = self.chain(head.end.digest).last().unwrap_or(head).first;
-        let shortens = |name: &Name| head.end.seq < name.end.seq && reach <= name.first;
-        let is_needed =
-            |name: &Name| name.has_any(&missing) && !self.names.contains(name) && !shortens(name);
-        parts.iter().filter(|part| is_needed(&part.name)).collect()
+        let is_needed = |name: &Name| name.has_any(&missing) && !self.names.contains(name);
+        let mut needed: Vec<&Frame> = parts.iter().filter(|part| is_needed(&part.name)).collect();
+        // A later part would become the newest object, so it must lead further back than that.
+        let names = self.names.iter().copied().chain(needed.iter().map(|part| part.name));
+        let all = Folder::new(self.prefix.clone(), names.collect());
+        let reach = |name: &Name| all.chain(name.end.digest).iter().map(|it| it.first).min();
+        let held_from = reach(head).unwrap_or(head.first);
+        needed.retain(|part| {
+            part.name.end.seq <= head.end.seq || reach(&part.name).is_some_and(|it| it < held_from)
+        });
+        needed
     }
 
     /// Lets a reader see the returned parts as objects, before a node has adopted their packs.

@@ -353,9 +353,14 @@ fn a_part_that_begins_within_the_newest_object_does_not_take_its_place() {
 
 #[test]
 fn a_part_that_spans_a_lost_object_and_the_newest_one_fills_the_gap() {
+    // In the second case, the newest object repeats the events of the lost one.
+    [[200, 150, 150], [200, 20, 10]].into_iter().for_each(assert_later_part_fills_the_gap);
+}
+
+fn assert_later_part_fills_the_gap(counts: [u64; 3]) {
     let node = Node::on(&Memory::default());
     let progress = || node.sessions.borrow().values().next().unwrap().progress;
-    let marks = [200, 150, 150].map(|count| {
+    let marks = counts.map(|count| {
         node.append("a", count, "token");
         node.flush(2 * MINUTE);
         progress()
