@@ -318,6 +318,8 @@ metrics! {
         "Bytes of each newly archived event.";
     ArchiveRequests "starcite_archive_requests_total" Counter, Count, ["operation", "outcome"],
         "Requests to a bucket, which stores charge for: get, put, list, delete; ok, refused by a condition, or error.";
+    ArchiveEvictionRecords "starcite_archive_eviction_records_total" Counter, Count, ["shard"],
+        "Records of sessions that complete evictions and the searches before them have examined.";
     ArchiveEvictedBytes "starcite_archive_evicted_bytes_total" Counter, Bytes, ["shard"],
         "Bytes of JSON in the archived events that were evicted from the node's disk.";
     ArchiveEvictionsRefused "starcite_archive_evictions_refused_total" Counter, Count, ["shard"],

@@ -443,6 +443,8 @@ pub struct Facts {
     pub table_bytes_merged: u64,
     /// Bytes of JSON in the events that have left the disk for the archive.
     pub evicted_bytes: u64,
+    /// Records that were examined to find and to evict those.
+    pub eviction_records: u64,
     /// Blocks that were not evicted since the archive has other events, or lacks some.
     pub evictions_refused: u64,
     /// Bytes of blocks that were overwritten since their sessions are deleted.

@@ -119,7 +119,12 @@ pub(super) fn lengthen(node: &Node) -> Result<(), String> {
 pub(super) fn eviction(node: &Node) -> Result<Vec<Figure>, String> {
     // The metric counts their JSON.
     let bytes = quotient((2 * evicted_bytes(node)).into(), 1);
-    await_job(node, || Ok(bytes <= node.server.metric(Metric::ArchiveEvictedBytes)?))
+    let mut figures =
+        await_job(node, || Ok(bytes <= node.server.metric(Metric::ArchiveEvictedBytes)?))?;
+    // Earlier releases lack the metric.
+    let records = Some(node.server.metric(Metric::ArchiveEvictionRecords)?).filter(|it| 0.0 < *it);
+    figures.extend(records.map(|it| Figure::new("examined records", Unit::Count, it)));
+    Ok(figures)
 }
 
 /// Returns the pages of tables that the node has read since its start.

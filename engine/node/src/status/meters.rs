@@ -22,7 +22,7 @@ type Count = fn(&Facts) -> u64;
 /// Reads a gauge's value.
 type Level = fn(&Levels) -> u64;
 
-const COUNTERS: [(Metric, Count); 35] = [
+const COUNTERS: [(Metric, Count); 36] = [
     (Metric::EventStoreWrites, |f| f.events_appended),
     (Metric::EventStorePayloadBytes, |f| f.event_bytes_appended),
     (Metric::EventStoreBackpressure, |f| f.backpressure),
@@ -48,6 +48,7 @@ const COUNTERS: [(Metric, Count); 35] = [
     (Metric::ErasedBytes, |f| f.erased_bytes),
     (Metric::ErasuresFailed, |f| f.erasures_failed),
     (Metric::ArchiveEvictedBytes, |f| f.evicted_bytes),
+    (Metric::ArchiveEvictionRecords, |f| f.eviction_records),
     (Metric::ArchiveEvictionsRefused, |f| f.evictions_refused),
     (Metric::ArchiveReads, |f| f.archive_reads),
     (Metric::ArchiveReadFailures, |f| f.archive_read_failures),

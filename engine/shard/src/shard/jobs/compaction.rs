@@ -45,6 +45,9 @@ const RECHECK_MICROS: u64 = 60 * PAUSE_MICROS;
 const REWRITE_PACE: u64 = 8;
 /// The pause before the first count of a chunk, for each of its blocks.
 const COUNT_PAUSE_MICROS: u64 = 2_000;
+/// The longest such pause on a full disk. The node orders an eviction once a second, and an order
+/// during a count is dropped.
+const FULL_COUNT_PAUSE_MICROS: u64 = 2_000_000;
 /// The pause after a failed repacking doubles this often, to about ten minutes.
 const REPACK_PAUSE_DOUBLINGS_MAX: u32 = 6;
 
@@ -67,6 +70,8 @@ pub(super) struct Compaction {
     /// The node's request, until it is begun.
     order: Option<EvictionOrder>,
     shares: Shares,
+    /// The records that surveys have visited since the last complete eviction.
+    surveyed: u64,
     mismatched: Mismatched,
     /// Chunks with a block of a session whose record cannot be read, and when that was found.
     with_damaged_records: BTreeMap<u64, u64>,
@@ -99,6 +104,7 @@ impl Job for Compaction {
             Stage::Survey(survey) => {
                 let choice = survey.work(shard, &mut self.shares, &self.mismatched, now);
                 let (rule, has_unflushed) = (survey.rule, survey.has_unflushed);
+                self.surveyed += std::mem::take(&mut survey.records);
                 choice.map(|choice| self.evict(shard, rule, choice, has_unflushed, now))
             }
             Stage::Sweep(sweep) => match sweep.work(shard, &self.mismatched, now) {
@@ -106,6 +112,10 @@ impl Job for Compaction {
                 Progress::Aborted => Some(Stage::Idle),
                 Progress::Complete => {
                     (self.repack_at, self.repack_attempts) = (0, 0);
+                    if matches!(sweep.reason, Reason::Evict(_)) {
+                        shard.facts.eviction_records +=
+                            std::mem::take(&mut self.surveyed) + sweep.records;
+                    }
                     let merges = matches!(sweep.reason, Reason::Merge);
                     Some(Stage::Check(Check::new(std::mem::take(&mut sweep.chunks), merges)))
                 }
@@ -183,7 +193,12 @@ impl Compaction {
     fn request_count(&mut self, shard: &mut Shard, now: Now) {
         let began = self.count_pause_began.take().unwrap_or(now.monotonic);
         let Some((chunk, blocks)) = shard.files.chunks.next_to_count() else { return };
-        if began + blocks * COUNT_PAUSE_MICROS <= now.monotonic || shard.no_space() {
+        let is_counting = matches!(self.stage, Stage::Check(_)) || shard.files.chunks.has_unused();
+        if is_counting && shard.no_space() {
+            return;
+        }
+        let longest = if shard.no_space() { FULL_COUNT_PAUSE_MICROS } else { u64::MAX };
+        if began + longest.min(blocks * COUNT_PAUSE_MICROS) <= now.monotonic {
             shard.files.chunks.suspect_unused(chunk);
         } else {
             self.count_pause_began = Some(began);

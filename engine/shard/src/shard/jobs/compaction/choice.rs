@@ -24,7 +24,11 @@ pub(super) struct Share {
 
 impl Share {
     pub(super) fn is_worth_rewriting(&self) -> bool {
-        !self.leaving.is_empty() && self.bytes <= self.leaving.values().sum::<u64>() * LEAVING_SHARE
+        !self.leaving.is_empty() && self.is_worth_rewriting_for(self.leaving.values().sum())
+    }
+
+    fn is_worth_rewriting_for(&self, leaving: u64) -> bool {
+        self.bytes <= leaving * LEAVING_SHARE
     }
 }
 
@@ -57,7 +61,7 @@ pub(super) fn choose<'a>(
             *leaving += share.leaving.get(&idle_min).unwrap_or(&0);
         }
         let worth =
-            chunks.iter().filter(|(_, share, leaving)| share.bytes <= leaving * LEAVING_SHARE);
+            chunks.iter().filter(|(_, share, leaving)| share.is_worth_rewriting_for(*leaving));
         choice = Choice { idle_min, ..first(worth, wanted, room) };
         if choice.is_full {
             break;

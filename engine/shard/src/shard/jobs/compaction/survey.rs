@@ -61,6 +61,8 @@ pub(super) struct Survey {
     pub(super) visit: Visit,
     /// How many of those it has visited.
     visited: usize,
+    /// The same for all batches, until the job takes the count.
+    pub(super) records: u64,
     /// Once no chunk has anything to evict, the next slot to look at.
     next_slot: Option<usize>,
     /// Whether events in memory could leave once they are in a chunk.
@@ -110,6 +112,7 @@ impl Survey {
             batch: BTreeMap::new(),
             visit: Visit::default(),
             visited: 0,
+            records: 0,
             next_slot: None,
             has_unflushed: false,
             only_in_memory: 0,
@@ -134,7 +137,7 @@ impl Survey {
         let was_sampled = SAMPLE_SESSIONS <= self.visited;
         for slot in self.visit.next(shard) {
             self.add(shard, slot, mismatched);
-            self.visited += 1;
+            (self.visited, self.records) = (self.visited + 1, self.records + 1);
         }
         let has_sample = !was_sampled && SAMPLE_SESSIONS <= self.visited && !self.visit.is_over();
         // A sample may have the first events of a chat that has since become long.

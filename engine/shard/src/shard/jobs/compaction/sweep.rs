@@ -48,6 +48,8 @@ pub(super) struct Sweep {
     /// The chunks that it empties.
     pub(super) chunks: BTreeSet<u64>,
     pub(super) visit: Visit,
+    /// How many sessions it has visited.
+    pub(super) records: u64,
     /// When the next blocks may be read.
     read_at: u64,
     waiting: VecDeque<OldBlock>,
@@ -128,6 +130,7 @@ impl Sweep {
             reason,
             visit: Visit::new(chunks.iter().copied(), reach),
             chunks,
+            records: 0,
             read_at: 0,
             waiting: VecDeque::new(),
             reading: BTreeMap::new(),
@@ -232,6 +235,7 @@ impl Sweep {
 
     fn add(&mut self, shard: &Shard, slot: Slot, mismatched: &Mismatched) {
         let (machine, session) = (&shard.machine, shard.machine.sessions.get(slot));
+        self.records += 1;
         let evictable = match self.reason {
             // A fork that cannot be read may be in use.
             Reason::Evict(rule) if !machine.lacks_forks(slot) => {

@@ -63,6 +63,13 @@ fn an_eviction_reads_as_many_records_among_ten_times_the_chats() {
     assert!(loaded.iter().all(|it| *it <= 6 * CHATS_PER_CHUNK as u64), "{loaded:?}");
 }
 
+#[test]
+fn an_eviction_counts_the_records_of_its_search_and_of_its_chunk() {
+    let mut world = with_chunks(3);
+    evict_one(&mut world);
+    assert_eq!(world.shard.facts().eviction_records, 2 * CHATS_PER_CHUNK as u64);
+}
+
 /// Evicts a part of a long chat, while all others are in use. Returns the records that were loaded.
 fn evict_long_chat(mut world: World, name: &str) -> u64 {
     world.options.in_use_micros = u64::MAX;
@@ -193,6 +200,26 @@ fn chunks_of_an_earlier_release_are_counted_with_pauses() {
     (0..400).for_each(|number| drop(world.answer(delete(&chat(number)))));
     world.finish_erasure();
     assert!(files.iter().all(|file| !chunks(&world).contains(file)));
+}
+
+#[test]
+fn counts_on_a_full_disk_leave_time_for_an_order_to_evict() {
+    let mut world = with_chunks_of(1, 1_500);
+    world.speak(PROTOCOL_5);
+    world.create("flushed");
+    world.rest();
+    let mut world = world.restart();
+    world.disk.full_for_files = true;
+    world.create("unflushed");
+    world.shard.flush_now();
+    world.run();
+    assert!(world.shard.no_space());
+    let counted = [12, 120].map(|ticks| {
+        (0..ticks).for_each(|_| world.pass(SECOND / 10));
+        let counted = world.shard.files.chunks.iter().filter(|(_, meta)| meta.live.is_some());
+        counted.map(|(_, meta)| meta.directory.entries).sum::<u64>()
+    });
+    assert!(counted[0] <= 600 && counted[1] == 1_500, "{counted:?}");
 }
 
 #[test]
