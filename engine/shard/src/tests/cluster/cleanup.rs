@@ -214,12 +214,13 @@ fn a_learner_that_knows_of_no_commit_erases_the_group_that_has_removed_it() {
     // The learner gets the log with its addition and its removal, but no commit index.
     for _ in 0..200 {
         for (from, _, mut held) in std::mem::take(&mut net.held) {
-            if let PeerMessage::Raft { message, .. } = &mut held
-                && let Body::Append { committed, .. } = &mut message.body
-            {
-                *committed = Index(0);
-                net.give(learner, Input::Peer { from, message: held });
+            let PeerMessage::Raft { message, .. } = &mut held else { continue };
+            match &mut message.body {
+                Body::Append { committed, .. } => *committed = Index(0),
+                Body::RejoinReply { .. } => {}
+                _ => continue,
             }
+            net.give(learner, Input::Peer { from, message: held });
         }
         net.pass(10);
     }
