@@ -9,7 +9,7 @@
 //!   known to have acknowledged, or a leader has replicated all committed entries to it.
 //!
 //! A lost vote may also have elected a newer leader, which would replace what the old one commits
-//! with this node's help. So the node responds to appends only after all others have told their
+//! with this node's help. So the node responds to appends only after all others have reported their
 //! terms, or after those two timeouts.
 //!
 //! Its requests carry the node's life, and answers to another life are ignored: they may be
@@ -52,7 +52,7 @@ pub(crate) struct Rejoin {
     /// Whether the others have answered, or the timeout was sufficient.
     settled: bool,
     /// Whether the others have answered or the timeout has passed, in any round of requests.
-    knows_term: bool,
+    may_respond: bool,
     answered: Vec<NodeId>,
     /// Voters listed in answers, which this node's log may not know.
     named: Vec<NodeId>,
@@ -74,7 +74,7 @@ impl Rejoin {
             contact,
             needs_all: false,
             settled: false,
-            knows_term: false,
+            may_respond: false,
             answered: Vec::new(),
             named: Vec::new(),
             remembered: Index(0),
@@ -137,9 +137,14 @@ impl Node {
         self.rejoin.as_ref().is_none_or(|rejoin| rejoin.settled && rejoin.longest <= last)
     }
 
+    /// Whether the node withholds its responses to appends, and so counts for no quorum yet.
+    pub fn withholds_responses(&self) -> bool {
+        self.rejoin.as_ref().is_some_and(|rejoin| !rejoin.may_respond)
+    }
+
     /// Whether a message must wait, since it could confirm a leader that a lost vote has deposed.
     pub(crate) fn rejoin_withholds(&self, body: &Body) -> bool {
-        self.rejoin.as_ref().is_some_and(|rejoin| !rejoin.knows_term)
+        self.withholds_responses()
             && matches!(body, Body::AppendAccepted { .. } | Body::AppendRejected { .. })
     }
 
@@ -171,8 +176,12 @@ impl Node {
         rejoin.contact_ticks = rejoin.contact_ticks.saturating_sub(1);
         if rejoin.settled && REJOIN_RETRY_TIMEOUTS * self.election_ticks <= rejoin.ticks {
             let Rejoin { needs_all, contact_ticks, life, contact, .. } = **rejoin;
-            **rejoin =
-                Rejoin { needs_all, contact_ticks, knows_term: true, ..Rejoin::new(life, contact) };
+            **rejoin = Rejoin {
+                needs_all,
+                contact_ticks,
+                may_respond: true,
+                ..Rejoin::new(life, contact)
+            };
         }
         if !rejoin.settled && rejoin.ticks.is_multiple_of(self.heartbeat_ticks) {
             self.send_rejoin_requests();
@@ -258,7 +267,7 @@ impl Node {
             let waited = 2 * self.election_ticks <= rejoin.ticks;
             let is_complete = rejoin.complete_at.is_some_and(|at| at <= durable);
             let is_held = !rejoin.needs_all && rejoin.remembered <= last.1.max(rejoin.longest.1);
-            rejoin.knows_term |= all_answered || waited;
+            rejoin.may_respond |= all_answered || waited;
             rejoin.settled = all_answered || (waited && (is_held || is_complete));
             if rejoin.settled {
                 // A vote for itself prevents a second vote in this term.

@@ -602,6 +602,9 @@ fn who_comes_back_asks_what_its_log_may_lack() {
     net.restart(back);
     net.pass(100);
     assert!(2 <= net.held.len() && net.held.iter().all(|(from, ..)| *from == back));
+    assert!(!net.shard(back).is_ready(), "it acknowledges nothing yet");
+    net.pass(1_000);
+    assert!(net.shard(back).is_ready());
 }
 
 #[test]

@@ -286,6 +286,7 @@ impl Group {
                 status.leader.is_some()
                     && !self.is_leader_silent
                     && self.caught_up
+                    && !self.node.withholds_responses()
                     && !self.is_replaced
                     && status.applied == status.committed
             }
