@@ -371,6 +371,8 @@ fn assert_later_part_fills_the_gap(counts: [u64; 3]) {
     node.flush(5);
     node.bucket.objects.borrow_mut().remove(&lost);
     assert_whole(&node);
+    done(node.run(PackedJob::Adopt { now: Micros(0), age: 0 })).unwrap();
+    assert_whole(&node);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use model::limits::SEGMENT_BYTES;
 use serde_json::{Value, json};
 
 use crate::harness::operator::metric;
@@ -69,6 +70,18 @@ fn peak_bytes(server: &Server) -> u64 {
 }
 
 #[test]
+fn a_restart_needs_no_segment_in_memory() {
+    let mut server = Server::start();
+    let id = server.api().session("restarted");
+    server.api().append(&id, &loose("hello")).expect(201);
+    let first = peak_bytes(&server);
+    server.kill();
+    server.run();
+    let second = peak_bytes(&server);
+    assert!(second < first + SEGMENT_BYTES / 2, "{first} bytes at first, and then {second}");
+}
+
+#[test]
 fn a_start_after_a_kill_stays_within_a_lower_budget() {
     const EVENTS: u64 = 240;
     const MIB: u64 = 1024 * 1024;
@@ -92,8 +105,7 @@ fn a_start_after_a_kill_stays_within_a_lower_budget() {
     server.run();
     let peak = peak_bytes(&server);
     println!("{} MiB before, {} MiB at most after", full / MIB, peak / MIB);
-    // A segment for each of two cores while the log is checked. After that the budget, data being
-    // flushed, and freed memory that the allocator keeps for a second.
+    // The budget, data being flushed, and freed memory that the allocator keeps for a second.
     assert!(peak < fresh + 256 * MIB, "{peak} bytes at once, {fresh} for an empty server");
     let api = server.api();
     for (place, id) in (0..).zip(&ids) {

@@ -130,6 +130,20 @@ fn restarts_take_no_disk_space() {
 }
 
 #[test]
+fn deletions_alone_free_a_volume_that_chats_have_filled() {
+    let Some((mut server, _disk)) = server_on_small_disk(180 * MIB) else { return };
+    server.run();
+    let api = server.api();
+    let mut chats = Chats::create(&api);
+    chats.append_until_refused(&api);
+    chats.delete_all_but_the_first(&api);
+    api.await_erased(&chats.ids[CHATS - 1]);
+    (0..10).for_each(|_| until("appends are taken again", || chats.append(&api, 0)));
+    chats.check_first(&api);
+    drop(server);
+}
+
+#[test]
 fn deletions_free_a_small_volume_also_after_restarts() {
     let Some((mut server, disk)) = server_on_small_disk(180 * MIB) else { return };
     server.run();

@@ -182,20 +182,26 @@ fn a_count_that_is_too_low_removes_nothing() {
     assert_eq!(world.restart().page(&chat(1)), page);
 }
 
-#[test]
-fn chunks_of_an_earlier_release_are_counted_with_pauses() {
-    let mut world = with_chunks_of(1, 400);
+fn with_uncounted_chunks(chats: usize) -> World {
+    let mut world = with_chunks_of(1, chats);
     // Checkpoints of this protocol have no counts.
     world.speak(PROTOCOL_5);
     world.create("flushed");
     world.rest();
-    let mut world = world.restart();
+    world.restart()
+}
+
+fn blocks_counted_after(world: &mut World, ticks: u32) -> u64 {
+    (0..ticks).for_each(|_| world.pass(SECOND / 10));
+    let counted = world.shard.files.chunks.iter().filter(|(_, meta)| meta.live.is_some());
+    counted.map(|(_, meta)| meta.directory.entries).sum()
+}
+
+#[test]
+fn chunks_of_an_earlier_release_are_counted_with_pauses() {
+    let mut world = with_uncounted_chunks(400);
     let files = chunks(&world);
-    let counted = [4, 40].map(|ticks| {
-        (0..ticks).for_each(|_| world.pass(SECOND / 10));
-        let counted = world.shard.files.chunks.iter().filter(|(_, meta)| meta.live.is_some());
-        counted.map(|(_, meta)| meta.directory.entries).sum::<u64>()
-    });
+    let counted = [4, 40].map(|ticks| blocks_counted_after(&mut world, ticks));
     assert!(counted[0] <= 200 && counted[1] == 400, "{counted:?}");
     (0..400).for_each(|number| drop(world.answer(delete(&chat(number)))));
     world.finish_erasure();
@@ -204,21 +210,13 @@ fn chunks_of_an_earlier_release_are_counted_with_pauses() {
 
 #[test]
 fn counts_on_a_full_disk_leave_time_for_an_order_to_evict() {
-    let mut world = with_chunks_of(1, 1_500);
-    world.speak(PROTOCOL_5);
-    world.create("flushed");
-    world.rest();
-    let mut world = world.restart();
+    let mut world = with_uncounted_chunks(1_500);
     world.disk.full_for_files = true;
     world.create("unflushed");
     world.shard.flush_now();
     world.run();
     assert!(world.shard.no_space());
-    let counted = [12, 120].map(|ticks| {
-        (0..ticks).for_each(|_| world.pass(SECOND / 10));
-        let counted = world.shard.files.chunks.iter().filter(|(_, meta)| meta.live.is_some());
-        counted.map(|(_, meta)| meta.directory.entries).sum::<u64>()
-    });
+    let counted = [12, 120].map(|ticks| blocks_counted_after(&mut world, ticks));
     assert!(counted[0] <= 600 && counted[1] == 1_500, "{counted:?}");
 }
 
