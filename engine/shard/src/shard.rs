@@ -252,6 +252,8 @@ impl Shard {
             options,
             groups,
         };
+        shard.pages.damage = shard.machine.residency.tables.damaged_indexes().next();
+        shard.files.damage.wants_rebuild = shard.pages.damage.is_some();
         shard.resume_divisions();
         shard
     }

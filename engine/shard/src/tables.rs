@@ -8,6 +8,7 @@ pub(crate) mod builder;
 pub(crate) mod cache;
 mod filter;
 pub(crate) mod keys;
+mod lost_index;
 pub(crate) mod page;
 pub(crate) mod table;
 
@@ -28,7 +29,7 @@ use crate::effect::FileName;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableDamage {
     pub file: FileName,
-    /// The first byte of the page in the file.
+    /// The first byte of the page or of the index in the file.
     pub offset: u64,
 }
 
@@ -185,6 +186,12 @@ impl Tables {
             }
         }
         Ok(Part { items, next: (end < range.end).then_some(end) })
+    }
+
+    /// The indexes that the start has found damaged.
+    pub(crate) fn damaged_indexes(&self) -> impl Iterator<Item = TableDamage> {
+        let damaged = self.files.iter().filter(|table| table.has_damaged_index);
+        damaged.map(|table| TableDamage { file: table.file(), offset: table.mark.index.start })
     }
 
     /// About how many whole pages a range has.

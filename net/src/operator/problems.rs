@@ -110,7 +110,7 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
     if let Some(damage) = report["damaged_table"].as_str() {
         let text = format!(
             "cannot read some sessions: {damage}; a cluster heals that by itself, and a single \
-             node needs a backup"
+             node may need a backup"
         );
         add(Cause::DamagedTable, &text);
     }

@@ -9,12 +9,15 @@ use raft::Index;
 use crate::effect::FileName;
 use crate::files::checkpoint::StoredIn;
 use crate::shard::Shard;
+use crate::start::file_window::FileWindow;
 use crate::start::recovery::Files;
 use crate::state::machine::Machine;
 use crate::state::residency::loading::Reach;
+use crate::state::residency::pinned::PinnedCursor;
 use crate::state::residency::stored_record::visit_sessions;
 use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
+use crate::tables::cache::READ_ATTEMPTS;
 use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::page::Page;
 use crate::tables::table::{Table, TableMark};
@@ -29,13 +32,14 @@ pub(crate) struct BlockingPages<'a, F: Files> {
     files: &'a F,
     last: BTreeMap<u64, [LastPage; 2]>,
     error: Option<F::Error>,
-    on_damage: OnDamage,
 }
 
 /// What the reader of a shard's files does about records that it needs and cannot read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnDamage {
     Fail,
+    /// The shard starts without them, and replaces them from other nodes.
+    Heal,
     /// No shard may run on the result.
     Continue,
 }
@@ -64,29 +68,13 @@ impl<F: Files> PageSource for BlockingPages<'_, F> {
 
 impl<'a, F: Files> BlockingPages<'a, F> {
     pub(crate) fn new(files: &'a F) -> BlockingPages<'a, F> {
-        BlockingPages { files, last: BTreeMap::new(), error: None, on_damage: OnDamage::Fail }
-    }
-
-    pub(crate) fn with(self, on_damage: OnDamage) -> BlockingPages<'a, F> {
-        BlockingPages { on_damage, ..self }
+        BlockingPages { files, last: BTreeMap::new(), error: None }
     }
 
     fn error(&mut self, unread: Unread) -> F::Error {
         let Unread::Damaged(damage) = unread else { unreachable!("these reads block") };
         let what = format!("the page at byte {} is damaged", damage.offset);
         self.error.take().unwrap_or_else(|| self.files.damaged(damage.file, &what))
-    }
-
-    pub(crate) fn load(&mut self, machine: &mut Machine, id: &str) -> Result<(), F::Error> {
-        let outcome = machine.load(self, id, Reach::Family);
-        self.check(outcome)
-    }
-
-    fn check(&mut self, outcome: Result<(), Unread>) -> Result<(), F::Error> {
-        match outcome {
-            Err(unread) if self.on_damage == OnDamage::Fail => Err(self.error(unread)),
-            Ok(()) | Err(_) => Ok(()),
-        }
     }
 
     /// Loads the records of a range. Returns those that cannot be read.
@@ -98,26 +86,9 @@ impl<'a, F: Files> BlockingPages<'a, F> {
         walk.losses
     }
 
-    fn load_pinned(&mut self, machine: &mut Machine) -> Result<(), F::Error> {
-        let mut rest = Some(KeyRange::section(Section::Pinned));
-        while let Some(range) = rest {
-            let part = match machine.residency.tables.keys(self, &range, usize::MAX) {
-                Ok(part) => part,
-                Err(unread) => return self.check(Err(unread)),
-            };
-            for id in part.items.iter().map(|key| keys::id_of(key)) {
-                if !machine.leave_if_expired(self, &id) {
-                    self.load(machine, id.as_str())?;
-                }
-            }
-            rest = part.next.map(|start| KeyRange { start, ..range });
-        }
-        Ok(())
-    }
-
-    /// Fails if there are losses, unless it continues past damage.
+    /// Fails if there are losses.
     pub(crate) fn refuse(&mut self, losses: &[Loss]) -> Result<(), F::Error> {
-        self.check(losses.first().map_or(Ok(()), |loss| Err(Unread::Damaged(loss.damage))))
+        losses.first().map_or(Ok(()), |loss| Err(self.error(Unread::Damaged(loss.damage))))
     }
 }
 
@@ -134,25 +105,61 @@ pub(crate) fn open_tables<F: Files>(
     (residency.unloaded, residency.awaited) = (stored.sessions, stored.awaited);
     residency.stored_sessions = stored.sessions;
     residency.archives.clone_from(&stored.archives);
-    residency.tables = read_tables(files, identity, stored)?;
-    let mut pages = BlockingPages::new(files).with(on_damage);
-    pages.load_pinned(machine)?;
-    let unerased: Vec<_> = machine.unerased.after(None).cloned().collect();
-    unerased.iter().try_for_each(|id| pages.load(machine, id.as_str()))
+    residency.tables = read_tables(files, identity, stored, on_damage)?;
+    residency.pinned_cursor = Some(PinnedCursor::Keys(KeyRange::section(Section::Pinned)));
+    let mut pages = BlockingPages::new(files);
+    while machine.lacks_pinned() {
+        match (machine.load_pinned(&mut pages), on_damage) {
+            (Ok(()), _) => {}
+            (Err(unread), OnDamage::Fail) => return Err(pages.error(unread)),
+            (Err(_), OnDamage::Heal) => break,
+            // That reader loads all records of its groups.
+            (Err(_), OnDamage::Continue) => machine.residency.pinned_cursor = None,
+        }
+    }
+    Ok(())
 }
 
 fn read_tables<F: Files>(
     files: &F,
     identity: LogIdentity,
     stored: &StoredIn,
+    on_damage: OnDamage,
 ) -> Result<Tables, F::Error> {
-    let open = |mark: &TableMark| {
-        let file = FileName::Table(mark.number);
-        let table = Table::open(&files.read(file, mark.index.clone())?, identity, mark.clone());
-        table.map(Arc::new).ok_or_else(|| files.damaged(file, "the table's index is damaged"))
-    };
+    let open = |mark| read_table(files, identity, mark, on_damage).map(Arc::new);
     let files = stored.tables.iter().map(open).collect::<Result<_, _>>()?;
     Ok(Tables { files, superseded: stored.superseded.clone() })
+}
+
+/// A file that is missing, truncated or from elsewhere is always refused: an incomplete copy of a
+/// directory looks like that.
+fn read_table<F: Files>(
+    files: &F,
+    identity: LogIdentity,
+    mark: &TableMark,
+    on_damage: OnDamage,
+) -> Result<Table, F::Error> {
+    let file = FileName::Table(mark.number);
+    let read = || files.read(file, mark.index.clone());
+    let index = match (1..READ_ATTEMPTS).fold(read(), |index, _| index.or_else(|_| read())) {
+        Err(error) if files.length(file)? < mark.index.end => return Err(error),
+        index => index.unwrap_or_default(),
+    };
+    if let Some(table) = Table::open(&index, identity, mark.clone()) {
+        return Ok(table);
+    }
+    if Table::is_foreign(&index, identity) {
+        return Err(files.damaged(file, "the table belongs to another shard or node"));
+    }
+    let mut window = FileWindow::new(files, file)?.up_to(mark.index.start);
+    match Table::from_pages(&mut window, mark.clone()) {
+        Some(table) => Ok(table),
+        None if on_damage == OnDamage::Fail => {
+            window.finish()?;
+            Err(files.damaged(file, "the table's index is damaged, and so is one of its pages"))
+        }
+        None => Ok(Table::unreadable(mark.clone())),
+    }
 }
 
 /// Visits the sessions in a checkpoint's tables, or `only` one, without keeping them in memory.
@@ -168,7 +175,8 @@ pub fn visit_stored<F: Files>(
 ) -> Result<(), F::Error> {
     let only = only.map(|id| KeyRange::only(keys::record(placement, id)));
     let range = only.unwrap_or_else(|| KeyRange::section(Section::Records));
-    let (tables, mut pages) = (read_tables(files, identity, stored)?, BlockingPages::new(files));
+    let (tables, mut pages) =
+        (read_tables(files, identity, stored, OnDamage::Fail)?, BlockingPages::new(files));
     visit_sessions(&tables, &mut pages, range, visit).map_err(|unread| pages.error(unread))
 }
 
@@ -182,7 +190,11 @@ pub fn verify_pages<F: Files>(
     stored: &StoredIn,
 ) -> Result<(), F::Error> {
     let mut pages = BlockingPages::new(files);
-    for table in read_tables(files, identity, stored)?.files {
+    let tables = read_tables(files, identity, stored, OnDamage::Fail)?;
+    if let Some(damage) = tables.damaged_indexes().next() {
+        return Err(files.damaged(damage.file, "the table's index is damaged"));
+    }
+    for table in tables.files {
         for place in 0..table.pages() {
             pages.page(&table, place).map_err(|unread| pages.error(unread))?;
         }
@@ -190,12 +202,12 @@ pub fn verify_pages<F: Files>(
     Ok(())
 }
 
-/// The pages of a shard's tables whose keys cannot be read.
+/// The pages of a shard's tables whose keys cannot be read, and their damaged indexes.
 pub(crate) fn damaged_pages<F: Files>(files: &F, tables: &Tables) -> Vec<TableDamage> {
     let mut pages = BlockingPages::new(files);
     let all = tables.files.iter().flat_map(|table| (0..table.pages()).map(move |at| (table, at)));
     let damaged = all.filter(|(table, place)| pages.page(table, *place).is_err());
-    damaged.map(|(table, place)| table.damage(place)).collect()
+    damaged.map(|(table, place)| table.damage(place)).chain(tables.damaged_indexes()).collect()
 }
 
 impl Shard {

@@ -11,10 +11,10 @@ use crate::effect::{BatchNumber, FileName, SegmentNumber};
 use crate::files::checkpoint::{Head, Reader};
 use crate::files::chunk::{self, Trailer};
 use crate::shard::{Options, Shard};
+use crate::start::file_window::FileWindow;
 use crate::start::opening::Opening;
 use crate::start::records::{BlockingPages, OnDamage, open_tables};
 pub use crate::start::records::{verify_pages, visit_stored};
-use crate::start::segment_window::SegmentWindow;
 use crate::tables::keys::KeyRange;
 use crate::wal::{self, LogIdentity, Record, Recovered, Recovery};
 
@@ -126,7 +126,21 @@ pub fn read<F: Files>(
     is_wanted: impl Fn(GroupId) -> bool,
     see: impl FnMut(Seen<'_>),
 ) -> Result<Read, F::Error> {
-    read_with(options, files, OnDamage::Fail, is_wanted, see)
+    // Without another replica, a lost record may be the only trace of a pending erasure.
+    let has_replicas = !options.cluster.is_alone() && 1 < options.cluster.factor;
+    let on_damage = if has_replicas { OnDamage::Heal } else { OnDamage::Fail };
+    read_with(options, files, on_damage, is_wanted, see)
+}
+
+/// The same without the node's settings. The files then tell whether other replicas exist.
+///
+/// # Errors
+/// Those of a start.
+pub fn read_unconfigured<F: Files>(options: Options, files: &F) -> Result<Read, F::Error> {
+    read_with(options.clone(), files, OnDamage::Fail, |_| true, |_| {}).or_else(|error| {
+        let read = read_with(options, files, OnDamage::Heal, |_| true, |_| {})?;
+        if read.opening.names_others() { Ok(read) } else { Err(error) }
+    })
 }
 
 pub(super) fn read_with<F: Files>(
@@ -166,7 +180,7 @@ pub(super) fn read_with<F: Files>(
                 refused.get_or_insert(what);
             }
         };
-        let mut window = SegmentWindow::new(files, name)?;
+        let mut window = FileWindow::new(files, name)?;
         let read = recovery.segment(*number, &mut window, &mut sink);
         window.finish()?;
         read.map_err(|what| files.damaged(FileName::Segment(what.segment), &what.to_string()))?;
@@ -181,9 +195,10 @@ pub(super) fn read_with<F: Files>(
     for number in opening.snapshots() {
         let name = FileName::Snapshot(number);
         let (range, bytes) = (opening.range_of_snapshot(number), whole(files, name)?);
-        let mut pages = BlockingPages::new(files).with(on_damage);
+        let mut pages = BlockingPages::new(files);
         let losses = pages.load_range(&mut opening.machine, KeyRange::records(placement, range));
-        if !losses.is_empty() && !may_supersede(&bytes, identity) {
+        if !losses.is_empty() && on_damage != OnDamage::Continue && !may_supersede(&bytes, identity)
+        {
             pages.refuse(&losses)?;
         }
         let chunks = opening.snapshot(number, &bytes, !losses.is_empty());

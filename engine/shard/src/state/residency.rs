@@ -11,6 +11,7 @@ pub(crate) mod filing;
 pub(crate) mod former_filings;
 pub(crate) mod holds;
 pub(crate) mod loading;
+pub(crate) mod pinned;
 pub(crate) mod stored_record;
 mod superseding;
 mod unloading;
@@ -23,6 +24,7 @@ use model::ids::{ArchiveId, Micros, SessionId};
 use self::changes::Changes;
 use self::expired::ExpiredOnDisk;
 use self::holds::Holds;
+use self::pinned::PinnedCursor;
 use crate::state::ending::deletions::Key;
 use crate::state::sessions::Slot;
 use crate::tables::Tables;
@@ -38,6 +40,8 @@ pub(crate) struct Residency {
     pub(crate) stored_sessions: u64,
     pub(crate) changes: Changes,
     pub(crate) holds: Holds,
+    /// `None` once the [pinned] records are loaded.
+    pub(crate) pinned_cursor: Option<PinnedCursor>,
     /// The number of sessions that are only in tables.
     pub(crate) unloaded: u64,
     /// For each archive, the number of records in tables with events that it alone holds.

@@ -2,7 +2,7 @@
 
 use super::filter::Filter;
 use super::keys::filter_hash;
-use super::table::{Table, TableMark};
+use super::table::{Table, TableMark, separator};
 use crate::base::codec::{Put, put_frame};
 use crate::wal::LogIdentity;
 
@@ -37,7 +37,13 @@ impl Builder {
     ) -> Builder {
         let mark = TableMark { number, pages: 0, index: 0..0, filtered: 0, sections: 0 };
         let filter = Filter::for_keys(filtered);
-        let table = Table { mark, ends: Vec::new(), separators: Vec::new(), filter };
+        let table = Table {
+            mark,
+            ends: Vec::new(),
+            separators: Vec::new(),
+            filter,
+            has_damaged_index: false,
+        };
         let (keys, values, last_key, hashes, indexed, filter_written) = Default::default();
         Builder {
             identity,
@@ -64,8 +70,7 @@ impl Builder {
             self.end_page(out);
         }
         if self.keys.is_empty() {
-            let shared = self.last_key.iter().zip(key).take_while(|(last, it)| last == it).count();
-            self.table.separators.put(&key[..=shared]);
+            self.table.separators.put(separator(&self.last_key, key).expect("the key is greater"));
         }
         self.keys.put_bytes(key);
         let length = value.map_or(0, |value| value.len() + 1);

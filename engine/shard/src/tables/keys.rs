@@ -58,6 +58,11 @@ impl KeyRange {
         KeyRange { start: bound(first), end: bound(first + width), hash: None }
     }
 
+    /// The pinned keys of an id's hash slot.
+    pub(crate) fn pinned_beside(placement: Placement, id: &str) -> KeyRange {
+        KeyRange::under(Head::moved(&record(placement, id), Section::Pinned).key(""))
+    }
+
     /// The forks of a base.
     pub(crate) fn forks(base: &str) -> KeyRange {
         let prefix = fork(base, "");

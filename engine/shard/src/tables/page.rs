@@ -53,6 +53,18 @@ impl Page {
         (end == bytes.len()).then(|| Page { bytes: bytes.into(), offset, places })
     }
 
+    /// The length of the page whose frame of keys begins the bytes.
+    pub(super) fn length(bytes: &[u8]) -> Option<usize> {
+        let mut keys = Take(Take(bytes).frame()?);
+        let mut length = FRAME_HEAD_BYTES + keys.0.len();
+        keys.u64().zip(keys.u32())?;
+        while !keys.0.is_empty() {
+            keys.bytes()?;
+            length += keys.u32()?.saturating_sub(1) as usize;
+        }
+        Some(length)
+    }
+
     pub(crate) fn entry(&self, place: usize) -> Option<Entry<'_>> {
         let Place { key, value } = self.places.get(place)?;
         Some(Entry {

@@ -42,6 +42,13 @@ pub(crate) struct Table {
     pub(super) ends: Vec<(u64, usize)>,
     pub(super) separators: Vec<u8>,
     pub(super) filter: Filter,
+    /// Whether the file's own index or filter is damaged, so that a rebuild must replace it.
+    pub(super) has_damaged_index: bool,
+}
+
+/// The separator of a page that begins with `first`, after one that ends with `last`.
+pub(super) fn separator<'a>(last: &[u8], first: &'a [u8]) -> Option<&'a [u8]> {
+    first.get(..=last.iter().zip(first).take_while(|(last, it)| last == it).count())
 }
 
 impl Table {
@@ -67,7 +74,16 @@ impl Table {
         }
         let has_filter = !filter.is_empty() && filter.len().is_multiple_of(FILTER_BLOCK_BYTES);
         let is_whole = has_filter && !ends.is_empty() && end == mark.index.start;
-        is_whole.then(|| Table { mark, ends, separators, filter: Filter(filter) }.shrunk())
+        is_whole.then(|| {
+            Table { mark, ends, separators, filter: Filter(filter), has_damaged_index: false }
+                .shrunk()
+        })
+    }
+
+    /// Whether the bytes begin with an intact index frame of another log or shard.
+    pub(crate) fn is_foreign(index: &[u8], identity: LogIdentity) -> bool {
+        let owner = Take(index).frame().map(Take).and_then(|mut it| it.u64().zip(it.u32()));
+        owner.is_some_and(|owner| owner != (identity.log_id, identity.shard.0))
     }
 
     pub(super) fn shrunk(mut self) -> Table {

@@ -7,7 +7,7 @@ mod creation;
 mod durable_streams;
 pub(crate) mod ending;
 mod expiry;
-mod forks;
+pub(super) mod forks;
 mod group_lists;
 mod packed_marks;
 pub(crate) mod records;

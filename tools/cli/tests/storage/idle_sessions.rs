@@ -1,6 +1,7 @@
 //! Nodes that keep idle sessions on disk.
 
 use std::fs;
+use std::path::PathBuf;
 
 use serde_json::json;
 
@@ -14,6 +15,7 @@ use crate::harness::operator::{metric, run};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::{Api, loose};
+use crate::harness::tokens::with;
 use crate::harness::wait::until;
 
 const SETTINGS: [(&str, &str); 3] =
@@ -42,16 +44,19 @@ fn newest_of_a_user(api: &Api) -> Vec<String> {
     rows.map(|row| row["id"].as_str().unwrap().to_owned()).collect()
 }
 
+fn tables(server: &Server) -> Vec<PathBuf> {
+    let entries = fs::read_dir(server.data().join("shard-0000")).unwrap().map(Result::unwrap);
+    let tables = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("table-"));
+    tables.map(|entry| entry.path()).collect()
+}
+
 fn damage_title(server: &Server, title: &[u8]) {
-    for entry in fs::read_dir(server.data().join("shard-0000")).unwrap() {
-        let path = entry.unwrap().path();
-        if path.file_name().unwrap().to_string_lossy().starts_with("table-") {
-            let mut bytes = fs::read(&path).unwrap();
-            while let Some(place) = bytes.windows(title.len()).position(|it| it == title) {
-                bytes[place] ^= 1;
-            }
-            fs::write(&path, bytes).unwrap();
+    for path in tables(server) {
+        let mut bytes = fs::read(&path).unwrap();
+        while let Some(place) = bytes.windows(title.len()).position(|it| it == title) {
+            bytes[place] ^= 1;
         }
+        fs::write(&path, bytes).unwrap();
     }
 }
 
@@ -107,13 +112,18 @@ fn deleting_an_owner_and_moving_a_tenant_read_no_other_chats() {
     assert_eq!(api.row("8")["tenant_id"], "renamed");
 }
 
-#[test]
-fn a_node_that_was_away_gets_the_sessions_on_disk() {
+fn filled_with_third_down() -> Cluster {
     let mut cluster = Cluster::stopped(3);
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&SETTINGS));
     let mut cluster = cluster.started();
     fill(&cluster.nodes[0].api());
     cluster.nodes[2].kill();
+    cluster
+}
+
+#[test]
+fn a_node_that_was_away_gets_the_sessions_on_disk() {
+    let mut cluster = filled_with_third_down();
     let api = cluster.nodes[0].api();
     until("the others lead", || api.append(&id(1), &loose("again")).status == 201);
     cluster.nodes[2].run();
@@ -141,6 +151,27 @@ fn a_damaged_table_is_named_to_the_client_and_to_the_operator() {
     });
 }
 
+/// A new feed delivers all other chats, and `status` names the damaged one.
+fn assert_feed_passes_damage(server: &Server, damaged: &str) {
+    let (api, feed) = (server.api(), "/v1/stream/__ds/subscriptions/billing");
+    api.call(&Request::new("PUT", feed).json(&json!({"type": "feed"}))).expect(201);
+    let mut missing: Vec<String> = (0..CHATS).map(id).collect();
+    until("the feed has delivered the other chats", || {
+        let response = api.post(&format!("{feed}/claim"), &json!({"worker": "w", "wait_ms": 200}));
+        if response.status != 204 {
+            let batch = response.expect(200);
+            let changes = batch["changes"].as_array().unwrap();
+            missing.retain(|id| changes.iter().all(|change| change["session_id"] != *id));
+            let done = json!({"wake_id": batch["wake_id"], "generation": batch["generation"], "done": true});
+            let ack = Request::post(&format!("{feed}/ack")).json(&done);
+            api.call(&with(batch["token"].as_str().unwrap(), ack)).expect(200);
+        }
+        missing == [damaged]
+    });
+    let notice = format!("{damaged:?} cannot be read");
+    until("the status names the chat", || run(server, &["status"]).1.contains(&notice));
+}
+
 #[test]
 fn damage_keeps_no_other_chat_from_an_export_a_backup_a_list_or_a_feed() {
     let mut server = Server::start_with(&SETTINGS);
@@ -160,9 +191,7 @@ fn damage_keeps_no_other_chat_from_an_export_a_backup_a_list_or_a_feed() {
     assert_eq!(page["sessions"].as_array().unwrap().len(), 9);
     assert_eq!((&page["damaged"], &page["next_cursor"]), (&json!([id(7)]), &json!(id(9))));
     api.get("/v1/sessions?limit=10").refused(503, "archive_read_unavailable");
-    let feed = "/v1/stream/__ds/subscriptions/billing";
-    api.call(&Request::new("PUT", feed).json(&json!({"type": "feed"}))).expect(201);
-    api.post(&format!("{feed}/claim"), &json!({"worker": "w", "wait_ms": 8_000})).expect(200);
+    assert_feed_passes_damage(&server, &id(7));
     api.delete(&id(8));
     api.await_erased(&id(8));
     server.kill();
@@ -183,6 +212,23 @@ fn damage_keeps_no_other_chat_from_an_export_a_backup_a_list_or_a_feed() {
     assert!(status == 1 && text.contains("lacks damaged sessions"), "{text}");
     let imported = target.api().get("/v1/sessions?limit=1000").expect(200);
     assert_eq!(imported["sessions"].as_array().unwrap().len(), CHATS - 3);
+}
+
+#[test]
+fn a_cluster_node_starts_and_heals_after_its_tables_were_overwritten() {
+    let mut cluster = filled_with_third_down();
+    let node = &mut cluster.nodes[2];
+    let damaged = tables(node);
+    for path in &damaged {
+        fs::write(path, vec![0xa5; fs::read(path).unwrap().len()]).unwrap();
+    }
+    node.run();
+    until("the node reports the damage", || node.log().contains("a page of a table is damaged"));
+    until("the tables are replaced", || damaged.iter().all(|path| !path.exists()));
+    until("the status is healthy", || run(node, &["status"]).1.contains("healthy"));
+    node.kill();
+    let (status, text) = run(node, &["export", node.data().to_str().unwrap()]);
+    assert_eq!((status, text.matches("<title ").count()), (0, CHATS));
 }
 
 #[test]
@@ -246,11 +292,7 @@ fn the_archive_replaces_a_damaged_chat_that_is_named_and_its_fork_stays() {
 
 #[test]
 fn a_cluster_node_heals_a_damaged_table() {
-    let mut cluster = Cluster::stopped(3);
-    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&SETTINGS));
-    let mut cluster = cluster.started();
-    fill(&cluster.nodes[0].api());
-    cluster.nodes[2].kill();
+    let mut cluster = filled_with_third_down();
     damage_title(&cluster.nodes[2], b"<title 7>");
     let api = cluster.nodes[0].api();
     until("the others lead", || api.append(&id(7), &loose("again")).status == 201);

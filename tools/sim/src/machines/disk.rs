@@ -575,8 +575,8 @@ impl Disk {
         self.land(&patch);
     }
 
-    /// Flips a bit at rest, in a segment or in another file. Returns whether it was in another
-    /// file; `None` if there is nothing to change.
+    /// Flips a bit of any file, or overwrites a sector of a table. Returns whether the file was no
+    /// segment; `None` if there is nothing to change.
     pub(crate) fn rot(&mut self, counters: &mut Counters) -> Option<bool> {
         // Tables are few among the files, and are mostly padding.
         let tables = self.files.named.iter_mut().filter(|(it, _)| matches!(it, FileName::Table(_)));
@@ -585,7 +585,13 @@ impl Disk {
             counters.count(Fault::Rot);
             let bytes = Arc::make_mut(tables.swap_remove(self.dice.index(tables.len())));
             let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-            flip(&mut bytes[..=end], &mut self.dice);
+            if self.dice.permille(250) {
+                // One sector can hold both a page and the index.
+                let sector = self.dice.index(end + 1) / SECTOR_BYTES * SECTOR_BYTES;
+                bytes[sector..sector + SECTOR_BYTES].fill(0xa5);
+            } else {
+                flip(&mut bytes[..=end], &mut self.dice);
+            }
             return Some(true);
         }
         let written = |(_, bytes): &(bool, &mut Arc<Vec<u8>>)| bytes.iter().any(|byte| *byte != 0);

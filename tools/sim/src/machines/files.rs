@@ -12,6 +12,8 @@ use shard::recovery;
 
 /// Unit of a write that a power cut leaves whole or not at all.
 pub(crate) const SECTOR_BYTES: usize = 512;
+/// How the error of a start names a table.
+pub(crate) const DAMAGED_TABLE: &str = "damaged table";
 
 /// A set of files. Copies share the bytes.
 #[derive(Debug, Clone, Default)]
@@ -143,7 +145,10 @@ impl recovery::Files for Files {
         Ok(())
     }
 
-    fn damaged(&self, _: FileName, what: &str) -> String {
-        what.to_owned()
+    fn damaged(&self, file: FileName, what: &str) -> String {
+        match file {
+            FileName::Table(number) => format!("{DAMAGED_TABLE} {number}: {what}"),
+            _ => what.to_owned(),
+        }
     }
 }

@@ -9,6 +9,7 @@ use shard::timing::Timing;
 use crate::base::count::{Fault, Reached};
 use crate::base::queue::MILLI;
 use crate::machines::disk::End;
+use crate::machines::files::DAMAGED_TABLE;
 use crate::machines::node::{
     Caller, FoundLog, FoundLogs, Frame, NodeCopy, OLD_FILES, Process, log_id, names_others, open,
 };
@@ -114,9 +115,11 @@ impl World {
         }
     }
 
-    /// Handles a failed start. It is an error only if the disk was not damaged.
+    /// Handles a failed start. Only damage excuses it, and that of a table only before the upgrade.
     fn cannot_open(&mut self, node: usize, what: String) {
-        if !self.nodes[node].scarred {
+        let must_heal =
+            what.contains(DAMAGED_TABLE) && self.options.upgrade_micros() <= self.now().0;
+        if must_heal || !self.nodes[node].scarred {
             self.findings.add(Kind::CannotOpen, format!("node {node}: {what}"));
         }
         self.counters.reach(Reached::ReopenRefused);

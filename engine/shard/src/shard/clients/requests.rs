@@ -582,6 +582,13 @@ impl Shard {
             Query::RunAppendOutcome(run, sent) => {
                 Some(self.machine.append_outcome(&sent, Some(run)))
             }
+            // It finds keepers only in memory.
+            Query::Sharers(_) if self.machine.lacks_pinned() => {
+                let group = &self.groups[slot];
+                Some(Reply::NotLeader {
+                    leader: group.leader().filter(|_| !group.node.status().role.leads()),
+                })
+            }
             Query::Sharers(life) => Some(self.machine.sharers(&life)),
             Query::Record(archive, id) => Some(match self.machine.record_row(&id, archive) {
                 Ok(page) => Reply::Unarchived(Box::new(page)),

@@ -48,6 +48,11 @@ impl Shard {
         self.pages.damage
     }
 
+    /// Whether a table is damaged, or memory still lacks pinned records because one was.
+    pub(crate) fn has_table_damage(&self) -> bool {
+        self.pages.damage.is_some() || self.machine.lacks_pinned()
+    }
+
     #[cfg(test)]
     pub(crate) fn report_damage(&mut self, damage: TableDamage) {
         self.pages.damage = Some(damage);

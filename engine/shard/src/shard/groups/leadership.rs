@@ -61,13 +61,13 @@ impl Shard {
     fn must_resign(&self) -> bool {
         self.targets.drains(tag(self.options.cluster.own))
             || self.log_writes.lacks_room
-            || self.pages.damage.is_some()
+            || self.has_table_damage()
     }
 
     /// Whether this node leads a group, and can give it away. A new leader first applies its log,
     /// unless a damaged table keeps it from that for good.
     fn may_transfer(&self, group: &Group) -> bool {
-        group.is_serving() || (self.pages.damage.is_some() && group.node.status().role.leads())
+        group.is_serving() || (self.has_table_damage() && group.node.status().role.leads())
     }
 
     /// Notes that a group's leader is transferring its leadership away.

@@ -179,8 +179,9 @@ impl Job for Erasure {
         None
     }
 
-    fn obstacle(&self, _: &Shard) -> Option<String> {
-        self.chunk_error.clone()
+    fn obstacle(&self, shard: &Shard) -> Option<String> {
+        let damage = shard.pages.damage.filter(|_| shard.machine.lacks_pinned());
+        damage.map(|it| it.to_string()).or_else(|| self.chunk_error.clone())
     }
 }
 
@@ -189,6 +190,10 @@ impl Erasure {
         let Machine { deletions, pending_texts, leftovers, unerased, .. } = &shard.machine;
         let has_pending = deletions.has_pending() || !pending_texts.is_empty();
         if !(has_pending || leftovers.are_due() || !unerased.is_empty()) || self.has_none_due {
+            return false;
+        }
+        // A pass reports all deletions up to an index as erased, so it must know each of them.
+        if shard.machine.lacks_pinned() {
             return false;
         }
         let pause = shard.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);

@@ -6,7 +6,7 @@
 //! | nothing any more: reads had failed for a while | none |
 //! | a record that memory has | the next flush writes it again |
 //! | other records | a snapshot of their group supersedes them |
-//! | only keys that follow from records, or superseded records | a rebuild of the tables |
+//! | an index, keys that follow from records, or superseded records | a rebuild of the tables |
 //!
 //! A single record of another replica would not do: it may be newer, and this replica would then
 //! apply entries to it twice.
@@ -37,6 +37,8 @@ pub(super) struct Healing {
     /// Damaged ranges of which this node has no state, until no other job uses the tables. On a
     /// busy shard, an examination rarely meets such a moment.
     unsuperseded: BTreeSet<HashRange>,
+    /// When it loads the pinned records again that the start could not read.
+    load_at: u64,
 }
 
 /// What a damaged page costs.
@@ -50,7 +52,10 @@ enum Finding {
 
 impl Job for Healing {
     /// Examines the next page.
-    fn poll(&mut self, shard: &mut Shard, _: Now) {
+    fn poll(&mut self, shard: &mut Shard, now: Now) {
+        if shard.machine.lacks_pinned() {
+            self.load_pinned(shard, now);
+        }
         if !self.unsuperseded.is_empty() && try_supersede(shard) {
             let ranges = std::mem::take(&mut self.unsuperseded);
             ranges.into_iter().for_each(|range| self.replace_records(shard, range));
@@ -94,6 +99,20 @@ impl Job for Healing {
 }
 
 impl Healing {
+    fn load_pinned(&mut self, shard: &mut Shard, now: Now) {
+        let waits = shard.pages.damage.is_some() && now.monotonic < self.load_at;
+        if waits || shard.files.locks.group != GroupLock::Free {
+            return;
+        }
+        match shard.machine.load_pinned(&mut shard.pages) {
+            Ok(()) => shard.turn.more_work = true,
+            Err(Unread::Pending) => {}
+            Err(Unread::Damaged(damage)) => {
+                (shard.pages.damage, self.load_at) = (Some(damage), now.monotonic + EXAMINE_MICROS);
+            }
+        }
+    }
+
     /// Requests a snapshot for a range, unless this node has no state of it. A group that has left
     /// the node is dropped anyway.
     fn replace_records(&mut self, shard: &mut Shard, range: HashRange) {
@@ -134,6 +153,10 @@ fn examine(shard: &mut Shard, damage: TableDamage) -> Result<Finding, Unread> {
         return Ok(Finding::Rebuild);
     };
     let (table, place) = (&tables.files[age], tables.files[age].place_of_damage(damage));
+    // The index follows the last page.
+    if place == table.pages() {
+        return Ok(Finding::Rebuild);
+    }
     let page = match shard.pages.page(table, place) {
         Err(Unread::Damaged(_)) => {
             let is_lost = |range: &HashRange| {

@@ -288,7 +288,7 @@ impl Import {
         // Damage must be found before the group's log is replaced, unless it can be superseded
         // later. A healing must know of it from the beginning.
         let may_supersede = shard.may_supersede();
-        let has_damage = shard.pages.damage.is_some() || shard.groups[slot].needs_healing;
+        let has_damage = shard.has_table_damage() || shard.groups[slot].needs_healing;
         let hold = (has_damage || !may_supersede).then(|| shard.machine.hold(range, may_supersede));
         let file = shard.files.take_number();
         shard.files.create(FileName::Snapshot(file), Origin::Remote);

@@ -187,7 +187,10 @@ impl Machine {
             C::AddArchive(it) | C::MarkEmptied(it) => {
                 it.lives.iter().map(|life| life.0.as_str()).collect()
             }
-            C::KeepShared(step) => step.keeper.iter().map(|id| id.as_str()).collect(),
+            C::KeepShared(step) => {
+                self.load_keepers_beside(source, command.session())?;
+                step.keeper.iter().map(|id| id.as_str()).collect()
+            }
             C::CreateSession(new) if !new.fields.is_empty() => {
                 return self.load_for_new(source, command, &owned(&**new));
             }

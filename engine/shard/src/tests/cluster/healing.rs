@@ -5,17 +5,19 @@ use model::api::{List, Reply};
 use model::ask::Query;
 use model::cluster::{PROTOCOL_5, PROTOCOL_6};
 use model::doubling::Doublings;
-use model::ids::GroupId;
+use model::ids::{GroupId, Micros};
+use model::life::Life;
 use raft::NodeId;
 
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{FileName, Input};
-use crate::start::recovery::{verify_pages, visit_stored};
+use crate::start::recovery::{read_unconfigured, verify_pages, visit_stored};
 use crate::tests::cluster::operators::targets;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{FakeDisk, create, id};
+use crate::tests::state::forks::fork_of;
+use crate::tests::world::{FakeDisk, create, id, open};
 
 const CHATS: usize = 30;
 const GROUPS: u32 = 4;
@@ -110,8 +112,7 @@ fn the_scrub_leads_to_the_repair_of_any_page() {
         let machine = net.nodes.get_mut(&own).unwrap();
         machine.disk.files.get_mut(&file).unwrap()[at] ^= 0x10;
         machine.options.scrub_interval_micros = Some(1_000_000);
-        let starts = crate::tests::world::open(machine.options.clone(), &mut machine.disk).is_ok();
-        if !starts || net.has_intact_tables(own) {
+        if net.has_intact_tables(own) {
             continue;
         }
         net.restart(own);
@@ -197,6 +198,104 @@ fn a_damaged_chat_that_is_deleted_is_erased_and_never_returns() {
     assert!(!net.disk(own).has_text("<text of chat-07>"));
     net.check_healed(own, CHATS - 1);
     assert!(matches!(net.ask(own, Query::Session(id(&chat(7)))), Some(Reply::Refused(_))));
+}
+
+#[test]
+fn a_node_starts_and_heals_without_a_whole_table() {
+    let (mut net, own) = with_tables();
+    for file in net.tables_of(own) {
+        let (mut net, own) = with_tables();
+        net.disk(own).files.get_mut(&file).unwrap().fill(0);
+        net.restart(own);
+        net.pass(30_000);
+        net.check_healed(own, CHATS);
+    }
+}
+
+/// Like `with_tables`, and the node's tables have the pending deletion of chat 7.
+fn with_pending_deletion() -> (Net, NodeId) {
+    let (mut net, own) = with_tables();
+    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 600_000_000;
+    net.restart(own);
+    // The first pass of erasure begins at once, and the second one waits.
+    for number in [6, 7] {
+        net.pass(3_000);
+        net.call(&delete(&chat(number)));
+    }
+    net.pass(200);
+    net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap().flush_now();
+    net.pass(500);
+    net.kill(own);
+    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+    assert!(net.disk(own).has_text("<text of chat-07>"));
+    (net, own)
+}
+
+#[test]
+fn a_node_reports_no_erasure_while_it_cannot_read_a_pending_deletion() {
+    let (mut net, own) = with_pending_deletion();
+    net.damage_record(own, &chat(7));
+    let mut unconfigured = net.nodes[&own].options.clone();
+    unconfigured.cluster.factor = 1;
+    assert!(open(unconfigured.clone(), net.disk(own)).is_err());
+    assert!(read_unconfigured(unconfigured, net.disk(own)).is_ok());
+    net.holds = is_request;
+    net.restart(own);
+    net.pass(2_000);
+    let placement = net.nodes[&own].options.placement;
+    let group = placement.founding_group(&chat(7));
+    let later = (8..CHATS).map(chat).find(|it| placement.founding_group(it) == group).unwrap();
+    net.call(&delete(&later));
+    net.pass(8_000);
+    assert_eq!(net.shard(own).machine.unerased.erased_up_to(group), None);
+    assert!(net.shard(own).erasure_obstacle().unwrap().contains("table-"));
+    assert_eq!(net.gauges(own).groups_led, 0);
+    net.holds = |_| false;
+    net.pass(15_000);
+    for name in [chat(7), later] {
+        assert!(!net.disk(own).has_text(&format!("<text of {name}>")));
+    }
+    net.check_healed(own, CHATS - 3);
+}
+
+#[test]
+fn a_node_that_may_lack_a_keeper_neither_lists_forks_nor_deletes_their_base() {
+    let (mut net, own) = with_pending_deletion();
+    net.damage_record(own, &chat(7));
+    net.holds = is_request;
+    net.restart(own);
+    net.pass(2_000);
+    let placement = net.nodes[&own].options.placement;
+    let [base, fork] = ["base", "fork"].map(|prefix| placement.id_beside(&chat(7), prefix));
+    net.call(&create(base.as_str()));
+    net.append(base.as_str(), "shared");
+    let row = net.call(&Query::Session(base.clone()));
+    net.call(&fork_of(row, fork.as_str(), 1));
+    let sharers = Query::Sharers(Life { session: base.clone(), created_at: Micros(0) });
+    assert!(matches!(net.ask(own, sharers), Some(Reply::NotLeader { leader: Some(_) })));
+    net.call(&delete(base.as_str()));
+    net.pass(3_000);
+    assert!(net.shard(own).groups.iter().any(|group| group.is_loading));
+    net.holds = |_| false;
+    net.pass(15_000);
+    assert_eq!(net.events(own, fork.as_str()).len(), 1);
+    assert!(net.has_intact_tables(own) && !net.shard(own).has_table_damage());
+}
+
+#[test]
+fn no_damage_in_a_table_with_pinned_keys_prevents_a_start_or_an_erasure() {
+    let (mut net, own) = with_pending_deletion();
+    let file = *net.tables_of(own).last().unwrap();
+    let length = net.disk(own).files[&file].iter().rposition(|byte| *byte != 0).unwrap();
+    for at in (0..length).step_by(length / 12) {
+        let (mut net, own) = with_pending_deletion();
+        net.disk(own).files.get_mut(&file).unwrap()[at] ^= 0x10;
+        net.nodes.get_mut(&own).unwrap().options.scrub_interval_micros = Some(1_000_000);
+        net.restart(own);
+        net.pass(30_000);
+        assert!(!net.disk(own).has_text("<text of chat-07>"), "at {at}");
+        net.check_healed(own, CHATS - 2);
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
 use crate::tests::world::{World, append, create, id};
 
-fn fork_of(parent: Reply, name: &str, seq: u64) -> Command {
+pub(crate) fn fork_of(parent: Reply, name: &str, seq: u64) -> Command {
     let (Reply::Session(row), Command::Create(create)) = (parent, create(name)) else {
         panic!("the parent is there")
     };

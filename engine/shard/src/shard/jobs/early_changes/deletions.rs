@@ -92,7 +92,8 @@ impl Deletions {
 pub(super) fn respond(shard: &mut Shard, to: NodeId, slot: usize, after: Index) {
     let (group, applied) = (shard.groups[slot].id, shard.groups[slot].applied().1);
     let pending = shard.machine.deletions.pending_of(group, Index(after.0.saturating_add(1)));
-    let count = if has_divided(shard, slot, after) { 0 } else { EARLY_CHANGES_PER_MESSAGE };
+    let has_gaps = has_divided(shard, slot, after) || shard.machine.lacks_pinned();
+    let count = if has_gaps { 0 } else { EARLY_CHANGES_PER_MESSAGE };
     let deleted = pending.take(count).map(|(index, (_, session, life))| DeletedLife {
         index,
         session: session.clone(),

@@ -89,7 +89,10 @@ impl DeletionSteps {
 
     /// Requests the first step for new deletions of the groups that this node leads.
     pub(super) fn request_removals(&mut self, shard: &mut Shard, now: Now) {
-        if !shard.machine.deletions.has_pending() || now.monotonic < self.search_at {
+        if !shard.machine.deletions.has_pending()
+            || now.monotonic < self.search_at
+            || shard.machine.lacks_pinned()
+        {
             return;
         }
         let Some(archive) = shard.present_archive() else { return };

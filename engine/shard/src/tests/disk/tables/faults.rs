@@ -120,23 +120,58 @@ fn a_crash_at_any_step_of_an_erasure_leaves_no_text() {
     }
 }
 
+fn index_of(world: &World, file: FileName) -> std::ops::Range<usize> {
+    let mut tables = world.shard.machine.residency.tables.files.iter();
+    let index = &tables.find(|table| table.file() == file).unwrap().mark.index;
+    usize::try_from(index.start).unwrap()..usize::try_from(index.end).unwrap()
+}
+
+#[test]
+fn a_single_node_replaces_a_damaged_index_or_filter() {
+    let mut intact = with_chats(CHATS).restart_from_checkpoint();
+    let (expected, list) = (contents(&mut intact, 0), intact.list(ListOrder::ById));
+    let file = *intact.tables().last().unwrap();
+    for place in index_of(&intact, file).step_by(37) {
+        let mut world = with_chats(CHATS).restart_from_checkpoint();
+        world.disk.files.get_mut(&file).unwrap()[place] ^= 0x10;
+        let stored =
+            offline::read(world.options.clone(), &world.disk, [GroupId(0)].into()).unwrap();
+        assert_eq!((stored.losses().count(), stored.damaged_pages(&world.disk).len()), (0, 1));
+        world = world.restart();
+        assert!(contents(&mut world, 0) == expected && world.list(ListOrder::ById) == list);
+        world.rest();
+        assert!(world.shard.damaged_table().is_none() && !world.tables().contains(&file));
+        assert!(contents(&mut world.restart(), 0) == expected, "at {place}");
+    }
+}
+
+#[test]
+fn a_single_node_refuses_a_table_that_is_lost_truncated_or_foreign() {
+    let mut world = with_chats(CHATS).restart_from_checkpoint();
+    let file = *world.tables().last().unwrap();
+    let (bytes, index) = (world.disk.files[&file].clone(), index_of(&world, file));
+    let mut foreign = bytes[..index.start].to_vec();
+    crate::base::codec::put_frame(&mut foreign, |out| out.extend([9; 20]));
+    foreign.resize(bytes.len(), 0);
+    let mut error_with = |bytes| {
+        world.disk.files.insert(file, bytes);
+        open(world.options.clone(), &mut world.disk).err()
+    };
+    assert!(error_with(vec![0; bytes.len()]).unwrap().contains("and so is one of its pages"));
+    assert!(error_with(foreign).unwrap().contains("another shard or node"));
+    assert!(error_with(bytes[..index.end - 1].to_vec()).is_some());
+}
+
 #[test]
 fn damage_names_the_file_and_never_looks_like_a_missing_session() {
     let mut world = with_chats(CHATS).restart_from_checkpoint();
     let (expected, list) = (contents(&mut world, 0), world.list(ListOrder::ById));
-    let (mut refusals, mut failed_starts) = (0, 0);
+    let mut refusals = 0;
     for file in world.tables() {
         let FileName::Table(number) = file else { unreachable!() };
-        let length = world.disk.files[&file].iter().rposition(|byte| *byte != 0).unwrap();
-        for place in (0..length).step_by(37) {
+        for place in (0..index_of(&world, file).start).step_by(37) {
             let flip = |world: &mut World| world.disk.files.get_mut(&file).unwrap()[place] ^= 0x10;
             flip(&mut world);
-            if let Err(error) = open(world.options.clone(), &mut world.disk) {
-                assert!(error.contains("index is damaged"), "{error}");
-                failed_starts += 1;
-                flip(&mut world);
-                continue;
-            }
             world = world.restart();
             let replies = contents(&mut world, 0).into_iter().chain([world.list(ListOrder::ById)]);
             for (reply, expected) in replies.zip(expected.iter().chain([&list])) {
@@ -152,7 +187,7 @@ fn damage_names_the_file_and_never_looks_like_a_missing_session() {
             flip(&mut world);
         }
     }
-    assert!(0 < refusals && 0 < failed_starts, "{refusals} {failed_starts}");
+    assert!(0 < refusals);
 }
 
 #[test]
@@ -326,15 +361,11 @@ fn an_offline_reader_gets_the_right_state_or_names_the_loss() {
         for place in (0..world.disk.files[&file].len()).step_by(37) {
             let flip = |world: &mut World| world.disk.files.get_mut(&file).unwrap()[place] ^= 0x10;
             flip(&mut world);
-            match read(&world) {
-                Err(error) => assert!(error.contains("index is damaged"), "{error}"),
-                Ok((states, losses)) => {
-                    assert!(states.iter().all(|state| expected.contains(state)), "at {place}");
-                    assert!(expected.len() <= states.len() + 2, "at {place}");
-                    assert!(states == expected || !losses.is_empty(), "at {place}");
-                    partial += usize::from(states != expected);
-                }
-            }
+            let (states, losses) = read(&world).unwrap();
+            assert!(states.iter().all(|state| expected.contains(state)), "at {place}");
+            assert!(expected.len() <= states.len() + 2, "at {place}");
+            assert!(states == expected || !losses.is_empty(), "at {place}");
+            partial += usize::from(states != expected);
             flip(&mut world);
         }
     }

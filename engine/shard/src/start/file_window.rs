@@ -1,4 +1,4 @@
-//! Reads a segment of the log in pieces. A whole segment for each core would exceed the memory of a
+//! Reads a file in pieces. A whole segment of the log for each core would exceed the memory of a
 //! small node with many cores.
 
 use std::borrow::Cow;
@@ -7,10 +7,10 @@ use crate::effect::FileName;
 use crate::start::recovery::Files;
 use crate::wal::Image;
 
-/// Bytes that one read takes, unless a batch is larger.
+/// Bytes that one read takes, unless a batch or a page is larger.
 const WINDOW_BYTES: usize = 1024 * 1024;
 
-pub(super) struct SegmentWindow<'a, F: Files> {
+pub(super) struct FileWindow<'a, F: Files> {
     files: &'a F,
     file: FileName,
     length: usize,
@@ -21,11 +21,16 @@ pub(super) struct SegmentWindow<'a, F: Files> {
     error: Option<F::Error>,
 }
 
-impl<'a, F: Files> SegmentWindow<'a, F> {
-    pub(super) fn new(files: &'a F, file: FileName) -> Result<SegmentWindow<'a, F>, F::Error> {
+impl<'a, F: Files> FileWindow<'a, F> {
+    pub(super) fn new(files: &'a F, file: FileName) -> Result<FileWindow<'a, F>, F::Error> {
         let length = usize::try_from(files.length(file)?);
         let length = length.map_err(|_| files.damaged(file, "too long"))?;
-        Ok(SegmentWindow { files, file, length, start: 0, bytes: Cow::default(), error: None })
+        Ok(FileWindow { files, file, length, start: 0, bytes: Cow::default(), error: None })
+    }
+
+    /// Reads nothing from this offset on.
+    pub(super) fn up_to(self, end: u64) -> FileWindow<'a, F> {
+        FileWindow { length: self.length.min(usize::try_from(end).unwrap_or(usize::MAX)), ..self }
     }
 
     /// Fails if a read has. What recovery has concluded from the parts is void then.
@@ -34,7 +39,7 @@ impl<'a, F: Files> SegmentWindow<'a, F> {
     }
 }
 
-impl<F: Files> Image for SegmentWindow<'_, F> {
+impl<F: Files> Image for FileWindow<'_, F> {
     fn length(&self) -> usize {
         self.length
     }

@@ -1,0 +1,44 @@
+//! Opens a table whose index or filter is damaged. Both follow from the keys in its pages.
+
+use model::limits::BLOCK_BYTES;
+
+use super::filter::{FILTER_BLOCK_BYTES, Filter};
+use super::keys::filter_hash;
+use super::page::Page;
+use super::table::{Table, TableMark, separator};
+use crate::base::codec::{FRAME_HEAD_BYTES, Take};
+use crate::wal::Image;
+
+/// Far above the keys of any page. A damaged length must not make a start read gigabytes at once.
+const KEY_FRAME_BYTES_MAX: usize = 256 * BLOCK_BYTES;
+
+impl Table {
+    /// Reads all pages. `None` if one is damaged too, or if they do not match the checkpoint.
+    pub(crate) fn from_pages(file: &mut impl Image, mark: TableMark) -> Option<Table> {
+        let (mut ends, mut separators, mut last_key) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut filter, mut filtered, mut end) = (Filter::for_keys(mark.filtered), 0, 0);
+        for place in 0..mark.pages as usize {
+            let keys = Take(file.part(end, FRAME_HEAD_BYTES)).frame_length()?;
+            let bytes =
+                Page::length(file.part(end, FRAME_HEAD_BYTES + keys.min(KEY_FRAME_BYTES_MAX)))?;
+            let page = Page::decode(file.part(end, bytes).get(..bytes)?, (mark.number, place), 0)?;
+            separators.extend_from_slice(separator(&last_key, page.entry(0)?.key)?);
+            for hash in page.from(&[]).filter_map(|entry| filter_hash(entry.key)) {
+                filter.insert(hash);
+                filtered += 1;
+            }
+            page.from(&[]).last()?.key.clone_into(&mut last_key);
+            end += bytes;
+            ends.push((end as u64, separators.len()));
+        }
+        let is_whole = (end as u64, filtered) == (mark.index.start, mark.filtered);
+        is_whole.then(|| Table { mark, ends, separators, filter, has_damaged_index: true }.shrunk())
+    }
+
+    /// A table of which nothing can be read. It has one page, which may have any key and is too
+    /// short to decode. So each lookup fails, and none continues in an earlier table.
+    pub(crate) fn unreadable(mark: TableMark) -> Table {
+        let filter = Filter(vec![u8::MAX; FILTER_BLOCK_BYTES]);
+        Table { mark, ends: vec![(1, 0)], separators: Vec::new(), filter, has_damaged_index: true }
+    }
+}
