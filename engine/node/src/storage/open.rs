@@ -91,7 +91,7 @@ pub(crate) fn read_only(
     let options = Options::new(manifest.placement, shard, log_id, 1, 0, cluster);
     let files =
         DiskFiles { dir: ShardDir::new(data_dir, shard), progress: StartProgress::default() };
-    recovery::read_unconfigured(options, &files)
+    recovery::read(options, &files, |_| true, |_| {})
 }
 
 /// Visits `only` one session in the tables of a checkpoint, or verifies the tables and visits all.

@@ -377,6 +377,17 @@ impl Opening {
         self.groups.values().any(|log| log.newest_members().members().any(|id| id != own))
     }
 
+    /// Whether each group in which this node votes has another voter.
+    pub(super) fn has_other_replicas(&self) -> bool {
+        self.groups.values().all(|log| log.newest_members().voters != [self.options.cluster.own])
+    }
+
+    /// Whether damage has cost a whole table, or records that must be in memory.
+    pub(super) fn lacks_records(&self) -> bool {
+        let mut tables = self.machine.residency.tables.files.iter();
+        self.machine.lacks_pinned() || tables.any(|table| table.is_unreadable())
+    }
+
     /// The sessions as of the checkpoint and the snapshots, and for each group whether it numbers
     /// the lives of ids, and its entries after them.
     pub(crate) fn into_history(self) -> (Machine, Vec<(GroupId, bool, Vec<Entry>)>) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::ids::{GroupId, Placement, SessionId};
+use model::limits::BLOCK_BYTES;
 use raft::Index;
 
 use crate::effect::FileName;
@@ -131,8 +132,8 @@ fn read_tables<F: Files>(
     Ok(Tables { files, superseded: stored.superseded.clone() })
 }
 
-/// A file that is missing, truncated or from elsewhere is always refused: an incomplete copy of a
-/// directory looks like that.
+/// Refuses a file that cannot be opened, or has the wrong length or owner. An incomplete or mixed
+/// copy of a directory looks like that.
 fn read_table<F: Files>(
     files: &F,
     identity: LogIdentity,
@@ -140,26 +141,33 @@ fn read_table<F: Files>(
     on_damage: OnDamage,
 ) -> Result<Table, F::Error> {
     let file = FileName::Table(mark.number);
-    let read = || files.read(file, mark.index.clone());
-    let index = match (1..READ_ATTEMPTS).fold(read(), |index, _| index.or_else(|_| read())) {
-        Err(error) if files.length(file)? < mark.index.end => return Err(error),
-        index => index.unwrap_or_default(),
-    };
+    let index = with_retries(|| files.read(file, mark.index.clone())).unwrap_or_default();
     if let Some(table) = Table::open(&index, identity, mark.clone()) {
         return Ok(table);
     }
-    if Table::is_foreign(&index, identity) {
-        return Err(files.damaged(file, "the table belongs to another shard or node"));
+    // An empty read fails for missing permissions, and not for a bad sector.
+    files.read(file, 0..0)?;
+    let length = mark.index.end.next_multiple_of(BLOCK_BYTES as u64);
+    if files.length(file)? != length || Table::is_foreign(&index, identity) {
+        return Err(files.damaged(file, "the table is truncated, or is of another shard or node"));
     }
-    let mut window = FileWindow::new(files, file)?.up_to(mark.index.start);
-    match Table::from_pages(&mut window, mark.clone()) {
-        Some(table) => Ok(table),
-        None if on_damage == OnDamage::Fail => {
-            window.finish()?;
+    let table = with_retries(|| {
+        let mut window = FileWindow::new(files, file)?.up_to(mark.index.start);
+        let table = Table::from_pages(&mut window, mark.clone());
+        window.finish().map(|()| table)
+    });
+    match table {
+        Ok(Some(table)) => Ok(table),
+        Ok(None) | Err(_) if on_damage != OnDamage::Fail => Ok(Table::unreadable(mark.clone())),
+        Ok(None) => {
             Err(files.damaged(file, "the table's index is damaged, and so is one of its pages"))
         }
-        None => Ok(Table::unreadable(mark.clone())),
+        Err(error) => Err(error),
     }
+}
+
+fn with_retries<T, E>(read: impl Fn() -> Result<T, E>) -> Result<T, E> {
+    (1..READ_ATTEMPTS).fold(read(), |result, _| result.or_else(|_| read()))
 }
 
 /// Visits the sessions in a checkpoint's tables, or `only` one, without keeping them in memory.

@@ -126,21 +126,13 @@ pub fn read<F: Files>(
     is_wanted: impl Fn(GroupId) -> bool,
     see: impl FnMut(Seen<'_>),
 ) -> Result<Read, F::Error> {
-    // Without another replica, a lost record may be the only trace of a pending erasure.
-    let has_replicas = !options.cluster.is_alone() && 1 < options.cluster.factor;
-    let on_damage = if has_replicas { OnDamage::Heal } else { OnDamage::Fail };
-    read_with(options, files, on_damage, is_wanted, see)
-}
-
-/// The same without the node's settings. The files then tell whether other replicas exist.
-///
-/// # Errors
-/// Those of a start.
-pub fn read_unconfigured<F: Files>(options: Options, files: &F) -> Result<Read, F::Error> {
-    read_with(options.clone(), files, OnDamage::Fail, |_| true, |_| {}).or_else(|error| {
-        let read = read_with(options, files, OnDamage::Heal, |_| true, |_| {})?;
-        if read.opening.names_others() { Ok(read) } else { Err(error) }
-    })
+    let read = read_with(options.clone(), files, OnDamage::Heal, &is_wanted, see)?;
+    if !read.opening.lacks_records() || read.opening.has_other_replicas() {
+        return Ok(read);
+    }
+    // A lost record may be the only trace of a pending erasure. The second read names the damage.
+    drop(read);
+    read_with(options, files, OnDamage::Fail, is_wanted, |_| {})
 }
 
 pub(super) fn read_with<F: Files>(

@@ -11,6 +11,8 @@ use crate::wal::Image;
 
 /// Far above the keys of any page. A damaged length must not make a start read gigabytes at once.
 const KEY_FRAME_BYTES_MAX: usize = 256 * BLOCK_BYTES;
+/// The ends of an unreadable table's pages.
+const UNREADABLE_PAGES: [(u64, usize); 1] = [(1, 0)];
 
 impl Table {
     /// Reads all pages. `None` if one is damaged too, or if they do not match the checkpoint.
@@ -39,6 +41,16 @@ impl Table {
     /// short to decode. So each lookup fails, and none continues in an earlier table.
     pub(crate) fn unreadable(mark: TableMark) -> Table {
         let filter = Filter(vec![u8::MAX; FILTER_BLOCK_BYTES]);
-        Table { mark, ends: vec![(1, 0)], separators: Vec::new(), filter, has_damaged_index: true }
+        Table {
+            mark,
+            ends: UNREADABLE_PAGES.to_vec(),
+            separators: Vec::new(),
+            filter,
+            has_damaged_index: true,
+        }
+    }
+
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.ends == UNREADABLE_PAGES
     }
 }

@@ -12,12 +12,12 @@ use raft::NodeId;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{FileName, Input};
-use crate::start::recovery::{read_unconfigured, verify_pages, visit_stored};
+use crate::start::recovery::{read, verify_pages, visit_stored};
 use crate::tests::cluster::operators::targets;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
 use crate::tests::state::forks::fork_of;
-use crate::tests::world::{FakeDisk, create, id, open};
+use crate::tests::world::{FakeDisk, create, id};
 
 const CHATS: usize = 30;
 const GROUPS: u32 = 4;
@@ -235,10 +235,10 @@ fn with_pending_deletion() -> (Net, NodeId) {
 fn a_node_reports_no_erasure_while_it_cannot_read_a_pending_deletion() {
     let (mut net, own) = with_pending_deletion();
     net.damage_record(own, &chat(7));
+    // A check of the directory does not know the cluster's settings.
     let mut unconfigured = net.nodes[&own].options.clone();
-    unconfigured.cluster.factor = 1;
-    assert!(open(unconfigured.clone(), net.disk(own)).is_err());
-    assert!(read_unconfigured(unconfigured, net.disk(own)).is_ok());
+    unconfigured.cluster = crate::cluster::Cluster::alone(own);
+    assert!(read(unconfigured, net.disk(own), |_| true, |_| {}).is_ok());
     net.holds = is_request;
     net.restart(own);
     net.pass(2_000);

@@ -153,13 +153,15 @@ fn a_single_node_refuses_a_table_that_is_lost_truncated_or_foreign() {
     let mut foreign = bytes[..index.start].to_vec();
     crate::base::codec::put_frame(&mut foreign, |out| out.extend([9; 20]));
     foreign.resize(bytes.len(), 0);
+    // Settings for a cluster do not yet give it another replica.
+    world.options.cluster.factor = 3;
     let mut error_with = |bytes| {
         world.disk.files.insert(file, bytes);
         open(world.options.clone(), &mut world.disk).err()
     };
     assert!(error_with(vec![0; bytes.len()]).unwrap().contains("and so is one of its pages"));
     assert!(error_with(foreign).unwrap().contains("another shard or node"));
-    assert!(error_with(bytes[..index.end - 1].to_vec()).is_some());
+    assert!(error_with(bytes[..index.end - 1].to_vec()).unwrap().contains("truncated"));
 }
 
 #[test]
