@@ -334,7 +334,7 @@ pub enum Completion {
         /// The chunk.
         file: FileName,
         /// Their bytes, or why they cannot be written.
-        erased: Result<u64, String>,
+        erased: Result<u64, EraseError>,
     },
     /// The files whose removal was requested before [`DiskOp::AwaitRemovals`] are gone.
     RemovalsDone,
@@ -545,4 +545,18 @@ pub struct Gauges {
     pub no_space: bool,
     /// Whether the shard gets too little CPU to lead groups that other nodes can lead.
     pub slow: bool,
+}
+
+/// Why a file may still hold what was to be erased.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EraseError {
+    pub text: String,
+    /// Whether its content is the cause, and not its permissions or a full disk.
+    pub is_damage: bool,
+}
+
+impl EraseError {
+    pub fn damaged(text: &str) -> EraseError {
+        EraseError { text: text.to_owned(), is_damage: true }
+    }
 }

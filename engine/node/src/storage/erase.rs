@@ -10,7 +10,7 @@ use model::limits::BLOCK_BYTES;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use shard::chunk::{Erasable, blocks_of};
-use shard::effect::{EraseBlocks, FileName};
+use shard::effect::{EraseBlocks, EraseError, FileName};
 
 use crate::storage::files::no_space;
 use crate::storage::layout::{ShardDir, create, sync_dir};
@@ -25,9 +25,12 @@ const PARTS_PER_SYNC: usize = 128;
 ///
 /// A block shares sectors with its neighbours, whose bytes are written back as they are. So
 /// whichever of the sectors survive a power loss, no neighbour changes.
-pub(super) fn erase(dir: &ShardDir, blocks: &EraseBlocks) -> Result<u64, String> {
-    erase_parts(dir, blocks)
-        .map_err(|error| format!("{}: {error}", dir.file(blocks.file).display()))
+pub(super) fn erase(dir: &ShardDir, blocks: &EraseBlocks) -> Result<u64, EraseError> {
+    erase_parts(dir, blocks).map_err(|error| EraseError {
+        text: format!("{}: {error}", dir.file(blocks.file).display()),
+        is_damage: error.kind() == ErrorKind::InvalidData
+            || Errno::from_io_error(&error) == Some(Errno::IO),
+    })
 }
 
 fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<u64> {
@@ -49,7 +52,8 @@ fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<u64> {
     }
     match unknown_at {
         Some(at) => {
-            Err(io::Error::other(format!("its directory and the block at byte {at} are damaged")))
+            let text = format!("its directory and the block at byte {at} are damaged");
+            Err(io::Error::new(ErrorKind::InvalidData, text))
         }
         None => Ok(parts.iter().map(|part| part.end - part.start).sum()),
     }

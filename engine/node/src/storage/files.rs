@@ -323,7 +323,7 @@ impl FileWorker {
             Work::Erase(blocks) => {
                 let erased = erase(&dir, &blocks);
                 if let Err(error) = &erased {
-                    tracing::error!(error, "cannot erase deleted events");
+                    tracing::error!(error = error.text, "cannot erase deleted events");
                 }
                 Ok(Completion::BlocksErased { file: blocks.file, erased })
             }

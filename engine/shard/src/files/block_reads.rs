@@ -29,8 +29,8 @@ pub(crate) enum Purpose {
     EventRequest(u64, usize),
     /// A block that is moved to another chunk, by the number of the request.
     Move(u64),
-    /// The same for a block with redacted text. That cannot wait until a reader repairs it.
-    Redaction(u64),
+    /// The same for a block that erasure moves. That cannot wait until a reader repairs it.
+    Erasure(u64),
     /// The archive's copy of a damaged block, by the number of the request.
     Repair(u64),
     /// A copy for a keeper, by the `born` of the session that is read.

@@ -24,7 +24,7 @@ use raft::NodeId;
 
 use crate::base::aligned::AlignedBuffer;
 use crate::cluster::peer::SnapshotStep;
-use crate::effect::{Compared, EvictionOrder, FileName, ReadId};
+use crate::effect::{Compared, EraseError, EvictionOrder, FileName, ReadId};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
 use crate::shard::Shard;
@@ -64,7 +64,7 @@ pub(crate) enum Notice {
     BlockLost(Box<PendingRead>, Damage),
     ReaderGone(Purpose),
     /// The bytes that were overwritten in a file, or why they cannot be.
-    BlocksErased(FileName, Result<u64, String>),
+    BlocksErased(FileName, Result<u64, EraseError>),
     RemovalsDone,
     Compared(u64, Compared),
     ArchiveForgot {

@@ -113,7 +113,10 @@ pub(crate) fn open_tables<F: Files>(
         match (machine.load_pinned(&mut pages), on_damage) {
             (Ok(()), _) => {}
             (Err(unread), OnDamage::Fail) => return Err(pages.error(unread)),
-            (Err(_), OnDamage::Heal) => break,
+            (Err(_), OnDamage::Heal) => {
+                machine.load_readable_unerased(&mut pages);
+                break;
+            }
             // That reader loads all records of its groups.
             (Err(_), OnDamage::Continue) => machine.residency.pinned_cursor = None,
         }

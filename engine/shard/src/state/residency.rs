@@ -42,6 +42,8 @@ pub(crate) struct Residency {
     pub(crate) holds: Holds,
     /// `None` once the [pinned] records are loaded.
     pub(crate) pinned_cursor: Option<PinnedCursor>,
+    /// The ids that the node has yet to erase and that the start could not load.
+    pub(crate) unread_unerased: BTreeSet<SessionId>,
     /// The number of sessions that are only in tables.
     pub(crate) unloaded: u64,
     /// For each archive, the number of records in tables with events that it alone holds.

@@ -17,8 +17,9 @@ use crate::base::aligned::AlignedBuffer;
 use crate::cluster::Cluster;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{
-    ArchiveCompare, ArchiveRead, Clients, Compared, Completion, Disk, DiskOp, Effect, FileName,
-    Forget, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket, ToShard, perform,
+    ArchiveCompare, ArchiveRead, Clients, Compared, Completion, Disk, DiskOp, Effect, EraseError,
+    FileName, Forget, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket, ToShard,
+    perform,
 };
 use crate::files::chunk::erase_blocks;
 use crate::shard::{Options, Shard};
@@ -268,7 +269,7 @@ impl Disk for FakeDisk {
             DiskOp::EraseBlocks(blocks) => {
                 let chunk = self.files.get_mut(&blocks.file);
                 let erased = chunk.map_or(Ok(0), |chunk| erase_blocks(chunk, &blocks));
-                let erased = erased.map_err(str::to_owned);
+                let erased = erased.map_err(EraseError::damaged);
                 let done = Completion::BlocksErased { file: blocks.file, erased };
                 if self.hold_erasures {
                     return self.held.push(done);

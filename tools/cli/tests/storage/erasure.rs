@@ -54,15 +54,19 @@ fn erasure_passes_a_damaged_directory_and_status_names_what_it_cannot_pass() {
     // Now no checksum says whose block this is.
     let place = memchr::memmem::find(&fs::read(&chunk).unwrap(), second.as_bytes()).unwrap() + 100;
     flip(&chunk, place);
-    api.delete(&second);
+    let third = api.session("third");
+    api.delete(&third);
     let name = chunk.file_name().unwrap().to_str().unwrap();
     until("status names the chunk", || {
         let (status, text) = run(&server, &["status"]);
         status == 1 && text.contains(name)
     });
-    assert!(api.get(&format!("/v1/deletions/{second}")).expect(200).get("erased_at").is_none());
-    flip(&chunk, place);
+    assert!(api.get(&format!("/v1/deletions/{third}")).expect(200).get("erased_at").is_none());
+    // The block has no copy, so its chunk stays as long as its session.
+    let events = api.events(&stays);
+    api.delete(&second);
     api.await_erased(&second);
+    assert!(!chunk.exists() && api.events(&stays) == events);
     assert!(!has_text(server.data(), "another user"));
     until("status names no chunk", || !run(&server, &["status"]).1.contains(name));
 }

@@ -16,9 +16,10 @@ use histories::stored_text;
 use model::limits::BLOCK_BYTES;
 use shard::aligned::AlignedBuffer;
 use shard::chunk::erase_blocks;
+use shard::chunk::{TRAILER_BYTES, read_trailer};
 use shard::effect::{
-    ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion, DiskOp, FileName, LogWrite,
-    NoSpace, SegmentNumber,
+    ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion, DiskOp, EraseError, FileName,
+    LogWrite, NoSpace, SegmentNumber,
 };
 
 use crate::base::count::{Counters, Fault, Reached};
@@ -298,7 +299,7 @@ impl Disk {
                 let erased = chunk.map_or(Ok(0), |chunk| erase_blocks(chunk, &blocks));
                 Completion::BlocksErased {
                     file: blocks.file,
-                    erased: erased.map_err(str::to_owned),
+                    erased: erased.map_err(EraseError::damaged),
                 }
             }
             DiskOp::SegmentRemove { .. } | DiskOp::FileRemove { .. } => {
@@ -592,6 +593,16 @@ impl Disk {
             } else {
                 flip(&mut bytes[..=end], &mut self.dice);
             }
+            return Some(true);
+        }
+        let oldest = self.files.named.iter_mut().find(|(it, _)| matches!(it, FileName::Chunk(_)));
+        if let Some((_, bytes)) = oldest.filter(|_| self.dice.permille(300))
+            && let Ok(directory) = read_trailer(&bytes[bytes.len() - TRAILER_BYTES..])
+        {
+            // The last block and the directory are neighbours.
+            counters.count(Fault::Rot);
+            let border = usize::try_from(directory.offset).expect("it is in memory");
+            Arc::make_mut(bytes)[border - 8..border + 8].fill(0xa5);
             return Some(true);
         }
         let written = |(_, bytes): &(bool, &mut Arc<Vec<u8>>)| bytes.iter().any(|byte| *byte != 0);

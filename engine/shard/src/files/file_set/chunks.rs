@@ -19,6 +19,8 @@ pub(crate) struct Chunks {
     to_count: BTreeSet<u64>,
     /// Those with a block that cannot be read.
     pub(crate) unreadable: BTreeSet<u64>,
+    /// Those in which an erasure has failed since the last attempt to empty them.
+    pub(crate) unerasable: BTreeSet<u64>,
     /// Why their bytes stay, as of the last order to evict.
     pub(crate) held: ChunkBytes,
 }

@@ -105,7 +105,7 @@ impl Shard {
             }
             Purpose::EventRequest(id, place) => self.served_block_fetched(id, place, events),
             Purpose::Move(_)
-            | Purpose::Redaction(_)
+            | Purpose::Erasure(_)
             | Purpose::Repair(_)
             | Purpose::Keeper(_)
             | Purpose::Scrub => {

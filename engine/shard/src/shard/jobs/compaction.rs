@@ -62,6 +62,8 @@ enum Reason {
     Merge,
     /// Single blocks are copied, since every copy omits redacted text.
     Redact,
+    /// Damage hides the owner of a block, so its chunk cannot be erased in place.
+    Salvage,
 }
 
 #[derive(Debug, Default)]
@@ -154,7 +156,7 @@ impl Job for Compaction {
                 self.enter(shard, Stage::Sweep(sweep));
             }
             (
-                Notice::BlockRead(Purpose::Move(number) | Purpose::Redaction(number), events),
+                Notice::BlockRead(Purpose::Move(number) | Purpose::Erasure(number), events),
                 Stage::Sweep(sweep),
             ) => sweep.block_read(shard, number, events),
             (Notice::Compared(number, outcome), Stage::Sweep(sweep)) => {
@@ -218,6 +220,9 @@ impl Compaction {
             let survey =
                 Survey::new(shard, Rule::new(shard, order, now), chunks, &mut self.shares, now);
             return Some(Stage::Survey(survey));
+        }
+        if !shard.files.chunks.unerasable.is_empty() && self.may_rewrite(shard, now) {
+            return begin_salvage(shard);
         }
         if 0 < shard.files.chunks.plain() && self.repack_at <= now.monotonic {
             return self.begin_repacking(shard, now);
@@ -304,6 +309,18 @@ impl Compaction {
         }
         Stage::Idle
     }
+}
+
+/// Each failed pass of erasure causes one attempt, also for chunks that an earlier sweep could not
+/// read: another replica may be back.
+fn begin_salvage(shard: &mut Shard) -> Option<Stage> {
+    let files = &mut shard.files;
+    let failed = std::mem::take(&mut files.chunks.unerasable);
+    let is_due = |chunk| failed.contains(&chunk) && !files.is_open(FileName::Chunk(chunk));
+    let chunks = first_for_sweep(files.chunks.iter().filter(|it| is_due(it.0)));
+    let later = failed.iter().filter(|it| chunks.last().is_some_and(|last| last < *it));
+    files.chunks.unerasable.extend(later);
+    (!chunks.is_empty()).then(|| Stage::Sweep(Sweep::of_chunks(shard, Reason::Salvage, chunks)))
 }
 
 /// Monotonic microseconds between two surveys of a chunk that has little to evict. Surveys of all

@@ -18,9 +18,9 @@
 //! A pass also covers pending [redactions](crate::state::redaction). It first [rewrites](rewriting)
 //! the blocks with their text. The steps above then erase the old blocks, entries and checkpoints.
 //!
-//! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. The
-//! next pass covers the same deletions again. So does the pass that replaces one which finds no
-//! room in step 3.
+//! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. A
+//! damaged chunk is marked for replacement. The next pass covers the same deletions again. So does
+//! the pass that replaces one which finds no room in step 3.
 //!
 //! Otherwise the node reports to the leader of each group, which empties the archives.
 
@@ -40,7 +40,7 @@ use self::records::RecordErasure;
 use self::rewriting::Redacted;
 use self::selection::{IDS_PER_RECORD, Selection};
 use super::{Job, Notice};
-use crate::effect::{BatchNumber, EraseBlocks, FileName, Forget, SegmentNumber};
+use crate::effect::{BatchNumber, EraseBlocks, EraseError, FileName, Forget, SegmentNumber};
 use crate::files::file_set::Barrier;
 use crate::shard::Shard;
 use crate::shard::disk::archiver::ARCHIVER_REQUESTS;
@@ -192,10 +192,6 @@ impl Erasure {
         if !(has_pending || leftovers.are_due() || !unerased.is_empty()) || self.has_none_due {
             return false;
         }
-        // A pass reports all deletions up to an index as erased, so it must know each of them.
-        if shard.machine.lacks_pinned() {
-            return false;
-        }
         let pause = shard.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
         let is_urgent = shard.no_space() && self.rests_until < now.monotonic.saturating_add(pause);
         (self.rests_until <= now.monotonic || is_urgent) && is_state_logged(shard)
@@ -214,11 +210,17 @@ impl Erasure {
         // A group dropped since its slice has lost the texts that the archiver must forget.
         selection.up_to.retain(|group, _| !shard.groups[shard.slot_of(*group)].is_dropped);
         let (mut texts, room) = (selection.collect_texts(&shard.machine), selection.room);
-        let completed = shard.machine.unerased.begin_pass(room);
+        let mut completed = shard.machine.unerased.begin_pass(room);
+        let is_capped = completed.len() == room;
+        // An id that memory lacks may have a session, whose blocks must stay.
+        completed.retain(|id| !shard.machine.residency.unread_unerased.contains(id));
         for slot in completed.iter().filter_map(|id| shard.machine.sessions.find(id.as_str())) {
             let session = shard.machine.sessions.get(slot);
             let released = session.released(Seq(1), session.last_seq);
             texts.extend((!released.is_empty()).then_some((slot, released)));
+        }
+        if selection.is_partial {
+            texts.clear();
         }
         let redacted = texts.into_iter().map(|(slot, ranges)| {
             let (id, born) =
@@ -235,9 +237,8 @@ impl Erasure {
         // The group that a session would belong to now may not exist here.
         let hash_slots = completed.iter().map(|id| shard.options.placement.hash_slot(id.as_str()));
         let homes: BTreeSet<_> = hash_slots.map(|it| shard.machine.divisions.nearest(it)).collect();
-        let is_capped = completed.len() == room;
         selection.add(shard, redacted.iter().map(|it| it.id.clone()).chain(completed));
-        let Selection { up_to, sessions, to_forget, .. } = selection;
+        let Selection { up_to, sessions, to_forget, is_partial, .. } = selection;
         if sessions.is_empty() && !shard.machine.leftovers.are_due() {
             (self.has_none_due, shard.machine.residency.holds.erased) = (true, None);
             return;
@@ -263,7 +264,7 @@ impl Erasure {
             commits: None,
             waits_until: now.monotonic.saturating_add(wait),
             is_capped,
-            is_incomplete: false,
+            is_incomplete: is_partial,
             error: None,
             records: RecordErasure::default(),
         });
@@ -474,7 +475,12 @@ impl Pass {
     }
 
     /// Notes that a file holds nothing more of the sessions, or cannot be written.
-    fn blocks_erased(&mut self, shard: &mut Shard, file: FileName, erased: Result<u64, String>) {
+    fn blocks_erased(
+        &mut self,
+        shard: &mut Shard,
+        file: FileName,
+        erased: Result<u64, EraseError>,
+    ) {
         shard.files.erased();
         if self.step == Step::Records {
             self.records.is_writing = false;
@@ -482,10 +488,12 @@ impl Pass {
             assert_eq!(self.step, Step::Chunk(file.number()), "one chunk at a time");
             self.step = Step::Chunks(file.number() + 1);
             shard.files.chunks.release(file.number(), *erased.as_ref().unwrap_or(&0));
+            let is_damaged = erased.as_ref().is_err_and(|error| error.is_damage);
+            shard.files.chunks.unerasable.extend(is_damaged.then_some(file.number()));
         }
         match erased {
             Ok(bytes) => shard.facts.erased_bytes += bytes,
-            Err(error) => self.fail(shard, error),
+            Err(error) => self.fail(shard, error.text),
         }
     }
 

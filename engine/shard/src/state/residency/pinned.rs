@@ -39,7 +39,19 @@ impl Machine {
                 ids.pop().map(|last| PinnedCursor::UnerasedAfter(Some(last)))
             }
         };
+        if !self.lacks_pinned() {
+            self.residency.unread_unerased.clear();
+        }
         Ok(())
+    }
+
+    /// Loads the readable ids that the node has yet to erase, and notes the others.
+    pub(crate) fn load_readable_unerased(&mut self, source: &mut dyn PageSource) {
+        for id in Vec::from_iter(self.unerased.after(None).cloned()) {
+            if self.load(source, id.as_str(), Reach::Family).is_err() {
+                self.residency.unread_unerased.insert(id);
+            }
+        }
     }
 
     /// Loads the keepers of an id's hash slot. A deletion may wait for one outside its family.

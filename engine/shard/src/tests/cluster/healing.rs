@@ -1,6 +1,7 @@
 //! A node replaces the damaged parts of its tables without an operator.
 
 use histories::dice::noise;
+use histories::stored_text;
 use model::api::{List, Reply};
 use model::ask::Query;
 use model::cluster::{PROTOCOL_5, PROTOCOL_6};
@@ -259,6 +260,55 @@ fn a_node_reports_no_erasure_while_it_cannot_read_a_pending_deletion() {
 }
 
 #[test]
+fn a_full_node_that_cannot_read_a_pending_deletion_frees_the_room_of_others() {
+    let (mut net, own) = with_pending_deletion();
+    net.damage_record(own, &chat(7));
+    net.restart(own);
+    net.pass(1_500);
+    net.disk(own).full = true;
+    (8..CHATS).for_each(|number| _ = net.call(&delete(&chat(number))));
+    net.pass(30_000);
+    assert!(net.shard(own).machine.lacks_pinned());
+    let in_chunks = |number| {
+        let mut files = net.nodes[&own].disk.files.values();
+        files.any(|it| stored_text::find(it, &format!("<text of {}>", chat(number))).is_some())
+    };
+    assert_eq!(Vec::from_iter((0..CHATS).filter(|it| in_chunks(*it))), [0, 1, 2, 3, 4, 5, 7]);
+    net.disk(own).full = false;
+    net.pass(30_000);
+    assert!(!net.disk(own).has_text("<text of chat-07>"));
+    net.check_healed(own, 6);
+}
+
+#[test]
+fn erasure_spares_the_session_of_an_unerased_id_whose_record_is_damaged() {
+    let (mut net, own) = with_tables();
+    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 600_000_000;
+    net.restart(own);
+    net.pass(3_000);
+    net.call(&delete(&chat(6)));
+    net.pass(3_000);
+    net.append(&chat(7), "later");
+    net.pass(200);
+    let shard = net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap();
+    shard.machine.unerased.add(id(&chat(7)));
+    shard.flush_now();
+    net.pass(500);
+    net.kill(own);
+    net.damage_record(own, &chat(7));
+    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+    net.holds = is_request;
+    net.restart(own);
+    net.pass(8_000);
+    assert!(net.shard(own).machine.lacks_pinned());
+    assert!(net.disk(own).has_text("<text of chat-07>"));
+    net.holds = |_| false;
+    net.pass(15_000);
+    assert_eq!(net.events(own, &chat(7)).len(), 2);
+    assert!(net.shard(own).machine.unerased.is_empty());
+}
+
+#[test]
 fn a_node_that_may_lack_a_keeper_neither_lists_forks_nor_deletes_their_base() {
     let (mut net, own) = with_pending_deletion();
     net.damage_record(own, &chat(7));
@@ -296,6 +346,30 @@ fn no_damage_in_a_table_with_pinned_keys_prevents_a_start_or_an_erasure() {
         assert!(!net.disk(own).has_text("<text of chat-07>"), "at {at}");
         net.check_healed(own, CHATS - 2);
     }
+}
+
+#[test]
+fn one_sweep_salvages_the_damaged_blocks_of_many_idle_sessions() {
+    let (mut net, own) = with_tables();
+    net.restart(own);
+    net.pass(1_500);
+    for name in (CHATS..10 * CHATS).map(chat) {
+        net.call(&create(&name));
+        net.append(&name, &format!("<text of {name}>"));
+    }
+    net.pass(3_000);
+    let chunks = net.disk(own).files.iter_mut().filter(|it| matches!(it.0, FileName::Chunk(_)));
+    let damaged: Vec<FileName> = chunks
+        .map(|(file, bytes)| {
+            bytes.fill(0xa5);
+            *file
+        })
+        .collect();
+    net.call(&delete(&chat(7)));
+    net.pass(15_000);
+    assert!(!damaged.iter().any(|file| net.disk(own).files.contains_key(file)));
+    founders()[1..].iter().for_each(|other| net.disk(*other).unreadable = true);
+    assert!((8..10 * CHATS).all(|number| net.events(own, &chat(number)).len() == 1));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use raft::NodeId;
 
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{Facts, FileName, Input, TailId, ToShard};
+use crate::files::chunk::TRAILER_BYTES;
 use crate::state::session::Extent;
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
@@ -138,4 +139,23 @@ fn a_repair_that_ends_after_a_deletion_stores_no_text() {
     let bytes = &net.nodes[&own].disk.files[&FileName::Chunk(repaired.chunk)];
     assert!(stored_text::find(bytes, "<text of b>").is_some());
     assert!(stored_text::find(bytes, "<text of a>").is_none());
+}
+
+#[test]
+fn a_chunk_whose_damage_stops_an_erasure_is_replaced() {
+    let mut net = filled();
+    let own = founders()[1];
+    let whole = ["a", "c"].map(|name| net.events(own, name));
+    let extents = net.extents(own);
+    let file = FileName::Chunk(extents[0].chunk);
+    extents.iter().filter(|it| it.chunk == file.number()).for_each(|it| net.damage(own, *it));
+    let bytes = net.disk(own).files.get_mut(&file).unwrap();
+    bytes.rchunks_mut(TRAILER_BYTES).next().unwrap().fill(0xa5);
+    net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap().options.erase_pause_micros = 1_000_000;
+    net.call(&delete("b"));
+    net.pass(15_000);
+    assert!(0 < net.facts_of(own).erasures_failed);
+    assert_eq!(net.shard(own).erasure_obstacle(), None);
+    assert!(!net.disk(own).files.contains_key(&file) && !net.disk(own).has_text("<text of b>"));
+    assert!(["a", "c"].map(|name| net.events(own, name)) == whole);
 }

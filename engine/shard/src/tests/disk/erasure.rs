@@ -97,13 +97,12 @@ fn a_block_of_an_unknown_session_delays_only_the_receipt() {
     // The block is damaged before its pack, so that its text can still be decompressed.
     let damage = [directory.start + 12, blocks[0] + 12];
     damage.into_iter().for_each(|place| flip(&mut world, file, place));
-    world.answer(delete("a"));
     world.answer(delete("b"));
-    assert!(!is_erased_in_time(&mut world, "a"), "its damaged block still has its text");
-    assert_eq!((files_with(&world, "a"), files_with(&world, "b")), (vec![file], Vec::new()));
+    assert!(!is_erased_in_time(&mut world, "b"), "the damaged block is in use, and has no copy");
+    assert!(files_with(&world, "a").contains(&file) && files_with(&world, "b").is_empty());
     assert!(world.shard.erasure_obstacle().is_some_and(|text| text.contains("damaged")));
 
-    flip(&mut world, file, damage[0]);
+    world.answer(delete("a"));
     assert!(is_erased_in_time(&mut world, "a") && is_erased_in_time(&mut world, "b"));
     assert_eq!((files_with(&world, "a"), world.shard.erasure_obstacle()), (Vec::new(), None));
     assert_eq!(count_events(&mut world, "c"), EVENTS);

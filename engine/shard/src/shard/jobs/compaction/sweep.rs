@@ -172,8 +172,10 @@ impl Sweep {
         mismatched: &Mismatched,
         now: Now,
     ) -> Progress {
-        let (file, can_wait) =
-            (self.writer.file(), matches!(self.reason, Reason::Repack | Reason::Merge));
+        let (file, can_wait) = (
+            self.writer.file(),
+            matches!(self.reason, Reason::Repack | Reason::Merge | Reason::Salvage),
+        );
         let state = shard.files.state(file);
         let lacks_room = match self.step {
             Step::Moving => !has_room_to_rewrite(shard),
@@ -258,8 +260,11 @@ impl Sweep {
     }
 
     fn read_blocks(&mut self, shard: &mut Shard, blocks_max: usize, now: Now) {
-        let purpose =
-            if matches!(self.reason, Reason::Redact) { Purpose::Redaction } else { Purpose::Move };
+        let purpose = if matches!(self.reason, Reason::Redact | Reason::Salvage) {
+            Purpose::Erasure
+        } else {
+            Purpose::Move
+        };
         let (mut events, mut bytes) = (0, 0);
         // The bound on events keeps their JSON within a few megabytes.
         while self.reading.len() < blocks_max
@@ -267,6 +272,17 @@ impl Sweep {
             && bytes < READ_BYTES
             && let Some(block) = self.waiting.pop_front()
         {
+            // A repair needs the session, which stays in memory while its block is read.
+            if matches!(self.reason, Reason::Salvage) {
+                match shard
+                    .machine
+                    .load_in_passing(&mut shard.pages, block.owner.session().as_str())
+                {
+                    Ok(()) => {}
+                    Err(Unread::Pending) => return self.waiting.push_front(block),
+                    Err(Unread::Damaged(_)) => continue,
+                }
+            }
             let number = shard.reads.take_number();
             shard.reads.request(PendingRead {
                 purpose: purpose(number),
@@ -357,8 +373,12 @@ impl Sweep {
     /// that may leave are evicted instead.
     fn write_blocks(&mut self, shard: &mut Shard, blocks: &[OldBlock], archive: Option<ArchiveId>) {
         let leaves = |old: &OldBlock| archive.filter(|_| old.extent.first <= old.evictable);
+        // The repair of one block would void the move of all that were joined with it.
+        let may_join = !matches!(self.reason, Reason::Salvage);
         let joins = |old: &OldBlock, next: &OldBlock| {
-            old.last.next() == next.extent.first && leaves(old).or(leaves(next)).is_none()
+            may_join
+                && old.last.next() == next.extent.first
+                && leaves(old).or(leaves(next)).is_none()
         };
         let moves = self.moves.entry(key_of(shard, &blocks[0])).or_default();
         for adjacent in blocks.chunk_by(joins) {

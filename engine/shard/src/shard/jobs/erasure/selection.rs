@@ -31,13 +31,21 @@ pub(super) struct Selection {
     pub(super) up_to: BTreeMap<GroupId, Index>,
     pub(super) sessions: Arc<BTreeSet<SessionId>>,
     pub(super) to_forget: Vec<(NumberedLife, Forget)>,
+    /// Whether damage may hide some entries. The pass then reports nothing, and leaves redactions
+    /// to a later one. It still frees the room that healing needs.
+    pub(super) is_partial: bool,
 }
 
 impl Selection {
     pub(super) fn new(machine: &mut Machine) -> Selection {
         // An abandoned pass leaves its watch.
         machine.unerased.end_watch();
-        Selection { groups: machine.erasing_groups(), room: ERASED_PER_PASS, ..Default::default() }
+        Selection {
+            groups: machine.erasing_groups(),
+            room: ERASED_PER_PASS,
+            is_partial: machine.lacks_pinned(),
+            ..Default::default()
+        }
     }
 
     pub(super) fn is_complete(&self) -> bool {
