@@ -114,6 +114,13 @@ groups:
           severity: critical
         annotations:
           summary: "Sessions on disk are damaged or can't be read; replace the node's data."
+      - alert: StarciteDataReplaced
+        expr: "starcite_problem{cause='data_replaced'} > 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node found damaged files at its start and replaced its data; check its disk."
       - alert: StarciteArchiveDown
         expr: "starcite_problem{cause='archive_down'} > 0"
         for: 5m

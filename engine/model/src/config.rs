@@ -96,6 +96,8 @@ pub struct ServeConfig {
     pub erase_within: Duration,
     /// The interval at which the node checks each stored block of events; `None` for never.
     pub scrub_interval: Option<Duration>,
+    /// Whether a node that cannot open its files replaces them from other nodes.
+    pub replaces_damaged: bool,
     /// Open connections, for the whole node.
     pub connections_max: u32,
     /// Milliseconds that a connection may stay open without a request.
@@ -255,6 +257,7 @@ impl ServeConfig {
             session_store_bytes: reader.session_store_bytes(memory)?,
             erase_within: reader.erase_within()?,
             scrub_interval: reader.scrub_interval()?,
+            replaces_damaged: reader.is_on(&REPLACE_DAMAGED)?,
             connections_max: reader
                 .bounded(&MAX_CONNECTIONS, 1, u32::MAX)?
                 .unwrap_or(CONNECTIONS_DEFAULT),
@@ -269,10 +272,7 @@ impl ServeConfig {
             log_format: reader.log_format()?,
             log_level: reader.log_level()?,
             audit: reader.audit()?,
-            telemetry: match reader.get(&ENABLE_TELEMETRY) {
-                Some(value) => parse::boolean(&ENABLE_TELEMETRY, value)?,
-                None => true,
-            },
+            telemetry: reader.is_on(&ENABLE_TELEMETRY)?,
             auth,
             own_tokens: reader.own_tokens()?,
             rates: reader.rates()?,
@@ -354,6 +354,11 @@ impl<'a> Reader<'a> {
             Some("off") => Ok(None),
             Some(text) => pass_interval(&SCRUB_INTERVAL, text, "7days, or off").map(Some),
         }
+    }
+
+    /// A switch that is on by default.
+    fn is_on(&self, variable: &Variable) -> Result<bool, Problem> {
+        self.get(variable).map_or(Ok(true), |value| parse::boolean(variable, value))
     }
 
     /// A variable's value. An empty text counts as not set. For other kinds, an empty value is

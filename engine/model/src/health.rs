@@ -64,6 +64,7 @@ causes! {
     SessionStoreFilling "session_store_filling" Healthy;
     ErasureBlocked      "erasure_blocked"       Degraded;
     DamagedTable        "damaged_table"         Degraded;
+    DataReplaced        "data_replaced"         Healthy;
     ArchiveDown         "archive_down"          Degraded;
     ArchiveConflict     "archive_conflict"      Degraded;
     ArchiveNotOwned     "archive_not_owned"     Degraded;

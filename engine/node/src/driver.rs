@@ -255,6 +255,7 @@ impl Driver {
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),
                 damaged_table: self.shard.damaged_table(),
+                is_damaged: self.shard.is_damaged(),
                 chunk_bytes: self.shard.chunk_bytes(),
                 refuses_sessions: refusals.are_current(),
             },

@@ -7,6 +7,7 @@ pub mod membership;
 pub mod operator_targets;
 pub mod peer;
 pub(crate) mod pulse_pace;
+pub mod replacement;
 pub mod route;
 pub(crate) mod stall_detector;
 pub mod timing;

@@ -496,6 +496,11 @@ impl Shard {
         self.files.damage.block.as_ref()
     }
 
+    /// Whether this shard knows of data that it needs from other replicas.
+    pub fn is_damaged(&self) -> bool {
+        self.has_table_damage() || self.files.damage.lacks_blocks
+    }
+
     /// Why events stay in chunks, as of the last order to evict.
     pub fn chunk_bytes(&self) -> ChunkBytes {
         self.files.chunks.held

@@ -35,7 +35,7 @@ use model::ids::GroupId;
 use model::limits::{BATCH_BYTES, BLOCK_BYTES, GROUPS_MAX, RECORD_BYTES_MAX, SEGMENT_BYTES};
 
 pub use crate::wal::format::{HardState, LogFloor, LogIdentity, LogPlace, Record, RecordKind};
-pub use crate::wal::recover::{Corruption, Image, Recovered, Recovery};
+pub use crate::wal::recover::{Corruption, Image, Recovered, Recovery, is_foreign};
 pub use crate::wal::segments::Segment;
 
 use crate::base::aligned::AlignedBuffer;

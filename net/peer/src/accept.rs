@@ -27,6 +27,7 @@ use super::links::Core;
 use super::meters::Direction;
 use super::stream::Stream;
 use super::wire;
+use crate::bootstrap::replacement;
 use crate::bootstrap::rules::BootstrapState;
 use crate::wire::{requests, turn};
 
@@ -244,7 +245,7 @@ impl Core {
     }
 }
 
-/// Answers a node that belongs to no cluster yet with the state of this one.
+/// Answers a node that belongs to no cluster yet, or that cannot open its files.
 async fn answer_state(
     core: &Core,
     stream: &Stream,
@@ -255,9 +256,14 @@ async fn answer_state(
     let asked = rt::timeout(seconds, incoming.expect(Some(Lane::Founding), Kind::State)).await;
     let (lane, body) = asked.ok_or(Broken::Silent)??;
     let label = Label { lane, kind: Kind::State };
-    let said = session.receiving.open(label, &body).and_then(BootstrapState::decode);
-    said.ok_or(Broken::Protocol("it says nothing of its cluster"))?;
-    let state = BootstrapState::Founded(core.common.founding.clone()).encode();
+    let said = session.receiving.open(label, &body);
+    let state = if said == Some(&replacement::REQUEST) {
+        replacement::encode(core.gateway.stopper().status().consent(session.other.name.tag()))
+    } else {
+        let said = said.and_then(BootstrapState::decode);
+        said.ok_or(Broken::Protocol("it says nothing of its cluster"))?;
+        BootstrapState::Founded(core.common.founding.clone()).encode()
+    };
     let write = |out: &mut Vec<u8>| out.extend_from_slice(&state);
     let mut outgoing = Outgoing::new(stream, lane);
     let max = PEER_HANDSHAKE_BYTES_MAX;

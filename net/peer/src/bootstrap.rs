@@ -1,6 +1,8 @@
 //! How nodes that belong to no cluster find each other: a listener and one caller per other node,
 //! on plain threads, before any core runs.
 
+pub(crate) mod exchange;
+pub(crate) mod replacement;
 pub(crate) mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,25 +16,20 @@ use std::time::{Duration, Instant};
 use model::cluster::{MemberId, NodeName};
 use model::config::{ClusterConfig, Discovery, Host, NodeEntry};
 use model::doubling::fits;
-use model::limits::{GROUPS_MAX, PEER_HANDSHAKE_BYTES_MAX};
+use model::limits::GROUPS_MAX;
 use node::{Founding, StartProgress};
 use runtime::rt::listen_blocking;
 
 use super::book::listed;
-use super::channel::Broken;
-use super::frame::{Decoder, Kind, Label, Lane, put};
-use super::handshake::{
-    Acceptor, Dialer, Failure, Identity, LocalNode, PeerSession, Refusal, VERSIONS, judge_name,
-};
+use super::frame::{Kind, Lane};
+use super::handshake::{Acceptor, Failure, Identity, LocalNode, Refusal, VERSIONS, judge_name};
 use super::keys::{Key, Nonce};
 use super::listing::Listing;
 use super::log_throttle::LogThrottle;
-use super::stream::Blocking;
+use crate::bootstrap::exchange::{TIMEOUT, Wire};
 use crate::bootstrap::rules::{BootstrapState, Heard, Step, decide, find_cluster, plan};
 use crate::credentials::{Credentials, Names};
 
-/// Timeout of one exchange, and of connecting.
-const TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two calls to the same node.
 const PAUSE: Duration = Duration::from_millis(300);
 /// Polling interval.
@@ -349,21 +346,14 @@ impl Meeting<'_> {
         let wire = Wire::new(stream, self.credentials, Some(self.names_of(&node.name)));
         let mut wire = wire.map_err(|broken| format!("{address}: {broken}"))?;
         let talk = || -> Result<(MemberId, BootstrapState), String> {
-            let local = self.local.clone();
-            let (mut dialer, hello) = Dialer::begin(local, Lane::Founding, 0, random_nonce()?);
-            wire.send(Kind::Hello, &hello)?;
-            let challenge = wire.receive(Kind::Challenge)?;
-            let introduction = dialer.challenged(&challenge).map_err(text)?;
-            wire.send(Kind::Introduction, &introduction)?;
-            let welcome = wire.receive(Kind::Welcome)?;
-            let session = dialer.welcomed(&welcome);
+            let session = wire.introduce(self.local.clone())?;
             if let Err(Failure::FoundedWith(groups)) = session {
                 self.founded_with.get_or_init(|| groups);
             }
             let mut session = session.map_err(text)?;
             self.judge(&session.other, Some(&node.name)).map_err(Failure::Refuses).map_err(text)?;
-            wire.send_sealed(&mut session, &BootstrapState::Empty { plan: self.plan.number() })?;
-            let state = wire.receive_sealed(&mut session)?;
+            wire.send_sealed(&mut session, self.state())?;
+            let state = wire.receive_sealed(&mut session, BootstrapState::decode)?;
             Ok((session.other.member, state))
         };
         let mut talk = talk;
@@ -424,10 +414,14 @@ impl Meeting<'_> {
             // The caller learns from the welcome that this node has no cluster either, and retries.
             return Ok(());
         }
-        let state = wire.receive_sealed(&mut session)?;
-        wire.send_sealed(&mut session, &BootstrapState::Empty { plan: self.plan.number() })?;
+        let state = wire.receive_sealed(&mut session, BootstrapState::decode)?;
+        wire.send_sealed(&mut session, self.state())?;
         self.note(&name, Ok((session.other.member, state)));
         Ok(())
+    }
+
+    fn state(&self) -> Vec<u8> {
+        BootstrapState::Empty { plan: self.plan.number() }.encode()
     }
 
     fn judge(&self, other: &Identity, dialed: Option<&NodeName>) -> Result<(), Refusal> {
@@ -454,79 +448,6 @@ impl Meeting<'_> {
 
     fn over(&self) -> bool {
         self.over.load(Ordering::Acquire)
-    }
-}
-
-/// The connection of one exchange, which must be over within [`TIMEOUT`].
-struct Wire {
-    stream: Blocking,
-    lane: Lane,
-    decoder: Decoder,
-    deadline: Instant,
-}
-
-impl Wire {
-    /// Performs the handshake, with the node that was dialed or with the one that connected.
-    fn new(
-        socket: TcpStream,
-        credentials: Option<&Credentials>,
-        dialed: Option<Names>,
-    ) -> Result<Wire, Broken> {
-        socket.set_nodelay(true).map_err(Broken::Socket)?;
-        socket.set_write_timeout(Some(TIMEOUT)).map_err(Broken::Socket)?;
-        let deadline = Instant::now() + TIMEOUT;
-        let stream = Blocking::new(socket, credentials, dialed, deadline)?;
-        let decoder = Decoder::new(PEER_HANDSHAKE_BYTES_MAX);
-        Ok(Wire { stream, lane: Lane::Founding, decoder, deadline })
-    }
-
-    fn send(&mut self, kind: Kind, body: &[u8]) -> Result<(), String> {
-        let mut frame = Vec::new();
-        let label = Label { lane: self.lane, kind };
-        put(&mut frame, label, |out, _| out.extend_from_slice(body));
-        self.stream.write_all(&frame).map_err(|error| error.to_string())
-    }
-
-    fn send_sealed(
-        &mut self,
-        session: &mut PeerSession,
-        state: &BootstrapState,
-    ) -> Result<(), String> {
-        let mut body = state.encode();
-        let label = Label { lane: self.lane, kind: Kind::State };
-        let mark = session.sending.mark(label, &body);
-        body.extend_from_slice(&mark);
-        self.send(Kind::State, &body)
-    }
-
-    fn receive(&mut self, kind: Kind) -> Result<Vec<u8>, String> {
-        let wanted = self.lane;
-        match self.receive_any(kind)? {
-            (lane, body) if lane == wanted => Ok(body),
-            _ => Err(text(Failure::Malformed)),
-        }
-    }
-
-    /// Receives the body of the next frame, which must be of this kind, on any lane.
-    fn receive_any(&mut self, kind: Kind) -> Result<(Lane, Vec<u8>), String> {
-        loop {
-            if let Some(frame) = self.decoder.next().map_err(|error| error.to_string())? {
-                if frame.label.kind != kind {
-                    return Err(text(Failure::Malformed));
-                }
-                return Ok((frame.label.lane, frame.body.to_vec()));
-            }
-            let waits = self.stream.wait_until(self.deadline);
-            let read = waits.and_then(|()| self.stream.read(self.decoder.room()));
-            self.decoder.filled(read.map_err(|broken| broken.to_string())?);
-        }
-    }
-
-    fn receive_sealed(&mut self, session: &mut PeerSession) -> Result<BootstrapState, String> {
-        let body = self.receive(Kind::State)?;
-        let label = Label { lane: self.lane, kind: Kind::State };
-        let state = session.receiving.open(label, &body).and_then(BootstrapState::decode);
-        state.ok_or_else(|| text(Failure::Malformed))
     }
 }
 

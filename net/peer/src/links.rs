@@ -55,7 +55,7 @@ pub struct PeerConfig {
 
 /// A node's connections with other nodes, on all cores. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Links(Arc<Common>);
+pub struct Links(pub(crate) Arc<Common>);
 
 /// The state that all cores share.
 #[derive(Debug)]

@@ -19,4 +19,5 @@ pub(crate) mod notify;
 pub(crate) mod ports;
 pub(crate) mod serve;
 pub(crate) mod setting_warnings;
+pub(crate) mod shards;
 pub(crate) mod signals;

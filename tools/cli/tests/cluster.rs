@@ -9,6 +9,7 @@ mod fate;
 mod members;
 mod nodes;
 mod ops;
+mod replacement;
 mod runs_drill;
 mod status;
 mod tls;

@@ -89,7 +89,8 @@ kinds! {
     ReadyInVain "a ready node cannot serve a group",
     LeaderOutOfReach "a member cannot reach the leader, although all reach another voter",
     CannotOpen "a node cannot start after a crash",
-    NotHealed "a damaged table is not healed",
+    NotHealed "a damaged file is not healed",
+    DiscardedTooEarly "a node discarded files that its cluster needs",
     StaysFull "deletions do not free a full disk",
 }
 

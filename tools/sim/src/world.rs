@@ -14,6 +14,7 @@ mod links;
 mod operations;
 mod orders;
 mod processes;
+mod replacement;
 mod restore_audit;
 mod rollback_audit;
 pub(crate) mod run;
@@ -259,6 +260,7 @@ impl World {
             Event::Link { to, node, up } => self.link(to, node, up),
             Event::Disk { node, shard, life, op } => self.disk(node, shard, life, op),
             Event::Start { node } => self.start(node),
+            Event::Replace { node } => self.request_replacement(node),
             Event::LandLate { node } => {
                 for disk in &mut self.nodes[node].disks {
                     disk.land_late(&mut self.counters);

@@ -169,6 +169,8 @@ settings! {
         "Time within which running nodes erase deleted or redacted text, such as `12h`.";
     SCRUB_INTERVAL "STARCITE_SCRUB_INTERVAL" "scrub-interval" Text, "`7days`"
         "Interval at which a node checks each stored block of events, such as `30days`, or `off`.";
+    REPLACE_DAMAGED "STARCITE_REPLACE_DAMAGED" "replace-damaged" Boolean, "`true`"
+        "Whether a cluster node that cannot start on damaged files discards its data and copies it from the other nodes, once they can do without it. Otherwise it exits with status 70.";
     MAX_CONNECTIONS "STARCITE_MAX_CONNECTIONS" "max-connections" Integer, "`65536`"
         "Maximum number of open connections; lowered to nine tenths of the available open files. With tokens, a ninth more is reserved for callers that hold few.";
     IDLE_TIMEOUT_MS "STARCITE_IDLE_TIMEOUT_MS" "idle-timeout-ms" Integer, "`75000`"

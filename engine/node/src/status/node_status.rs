@@ -16,6 +16,7 @@ use model::intent::Intent;
 use model::metric::Metric;
 use shard::NodeId;
 use shard::cluster::lost_groups::LostGroups;
+use shard::cluster::replacement::{Consent, Responder};
 use shard::cluster::{Cluster, tag};
 use shard::effect::{ChunkBytes, Gauges, Lack};
 use shard::neighbours::NeighbourStatus;
@@ -107,6 +108,8 @@ pub struct ShardStatus {
     pub erasure_obstacle: Option<String>,
     /// The last damage that the shard has found in a table.
     pub damaged_table: Option<shard::TableDamage>,
+    /// Whether it needs records or blocks from other replicas.
+    pub is_damaged: bool,
     /// Why events stay in chunks, as of the last order to evict.
     pub chunk_bytes: ChunkBytes,
     /// Whether the shard has recently refused a session for lack of memory, and has no more room
@@ -136,6 +139,8 @@ pub enum NodeLiveness {
 pub struct NodeStatus {
     own: NameTag,
     alone: bool,
+    factor: u32,
+    placement: Placement,
     began: Instant,
     /// Makes the status report for other nodes.
     reporter: OnceLock<Reporter>,
@@ -216,6 +221,8 @@ impl NodeStatus {
         let status = NodeStatus {
             own,
             alone: cluster.is_alone(),
+            factor: cluster.factor,
+            placement,
             began: Instant::now(),
             reporter: OnceLock::new(),
             shards: (0..placement.shards()).map(|_| Mutex::default()).collect(),
@@ -286,6 +293,25 @@ impl NodeStatus {
             && !self.held_back.load(Ordering::Acquire)
             && self.shards().all(|shard| matches!(lack(shard), Some(None | Some(Lack::Room))))
             && Readiness::of(Grounds { groups_not_ready: 0, ..grounds }) == Readiness::Ready
+    }
+
+    /// The response to a node that wants to replace its damaged files.
+    pub fn consent(&self, requester: NameTag) -> Consent {
+        let write = lock(&self.wanted).write.clone();
+        let neighbours = lock(&self.neighbours).statuses.clone();
+        let is_ready =
+            |it: ShardStatus| it.failing.is_none() && self.revision() <= it.gauges.targets;
+        let doublings = lock(&self.wanted).intent.doublings().ordered;
+        let responder = Responder {
+            own: self.own,
+            write: &write,
+            factor: self.factor,
+            groups: self.placement.groups_after(doublings),
+            neighbours: &neighbours,
+            is_ready: self.is_up_to_date() && self.shards().all(|it| it.is_some_and(is_ready)),
+            is_damaged: self.shards().flatten().any(|it| it.is_damaged),
+        };
+        responder.consent(requester)
     }
 
     /// Whether groups without a replica here keep this node from being ready.

@@ -55,19 +55,22 @@ struct Shared {
 }
 
 impl StartProgress {
-    /// Notes what the start waits for, as a phrase that follows "waits for".
+    /// Notes what the start waits for, as a phrase that follows "waits for". The files are read
+    /// from their beginning afterwards.
     pub fn wait_for(&self, what: String) {
+        self.0.bytes.store(0, Ordering::Relaxed);
+        self.0.bytes_read.store(0, Ordering::Relaxed);
         *self.0.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = Some(what);
     }
 
     /// What the start waits for; `None` once the files are read.
     pub fn waits_for(&self) -> Option<String> {
-        let waits_for = self.0.waits_for.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        waits_for.filter(|_| self.step().is_none())
+        self.0.waits_for.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Adds to the number of bytes that are to be read.
     pub(crate) fn expect(&self, bytes: u64) {
+        *self.0.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = None;
         self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 

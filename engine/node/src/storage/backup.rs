@@ -43,7 +43,7 @@ const TRIES: u32 = 5;
 pub fn copy(from: &Path, to: &Path) -> Result<Checked, OpenError> {
     let manifest = data_dir::read_manifest(from)
         .and_then(|manifest| manifest.ok_or_else(|| data_dir::no_manifest(from)))
-        .map_err(|error| OpenError { fatal: error.fatal(), text: error.to_string() })?;
+        .map_err(|error| OpenError::new(error.fatal(), error.to_string()))?;
     make_empty(to)?;
     let copy = OfflineDir::unlocked(to, manifest.clone());
     let mut all = Checked::default();
@@ -86,7 +86,7 @@ fn make_empty(to: &Path) -> Result<(), OpenError> {
                 to.display(),
                 entry.file_name().display()
             );
-            return Err(OpenError { fatal: Fatal::Failed, text });
+            return Err(OpenError::new(Fatal::Failed, text));
         }
     }
     Ok(())
@@ -124,7 +124,7 @@ fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<b
         && may_have_lost_sessions(head.as_ref(), &read_head(&from.file(name), identity)?)
     {
         let text = format!("groups keep leaving {}; try again later", from.path().display());
-        return Err(OpenError { fatal: Fatal::Failed, text });
+        return Err(OpenError::new(Fatal::Failed, text));
     }
     layout::sync_dir(to.log()).map_err(|error| failed(to.log(), &error))?;
     layout::sync_dir(to.path()).map_err(|error| failed(to.path(), &error))?;

@@ -33,6 +33,7 @@ use crate::storage::layout::{self, ShardDir};
 use crate::storage::manifest::{Founding, Manifest, ManifestError};
 use crate::storage::open::{OpenError, read_only};
 
+mod discard;
 pub mod provenance;
 
 use provenance::{BACKUP, ORIGIN, ORIGIN_TEMPORARY, Provenance};

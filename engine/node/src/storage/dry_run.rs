@@ -59,7 +59,7 @@ fn writable(path: &Path, user: Option<u32>) -> Result<(), OpenError> {
     {
         let path = path.display();
         let text = format!("{path}: user {user} owns the data, but may not write this file");
-        return Err(OpenError { fatal: Fatal::Machine, text });
+        return Err(OpenError::new(Fatal::Machine, text));
     }
     match access(path, Access::READ_OK | Access::WRITE_OK) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),

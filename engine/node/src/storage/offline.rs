@@ -7,7 +7,6 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use model::api::Event;
-use model::error::Fatal;
 use model::ids::{ArchiveId, GroupId, ShardId};
 use model::packed::{Block, Decompressor};
 use shard::cluster::Cluster;
@@ -174,7 +173,7 @@ impl OfflineShard {
         let block = block.and_then(|block| block.checked(&mut self.decompressor));
         block.map_err(|what| {
             let place = format!("session {session}, byte {}: {what}", extent.offset);
-            OpenError { fatal: Fatal::Corruption, ..corrupt(&path, &place) }
+            corrupt(&path, &place)
         })
     }
 }

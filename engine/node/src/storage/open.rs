@@ -36,6 +36,14 @@ pub struct OpenError {
     pub fatal: Fatal,
     /// The file and what is wrong with it.
     pub text: String,
+    /// Whether stored bytes are wrong, missing or unreadable.
+    pub is_damage: bool,
+}
+
+impl OpenError {
+    pub fn new(fatal: Fatal, text: String) -> OpenError {
+        OpenError { fatal, text, is_damage: fatal == Fatal::Corruption }
+    }
 }
 
 /// Opens a shard from its directory, and reports progress. `fresh` says that this is the shard's
@@ -61,7 +69,7 @@ pub fn open(
              starting without it would forget acknowledged events",
             dir.log().display()
         );
-        return Err(OpenError { fatal: Fatal::Corruption, text });
+        return Err(OpenError::new(Fatal::Corruption, text));
     }
     drop_cached_log(&dir)?;
     let mut files = DiskFiles { dir, progress: progress.clone() };
@@ -165,13 +173,13 @@ impl Files for DiskFiles {
         };
         let mut bytes = vec![0; count];
         let read = File::open(&path).and_then(|file| file.read_exact_at(&mut bytes, part.start));
-        read.map_err(|error| failed(&path, &error))?;
+        read.map_err(|error| unreadable(&path, &error))?;
         self.progress.read(bytes.len() as u64);
         Ok(Cow::Owned(bytes))
     }
 
     fn log_end(&self) -> Result<Vec<u8>, OpenError> {
-        log_end::read(&self.dir).map_err(|error| failed(self.dir.log_end(), &error))
+        log_end::read(&self.dir).map_err(|error| unreadable(self.dir.log_end(), &error))
     }
 
     fn sync_log(&self) -> Result<(), OpenError> {
@@ -248,9 +256,16 @@ pub(crate) fn failed(path: &Path, error: &io::Error) -> OpenError {
         io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => Fatal::Corruption,
         _ => Fatal::Machine,
     };
-    OpenError { fatal, text }
+    OpenError::new(fatal, text)
+}
+
+/// A bad sector gives `EIO`, and so does a flipped bit on a file system with checksums.
+fn unreadable(path: &Path, error: &io::Error) -> OpenError {
+    let mut failure = failed(path, error);
+    failure.is_damage |= Errno::from_io_error(error) == Some(Errno::IO);
+    failure
 }
 
 pub(crate) fn corrupt(path: &Path, what: &str) -> OpenError {
-    OpenError { fatal: Fatal::Corruption, text: format!("{}: {what}", path.display()) }
+    OpenError::new(Fatal::Corruption, format!("{}: {what}", path.display()))
 }

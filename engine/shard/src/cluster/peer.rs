@@ -5,7 +5,7 @@ use bytes::Bytes;
 use model::cluster::NameTag;
 use model::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId, ShardId};
 use model::packed::Block;
-use raft::{Index, Snapshot, Term};
+use raft::{Index, NodeId, Snapshot, Term};
 
 /// A message from one node's shard to another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -248,4 +248,19 @@ impl PeerMessage {
                 },
             }
     }
+}
+
+/// The state of another node, for status reports. Only the first shard sees all of its shards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NeighbourStatus {
+    pub node: NodeId,
+    /// Whether it is connected and the pulses of all its shards arrive.
+    pub alive: bool,
+    /// Whether it reports that it votes in every group it should hold, and that every group it
+    /// holds can commit and is caught up there.
+    pub ready: bool,
+    /// The version of the operators' targets that it has.
+    pub intent: u64,
+    /// Whether it transfers its leaderships away and accepts none.
+    pub draining: bool,
 }

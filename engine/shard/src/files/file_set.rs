@@ -107,6 +107,8 @@ pub(crate) struct KnownDamage {
     pub(crate) pages: Vec<TableDamage>,
     /// Whether the tables have damage that a rebuild removes.
     pub(crate) wants_rebuild: bool,
+    /// Whether a block is being repaired, or no member could send one a moment ago.
+    pub(crate) lacks_blocks: bool,
 }
 
 impl KnownDamage {

@@ -232,6 +232,23 @@ pub fn open<F: Files>(
     Ok((opening.finish(recovered, others), found))
 }
 
+/// Checks that a shard's directory is not that of another shard or node, before it is emptied.
+///
+/// # Errors
+/// A segment that is of another log, or cannot be opened.
+pub fn check_owner<F: Files>(files: &F, identity: LogIdentity) -> Result<(), F::Error> {
+    for name in files.names()?.into_iter().filter(|name| matches!(name, FileName::Segment(_))) {
+        let length = files.length(name)?.min(BLOCK_BYTES as u64);
+        // An empty read fails for missing permissions, and not for a bad sector.
+        let first = files.read(name, 0..length).or_else(|_| files.read(name, 0..0))?;
+        if wal::is_foreign(&first, identity) {
+            let what = "it belongs to another shard or node; put this shard's own files back";
+            return Err(files.damaged(name, what));
+        }
+    }
+    Ok(())
+}
+
 /// The checkpoint to recover from.
 pub fn newest_checkpoint(files: &[FileName]) -> Option<FileName> {
     files.iter().filter(|name| matches!(name, FileName::Checkpoint(_))).max().copied()

@@ -12,6 +12,7 @@ mod log;
 pub(crate) mod operators;
 mod partitions;
 mod pulses;
+mod replacement;
 mod route;
 mod scrub;
 mod snapshots;

@@ -262,8 +262,7 @@ impl Recovery {
             return Err(self.corruption(number, 0, Trouble::Length(image.length())));
         }
         // The start of a file never has a client's bytes, so this file belongs to another node.
-        let first = Header::decode(image.part(0, BLOCK_BYTES));
-        if first.is_ok_and(|header| header.identity != self.identity) {
+        if is_foreign(image.part(0, BLOCK_BYTES), self.identity) {
             return Err(self.corruption(number, 0, Trouble::Unexplained(Damage::Foreign)));
         }
         let stopped_at = match self.end {
@@ -481,4 +480,9 @@ pub fn recover(
         recovery.segment(*number, &mut image.as_slice(), &mut |record, _| sink(record))?;
     }
     recovery.finish()
+}
+
+/// Whether a segment begins with an intact batch of another log.
+pub fn is_foreign(first_block: &[u8], identity: LogIdentity) -> bool {
+    Header::decode(first_block).is_ok_and(|header| header.identity != identity)
 }

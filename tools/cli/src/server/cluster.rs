@@ -124,15 +124,21 @@ impl Membership {
         }
     }
 
+    /// Continues as the member of a directory that was emptied.
+    pub(crate) fn rejoin(&mut self, manifest: &Manifest) {
+        (self.member, self.made_at) = (manifest.member(), manifest.made_at);
+        self.startup = Startup::Joining;
+    }
+
     /// The connections to other nodes, if there are any.
-    pub(crate) fn links(self, config: &ServeConfig) -> Option<Links> {
+    pub(crate) fn links(&self, config: &ServeConfig) -> Option<Links> {
         Links::new(PeerConfig {
             cluster: config.cluster.clone(),
-            founding: self.founding,
+            founding: self.founding.clone(),
             member: self.member,
             made_at: self.made_at,
             started_at: self.started_at,
-            credentials: self.credentials,
+            credentials: self.credentials.clone(),
             asks_for_tokens: config.auth != AuthMode::None,
         })
     }

@@ -100,8 +100,14 @@ impl Notifier {
                     Some(Readiness::Ready | Readiness::Draining) => return,
                     _ => {}
                 }
-                let step = progress.step().filter(|_| next <= Instant::now());
-                let Some(step) = step else { continue };
+                if Instant::now() < next {
+                    continue;
+                }
+                if let Some(what) = progress.waits_for() {
+                    (next, was_reported) = (Instant::now() + START_PAUSE, true);
+                    notifier.status(&format!("Starting: waits for {what}"));
+                }
+                let Some(step) = progress.step() else { continue };
                 (next, was_reported) = (Instant::now() + START_PAUSE, true);
                 tracing::info!(step = step.name, percent = step.percent, "starting");
                 notifier.status(&format!("Starting: {step}"));

@@ -7,7 +7,7 @@ pub(crate) use dev::Dev;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{env, thread};
 
 use archive::Archiver;
@@ -16,24 +16,16 @@ use archive::tasks::Schedule;
 use clap::Args;
 use model::config::{self, Adapter, AuthMode, Environment, Secret, ServeConfig};
 use model::doubling::groups_default;
-use model::error::Fatal;
 use model::health::Cause;
-use model::ids::ShardId;
 use model::intent::Intent;
-use model::limits::{ERASE_PASSES, SEGMENT_BYTES};
+use model::limits::SEGMENT_BYTES;
 use model::metric::Metric;
 use net::{
     Auth, Bounds, Exposition, Operator, OperatorConfig, ServerTls, StartingNode, StartupListener,
     Webhooks,
 };
 use node::storage::data_dir::provenance::Provenance;
-use node::storage::open;
-use node::{
-    Archive, CoreThreads, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted,
-    kept_intent,
-};
-use shard::cluster::Cluster;
-use shard::shard::{Options, Shard};
+use node::{Archive, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted, kept_intent};
 
 use crate::base::failure::Failure;
 use crate::base::memory;
@@ -48,6 +40,7 @@ use crate::server::disk_watch::DiskWatch;
 use crate::server::listeners::{self, Services};
 use crate::server::notify::Notifier;
 use crate::server::setting_warnings::in_memory;
+use crate::server::shards::Opener;
 use crate::server::signals::Guard;
 use crate::server::{certificates, check, cluster, logging, machine, ports};
 use crate::settings::{self, ServeFlags, Understood, env_file};
@@ -160,7 +153,7 @@ fn serve_configured(
     notifier.follow(progress.clone());
     let is_copy = data_dir.provenance() != Provenance::Original;
     let memory = reconciling::recall(&data_dir, &config);
-    let membership = cluster::join(&mut data_dir, &mut config, &progress)?;
+    let mut membership = cluster::join(&mut data_dir, &mut config, &progress)?;
     record_constants(&config, cores);
     let groups = groups_now(&data_dir, &intent);
     if let Some(configured) = config.groups.filter(|configured| groups < *configured) {
@@ -169,10 +162,12 @@ fn serve_configured(
             config::NUM_GROUPS.name
         );
     }
-    let cluster = membership.for_shards(&config, &intent);
     let core_count = Some(usize::try_from(cores).expect("a number of 32 bits"));
     let threads = Cores::threads(core_count)?;
-    let mut shards = open_shards(&data_dir, &threads, &config, &cluster, &progress)?;
+    let opener =
+        Opener { threads: &threads, config: &config, intent: &intent, progress: &progress };
+    let (mut shards, damage_notices) = opener.open_or_replace(&mut data_dir, &mut membership)?;
+    let cluster = membership.for_shards(&config, &intent);
     let place = (membership.cluster(), cluster.is_alone());
     let reconciling = Reconciling::prepare(&config, &data_dir, place, memory, &mut shards);
     let archiving =
@@ -216,6 +211,7 @@ fn serve_configured(
             fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
         })
         .with_notices(Cause::CertificateExpires, notices)
+        .with_notices(Cause::DataReplaced, damage_notices)
         .with_notices(Cause::DiskOverBound, disk_notices)
         .with_notices(Cause::IssuerKeys, auth.notices())
         .with_notices(Cause::ClientsRefused, auth.callers.notices())
@@ -387,69 +383,4 @@ fn wanted_last(data_dir: &DataDir) -> Intent {
         tracing::warn!("{why}; operator settings are read from other nodes");
         Intent::default()
     })
-}
-
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
-}
-
-/// Opens each shard on the thread of its core.
-fn open_shards(
-    data_dir: &DataDir,
-    threads: &CoreThreads,
-    config: &ServeConfig,
-    cluster: &Cluster,
-    progress: &StartProgress,
-) -> Result<Vec<(ShardId, Shard)>, Failure> {
-    let manifest = data_dir.manifest();
-    let shards = manifest.placement.shards();
-    let life = DataDir::draw_life()
-        .map_err(|error| Failure::new(Fatal::Failed, format!("no random numbers: {error}")))?;
-    let hot_bytes_max = config.event_store_bytes / u64::from(shards);
-    let options = |shard: ShardId| {
-        let log_id = manifest.identity(shard).log_id;
-        Options {
-            session_bytes_max: config.session_store_bytes / u64::from(shards),
-            kept_events: config.archive.kept_events,
-            erase_pause_micros: micros(config.erase_within) / ERASE_PASSES,
-            scrub_interval_micros: config.scrub_interval.map(micros),
-            lost_archives: config.archive.lost.clone(),
-            has_archive: config.archive.adapter != Adapter::None,
-            ..Options::new(manifest.placement, shard, log_id, life, hot_bytes_max, cluster.clone())
-        }
-    };
-    open::expect(data_dir.path(), (0..shards).map(ShardId), progress);
-    threads.open(shards, |shard| {
-        let (path, options, progress) =
-            (data_dir.path().to_owned(), options(shard), progress.clone());
-        move || Ok((shard, open_shard(&path, options, &progress)?))
-    })
-}
-
-fn open_shard(
-    data_dir: &Path,
-    options: Options,
-    progress: &StartProgress,
-) -> Result<Shard, Failure> {
-    let (start, number) = (Instant::now(), options.shard.0);
-    let opened = open::open(data_dir, options, false, progress);
-    // Opening has freed a segment, and applying the log allocates as much again.
-    runtime::allocator::release_freed_memory();
-    let (shard, found) = opened.map_err(|error| Failure::new(error.fatal, error.text))?;
-    tracing::info!(
-        shard = number,
-        segments = found.segments,
-        records = found.records,
-        milliseconds = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX),
-        "shard opened: checkpoint read, write-ahead log replayed"
-    );
-    if let Some((segment, byte)) = found.cut {
-        tracing::warn!(
-            shard = number,
-            segment = segment.0,
-            byte,
-            "the log ended with an incomplete batch, which was never acknowledged; it was truncated there"
-        );
-    }
-    Ok(shard)
 }

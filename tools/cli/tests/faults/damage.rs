@@ -1,12 +1,9 @@
 //! The files of one node are damaged while the node is down. The node then either serves the right
-//! events, or refuses to start and gets an empty directory, as the manual says.
+//! events, or replaces its files from the other nodes.
 
 mod files;
 
-use std::fs;
-
 use histories::dice::{Dice, Salt};
-use model::error::Fatal;
 
 use crate::fleet::NAMES;
 use crate::formats::write_chunk;
@@ -83,19 +80,18 @@ fn damaged_files_of_one_node_lose_and_change_nothing() {
         let name = format!("{:?} in a {:?} of {}", what.0, what.1, NAMES[NODE]);
         stage.phase_and_ready(name.clone(), |stage| {
             let file = damage(stage, what, &mut dice);
-            let Some(status) = stage.fleet.try_start(NODE) else {
-                println!("{name}: it starts");
-                return rely_on_damaged(stage, &mut dice);
-            };
-            let node = &stage.fleet.nodes[NODE];
-            let log = node.log();
-            let cause = log.lines().rfind(|line| line.contains(r#""status":70"#));
-            let cause = cause.unwrap_or_default();
-            println!("{name}: {cause}");
-            assert_eq!(status.code(), Some(Fatal::Corruption.status().into()));
-            assert!(cause.contains(&file), "the message names {file}");
-            fs::remove_dir_all(node.data()).expect("its data can be removed");
             stage.fleet.spawn(NODE);
+            stage.fleet.await_ready();
+            let (_, status) = stage.fleet.run(NODE, &["status", "--json"]);
+            let is_replaced = status.contains("discarded its damaged data");
+            println!("{name}: it {}", if is_replaced { "replaces its files" } else { "starts" });
+            let log = stage.fleet.nodes[NODE].log();
+            let cause = log.lines().rfind(|line| line.contains("a file is damaged"));
+            assert!(
+                !is_replaced || cause.is_some_and(|it| it.contains(&file)),
+                "{file}: {cause:?}"
+            );
+            rely_on_damaged(stage, &mut dice);
         });
     }
     stage.finish();

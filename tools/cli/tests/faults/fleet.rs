@@ -4,7 +4,6 @@ use std::fs;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::process::ExitStatus;
 use std::sync::Arc;
 
 use model::cluster::{NameTag, name_tag, replicas};
@@ -101,18 +100,6 @@ impl Fleet {
     pub(crate) fn spawn(&mut self, node: usize) {
         let host = self.switch.host(node % NODES);
         host.inside(|| self.cluster.spawn(node)).expect("a network can be entered");
-    }
-
-    /// Starts a node, and waits until it is ready or has ended. Returns its exit status if it has.
-    pub(crate) fn try_start(&mut self, node: usize) -> Option<ExitStatus> {
-        self.spawn(node);
-        let server = &mut self.cluster.nodes[node];
-        until("a node is ready or ends", || {
-            server.has_ended() || get(node, "/health/ready").is_some()
-        });
-        let status = server.has_ended().then(|| server.wait());
-        self.cluster.up[node] = status.is_none();
-        status
     }
 
     pub(crate) fn kill(&mut self, node: usize) {

@@ -8,6 +8,7 @@ use model::ids::{Placement, ShardId};
 use model::limits::MERGE_PAUSE_MICROS;
 use raft::{Index, NodeId, Term};
 use shard::cluster::Cluster;
+use shard::cluster::replacement::Rounds;
 use shard::effect::{Input, TailId, Ticket};
 use shard::recovery::{self, Seen};
 use shard::shard::{Options, Shard};
@@ -103,7 +104,8 @@ pub(crate) struct Node {
     pub(crate) paused_until: Time,
     /// Its cores are paused until then.
     pub(crate) stalled_until: Vec<Time>,
-    /// Why its files could not be opened.
+    pub(crate) unopened: Option<Unopened>,
+    /// The damage for which an operator replaces its disk.
     pub(crate) broken: Option<String>,
     /// Whether its disk was damaged since it was new. Damaged files may fail to open, or to be
     /// read.
@@ -129,6 +131,15 @@ pub(crate) struct NodeCopy {
     pub(crate) marked: bool,
     /// One for each shard.
     pub(crate) disks: Vec<Files>,
+}
+
+/// A failed start, after which the node waits to replace its files.
+#[derive(Debug, Clone)]
+pub(crate) struct Unopened {
+    pub(crate) damage: String,
+    /// The commit index of each group at that time.
+    pub(crate) committed: Vec<Index>,
+    pub(crate) rounds: Rounds,
 }
 
 impl Node {

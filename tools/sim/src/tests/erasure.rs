@@ -16,10 +16,9 @@ const OPTIONS: &str = "extras=none nodes=3 deletions=on seconds=5";
 /// Looks for a run with a fault and a state, and checks that each node of each run was audited.
 fn check(options: &str, fault: Fault, state: Reached) {
     assert!(finds(&format!("{OPTIONS} {options} think=200"), |run| {
-        let audits =
-            [Reached::ErasureAudited, Reached::ErasureAuditedAfterDamage, Reached::ChunksExempted];
+        let audits = [Reached::ErasureAudited, Reached::ErasureAuditedAfterDamage];
         assert_eq!(audits.map(|it| run.reached(it)).iter().sum::<u64>(), 3, "{run}");
-        0 < run.faults(fault) && 0 < run.reached(state) && run.reached(Reached::ChunksExempted) == 0
+        0 < run.faults(fault) && 0 < run.reached(state)
     }));
 }
 

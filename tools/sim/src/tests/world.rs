@@ -5,6 +5,7 @@ use std::sync::Arc;
 use model::limits::IDEMPOTENCY_KEYS_PER_SESSION;
 use raft::{Index, Membership, Term};
 
+use crate::base::count::Reached;
 use crate::base::queue::{MILLI, SECOND, Time};
 use crate::checkers::invariants::{Seen, UNKNOWN};
 use crate::clients::key_window::KeyWindow;
@@ -78,4 +79,10 @@ fn writers_retry_within_the_keys_that_a_session_remembers() {
     assert!(!keys.has_room());
     keys.release(0);
     assert!(keys.has_room());
+}
+
+#[test]
+fn a_node_with_a_damaged_log_waits_for_the_others_and_replaces_its_files() {
+    let options = "features=none nodes=3 load=light faults=kill,lost-write,misdirect calm=200";
+    super::reaches(options, &[Reached::ReplacementDelayed, Reached::DamagedFilesReplaced]);
 }

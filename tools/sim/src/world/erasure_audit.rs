@@ -1,11 +1,9 @@
 //! The final check that nothing is left of deleted sessions and redacted events, on any disk or in
 //! the archive.
 //!
-//! Every node is searched, also after damage and restores. Two things are exempt:
-//!
-//! - The chunks of a shard whose disk has rotted, if the shard reports that it cannot erase one.
-//! - The archive, if it was exchanged, or if such a shard holds the deletions back. Also a store
-//!   without conditional writes, if a late write has replaced the id that a deletion waits for.
+//! Every node is searched, also after damage and restores. The archive is exempt if it was
+//! exchanged. So is a store without conditional writes, if a late write has replaced the id that a
+//! deletion waits for.
 
 use histories::verdict::Kind;
 use shard::effect::FileName;
@@ -65,8 +63,7 @@ impl World {
         let obstacles: Vec<(usize, String)> = self.all_shards().filter_map(obstacle).collect();
         let may_have_two_ids = self.was_archive_exchanged()
             || self.options.archive.as_ref().is_some_and(|archive| !archive.keeps_conditions);
-        let is_explained = |node: usize| self.nodes[node].rotten || may_have_two_ids;
-        if !obstacles.iter().any(|(node, _)| is_explained(*node)) {
+        if obstacles.is_empty() || !may_have_two_ids {
             let text = format!("{} deletions do not end: {obstacles:?}", pending(self));
             self.findings.add(Kind::NotErased, text);
         }
@@ -78,9 +75,7 @@ impl World {
         if !files.is_empty() {
             self.findings.add(Kind::NotErased, format!("node {node}: {files:?}"));
         }
-        let reached = if self.shards_of(node).any(|shard| self.may_keep_chunks(node, shard)) {
-            Reached::ChunksExempted
-        } else if this.scarred || this.was_restored {
+        let reached = if this.scarred || this.was_restored {
             Reached::ErasureAuditedAfterDamage
         } else {
             Reached::ErasureAudited
@@ -88,21 +83,9 @@ impl World {
         self.counters.reach(reached);
     }
 
-    /// The files of a node that hold text of a deleted session and are not exempt.
+    /// The files of a node that hold text of a deleted session.
     fn deleted_text(&self, node: usize) -> Vec<(FileName, String)> {
-        let mut found = Vec::new();
-        for (disk, shard) in self.nodes[node].disks.iter().zip(self.shards_of(node)) {
-            let may_keep = self.may_keep_chunks(node, shard);
-            let is_exempt = |file: &FileName| may_keep && matches!(file, FileName::Chunk(_));
-            found.extend(disk.files_with(MARK).into_iter().filter(|(file, _)| !is_exempt(file)));
-        }
-        found
-    }
-
-    fn may_keep_chunks(&self, node: usize, shard: &Shard) -> bool {
-        self.nodes[node].rotten
-            && shard.facts().erasures_failed != 0
-            && shard.erasure_obstacle().is_some()
+        self.nodes[node].disks.iter().flat_map(|disk| disk.files_with(MARK)).collect()
     }
 
     fn was_archive_exchanged(&self) -> bool {

@@ -49,6 +49,10 @@ pub(crate) enum Event {
     Start {
         node: usize,
     },
+    /// A node that cannot open its files asks the others whether it may replace them.
+    Replace {
+        node: usize,
+    },
     /// Late writes of a killed process reach the disk.
     LandLate {
         node: usize,
@@ -169,6 +173,7 @@ impl Event {
             Event::Double => (24, 0),
             Event::Upgrade => (25, 0),
             Event::CutAudit { .. } => (26, 0),
+            Event::Replace { node } => (27, *node),
         };
         (kind << 32) + (who as u64 & 0xffff_ffff)
     }

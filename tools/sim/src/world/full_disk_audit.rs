@@ -77,7 +77,7 @@ impl World {
         }
         let is_full = hosts.iter().any(|it| self.shard_of(*it, group).is_some_and(Shard::no_space));
         let cut = hosts[self.turns.index(hosts.len())];
-        if self.turns.permille(500) && !self.nodes[cut].scarred {
+        if self.turns.permille(500) {
             self.end(cut, End::PowerCut, Some(100 * MILLI));
         }
         chats.iter().try_for_each(|chat| self.retry(&delete(chat)))?;

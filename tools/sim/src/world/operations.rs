@@ -239,7 +239,8 @@ impl World {
     fn change_disk(&mut self, node: usize, down: u64) {
         let broken = self.nodes[node].broken.is_some();
         let bears = self.damage.allows_known(node) && self.bears_loss_of(node);
-        if !broken && !bears {
+        // Another disk would hide that a node never replaces its files.
+        if !broken && (!bears || self.nodes[node].unopened.is_some()) {
             return;
         }
         self.damage.hurt(node);

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use histories::verdict::Kind;
-use shard::cluster::Cluster;
+use model::cluster::PEER_PROTOCOLS;
+use shard::cluster::{Cluster, replacement};
+use shard::recovery::check_owner;
 use shard::timing::Timing;
 
 use crate::base::count::{Fault, Reached};
@@ -57,10 +59,10 @@ impl World {
         }
     }
 
-    /// Starts a process on its disks. If that fails, the node stays down until it gets another
-    /// disk.
+    /// Starts a process on its disks. If that fails, the node stays down until they are empty.
     pub(crate) fn start(&mut self, node: usize) {
-        if self.nodes[node].is_up() || self.nodes[node].broken.is_some() {
+        let this = &self.nodes[node];
+        if this.is_up() || this.broken.is_some() || this.unopened.is_some() {
             return;
         }
         let frame = self.frame(node);
@@ -115,12 +117,22 @@ impl World {
         }
     }
 
-    /// Handles a failed start. Only damage excuses it, and that of a table only before the upgrade.
+    /// Handles a failed start, which only damage excuses. After the upgrade no operator helps, and
+    /// a damaged table must not cost the log.
     fn cannot_open(&mut self, node: usize, what: String) {
-        let must_heal =
-            what.contains(DAMAGED_TABLE) && self.options.upgrade_micros() <= self.now().0;
-        if must_heal || !self.nodes[node].scarred {
+        let is_upgraded = self.options.upgrade_micros() <= self.now().0;
+        let protocol = if is_upgraded { PEER_PROTOCOLS.1 } else { self.options.old_protocol };
+        let (frame, this) = (self.frame(node), &self.nodes[node]);
+        let is_own = this.disks.iter().zip(0..).all(|(disk, shard)| {
+            check_owner(&disk.files, frame.options(this.shards, shard).identity()).is_ok()
+        });
+        let may_replace = is_own && replacement::may_request(&frame.cluster, protocol);
+        let must_start = is_upgraded && (what.contains(DAMAGED_TABLE) || !may_replace);
+        if must_start || !self.nodes[node].scarred {
             self.findings.add(Kind::CannotOpen, format!("node {node}: {what}"));
+        }
+        if may_replace {
+            return self.await_replacement(node, what);
         }
         self.counters.reach(Reached::ReopenRefused);
         self.order_disk(node, what);
@@ -168,7 +180,7 @@ impl World {
         let this = &mut self.nodes[node];
         this.incarnation += 1;
         this.log_id = log_id(this.id());
-        this.broken = None;
+        (this.broken, this.unopened) = (None, None);
         (this.scarred, this.rotten, this.is_copy) = (false, false, false);
         this.was_restored = false;
         this.reconciled = Default::default();
@@ -199,7 +211,7 @@ impl World {
         if is_successor {
             this.incarnation = newest + 1;
         }
-        this.broken = None;
+        (this.broken, this.unopened) = (None, None);
         // The same member has lost data.
         (this.scarred, this.rotten, this.hurt_in) = (!is_successor, false, this.life);
     }

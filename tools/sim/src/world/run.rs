@@ -169,6 +169,7 @@ pub(crate) fn found(options: Options) -> World {
                 life: 0,
                 paused_until: Time(0),
                 stalled_until: vec![Time(0); shards as usize],
+                unopened: None,
                 broken: None,
                 scarred: false,
                 rotten: false,
@@ -499,11 +500,6 @@ impl World {
                 Some(Reply::NotLeader { .. }) if !self.hosts(session, node) => return None,
                 Some(Reply::Refused(refusal)) if refusal.code == Code::SessionNotFound => {
                     return self.ground.is_created(session).then(Vec::new);
-                }
-                Some(Reply::Refused(refusal))
-                    if refusal.code == Code::ArchiveReadUnavailable && self.nodes[node].scarred =>
-                {
-                    return None;
                 }
                 other => {
                     found = format!("{other:?}");

@@ -4,7 +4,6 @@ use histories::verdict::Kind;
 use model::api::Reply;
 use model::ask::Ask;
 use model::context::ContextReply;
-use model::error::Code;
 use model::ids::Seq;
 
 use crate::base::count::Reached;
@@ -65,12 +64,6 @@ impl World {
         let bound = self.now() + AUDIT;
         let found = loop {
             match self.ask_one(node, request.clone()) {
-                // As in the audit of the other sessions, a damaged disk may fail to be read.
-                Some(Reply::Refused(refusal))
-                    if refusal.code == Code::ArchiveReadUnavailable && self.nodes[node].scarred =>
-                {
-                    return;
-                }
                 None | Some(Reply::Refused(_) | Reply::NotLeader { .. }) if self.now() < bound => {
                     self.run_until(self.now() + 50 * MILLI);
                 }

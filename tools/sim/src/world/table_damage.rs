@@ -31,17 +31,23 @@ impl World {
         }
     }
 
-    /// Waits until no node has a damaged table.
+    /// Waits until each damaged node runs, and has intact tables.
     pub(crate) fn await_healing(&mut self) {
         let bound = self.now() + HEALING;
         for node in 0..self.nodes.len() {
-            while let Some(damage) = self.table_damage(node) {
+            while let Some(damage) = self.failed_start(node).or_else(|| self.table_damage(node)) {
                 if bound <= self.now() {
                     return self.findings.add(Kind::NotHealed, format!("node {node}: {damage}"));
                 }
                 self.run_until(self.now() + 500 * MILLI);
             }
         }
+    }
+
+    fn failed_start(&self, node: usize) -> Option<String> {
+        let this = &self.nodes[node];
+        let damage = this.unopened.as_ref().map(|it| &it.damage);
+        (this.scarred && !this.is_up()).then(|| format!("it is down: {damage:?}"))
     }
 
     /// The damage in the tables of a node whose files have rotted, or that it still reports.

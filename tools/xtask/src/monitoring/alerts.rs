@@ -86,6 +86,8 @@ fn alert(cause: Cause) -> Alert {
             "Deleted sessions cannot be erased; `starcite status` names the obstacle."),
         Cause::DamagedTable => ("StarciteDamagedTable", CRITICAL, "1m",
             "Sessions on disk are damaged or can't be read; replace the node's data."),
+        Cause::DataReplaced => ("StarciteDataReplaced", WARNING, "1m",
+            "The node found damaged files at its start and replaced its data; check its disk."),
         Cause::ArchiveDown => ("StarciteArchiveDown", CRITICAL, "5m",
             "The node cannot use its archive; `starcite status` shows the store's error."),
         Cause::ArchiveConflict => ("StarciteArchiveConflict", WARNING, "5m",

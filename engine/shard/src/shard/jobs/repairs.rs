@@ -125,6 +125,7 @@ impl Job for Repairs {
     /// Asks the next member if one does not answer.
     fn tick(&mut self, shard: &mut Shard, now: Now) {
         self.unavailable.retain(|_, until| now.monotonic < *until);
+        shard.files.damage.lacks_blocks = !(self.lost.is_empty() && self.unavailable.is_empty());
         let timeout = REPAIR_TIMEOUT_MS * 1_000;
         if let Some(lost) = self.lost.front_mut() {
             let late = |(_, _, at): &(_, _, u64)| timeout <= now.monotonic.saturating_sub(*at);

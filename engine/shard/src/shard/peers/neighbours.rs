@@ -16,6 +16,7 @@ use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
 use raft::{Body, Content, Message, NodeId, Role};
 
 use crate::cluster::connectivity::SETTLED_MICROS;
+pub use crate::cluster::peer::NeighbourStatus;
 use crate::cluster::peer::{PeerMessage, Pulse};
 use crate::cluster::pulse_pace::PulsePace;
 use crate::shard::Shard;
@@ -47,21 +48,6 @@ pub(crate) struct Neighbours {
     said: Option<Pulse>,
     pub(crate) partitions: Partitions,
     pub(super) full: FullMembers,
-}
-
-/// The state of another node, for status reports. Only the first shard sees all of its shards.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NeighbourStatus {
-    pub node: NodeId,
-    /// Whether it is connected and the pulses of all its shards arrive.
-    pub alive: bool,
-    /// Whether it reports that it votes in every group it should hold, and that every group it
-    /// holds can commit and is caught up there.
-    pub ready: bool,
-    /// The version of the operators' targets that it has.
-    pub intent: u64,
-    /// Whether it transfers its leaderships away and accepts none.
-    pub draining: bool,
 }
 
 #[derive(Debug)]

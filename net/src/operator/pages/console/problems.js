@@ -51,6 +51,7 @@ const CAUSES = {
     "Deleted sessions cannot be erased",
     "Follow “When erasure stops” in `docs/operating/deletion.md`.",
   ],
+  data_replaced: ["A node replaced its damaged data", "Check its disk, then restart the node."],
   damaged_table: [
     "Stored sessions are damaged",
     "Follow “Damaged or missing files” in `docs/operating/troubleshooting.md`.",

@@ -1,0 +1,79 @@
+//! Empties a damaged directory, which continues as a new member of its cluster.
+//!
+//! The old member must never start without its log, so the new incarnation is durable before the
+//! log is removed. After a crash, the new member finds damage again, or what a backup could hold.
+//! The logs get their new ids last, since files of another log are never discarded.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use model::ids::ShardId;
+use shard::effect::FileName;
+use shard::recovery;
+
+use super::{DataDir, DataDirError, random_id, refused, write_manifest};
+use crate::StartProgress;
+use crate::storage::layout::{self, RESERVE, ShardDir};
+use crate::storage::open::{DiskFiles, OpenError};
+
+impl DataDir {
+    /// Checks that no shard's directory has another log. No consent of other nodes covers that.
+    ///
+    /// # Errors
+    /// The first file of another log.
+    pub fn check_owner(&self) -> Result<(), OpenError> {
+        (0..self.manifest.placement.shards()).map(ShardId).try_for_each(|shard| {
+            let dir = ShardDir::new(&self.path, shard);
+            let files = DiskFiles { dir, progress: StartProgress::default() };
+            recovery::check_owner(&files, self.manifest.identity(shard))
+        })
+    }
+
+    /// Removes the files of all shards, and becomes a new member. No shard may be open.
+    ///
+    /// # Errors
+    /// If the operating system refuses.
+    pub fn discard_shards(&mut self) -> Result<(), DataDirError> {
+        let path = self.path.clone();
+        let failed = |error| refused("remove the damaged files of", &path, &error);
+        let successor = self.draw_successor().map_err(failed)?;
+        let shards = 0..successor.placement.shards();
+        let dirs: Vec<ShardDir> = shards.map(|it| ShardDir::new(&path, ShardId(it))).collect();
+        dirs.iter().try_for_each(make_room).map_err(failed)?;
+        self.succeed(successor)?;
+        dirs.iter().try_for_each(empty).and_then(|()| layout::sync_dir(&path)).map_err(failed)?;
+        for log in &mut self.manifest.logs {
+            *log = random_id().map_err(failed)?;
+        }
+        write_manifest(&path, &self.manifest).map_err(failed)
+    }
+}
+
+/// Frees space for the manifest on a full disk. A start notices if it needs one of these files.
+fn make_room(dir: &ShardDir) -> io::Result<()> {
+    remove_matching(dir.path(), |name| {
+        let file = layout::parse_file(name);
+        name == RESERVE || matches!(file, Some(FileName::Chunk(_) | FileName::Table(_)))
+    })
+}
+
+/// The start that follows removes temporary files.
+fn empty(dir: &ShardDir) -> io::Result<()> {
+    remove_matching(dir.log(), |name| layout::parse_segment(name).is_some())?;
+    remove_matching(dir.path(), |name| layout::parse_file(name).is_some())?;
+    match fs::remove_file(dir.log_end()) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+fn remove_matching(dir: &Path, matches: impl Fn(&str) -> bool) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_name().to_str().is_some_and(&matches) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    layout::sync_dir(dir)
+}

@@ -1,0 +1,113 @@
+//! Decides whether a node that cannot open its files may replace them from the other nodes.
+//!
+//! Damaged files may hide votes and acknowledgements, so the node can only return as a new member.
+//! It first discards its files, which it may do only while every group has an intact majority
+//! without them.
+
+use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_6, replicas};
+use model::ids::GroupId;
+
+use crate::cluster::peer::NeighbourStatus;
+use crate::cluster::{Cluster, tag};
+
+/// The pause before each round of requests.
+pub const PAUSE_MICROS: u64 = 2_000_000;
+/// Successful rounds in a row. A node stays ready for some seconds after a group loses its quorum.
+const ROUNDS: u32 = 3;
+/// With fewer replicas, no majority remains without one of them.
+const FACTOR_MIN: u32 = 3;
+
+/// A node's response to a request for replacement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Consent {
+    /// The node is intact, and this many data nodes must be.
+    Given {
+        needed: u16,
+    },
+    HoldsNoData,
+    /// Another process runs under the requester's name, or has only just ended.
+    HearsRequester,
+    NotReady,
+    Damaged,
+}
+
+/// The state of a node that gets a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Responder<'a> {
+    pub own: NameTag,
+    pub write: &'a [DataNode],
+    pub factor: u32,
+    /// The number of groups after all ordered doublings.
+    pub groups: u32,
+    pub neighbours: &'a [NeighbourStatus],
+    /// Whether all its shards are ready, under the newest configuration.
+    pub is_ready: bool,
+    pub is_damaged: bool,
+}
+
+impl Responder<'_> {
+    pub fn consent(&self, requester: NameTag) -> Consent {
+        if !self.write.iter().any(|node| node.name == self.own) {
+            Consent::HoldsNoData
+        } else if self.neighbours.iter().any(|it| it.alive && tag(it.node) == requester) {
+            Consent::HearsRequester
+        } else if self.is_damaged {
+            Consent::Damaged
+        } else if self.is_ready {
+            let needed = u16::try_from(self.needed()).expect("nodes are few");
+            Consent::Given { needed }
+        } else {
+            Consent::NotReady
+        }
+    }
+
+    /// With zones, several nodes can be missing without sharing a group.
+    fn needed(&self) -> usize {
+        let others = self.neighbours.iter().filter(|it| it.alive && it.ready);
+        let ready: Vec<NameTag> = others.map(|it| tag(it.node)).chain([self.own]).collect();
+        let count = self.write.iter().filter(|node| ready.contains(&node.name)).count();
+        let has_majority = |group| {
+            let wanted = replicas(GroupId(group), self.write, self.factor);
+            wanted.len() < 2 * wanted.iter().filter(|name| ready.contains(name)).count()
+        };
+        let any = needed_anywhere(self.write, self.factor);
+        if count < any && (0..self.groups).all(has_majority) { count } else { any }
+    }
+}
+
+/// Whether the other nodes read the request and could ever grant it. A newer `protocol` than this
+/// program's makes intact files look damaged. So does an incomplete copy.
+pub fn may_request(cluster: &Cluster, protocol: u16) -> bool {
+    let others = cluster.write.iter().filter(|node| node.name != tag(cluster.own)).count();
+    (PROTOCOL_6..=PEER_PROTOCOLS.1).contains(&protocol)
+        && !cluster.is_copy
+        && FACTOR_MIN <= cluster.factor
+        && needed_anywhere(&cluster.write, cluster.factor) <= others
+}
+
+/// Counts the successful rounds of a requester.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Rounds(u32);
+
+impl Rounds {
+    /// Takes at most one response of each node. Returns whether the files may be discarded now.
+    pub fn grants(&mut self, responses: &[Consent]) -> bool {
+        self.0 = if suffices(responses) { self.0 + 1 } else { 0 };
+        ROUNDS <= self.0
+    }
+}
+
+/// Whether a round is successful.
+pub fn suffices(responses: &[Consent]) -> bool {
+    let given = responses.iter().filter_map(|response| match response {
+        Consent::Given { needed } => Some(usize::from(*needed)),
+        _ => None,
+    });
+    !responses.contains(&Consent::HearsRequester)
+        && given.clone().max().is_some_and(|needed| needed <= given.count())
+}
+
+/// Any set of this many data nodes includes a majority of each group, wherever the group is.
+fn needed_anywhere(write: &[DataNode], factor: u32) -> usize {
+    write.len() - write.len().min(factor as usize).saturating_sub(1) / 2
+}

@@ -1,0 +1,84 @@
+//! A node discards damaged files only while each group has an intact majority without them.
+
+use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_5, PROTOCOL_6, ZoneTag};
+
+use crate::cluster::Cluster;
+use crate::cluster::replacement::{Consent, Responder, Rounds, may_request, suffices};
+use crate::neighbours::NeighbourStatus;
+use crate::tests::cluster::node;
+
+const REQUESTER: NameTag = NameTag(1);
+
+fn data_nodes(count: u32) -> Vec<DataNode> {
+    (1..=count).map(|name| NameTag(name).into()).collect()
+}
+
+fn intact(write: &[DataNode], factor: u32) -> Responder<'_> {
+    let (own, is_ready, is_damaged) = (NameTag(2), true, false);
+    Responder { own, write, factor, groups: 64, neighbours: &[], is_ready, is_damaged }
+}
+
+#[test]
+fn a_replacement_needs_a_majority_of_any_group() {
+    for (nodes, factor, needed) in [(3, 3, 2), (6, 3, 5), (4, 4, 3), (5, 5, 3), (3, 2, 3)] {
+        let consent = intact(&data_nodes(nodes), factor).consent(REQUESTER);
+        for count in 0..=nodes as usize {
+            let mut responses = vec![consent; count];
+            responses.extend([Consent::HoldsNoData, Consent::NotReady, Consent::Damaged]);
+            assert_eq!(suffices(&responses), needed <= count, "{count} of {nodes}");
+            responses.push(Consent::HearsRequester);
+            assert!(!suffices(&responses));
+        }
+    }
+    assert!(!suffices(&[Consent::Given { needed: 2 }, Consent::Given { needed: 3 }]));
+}
+
+#[test]
+fn only_an_intact_data_node_that_misses_the_requester_consents() {
+    let write = data_nodes(3);
+    let (intact, node) = (intact(&write, 3), node(1, 9));
+    let heard = [NeighbourStatus { node, alive: true, ready: false, intent: 0, draining: false }];
+    for (responder, expected) in [
+        (Responder { own: NameTag(4), ..intact }, Consent::HoldsNoData),
+        (Responder { neighbours: &heard, ..intact }, Consent::HearsRequester),
+        (Responder { is_ready: false, ..intact }, Consent::NotReady),
+        (Responder { is_damaged: true, ..intact }, Consent::Damaged),
+    ] {
+        assert_eq!(responder.consent(REQUESTER), expected);
+    }
+}
+
+#[test]
+fn no_replacement_is_requested_in_vain_or_for_files_that_only_look_damaged() {
+    let of =
+        |nodes, factor| Cluster { write: data_nodes(nodes), factor, ..Cluster::alone(node(1, 1)) };
+    assert!(may_request(&of(3, 3), PROTOCOL_6));
+    assert!(!may_request(&of(3, 3), PROTOCOL_5) && !may_request(&of(3, 3), PEER_PROTOCOLS.1 + 1));
+    for cluster in [of(1, 1), of(3, 2), of(2, 3), Cluster { is_copy: true, ..of(3, 3) }] {
+        assert!(!may_request(&cluster, PROTOCOL_6), "{cluster:?}");
+    }
+}
+
+#[test]
+fn a_failed_round_restarts_the_count() {
+    let (mut rounds, given) = (Rounds::default(), [Consent::Given { needed: 2 }; 2]);
+    let granted = [2, 2, 1, 2, 2, 2].map(|count| rounds.grants(&given[..count]));
+    assert_eq!(granted, [false, false, false, false, false, true]);
+}
+
+#[test]
+fn two_nodes_may_be_missing_only_if_they_share_no_group() {
+    let in_zone = |name| DataNode { name: NameTag(name), zone: Some(ZoneTag(name % 3)) };
+    let write: Vec<DataNode> = (1..=6).map(in_zone).collect();
+    let ready = |name| NeighbourStatus {
+        node: node(name, 1),
+        alive: true,
+        ready: true,
+        intent: 0,
+        draining: false,
+    };
+    for (others, needed) in [([3, 5, 6], 4), ([3, 4, 6], 5)] {
+        let responder = Responder { neighbours: &others.map(ready), ..intact(&write, 3) };
+        assert_eq!(responder.consent(REQUESTER), Consent::Given { needed });
+    }
+}

@@ -1,0 +1,113 @@
+//! A node that cannot open its files asks the others for their [consent](Consent) to replace them.
+//! It calls from plain threads and does not listen, so the others see it as down.
+
+use std::net::{SocketAddr, TcpStream};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use model::cluster::{NodeName, PROTOCOL_6};
+use model::config::CLUSTER_NODES;
+use model::intent::Intent;
+use shard::cluster::replacement::{Consent, PAUSE_MICROS, Rounds, suffices};
+
+use crate::bootstrap::exchange::{TIMEOUT, Wire};
+use crate::handshake::{Failure, Refusal, judge_name};
+use crate::links::{Common, Links};
+
+/// The body of the request. It differs from each state of a bootstrap.
+pub(crate) const REQUEST: [u8; 1] = [3];
+
+impl Links {
+    /// Blocks until the other nodes can do without this node's files. After each round without
+    /// that result, `report` gets the obstacles.
+    pub fn await_replacement(&self, intent: &Intent, report: impl Fn(&str)) {
+        let common = &*self.0;
+        common.book.learn(intent.places());
+        let mut rounds = Rounds::default();
+        loop {
+            thread::sleep(Duration::from_micros(PAUSE_MICROS));
+            let names = common.book.names();
+            let responses: Vec<_> = thread::scope(|scope| {
+                let calls = names.iter().map(|name| scope.spawn(move || call(common, name)));
+                let calls: Vec<_> = calls.collect();
+                calls.into_iter().map(|it| it.join().expect("a call does not panic")).collect()
+            });
+            let consents = Vec::from_iter(responses.iter().flatten().copied());
+            if rounds.grants(&consents) {
+                return;
+            }
+            if suffices(&consents) {
+                report("they are confirming their consent");
+                continue;
+            }
+            let obstacles = obstacles(&names, &responses);
+            if common.log_throttle.is_new(&obstacles, Instant::now()) {
+                tracing::warn!("the damaged files are kept for now: {obstacles}");
+            }
+            report(&obstacles);
+        }
+    }
+}
+
+fn obstacles(names: &[NodeName], responses: &[Result<Consent, String>]) -> String {
+    let texts = names.iter().zip(responses).filter_map(|(name, response)| match response {
+        Ok(Consent::Given { .. } | Consent::HoldsNoData) => None,
+        Ok(Consent::HearsRequester) => Some(format!("{name} hears another process of this node")),
+        Ok(Consent::NotReady) => Some(format!("{name} is not ready or full")),
+        Ok(Consent::Damaged) => Some(format!("{name} has damaged files too")),
+        Err(why) => Some(format!("{name} is unavailable ({why})")),
+    });
+    let texts: Vec<String> = texts.collect();
+    if texts.is_empty() {
+        format!("this node knows too few of the data nodes; add them to {}", CLUSTER_NODES.name)
+    } else {
+        texts.join(", ")
+    }
+}
+
+fn call(common: &Common, name: &NodeName) -> Result<Consent, String> {
+    let addresses = common.book.addresses(name).unwrap_or_default().into_iter();
+    let mut response = Err("it has no address".to_owned());
+    for address in addresses {
+        response = response.or_else(|_| request(common, name, address));
+    }
+    response
+}
+
+fn request(common: &Common, name: &NodeName, address: SocketAddr) -> Result<Consent, String> {
+    let socket = TcpStream::connect_timeout(&address, TIMEOUT).map_err(|it| it.to_string())?;
+    let wire = Wire::new(socket, common.credentials.as_ref(), Some(common.names_of(name)));
+    let mut wire = wire.map_err(|broken| broken.to_string())?;
+    let (mut local, own) = (common.local.clone(), &common.local.own);
+    local.versions.0 = local.versions.0.max(PROTOCOL_6);
+    let mut session = wire.introduce(local)?.map_err(|failure| failure.to_string())?;
+    let refuses = |refusal| Failure::Refuses(refusal).to_string();
+    judge_name(own, &session.other, Some(name), true).map_err(refuses)?;
+    // Nodes that have founded a new cluster do not have this node's events.
+    if session.other.cluster != own.cluster {
+        return Err(refuses(Refusal::Cluster));
+    }
+    wire.send_sealed(&mut session, REQUEST.to_vec())?;
+    wire.receive_sealed(&mut session, decode)
+}
+
+pub(crate) fn encode(consent: Consent) -> Vec<u8> {
+    match consent {
+        Consent::Given { needed } => [[4, 0], needed.to_le_bytes()].concat(),
+        Consent::HoldsNoData => vec![4, 1],
+        Consent::HearsRequester => vec![4, 2],
+        Consent::NotReady => vec![4, 3],
+        Consent::Damaged => vec![4, 4],
+    }
+}
+
+fn decode(body: &[u8]) -> Option<Consent> {
+    match *body {
+        [4, 0, low, high] => Some(Consent::Given { needed: u16::from_le_bytes([low, high]) }),
+        [4, 1] => Some(Consent::HoldsNoData),
+        [4, 2] => Some(Consent::HearsRequester),
+        [4, 3] => Some(Consent::NotReady),
+        [4, 4] => Some(Consent::Damaged),
+        _ => None,
+    }
+}
