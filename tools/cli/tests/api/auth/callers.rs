@@ -132,8 +132,19 @@ fn one_tab_does_not_use_its_tenants_rate() {
 fn one_user_does_not_take_all_session_memory() {
     let service = Service::start(&[("STARCITE_SESSION_STORE_MAX_SIZE", "1MB")]);
     for bytes in [200_000, 20_000, 2_000, 0] {
-        let chat = json!({"ttl_seconds": 1, "metadata": {"attachment": "x".repeat(bytes)}});
-        let refusal = service.repeat_until_refused(&Request::post("/v1/sessions").json(&chat));
+        let metadata = json!({"attachment": "x".repeat(bytes)});
+        let refusal = (0..2_000).find_map(|number| {
+            let id = format!("{bytes}-{number}");
+            let created = service.create(&service.ann, &json!({"id": id, "metadata": metadata}));
+            if created.status != 201 {
+                return Some(created);
+            }
+            // Without an active run, the chat could leave memory before the next one arrives.
+            let begin = Request::post(&format!("/v1/sessions/{id}/runs"));
+            service.call(&service.ann, begin.json(&json!({"ttl_seconds": 300}))).expect(201);
+            None
+        });
+        let refusal = refusal.expect("the user is refused");
         refusal.refused(429, "session_store_backpressure");
     }
     service.refuses_only_the_user("session_memory");
