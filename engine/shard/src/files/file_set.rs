@@ -107,7 +107,7 @@ pub(crate) struct KnownDamage {
     pub(crate) pages: Vec<TableDamage>,
     /// Whether the tables have damage that a rebuild removes.
     pub(crate) wants_rebuild: bool,
-    /// Whether a block is being repaired, or no member could send one a moment ago.
+    /// Whether a block is being repaired, or waits for another attempt.
     pub(crate) lacks_blocks: bool,
 }
 

@@ -9,7 +9,8 @@
 //!
 //! If no member has the events, the reader and the repair each read them from the archive. If that
 //! lacks them too, the reader gets an error. No member is asked again for a while: members that
-//! lack the same events would otherwise ask each other in circles.
+//! lack the same events would otherwise ask each other in circles. A cluster node then retries
+//! by itself, since the member with the last copy must not discard its files meanwhile.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,9 +29,13 @@ use crate::files::file_set::Origin;
 use crate::files::file_writer::FileState;
 use crate::shard::Shard;
 use crate::state::session::{Extent, Session};
+use crate::tables::Unread;
 
 /// Blocks in one file.
 const BLOCKS_PER_PATCH: usize = 256;
+/// Monotonic microseconds between two attempts to repair a block that no reader needs.
+const RETRY_MICROS: u64 = 3 * SNAPSHOT_SILENCE_MS * 1_000;
+const NO_REPLICA: Damage = "block cannot be read, and no other replica has it";
 
 /// Blocks that are fetched from other replicas, one after the other, and the file for them.
 #[derive(Debug, Default)]
@@ -41,9 +46,11 @@ pub(super) struct Repairs {
     restoring: BTreeMap<u64, Lost>,
     patch: Option<Patch>,
     /// Blocks that no member could send, by chunk and offset, and until when no member is asked
-    /// again. While there are many, no new repair begins: there are at most twice
+    /// again. While there are many, no new repair begins: there are at most three times
     /// [`REPAIRS_PER_SHARD`].
     unavailable: BTreeMap<(u64, u64), u64>,
+    /// At most [`REPAIRS_PER_SHARD`] unrepaired blocks, each with the time of its next attempt.
+    retries: VecDeque<(u64, SessionId, Extent)>,
     /// The number of the newest request to another member.
     newest: u64,
 }
@@ -76,6 +83,11 @@ struct Patch {
 }
 
 impl Lost {
+    fn new(session: SessionId, life: u64, (extent, last): (Extent, Seq), damage: Damage) -> Lost {
+        let (waiting, events, asked, request) = Default::default();
+        Lost { session, life, extent, last, damage, waiting, events, asked, request }
+    }
+
     /// Takes events, if they are the next ones.
     fn take(&mut self, runs: &[Run]) {
         let runs = runs.iter().filter(|run| run.session == self.session);
@@ -109,6 +121,9 @@ impl Lost {
 impl Job for Repairs {
     /// Asks for the next block, and continues to write the file.
     fn poll(&mut self, shard: &mut Shard, now: Now) {
+        if !self.retries.is_empty() {
+            self.retry(shard, now);
+        }
         let holds = &shard.machine.residency.holds;
         if self.lost.is_empty() && self.restoring.is_empty() && holds.repaired.is_empty() {
             return;
@@ -125,7 +140,7 @@ impl Job for Repairs {
     /// Asks the next member if one does not answer.
     fn tick(&mut self, shard: &mut Shard, now: Now) {
         self.unavailable.retain(|_, until| now.monotonic < *until);
-        shard.files.damage.lacks_blocks = !(self.lost.is_empty() && self.unavailable.is_empty());
+        shard.files.damage.lacks_blocks = !(self.lost.is_empty() && self.retries.is_empty());
         let timeout = REPAIR_TIMEOUT_MS * 1_000;
         if let Some(lost) = self.lost.front_mut() {
             let late = |(_, _, at): &(_, _, u64)| timeout <= now.monotonic.saturating_sub(*at);
@@ -133,9 +148,9 @@ impl Job for Repairs {
         }
     }
 
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, _: Now) -> Option<Notice> {
+    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
         match notice {
-            Notice::BlockLost(read, damage) => self.block_lost(shard, *read, damage),
+            Notice::BlockLost(read, damage) => self.block_lost(shard, *read, damage, now),
             Notice::Snapshot { from, step, .. } if self.awaits(from, &step) => {
                 let SnapshotStep::Events { runs, .. } = *step else { return None };
                 let runs = runs.into_iter().map_while(|run| shard.reads.checked(run));
@@ -169,8 +184,9 @@ impl Repairs {
     }
 
     /// Begins to repair a block that a reader waits for.
-    fn block_lost(&mut self, shard: &mut Shard, read: PendingRead, damage: Damage) {
+    fn block_lost(&mut self, shard: &mut Shard, read: PendingRead, damage: Damage, now: Now) {
         if matches!(read.purpose, Purpose::Move(_)) {
+            self.retry_later(shard, read.life.session(), read.extent, now);
             return shard.fetched(read.purpose, Err(damage));
         }
         let Some(session) = session_of(shard, read.life.session(), read.life.number) else {
@@ -184,34 +200,57 @@ impl Repairs {
             let last = last.min(read.last);
             return shard.reads.request(PendingRead { extent, stored, last, ..read });
         }
+        self.retry_later(shard, read.life.session(), extent, now);
         // A request of another replica does not wait: that replica can ask other members, and this
         // node may be waiting for it.
         let waits = !matches!(read.purpose, Purpose::EventRequest(..));
         let known = self.lost.iter().position(|lost| lost.extent == extent);
         let is_unavailable = self.unavailable.contains_key(&(extent.chunk, extent.offset))
-            || REPAIRS_PER_SHARD <= self.unavailable.len();
+            || REPAIRS_PER_SHARD + self.retries.len() <= self.unavailable.len();
         let has_room = self.lost.len() < REPAIRS_PER_SHARD && !is_unavailable;
         let purpose = read.purpose;
         let waiting = if waits { vec![read.clone()] } else { Vec::new() };
         match known {
             Some(place) => self.lost[place].waiting.extend(waiting),
-            None if has_room => self.lost.push_back(Lost {
-                session: read.life.life.session,
-                life: read.life.number,
-                extent,
-                last,
-                damage,
-                waiting,
-                events: Vec::new(),
-                asked: Vec::new(),
-                request: None,
-            }),
+            None if has_room => {
+                let lost =
+                    Lost::new(read.life.life.session, read.life.number, (extent, last), damage);
+                self.lost.push_back(Lost { waiting, ..lost });
+            }
             None => return read_from_archive(shard, read, damage),
         }
         shard.turn.more_work = true;
         if !waits {
             shard.fetched(purpose, Err(damage));
         }
+    }
+
+    fn retry_later(&mut self, shard: &Shard, session: &SessionId, extent: Extent, now: Now) {
+        let is_new = self.retries.iter().all(|(.., known)| *known != extent);
+        if is_new && self.retries.len() < REPAIRS_PER_SHARD && !shard.options.cluster.is_alone() {
+            self.retries.push_back((now.monotonic + RETRY_MICROS, session.clone(), extent));
+        }
+    }
+
+    /// Begins the next attempt that is due, unless its block was replaced, evicted or deleted.
+    fn retry(&mut self, shard: &mut Shard, now: Now) {
+        let (machine, is_idle) = (&mut shard.machine, self.lost.is_empty() && self.patch.is_none());
+        let next = self.retries.front().filter(|(due, ..)| is_idle && *due <= now.monotonic);
+        let Some((_, id, extent)) = next.cloned() else { return };
+        let loaded = machine.load_in_passing(&mut shard.pages, id.as_str());
+        if loaded == Err(Unread::Pending) {
+            return;
+        }
+        self.retries.pop_front();
+        if let Some(slot) = machine.sessions.resident(id.as_str())
+            && let Some(session) = machine.sessions.living(slot)
+            && let Some(block) = session.block_of(extent.first).filter(|it| it.0 == extent)
+        {
+            self.lost.push_back(Lost::new(id.clone(), session.life, block, NO_REPLICA));
+        } else if loaded.is_ok() {
+            return;
+        }
+        self.retry_later(shard, &id, extent, now);
     }
 
     /// Asks the next member for the first block. If none is left, ends its repair.
@@ -225,7 +264,7 @@ impl Repairs {
             let place = (lost.extent.chunk, lost.extent.offset);
             self.unavailable.insert(place, now.monotonic + SNAPSHOT_SILENCE_MS * 1_000);
             if !shard.options.cluster.is_alone() {
-                lost.damage = "block cannot be read, and no other replica has it";
+                lost.damage = NO_REPLICA;
             }
             for read in std::mem::take(&mut lost.waiting) {
                 read_from_archive(shard, read, lost.damage);
@@ -340,6 +379,7 @@ impl Repairs {
                 machine.recount(slot);
                 files.chunks.unreadable.remove(&before.chunk);
                 files.chunks.release(before.chunk, before.bytes.into());
+                self.retries.retain(|(.., extent)| *extent != before);
                 used += 1;
             }
         }

@@ -112,6 +112,50 @@ fn the_scrub_names_a_block_that_no_replica_has_and_goes_on() {
     assert_eq!(place, (FileName::Chunk(lost.chunk), lost.offset, &id("a")));
 }
 
+/// Two nodes have failed to repair the first block of "a", whose last copy is on a stopped node.
+fn with_last_copy_down() -> (Net, NodeId, [NodeId; 2]) {
+    let mut net = filled();
+    let [one, other, intact] = founders()[..] else { unreachable!("three nodes") };
+    net.kill(intact);
+    net.pass(2_000);
+    for own in [one, other] {
+        let first = net.extents(own)[0];
+        net.damage(own, first);
+    }
+    let open = TailOpen { session: id("a"), cursor: Seq(0), wants_payloads: false };
+    net.give(one, Input::Client(ToShard::Open { tail: TailId(1 << 40), what: open.into() }));
+    for _ in 0..400 {
+        net.pass(100);
+        assert!(net.shard(one).is_damaged() && net.shard(other).is_damaged());
+    }
+    (net, intact, [one, other])
+}
+
+#[test]
+fn a_failed_repair_counts_as_damage_until_a_retry_succeeds() {
+    let (mut net, intact, damaged) = with_last_copy_down();
+    net.restart(intact);
+    net.pass(20_000);
+    for own in damaged {
+        assert_eq!(net.facts_of(own).chunk_blocks_repaired, 1);
+        assert!(!net.shard(own).is_damaged());
+        assert!(net.events(own, "a") == net.events(intact, "a"));
+    }
+}
+
+#[test]
+fn a_failed_repair_ends_with_its_session() {
+    let (mut net, _, damaged) = with_last_copy_down();
+    net.call(&delete("a"));
+    net.call(&create("a"));
+    net.append("a", "<the next life>");
+    net.pass(20_000);
+    for own in damaged {
+        assert!(!net.shard(own).is_damaged());
+        assert_eq!((net.facts_of(own).chunk_blocks_repaired, net.events(own, "a").len()), (0, 1));
+    }
+}
+
 #[test]
 fn a_repair_that_ends_after_a_deletion_stores_no_text() {
     let mut net = filled();
