@@ -151,19 +151,14 @@ impl Round {
 
 /// Orders sessions round-robin by tenant, so that a tenant with many sessions does not delay the
 /// others.
-pub fn in_turns(rows: Vec<UnarchivedRow>) -> VecDeque<UnarchivedRow> {
-    let mut tenants: BTreeMap<Box<str>, VecDeque<UnarchivedRow>> = BTreeMap::new();
-    for row in rows {
-        tenants.entry(row.row.creator.tenant_id.clone()).or_default().push_back(row);
-    }
-    let mut turns = VecDeque::new();
-    while !tenants.is_empty() {
-        tenants.retain(|_, rows| {
-            turns.extend(rows.pop_front());
-            !rows.is_empty()
-        });
-    }
-    turns
+pub fn in_turns(mut rows: Vec<UnarchivedRow>) -> VecDeque<UnarchivedRow> {
+    let mut turns: BTreeMap<Box<str>, usize> = BTreeMap::new();
+    rows.sort_by_cached_key(|row| {
+        let tenant = &row.row.creator.tenant_id;
+        let turn = turns.entry(tenant.clone()).and_modify(|turn| *turn += 1).or_default();
+        (*turn, tenant.clone())
+    });
+    rows.into()
 }
 
 /// Sessions with few new events, which wait for more so that they are written together.

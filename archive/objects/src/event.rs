@@ -27,10 +27,10 @@ const OWN_START: &[u8] = b"{\"seq\":";
 impl Line {
     /// Converts an event's JSON to a line. JSON has line breaks between tokens only.
     pub fn of_event(seq: Seq, json: Bytes) -> Line {
-        let is_break = |byte: &u8| matches!(byte, b'\n' | b'\r');
-        if !json.iter().any(is_break) {
+        if memchr::memchr2(b'\n', b'\r', &json).is_none() {
             return Line { seq, json };
         }
+        let is_break = |byte: &u8| matches!(byte, b'\n' | b'\r');
         let spaced: Vec<u8> =
             json.iter().map(|byte| if is_break(byte) { b' ' } else { *byte }).collect();
         Line { seq, json: spaced.into() }

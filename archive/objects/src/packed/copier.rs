@@ -26,6 +26,8 @@ use crate::event::Line;
 
 /// Sessions that get their objects before the marks are replicated.
 const SESSIONS_PER_BATCH: usize = 1_024;
+/// Parts of a written pack that are recorded between two pauses.
+const PARTS_PER_SLICE: usize = 64;
 /// Objects of one session before the other sessions have their turn.
 const OBJECTS_PER_TURN: usize = 16;
 
@@ -50,6 +52,9 @@ pub trait PackedEnds {
 
     /// Counts a write of a session's news, given the sizes of the events' JSON.
     fn count(&self, tenant: &str, sizes: &[usize], is_done: bool, took: Duration);
+
+    /// Lets the core serve its clients.
+    async fn pause(&self);
 
     /// The time since a fixed moment, and the wall-clock time.
     fn now(&self) -> (Duration, Micros);
@@ -189,15 +194,30 @@ impl Copier {
         let (asked, wall) = ends.now();
         let put = ends.run(PackedJob::PutPack { frames, now: wall }).await;
         let now = ends.now().0;
-        for Encoded { tenant, sizes, .. } in parts.iter().filter(|part| !part.sizes.is_empty()) {
-            ends.count(tenant, sizes, put.is_some(), now - asked);
-        }
-        let Some(PackedOutcome::PackWritten(key)) = put else { return false };
-        let lives = parts.iter().map(|part| (part.frame.life.clone(), part.sizes.iter().sum()));
+        let pack = match put {
+            Some(PackedOutcome::PackWritten(key)) => {
+                Some(self.waiting.borrow_mut().begin_pack(key, now))
+            }
+            _ => None,
+        };
         // A late pack may hold sessions that were erased meanwhile, and must go soon.
-        self.waiting.borrow_mut().add_pack(key, lives, now, began + self.pace.late <= now);
-        let marks = parts.iter().map(|part| mark(&part.frame.life, part.frame.name.end, false));
-        confirm_and_mark(ends, marks.collect()).await;
+        let (is_late, mut marks) = (began + self.pace.late <= now, Vec::with_capacity(parts.len()));
+        for (count, Encoded { frame, tenant, sizes }) in (1..).zip(parts) {
+            if !sizes.is_empty() {
+                ends.count(&tenant, &sizes, pack.is_some(), now - asked);
+            }
+            if let Some(pack) = pack {
+                marks.push(mark(&frame.life, frame.name.end, false));
+                let bytes = sizes.iter().sum();
+                self.waiting.borrow_mut().add_part(pack, frame.life, bytes, now, is_late);
+            }
+            if count % PARTS_PER_SLICE == 0 {
+                ends.pause().await;
+            }
+        }
+        let Some(pack) = pack else { return false };
+        self.waiting.borrow_mut().end_pack(pack);
+        confirm_and_mark(ends, marks).await;
         true
     }
 

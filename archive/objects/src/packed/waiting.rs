@@ -18,7 +18,7 @@ pub(super) struct Waiting {
     /// appends would wait for a search of all.
     sessions: BTreeMap<(Duration, NumberedLife), News>,
     oldest: BTreeMap<NumberedLife, Duration>,
-    /// How many sessions wait in each range of packs.
+    /// How many sessions wait in each range of packs. A pack that is being recorded counts as one.
     held: BTreeMap<(u64, u64), usize>,
     /// The node's packs by their numbers, with the times of their puts.
     packs: BTreeMap<u64, (String, Duration)>,
@@ -88,24 +88,33 @@ impl News {
 }
 
 impl Waiting {
-    /// Records a pack, and the bytes of JSON that it has of each life. If the list is full, the
-    /// pack is left to become an orphan.
-    pub(super) fn add_pack(
+    /// Records a pack, and returns its number. It counts as uncovered until [`Waiting::end_pack`].
+    pub(super) fn begin_pack(&mut self, key: Option<String>, now: Duration) -> u64 {
+        self.newest_pack += 1;
+        let pack = self.newest_pack;
+        self.packs.extend(key.map(|key| (pack, (key, now))));
+        self.held.insert((pack, pack), 1);
+        pack
+    }
+
+    /// Records the bytes of JSON that a pack has of a life. If the list is full, the pack is left
+    /// to become an orphan.
+    pub(super) fn add_part(
         &mut self,
-        key: Option<String>,
-        parts: impl Iterator<Item = (NumberedLife, usize)>,
+        pack: u64,
+        life: NumberedLife,
+        bytes: usize,
         now: Duration,
         is_urgent: bool,
     ) {
-        self.newest_pack += 1;
-        let packs = Some((self.newest_pack, self.newest_pack));
-        let mut are_all_listed = true;
-        for (life, bytes) in parts {
-            are_all_listed &= self.add(life, News { bytes, packs, is_urgent, ..News::at(now) });
+        if !self.add(life, News { bytes, packs: Some((pack, pack)), is_urgent, ..News::at(now) }) {
+            self.packs.remove(&pack);
         }
-        if are_all_listed && let Some(key) = key {
-            self.packs.insert(self.newest_pack, (key, now));
-        }
+    }
+
+    /// Notes that all parts of a pack are recorded.
+    pub(super) fn end_pack(&mut self, pack: u64) {
+        self.release(Some((pack, pack)));
     }
 
     /// Makes a session due at once. One that `is_large` stays out of packs until its turn.
@@ -136,13 +145,17 @@ impl Waiting {
     fn remove(&mut self, life: &NumberedLife) -> Option<News> {
         let (life, oldest) = self.oldest.remove_entry(life)?;
         let news = self.sessions.remove(&(oldest, life)).expect("both maps have the session");
-        if let Some(Entry::Occupied(mut held)) = news.packs.map(|packs| self.held.entry(packs)) {
+        self.release(news.packs);
+        Some(news)
+    }
+
+    fn release(&mut self, packs: Option<(u64, u64)>) {
+        if let Some(Entry::Occupied(mut held)) = packs.map(|packs| self.held.entry(packs)) {
             *held.get_mut() -= 1;
             if *held.get() == 0 {
                 held.remove();
             }
         }
-        Some(news)
     }
 
     /// Takes some sessions that are due, those with the oldest news first. A list that is half full

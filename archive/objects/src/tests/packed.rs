@@ -45,6 +45,8 @@ struct Node {
     sessions: RefCell<BTreeMap<SessionId, Session>>,
     /// Seconds for which the node hangs before its next put.
     hang: Cell<u64>,
+    /// The number of further pauses in which all known sessions get their objects.
+    slow_pauses: Cell<u32>,
     /// Microseconds by which its new events are later than those of other nodes.
     delay: u64,
     recent: RefCell<RecentRedactions>,
@@ -56,8 +58,17 @@ impl Node {
         done(objects.switch_to_packed()).unwrap();
         done(objects.identify(None)).unwrap();
         let copier = Copier::new(Pace::new(Duration::from_secs(5), Duration::from_secs(24 * HOUR)));
-        let (sessions, hang, recent) = Default::default();
-        Node { bucket: bucket.clone(), objects, copier, sessions, hang, delay: 0, recent }
+        let (sessions, hang, slow_pauses, recent) = Default::default();
+        Node {
+            bucket: bucket.clone(),
+            objects,
+            copier,
+            sessions,
+            hang,
+            slow_pauses,
+            delay: 0,
+            recent,
+        }
     }
 
     /// A new process with the same sessions.
@@ -167,6 +178,14 @@ impl PackedEnds for Node {
 
     fn count(&self, _: &str, _: &[usize], _: bool, _: Duration) {}
 
+    async fn pause(&self) {
+        if 0 < self.slow_pauses.get() {
+            self.slow_pauses.update(|left| left - 1);
+            self.bucket.now.update(|now| now + Duration::from_secs(2 * MINUTE));
+            self.copier.write_objects(self, false).await;
+        }
+    }
+
     fn now(&self) -> (Duration, Micros) {
         let now = self.bucket.now.get();
         (now, Micros(100_000_000 + u64::try_from(now.as_micros()).unwrap()))
@@ -224,6 +243,20 @@ fn a_chat_costs_one_put_and_is_whole_after_each_flush() {
     assert_eq!(requests, (20, 4 + 20));
     assert_eq!((bucket.keys(keys::PACKS).len(), bucket.keys(keys::PACKED).len()), (0, 20));
     assert!(node.may_evict("chat \"0\""));
+}
+
+#[test]
+fn a_pack_stays_while_its_sessions_are_being_recorded() {
+    let node = Node::on(&Memory::default());
+    let stored = || (node.bucket.keys(keys::PACKS).len(), node.bucket.keys(keys::PACKED).len());
+    (0..100).for_each(|chat| node.append(&format!("chat {chat}"), 3, "token"));
+    node.slow_pauses.set(1);
+    done(node.copier.write_packs(&node));
+    assert_eq!(stored(), (1, 64));
+    assert_whole(&node);
+    node.flush(0);
+    assert_eq!(stored(), (0, 100));
+    assert_whole(&node);
 }
 
 #[test]

@@ -156,7 +156,12 @@ impl Gateway {
             if let Reply::Unarchived(page) = self.hub().start(shard, Query::Unarchived(ask)).await {
                 all.sessions += page.sessions;
                 all.events += page.events;
-                all.rows.extend(page.rows);
+                // The rows of a page take megabytes.
+                if all.rows.is_empty() {
+                    all.rows = page.rows;
+                } else {
+                    all.rows.extend(page.rows);
+                }
             }
         }
         all

@@ -1,17 +1,16 @@
 //! Tracks which sessions are not completely archived. Nothing is kept until an archiver has asked,
 //! so a server without one has no cost.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
+pub(crate) mod page;
 
-use model::api::{Unarchived, UnarchivedPage, UnarchivedRow};
-use model::archived::whole_objects;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use model::api::{UnarchivedPage, UnarchivedRow};
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId};
 use model::intent::INTENT_SESSION;
 use model::limits::{ARCHIVE_OBJECT_EVENTS, RECORD_BYTES_MAX};
 
-use crate::state::context::Context;
 use crate::state::forks::Role;
 use crate::state::machine::Machine;
 use crate::state::residency::walk::Walk;
@@ -118,13 +117,6 @@ const LOOKS_AFTER_MARK: u64 = 3;
 /// The least time for which it remembers the row: an archiver with a backlog requests page after
 /// page.
 const MICROS_AFTER_MARK: u64 = 60 * 1_000_000;
-/// Rows without new events get this share of a page, as a divisor.
-const SHARE_OF_ROWS: usize = 4;
-/// Bytes of rows, records and contexts in one page; the last one may exceed it.
-const BYTES_PER_LOOK: u64 = 4 * 1024 * 1024;
-/// Sessions that one request skips, since their ids are still being erased or they are on the page
-/// already.
-const PASSED_PER_LOOK: usize = 16 * 1024;
 /// Microseconds for which a changed row may have waited for the archive when the node stopped,
 /// without an event that shows it.
 const UNWRITTEN_MICROS: u64 = 600 * 1_000_000;
@@ -310,77 +302,6 @@ impl Machine {
         let Some(known) = &self.archiving else { return self.residency.awaited };
         let is_filed = known.is_scanned() || self.residency.awaited == Some(known.archive);
         is_filed.then_some(known.archive)
-    }
-
-    /// The next sessions that are not completely archived, of the groups that `led` selects. The
-    /// first scan must be complete, or wait for memory.
-    pub(crate) fn unarchived(
-        &mut self,
-        ask: Unarchived,
-        led: impl Fn(GroupId) -> bool,
-    ) -> UnarchivedPage {
-        let Machine { archiving: Some(archiving), sessions, deletions, clock, .. } = self else {
-            unreachable!("it is known of all")
-        };
-        assert!(archiving.archive == ask.archive, "the first scan has begun");
-        let is_partial = archiving.first_look.is_some();
-        // A request with a limit of 0 only asks for the counts.
-        if 0 < ask.limit {
-            archiving.looks += 1;
-            archiving.forget_written(&led, *clock);
-        }
-        let Archiving { archive, backlogs, last, on_disk, .. } = archiving;
-        let groups: Vec<GroupId> = backlogs.keys().copied().filter(|group| led(*group)).collect();
-        let (mut page, mut rows_count) = (UnarchivedPage::default(), 0);
-        for (_, (sessions, events)) in on_disk.iter().filter(|(group, _)| led(**group)) {
-            (page.sessions, page.events) = (page.sessions + sessions, page.events + events);
-        }
-        // The backlog must not look empty while the tables have more.
-        page.sessions = page.sessions.max(is_partial.into());
-        for backlog in groups.iter().map(|group| &backlogs[group]) {
-            page.sessions += backlog.sessions_count;
-            page.events += backlog.events_count;
-            rows_count += backlog.rows.len();
-        }
-        let (limit, mut bytes) = (ask.limit as usize, 0);
-        let mut is_next = |group: GroupId, slot: Slot| {
-            // The archive must be empty of an earlier session before it gets one of the same id.
-            // A new object with redacted events would hide the text that a keeper has yet to copy.
-            let is_free = !deletions.occupies(group, sessions.id(slot), ask.archive)
-                && !sessions.get(slot).holds_text();
-            if is_free {
-                let session = sessions.get(slot);
-                let (context, record) = (session.context(), session.state_bytes() as u64);
-                bytes += session.text_bytes() as u64 + record + context.map_or(0, Context::bytes);
-            }
-            (is_free, bytes < BYTES_PER_LOOK)
-        };
-        let for_events = limit - (limit / SHARE_OF_ROWS).min(rows_count);
-        let with_events = after(&groups, last[0], |group| &backlogs[&group].events);
-        let mut next = next_turns(with_events, &mut last[0], for_events, &mut is_next);
-        let others = limit - next.len();
-        let with_rows = after(&groups, last[1], |group| &backlogs[&group].rows);
-        let without_events = |group: GroupId, slot: Slot| {
-            let has_events = backlogs[&group].events.contains_key(&slot);
-            if has_events { (false, true) } else { is_next(group, slot) }
-        };
-        next.extend(next_turns(with_rows, &mut last[1], others, without_events));
-        let archive = *archive;
-        page.rows.reserve_exact(next.len());
-        for slot in next {
-            let session = sessions.get(slot);
-            let backlog = archiving.backlog(session.group);
-            let row_changed = backlog.rows.contains_key(&slot);
-            let row = unarchived_row(sessions, slot, archive, row_changed);
-            // If another archive holds its events, and so its mark, no mark will confirm this row.
-            let is_last = session.last_seq <= whole_objects(row.elsewhere)
-                && backlog.events.contains_key(&slot);
-            if row_changed {
-                backlog.set_row(slot, Some(RowProgress::Given).filter(|_| !is_last));
-            }
-            page.rows.push(row);
-        }
-        page
     }
 
     /// A session as an archiver sees it, whether or not the archive lacks something of it.
@@ -726,45 +647,6 @@ impl Backlog {
     fn recount(&mut self, was_waiting: bool, is_waiting: bool) {
         self.sessions_count = self.sessions_count - u64::from(was_waiting) + u64::from(is_waiting);
     }
-}
-
-/// Each waiting session of some groups once, beginning after `last`. The groups are sorted.
-fn after<'a, T: 'a>(
-    groups: &[GroupId],
-    last: Option<(GroupId, Slot)>,
-    waiting: impl Fn(GroupId) -> &'a BTreeMap<Slot, T>,
-) -> impl Iterator<Item = (GroupId, Slot)> {
-    use Bound::{Excluded, Included, Unbounded};
-    let begin = last.map_or(0, |(last, _)| groups.partition_point(|group| *group < last));
-    let cut = last.filter(|(last, _)| groups.get(begin) == Some(last));
-    let others = groups[begin + usize::from(cut.is_some())..].iter().chain(&groups[..begin]);
-    let ranges = (cut.map(|(group, slot)| (group, (Excluded(slot), Unbounded))).into_iter())
-        .chain(others.map(|group| (*group, (Unbounded, Unbounded))))
-        .chain(cut.map(|(group, slot)| (group, (Unbounded, Included(slot)))));
-    ranges.flat_map(move |(group, range)| waiting(group).range(range).map(move |it| (group, *it.0)))
-}
-
-/// The next waiting sessions, at most so many. `is_next` returns whether one is taken, and whether
-/// there is room for more.
-fn next_turns(
-    waiting: impl Iterator<Item = (GroupId, Slot)>,
-    last: &mut Option<(GroupId, Slot)>,
-    most: usize,
-    mut is_next: impl FnMut(GroupId, Slot) -> (bool, bool),
-) -> Vec<Slot> {
-    let mut next = Vec::new();
-    for (group, slot) in waiting.take(PASSED_PER_LOOK) {
-        if next.len() == most {
-            break;
-        }
-        let (is_taken, has_room) = is_next(group, slot);
-        *last = Some((group, slot));
-        next.extend(Some(slot).filter(|_| is_taken));
-        if !has_room {
-            break;
-        }
-    }
-    next
 }
 
 /// The last event that only another archive has.

@@ -23,6 +23,8 @@ use crate::store::Layout;
 
 /// The longest time between two checks for sessions that are due.
 const OBJECTS_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Long enough for the several turns of an append.
+const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
 struct Packing<'a, N> {
     node: &'a N,
@@ -120,6 +122,10 @@ impl<N: Node> PackedEnds for Packing<'_, N> {
 
     fn count(&self, tenant: &str, sizes: &[usize], is_done: bool, took: Duration) {
         count_write(tenant, sizes, is_done.then_some(sizes.len()), took);
+    }
+
+    async fn pause(&self) {
+        self.node.sleep(SLICE_PAUSE).await;
     }
 
     fn now(&self) -> (Duration, Micros) {

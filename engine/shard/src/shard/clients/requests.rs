@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use model::api::{
-    Follow, GroupRow, GroupsPage, List, Reply, Unarchived, UnarchivedPage, Visibility, Watch,
+    Follow, GroupRow, GroupsPage, List, Reply, Unarchived, UnarchivedRow, Visibility, Watch,
 };
 use model::archived::LivesInArchive;
 use model::ask::{Ask, Properties, Query, What};
@@ -38,6 +38,7 @@ use crate::state::machine::UNKNOWN;
 use crate::state::residency::loading::Reach;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
+use crate::state::unarchived::page::PageDraft;
 use crate::tables::Unread;
 
 /// Reads of clients that are under way.
@@ -52,6 +53,8 @@ pub(crate) struct Queries {
     pub(crate) lists: Lists,
     /// Requests of archivers for events that are not archived.
     archivers: VecDeque<(Ticket, Unarchived)>,
+    /// The response to the first of them, so far.
+    draft: Option<PageDraft>,
     /// Whether they wait for pages of tables.
     archivers_wait: bool,
     /// Steps of the node's comparison that wait for the disk.
@@ -70,6 +73,7 @@ impl Queries {
             block_pages: BlockPages::default(),
             lists: Lists::default(),
             archivers: VecDeque::new(),
+            draft: None,
             archivers_wait: false,
             inventories: Vec::new(),
             hold: Hold::NONE,
@@ -140,15 +144,19 @@ impl Shard {
             self.reconcile(ticket, step, now);
         }
         while let Some((ticket, ask)) = self.queries.archivers.pop_front() {
-            self.limit_backlog();
             let (is_crowded, records) = (self.is_crowded(), self.slice_records());
             let groups = self.groups_that(Group::is_serving);
-            let knows = self.machine.knows_unarchived(
-                (ask.archive, &groups),
-                &mut self.pages,
-                is_crowded,
-                records,
-            );
+            let knows = if self.queries.draft.is_some() {
+                Ok(true)
+            } else {
+                self.limit_backlog();
+                self.machine.knows_unarchived(
+                    (ask.archive, &groups),
+                    &mut self.pages,
+                    is_crowded,
+                    records,
+                )
+            };
             self.queries.archivers_wait = knows == Err(Unread::Pending);
             if let Err(Unread::Damaged(damage)) = knows {
                 let refusal = Refusal::because(Code::ArchiveReadUnavailable, damage.to_string());
@@ -158,9 +166,16 @@ impl Shard {
             if knows != Ok(true) {
                 return self.queries.archivers.push_front((ticket, ask));
             }
-            let led = |group: GroupId| groups.binary_search(&group).is_ok();
-            let page = self.machine.unarchived(ask, led);
-            self.add_archive(ask.archive, &page, now);
+            let draft = self.queries.draft.take();
+            let mut draft = draft.unwrap_or_else(|| self.machine.begin_page(ask, &groups));
+            let earlier = draft.page.rows.len();
+            let is_complete = self.machine.fill_page(&mut draft, &groups, records);
+            self.add_archive(ask.archive, &draft.page.rows[earlier..], now);
+            if !is_complete {
+                self.queries.draft = Some(draft);
+                return self.queries.archivers.push_front((ticket, ask));
+            }
+            let page = draft.page;
             #[cfg(feature = "sabotage")]
             let page = {
                 let mut page = page;
@@ -175,10 +190,10 @@ impl Shard {
 
     /// Has the sessions of a page that another archive has remember both archives. A mark would not
     /// do: an archive also gets the rows of sessions whose events it never gets.
-    fn add_archive(&mut self, archive: ArchiveId, page: &UnarchivedPage, now: Now) {
+    fn add_archive(&mut self, archive: ArchiveId, rows: &[UnarchivedRow], now: Now) {
         let mut by_group: BTreeMap<GroupId, Vec<(SessionId, u64)>> = BTreeMap::new();
         let sessions = &self.machine.sessions;
-        for row in page.rows.iter().filter(|row| row.archived_seq.0 == 0) {
+        for row in rows.iter().filter(|row| row.archived_seq.0 == 0) {
             let session = sessions.find(row.row.id.as_str()).map(|slot| sessions.get(slot));
             if let Some(session) = session.filter(|session| session.is_new_in(archive)) {
                 by_group.entry(session.group).or_default().push((row.row.id.clone(), row.life));

@@ -1,6 +1,8 @@
 //! What a session is beside its events is given to the archiver until a mark says that the archive
 //! has it.
 
+use std::collections::BTreeSet;
+
 use model::api::{Reply, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::ask::Query;
 use model::command::{ArchivedMark, Command, Create, Decoder, MarkArchived, Principal, SetHidden};
@@ -14,6 +16,7 @@ use rkyv::util::AlignedVec;
 
 use crate::state::machine::Place;
 use crate::tests::cluster::{Net, founders, options};
+use crate::tests::state::ending::delete;
 use crate::tests::world::{FakeDisk, World, append, create, id};
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
@@ -151,6 +154,29 @@ fn a_page_of_large_rows_ends_early() {
 }
 
 #[test]
+fn a_long_page_takes_many_turns_and_loses_no_change() {
+    let mut world = World::new(1, 1 << 20);
+    for number in 0..1_500 {
+        world.create(&format!("s{number}"));
+    }
+    look(&mut world, 0);
+    let ticket = world.ask(Query::Unarchived(Unarchived { archive: ARCHIVE, limit: 4_096 }));
+    world.run_some(3);
+    assert!(!world.clients.replies.contains_key(&ticket), "others have their turns meanwhile");
+    // The page has the first sessions already, and has yet to reach the last.
+    world.ask(delete("s1499"));
+    world.append(append("s1", None, "one")).unwrap();
+    let Some(Reply::Unarchived(page)) = world.clients.replies.remove(&ticket) else { panic!() };
+    let given = names(&page.rows);
+    let ids: BTreeSet<&str> = given.iter().map(|row| row.0).collect();
+    assert_eq!((given.len(), ids.len(), given[1]), (1_499, 1_499, ("s1", 0, true)));
+    assert_eq!(page.sessions, 1_499, "the archiver needs no second page");
+    given.iter().for_each(|row| mark(&mut world, row.0, row.1));
+    let later = lacking(&mut world);
+    assert!(matches!(names(&later)[..], [("s1", 1, _)]), "{later:?}");
+}
+
+#[test]
 fn the_first_look_at_many_sessions_takes_many_turns() {
     let mut world = World::new(1, 1 << 20);
     for number in 0..1_500 {
@@ -241,8 +267,9 @@ fn changes_that_came_by_a_snapshot_are_given() {
     net.pass_until_counted(10_000, new);
     let shard = net.nodes.get_mut(&new).unwrap().shard.as_mut().unwrap();
     assert!(0 < shard.facts().snapshots_installed);
-    let rows = shard.machine.unarchived(ask, |_| true).rows;
-    let mut names = names(&rows);
+    let mut draft = shard.machine.begin_page(ask, &[GroupId(0)]);
+    assert!(shard.machine.fill_page(&mut draft, &[GroupId(0)], 64));
+    let mut names = names(&draft.page.rows);
     names.sort_unstable();
     assert_eq!(names, [("empty", 0, true), ("hidden", 0, true)]);
 }
