@@ -3,6 +3,7 @@
 pub(super) mod cores;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::meters::last_hour::History;
@@ -19,6 +20,9 @@ use super::problems::{find, judge};
 use super::session_store::SessionStore;
 use super::start::start;
 use super::{Operator, name_of};
+
+/// For this long after a start, another node's report may arrive before its first pulse.
+const FIRST_PULSES: Duration = Duration::from_secs(1);
 
 /// Why a node accepts no requests, as readiness checks name it; `None` if it does.
 pub(crate) fn reason(readiness: Readiness) -> Option<&'static str> {
@@ -184,6 +188,7 @@ pub(super) fn state(
         _ if node == status.own() => None,
         _ if elsewhere.contains(&node) => Some("elsewhere"),
         NodeLiveness::Alive { .. } => None,
+        NodeLiveness::Suspect if !report.is_null() && status.uptime() < FIRST_PULSES => None,
         NodeLiveness::Suspect => Some("suspect"),
         NodeLiveness::Lost => Some("lost"),
     };

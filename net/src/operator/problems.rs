@@ -109,8 +109,8 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
     }
     if let Some(damage) = report["damaged_table"].as_str() {
         let text = format!(
-            "cannot read some sessions: {damage}; a cluster heals that by itself, and a single \
-             node may need a backup"
+            "has a damaged table, which can make sessions unreadable: {damage}; a cluster heals \
+             that by itself, and a single node may need a backup"
         );
         add(Cause::DamagedTable, &text);
     }

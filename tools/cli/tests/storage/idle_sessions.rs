@@ -147,7 +147,7 @@ fn a_damaged_table_is_named_to_the_client_and_to_the_operator() {
     until("the status names the table", || {
         let status = starcite().arg("status").env("STARCITE_DATA_DIR", server.data()).output();
         let text = String::from_utf8(status.unwrap().stdout).unwrap();
-        text.contains("degraded") && text.contains("cannot read some sessions: the page")
+        text.contains("degraded") && text.contains("sessions unreadable: the page")
     });
 }
 
