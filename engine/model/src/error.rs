@@ -233,7 +233,7 @@ impl Fatal {
         Fatal::DataDirectoryInUse,
     ];
 
-    /// The exit status; systemd's `RestartPreventExitStatus` names 64, 69, 70 and 75.
+    /// The exit status; systemd's `RestartPreventExitStatus` names 64 and 70.
     pub fn status(self) -> u8 {
         self as u8
     }

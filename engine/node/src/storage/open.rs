@@ -63,7 +63,7 @@ pub fn open(
     let dir = ShardDir::new(data_dir, options.shard);
     if fresh {
         dir.create().map_err(|error| failed(dir.path(), &error))?;
-    } else if !dir.log().is_dir() {
+    } else if !dir.log().try_exists().map_err(|error| unreadable(dir.log(), &error))? {
         let text = format!(
             "{} is missing, though the data directory was in use: restore it from a backup; \
              starting without it would forget acknowledged events",

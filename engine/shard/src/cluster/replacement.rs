@@ -14,6 +14,8 @@ use crate::cluster::{Cluster, tag};
 pub const PAUSE_MICROS: u64 = 2_000_000;
 /// Successful rounds in a row. A node stays ready for some seconds after a group loses its quorum.
 const ROUNDS: u32 = 3;
+/// Rounds in a row in which two nodes hear another process. One that has ended falls silent sooner.
+const HEARD_ROUNDS: u32 = 8;
 /// With fewer replicas, no majority remains without one of them.
 const FACTOR_MIN: u32 = 3;
 
@@ -85,20 +87,42 @@ pub fn may_request(cluster: &Cluster, protocol: u16) -> bool {
         && needed_anywhere(&cluster.write, cluster.factor) <= others
 }
 
-/// Counts the successful rounds of a requester.
+/// What a requester concludes from a round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Decision {
+    Wait,
+    /// The round was successful, and further ones must be.
+    Confirm,
+    Discard,
+    /// Another process serves as this node. A new member would displace it at its next restart.
+    Exit,
+}
+
+/// Counts a requester's latest rounds with the same result.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Rounds(u32);
+pub struct Rounds {
+    successful: u32,
+    heard: u32,
+}
 
 impl Rounds {
-    /// Takes at most one response of each node. Returns whether the files may be discarded now.
-    pub fn grants(&mut self, responses: &[Consent]) -> bool {
-        self.0 = if suffices(responses) { self.0 + 1 } else { 0 };
-        ROUNDS <= self.0
+    /// Takes at most one response of each node.
+    pub fn decide(&mut self, responses: &[Consent]) -> Decision {
+        self.successful = if suffices(responses) { self.successful + 1 } else { 0 };
+        // A single node may report a process that has ended, if its first core is stalled.
+        let witnesses = responses.iter().filter(|it| **it == Consent::HearsRequester).count();
+        self.heard = if 2 <= witnesses { self.heard + 1 } else { 0 };
+        match self.successful {
+            0 if HEARD_ROUNDS <= self.heard => Decision::Exit,
+            0 => Decision::Wait,
+            1..ROUNDS => Decision::Confirm,
+            _ => Decision::Discard,
+        }
     }
 }
 
 /// Whether a round is successful.
-pub fn suffices(responses: &[Consent]) -> bool {
+pub(crate) fn suffices(responses: &[Consent]) -> bool {
     let given = responses.iter().filter_map(|response| match response {
         Consent::Given { needed } => Some(usize::from(*needed)),
         _ => None,

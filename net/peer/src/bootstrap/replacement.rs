@@ -3,12 +3,12 @@
 
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use model::cluster::{NodeName, PROTOCOL_6};
 use model::config::CLUSTER_NODES;
 use model::intent::Intent;
-use shard::cluster::replacement::{Consent, PAUSE_MICROS, Rounds, suffices};
+use shard::cluster::replacement::{Consent, Decision, Rounds};
 
 use crate::bootstrap::exchange::{TIMEOUT, Wire};
 use crate::handshake::{Failure, Refusal, judge_name};
@@ -18,34 +18,25 @@ use crate::links::{Common, Links};
 pub(crate) const REQUEST: [u8; 1] = [3];
 
 impl Links {
-    /// Blocks until the other nodes can do without this node's files. After each round without
-    /// that result, `report` gets the obstacles.
-    pub fn await_replacement(&self, intent: &Intent, report: impl Fn(&str)) {
+    /// Blocks for one round of requests. Returns the decision, with a reason for the operator.
+    pub fn request_replacement(&self, intent: &Intent, rounds: &mut Rounds) -> (Decision, String) {
         let common = &*self.0;
         common.book.learn(intent.places());
-        let mut rounds = Rounds::default();
-        loop {
-            thread::sleep(Duration::from_micros(PAUSE_MICROS));
-            let names = common.book.names();
-            let responses: Vec<_> = thread::scope(|scope| {
-                let calls = names.iter().map(|name| scope.spawn(move || call(common, name)));
-                let calls: Vec<_> = calls.collect();
-                calls.into_iter().map(|it| it.join().expect("a call does not panic")).collect()
-            });
-            let consents = Vec::from_iter(responses.iter().flatten().copied());
-            if rounds.grants(&consents) {
-                return;
-            }
-            if suffices(&consents) {
-                report("they are confirming their consent");
-                continue;
-            }
-            let obstacles = obstacles(&names, &responses);
-            if common.log_throttle.is_new(&obstacles, Instant::now()) {
-                tracing::warn!("the damaged files are kept for now: {obstacles}");
-            }
-            report(&obstacles);
+        let names = common.book.names();
+        let responses: Vec<_> = thread::scope(|scope| {
+            let calls = names.iter().map(|name| scope.spawn(move || call(common, name)));
+            let calls: Vec<_> = calls.collect();
+            calls.into_iter().map(|it| it.join().expect("a call does not panic")).collect()
+        });
+        let decision = rounds.decide(&Vec::from_iter(responses.iter().flatten().copied()));
+        if matches!(decision, Decision::Confirm | Decision::Discard) {
+            return (decision, "they are confirming their consent".to_owned());
         }
+        let obstacles = obstacles(&names, &responses);
+        if common.log_throttle.is_new(&obstacles, Instant::now()) {
+            tracing::warn!("the damaged files are kept for now: {obstacles}");
+        }
+        (decision, obstacles)
     }
 }
 

@@ -40,7 +40,7 @@ use crate::server::disk_watch::DiskWatch;
 use crate::server::listeners::{self, Services};
 use crate::server::notify::Notifier;
 use crate::server::setting_warnings::in_memory;
-use crate::server::shards::Opener;
+use crate::server::shards::{Opener, replacement_notices};
 use crate::server::signals::Guard;
 use crate::server::{certificates, check, cluster, logging, machine, ports};
 use crate::settings::{self, ServeFlags, Understood, env_file};
@@ -166,7 +166,7 @@ fn serve_configured(
     let threads = Cores::threads(core_count)?;
     let opener =
         Opener { threads: &threads, config: &config, intent: &intent, progress: &progress };
-    let (mut shards, damage_notices) = opener.open_or_replace(&mut data_dir, &mut membership)?;
+    let mut shards = opener.open_or_replace(&mut data_dir, &mut membership)?;
     let cluster = membership.for_shards(&config, &intent);
     let place = (membership.cluster(), cluster.is_alone());
     let reconciling = Reconciling::prepare(&config, &data_dir, place, memory, &mut shards);
@@ -211,7 +211,7 @@ fn serve_configured(
             fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
         })
         .with_notices(Cause::CertificateExpires, notices)
-        .with_notices(Cause::DataReplaced, damage_notices)
+        .with_notices(Cause::DataReplaced, replacement_notices(&data_dir))
         .with_notices(Cause::DiskOverBound, disk_notices)
         .with_notices(Cause::IssuerKeys, auth.notices())
         .with_notices(Cause::ClientsRefused, auth.callers.notices())
@@ -238,6 +238,7 @@ fn serve_configured(
         when_up(&config, &token)?;
     }
     node.join()?;
+    data_dir.forget_replacement()?;
     tracing::info!("stopped");
     drop(data_dir);
     Ok(())

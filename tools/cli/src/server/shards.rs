@@ -1,6 +1,7 @@
 //! Opens the shards of a starting server. A cluster node with damaged files starts empty instead.
 
 use std::path::Path;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use model::config::{Adapter, ServeConfig};
@@ -8,15 +9,19 @@ use model::error::Fatal;
 use model::ids::ShardId;
 use model::intent::Intent;
 use model::limits::ERASE_PASSES;
-use net::Notices;
+use net::{Links, Notices};
 use node::storage::data_dir::provenance::Provenance;
 use node::storage::open::{self, OpenError};
 use node::{CoreThreads, DataDir, StartProgress};
-use shard::cluster::{Cluster, replacement};
+use shard::cluster::Cluster;
+use shard::cluster::replacement::{self, Decision, PAUSE_MICROS, Rounds};
 use shard::shard::{Options, Shard};
 
 use crate::base::failure::Failure;
 use crate::server::cluster::Membership;
+
+/// A waiting node pauses this many times as long as it took to read its failing disk.
+const RETRY_PAUSE_FACTOR: u32 = 10;
 
 type Shards = Vec<(ShardId, Shard)>;
 
@@ -29,16 +34,15 @@ pub(crate) struct Opener<'a> {
 }
 
 impl Opener<'_> {
-    /// Returns the shards, with a notice for the operator if they replace damaged ones.
     pub(crate) fn open_or_replace(
         self,
         data_dir: &mut DataDir,
         membership: &mut Membership,
-    ) -> Result<(Shards, Notices), Failure> {
-        let Opener { config, intent, progress, .. } = self;
-        let (cluster, notices) = (membership.for_shards(config, intent), Notices::default());
+    ) -> Result<Shards, Failure> {
+        let Opener { config, intent, .. } = self;
+        let cluster = membership.for_shards(config, intent);
         let error = match self.open(data_dir, &cluster) {
-            Ok(shards) => return Ok((shards, notices)),
+            Ok(shards) => return Ok(shards),
             Err(error) => error,
         };
         let may_replace = error.is_damage
@@ -53,23 +57,60 @@ impl Opener<'_> {
             damage = error.text,
             "a file is damaged: the node replaces its data once the other nodes can do without it"
         );
-        let report = |obstacles: &str| {
-            progress.wait_for(format!(
-                "the other nodes before it replaces its damaged data: {obstacles}"
-            ));
-        };
-        report("none has responded yet");
-        links.await_replacement(intent, report);
+        let reopened = self.await_consent(data_dir, &cluster, &links, error)?;
         // An operator may have moved files during a long wait.
         data_dir.check_owner()?;
+        if let Some(shards) = reopened {
+            tracing::warn!("the files are readable again: the node keeps its data; check its disk");
+            return Ok(shards);
+        }
         data_dir.discard_shards()?;
         membership.rejoin(data_dir.manifest());
         let member = data_dir.manifest().member();
         tracing::warn!(%member, "the damaged data is discarded: the node joins as a new member");
-        let notice = "discarded its damaged data at its start, for a copy from the other nodes; \
-                      its log names the file; check its disk";
-        notices.set(vec![notice.to_owned()]);
-        Ok((self.open(data_dir, &membership.for_shards(config, intent))?, notices))
+        Ok(self.open(data_dir, &membership.for_shards(config, intent))?)
+    }
+
+    /// Blocks until the other nodes can do without this node's files. Returns the shards instead
+    /// if a read error passes.
+    fn await_consent(
+        self,
+        data_dir: &DataDir,
+        cluster: &Cluster,
+        links: &Links,
+        mut error: OpenError,
+    ) -> Result<Option<Shards>, OpenError> {
+        let report = |reason: &str| {
+            let what = format!("the other nodes before it replaces its damaged data: {reason}");
+            self.progress.wait_for(what);
+        };
+        let (mut rounds, mut retry_at) = (Rounds::default(), Instant::now());
+        let mut reason = "none has responded yet".to_owned();
+        loop {
+            report(&reason);
+            thread::sleep(Duration::from_micros(PAUSE_MICROS));
+            // Wrong bytes only change if an operator puts files back, and those may be older.
+            let (is_read_error, began) = (error.fatal == Fatal::Machine, Instant::now());
+            if is_read_error && retry_at <= began {
+                error = match self.open(data_dir, cluster) {
+                    Err(error) if error.is_damage => error,
+                    opened => return opened.map(Some),
+                };
+                retry_at = Instant::now() + began.elapsed() * RETRY_PAUSE_FACTOR;
+                report(&reason);
+            }
+            let decision;
+            (decision, reason) = links.request_replacement(self.intent, &mut rounds);
+            match decision {
+                Decision::Wait => {}
+                Decision::Confirm => retry_at = began,
+                Decision::Discard => return Ok(None),
+                Decision::Exit => {
+                    let text = format!("{}; the data is not replaced: {reason}", error.text);
+                    return Err(OpenError::new(Fatal::Corruption, text));
+                }
+            }
+        }
     }
 
     /// Opens each shard on the thread of its core.
@@ -107,6 +148,15 @@ impl Opener<'_> {
             move || Ok((shard, open_shard(&path, options, &progress)?))
         })
     }
+}
+
+/// The warning of a node that has replaced its data since an operator last stopped it.
+pub(crate) fn replacement_notices(data_dir: &DataDir) -> Notices {
+    let notice = "discarded its damaged data at a start, for a copy from the other nodes; its log \
+                  names the file; check its disk";
+    let notices = Notices::default();
+    notices.set(Vec::from_iter(data_dir.was_replaced().then(|| notice.to_owned())));
+    notices
 }
 
 fn micros(duration: Duration) -> u64 {

@@ -8,6 +8,7 @@ use model::cluster::{NodeName, PROTOCOL_6};
 use model::error::Fatal;
 use node::{DataDir, Wanted};
 
+use crate::harness::authority::Authority;
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
 use crate::harness::disk::flip;
@@ -20,7 +21,10 @@ const DAMAGED: usize = 0;
 
 /// A cluster whose sessions have one event in a chunk, and one in the log.
 fn with_sessions() -> (Cluster, Vec<String>) {
-    let mut cluster = Cluster::stopped(3);
+    fill(Cluster::stopped(3))
+}
+
+fn fill(mut cluster: Cluster) -> (Cluster, Vec<String>) {
     for node in &mut cluster.nodes {
         node.add_environment(&[AT_ONCE, ("STARCITE_SHARDS", "1")]);
     }
@@ -44,14 +48,32 @@ fn files(node: &Server) -> BTreeMap<PathBuf, u64> {
     entries.flatten().map(|entry| (entry.path(), length(&entry.path()))).collect()
 }
 
-/// Kills a node, and flips a bit in the header of each of its files of one kind.
-fn damage(cluster: &mut Cluster, node: usize, kind: &str) -> Vec<PathBuf> {
+/// Kills a node, and returns its files of one kind.
+fn kill_and_list(cluster: &mut Cluster, node: usize, kind: &str) -> Vec<PathBuf> {
     cluster.kill(node);
     let is_hit = |name: &str| name.contains(kind) && !name.contains(".tmp");
     let mut paths: Vec<PathBuf> = files(&cluster.nodes[node]).into_keys().collect();
     paths.retain(|path| path.file_name().is_some_and(|name| is_hit(&name.to_string_lossy())));
+    paths
+}
+
+/// Kills a node, and flips a bit in the header of each of its files of one kind.
+fn damage(cluster: &mut Cluster, node: usize, kind: &str) -> Vec<PathBuf> {
+    let paths = kill_and_list(cluster, node, kind);
     paths.iter().for_each(|path| flip(path, 12));
     paths
+}
+
+/// Kills a node, and lets each read of its chunks fail. Returns the chunks' contents.
+fn fail_reads(cluster: &mut Cluster, node: usize) -> Vec<(PathBuf, Vec<u8>)> {
+    let replace = |chunk: PathBuf| {
+        let bytes = fs::read(&chunk).expect("the chunk exists");
+        fs::remove_file(&chunk).expect("the chunk exists");
+        // No process maps its first page, so a read there gives EIO.
+        std::os::unix::fs::symlink("/proc/self/mem", &chunk).expect("a link can be made");
+        (chunk, bytes)
+    };
+    kill_and_list(cluster, node, "chunk-").into_iter().map(replace).collect()
 }
 
 fn await_status(node: &Server, words: &[&str]) {
@@ -85,13 +107,82 @@ fn each_node_in_turn_replaces_damaged_files() {
 #[test]
 fn a_read_error_counts_as_damage() {
     let (mut cluster, sessions) = with_sessions();
-    for chunk in damage(&mut cluster, DAMAGED, "chunk-") {
-        fs::remove_file(&chunk).expect("the chunk exists");
-        // No process maps its first page, so a read there gives EIO.
-        std::os::unix::fs::symlink("/proc/self/mem", chunk).expect("a link can be made");
-    }
+    fail_reads(&mut cluster, DAMAGED);
     cluster.restart(DAMAGED);
     assert!(cluster.nodes[DAMAGED].log().contains("(os error 5)"));
+    cluster.check(&sessions, 2);
+}
+
+#[test]
+fn two_nodes_keep_their_data_if_their_read_errors_pass() {
+    let (mut cluster, sessions) = with_sessions();
+    let chunks = [DAMAGED, 1].map(|node| fail_reads(&mut cluster, node));
+    cluster.spawn(DAMAGED);
+    cluster.spawn(1);
+    await_status(&cluster.nodes[DAMAGED], &["b is unavailable"]);
+    await_status(&cluster.nodes[1], &["a is unavailable"]);
+    for (chunk, bytes) in chunks.concat() {
+        let intact = chunk.with_file_name("intact");
+        fs::write(&intact, bytes).expect("the disk has room");
+        fs::rename(intact, chunk).expect("the link can be replaced");
+    }
+    cluster.await_ready();
+    cluster.check(&sessions, 2);
+    assert!(cluster.nodes[..2].iter().all(|node| node.log().contains("the node keeps its data")));
+}
+
+#[test]
+fn a_backup_that_arrives_during_the_wait_is_kept() {
+    let (mut cluster, _) = with_sessions();
+    let backup = cluster.nodes[DAMAGED].directory().join("copy");
+    run(&cluster.nodes[DAMAGED], &["backup", backup.to_str().expect("it is UTF-8")]);
+    damage(&mut cluster, DAMAGED, ".log");
+    cluster.kill(1);
+    cluster.spawn(DAMAGED);
+    let node = &cluster.nodes[DAMAGED];
+    await_status(node, &["b is unavailable"]);
+    fs::remove_dir_all(node.data()).expect("the directory exists");
+    fs::rename(backup, node.data()).expect("the backup exists");
+    let before = files(node);
+    cluster.spawn(1);
+    let node = &mut cluster.nodes[DAMAGED];
+    assert_eq!(node.wait().code(), Some(Fatal::Failed.status().into()));
+    assert!(node.log().contains("a copy has replaced"));
+    assert_eq!(files(node), before);
+}
+
+#[test]
+fn a_damaged_node_exits_if_its_successor_runs() {
+    let (mut cluster, sessions) = with_sessions();
+    damage(&mut cluster, DAMAGED, "checkpoint-");
+    let node = &mut cluster.nodes[DAMAGED];
+    let (old, before) = (node.data().to_owned(), files(node));
+    node.set_data(node.directory().join("new"));
+    cluster.restart(DAMAGED);
+    let mut former = cluster.namesake(DAMAGED);
+    former.set_data(old);
+    former.add_environment(&[("STARCITE_SHARDS", "1")]);
+    assert_eq!(former.run_to_end().code(), Some(Fatal::Corruption.status().into()));
+    assert!(former.log().contains("is not replaced: b hears another process"));
+    assert_eq!(files(&former), before);
+    cluster.check(&sessions, 2);
+}
+
+#[test]
+fn a_replacement_works_over_tls_and_its_warning_outlasts_a_crash() {
+    let (authority, mut cluster) = (Authority::new("ours"), Cluster::stopped(3));
+    for (node, name) in cluster.nodes.iter_mut().zip(["a", "b", "c"]) {
+        authority.equip(node, name);
+    }
+    let (mut cluster, sessions) = fill(cluster);
+    damage(&mut cluster, DAMAGED, "checkpoint-");
+    cluster.restart(DAMAGED);
+    cluster.kill(DAMAGED);
+    cluster.restart(DAMAGED);
+    await_status(&cluster.nodes[DAMAGED], &["data_replaced"]);
+    cluster.stop(DAMAGED);
+    cluster.restart(DAMAGED);
+    assert!(!run(&cluster.nodes[DAMAGED], &["status", "--json"]).1.contains("data_replaced"));
     cluster.check(&sessions, 2);
 }
 

@@ -72,6 +72,14 @@ impl Cluster {
         (place, name, list[place].clone())
     }
 
+    /// A stopped server with a node's name and with ports of its own, as on another machine.
+    pub(crate) fn namesake(&self, node: usize) -> Server {
+        let mut ports = self.ports.clone();
+        ports[node] = free_port();
+        let list = NAMES.iter().zip(ports).map(|(name, port)| entry(name, local(port)));
+        member(Server::unstarted(), NAMES[node], &Vec::from_iter(list))
+    }
+
     /// Waits until every running node is ready.
     pub(crate) fn await_ready(&self) {
         self.running().for_each(Server::await_ready);

@@ -2,7 +2,7 @@
 
 use histories::verdict::Kind;
 use raft::{Index, NodeId};
-use shard::cluster::replacement::{Consent, PAUSE_MICROS, Responder, Rounds, suffices};
+use shard::cluster::replacement::{Consent, Decision, PAUSE_MICROS, Responder, Rounds};
 use shard::shard::Shard;
 
 use crate::base::count::Reached;
@@ -23,8 +23,11 @@ impl World {
         let responses = (0..self.nodes.len()).filter_map(|other| self.consent(other, node));
         let responses: Vec<Consent> = responses.collect();
         let Some(unopened) = &mut self.nodes[node].unopened else { return };
-        if !unopened.rounds.grants(&responses) {
-            self.counters.reach_times(Reached::ReplacementDelayed, (!suffices(&responses)).into());
+        let decision = unopened.rounds.decide(&responses);
+        assert_ne!(decision, Decision::Exit, "no other process runs as this node");
+        if decision != Decision::Discard {
+            self.counters
+                .reach_times(Reached::ReplacementDelayed, (decision == Decision::Wait).into());
             self.queue.plan(self.now() + PAUSE_MICROS, Event::Replace { node });
             return;
         }

@@ -8,21 +8,33 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use model::error::Fatal;
 use model::ids::ShardId;
 use shard::effect::FileName;
 use shard::recovery;
 
+use super::provenance::{self, Provenance};
 use super::{DataDir, DataDirError, random_id, refused, write_manifest};
 use crate::StartProgress;
 use crate::storage::layout::{self, RESERVE, ShardDir};
-use crate::storage::open::{DiskFiles, OpenError};
+use crate::storage::open::{self, DiskFiles, OpenError};
+
+/// An empty file. It keeps the operator's warning through the crashes that a failing disk causes.
+const REPLACED: &str = "replaced";
 
 impl DataDir {
-    /// Checks that no shard's directory has another log. No consent of other nodes covers that.
+    /// Checks that the directory is no copy, and that no shard's directory has another log. No
+    /// consent of other nodes covers that.
     ///
     /// # Errors
-    /// The first file of another log.
+    /// A copy, or the first file of another log.
     pub fn check_owner(&self) -> Result<(), OpenError> {
+        let found = provenance::find(&self.path, self.manifest.incarnation);
+        if found.map_err(|error| open::failed(&self.path, &error))? != Provenance::Original {
+            let path = self.path.display();
+            let text = format!("a copy has replaced {path} during the start: restart the server");
+            return Err(OpenError::new(Fatal::Failed, text));
+        }
         (0..self.manifest.placement.shards()).map(ShardId).try_for_each(|shard| {
             let dir = ShardDir::new(&self.path, shard);
             let files = DiskFiles { dir, progress: StartProgress::default() };
@@ -41,12 +53,26 @@ impl DataDir {
         let shards = 0..successor.placement.shards();
         let dirs: Vec<ShardDir> = shards.map(|it| ShardDir::new(&path, ShardId(it))).collect();
         dirs.iter().try_for_each(make_room).map_err(failed)?;
+        layout::create(&path.join(REPLACED)).map_err(failed)?;
         self.succeed(successor)?;
         dirs.iter().try_for_each(empty).and_then(|()| layout::sync_dir(&path)).map_err(failed)?;
         for log in &mut self.manifest.logs {
             *log = random_id().map_err(failed)?;
         }
         write_manifest(&path, &self.manifest).map_err(failed)
+    }
+
+    /// Whether shards were discarded since the last [`DataDir::forget_replacement`].
+    pub fn was_replaced(&self) -> bool {
+        self.path.join(REPLACED).exists()
+    }
+
+    /// # Errors
+    /// If the operating system refuses.
+    pub fn forget_replacement(&self) -> Result<(), DataDirError> {
+        let path = self.path.join(REPLACED);
+        let removed = if self.was_replaced() { fs::remove_file(&path) } else { Ok(()) };
+        removed.map_err(|error| refused("remove", &path, &error))
     }
 }
 

@@ -3,6 +3,7 @@
 use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_5, PROTOCOL_6, ZoneTag};
 
 use crate::cluster::Cluster;
+use crate::cluster::replacement::Decision::{Confirm, Discard, Exit, Wait};
 use crate::cluster::replacement::{Consent, Responder, Rounds, may_request, suffices};
 use crate::neighbours::NeighbourStatus;
 use crate::tests::cluster::node;
@@ -62,8 +63,12 @@ fn no_replacement_is_requested_in_vain_or_for_files_that_only_look_damaged() {
 #[test]
 fn a_failed_round_restarts_the_count() {
     let (mut rounds, given) = (Rounds::default(), [Consent::Given { needed: 2 }; 2]);
-    let granted = [2, 2, 1, 2, 2, 2].map(|count| rounds.grants(&given[..count]));
-    assert_eq!(granted, [false, false, false, false, false, true]);
+    let decisions = [2, 2, 1, 2, 2, 2].map(|count| rounds.decide(&given[..count]));
+    assert_eq!(decisions, [Confirm, Confirm, Wait, Confirm, Confirm, Discard]);
+    for (last, expected) in [(Consent::NotReady, Wait), (Consent::HearsRequester, Exit)] {
+        assert!((0..7).all(|_| rounds.decide(&[Consent::HearsRequester; 2]) == Wait));
+        assert_eq!(rounds.decide(&[Consent::HearsRequester, last]), expected);
+    }
 }
 
 #[test]
