@@ -4,21 +4,24 @@
 mod files;
 
 use histories::dice::{Dice, Salt};
+use model::ids::Placement;
+use node::storage::layout::ShardDir;
 
-use crate::fleet::NAMES;
-use crate::formats::write_chunk;
+use crate::fleet::{NAMES, SHARDS};
+use crate::formats::{BALLAST, write_chunk};
 use crate::ground::{seed, size};
+use crate::harness::cluster::GROUPS;
 use crate::harness::wait::until;
 use crate::judge;
 use crate::record::SESSIONS;
 use crate::stage::Stage;
 use crate::switch::NODES;
-use files::{Damage, Kind, StoredFile};
+use files::{Damage, Kind, StoredFile, newest_sealed};
 
 /// The node with so little memory that it writes chunks and checkpoints.
 const NODE: usize = 1;
 
-/// Each round begins with these: a node usually starts despite them.
+/// Each round begins and ends with one of these: a node usually starts despite them.
 const HIDDEN: [(Damage, Kind); 2] =
     [(Damage::FlippedBits, Kind::Chunk), (Damage::OldEnd, Kind::Log)];
 /// Each round adds one of these rows, which has each damage and each kind of file.
@@ -42,19 +45,40 @@ const OTHERS: [[(Damage, Kind); 3]; 3] = [
 
 /// Kills the node, and damages its newest file of a kind. Returns the file's name.
 fn damage(stage: &mut Stage, (damage, kind): (Damage, Kind), dice: &mut Dice) -> String {
-    let data = stage.fleet.nodes[NODE].data().to_owned();
-    write_chunk(&stage.fleet, NODE);
-    let old = StoredFile::newest(&data, kind);
+    // The old content must be of the same shard: a node exits if it finds the log of another.
+    let shard = Placement::new(GROUPS, SHARDS).shard_of(BALLAST);
+    let shard = ShardDir::new(stage.fleet.nodes[NODE].data(), shard);
+    until("the shard has a chunk", || {
+        write_chunk(&stage.fleet, NODE);
+        newest_sealed(&shard, Kind::Chunk).is_some()
+    });
+    let old = StoredFile::newest(&shard, kind);
     stage.record.await_progress(stage.record.now());
     until("the file has changed", || {
         write_chunk(&stage.fleet, NODE);
-        StoredFile::newest(&data, kind) != old
+        StoredFile::newest(&shard, kind) != old
     });
     stage.kill("a node died and was damaged", &[NODE]);
-    let file = StoredFile::newest(&data, kind);
+    let file = StoredFile::newest(&shard, kind);
     file.damage(damage, &old, dice);
     stage.record.await_progress(stage.record.now());
     file.name()
+}
+
+/// Starts the damaged node. Returns whether this start has replaced its files.
+fn restart(stage: &mut Stage, file: &str) -> bool {
+    let earlier = stage.fleet.nodes[NODE].log().len();
+    stage.fleet.spawn(NODE);
+    stage.fleet.await_ready();
+    let mut log = String::new();
+    until("the start is logged", || {
+        log = stage.fleet.nodes[NODE].log().split_off(earlier);
+        log.contains("server started")
+    });
+    let cause = log.lines().find(|line| line.contains("a file is damaged"));
+    assert!(cause.is_none_or(|it| it.contains(file)), "{file}: {cause:?}");
+    assert_eq!(log.contains("the damaged data is discarded"), cause.is_some());
+    cause.is_some()
 }
 
 /// Reads all events from the damaged node, and then makes it a part of the only quorum.
@@ -76,21 +100,17 @@ fn damaged_files_of_one_node_lose_and_change_nothing() {
     let mut dice = Dice::new(seed(), Salt(23));
     let rounds = usize::try_from(size("DRILL_ROUNDS", 1)).expect("small");
     let rows = OTHERS.into_iter().cycle().skip(dice.index(OTHERS.len())).take(rounds);
-    for what in rows.flat_map(|row| HIDDEN.into_iter().chain(row)) {
+    let mut was_replaced = false;
+    for what in rows.flat_map(|row| [&HIDDEN[..1], &row, &HIDDEN[1..]].concat()) {
         let name = format!("{:?} in a {:?} of {}", what.0, what.1, NAMES[NODE]);
         stage.phase_and_ready(name.clone(), |stage| {
             let file = damage(stage, what, &mut dice);
-            stage.fleet.spawn(NODE);
-            stage.fleet.await_ready();
-            let (_, status) = stage.fleet.run(NODE, &["status", "--json"]);
-            let is_replaced = status.contains("discarded its damaged data");
+            let is_replaced = restart(stage, &file);
             println!("{name}: it {}", if is_replaced { "replaces its files" } else { "starts" });
-            let log = stage.fleet.nodes[NODE].log();
-            let cause = log.lines().rfind(|line| line.contains("a file is damaged"));
-            assert!(
-                !is_replaced || cause.is_some_and(|it| it.contains(&file)),
-                "{file}: {cause:?}"
-            );
+            // The warning outlasts the kills of later phases.
+            was_replaced |= is_replaced;
+            let (_, status) = stage.fleet.run(NODE, &["status", "--json"]);
+            assert_eq!(status.contains("discarded its damaged data"), was_replaced, "{status}");
             rely_on_damaged(stage, &mut dice);
         });
     }

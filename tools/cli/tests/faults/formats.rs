@@ -15,6 +15,8 @@ use crate::harness::wait::until;
 
 /// The format of the release's chunks.
 const PACKED: u8 = 2;
+/// The session that [`write_chunk`] fills.
+pub(crate) const BALLAST: &str = "ballast";
 
 /// The finished chunks of a node, with their formats.
 fn chunks(fleet: &Fleet, node: usize) -> BTreeMap<PathBuf, u8> {
@@ -36,11 +38,11 @@ fn chunks(fleet: &Fleet, node: usize) -> BTreeMap<PathBuf, u8> {
 /// Appends events until a node with little memory has written one more chunk.
 pub(crate) fn write_chunk(fleet: &Fleet, node: usize) {
     let (known, mut caller, mut seed) = (chunks(fleet, node), Caller::new(), 0);
-    caller.post("/v1/sessions", &json!({"id": "ballast"}), &[201, 409]);
+    caller.post("/v1/sessions", &json!({"id": BALLAST}), &[201, 409]);
     until("a chunk is written", || {
         seed += 1;
         let event = json!({"type": "t", "payload": {"text": noise(seed, 50_000)}});
-        caller.post("/v1/sessions/ballast/append", &event, &[201]);
+        caller.post(&format!("/v1/sessions/{BALLAST}/append"), &event, &[201]);
         chunks(fleet, node).keys().any(|chunk| !known.contains_key(chunk))
     });
 }

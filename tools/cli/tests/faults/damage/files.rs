@@ -6,12 +6,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use histories::dice::Dice;
-use model::ids::ShardId;
 use node::storage::layout::{ShardDir, parse_file, parse_segment};
 use rustix::fs::{Advice, fadvise};
 use shard::effect::FileName;
 
-use crate::fleet::SHARDS;
 use crate::harness::wait::until;
 
 /// The unit in which a disk loses or misplaces writes.
@@ -44,17 +42,14 @@ pub(super) struct StoredFile {
 }
 
 impl StoredFile {
-    /// The newest file of a kind in the shard that has flushed most often. The node may be running.
-    pub(super) fn newest(data: &Path, kind: Kind) -> StoredFile {
-        let shards = (0..SHARDS).map(|shard| ShardDir::new(data, ShardId(shard)));
-        let shard = shards.max_by_key(|shard| newest_sealed(shard, Kind::Chunk));
-        let shard = shard.expect("a node has shards");
+    /// A shard's newest file of a kind. The node may be running.
+    pub(super) fn newest(shard: &ShardDir, kind: Kind) -> StoredFile {
         let mut found = None;
         // A running node may replace the file between the listing and the read.
         until("there is such a file", || {
             found = match kind {
-                Kind::Log => newest_segment(&shard),
-                Kind::Chunk | Kind::Checkpoint => newest_sealed(&shard, kind).and_then(|name| {
+                Kind::Log => newest_segment(shard),
+                Kind::Chunk | Kind::Checkpoint => newest_sealed(shard, kind).and_then(|name| {
                     let path = shard.file(name);
                     Some(StoredFile { bytes: fs::read(&path).ok()?, path })
                 }),
@@ -108,7 +103,7 @@ fn list<N>(directory: &Path, parse: impl Fn(&str) -> Option<N>) -> Vec<N> {
     entries.filter_map(|entry| parse(entry.file_name().to_str()?)).collect()
 }
 
-fn newest_sealed(shard: &ShardDir, kind: Kind) -> Option<FileName> {
+pub(super) fn newest_sealed(shard: &ShardDir, kind: Kind) -> Option<FileName> {
     let is_wanted = |name: &FileName| {
         matches!(
             (name, kind),
