@@ -53,7 +53,7 @@ pub struct DataDir {
     manifest: Manifest,
     provenance: Provenance,
     /// The lock is held while this file is open.
-    _lock: File,
+    lock: File,
 }
 
 /// The counts that a data directory should have.
@@ -147,7 +147,7 @@ impl DataDir {
             // start creates it.
             let _ = provenance::make_original(path);
         }
-        Ok(DataDir { path: path.to_owned(), manifest, provenance, _lock: lock })
+        Ok(DataDir { path: path.to_owned(), manifest, provenance, lock })
     }
 
     pub fn path(&self) -> &Path {

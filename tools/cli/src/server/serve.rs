@@ -238,7 +238,9 @@ fn serve_configured(
         when_up(&config, &token)?;
     }
     node.join()?;
-    data_dir.forget_replacement()?;
+    if let Err(error) = data_dir.forget_replacement() {
+        tracing::warn!("{error}; the status keeps its warning about replaced data");
+    }
     tracing::info!("stopped");
     drop(data_dir);
     Ok(())

@@ -52,14 +52,14 @@ impl Opener<'_> {
         let Some(links) = membership.links(config).filter(|_| may_replace) else {
             return Err(error.into());
         };
-        data_dir.check_owner()?;
+        data_dir.check_identity()?;
         tracing::error!(
             damage = error.text,
             "a file is damaged: the node replaces its data once the other nodes can do without it"
         );
         let reopened = self.await_consent(data_dir, &cluster, &links, error)?;
         // An operator may have moved files during a long wait.
-        data_dir.check_owner()?;
+        data_dir.check_identity()?;
         if let Some(shards) = reopened {
             tracing::warn!("the files are readable again: the node keeps its data; check its disk");
             return Ok(shards);
@@ -72,7 +72,7 @@ impl Opener<'_> {
     }
 
     /// Blocks until the other nodes can do without this node's files. Returns the shards instead
-    /// if a read error passes.
+    /// if a read error was transient.
     fn await_consent(
         self,
         data_dir: &DataDir,
@@ -92,6 +92,8 @@ impl Opener<'_> {
             // Wrong bytes only change if an operator puts files back, and those may be older.
             let (is_read_error, began) = (error.fatal == Fatal::Machine, Instant::now());
             if is_read_error && retry_at <= began {
+                // Opening removes unused files, and those of an unfinished copy look unused.
+                data_dir.check_identity()?;
                 error = match self.open(data_dir, cluster) {
                     Err(error) if error.is_damage => error,
                     opened => return opened.map(Some),

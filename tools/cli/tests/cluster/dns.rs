@@ -7,10 +7,12 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
+use model::cluster::PROTOCOL_6;
 use serde_json::json;
 
 use crate::harness::cluster::SECRET;
 use crate::harness::directory::Directory;
+use crate::harness::disk::flip;
 use crate::harness::http::Request;
 use crate::harness::operator::ask;
 use crate::harness::server::{Server, free_port};
@@ -23,6 +25,16 @@ fn with_hosts(hosts: &Path) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--mount", "--map-root-user", "sh", "-c", script]).arg(hosts);
     command
+}
+
+/// Skips the test if the machine allows no private hosts file.
+fn can_mount(hosts: &Path) -> bool {
+    let probe = with_hosts(hosts).arg("true").output().expect("there is unshare");
+    if !probe.status.success() {
+        let why = String::from_utf8_lossy(&probe.stderr);
+        services::skipped(&format!("a file of hosts of its own: {why}"));
+    }
+    probe.status.success()
 }
 
 /// Lists these nodes under the name.
@@ -60,10 +72,8 @@ fn a_name_alone_founds_one_cluster_and_never_decides_who_votes() {
     let directory = Arc::new(Directory::for_server());
     let hosts = directory.path().join("hosts");
     list(&hosts, &[0, 1]);
-    let probe = with_hosts(&hosts).arg("true").output().expect("there is unshare");
-    if !probe.status.success() {
-        let why = String::from_utf8_lossy(&probe.stderr);
-        return services::skipped(&format!("a file of hosts of its own: {why}"));
+    if !can_mount(&hosts) {
+        return;
     }
     let start = |node: &mut Server| node.spawn_within(with_hosts(&hosts));
     let mut nodes = nodes(&directory);
@@ -93,4 +103,33 @@ fn a_name_alone_founds_one_cluster_and_never_decides_who_votes() {
         assert_eq!(status["local_write_node"], json!(number != 3), "{number}");
         assert_eq!(node.api().events("found").len(), 1, "{number} belongs to the same cluster");
     }
+}
+
+#[test]
+fn a_damaged_node_finds_its_peers_by_the_name_and_replaces_its_data() {
+    let directory = Arc::new(Directory::for_server());
+    let hosts = directory.path().join("hosts");
+    list(&hosts, &[0, 1, 2]);
+    if !can_mount(&hosts) {
+        return;
+    }
+    let start = |node: &mut Server| node.spawn_within(with_hosts(&hosts));
+    let nodes = &mut nodes(&directory)[..3];
+    nodes.iter_mut().for_each(start);
+    nodes.iter().for_each(Server::await_ready);
+    let node = &mut nodes[0];
+    until("the node has stored the upgrade", || {
+        node::kept_intent(node.data()).is_ok_and(|it| PROTOCOL_6 <= it.protocol())
+    });
+    let id = node.api().session("kept");
+    node.api().append_numbered(&id, "p", 1, 5);
+    node.kill();
+    flip(&node.data().join("shard-0000/log/0000000000000001.log"), 12);
+    start(node);
+    node.await_ready();
+    until("the node says so", || node.log().contains("the damaged data is discarded"));
+    until("the node serves the events", || {
+        let page = node.api().get(&format!("/v1/sessions/{id}/events"));
+        page.status == 200 && page.expect(200)["events"].as_array().is_some_and(|it| it.len() == 5)
+    });
 }

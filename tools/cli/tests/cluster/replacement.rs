@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use model::cluster::{NodeName, PROTOCOL_6};
 use model::error::Fatal;
 use node::{DataDir, Wanted};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::harness::authority::Authority;
 use crate::harness::cluster::Cluster;
@@ -135,7 +136,9 @@ fn two_nodes_keep_their_data_if_their_read_errors_pass() {
 fn a_backup_that_arrives_during_the_wait_is_kept() {
     let (mut cluster, _) = with_sessions();
     let backup = cluster.nodes[DAMAGED].directory().join("copy");
-    run(&cluster.nodes[DAMAGED], &["backup", backup.to_str().expect("it is UTF-8")]);
+    let words = ["backup", backup.to_str().expect("it is UTF-8")];
+    let (status, output) = run(&cluster.nodes[DAMAGED], &words);
+    assert_eq!(status, 0, "{output}");
     damage(&mut cluster, DAMAGED, ".log");
     cluster.kill(1);
     cluster.spawn(DAMAGED);
@@ -149,6 +152,28 @@ fn a_backup_that_arrives_during_the_wait_is_kept() {
     assert_eq!(node.wait().code(), Some(Fatal::Failed.status().into()));
     assert!(node.log().contains("a copy has replaced"));
     assert_eq!(files(node), before);
+}
+
+#[test]
+fn a_retry_does_not_open_an_unfinished_copy() {
+    let (mut cluster, _) = with_sessions();
+    let chunks = fail_reads(&mut cluster, DAMAGED);
+    cluster.kill(1);
+    let node = &cluster.nodes[DAMAGED];
+    let (data, copy) = (node.data().to_owned(), node.directory().join("copy"));
+    fs::create_dir_all(copy.join("shard-0000/log")).expect("the name is free");
+    for (chunk, bytes) in &chunks {
+        let name = chunk.strip_prefix(&data).expect("it is in the data directory");
+        fs::write(copy.join(name), bytes).expect("the disk has room");
+    }
+    cluster.spawn(DAMAGED);
+    await_status(&cluster.nodes[DAMAGED], &["b is unavailable"]);
+    renameat_with(CWD, &copy, CWD, &data, RenameFlags::EXCHANGE).expect("both exist");
+    cluster.spawn(1);
+    let node = &mut cluster.nodes[DAMAGED];
+    assert_eq!(node.wait().code(), Some(Fatal::Failed.status().into()));
+    assert!(node.log().contains("a copy has replaced"));
+    assert!(chunks.iter().all(|(chunk, bytes)| fs::read(chunk).is_ok_and(|it| it == *bytes)));
 }
 
 #[test]

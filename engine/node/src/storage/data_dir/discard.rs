@@ -6,6 +6,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use model::error::Fatal;
@@ -14,7 +15,7 @@ use shard::effect::FileName;
 use shard::recovery;
 
 use super::provenance::{self, Provenance};
-use super::{DataDir, DataDirError, random_id, refused, write_manifest};
+use super::{DataDir, DataDirError, LOCK, random_id, refused, write_manifest};
 use crate::StartProgress;
 use crate::storage::layout::{self, RESERVE, ShardDir};
 use crate::storage::open::{self, DiskFiles, OpenError};
@@ -23,14 +24,13 @@ use crate::storage::open::{self, DiskFiles, OpenError};
 const REPLACED: &str = "replaced";
 
 impl DataDir {
-    /// Checks that the directory is no copy, and that no shard's directory has another log. No
+    /// Checks that the directory is not a copy, and that no shard's directory has another log. No
     /// consent of other nodes covers that.
     ///
     /// # Errors
     /// A copy, or the first file of another log.
-    pub fn check_owner(&self) -> Result<(), OpenError> {
-        let found = provenance::find(&self.path, self.manifest.incarnation);
-        if found.map_err(|error| open::failed(&self.path, &error))? != Provenance::Original {
+    pub fn check_identity(&self) -> Result<(), OpenError> {
+        if !self.is_original().map_err(|error| open::failed(&self.path, &error))? {
             let path = self.path.display();
             let text = format!("a copy has replaced {path} during the start: restart the server");
             return Err(OpenError::new(Fatal::Failed, text));
@@ -40,6 +40,17 @@ impl DataDir {
             let files = DiskFiles { dir, progress: StartProgress::default() };
             recovery::check_owner(&files, self.manifest.identity(shard))
         })
+    }
+
+    /// An unfinished copy may lack its mark, but it also lacks the file that this process locked.
+    fn is_original(&self) -> io::Result<bool> {
+        let found = match fs::metadata(self.path.join(LOCK)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+            found => found?,
+        };
+        let locked = self.lock.metadata()?;
+        Ok((found.dev(), found.ino()) == (locked.dev(), locked.ino())
+            && provenance::find(&self.path, self.manifest.incarnation)? == Provenance::Original)
     }
 
     /// Removes the files of all shards, and becomes a new member. No shard may be open.
