@@ -5,7 +5,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use model::ids::ShardId;
 use runtime::pinning;
-use runtime::rt::{ExecutorError, ExecutorHandle, ExecutorSettings};
+use runtime::rt::{self, ExecutorError, ExecutorHandle, ExecutorSettings};
 
 use crate::core::Plan;
 
@@ -70,7 +70,10 @@ impl CoreThread {
             for job in queue {
                 match job {
                     Job::Call(call) => call(),
-                    Job::Serve(plan) => return plan.run().await,
+                    Job::Serve(plan) => {
+                        rt::restart_poll_clock();
+                        return plan.run().await;
+                    }
                 }
             }
             Ok(())

@@ -88,6 +88,11 @@ pub fn poll_began() -> Instant {
     run_queue::poll_began()
 }
 
+/// Lets the present poll begin now. A task that blocked while it was alone has stalled no other.
+pub fn restart_poll_clock() {
+    run_queue::restart_poll_clock();
+}
+
 /// Number of other tasks of this core that can run now.
 pub fn runnable() -> usize {
     run_queue::runnable()

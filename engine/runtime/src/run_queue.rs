@@ -108,6 +108,11 @@ pub(crate) fn poll_began() -> Instant {
     with(|here| here.now.get())
 }
 
+/// Lets the present poll begin now.
+pub(crate) fn restart_poll_clock() {
+    with(|here| here.now.set(Instant::now()));
+}
+
 /// When a task runs, in relation to others.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Priority {

@@ -18,3 +18,14 @@ fn a_task_is_named_by_its_function_and_its_work() {
     let expected = "runtime::rt::yield_now or runtime::rt::yield_now (session.update)";
     assert_eq!(describe(&[idle, idle, busy]), expected);
 }
+
+#[test]
+fn a_restarted_poll_does_not_include_the_earlier_wait() {
+    let times = crate::rt::run(None, || async {
+        let waited_until = Instant::now();
+        crate::rt::restart_poll_clock();
+        (waited_until, crate::rt::poll_began())
+    });
+    let (waited_until, began) = times.unwrap();
+    assert!(waited_until <= began);
+}
