@@ -1,12 +1,17 @@
 //! Health checks and metrics, and the ports that serve them.
 
 use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::Write;
 use std::sync::Arc;
+use std::thread;
 
+use rustix::fs::{CWD, Mode, mkfifoat};
 use serde_json::json;
 
 use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
+use crate::harness::operator::run;
 use crate::harness::server::{Server, free_port};
 use crate::harness::session::{Api, loose, numbered};
 
@@ -124,4 +129,20 @@ fn logs_are_json_lines_without_payloads() {
         let parsed: Result<serde_json::Value, _> = serde_json::from_str(line);
         assert!(parsed.is_ok_and(|line| line.is_object()), "not a JSON object: {line}");
     }
+}
+
+#[test]
+fn the_status_is_requested_again_if_the_token_has_changed() {
+    let server = Server::start();
+    let [token, current] = ["ops-token", "current"].map(|name| server.data().join(name));
+    fs::rename(&token, &current).expect("the server has written a token");
+    // With a pipe, the file changes between the command's read and its request.
+    mkfifoat(CWD, &token, Mode::RWXU).expect("the name is free");
+    thread::spawn(move || {
+        let mut pipe = File::create(&token).expect("the command reads it");
+        fs::rename(current, token).expect("the pipe can be replaced");
+        pipe.write_all(b"earlier\n").expect("the command reads it");
+    });
+    let (_, status) = run(&server, &["status", "--json"]);
+    assert!(status.contains("\"verdict\""), "{status}");
 }

@@ -382,6 +382,10 @@ impl Console {
         if (200..300).contains(&status) {
             return Ok(body);
         }
+        // A server that has just started refuses the token of its predecessor.
+        if method == "GET" && self.left(TOKEN_FILE).is_ok_and(|current| current != token) {
+            return self.ask(method, target);
+        }
         Err(refusal(status.into(), &body))
     }
 
