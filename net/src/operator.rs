@@ -55,6 +55,8 @@ pub use import::{
 };
 #[cfg(test)]
 pub(crate) use members::shares;
+#[cfg(test)]
+pub(crate) use overview::absence;
 pub(crate) use overview::{overview, reason, report, says_ready};
 #[cfg(test)]
 pub(crate) use problems::judge;

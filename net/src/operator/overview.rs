@@ -187,14 +187,25 @@ pub(super) fn state(
     let liveness = match status.liveness(node) {
         _ if node == status.own() => None,
         _ if elsewhere.contains(&node) => Some("elsewhere"),
-        NodeLiveness::Alive { .. } => None,
-        NodeLiveness::Suspect if !report.is_null() && status.uptime() < FIRST_PULSES => None,
-        NodeLiveness::Suspect => Some("suspect"),
-        NodeLiveness::Lost => Some("lost"),
+        liveness => absence(liveness, report, status.uptime()),
     };
     let draining = status.is_draining(node).then_some("draining");
     let starting = report["reason"].as_str().map(|_| "starting");
     liveness.or(draining).or(starting).unwrap_or("ready")
+}
+
+/// The state of a node that sends no pulses. `uptime` is that of the observer.
+pub(crate) fn absence(
+    liveness: NodeLiveness,
+    report: &Value,
+    uptime: Duration,
+) -> Option<&'static str> {
+    match liveness {
+        NodeLiveness::Alive { .. } => None,
+        NodeLiveness::Suspect if !report.is_null() && uptime < FIRST_PULSES => None,
+        NodeLiveness::Suspect => Some("suspect"),
+        NodeLiveness::Lost => Some("lost"),
+    }
 }
 
 /// How many groups would have no majority if one zone failed.

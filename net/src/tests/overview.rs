@@ -1,9 +1,12 @@
 //! Tests the order of warnings in the overview.
 
+use std::time::Duration;
+
 use model::health::Verdict;
+use node::NodeLiveness;
 use serde_json::{Value, json};
 
-use crate::operator::{judge, says_ready};
+use crate::operator::{absence, judge, says_ready};
 
 fn node(state: &str, report: Value) -> Value {
     json!({"node": "a", "state": state, "report": report})
@@ -94,4 +97,12 @@ fn advice_is_given_once_and_leaves_the_cluster_healthy() {
         |name: &str| json!({"node": name, "state": "ready", "report": {"advice": ["set X"]}});
     let (verdict, problems) = judge(&[advised("a"), advised("b")], (0, 8));
     assert_eq!((verdict, problems), (Verdict::Healthy, vec!["warning on a, b: set X".to_owned()]));
+}
+
+#[test]
+fn a_report_stands_for_a_pulse_only_just_after_a_start() {
+    let state = |report, ms| absence(NodeLiveness::Suspect, &report, Duration::from_millis(ms));
+    assert_eq!(state(json!({}), 100), None);
+    assert_eq!(state(Value::Null, 100), Some("suspect"));
+    assert_eq!(state(json!({}), 1_000), Some("suspect"));
 }
