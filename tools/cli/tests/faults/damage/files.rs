@@ -125,9 +125,15 @@ fn newest_segment(shard: &ShardDir) -> Option<StoredFile> {
         // The node writes with direct IO, so the page cache may hold older sectors.
         fadvise(&file, 0, None, Advice::DontNeed).ok()?;
         let mut sector = [0; SECTOR_BYTES];
-        while file.read_exact(&mut sector).is_ok() && sector != [0; SECTOR_BYTES] {
+        // A batch can end with one sector of zeros, so only two end the log.
+        let mut used = 0;
+        while bytes.len() <= used + SECTOR_BYTES && file.read_exact(&mut sector).is_ok() {
             bytes.extend_from_slice(&sector);
+            if sector != [0; SECTOR_BYTES] {
+                used = bytes.len();
+            }
         }
+        bytes.truncate(used);
         let is_begun = bytes.get(SEGMENT_AT..)?.starts_with(&number.0.to_le_bytes());
         is_begun.then_some(StoredFile { path, bytes })
     })
