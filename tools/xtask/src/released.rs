@@ -6,14 +6,10 @@ use std::process::{Command, Stdio};
 
 use crate::cargo;
 
-/// The commit of 0.3.0, whose nodes serve together with today's.
-pub(crate) const COMMIT: &str = "43ea15b6";
+/// The commit of 0.4.0, whose nodes serve together with today's.
+pub(crate) const COMMIT: &str = "c172804d";
 /// The changes to the release's test profile.
-const OVERRIDES: [&str; 5] = [
-    // With today's levels, these and their dependents are compiled already.
-    "--config=profile.dev.package.base64.opt-level=1",
-    "--config=profile.dev.package.tiktoken-rs.opt-level=1",
-    "--config=profile.dev.package.zlib-rs.opt-level=1",
+const OVERRIDES: [&str; 2] = [
     // Optimizing these takes longer than it saves in a few drills.
     "--config=profile.dev.package.starcite-model.opt-level=0",
     "--config=profile.dev.package.starcite-shard.opt-level=0",

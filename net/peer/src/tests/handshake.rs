@@ -1,5 +1,5 @@
 use expect_test::expect;
-use model::cluster::{MemberId, NameTag, NodeName, PROTOCOL_6};
+use model::cluster::{MemberId, NameTag, NodeName, PROTOCOL_7};
 use model::config::Secret;
 use proptest::prelude::*;
 
@@ -70,7 +70,7 @@ fn both_learn_who_the_other_is() {
     let ends = meet(local("a"), local("b"), Ok(()), straight);
     assert_eq!(
         ends.remote,
-        Some(RemoteNode { identity: identity("a"), core: 3, version: PROTOCOL_6 })
+        Some(RemoteNode { identity: identity("a"), core: 3, version: PROTOCOL_7 })
     );
     let (mut dialing, mut accepting) = (ends.dialing.unwrap(), ends.accepting.unwrap());
     assert_eq!((dialing.other, accepting.other), (identity("b"), identity("a")));
