@@ -234,11 +234,19 @@ pub fn holder(holder: Holder, name: impl Fn(MemberId) -> Option<String>) -> Stri
     }
 }
 
+/// What a response confirms to an upload that names its first `producer_seq`.
+#[derive(Debug, Clone, Copy)]
+pub struct Numbered {
+    pub producer_seq: u64,
+    /// The time from the body's first byte to its last. Behind a proxy that buffers, it is about 0.
+    pub streamed_ms: Option<u128>,
+}
+
 /// What the log has of a stream.
-pub fn piped(lines: &LinesReply, after_done: Option<&str>) -> Bytes {
+pub fn piped(lines: &LinesReply, numbered: Option<Numbered>, after_done: Option<&str>) -> Bytes {
     let mut out = Vec::with_capacity(RECEIPT_BYTES);
     out.push(b'{');
-    write_lines(&mut out, lines);
+    write_lines(&mut out, lines, numbered);
     if let Some(text) = after_done {
         write(&mut out, format_args!(",\"after_done\":{}", model::json::quoted(text)));
     }
@@ -250,20 +258,35 @@ pub fn piped(lines: &LinesReply, after_done: Option<&str>) -> Bytes {
 }
 
 /// A refusal within a stream, with what the log has of it. `line` is the event that was refused.
-pub fn pipe_refused(refusal: &Refusal, lines: &LinesReply, line: u64) -> Bytes {
+pub fn pipe_refused(
+    refusal: &Refusal,
+    lines: &LinesReply,
+    numbered: Option<Numbered>,
+    line: u64,
+) -> Bytes {
     let mut out = problem::json(refusal);
     out.pop();
     out.push(b',');
-    write_lines(&mut out, lines);
+    write_lines(&mut out, lines, numbered);
     write(&mut out, format_args!(",\"line\":{line}}}"));
     out.into()
 }
 
-fn write_lines(out: &mut Vec<u8>, LinesReply { count, first, last, .. }: &LinesReply) {
+fn write_lines(out: &mut Vec<u8>, lines: &LinesReply, numbered: Option<Numbered>) {
+    let LinesReply { count, first, last, .. } = lines;
     if 0 < *count {
-        write(out, format_args!("\"first_seq\":{first},\"last_seq\":{last},"));
+        // A session does not remember where a producer's later uploads begin.
+        if numbered.is_none_or(|numbered| numbered.producer_seq == 1) {
+            write(out, format_args!("\"first_seq\":{first},"));
+        }
+        write(out, format_args!("\"last_seq\":{last},"));
     }
     write(out, format_args!("\"events\":{count}"));
+    let Some(Numbered { producer_seq, streamed_ms }) = numbered else { return };
+    write(out, format_args!(",\"producer_seq\":{producer_seq}"));
+    if let Some(streamed_ms) = streamed_ms {
+        write(out, format_args!(",\"streamed_ms\":{streamed_ms}"));
+    }
 }
 
 /// A run that has begun.

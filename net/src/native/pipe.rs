@@ -13,6 +13,7 @@ use hyper::{HeaderMap, StatusCode};
 use model::api::{self, TailMessage};
 use model::ask::Query;
 use model::canonical::fingerprint_of;
+use model::cluster::PROTOCOL_7;
 use model::command::Command;
 use model::error::Code;
 use model::ids::{Seq, SessionId};
@@ -24,6 +25,7 @@ use runtime::rt;
 use serde_json::Value;
 use sessions::event::{StreamProducer, StreamWriter};
 use sessions::json::{self, JsonFields, string};
+use sessions::render::Numbered;
 use sessions::view::RunEvent;
 use sessions::{Client, input, life, render, session, unexpected};
 
@@ -51,6 +53,8 @@ pub(super) fn format(headers: &HeaderMap) -> Option<Format> {
 
 /// The most bytes of parts that are appended together, beside the bound on events.
 const JOINED_BYTES: usize = 64 * 1024;
+/// The largest first number of an upload. No upload can count from here beyond a `producer_seq`.
+const PRODUCER_SEQ_MAX: u64 = (1 << 53) - 1;
 
 /// What the query says about all events.
 struct Options {
@@ -59,6 +63,8 @@ struct Options {
     /// The source as a JSON string.
     source: Option<String>,
     producer: Option<StreamProducer>,
+    /// The producer's number of the first event, if the query names it.
+    producer_seq: Option<u64>,
     run: Option<RunId>,
     closes: bool,
 }
@@ -76,14 +82,20 @@ impl Options {
             }
         };
         let json = |text: Option<String>| text.map(|text| Value::from(text).to_string());
-        let run = match params.get("run") {
-            None => None,
-            Some(value) => {
-                let run = value.as_str().and_then(|run| run.parse().ok());
-                let run = run.filter(|run| (1..=RunId::MAX).contains(run));
-                Some(RunId(run.ok_or_else(|| wrong("run", value, "the number of a run"))?))
-            }
+        let number = |name: &str, max: u64, rule: &str| -> Result<Option<u64>, Problem> {
+            let Some(value) = params.get(name) else { return Ok(None) };
+            let number = value.as_str().and_then(|text| text.parse().ok());
+            let number = number.filter(|number| (1..=max).contains(number));
+            number.map(Some).ok_or_else(|| wrong(name, value, rule))
         };
+        let run = number("run", RunId::MAX, "the number of a run")?.map(RunId);
+        let producer = text("producer_id")?.map(StreamProducer::new);
+        let producer_seq =
+            number("producer_seq", PRODUCER_SEQ_MAX, "an integer from 1 to 2^53 - 1")?;
+        if producer_seq.is_some() && producer.is_none() {
+            let cause = "`producer_seq` needs a `producer_id`";
+            return Err(Problem::because(Code::InvalidParameter, cause));
+        }
         let closes = match params.get("close").map(|value| (value, value.as_str())) {
             None | Some((_, Some("false"))) => false,
             Some((_, Some("true"))) => true,
@@ -92,10 +104,23 @@ impl Options {
         Ok(Options {
             kind: json(text("type")?),
             source: json(text("source")?),
-            producer: text("producer_id")?.map(StreamProducer::new),
+            producer,
+            producer_seq,
             run,
             closes,
         })
+    }
+
+    /// How many of the producer's events precede this upload.
+    fn preceding(&self) -> u64 {
+        self.producer_seq.map_or(0, |first| first - 1)
+    }
+
+    fn numbered(&self, client: &Client<'_>, streamed: Duration) -> Option<Numbered> {
+        // `streamed_ms` invites further numbered uploads, which a node of 0.4.0 would number from 1.
+        let is_upgraded = PROTOCOL_7 <= client.shared.gateway.protocol();
+        let streamed_ms = is_upgraded.then_some(streamed.as_millis());
+        self.producer_seq.map(|producer_seq| Numbered { producer_seq, streamed_ms })
     }
 }
 
@@ -118,6 +143,8 @@ struct Upload<'a> {
     /// What the session has of them.
     known: LinesReply,
     renewed_at: Instant,
+    /// When the body's first and latest bytes arrived.
+    arrivals: Option<(Instant, Instant)>,
     /// When the caller's token expires.
     expires_at: Option<Instant>,
     /// The beginning of what the body had after `[DONE]`.
@@ -151,7 +178,8 @@ pub(super) async fn append(
     let life = match life::find(client, session, created_at).await {
         Ok(life) => life,
         Err(problem) => {
-            let mut refused = refused(&problem, &known, 0);
+            let mut refused =
+                refused(&problem, &known, options.numbered(client, Duration::ZERO), 0);
             reply::end_connection(&mut refused);
             return Ok(refused);
         }
@@ -169,14 +197,20 @@ pub(super) async fn append(
         digest: [0; 16],
         known,
         renewed_at: now,
+        arrivals: None,
         expires_at: client.caller.deadline(),
         after_done: None,
     };
     let (outcome, is_complete) = upload.run().await;
     let known = &upload.known;
+    let streamed = upload.arrivals.map_or(Duration::ZERO, |(first, latest)| latest - first);
+    let numbered = options.numbered(client, streamed);
     let mut answer = match outcome {
-        Ok(()) => reply::json(StatusCode::OK, render::piped(known, upload.after_done.as_deref())),
-        Err(problem) => refused(&problem, known, upload.count),
+        Ok(()) => reply::json(
+            StatusCode::OK,
+            render::piped(known, numbered, upload.after_done.as_deref()),
+        ),
+        Err(problem) => refused(&problem, known, numbered, upload.count),
     };
     if !is_complete {
         reply::end_connection(&mut answer);
@@ -185,9 +219,9 @@ pub(super) async fn append(
 }
 
 /// A refusal that also says how much of the body is stored.
-fn refused(problem: &Problem, known: &LinesReply, count: u64) -> Reply {
+fn refused(problem: &Problem, known: &LinesReply, numbered: Option<Numbered>, count: u64) -> Reply {
     let mut reply = reply::problem(problem);
-    *reply.body_mut() = render::pipe_refused(&problem.refusal(), known, count).into();
+    *reply.body_mut() = render::pipe_refused(&problem.refusal(), known, numbered, count).into();
     reply
 }
 
@@ -318,6 +352,8 @@ impl Upload<'_> {
             None => Next::End,
             Some(Ok(bytes)) => {
                 self.client.connection.link.transferred(bytes as u64);
+                let now = rt::poll_began();
+                self.arrivals.get_or_insert((now, now)).1 = now;
                 Next::Part(bytes)
             }
             Some(Err(error)) => Next::Broken(body::unreadable(error)),
@@ -447,7 +483,8 @@ impl Upload<'_> {
             JsonFields::parse(&piece.data)?
         };
         members.source = members.source.or(source.as_deref());
-        let (fragment, fingerprint, payload_bytes) = self.writer.line(&members, self.count + 1)?;
+        let seq = self.options.preceding() + self.count + 1;
+        let (fragment, fingerprint, payload_bytes) = self.writer.line(&members, seq)?;
         let fingerprint = match producer {
             Some(_) => fingerprint_of([self.digest, fingerprint].into_iter()),
             // Such a stream is never recognized.
@@ -470,7 +507,7 @@ impl Upload<'_> {
         let lines = Lines {
             session: self.life.session.clone(),
             producer: producer.map(|producer| producer.id().into()),
-            first: self.count - count + 1,
+            first: self.options.preceding() + self.count - count + 1,
             lines,
             number: [0; 16],
             at: 0,
@@ -484,6 +521,7 @@ impl Upload<'_> {
         self.renewed_at = self.client.connection.link.now();
         let before = self.known;
         self.known = reply;
+        self.known.count = reply.count.saturating_sub(self.options.preceding());
         if self.options.producer.is_none() {
             // The session does not remember such a stream.
             self.known.count += before.count;
