@@ -16,8 +16,8 @@ export interface ClientOptions {
   /** After how long without a sign a connection is taken for dead; 15,000 if absent. Live streams have one every 5,000. */
   silenceMs?: number
   /**
-   * Whether `run.pipe` writes through a streamed request, which takes less CPU than batches. For servers: every proxy on
-   * the way must pass on a request's body as it arrives.
+   * How `run.pipe` writes. If absent, it uses streamed requests once a probe has shown that they work, and otherwise about
+   * ten batches a second. `true` always streams, so no proxy may buffer requests. `false` sends a batch for each round trip.
    */
   streamUploads?: boolean
   /** In place of the runtime's own. `follow`, `answer` and `changes` need `response.body`. */

@@ -36,7 +36,11 @@ export type Asked = {
     /**
      * in place of `body`
      */
-    upload?: Upload;
+    upload?: {
+        body(durationMsMax: number): ReadableStream | string;
+        length: number;
+        ended: Promise<void>;
+    };
     accept?: string;
     signal?: AbortSignal;
     /**
@@ -87,16 +91,23 @@ export type FeedChange<Payload = JsonObject> = {
 } | {
     kind: "deleted";
 });
-/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
+/** The parts of one request. The server acknowledges a stream only at its end, so they are kept for a retry. */
 declare class Upload {
     #private;
     /** @type {string[]} */ events: string[];
     length: number;
+    isOpen: boolean;
+    /** How many requests have carried it. */
+    tries: number;
+    /** The time from the stream's start to its latest chunk. */
+    streamedMs: number;
     /** Resolves when it takes no more parts. @type {Promise<void>} */
     ended: Promise<void>;
     /** Takes a part, unless the upload has ended or is full. @param {string} json */
     add(json: string): boolean;
     end(): void;
+    /** Resolves at its end, or after a time. @param {number} ms @returns {Promise<void>} */
+    collect(ms: number): Promise<void>;
     /**
      * A stream for the first try. A retry sends the parts so far as a text, and later parts go in the next upload.
      * @param {number} durationMsMax only a response shows that the connection is alive

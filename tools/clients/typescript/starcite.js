@@ -15,6 +15,10 @@ const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
 /** The JSON of an object without its braces. @param {object} named */
 const members = named => JSON.stringify(named).slice(1, -1)
 
+/** @type {TextEncoder | undefined} */ let encoder
+/** @param {string} text */
+const utf8 = text => (encoder ??= new TextEncoder()).encode(text)
+
 /** The value of a JSON text; nothing if it is not JSON. @param {string} text */
 function parsed(text) {
   try {
@@ -103,26 +107,164 @@ function kindOf(value) {
   return isNamed ? String(value) : Object.prototype.toString.call(value).slice(8, -1)
 }
 
+// src/silence.js
+// Notices that a connection has gone silent.
+
+/** Limits each of a request's waits. They share a timer, because a stream waits once for each token. @internal */
+class Silence {
+  #onTimeout
+  #limitMs = 0
+  /** Undefined between waits. @type {number | undefined} */ #dueAt
+  /** @type {any} */ #timer
+
+  /** @param {(limitMs: number) => void} onTimeout */
+  constructor(onTimeout) {
+    this.#onTimeout = onTimeout
+  }
+
+  /** @param {number} limitMs */
+  start(limitMs) {
+    if (limitMs < this.#limitMs) this.close()
+    this.#limitMs = limitMs
+    this.#dueAt = performance.now() + limitMs
+    this.#timer ??= setTimeout(() => this.#check(), limitMs)
+  }
+
+  stop() {
+    this.#dueAt = undefined
+  }
+
+  close() {
+    clearTimeout(this.#timer)
+    this.#timer = undefined
+  }
+
+  #check() {
+    this.#timer = undefined
+    if (this.#dueAt === undefined) return
+    const leftMs = Math.ceil(this.#dueAt - performance.now())
+    if (leftMs <= 0) this.#onTimeout(this.#limitMs)
+    else this.#timer = setTimeout(() => this.#check(), leftMs)
+  }
+}
+
 // src/waiting.js
 // Waits that a signal cancels.
 
 /** What waits for each signal. Node warns of a leak at more than ten listeners. @type {WeakMap<AbortSignal, Set<() => void>>} */
 const cancels = new WeakMap()
 /** Rejects as soon as the signal aborts. @type {<T>(signal: AbortSignal | undefined, promise: Promise<T>) => Promise<T>} */
-const unless = (signal, promise) =>
-  new Promise((resolve, reject) => {
-    const cancel = () => reject(signal?.reason)
-    if (signal?.aborted) cancel()
-    const all = (signal && cancels.get(signal)) ?? new Set()
-    if (signal && !cancels.has(signal)) signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
-    if (signal) cancels.set(signal, all.add(cancel))
-    promise.then(resolve, reject).finally(() => all.delete(cancel))
+const unless = (signal, promise) => {
+  if (!signal) return promise
+  return new Promise((resolve, reject) => {
+    const cancel = () => reject(signal.reason)
+    if (signal.aborted) cancel()
+    const all = cancels.get(signal) ?? new Set()
+    if (!cancels.has(signal)) signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
+    cancels.set(signal, all.add(cancel))
+    promise.then(value => (all.delete(cancel), resolve(value)), error => (all.delete(cancel), reject(error)))
   })
+}
 
 /** @param {number} ms @param {AbortSignal} [signal] */
 const pause = (ms, signal) => {
   /** @type {any} */ let timer
   return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() => clearTimeout(timer))
+}
+
+// src/streaming.js
+// Finds out whether a request's body reaches the server as it is written. A proxy may buffer it, and so may a `fetch`.
+
+const PROBE_PAUSE_MS = 200
+/** How long a result is valid. */
+const RESULT_MS = 300_000
+/** The waits after the first failed probes. A busy server or a slow handshake can look like a buffer. */
+const REPROBE_MS = [1000, 10_000]
+/** The wait after a probe without a result. A serverless runtime can also abandon one. */
+const NO_RESULT_MS = 5000
+/** A shorter upload says too little about buffers. */
+const EVIDENCE_MS = 1000
+/** For each `fetch`. */
+const URLS_MAX = 100
+
+/** A backend may create a client for each request, so clients share this. @type {WeakMap<object, Map<string, Streaming>>} */
+const streamings = new WeakMap()
+
+/**
+ * What is known about uploads to one URL through one `fetch`. It holds no promise, which the requests of a Cloudflare
+ * Worker could not share.
+ * @internal
+ */
+class Streaming {
+  /** Whether the server lets an upload continue a producer's numbers. Version 0.4.0 does not. */
+  continuesProducers = false
+  #worksUntil = 0
+  #probeDueAt = 0
+  #failures = 0
+
+  /** @param {object} fetch @param {string} url */
+  static of(fetch, url) {
+    /** @type {Map<string, Streaming>} */ const byUrl = streamings.get(fetch) ?? new Map()
+    if (!byUrl.has(url) && byUrl.size === URLS_MAX) byUrl.delete([...byUrl.keys()][0])
+    const streaming = byUrl.get(url) ?? new Streaming()
+    streamings.set(fetch, byUrl.set(url, streaming))
+    return streaming
+  }
+
+  get works() {
+    return performance.now() < this.#worksUntil
+  }
+
+  /** Sends a probe, if one is due. Never rejects. @param {(asked: Asked) => Promise<any>} append sends one request */
+  async probe(append) {
+    if (this.works || performance.now() < this.#probeDueAt) return
+    this.#probeDueAt = performance.now() + NO_RESULT_MS
+    const upload = { body: probeBody, length: 0, ended: Promise.resolve() }
+    try {
+      // Without a `type`, the server rejects the text that some `fetch` sends in place of a stream.
+      const response = await append({ query: { producer_id: randomId(), producer_seq: 1 }, upload, waitMs: PROBE_PAUSE_MS })
+      if (PROBE_PAUSE_MS / 2 <= response?.streamed_ms) return this.#confirm()
+    } catch (/** @type {any} */ error) {
+      // The server's other refusals concern one user or one session.
+      if (error?.status && error.code !== "no_answer" && !isInvalid(error)) return
+    }
+    this.#probeDueAt = performance.now() + (REPROBE_MS[this.#failures++] ?? RESULT_MS)
+  }
+
+  /**
+   * Learns from the response to an upload.
+   * @param {number} sentMs how long the client streamed @param {number} [receivedMs] the response's `streamed_ms`
+   */
+  note(sentMs, receivedMs) {
+    this.continuesProducers = receivedMs !== undefined
+    if (receivedMs === undefined) return this.revoke()
+    if (sentMs < EVIDENCE_MS) return
+    if (sentMs / 2 <= receivedMs) this.#confirm()
+    else this.revoke()
+  }
+
+  /** Returns to batches until the next probe succeeds. */
+  revoke() {
+    this.#worksUntil = 0
+  }
+
+  #confirm() {
+    this.continuesProducers = true
+    this.#worksUntil = performance.now() + RESULT_MS
+    this.#failures = 0
+  }
+}
+
+/** Two blank lines, which store nothing. The pause between them starts once `fetch` has taken the first. */
+function probeBody() {
+  return new ReadableStream({
+    start: controller => controller.enqueue(utf8("\n")),
+    async pull(controller) {
+      await pause(PROBE_PAUSE_MS)
+      controller.enqueue(utf8("\n"))
+      controller.close()
+    },
+  }, { highWaterMark: 0 })
 }
 
 // src/tokens.js
@@ -195,6 +337,8 @@ function checkToken(value) {
 /** How long a stream may take to open before the client checks whether `fetch` can stream. */
 const STREAM_CHECK_MS = 1000
 
+/** @type {object | undefined} */ let streamOptions
+
 /** Sends requests, and retries them where that helps. */
 class Connection {
   #options
@@ -207,7 +351,18 @@ class Connection {
     this.#options = { url, retryMs, silenceMs, ...options }
     this.#tokens = new Tokens(options.token, Math.max(retryMs, silenceMs))
     this.hasToken = options.token !== undefined
-    this.streamsUploads = Boolean(options.streamUploads)
+    /** Undefined if the client finds that out. */
+    this.streamsUploads = options.streamUploads === undefined ? undefined : Boolean(options.streamUploads)
+  }
+
+  /** @internal */
+  get streaming() {
+    return Streaming.of(this.#options.fetch ?? globalThis.fetch, this.#options.url)
+  }
+
+  /** Finds out in the background whether uploads stream, unless that is known. @param {string} path of an append @internal */
+  probe(path) {
+    this.streaming.probe(asked => this.#requestOnce("POST", path, asked))
   }
 
   /**
@@ -215,7 +370,8 @@ class Connection {
    * @typedef {object} Asked
    * @property {Query} [query]
    * @property {object | string} [body]
-   * @property {Upload} [upload] in place of `body`
+   * @property {{ body(durationMsMax: number): ReadableStream | string, length: number, ended: Promise<void> }} [upload]
+   *   in place of `body`
    * @property {string} [accept]
    * @property {AbortSignal} [signal]
    * @property {boolean} [needsResponse] whether a request that has been sent outlives `signal`
@@ -230,17 +386,27 @@ class Connection {
    * @returns {Promise<any>} nothing if the answer is empty
    */
   async request(method, path, asked = {}) {
-    for (const tries = { count: 0 }; ; ) {
+    for (let tries = { count: 0 }, isFirst = true; ; isFirst = false) {
       try {
-        let json = ""
-        for await (const piece of this.#send(method, path, asked)) json += piece
-        const answer = parsed(json)
-        if (answer || !json) return answer
-        throw foreign(`${method} ${path}`, 200, json)
-      } catch (error) {
+        return await this.#requestOnce(method, path, asked)
+      } catch (/** @type {any} */ error) {
+        if (asked.upload && isFirst && error?.code === "no_answer") {
+          this.streaming.revoke()
+          // A proxy that rejects a stream, as with 411, may accept the retry's whole body.
+          if (!isPassing(error)) continue
+        }
         await this.#recover(error, tries, asked.signal)
       }
     }
+  }
+
+  /** @param {string} method @param {string} path @param {Asked} asked */
+  async #requestOnce(method, path, asked) {
+    let json = ""
+    for await (const piece of this.#send(method, path, asked)) json += piece
+    const answer = parsed(json)
+    if (answer || !json) return answer
+    throw foreign(`${method} ${path}`, 200, json)
   }
 
   /**
@@ -255,18 +421,24 @@ class Connection {
       /** @type {Asked} */
       const asked = { query, signal, accept: "text/event-stream", onLife: life => (named = life) }
       try {
-        for await (const frame of frames(this.#send("GET", path, asked))) {
-          const [, code, message] = /^(\w+): (.*)/.exec(frame.comment ?? "") ?? []
-          // EventSource gives up at any status but 200, so the server refuses for now in this way.
-          if (code) throw new StarciteError(code, message, `GET ${path}`, { status: 503 })
-          if (frame.event === "token_expired") {
-            this.#tokens.drop()
-            break
+        const frames = frameParser()
+        reading: for await (const piece of this.#send("GET", path, asked)) {
+          for (const frame of frames(piece)) {
+            const refusal = frame.comment && /^(\w+): (.*)/.exec(frame.comment)
+            // EventSource gives up at any status but 200, so the server refuses for now in this way.
+            if (refusal) throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
+            if (frame.event === "token_expired") {
+              this.#tokens.drop()
+              break reading
+            }
+            if (!isOpen) await onOpen?.(named)
+            isOpen = tries.hasBegun = true
+            if (!frame.retry) {
+              tries.count = 0
+              tries.since = tries.hasNewToken = undefined
+            }
+            yield frame
           }
-          if (!isOpen) await onOpen?.(named)
-          isOpen = tries.hasBegun = true
-          if (!frame.retry) Object.assign(tries, { count: 0, since: undefined, hasNewToken: false })
-          yield frame
         }
         throw new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
       } catch (error) {
@@ -308,16 +480,13 @@ class Connection {
     const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
     if (token !== undefined) headers.authorization = `Bearer ${token}`
     if (upload) headers["content-type"] = "application/x-ndjson"
-    const content = upload?.body(silenceMs) ?? text
-    // `fetch` would keep a copy of the stream for a redirect or a prompt.
-    const streaming = typeof content === "object" && /** @type {const} */ ({ duplex: "half", redirect: "error", window: null })
+    const content = upload?.body(silenceMs / 3) ?? text
+    const streaming = typeof content === "object" && (streamOptions ??= findStreamOptions())
 
     const [request, cut] = [`${method} ${path}`, new AbortController()]
-    /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
-    const within = (promise, ms = silenceMs) => {
-      const timer = setTimeout(() => cut.abort(new Error(`Nothing has come for ${ms} ms`)), ms)
-      return unless(needsResponse ? undefined : signal, promise).finally(() => clearTimeout(timer))
-    }
+    const silence = new Silence(ms => cut.abort(new Error(`Nothing has come for ${ms} ms`)))
+    /** @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
+    const within = (promise, ms = silenceMs) => (silence.start(ms), unless(needsResponse ? undefined : signal, promise))
     let refusal = ""
     /** @type {Response} */ let response
     signal?.throwIfAborted()
@@ -331,7 +500,10 @@ class Connection {
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)
-      for await (const piece of bodyText(response, within)) {
+      const read = textReader(response)
+      for (let piece; (piece = await within(read())) !== undefined; ) {
+        // The timeout runs only while a caller waits.
+        silence.stop()
         if (response.ok) yield piece
         else refusal += piece
       }
@@ -349,6 +521,7 @@ class Connection {
       const message = `The server has not answered: ${cause.cause ?? cause}`
       throw new StarciteError("no_answer", message, request, { isUnknown: true, cause })
     } finally {
+      silence.close()
       cut.abort()
     }
     if (response.status === 401) drop?.()
@@ -378,6 +551,16 @@ class Connection {
   }
 }
 
+/** The options of `fetch` for a streamed body. Node would keep a copy of the stream for a redirect or a prompt. */
+function findStreamOptions() {
+  try {
+    return { duplex: "half", window: null, redirect: new Request("http://localhost", { redirect: "error" }).redirect }
+  } catch {
+    // Cloudflare Workers reject "error".
+    return { duplex: "half", redirect: "manual" }
+  }
+}
+
 /** @param {string} request */
 function noStreaming(request) {
   const message = "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
@@ -388,29 +571,33 @@ function noStreaming(request) {
 const hasBody = response => typeof response.body?.getReader === "function"
 
 /**
- * The text of a response, as it arrives.
- * @param {Response} response @param {<T>(promise: Promise<T>) => Promise<T>} within limits each wait
- * @returns {AsyncGenerator<string, void, void>}
+ * A function that returns the text of a response as it arrives, and nothing at its end.
+ * @param {Response} response @returns {() => Promise<string | undefined>}
  */
-async function* bodyText(response, within) {
-  if (!response.body || !hasBody(response)) return yield await within(response.text())
+function textReader(response) {
+  if (!response.body || !hasBody(response)) {
+    const texts = [response.text()]
+    return async () => texts.pop()
+  }
   const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
-  for (let next; !(next = await within(reader.read())).done; ) yield decoder.decode(next.value, { stream: true })
+  return () => reader.read().then(({ done, value }) => (done ? undefined : decoder.decode(value, { stream: true })))
 }
 
-/** The events of a stream. The server writes each `data` in one line. @param {AsyncIterable<string>} pieces */
-async function* frames(pieces) {
+/** A function that returns the events that a piece of a stream completes. The server writes each `data` in one line. */
+function frameParser() {
   let [frame, partial] = [/** @type {Record<string, string | undefined>} */ ({}), ""]
-  for await (const piece of pieces) {
+  return (/** @type {string} */ piece) => {
+    const frames = []
     const lines = piece.split("\n")
     lines[0] = partial + lines[0]
     partial = lines.pop() ?? ""
     for (const line of lines) {
       const colon = line.indexOf(":")
       if (line) frame[line.slice(0, colon) || "comment"] = line.slice(colon + 1).trimStart()
-      else yield frame
+      else frames.push(frame)
       if (!line) frame = {}
     }
+    return frames
   }
 }
 
@@ -545,39 +732,53 @@ class Lease {
 const isUnavailable = error => error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
 
 // src/upload.js
-// Sends the parts of an answer in one streamed request.
+// Collects the parts of an answer that share a request, and streams them.
 
 /** The most characters of an upload. They stay below 1 MB, the limit of many proxies. */
 const UPLOAD_LENGTH = 300_000
 
-/** The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry. */
+/** The parts of one request. The server acknowledges a stream only at its end, so they are kept for a retry. */
 class Upload {
   /** @type {string[]} */ events = []
   length = 0
-  #isOpen = true
+  isOpen = true
+  /** How many requests have carried it. */
+  tries = 0
+  /** The time from the stream's start to its latest chunk. */
+  streamedMs = 0
   #onEnd = () => {}
   /** Resolves when it takes no more parts. @type {Promise<void>} */
   ended = new Promise(resolve => (this.#onEnd = resolve))
   #sentCount = 0
+  #startedAt = 0
+  /** Whether `fetch` waits for a chunk. Parts that arrive while it is busy share the next one. */
+  #isWanted = false
   /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */ #controller
 
   /** Takes a part, unless the upload has ended or is full. @param {string} json */
   add(json) {
-    if (!this.#isOpen || this.events.length === BATCH_EVENTS || UPLOAD_LENGTH < this.length + json.length) return false
-    // All parts of this turn of the event loop share a chunk.
-    if (this.#controller && this.#sentCount === this.events.length) soon(() => this.#write())
+    if (!this.isOpen || this.events.length === BATCH_EVENTS || UPLOAD_LENGTH < this.length + json.length) return false
     this.events.push(json)
     this.length += json.length
+    if (this.#isWanted) this.#write()
     return true
   }
 
   end() {
-    if (!this.#isOpen) return
-    this.#isOpen = false
+    if (!this.isOpen) return
+    this.isOpen = false
     this.#write()
     this.#controller?.close()
     this.#controller = undefined
     this.#onEnd()
+  }
+
+  /** Resolves at its end, or after a time. @param {number} ms @returns {Promise<void>} */
+  collect(ms) {
+    return new Promise(resolve => {
+      const timer = setTimeout(resolve, ms)
+      this.ended.then(() => resolve(clearTimeout(timer)))
+    })
   }
 
   /**
@@ -585,35 +786,45 @@ class Upload {
    * @param {number} durationMsMax only a response shows that the connection is alive
    */
   body(durationMsMax) {
-    if (this.#sentCount !== 0) this.end()
-    if (!this.#isOpen) return ndjson(this.events)
+    if (this.tries++ !== 0) this.end()
+    if (!this.isOpen) return this.#lines(0)
     // Uploads that start together should not end together.
-    const timer = setTimeout(() => this.end(), durationMsMax * (0.5 + Math.random() / 2))
-    this.ended.then(() => clearTimeout(timer))
+    this.collect(durationMsMax * (0.5 + Math.random() / 2)).then(() => this.end())
+    this.#startedAt = performance.now()
     return new ReadableStream({
-      start: controller => {
-        this.#controller = controller
+      start: controller => void (this.#controller = controller),
+      pull: () => {
+        this.#isWanted = true
         this.#write()
       },
       cancel: () => void (this.#controller = undefined),
-    })
+    }, { highWaterMark: 0 })
   }
 
   #write() {
     if (!this.#controller || this.#sentCount === this.events.length) return
-    this.#controller.enqueue(new TextEncoder().encode(ndjson(this.events.slice(this.#sentCount))))
+    const text = this.#lines(this.#sentCount)
+    this.streamedMs = performance.now() - this.#startedAt
     this.#sentCount = this.events.length
+    this.#isWanted = false
+    this.#controller.enqueue(utf8(text))
+  }
+
+  /** @param {number} first */
+  #lines(first) {
+    let text = ""
+    for (let place = first; place < this.events.length; place++) text += `{${this.events[place]}}\n`
+    return text
   }
 }
 
-/** @param {string[]} events */
-const ndjson = events => `{${events.join("}\n{")}}\n`
-
-/** Browsers have no `setImmediate`. @param {() => void} callback */
-const soon = callback => void (globalThis.setImmediate ?? setTimeout)(callback)
-
 // src/writer.js
 // Stores each append once and in order.
+
+/** The time between two batches of parts, unless `streamUploads` is set. */
+const LINGER_MS = 100
+/** So many batches may leave early. An answer's first token often follows a few parts that announce it. */
+const EARLY_BATCHES = 2
 
 /** What takes events: a session, or a run of one. */
 class Writer {
@@ -621,6 +832,10 @@ class Writer {
   /** @type {{ id: string, seq: number } | undefined} */ #producer
   /** The latest call's upload, if any. @type {Upload | undefined} */ #upload
   /** @type {Promise<unknown>} */ #uploaded = Promise.resolve()
+  /** When the next batch of parts may leave. */
+  #batchDueAt = -Infinity
+  /** After a reader's stop, the server ends each upload at its first part. */
+  #isStopping = false
   #run
   /** @type {Connection} @internal */ _connection
   /** @type {string} @internal */ _path
@@ -673,8 +888,8 @@ class Writer {
   _appendPart(type, payload) {
     const json = members({ type, payload })
     if (this.#upload?.add(json)) return this.#uploaded
-    const upload = this._connection.streamsUploads ? new Upload() : undefined
-    if (!upload?.add(json)) return this.#enqueue({ events: [json] })
+    const upload = new Upload()
+    if (!upload.add(json)) return this.#enqueue({ events: [json] })
     return (this.#uploaded = this.#enqueue({ events: upload.events, upload }))
   }
 
@@ -694,7 +909,8 @@ class Writer {
     this._endUpload()
     this.#upload = upload
     // Each of these applies to a whole request, so the call cannot share one.
-    const isAlone = isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || upload)
+    const isAlone =
+      isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || (upload && this._connection.streamsUploads))
     const receipts = new Promise((resolve, reject) => {
       this.#queue.push({ ...call, isAlone, resolve, reject })
     })
@@ -705,34 +921,77 @@ class Writer {
 
   async #sendNext() {
     this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
-    let length = 0
+    const upload = this.#queue[0]?.upload
+    if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) await this.#linger(upload)
+    if (upload && this.#streams(upload)) return this.#sendUpload(this.#queue.splice(0, 1)[0], upload)
+    let [count, length] = [0, 0]
     const end = this.#queue.findIndex(({ events, isAlone }, place) => {
+      count += events.length
       for (const json of events) length += json.length + 100
-      return 0 < place && (isAlone || this.#queue[0].isAlone || place === BATCH_EVENTS || BATCH_LENGTH < length)
+      return 0 < place && (isAlone || this.#queue[0].isAlone || BATCH_EVENTS < count || BATCH_LENGTH < length)
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
-    if (batch[0]?.upload) await this.#sendUpload(batch[0], batch[0].upload)
-    else if (batch.length !== 0) await this.#send(batch)
+    for (const call of batch) call.upload?.end()
+    if (batch.length !== 0) await this.#send(batch)
+  }
+
+  /** Whether these parts go in a streamed request. Complete ones can share a batch with later calls. @param {Upload} upload */
+  #streams(upload) {
+    return !this.#isStopping && (this._connection.streamsUploads ?? (upload.isOpen && this._connection.streaming.works))
+  }
+
+  /** Lets more parts join a batch. Any other call ends the wait. @param {Upload} upload */
+  async #linger(upload) {
+    const [dueAt, now] = [this.#batchDueAt, performance.now()]
+    // A probe would compete with the first part, and a short answer needs none.
+    if (dueAt !== -Infinity) this._connection.probe(`${this._path}/append`)
+    if (now < dueAt) await upload.collect(dueAt - now)
+    // A wait that has ended early does not lengthen the next.
+    this.#batchDueAt = Math.min(Math.max(dueAt, now - EARLY_BATCHES * LINGER_MS), performance.now()) + LINGER_MS
   }
 
   /** @param {Waiting} call @param {Upload} upload */
   async #sendUpload(call, upload) {
-    const query = { run: this.#run, producer_id: randomId() }
-    const { events = 0, error } = await this._request("POST", "/append", { query, upload })
-      .then(({ events }) => ({ events, error: undefined }))
-      .catch(error => ({ events: error.details?.events, error }))
+    const { streaming } = this._connection
+    const { id, seq } = (streaming.continuesProducers && this.#producer) || { id: randomId(), seq: 1 }
+    const query = { run: this.#run, producer_id: id, producer_seq: seq }
+    const { response, error } = await this._request("POST", "/append", { query, upload })
+      .then(response => ({ response: response ?? {}, error: undefined }))
+      .catch(error => ({ response: error.details ?? {}, error }))
     upload.end()
-    const rest = upload.events.slice(events)
+    // A server of 0.4.0 has taken over the URL. It has counted from 1, and so has stored nothing.
+    const isMiscounted = error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
+    // A proxy's 400 or 413 does not say what is stored.
+    const hasInvalidPart = isInvalid(error) && error.code !== "no_answer"
+    const stored = isMiscounted ? 0 : (response.events ?? 0)
+    const rest = upload.events.slice(stored)
+    if (response.stop) this.#isStopping = true
+    if (!error || isMiscounted) streaming.note(upload.tries === 1 && !response.stop ? upload.streamedMs : 0, response.streamed_ms)
+    // The `fetch` may have sent a text in place of the stream.
+    if (hasInvalidPart && stored === 0) streaming.revoke()
+    this.#producer = { id, seq: seq + stored }
     if (rest.length === 0) return call.resolve([])
-    if (error && !isInvalid(error)) return call.reject(error)
     // A reader's stop or an invalid part has ended the upload, and a batch takes the rest. With the same producer, a try that
     // arrives late cannot store the rest again.
-    this.#producer = { id: query.producer_id, seq: events + 1 }
+    if (!error || isMiscounted || hasInvalidPart) return this.#send([{ ...call, events: rest }])
+    this.#producer = undefined
+    call.reject(error)
+  }
+
+  /** Sends a call's parts so that an invalid one does not exclude the others. @param {Waiting} call */
+  async #sendValidParts(call) {
     /** @type {unknown[]} */ const errors = []
     const reject = (/** @type {unknown} */ refusal) => errors.push(refusal)
-    await this.#send(rest.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })))
+    await this.#sendHalves(call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })))
     if (errors.length === 0) call.resolve([])
     else call.reject(errors[0])
+  }
+
+  /** One event is invalid, so the server has taken none. Halving the batch finds it. @param {Waiting[]} batch */
+  async #sendHalves(batch) {
+    const half = batch.length >> 1
+    await this.#send(batch.slice(0, half))
+    await this.#send(batch.slice(half))
   }
 
   /** @param {Waiting[]} batch @returns {Promise<void>} */
@@ -744,11 +1003,9 @@ class Writer {
     } catch (error) {
       // The server may have seen the latest number or not, so another producer goes on.
       this.#producer = undefined
-      if (!isInvalid(error) || batch.length === 1) return batch.forEach(({ reject }) => reject(error))
-      // One event is wrong, so the server has taken none. Halving the batch finds it.
-      const half = batch.length >> 1
-      await this.#send(batch.slice(0, half))
-      await this.#send(batch.slice(half))
+      if (isInvalid(error) && 1 < batch.length) return this.#sendHalves(batch)
+      if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) return this.#sendValidParts(batch[0])
+      for (const { reject } of batch) reject(error)
     }
   }
 
@@ -832,28 +1089,38 @@ export class Run extends Writer {
    */
   async pipe(source, { type = "token" } = {}) {
     let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
-    const [parts, decode] = [each(source), utf8Decoder(`POST ${this._path}/append`)]
+    const [parts, decode] = [iterate(source), utf8Decoder(`POST ${this._path}/append`)]
     /** @type {Promise<unknown> | undefined} */ let latest
     const flush = () => (this._endUpload(), sent)
-    try {
-      while (!refusal) {
-        // A model that hangs cannot keep a reader from stopping it.
-        const { done, value } = await unless(this.signal, parts.next())
-        const part = done ? decode() : isBytes(value) ? decode(value) : value
-        if (done) break
-        if ((part ?? "") === "") continue
-        const payload = typeof part === "string" ? { text: part } : part
-        if (typeof payload.text === "string") whole += payload.text
-        const stored = this._appendPart(type, payload)
-        if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
-        // A model that is faster than the server waits for it.
-        if (++count % BATCH_EVENTS === 0) await flush()
+    const consume = async () => {
+      let isYielding = false
+      try {
+        while (!refusal) {
+          isYielding = false
+          const { done, value } = await parts.next()
+          isYielding = !done
+          if (this.signal.aborted) return
+          const part = done ? decode() : isBytes(value) ? decode(value) : value
+          if (done) return
+          if ((part ?? "") === "") continue
+          const payload = typeof part === "string" ? { text: part } : part
+          if (typeof payload.text === "string") whole += payload.text
+          const stored = this._appendPart(type, payload)
+          if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
+          // A model that is faster than the server waits for it.
+          if (++count % BATCH_EVENTS === 0) await flush()
+        }
+      } finally {
+        // Unlike `for await`, this does not wait until the source has closed.
+        if (isYielding) (async () => parts.return?.())().catch(() => {})
       }
+    }
+    try {
+      // A model that hangs cannot keep a reader from stopping it.
+      await unless(this.signal, consume())
     } catch (error) {
       if (!this.isStopped) throw error
     } finally {
-      // It waits for the part that was asked for last.
-      parts.return().catch(() => {})
       await flush()
     }
     if (refusal) throw refusal
@@ -888,20 +1155,23 @@ export function isRunEvent({ type, metadata = {} }) {
 /** A redacted event has no metadata. @param {Event<any>} event */
 const isInRun = ({ metadata = {} }) => "starcite_run" in metadata
 
-/** @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @returns {AsyncGenerator<any, void, void>} */
-async function* each(source) {
-  if (!("getReader" in source)) return yield* source
-  // Not every browser can iterate over a stream.
-  const reader = source.getReader()
-  try {
-    for (let next; !(next = await reader.read()).done; ) yield next.value
-  } finally {
-    reader.cancel().catch(() => {})
+/**
+ * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source
+ * @returns {{ next(): Promise<{ done?: boolean, value?: any }>, return?(): unknown }}
+ */
+function iterate(source) {
+  if ("getReader" in source) {
+    // Not every browser can iterate over a stream.
+    const reader = source.getReader()
+    return { next: () => reader.read(), return: () => reader.cancel() }
   }
+  if (Symbol.asyncIterator in source) return source[Symbol.asyncIterator]()
+  // The parts may be promises.
+  return (async function* () { yield* source })()
 }
 
 /** @param {unknown} part */
-const isBytes = part => ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer"
+const isBytes = part => typeof part === "object" && (ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer")
 
 /**
  * Decodes the parts of a stream, between which a character may be cut. A call without bytes ends it.

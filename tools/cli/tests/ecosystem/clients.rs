@@ -61,6 +61,13 @@ fn the_client_for_javascript_passes_its_tests_in_a_browser() {
     check_javascript("test:browser");
 }
 
+#[test]
+fn the_client_for_javascript_works_with_a_server_before_its_upgrade() {
+    if services::released_binary().is_some() {
+        check_javascript("test:released");
+    }
+}
+
 /// Runs modules of Python in the client's folder. The checks are several tests, because together
 /// they come close to the gate's time limit for one test.
 fn check_python(commands: &[&[&str]]) {

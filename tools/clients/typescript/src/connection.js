@@ -1,13 +1,16 @@
 // Sends requests and reads streams, and retries both.
 /** @import * as options from "../options.js" */
-/** @import { Upload } from "./upload.js" */
 import { StarciteError, foreign, isPassing, refused } from "./errors.js"
+import { Silence } from "./silence.js"
+import { Streaming } from "./streaming.js"
 import { Tokens } from "./tokens.js"
 import { pause, unless } from "./waiting.js"
 import { parsed } from "./wire.js"
 
 /** How long a stream may take to open before the client checks whether `fetch` can stream. */
 const STREAM_CHECK_MS = 1000
+
+/** @type {object | undefined} */ let streamOptions
 
 /** Sends requests, and retries them where that helps. */
 export class Connection {
@@ -21,7 +24,18 @@ export class Connection {
     this.#options = { url, retryMs, silenceMs, ...options }
     this.#tokens = new Tokens(options.token, Math.max(retryMs, silenceMs))
     this.hasToken = options.token !== undefined
-    this.streamsUploads = Boolean(options.streamUploads)
+    /** Undefined if the client finds that out. */
+    this.streamsUploads = options.streamUploads === undefined ? undefined : Boolean(options.streamUploads)
+  }
+
+  /** @internal */
+  get streaming() {
+    return Streaming.of(this.#options.fetch ?? globalThis.fetch, this.#options.url)
+  }
+
+  /** Finds out in the background whether uploads stream, unless that is known. @param {string} path of an append @internal */
+  probe(path) {
+    this.streaming.probe(asked => this.#requestOnce("POST", path, asked))
   }
 
   /**
@@ -29,7 +43,8 @@ export class Connection {
    * @typedef {object} Asked
    * @property {Query} [query]
    * @property {object | string} [body]
-   * @property {Upload} [upload] in place of `body`
+   * @property {{ body(durationMsMax: number): ReadableStream | string, length: number, ended: Promise<void> }} [upload]
+   *   in place of `body`
    * @property {string} [accept]
    * @property {AbortSignal} [signal]
    * @property {boolean} [needsResponse] whether a request that has been sent outlives `signal`
@@ -44,17 +59,27 @@ export class Connection {
    * @returns {Promise<any>} nothing if the answer is empty
    */
   async request(method, path, asked = {}) {
-    for (const tries = { count: 0 }; ; ) {
+    for (let tries = { count: 0 }, isFirst = true; ; isFirst = false) {
       try {
-        let json = ""
-        for await (const piece of this.#send(method, path, asked)) json += piece
-        const answer = parsed(json)
-        if (answer || !json) return answer
-        throw foreign(`${method} ${path}`, 200, json)
-      } catch (error) {
+        return await this.#requestOnce(method, path, asked)
+      } catch (/** @type {any} */ error) {
+        if (asked.upload && isFirst && error?.code === "no_answer") {
+          this.streaming.revoke()
+          // A proxy that rejects a stream, as with 411, may accept the retry's whole body.
+          if (!isPassing(error)) continue
+        }
         await this.#recover(error, tries, asked.signal)
       }
     }
+  }
+
+  /** @param {string} method @param {string} path @param {Asked} asked */
+  async #requestOnce(method, path, asked) {
+    let json = ""
+    for await (const piece of this.#send(method, path, asked)) json += piece
+    const answer = parsed(json)
+    if (answer || !json) return answer
+    throw foreign(`${method} ${path}`, 200, json)
   }
 
   /**
@@ -69,18 +94,24 @@ export class Connection {
       /** @type {Asked} */
       const asked = { query, signal, accept: "text/event-stream", onLife: life => (named = life) }
       try {
-        for await (const frame of frames(this.#send("GET", path, asked))) {
-          const [, code, message] = /^(\w+): (.*)/.exec(frame.comment ?? "") ?? []
-          // EventSource gives up at any status but 200, so the server refuses for now in this way.
-          if (code) throw new StarciteError(code, message, `GET ${path}`, { status: 503 })
-          if (frame.event === "token_expired") {
-            this.#tokens.drop()
-            break
+        const frames = frameParser()
+        reading: for await (const piece of this.#send("GET", path, asked)) {
+          for (const frame of frames(piece)) {
+            const refusal = frame.comment && /^(\w+): (.*)/.exec(frame.comment)
+            // EventSource gives up at any status but 200, so the server refuses for now in this way.
+            if (refusal) throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
+            if (frame.event === "token_expired") {
+              this.#tokens.drop()
+              break reading
+            }
+            if (!isOpen) await onOpen?.(named)
+            isOpen = tries.hasBegun = true
+            if (!frame.retry) {
+              tries.count = 0
+              tries.since = tries.hasNewToken = undefined
+            }
+            yield frame
           }
-          if (!isOpen) await onOpen?.(named)
-          isOpen = tries.hasBegun = true
-          if (!frame.retry) Object.assign(tries, { count: 0, since: undefined, hasNewToken: false })
-          yield frame
         }
         throw new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
       } catch (error) {
@@ -122,16 +153,13 @@ export class Connection {
     const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
     if (token !== undefined) headers.authorization = `Bearer ${token}`
     if (upload) headers["content-type"] = "application/x-ndjson"
-    const content = upload?.body(silenceMs) ?? text
-    // `fetch` would keep a copy of the stream for a redirect or a prompt.
-    const streaming = typeof content === "object" && /** @type {const} */ ({ duplex: "half", redirect: "error", window: null })
+    const content = upload?.body(silenceMs / 3) ?? text
+    const streaming = typeof content === "object" && (streamOptions ??= findStreamOptions())
 
     const [request, cut] = [`${method} ${path}`, new AbortController()]
-    /** The timeout runs only while a caller waits. @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
-    const within = (promise, ms = silenceMs) => {
-      const timer = setTimeout(() => cut.abort(new Error(`Nothing has come for ${ms} ms`)), ms)
-      return unless(needsResponse ? undefined : signal, promise).finally(() => clearTimeout(timer))
-    }
+    const silence = new Silence(ms => cut.abort(new Error(`Nothing has come for ${ms} ms`)))
+    /** @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
+    const within = (promise, ms = silenceMs) => (silence.start(ms), unless(needsResponse ? undefined : signal, promise))
     let refusal = ""
     /** @type {Response} */ let response
     signal?.throwIfAborted()
@@ -145,7 +173,10 @@ export class Connection {
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)
-      for await (const piece of bodyText(response, within)) {
+      const read = textReader(response)
+      for (let piece; (piece = await within(read())) !== undefined; ) {
+        // The timeout runs only while a caller waits.
+        silence.stop()
         if (response.ok) yield piece
         else refusal += piece
       }
@@ -163,6 +194,7 @@ export class Connection {
       const message = `The server has not answered: ${cause.cause ?? cause}`
       throw new StarciteError("no_answer", message, request, { isUnknown: true, cause })
     } finally {
+      silence.close()
       cut.abort()
     }
     if (response.status === 401) drop?.()
@@ -192,6 +224,16 @@ export class Connection {
   }
 }
 
+/** The options of `fetch` for a streamed body. Node would keep a copy of the stream for a redirect or a prompt. */
+function findStreamOptions() {
+  try {
+    return { duplex: "half", window: null, redirect: new Request("http://localhost", { redirect: "error" }).redirect }
+  } catch {
+    // Cloudflare Workers reject "error".
+    return { duplex: "half", redirect: "manual" }
+  }
+}
+
 /** @param {string} request */
 function noStreaming(request) {
   const message = "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
@@ -202,28 +244,32 @@ function noStreaming(request) {
 const hasBody = response => typeof response.body?.getReader === "function"
 
 /**
- * The text of a response, as it arrives.
- * @param {Response} response @param {<T>(promise: Promise<T>) => Promise<T>} within limits each wait
- * @returns {AsyncGenerator<string, void, void>}
+ * A function that returns the text of a response as it arrives, and nothing at its end.
+ * @param {Response} response @returns {() => Promise<string | undefined>}
  */
-async function* bodyText(response, within) {
-  if (!response.body || !hasBody(response)) return yield await within(response.text())
+function textReader(response) {
+  if (!response.body || !hasBody(response)) {
+    const texts = [response.text()]
+    return async () => texts.pop()
+  }
   const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
-  for (let next; !(next = await within(reader.read())).done; ) yield decoder.decode(next.value, { stream: true })
+  return () => reader.read().then(({ done, value }) => (done ? undefined : decoder.decode(value, { stream: true })))
 }
 
-/** The events of a stream. The server writes each `data` in one line. @param {AsyncIterable<string>} pieces */
-async function* frames(pieces) {
+/** A function that returns the events that a piece of a stream completes. The server writes each `data` in one line. */
+function frameParser() {
   let [frame, partial] = [/** @type {Record<string, string | undefined>} */ ({}), ""]
-  for await (const piece of pieces) {
+  return (/** @type {string} */ piece) => {
+    const frames = []
     const lines = piece.split("\n")
     lines[0] = partial + lines[0]
     partial = lines.pop() ?? ""
     for (const line of lines) {
       const colon = line.indexOf(":")
       if (line) frame[line.slice(0, colon) || "comment"] = line.slice(colon + 1).trimStart()
-      else yield frame
+      else frames.push(frame)
       if (!line) frame = {}
     }
+    return frames
   }
 }

@@ -53,28 +53,38 @@ export class Run extends Writer {
    */
   async pipe(source, { type = "token" } = {}) {
     let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
-    const [parts, decode] = [each(source), utf8Decoder(`POST ${this._path}/append`)]
+    const [parts, decode] = [iterate(source), utf8Decoder(`POST ${this._path}/append`)]
     /** @type {Promise<unknown> | undefined} */ let latest
     const flush = () => (this._endUpload(), sent)
-    try {
-      while (!refusal) {
-        // A model that hangs cannot keep a reader from stopping it.
-        const { done, value } = await unless(this.signal, parts.next())
-        const part = done ? decode() : isBytes(value) ? decode(value) : value
-        if (done) break
-        if ((part ?? "") === "") continue
-        const payload = typeof part === "string" ? { text: part } : part
-        if (typeof payload.text === "string") whole += payload.text
-        const stored = this._appendPart(type, payload)
-        if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
-        // A model that is faster than the server waits for it.
-        if (++count % BATCH_EVENTS === 0) await flush()
+    const consume = async () => {
+      let isYielding = false
+      try {
+        while (!refusal) {
+          isYielding = false
+          const { done, value } = await parts.next()
+          isYielding = !done
+          if (this.signal.aborted) return
+          const part = done ? decode() : isBytes(value) ? decode(value) : value
+          if (done) return
+          if ((part ?? "") === "") continue
+          const payload = typeof part === "string" ? { text: part } : part
+          if (typeof payload.text === "string") whole += payload.text
+          const stored = this._appendPart(type, payload)
+          if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
+          // A model that is faster than the server waits for it.
+          if (++count % BATCH_EVENTS === 0) await flush()
+        }
+      } finally {
+        // Unlike `for await`, this does not wait until the source has closed.
+        if (isYielding) (async () => parts.return?.())().catch(() => {})
       }
+    }
+    try {
+      // A model that hangs cannot keep a reader from stopping it.
+      await unless(this.signal, consume())
     } catch (error) {
       if (!this.isStopped) throw error
     } finally {
-      // It waits for the part that was asked for last.
-      parts.return().catch(() => {})
       await flush()
     }
     if (refusal) throw refusal
@@ -109,20 +119,23 @@ export function isRunEvent({ type, metadata = {} }) {
 /** A redacted event has no metadata. @param {Event<any>} event */
 export const isInRun = ({ metadata = {} }) => "starcite_run" in metadata
 
-/** @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @returns {AsyncGenerator<any, void, void>} */
-async function* each(source) {
-  if (!("getReader" in source)) return yield* source
-  // Not every browser can iterate over a stream.
-  const reader = source.getReader()
-  try {
-    for (let next; !(next = await reader.read()).done; ) yield next.value
-  } finally {
-    reader.cancel().catch(() => {})
+/**
+ * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source
+ * @returns {{ next(): Promise<{ done?: boolean, value?: any }>, return?(): unknown }}
+ */
+function iterate(source) {
+  if ("getReader" in source) {
+    // Not every browser can iterate over a stream.
+    const reader = source.getReader()
+    return { next: () => reader.read(), return: () => reader.cancel() }
   }
+  if (Symbol.asyncIterator in source) return source[Symbol.asyncIterator]()
+  // The parts may be promises.
+  return (async function* () { yield* source })()
 }
 
 /** @param {unknown} part */
-const isBytes = part => ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer"
+const isBytes = part => typeof part === "object" && (ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer")
 
 /**
  * Decodes the parts of a stream, between which a character may be cut. A call without bytes ends it.

@@ -6,6 +6,10 @@ export const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
 /** The JSON of an object without its braces. @param {object} named */
 export const members = named => JSON.stringify(named).slice(1, -1)
 
+/** @type {TextEncoder | undefined} */ let encoder
+/** @param {string} text */
+export const utf8 = text => (encoder ??= new TextEncoder()).encode(text)
+
 /** The value of a JSON text; nothing if it is not JSON. @param {string} text */
 export function parsed(text) {
   try {

@@ -7,12 +7,21 @@ import { Upload } from "./upload.js"
 import { unless } from "./waiting.js"
 import { BATCH_EVENTS, BATCH_LENGTH, members, randomId } from "./wire.js"
 
+/** The time between two batches of parts, unless `streamUploads` is set. */
+const LINGER_MS = 100
+/** So many batches may leave early. An answer's first token often follows a few parts that announce it. */
+const EARLY_BATCHES = 2
+
 /** What takes events: a session, or a run of one. */
 export class Writer {
   /** @type {Waiting[]} */ #queue = []
   /** @type {{ id: string, seq: number } | undefined} */ #producer
   /** The latest call's upload, if any. @type {Upload | undefined} */ #upload
   /** @type {Promise<unknown>} */ #uploaded = Promise.resolve()
+  /** When the next batch of parts may leave. */
+  #batchDueAt = -Infinity
+  /** After a reader's stop, the server ends each upload at its first part. */
+  #isStopping = false
   #run
   /** @type {Connection} @internal */ _connection
   /** @type {string} @internal */ _path
@@ -65,8 +74,8 @@ export class Writer {
   _appendPart(type, payload) {
     const json = members({ type, payload })
     if (this.#upload?.add(json)) return this.#uploaded
-    const upload = this._connection.streamsUploads ? new Upload() : undefined
-    if (!upload?.add(json)) return this.#enqueue({ events: [json] })
+    const upload = new Upload()
+    if (!upload.add(json)) return this.#enqueue({ events: [json] })
     return (this.#uploaded = this.#enqueue({ events: upload.events, upload }))
   }
 
@@ -86,7 +95,8 @@ export class Writer {
     this._endUpload()
     this.#upload = upload
     // Each of these applies to a whole request, so the call cannot share one.
-    const isAlone = isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || upload)
+    const isAlone =
+      isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || (upload && this._connection.streamsUploads))
     const receipts = new Promise((resolve, reject) => {
       this.#queue.push({ ...call, isAlone, resolve, reject })
     })
@@ -97,34 +107,77 @@ export class Writer {
 
   async #sendNext() {
     this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
-    let length = 0
+    const upload = this.#queue[0]?.upload
+    if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) await this.#linger(upload)
+    if (upload && this.#streams(upload)) return this.#sendUpload(this.#queue.splice(0, 1)[0], upload)
+    let [count, length] = [0, 0]
     const end = this.#queue.findIndex(({ events, isAlone }, place) => {
+      count += events.length
       for (const json of events) length += json.length + 100
-      return 0 < place && (isAlone || this.#queue[0].isAlone || place === BATCH_EVENTS || BATCH_LENGTH < length)
+      return 0 < place && (isAlone || this.#queue[0].isAlone || BATCH_EVENTS < count || BATCH_LENGTH < length)
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
-    if (batch[0]?.upload) await this.#sendUpload(batch[0], batch[0].upload)
-    else if (batch.length !== 0) await this.#send(batch)
+    for (const call of batch) call.upload?.end()
+    if (batch.length !== 0) await this.#send(batch)
+  }
+
+  /** Whether these parts go in a streamed request. Complete ones can share a batch with later calls. @param {Upload} upload */
+  #streams(upload) {
+    return !this.#isStopping && (this._connection.streamsUploads ?? (upload.isOpen && this._connection.streaming.works))
+  }
+
+  /** Lets more parts join a batch. Any other call ends the wait. @param {Upload} upload */
+  async #linger(upload) {
+    const [dueAt, now] = [this.#batchDueAt, performance.now()]
+    // A probe would compete with the first part, and a short answer needs none.
+    if (dueAt !== -Infinity) this._connection.probe(`${this._path}/append`)
+    if (now < dueAt) await upload.collect(dueAt - now)
+    // A wait that has ended early does not lengthen the next.
+    this.#batchDueAt = Math.min(Math.max(dueAt, now - EARLY_BATCHES * LINGER_MS), performance.now()) + LINGER_MS
   }
 
   /** @param {Waiting} call @param {Upload} upload */
   async #sendUpload(call, upload) {
-    const query = { run: this.#run, producer_id: randomId() }
-    const { events = 0, error } = await this._request("POST", "/append", { query, upload })
-      .then(({ events }) => ({ events, error: undefined }))
-      .catch(error => ({ events: error.details?.events, error }))
+    const { streaming } = this._connection
+    const { id, seq } = (streaming.continuesProducers && this.#producer) || { id: randomId(), seq: 1 }
+    const query = { run: this.#run, producer_id: id, producer_seq: seq }
+    const { response, error } = await this._request("POST", "/append", { query, upload })
+      .then(response => ({ response: response ?? {}, error: undefined }))
+      .catch(error => ({ response: error.details ?? {}, error }))
     upload.end()
-    const rest = upload.events.slice(events)
+    // A server of 0.4.0 has taken over the URL. It has counted from 1, and so has stored nothing.
+    const isMiscounted = error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
+    // A proxy's 400 or 413 does not say what is stored.
+    const hasInvalidPart = isInvalid(error) && error.code !== "no_answer"
+    const stored = isMiscounted ? 0 : (response.events ?? 0)
+    const rest = upload.events.slice(stored)
+    if (response.stop) this.#isStopping = true
+    if (!error || isMiscounted) streaming.note(upload.tries === 1 && !response.stop ? upload.streamedMs : 0, response.streamed_ms)
+    // The `fetch` may have sent a text in place of the stream.
+    if (hasInvalidPart && stored === 0) streaming.revoke()
+    this.#producer = { id, seq: seq + stored }
     if (rest.length === 0) return call.resolve([])
-    if (error && !isInvalid(error)) return call.reject(error)
     // A reader's stop or an invalid part has ended the upload, and a batch takes the rest. With the same producer, a try that
     // arrives late cannot store the rest again.
-    this.#producer = { id: query.producer_id, seq: events + 1 }
+    if (!error || isMiscounted || hasInvalidPart) return this.#send([{ ...call, events: rest }])
+    this.#producer = undefined
+    call.reject(error)
+  }
+
+  /** Sends a call's parts so that an invalid one does not exclude the others. @param {Waiting} call */
+  async #sendValidParts(call) {
     /** @type {unknown[]} */ const errors = []
     const reject = (/** @type {unknown} */ refusal) => errors.push(refusal)
-    await this.#send(rest.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })))
+    await this.#sendHalves(call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })))
     if (errors.length === 0) call.resolve([])
     else call.reject(errors[0])
+  }
+
+  /** One event is invalid, so the server has taken none. Halving the batch finds it. @param {Waiting[]} batch */
+  async #sendHalves(batch) {
+    const half = batch.length >> 1
+    await this.#send(batch.slice(0, half))
+    await this.#send(batch.slice(half))
   }
 
   /** @param {Waiting[]} batch @returns {Promise<void>} */
@@ -136,11 +189,9 @@ export class Writer {
     } catch (error) {
       // The server may have seen the latest number or not, so another producer goes on.
       this.#producer = undefined
-      if (!isInvalid(error) || batch.length === 1) return batch.forEach(({ reject }) => reject(error))
-      // One event is wrong, so the server has taken none. Halving the batch finds it.
-      const half = batch.length >> 1
-      await this.#send(batch.slice(0, half))
-      await this.#send(batch.slice(half))
+      if (isInvalid(error) && 1 < batch.length) return this.#sendHalves(batch)
+      if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) return this.#sendValidParts(batch[0])
+      for (const { reject } of batch) reject(error)
     }
   }
 

@@ -13,14 +13,14 @@ const program = process.env.STARCITE
 if (!program) throw new Error("Name the server's program in the environment variable STARCITE, such as STARCITE=../../../target/debug/starcite")
 
 /** A server of its own, which ends with the test. */
-export async function serve(test, { env = {} } = {}) {
+export async function serve(test, { env = {}, binary = program } = {}) {
   const port = await freePort()
   const server = { port, url: `http://127.0.0.1:${port}` }
   server.start = async () => {
     const settings = { STARCITE_AUTH_MODE: "none", STARCITE_BIND: "127.0.0.1", STARCITE_CORES: 1, STARCITE_NUM_GROUPS: 8, ...env }
     const where = { PORT: port, STARCITE_DATA_DIR: dir }
     const stdio = ["ignore", "ignore", "pipe"]
-    server.process = spawn(program, ["serve"], { env: { ...process.env, ...settings, ...where }, stdio })
+    server.process = spawn(binary, ["serve"], { env: { ...process.env, ...settings, ...where }, stdio })
     server.log = ""
     server.process.stderr.on("data", text => (server.log = (server.log + text).slice(-4000)))
   }

@@ -5,6 +5,7 @@ import { setTimeout as pause } from "node:timers/promises"
 import { respond } from "../ai.js"
 import { createResumableStreamContext } from "../resumable-stream.js"
 import { Starcite } from "../starcite.js"
+import { recorder } from "./answers.js"
 import { serveWithTokens } from "./issuer.js"
 import { cluster, network, numbers, serve, take, texts } from "./server.js"
 
@@ -172,14 +173,16 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(texts(await stored(chat)), words(2500))
   })
 
-  test("uploads are bounded in size and time", async () => {
-    const [large, parts] = [await connect(server.url).create(), words(5).map(word => word.repeat(60_000))]
+  test("uploads are bounded in size and time, and keep one producer", async () => {
+    const { fetch, appends } = recorder()
+    const [large, parts] = [await connect(server.url, { fetch }).create(), words(5).map(word => word.repeat(60_000))]
     await large.run(run => run.pipe(parts))
-    assert.deepEqual([texts(await stored(large)), producers(await stored(large))], [parts, 3])
+    assert.deepEqual([texts(await stored(large)), producers(await stored(large)), appends.length], [parts, 1, 3])
     const chat = await connect(server.url).create()
     const silence = async () => (await seen(chat, 1), pause(1500))
-    const events = await pipeThrough(connect(server.url, { silenceMs: 1000 }).session(chat.id), 2, { 0: silence })
-    assert.equal(producers(events), 2)
+    const events = await pipeThrough(connect(server.url, { fetch, silenceMs: 3000 }).session(chat.id), 2, { 0: silence })
+    assert.equal(producers(events), 1)
+    assert(5 <= appends.length)
   })
 
   test("the modules that pipe work with it", async () => {
