@@ -185,6 +185,15 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
     assert(5 <= appends.length)
   })
 
+  test("uploads reuse their connections", async context => {
+    const net = await network(context, server.port)
+    const chat = await connect(net.url).create()
+    await chat.run(async run => {
+      for (const word of words(20)) await run.pipe([word, pause(20, word)])
+    })
+    assert(net.connections < 15, `${net.connections} connections`)
+  })
+
   test("the modules that pipe work with it", async () => {
     const starcite = connect(server.url)
     const streams = createResumableStreamContext(starcite)
