@@ -29,9 +29,11 @@ from ._core import RunStopped, StarciteError, is_run_event, parameters, session_
 from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, changes_of, feed_path, feed_settings
 from ._joins import first_seq, prepend
 from ._local import Local, async_current_owner, current_owner
-from ._outbox import BATCH_EVENTS_MAX, Outbox, Pending, Request, Upload
+from ._outbox import Outbox, PartEncoder, Pending, Request, Segment, is_invalid
+from ._route import PROBE_PAUSE_SECONDS, rejects_streams, route_to
 from ._text import Parts
 from ._timeouts import Timeouts
+from ._tls import shared_tls
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -43,6 +45,10 @@ PAGE_EVENTS_MAX = 1_000
 IDLE_POOLS_MAX = 100
 #: How often an upload checks whether the server has responded early, or the connection has ended.
 UPLOAD_CHECK_SECONDS = 0.2
+#: By default, the least time between two batches of a stream.
+LINGER_SECONDS = 0.1
+#: How many segments of a stream can lack their acknowledgement. One is under way while the next one fills.
+SEGMENTS_MAX = 2
 #: How many interrupted runs a client remembers.
 ABANDONED_RUNS_MAX = 1_000
 # Async only: how long the end of a run may delay the timeout that has cancelled it.
@@ -55,23 +61,26 @@ class AsyncStarcite:
     `token` is a text, or a function that is asked for one: at first, and whenever the server says that the last one has
     expired. Requests are repeated for `retry_seconds`, where that cannot do anything twice.
 
-    With `stream_uploads`, `run.pipe` writes through a streamed request, which takes less CPU than batches. Every proxy
-    on the way must then pass on a request's body as it arrives.
+    `run.pipe` writes through streamed uploads once a probe has shown that no proxy buffers them. Until then it sends
+    about ten batches a second. `stream_uploads=True` always streams, and `False` sends a batch for each round trip.
 
     A client and its handles work after a fork and in any event loop. Each has its own connections and producers."""
 
     def __init__(
-        self, url: str, token: core.AsyncToken = None, *, retry_seconds: float = 60.0, stream_uploads: bool = False
+        self,
+        url: str,
+        token: core.AsyncToken = None,
+        *,
+        retry_seconds: float = 60.0,
+        stream_uploads: bool | None = None,
     ) -> None:
         self._token, self._retry_seconds, self._streams_uploads = token, retry_seconds, stream_uploads
         self._known_token: str | None = None
         self._has_token = token is not None
         self._has_fetched_token = self._is_closed = False
-        tls = Local(current_owner, httpx.create_ssl_context)
-        # Loading the certificates would block the first request's event loop.
-        tls.get()
-        self._connect = partial(_connect, httpx.URL(url), tls)
-        self._pools = Local(async_current_owner, partial(_AsyncPools, self._connect, stream_uploads))
+        self._route = route_to(str(url))
+        self._connect = partial(_connect, httpx.URL(url), shared_tls())
+        self._pools = Local(async_current_owner, partial(_AsyncPools, self._connect))
         #: By session, the runs that were interrupted here and may still be active.
         self._abandoned: OrderedDict[str, int] = OrderedDict()
 
@@ -255,11 +264,13 @@ class AsyncStarcite:
         seconds: float | None = None,
         is_for_run: bool = False,
         lease_token: str | None = None,
-        upload: _AsyncUploadBody | None = None,
+        upload: Callable[[Callable[[], bool]], AsyncIterable[bytes] | bytes] | None = None,
+        tries: core.Tries | None = None,
     ) -> tuple[Any, httpx.Headers]:
-        """The same with the headers of the response."""
+        """The same with the headers of the response. `upload` returns the body of each attempt."""
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        tries, pools = core.Tries(self._retry_seconds, is_repeatable), self._pools.get()
+        tries, pools = tries or core.Tries(self._retry_seconds, is_repeatable), self._pools.get()
+        may_stream = self._streams_uploads is not False
         while True:
             token = lease_token or await self._ask_token(f"{method} {path}", tries)
             if self._is_closed:
@@ -268,9 +279,9 @@ class AsyncStarcite:
             if upload is not None:
                 headers["content-type"] = "application/x-ndjson"
             try:
-                async with pools.borrow(is_for_run) as http:
-                    sent = content if upload is None else upload.next(partial(pools.has_input, http))
-                    traced = {"trace": partial(pools.trace, http)} if is_for_run and self._streams_uploads else None
+                async with pools.borrow(is_for_run, upload is not None) as http:
+                    sent = content if upload is None else upload(partial(pools.has_input, http))
+                    traced = {"trace": partial(pools.trace, http)} if is_for_run and may_stream else None
                     response = await http.request(
                         method, path, content=sent, params=query, headers=headers, timeout=timeout, extensions=traced
                     )
@@ -292,13 +303,14 @@ class AsyncStarcite:
         session: AsyncSession | None = None,
         opening: Any = None,
         is_endless: bool = False,
+        is_wanted: Callable[[], bool] = lambda: True,
     ) -> AsyncGenerator[Any, None]:
         """The data of server-sent events. Goes on behind the last one when the connection breaks or ends, in the same
-        life of `session`. `opening` comes first on each connection."""
+        life of `session`. `opening` comes first on each connection. Another thread ends it through `is_wanted`."""
         request, tries = f"GET {path}", core.Tries(self._retry_seconds)
         tries.is_endless = is_endless
         last_id: str | None = None
-        while True:
+        while is_wanted():
             token, owner = await self._ask_token(request, tries), async_current_owner()
             headers, timeout = core.headers(token, "text/event-stream", last_id), core.SILENCE_SECONDS
             if self._is_closed:
@@ -334,6 +346,8 @@ class AsyncStarcite:
                             last_id = message.get("id", last_id)
                             if "data" in message:
                                 yield json.loads(message["data"])
+                        if not is_wanted():
+                            return
                         if owner != async_current_owner():
                             # The new owner of the iterator reconnects, and leaves this connection to the old one.
                             connection.pop_all()
@@ -354,18 +368,19 @@ def _connect(url: httpx.URL, tls: Local[SSLContext]) -> httpx.AsyncClient:
 class _AsyncPools:
     """The connections of one process or event loop."""
 
-    def __init__(self, connect: Callable[[], httpx.AsyncClient], stream_uploads: bool) -> None:
+    def __init__(self, connect: Callable[[], httpx.AsyncClient]) -> None:
         self._connect, self._main = connect, connect()
-        #: The pools that no run is appending through. The main pool is used first, because it has a warm connection.
-        #: An upload must know its connection, so it needs a pool that has only one.
-        self._idle = deque([] if stream_uploads else [self._main])
+        #: The main pool, unless a run is appending through it. Batches use it first, for its warm connection.
+        self._idle_main = deque([self._main])
+        #: The other pools that no run is using. An upload must know its connection, and these have only one.
+        self._idle: deque[httpx.AsyncClient] = deque()
         #: The network stream of each such pool.
         self._connections: WeakKeyDictionary[httpx.AsyncClient, Any] = WeakKeyDictionary()
         # Async only
         self._closer: AsyncGenerator[None, None] | None = None
 
     @asynccontextmanager
-    async def borrow(self, is_for_run: bool) -> AsyncGenerator[httpx.AsyncClient, None]:
+    async def borrow(self, is_for_run: bool, is_upload: bool) -> AsyncGenerator[httpx.AsyncClient, None]:
         """The pool for one request. Runs that append at the same time get one each: a pool of httpx scans all its
         connections for each waiting request, and assigns the same idle one to all of them."""
         if self._main.is_closed:
@@ -382,7 +397,7 @@ class _AsyncPools:
             yield self._main
             return
         try:
-            http = self._idle.pop()
+            http = (self._idle if is_upload else self._idle_main or self._idle).pop()
         except IndexError:
             http = self._connect()
             # A load balancer may choose the node by a cookie.
@@ -391,11 +406,15 @@ class _AsyncPools:
             yield http
         finally:
             if http is self._main:
-                self._idle.append(http)
-            elif len(self._idle) < IDLE_POOLS_MAX and not self._main.is_closed:
-                self._idle.appendleft(http)
-            else:
+                self._idle_main.append(http)
+            elif self._main.is_closed:
                 await http.aclose()
+            else:
+                # An answer's next upload follows at once, and takes the same connection.
+                (self._idle.append if is_upload else self._idle.appendleft)(http)
+                if len(self._idle) > IDLE_POOLS_MAX:
+                    with suppress(IndexError):
+                        await self._idle.popleft().aclose()
 
     async def trace(self, http: httpx.AsyncClient, event: str, details: Mapping[str, Any]) -> None:
         if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
@@ -494,36 +513,47 @@ class _AsyncLease:
 class _AsyncUploadBody:
     """What each attempt of an upload sends."""
 
-    def __init__(self, upload: Upload) -> None:
-        self._upload, self._is_first = upload, True
+    def __init__(self, segment: Segment, streams: Callable[[], bool]) -> None:
+        self._segment, self._streams, self._is_first = segment, streams, True
+        #: The time from the first line of the latest attempt to its last.
+        self.seconds = 0.0
 
     def next(self, has_input: Callable[[], bool]) -> AsyncIterable[bytes] | bytes:
         """A stream for the first attempt. A retry sends the parts so far, and later parts go in the next upload."""
-        is_first, self._is_first = self._is_first, False
-        if is_first and self._upload.is_open:
+        is_first, self._is_first, self.seconds = self._is_first, False, 0.0
+        if is_first and self._segment.is_open:
             return self._chunks(has_input)
-        self._upload.end()
-        return b"\n".join([*self._upload.texts, b""])
+        self._segment.end()
+        return b"\n".join([*self._segment.texts, b""])
 
     async def _chunks(self, has_input: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
-        upload, change = self._upload, AsyncSignal(UPLOAD_CHECK_SECONDS)
-        upload.on_change = change.set
-        count, checked_at = 0, monotonic()
+        segment, change = self._segment, AsyncSignal(UPLOAD_CHECK_SECONDS)
+        segment.on_part = segment.on_end = change.set
+        count = 0
+        began_at = checked_at = now = monotonic()
         # Only a response shows that the connection is alive. Uploads that start together should not end together.
-        ends_at = checked_at + core.ANSWER_SECONDS * random.uniform(0.5, 1.0)
+        ends_at = now + core.ANSWER_SECONDS * random.uniform(0.5, 1.0)
         while True:
             # In this order, no part is missed.
-            is_open, texts = upload.is_open, upload.texts[count:]
+            is_open, texts = segment.is_open, segment.texts[count:]
             if texts:
                 count += len(texts)
+                self.seconds = now - began_at
                 yield b"\n".join([*texts, b""])
             if not is_open:
                 return
             await change.wait()
             if checked_at + UPLOAD_CHECK_SECONDS <= (now := monotonic()):
                 checked_at = now
-                if ends_at <= now or has_input():
-                    upload.end()
+                if ends_at <= now or has_input() or not self._streams():
+                    segment.end()
+
+
+async def _probe_body(_: object) -> AsyncGenerator[bytes, None]:
+    """Blank lines store nothing. The server sees the pause between them unless a proxy buffers the request."""
+    yield b"\n"
+    await asyncio.sleep(PROBE_PAUSE_SECONDS)
+    yield b"\n"
 
 
 class _AsyncWriter:
@@ -534,6 +564,10 @@ class _AsyncWriter:
         self._outboxes, self._is_for_run = Local(async_current_owner, partial(Outbox, run)), run is not None
         #: Whether a reader has asked the run to stop.
         self.is_stopped = False
+        self._lingers_until = 0.0
+        self._is_probing = False
+        #: The task or thread of the latest probe.
+        self.prober: Any = None
 
     def put(self, event: Mapping[str, Any], key: str | None = None, expected_seq: int | None = None) -> Pending:
         """Takes an event."""
@@ -542,18 +576,26 @@ class _AsyncWriter:
         producer = key if self._client._has_token else None
         return self._enqueue(Pending([event], key=key, producer=producer, expected_seq=expected_seq))
 
-    def put_part(self, event: Mapping[str, Any]) -> Pending:
-        """Takes a part of a stream. The parts of an upload share one result, which comes only after its end."""
-        # An upload has no epoch and no keys.
-        if not self._client._streams_uploads or "producer_epoch" in event or "idempotency_key" in event:
-            return self.put(event)
-        if (upload := self._outboxes.get().upload) is not None and upload.add(event):
-            return upload
-        upload = Upload()
-        return self._enqueue(upload) if upload.add(event) else self.put(event)
+    def begin_stream(self, type: str, fields: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], Pending]:
+        """Returns a function that takes a payload. The parts of a segment share one result, which follows its end."""
+        if "idempotency_key" in fields:
+            return lambda payload: self.put({"type": type, "payload": payload, **fields})
+        # An upload has no epoch.
+        outbox, encoder, can_stream = self._outboxes.get(), PartEncoder(type, fields), "producer_epoch" not in fields
+        self._lingers_until = 0.0
+        if can_stream:
+            self._probe_if_due()
 
-    def end_upload(self) -> None:
-        self._outboxes.get().end_upload()
+        def put(payload: Mapping[str, Any]) -> Pending:
+            text, segment = encoder.encode(payload), outbox.segment
+            if segment is not None and segment.can_stream == can_stream and segment.add(text):
+                return segment
+            return self._enqueue(Segment(text, can_stream))
+
+        return put
+
+    def end_segment(self) -> None:
+        self._outboxes.get().end_segment()
 
     def put_batch(self, events: Iterable[t.BatchEvent], key: str | None, expected_seq: int | None) -> Pending:
         """Takes events that stay in one request."""
@@ -573,17 +615,19 @@ class _AsyncWriter:
 
     async def flush(self) -> None:
         """Waits until the server has answered all that was put."""
-        self.end_upload()
+        self.end_segment()
         if (sender := self._outboxes.get().sender) is not None:
             await asyncio.wait([sender])
 
     async def _send(self, outbox: Outbox) -> None:
-        while (request := outbox.next()) is not None:
-            if isinstance(request, Upload):
-                await self._send_upload(outbox, request)
-                continue
+        while (call := outbox.next()) is not None:
             try:
-                answer = await self._post(request)
+                if isinstance(call, Segment):
+                    await self._upload_or_linger(outbox, call)
+                    if not call.texts:
+                        outbox.stored([])
+                        continue
+                answer = await self._post(outbox.batch())
                 receipts, stops = answer["events"], answer.get("stop", False)
             except BaseException as error:
                 # Also where the process is being ended: others wait for these events.
@@ -592,18 +636,72 @@ class _AsyncWriter:
                 self.is_stopped = self.is_stopped or stops
                 outbox.stored(receipts)
 
-    async def _send_upload(self, outbox: Outbox, upload: Upload) -> None:
-        path, query = session_path(self._session, "append"), parameters(run=self._run, producer_id=upload.id)
+    def _streams(self) -> bool:
+        setting = self._client._streams_uploads
+        return self._client._route.streams() if setting is None else setting
+
+    async def _upload_or_linger(self, outbox: Outbox, segment: Segment) -> None:
+        """Ends the segment. The parts that it still has afterwards need a batch."""
+        setting = self._client._streams_uploads
+        if setting is None and segment.is_open and not (segment.can_stream and self._streams()):
+            if segment.can_stream:
+                self._probe_if_due()
+            if (seconds := self._lingers_until - monotonic()) > 0:
+                end = AsyncSignal(seconds)
+                segment.on_end = end.set
+                if segment.is_open:
+                    await end.wait()
+            self._lingers_until = monotonic() + LINGER_SECONDS
+        if segment.can_stream and (segment.is_open or setting) and self._streams():
+            await self._upload(outbox, segment)
+        segment.end()
+
+    async def _upload(self, outbox: Outbox, segment: Segment) -> None:
+        route, body = self._client._route, _AsyncUploadBody(segment, self._streams)
+        producer, number = outbox.upload(route.continues_producers)
+        path = session_path(self._session, "append")
+        query = parameters(run=self._run, producer_id=producer, producer_seq=number)
+        # Both calls share the knowledge that an attempt may have stored parts.
+        tries = core.Tries(self._client._retry_seconds)
+        send = partial(self._client._request, "POST", path, query=query, upload=body.next, tries=tries, is_for_run=True)
+        refusal = None
         try:
-            body = _AsyncUploadBody(upload)
-            answer = await self._client._request("POST", path, query=query, upload=body, is_for_run=True)
-            count, stops = answer["events"], answer.get("stop", False)
-        except BaseException as error:
-            count = error.details.get("events", 0) if isinstance(error, StarciteError) else 0
-            outbox.uploaded(upload, count, error)
-        else:
-            self.is_stopped = self.is_stopped or stops
-            outbox.uploaded(upload, count)
+            try:
+                answer = await send()
+            except StarciteError as error:
+                if not rejects_streams(error):
+                    raise
+                route.revoke()
+                # The proxy may have passed on some parts, and only an upload can find out how many.
+                answer = await send()
+        except StarciteError as error:
+            answer, refusal = error.details, error
+        self.is_stopped = self.is_stopped or answer.get("stop", False)
+        # Version 0.4.0 numbers each upload from 1, so it has taken this one for a retry.
+        is_misread = number > 1 and "events" in answer and "producer_seq" not in answer
+        outbox.uploaded(segment, 0 if is_misread else answer.get("events", 0))
+        if "events" in answer:
+            route.uploaded(answer, 0.0 if segment.texts else body.seconds)
+        if refusal and segment.texts and not (is_misread or is_invalid(refusal) or rejects_streams(refusal)):
+            raise refusal
+
+    def _probe_if_due(self) -> None:
+        if self._client._streams_uploads is None and not self._is_probing and self._client._route.claim_probe():
+            self._is_probing = True
+            self.prober = async_start(self._probe)
+
+    async def _probe(self) -> None:
+        client, path = self._client, session_path(self._session, "append")
+        query, once = parameters(producer_id=secrets.token_urlsafe(12), producer_seq=1), core.Tries(0)
+        try:
+            answer = await client._request("POST", path, query=query, upload=_probe_body, tries=once, is_for_run=True)
+            client._route.probed(answer)
+        except Exception as error:
+            # The batches report any error that concerns the caller.
+            if isinstance(error, StarciteError) and (rejects_streams(error) or is_invalid(error)):
+                client._route.probed({})
+        finally:
+            self._is_probing = False
 
     async def _post(self, request: Request) -> Any:
         path = session_path(self._session, "append")
@@ -914,9 +1012,11 @@ class AsyncRun:
         self._owner = current_owner()
         self._writer = _AsyncWriter(self._session._client, self._session.id, self.id)
         self._renewing = AsyncRepeated(self._renew, (self._fields.get("ttl_seconds") or 30) / 3)
+        self._seq, self._is_active = begun["seq"], True
+        self._watching: Any = None
         # Async only
         self._block = Block()
-        self._watching = asyncio.ensure_future(self._watch(begun["seq"]))
+        self._watching = async_start(self._watch)
 
         return self
 
@@ -927,12 +1027,15 @@ class AsyncRun:
             # A forked child leaves the run to its parent.
             return False
         self._renewing.close()
+        self._is_active = False
         try:
             # Async only
             if self._block.was_ended_by(error):
                 error = None
-            self._watching.cancel()
-            await asyncio.wait([self._watching])
+            tasks = [task for task in (self._watching, self._writer.prober) if task is not None]
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
 
             if error is None or isinstance(error, Exception):
                 return await self._end(None if isinstance(error, RunStopped) else error)
@@ -1021,27 +1124,30 @@ class AsyncRun:
 
     async def pipe(self, stream: AsyncIterable[Any], type: str = "token", **fields: Unpack[t.EventInput]) -> str:
         """Stores the parts of a stream as they come, and returns their text. A part is a text or bytes in UTF-8, which
-        become `{"text": ...}`, or a payload. Those that come while a request is under way share the next one, unless
-        the client has `stream_uploads`."""
-        parts = Parts()
+        become `{"text": ...}`, or a payload."""
+        # A thread needs a watcher only here, because uploads and lingering batches report a stop late.
+        if self._watching is None and self._session._client._streams_uploads is not False:
+            self._watching = async_start(self._watch)
+        parts, writer = Parts(), self._writer
         sent: deque[Pending] = deque()
         try:
+            put = writer.begin_stream(type, fields)
             async for part in stream:
                 payload = parts.payload(part)
                 if payload is None:
                     continue
-                pending = self._writer.put_part({"type": type, "payload": payload, **fields})
+                pending = put(payload)
                 if not sent or sent[-1] is not pending:
                     sent.append(pending)
-                # One upload is under way while the next one fills.
-                most = 2 if isinstance(pending, Upload) else BATCH_EVENTS_MAX
-                while sent and (sent[0].done() or len(sent) > most):
+                if writer.is_stopped:
+                    break
+                while len(sent) > SEGMENTS_MAX or (len(sent) > 1 and sent[0].done()):
                     await self._stored(sent.popleft())
-            self._writer.end_upload()
+            writer.end_segment()
             while sent:
                 await self._stored(sent.popleft())
         except BaseException:
-            self._writer.end_upload()
+            writer.end_segment()
             # A model would go on writing.
             await async_close(stream)
             raise
@@ -1073,15 +1179,19 @@ class AsyncRun:
         # Async only
         self._block.cancel()
 
-    # Async only: nothing ends what a thread waits for.
-    async def _watch(self, seq: int) -> None:
+    async def _watch(self) -> None:
         """Learns at once that the run shall stop, or that another has taken its place."""
-        events = self._session.follow(seq, types=["run.stop_requested", "run.ended"])
+        session, query = self._session, parameters(["run.stop_requested", "run.ended"], cursor=self._seq)
+        path = session_path(session.id, "tail")
+        events = session._client._stream(path, query, session=session, is_wanted=lambda: self._is_active)
         try:
             async for event in events:
                 if is_run_event(event) and event["payload"].get("run") == self.id:
-                    self._writer.is_stopped = event["type"] == "run.stop_requested"
+                    self._writer.is_stopped |= event["type"] == "run.stop_requested"
+                    self._writer.end_segment()
+                    # Async only: nothing ends what a thread waits for.
                     self._block.cancel()
+
                     return
         except Exception:
             pass  # Answers to appends and renewals say the same, later.

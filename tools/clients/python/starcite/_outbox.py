@@ -25,15 +25,36 @@ _JSON = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", "
 
 
 def _encode(members: Mapping[str, Any]) -> bytes:
-    present = {name: value for name, value in members.items() if value is not None}
-    text = _JSON.encode(present)
+    return _encode_value({name: value for name, value in members.items() if value is not None})
+
+
+def _encode_value(value: object) -> bytes:
     # UTF-8 has no form for half a surrogate pair, and Python's escape for it is that of JSON.
-    return text.encode(errors="backslashreplace")
+    return _JSON.encode(value).encode(errors="backslashreplace")
 
 
-def _is_invalid(error: BaseException) -> bool:
+class PartEncoder:
+    """Encodes the events of one stream."""
+
+    def __init__(self, type: str, fields: Mapping[str, Any]) -> None:
+        self._head = b'{"type":%s,"payload":' % _encode_value(type)
+        self._fields = {name: value for name, value in fields.items() if value is not None}
+
+    def encode(self, payload: Mapping[str, Any]) -> bytes:
+        # The encoder's setup for an object costs more than the encoding of a token.
+        is_text = len(payload) == 1 and "text" in payload
+        text = b'{"text":%s}' % _encode_value(payload["text"]) if is_text else _encode_value(payload)
+        # The caller may change its metadata during the stream.
+        return self._head + text + (b"," + _encode_value(self._fields)[1:] if self._fields else b"}")
+
+
+def is_invalid(error: BaseException) -> bool:
     """Whether the server has refused a request for its content."""
     return isinstance(error, StarciteError) and error.status in (400, 413)
+
+
+def _ignore() -> None:
+    pass
 
 
 class Pending(Future):  # type: ignore[type-arg]
@@ -55,38 +76,40 @@ class Pending(Future):  # type: ignore[type-arg]
         self.is_alone = len(events) != 1 or (key, producer, expected_seq) != (None, None, None)
 
 
-class Upload(Pending):
-    """The parts of one streamed request. The server acknowledges them only at its end, so they are kept for a retry."""
+class Segment(Pending):
+    """The parts of a stream that share one request: an upload or a batch. The server acknowledges an upload only at
+    its end, so the parts are kept for a retry."""
 
-    def __init__(self) -> None:
+    def __init__(self, text: bytes, can_stream: bool) -> None:
         super().__init__([])
         # A caller that is cancelled must not take back parts that others have added.
         self.set_running_or_notify_cancel()
-        self.is_open, self._size, self._lock = True, 0, threading.Lock()
-        #: Wakes the sender.
-        self.on_change: Callable[[], None] = lambda: None
-        #: The producer.
-        self.id = secrets.token_urlsafe(12)
+        self.texts.append(text)
+        self._size, self._lock = len(text) + 1, threading.Lock()
+        self.is_open = self._size <= UPLOAD_BYTES_MAX
+        self.can_stream = can_stream and self.is_open
+        #: These wake the sender.
+        self.on_part: Callable[[], None] = _ignore
+        self.on_end: Callable[[], None] = _ignore
 
-    def add(self, event: Mapping[str, Any]) -> bool:
-        """Takes a part, unless the upload has ended or is full."""
-        text = _encode(event)
+    def add(self, text: bytes) -> bool:
+        """Takes a part, unless the segment has ended or is full."""
         with self._lock:
             size = self._size + len(text) + 1
             if not self.is_open or len(self.texts) == BATCH_EVENTS_MAX or size > UPLOAD_BYTES_MAX:
                 return False
             self.texts.append(text)
             self._size = size
-        self.on_change()
+        self.on_part()
         return True
 
     def end(self) -> None:
         with self._lock:
             self.is_open = False
-        self.on_change()
+        self.on_end()
 
     def settle(self, parts: Sequence[Pending]) -> None:
-        """Takes the outcome of its last parts, which were sent in batches."""
+        """Takes the outcome of its parts, which were sent as separate calls."""
         errors = [error for part in parts if (error := part.exception()) is not None]
         if errors:
             self.set_exception(errors[0])
@@ -124,8 +147,8 @@ class Outbox:
         self._lock = threading.Lock()
         self._queue: deque[Pending] = deque()
         self._calls: list[Pending] = []
-        #: The latest call, if that is an upload.
-        self.upload: Upload | None = None
+        #: The latest call, if that is a segment.
+        self.segment: Segment | None = None
         #: The latest task or thread that has sent its requests.
         self.sender: Any = None
         self._is_busy = False
@@ -140,27 +163,33 @@ class Outbox:
         """Returns whether no sender is running. The caller must start one then."""
         with self._lock:
             # Later parts must not overtake this call.
-            self.end_upload()
-            self.upload = call if isinstance(call, Upload) else None
+            self.end_segment()
+            self.segment = call if isinstance(call, Segment) else None
             self._queue.append(call)
             was_busy, self._is_busy = self._is_busy, True
         return not was_busy
 
-    def end_upload(self) -> None:
-        """Ends the upload, so that the server acknowledges its parts."""
-        if (upload := self.upload) is not None:
-            upload.end()
+    def end_segment(self) -> None:
+        """Ends the segment, so that the server acknowledges its parts."""
+        if (segment := self.segment) is not None:
+            segment.end()
 
-    def next(self) -> Request | Upload | None:
-        """The next request; `None` if there is nothing to send any more."""
+    def next(self) -> Pending | None:
+        """Takes the calls of the next request, and returns the first; `None` if there is nothing to send any more."""
         with self._lock:
             self._calls = self._take()
             self._is_busy = bool(self._calls)
-        if not self._calls:
-            return None
+            return self._calls[0] if self._calls else None
+
+    def upload(self, continues_producer: bool) -> tuple[str, int]:
+        """The producer and the first number for an upload of the segment that was taken."""
+        if not continues_producer:
+            self._begin()
+        return self._producer, self._next
+
+    def batch(self) -> Request:
+        """The calls that were taken, as a batch."""
         first = self._calls[0]
-        if isinstance(first, Upload):
-            return first
         texts = [text for call in self._calls for text in call.texts]
         producer, number = first.producer, 1
         if producer is None and first.key is None:
@@ -196,27 +225,22 @@ class Outbox:
         for call in self._calls:
             call.set_result([next(left) for _ in call.texts])
 
-    def uploaded(self, upload: Upload, count: int, error: BaseException | None = None) -> None:
-        """Notes that the server has stored `count` parts. The rest fails with the error, or goes in a batch."""
-        upload.end()
-        del upload.texts[:count]
-        if not upload.texts:
-            upload.set_result([])
-        elif error is not None and not _is_invalid(error):
-            upload.set_exception(error)
-        else:
-            # A reader's stop or an invalid part has ended it. With the same producer, an attempt that arrives late
-            # cannot store the rest again.
-            self._producer, self._next = upload.id, count + 1
-            parts = [Pending([json.loads(text)]) for text in upload.texts]
-            parts[-1].add_done_callback(lambda _: upload.settle(parts))
-            with self._lock:
-                self._queue.extendleft(reversed(parts))
+    def uploaded(self, segment: Segment, count: int) -> None:
+        """Notes that the server has stored `count` parts. A batch of the rest continues the producer, so that the
+        server cannot store a part twice."""
+        segment.end()
+        del segment.texts[:count]
+        self._next += count
 
     def refused(self, error: BaseException) -> None:
         """Records that the request was refused, or that its outcome is unknown."""
         self._begin()
-        if len(self._calls) > 1 and _is_invalid(error):
+        if isinstance(segment := self._calls[0], Segment):
+            segment.end()
+            if len(segment.texts) > 1 and is_invalid(error):
+                parts = self._calls = [Pending([json.loads(text)]) for text in segment.texts]
+                parts[-1].add_done_callback(lambda _: segment.settle(parts))
+        if len(self._calls) > 1 and is_invalid(error):
             # One event is wrong. Smaller requests find it, so that it fails alone.
             self._most = len(self._calls) // 2
             with self._lock:

@@ -24,6 +24,7 @@ from issuer import Issuer
 
 from starcite import AsyncStarcite, Starcite
 from starcite import _core as core
+from starcite._route import route_to
 
 READY_SECONDS = 60
 _PORT_CLAIMS: list[socket.socket] = []
@@ -113,6 +114,14 @@ class Network:
         #: Whether connections stay open and nothing comes through.
         self.is_silent = False
         self.connection_count = 0
+        #: The request line of each append. Only uploads and probes have a query.
+        self.appends: list[str] = []
+        #: Whether it holds back a streamed request until its end, as nginx does by default.
+        self.buffers = False
+        #: Whether it responds to a streamed request with 411.
+        self.requires_length = False
+        #: Whether it hides an upload's `producer_seq`, which version 0.4.0 ignores.
+        self.is_older = False
         self._sockets: list[socket.socket] = []
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
@@ -149,6 +158,7 @@ class Network:
 class _Connection:
     def __init__(self, network: Network, client: socket.socket, server: socket.socket) -> None:
         self._network, self._is_append = network, False
+        self._is_streamed, self._held = False, b""
         for ends in [(client, server), (server, client)]:
             threading.Thread(target=self._pass_on, args=(*ends, ends[0] is client), daemon=True).start()
 
@@ -158,8 +168,7 @@ class _Connection:
                 while self._network.is_silent:
                     time.sleep(0.01)
                 if is_request:
-                    if b" HTTP/1.1\r\n" in data:
-                        self._is_append = data.startswith(b"POST") and b"/append" in data.partition(b"\r\n")[0]
+                    data = self._request_part(source, data)
                 elif self._is_append and self._network.answers_to_lose > 0:
                     self._network.answers_to_lose -= 1
                     break
@@ -169,11 +178,38 @@ class _Connection:
         _end(source)
         _end(target)
 
+    def _request_part(self, client: socket.socket, data: bytes) -> bytes:
+        """What the server receives after the client has sent these bytes."""
+        network = self._network
+        if b" HTTP/1.1\r\n" in data:
+            line = data.partition(b"\r\n")[0].decode()
+            self._is_append = line.startswith("POST") and "/append" in line
+            self._is_streamed = b"transfer-encoding: chunked" in data.lower()
+            if self._is_append:
+                network.appends.append(line)
+            if network.is_older:
+                data = data.replace(b"&producer_seq=", b"&ignored=")
+            if self._is_streamed and network.requires_length:
+                client.sendall(b"HTTP/1.1 411 Length Required\r\ncontent-length: 0\r\n\r\n")
+        if self._is_streamed and network.requires_length:
+            return b""
+        self._held += data
+        if self._is_streamed and network.buffers and not self._held.endswith(b"\r\n0\r\n\r\n"):
+            return b""
+        data, self._held = self._held, b""
+        return data
+
 
 def _end(one: socket.socket) -> None:
     with contextlib.suppress(OSError):  # It may have ended already.
         one.shutdown(socket.SHUT_RDWR)
     one.close()
+
+
+@pytest.fixture(autouse=True)
+def _forget_probes() -> None:
+    """A port can lead to another proxy in the next test."""
+    route_to.cache_clear()
 
 
 @pytest.fixture(scope="session")
@@ -271,7 +307,12 @@ KINDS = ["sync", "async"]
 
 
 def make(
-    loop: Loop, kind: str, url: str, token: core.Token = None, retry_seconds: float = 30, stream_uploads: bool = False
+    loop: Loop,
+    kind: str,
+    url: str,
+    token: core.Token = None,
+    retry_seconds: float = 30,
+    stream_uploads: bool | None = None,
 ) -> Starcite:
     if kind == "sync":
         return Starcite(url, token, retry_seconds=retry_seconds, stream_uploads=stream_uploads)

@@ -1,4 +1,4 @@
-"""`run.pipe` with `stream_uploads`."""
+"""`run.pipe` with `stream_uploads=True`."""
 
 from __future__ import annotations
 
@@ -250,22 +250,31 @@ def test_a_fast_model_waits_for_the_server(streaming: Connect, shared_server: Se
     with chat.run() as run:
         run.pipe(model())
     assert texts(chat) == parts
-    assert producer_count(chat) >= 6
+    assert producer_count(chat) == 1
 
 
-def test_an_upload_is_bounded_in_time(
-    streaming: Connect, shared_server: Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    chat = streaming(shared_server.url).create()
+def test_an_upload_is_bounded_in_time(streaming: Connect, network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
+    chat = streaming(network.url).create()
     monkeypatch.setattr(_core, "ANSWER_SECONDS", 0.5)
 
     def model() -> Iterator[str]:
         for n in count():
             yield f"{n} "
             wait_for_parts(chat, n + 1)
-            if producer_count(chat) > 1:
+            if len(set(network.appends)) > 1:
                 return
 
     with chat.run() as run:
         text = run.pipe(model())
     assert "".join(texts(chat)) == text
+    assert producer_count(chat) == 1
+
+
+def test_each_upload_to_an_older_server_has_its_own_producer(streaming: Connect, network: Network) -> None:
+    network.is_older = True
+    chat = streaming(network.url).create()
+    with chat.run() as run:
+        run.pipe(iter("ab"))
+        run.append("token", {"text": "c"})
+        run.pipe(iter("ab"))
+    assert (texts(chat), producer_count(chat)) == (list("abcab"), 2)
