@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Awaitable, Coroutine
+from contextlib import suppress
 from inspect import isawaitable
 from typing import Any, Callable
 
@@ -87,12 +88,17 @@ class Signal:
     """The same for a thread."""
 
     def __init__(self, seconds: float) -> None:
-        self._seconds, self._event = seconds, threading.Event()
-        self.set = self._event.set
+        # It is locked while the signal is not set. `threading.Event` would create a lock for each wait.
+        self._seconds, self._lock = seconds, threading.Lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        if self._lock.locked():
+            with suppress(RuntimeError):  # Another thread has just set it.
+                self._lock.release()
 
     def wait(self) -> None:
-        self._event.wait(self._seconds)
-        self._event.clear()
+        self._lock.acquire(timeout=self._seconds)
 
 
 class AsyncRepeated:

@@ -242,8 +242,15 @@ class Decoder:
             return []
         blocks = self._buffer[:end].decode().split("\n\n")
         del self._buffer[: end + 2]
-        # Not splitlines: JSON may hold other characters that it takes for line breaks.
-        return [dict(line.partition(": ")[::2] for line in block.split("\n")) for block in blocks]
+        messages = []
+        for block in blocks:
+            message = {}
+            # Not splitlines: JSON may hold other characters that it takes for line breaks.
+            for line in block.split("\n"):
+                name, _, value = line.partition(": ")
+                message[name] = value
+            messages.append(message)
+        return messages
 
 
 def check_first(request: str, message: Mapping[str, str]) -> None:

@@ -31,12 +31,12 @@ class Route:
         self._has_failed = False
 
     def streams(self) -> bool:
-        return monotonic() < self._streams_until
+        return self.continues_producers and monotonic() < self._streams_until
 
     def claim_probe(self) -> bool:
         """Returns whether the caller must send a probe. A probe without a result needs no report."""
         now = monotonic()
-        if now < max(self._streams_until, self._probe_at):
+        if now < self._probe_at or self.streams():
             return False
         self._probe_at = now + PROBE_INTERVAL_SECONDS
         return True
@@ -51,7 +51,7 @@ class Route:
 
     def uploaded(self, response: Mapping[str, Any], seconds: float) -> None:
         """Renews or revokes the result. The client took `seconds` from the upload's first line to its last."""
-        if not self._confirm(response, seconds) and (seconds >= BUFFERED_SECONDS_MIN or not self.continues_producers):
+        if not self._confirm(response, seconds) and seconds >= BUFFERED_SECONDS_MIN:
             self.revoke()
 
     def revoke(self) -> None:

@@ -316,11 +316,13 @@ class Starcite:
                     if response.status_code != 200:
                         response.read()
                         raise core.refusal(request, response)
-                    messages, has_begun = core.Decoder(), False
+                    messages, has_begun, has_recovered = core.Decoder(), False, False
                     for chunk in response.iter_bytes():
                         for message in messages.feed(chunk):
                             if has_begun:
-                                tries.reset()
+                                if not has_recovered:
+                                    has_recovered = True
+                                    tries.reset()
                             else:
                                 core.check_first(request, message)
                                 if session is not None:
@@ -328,7 +330,7 @@ class Starcite:
                                 has_begun = tries.is_endless = True
                                 if opening is not None:
                                     yield opening
-                            if core.is_end(request, message):
+                            if "event" in message and core.is_end(request, message):
                                 return
                             last_id = message.get("id", last_id)
                             if "data" in message:
@@ -500,7 +502,7 @@ class _UploadBody:
         count = 0
         began_at = checked_at = now = monotonic()
         # Only a response shows that the connection is alive. Uploads that start together should not end together.
-        ends_at = now + core.ANSWER_SECONDS * random.uniform(0.5, 1.0)
+        ends_at = now + core.ANSWER_SECONDS / 3 * random.uniform(0.5, 1.0)
         while True:
             # In this order, no part is missed.
             is_open, texts = segment.is_open, segment.texts[count:]

@@ -127,7 +127,7 @@ def test_an_answer_returns_to_batches(
 ) -> None:
     setattr(network, obstacle, True)
     monkeypatch.setattr(_route, "BUFFERED_SECONDS_MIN", 0.2)
-    monkeypatch.setattr(_core, "ANSWER_SECONDS", 1.5)
+    monkeypatch.setattr(_core, "ANSWER_SECONDS", 3.0)
     route = route_to(network.url)
 
     def has_returned(_: int) -> bool:
