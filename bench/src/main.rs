@@ -3,8 +3,9 @@
 //! In reading order: [`options`] defines the command line, [`scenario`] is shared by all scenarios;
 //! [`answers`], [`append`], [`tail`], [`topics`], [`pipe`], [`chats`], [`footprint`], [`disk`],
 //! [`log`], [`cores`], [`restart`], [`archive`], [`archive_cost`], [`idle_chats`], [`callers`] and
-//! [`upgrade`] are the scenarios, and [`smoke`] runs all but the last four briefly. [`survey`] is
-//! the command `report`, which combines several of them.
+//! [`upgrade`] are the scenarios, and [`smoke`] runs all but the last four briefly. [`product`]
+//! is the scenario with a chat product's whole traffic. [`survey`] is the command `report`, which
+//! combines several of them.
 //!
 //! [`live`] writes and reads live answers. [`load`] sends the requests of a [`workload`], over a
 //! [`client`] for each connection to an [`address`], with the bytes of a [`request`]. [`follow`]
@@ -22,7 +23,7 @@ use crate::options::{Common, Options, Scenario};
 use crate::report::Report;
 use crate::scenario::{
     answers, append, archive, archive_cost, callers, chats, cores, create, disk, footprint,
-    idle_chats, log, pipe, restart, smoke, tail, topics, upgrade,
+    idle_chats, log, pipe, product, restart, smoke, tail, topics, upgrade,
 };
 
 mod address;
@@ -88,10 +89,10 @@ fn run(options: &Options) -> Result<bool, String> {
 }
 
 fn one(scenario: &Scenario, common: &Common) -> Result<bool, String> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
     let report = match scenario {
-        Scenario::Report(options) => {
-            return survey::run(options, common, &std::env::var_os("PATH").unwrap_or_default());
-        }
+        Scenario::Report(options) => return survey::run(options, common, &path),
+        Scenario::Product(options) => product::run(options, common, &path),
         Scenario::Answers(options) => answers::run(options, common),
         Scenario::Append(options) => append::run(options, common),
         Scenario::Tail(options) => tail::run(options, common),

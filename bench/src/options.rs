@@ -74,8 +74,11 @@ pub(crate) struct Common {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scenario {
-    /// Measure this machine or a running cluster in about ten minutes, and write an HTML page.
+    /// Measure this machine or a running cluster in about 15 minutes, and write an HTML page.
     Report(Survey),
+    /// Measure everything that a chat product does, at once: sidebars, histories, questions, live
+    /// answers and deletions.
+    Product(Product),
     /// Measure many live answers, each written token by token and followed by one reader.
     Answers(Answers),
     /// Measure the latency and the rate of acknowledged appends.
@@ -148,8 +151,52 @@ pub(crate) struct Survey {
     #[arg(long, default_value_t = 0.5, value_parser = seconds)]
     pub(crate) warmup: f64,
     /// After three runs, omit the runs that would end later than this many minutes.
-    #[arg(long, default_value_t = 11)]
+    #[arg(long, default_value_t = 15)]
     pub(crate) minutes: u32,
+    /// The measured time of each side of the chat product; 0 to omit that section.
+    #[arg(long, default_value_t = 60, value_name = "SECONDS", conflicts_with = "url")]
+    pub(crate) product_seconds: u16,
+}
+
+#[derive(Debug, Clone, Parser)]
+pub(crate) struct Product {
+    /// The number of simultaneous answers, each with 50 tokens a second and one reader.
+    #[arg(long, default_value = "100")]
+    pub(crate) answers: NonZeroU32,
+    /// The tokens of an answer.
+    #[arg(long, default_value_t = 300, value_parser = value_parser!(u32).range(1..=2_000))]
+    pub(crate) tokens: u32,
+    /// Visits a second. Each loads a sidebar and opens a chat.
+    #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=100_000))]
+    pub(crate) visits: u32,
+    /// The number of users. Each begins with 20 chats of two questions and answers.
+    #[arg(long, default_value = "500")]
+    pub(crate) users: NonZeroU32,
+    /// The measured time of each round, in seconds.
+    #[arg(long, default_value_t = 120.0, value_parser = |text: &str| seconds_from(0.1, text))]
+    pub(crate) seconds: f64,
+    /// The number of nodes. In a cluster, an answer's writer and reader use different nodes.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=5))]
+    pub(crate) nodes: u8,
+    /// Each node's memory for events, as `STARCITE_EVENT_STORE_MAX_SIZE`. The default is small, so
+    /// that a round includes flushes and reads from the disk.
+    #[arg(long, default_value = "16MB", value_name = "SIZE")]
+    pub(crate) memory: String,
+    /// Apply the same load to the installed PostgreSQL and Valkey, in turns with the server.
+    #[arg(long)]
+    pub(crate) peer: bool,
+    /// Another binary of Starcite, 0.5.0 or later, measured in turns with the first one.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) versus: Option<PathBuf>,
+    /// Write a plot of each operation's latency over time to this SVG file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) plot: Option<PathBuf>,
+}
+
+impl Default for Product {
+    fn default() -> Product {
+        Product::parse_from(["product"])
+    }
 }
 
 #[derive(Debug, Clone, Args)]

@@ -80,6 +80,22 @@ impl Process {
         cpu::of_process(&stat, 2).ok_or_else(|| "the kernel reports no CPU time".to_owned())
     }
 
+    /// Like [`Process::cpu`], with its running and its ended child processes.
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub(crate) fn cpu_with_children(&self) -> Result<Duration, String> {
+        // The kernel keeps the CPU time of a crashed process, but no memory.
+        self.memory()?;
+        let (own, id) = (self.read("stat")?, self.child.id().to_string());
+        let all = fs::read_dir("/proc").map_err(|error| format!("/proc: {error}"))?.flatten();
+        let all = all.filter_map(|entry| fs::read_to_string(entry.path().join("stat")).ok());
+        let children = all.filter(|stat| {
+            stat.rsplit_once(") ").and_then(|it| it.1.split(' ').nth(1)) == Some(id.as_str())
+        });
+        Ok(children.chain([own]).filter_map(|stat| cpu::of_process(&stat, 4)).sum())
+    }
+
     /// Its current memory in bytes.
     ///
     /// # Errors
@@ -177,6 +193,13 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// What a program prints for `--version`.
+pub(crate) fn version(program: &Path) -> Result<String, String> {
+    let output = Command::new(program).arg("--version").output();
+    let output = output.map_err(|error| format!("{} cannot be run: {error}", program.display()))?;
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// A line of `/proc/<pid>/status` that ends with `kB`.

@@ -15,8 +15,8 @@ pub(crate) mod idle_chats;
 pub(crate) mod log;
 mod long_chat;
 pub(crate) mod model_output;
-mod other_stores;
 pub(crate) mod pipe;
+pub(crate) mod product;
 #[cfg(feature = "raft-engine")]
 mod raft_engine;
 pub(crate) mod restart;

@@ -72,19 +72,7 @@ impl Server {
         dir: &Path,
         environment: &[(&str, String)],
     ) -> Result<Server, String> {
-        Server::start_at(program, dir, free_address().into(), environment)
-    }
-
-    /// Like [`Server::start_with`], at an address that has TLS if the variables configure it.
-    ///
-    /// # Errors
-    /// Those of `start`.
-    pub(crate) fn start_at(
-        program: &Path,
-        dir: &Path,
-        address: Address,
-        environment: &[(&str, String)],
-    ) -> Result<Server, String> {
+        let address = free_address().into();
         Server::spawn(Command::new(program), dir, address, environment)?.when_ready()
     }
 
@@ -97,15 +85,26 @@ impl Server {
         dir: &Path,
         nodes: usize,
     ) -> Result<Vec<Server>, String> {
+        Server::start_nodes_at(command, dir, nodes, Address::from, &[])
+    }
+
+    /// Like [`Server::start_nodes`], at addresses that have TLS if the variables configure it.
+    fn start_nodes_at(
+        command: impl Fn() -> Command,
+        dir: &Path,
+        nodes: usize,
+        address: impl Fn(SocketAddr) -> Address,
+        environment: &[(&'static str, String)],
+    ) -> Result<Vec<Server>, String> {
         if nodes == 1 {
-            let node = Server::spawn(command(), dir, free_address().into(), &[])?;
+            let node = Server::spawn(command(), dir, address(free_address()), environment)?;
             return Ok(vec![node.when_ready()?]);
         }
         // A node becomes ready only after the others have started.
         let spawn =
-            |it: &Member| Server::spawn(command(), &it.dir, it.address.into(), &it.environment);
+            |it: &Member| Server::spawn(command(), &it.dir, address(it.address), &it.environment);
         let nodes: Result<Vec<_>, _> =
-            Member::of_cluster(dir, nodes, &[]).iter().map(spawn).collect();
+            Member::of_cluster(dir, nodes, environment).iter().map(spawn).collect();
         nodes?.into_iter().map(Server::when_ready).collect()
     }
 

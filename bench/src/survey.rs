@@ -3,8 +3,10 @@
 //! A run passes through all sections of the [`plan`], and raises each section's load until the
 //! [`subject`]s are overloaded. The [`rig`] measures one round, on nodes that it starts or on a
 //! [`running`] cluster. The [`results`] and the [`facts`] become [`files`], such as the [`page`].
+//! The [`chat_product`] is measured once, before the runs.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "the command shows its progress")]
 
+mod chat_product;
 mod facts;
 mod files;
 pub(crate) mod page;
@@ -24,6 +26,7 @@ use crate::report::CPUS_QUIET;
 use crate::scenario::Under;
 use crate::scratch::Scratch;
 use crate::server;
+use crate::survey::chat_product::ChatProduct;
 use crate::survey::plan::Part;
 use crate::survey::results::{Results, Round, Section};
 use crate::survey::rig::{Place, Rig};
@@ -65,6 +68,7 @@ fn measure(
     let mut results = Results {
         started: SystemTime::now(),
         facts: facts::all(options, common, place, peers)?,
+        product: None,
         sections: plan::parts(options).into_iter().map(Section::new).collect(),
         notes: peers.missing.clone(),
         failures: Vec::new(),
@@ -76,6 +80,12 @@ fn measure(
     }
     results.notes.iter().for_each(|note| eprintln!("{note}"));
     let (began, meter) = (Instant::now(), Meter::start());
+    if let (Place::Here(program), 1..) = (place, options.product_seconds) {
+        let (peer, faults) =
+            (peers.of_product.clone(), [&mut results.failures, &mut results.notes]);
+        results.product = ChatProduct::measure(options, common, program, peer, faults);
+        files::write(&results, &out)?;
+    }
     let mut runner = Runner { options, common, place, peers, began, results };
     let outcome = runner.runs(|results| files::write(results, &out));
     let mut results = runner.results;
@@ -116,13 +126,14 @@ impl Runner<'_> {
     /// Saves the results after each run, so that an interrupted report keeps them.
     fn runs(&mut self, save: impl Fn(&Results) -> Result<(), String>) -> Result<(), String> {
         let (runs, minutes) = (self.common.runs.get(), self.options.minutes);
+        let first_began = Instant::now();
         for run in 1..=runs {
             self.results.runs = run;
             (0..self.results.sections.len()).try_for_each(|section| self.raise_load(section))?;
             if run == runs {
                 break;
             }
-            let next_end = self.began.elapsed() / run * (run + 1);
+            let next_end = self.began.elapsed() + first_began.elapsed() / run;
             if RUNS_MIN <= run && Duration::from_mins(minutes.into()) < next_end {
                 let note = format!("The report ended after {run} of {runs} runs, because of");
                 self.results.notes.push(format!("{note} --minutes {minutes}."));

@@ -10,6 +10,7 @@ mod model_output;
 mod options;
 mod pace;
 mod plot;
+mod product;
 mod redis;
 mod relay;
 mod report;

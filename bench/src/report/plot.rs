@@ -15,6 +15,9 @@ const TOP: f64 = 36.0;
 const CHARACTER_WIDTH: f64 = 7.5;
 const SOLID: &str = r#"stroke-width="2.5""#;
 const DASHED: &str = r#"stroke-width="1.5" stroke-dasharray="5 4""#;
+const THIN: &str = r#"stroke-width="1""#;
+/// The percentiles of a plot over time, with the styles of their lines.
+pub(crate) const OVER_TIME: [(&str, &str); 3] = [("p50", DASHED), ("p99", SOLID), ("p99.9", THIN)];
 
 pub(crate) const ANSWERS: Labels =
     Labels { title: "Delay until a reader has a token", load: "live answers" };
@@ -64,9 +67,7 @@ pub(crate) fn against_load(labels: Labels, all: &[Series<Point>], width: f64) ->
         canvas.legend(&series.name, |x, y| dot(x, y, color));
     }
     for (name, style) in [("p99", SOLID), ("p50", DASHED)] {
-        canvas.legend(name, |x, y| {
-            format!(r#"<path d="M{x} {y}m-8 0h14" stroke="{GRAY}" {style}/>"#)
-        });
+        canvas.legend(name, |x, y| stroke(x, y, style));
     }
     if points().any(|point| point.is_limited) {
         canvas.legend("generator was the limit", |x, y| ring(x, y, GRAY));
@@ -87,6 +88,40 @@ pub(crate) fn percentiles(title: &str, all: &[Series<(f64, f64)>]) -> String {
         canvas.legend(&series.name, |x, y| dot(x, y, color));
     }
     canvas.finish()
+}
+
+/// Draws latency against time. For each percentile of [`OVER_TIME`], a series has the microseconds
+/// of equal intervals.
+pub(crate) fn over_time(title: &str, seconds: f64, all: &[Series<Vec<f64>>]) -> String {
+    let micros: Vec<f64> = all.iter().flat_map(|series| series.points.concat()).collect();
+    let mut canvas = Canvas::new(title, NARROW, &micros);
+    let tick = |share: f64| (share, ((share * seconds * 100.0).round() / 100.0).to_string());
+    canvas.axis("seconds", [0.0, 0.25, 0.5, 0.75, 1.0].map(tick).into());
+    for series in all {
+        let color = COLORS[series.color % COLORS.len()];
+        for (steps, (_, style)) in series.points.iter().zip(OVER_TIME) {
+            let ends =
+                |at: usize| [at, at + 1].map(|it| (it as f64 / steps.len() as f64, steps[at]));
+            canvas.line((0..steps.len()).flat_map(ends), color, style);
+        }
+        canvas.legend(&series.name, |x, y| dot(x, y, color));
+    }
+    for (name, style) in OVER_TIME {
+        canvas.legend(name, |x, y| stroke(x, y, style));
+    }
+    canvas.finish()
+}
+
+/// Arranges narrow plots of the same height in rows of three.
+pub(crate) fn grid(plots: &[String]) -> String {
+    let height = |svg: &String| svg.split_once("height=\"")?.1.split('"').next()?.parse().ok();
+    let row: f64 = plots.first().and_then(height).unwrap_or(0.0) + 12.0;
+    let cell = |(place, svg): (usize, &String)| {
+        let (x, y) = (NARROW * (place % 3) as f64, row * (place / 3) as f64);
+        format!(r#"<g transform="translate({x} {y})">{svg}</g>"#)
+    };
+    let cells: Vec<String> = plots.iter().enumerate().map(cell).collect();
+    document(3.0 * NARROW, row * plots.len().div_ceil(3) as f64, &cells)
 }
 
 /// A whole number with commas between its thousands.
@@ -172,18 +207,25 @@ impl Canvas {
     }
 
     fn finish(self) -> String {
-        let (width, height) = (self.width, self.legend.1 + 12.0);
-        format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
-             viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"13\" \
-             fill=\"{GRAY}\" role=\"img\">\n{}\n</svg>\n",
-            self.parts.join("\n")
-        )
+        document(self.width, self.legend.1 + 12.0, &self.parts)
     }
+}
+
+fn document(width: f64, height: f64, parts: &[String]) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
+         viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"13\" \
+         fill=\"{GRAY}\" role=\"img\">\n{}\n</svg>\n",
+        parts.join("\n")
+    )
 }
 
 fn dot(x: f64, y: f64, color: &str) -> String {
     format!(r#"<circle cx="{x:.1}" cy="{y:.1}" r="4" fill="{color}"/>"#)
+}
+
+fn stroke(x: f64, y: f64, style: &str) -> String {
+    format!(r#"<path d="M{x} {y}m-8 0h14" stroke="{GRAY}" {style}/>"#)
 }
 
 fn ring(x: f64, y: f64, color: &str) -> String {

@@ -1,6 +1,8 @@
 //! The `footprint` scenario: the bytes that a token takes in memory, in the log and in chunks, and
 //! how fast a chat of such tokens is read.
 
+mod other_stores;
+
 use std::path::Path;
 
 use model::metric::Metric;
@@ -9,7 +11,7 @@ use crate::options::{Common, Footprint, Form, Store, Writes};
 use crate::report::{Figure, Report, Unit};
 use crate::scenario::model_output::Answer;
 use crate::scenario::stored::{Stored, flush};
-use crate::scenario::{binaries, long_chat, other_stores, quotient};
+use crate::scenario::{binaries, long_chat, quotient};
 
 /// Runs the scenario. Sizes do not vary between rounds, so they are measured once.
 ///

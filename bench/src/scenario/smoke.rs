@@ -4,12 +4,12 @@ use std::num::{NonZeroU32, NonZeroUsize};
 
 use crate::options::{
     Answers, Api, Append, Archive, Chats, Common, Cores, Create, Disk, Footprint, Form, Log, Pipe,
-    Restart, Tail, Topics, Way, Where, Writes,
+    Product, Restart, Tail, Topics, Way, Where, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive, chats, cores, create, disk, footprint, log, pipe, restart, tail,
-    topics,
+    answers, append, archive, chats, cores, create, disk, footprint, log, pipe, product, restart,
+    tail, topics,
 };
 
 /// The length of a round in seconds.
@@ -35,6 +35,7 @@ pub(crate) fn all(common: &Common, show: &mut dyn FnMut(&Report, &Common)) -> Re
         sound &= report.sound();
         Ok(())
     };
+    run(product::run(&product_options(), &common, "".as_ref()))?;
     run(answers::run(&answers_options(), &common))?;
     run(device(&Common { hog: Some(1), ..common.clone() }))?;
     run(logs(&common))?;
@@ -59,6 +60,11 @@ fn number(value: u32) -> NonZeroU32 {
 /// The server at `url`, or a new one.
 fn place(url: Option<String>) -> Where {
     Where { url, token: None }
+}
+
+pub(crate) fn product_options() -> Product {
+    let (answers, users) = (number(2), number(2));
+    Product { answers, users, visits: 10, tokens: 10, seconds: 1.0, ..Product::default() }
 }
 
 pub(crate) fn answers_options() -> Answers {

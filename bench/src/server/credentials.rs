@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -67,6 +68,22 @@ impl Credentials {
     /// # Errors
     /// If `dir` cannot be written, or the server does not become ready.
     pub(crate) fn start(&self, program: &Path, dir: &Path) -> Result<(Server, Address), String> {
+        let server = self.start_nodes(|| Command::new(program), dir, 1, &[])?.remove(0);
+        let address = server.address;
+        Ok((server, address))
+    }
+
+    /// Starts a cluster or a single node that requires TLS and JWTs, with further settings.
+    ///
+    /// # Errors
+    /// Those of `start`.
+    pub(crate) fn start_nodes(
+        &self,
+        command: impl Fn() -> Command,
+        dir: &Path,
+        nodes: usize,
+        settings: &[(&'static str, String)],
+    ) -> Result<Vec<Server>, String> {
         let (certificate, key) = (dir.join("server.pem"), dir.join("server.key"));
         for (path, text) in [(&certificate, &self.certificate_pem), (&key, &self.key_pem)] {
             fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -75,10 +92,10 @@ impl Credentials {
             (config::TLS_CERT.name, certificate.display().to_string()),
             (config::TLS_KEY.name, key.display().to_string()),
         ];
-        let environment = [&environment[..], &self.issuer_settings()].concat();
-        let trusted = ClientTls::with_certificate(certificate);
-        let address = Address::secured(services::free_address(), trusted, HOST);
-        Ok((Server::start_at(program, dir, address, &environment)?, address))
+        let environment = [&environment[..], &self.issuer_settings(), settings].concat();
+        let trusted = || ClientTls::with_certificate(certificate.clone());
+        let address = |socket| Address::secured(socket, trusted(), HOST);
+        Server::start_nodes_at(command, dir, nodes, address, &environment)
     }
 
     /// The settings of a server that requires these JWTs.

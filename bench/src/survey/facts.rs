@@ -8,11 +8,11 @@ use ring::digest::{SHA256, digest};
 use rustix::fs::{major, minor};
 
 use crate::options::{Common, Survey};
-use crate::process::kibibytes_of_status;
+use crate::process::{kibibytes_of_status, version};
 use crate::survey::plan::{PAYLOAD_BYTES, TOKEN_RATE};
 use crate::survey::results::Facts;
 use crate::survey::rig::{Place, append_threads, cpus, environment};
-use crate::survey::subject::{Peers, version};
+use crate::survey::subject::Peers;
 
 /// The facts by heading. They never include the token, since reports are passed on.
 pub(super) fn all(
@@ -33,7 +33,8 @@ pub(super) fn all(
             ]);
             for (name, nodes) in [("One node", 1), ("Each of three nodes", 3)] {
                 let all = environment(nodes).into_iter().map(|it| format!("{}={} ", it.0, it.1));
-                settings.push((name, all.collect::<String>() + "(no TLS, tokens or archive)"));
+                let rest = "(TLS, tokens and an archive only for the chat product)";
+                settings.push((name, all.collect::<String>() + rest));
             }
         }
         Place::Running(running) => {
@@ -51,9 +52,13 @@ fn settings(options: &Survey, common: &Common) -> Facts {
     let [rates, answers] = [rates, answers]
         .map(|loads| loads.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
     let rate_max = options.max_rate.map(|rate| format!(" --max-rate {rate}")).unwrap_or_default();
+    let product = match options.url {
+        Some(_) => String::new(),
+        None => format!(" --product-seconds {}", options.product_seconds),
+    };
     let words = format!(
         "--runs {} --minutes {minutes} --seconds {seconds} --warmup {warmup} --clients {clients} \
-         --rates {rates} --answers {answers}{rate_max}",
+         --rates {rates} --answers {answers}{rate_max}{product}",
         common.runs
     );
     vec![

@@ -8,6 +8,7 @@ use humantime::format_rfc3339_seconds;
 use serde_json::{Value, json};
 
 use crate::report::{Spread, histogram_log, plot};
+use crate::survey::chat_product::ChatProduct;
 use crate::survey::page;
 use crate::survey::results::{Case, Results, Round, Section};
 
@@ -33,6 +34,9 @@ pub(super) fn write(results: &Results, dir: &Path) -> Result<(), String> {
         let file = dir.join(name);
         fs::write(&file, text).map_err(|error| format!("{}: {error}", file.display()))
     };
+    if let Some(product) = &results.product {
+        put("product.svg", plot::grid(&product.plots()))?;
+    }
     for section in &results.sections {
         let line = |Round { subject, load, start, sample, .. }: &Round| {
             let tag = format!("{}-{load}", subject.name().to_lowercase().replace(' ', "-"));
@@ -53,6 +57,7 @@ pub(super) fn json(results: &Results) -> Value {
         "format": FORMAT,
         "started": format_rfc3339_seconds(results.started).to_string(),
         "runs": results.runs,
+        "product": results.product.as_ref().map(ChatProduct::json),
         "sections": Value::from_iter(results.sections.iter().map(|it| (it.part.id, section(it)))),
         "notes": results.notes,
         "failures": results.failures,

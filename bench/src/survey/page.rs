@@ -4,7 +4,10 @@ use humantime::format_rfc3339_seconds;
 
 use crate::report::Spread;
 use crate::report::plot::{self, Point, Series, escaped, grouped};
+use crate::scenario::LIMITED;
 use crate::scenario::answers::LONGEST_GAP;
+use crate::scenario::product::timeline::Operation;
+use crate::survey::chat_product::{self, ChatProduct, Measured};
 use crate::survey::plan::{Part, Work};
 use crate::survey::results::{ACHIEVED, Case, Results, Round, Sample, Section};
 use crate::survey::subject::Subject;
@@ -19,12 +22,16 @@ pub(crate) fn html(results: &Results) -> String {
         body += &list(&results.failures);
     }
     body += "<dl class=summary>";
+    if let Some(text) = results.product.as_ref().map(product_finding) {
+        body += &format!("<dt><a href=\"#product\">{}</a><dd>{text}\n", chat_product::TITLE);
+    }
     for section in &results.sections {
         let (Part { id, title, .. }, text) = (&section.part, finding(section));
         body += &format!("<dt><a href=\"#{id}\">{title}</a><dd>{text}\n");
     }
     body += "</dl>";
     body += &list(&results.notes);
+    body.extend(results.product.iter().map(product_section));
     body.extend(results.sections.iter().filter(|it| it.rounds().next().is_some()).map(section));
     for (heading, facts) in &results.facts {
         let facts = facts.iter().map(|(name, value)| format!("<dt>{name}<dd>{}\n", escaped(value)));
@@ -41,7 +48,9 @@ pub(crate) fn html(results: &Results) -> String {
 
 /// A line for each section.
 pub(super) fn summary(results: &Results) -> Vec<String> {
-    results.sections.iter().map(|it| format!("{}: {}", it.part.title, finding(it))).collect()
+    let product = results.product.iter().map(|it| (chat_product::TITLE, product_finding(it)));
+    let others = results.sections.iter().map(|it| (it.part.title, finding(it)));
+    product.chain(others).map(|(title, text)| format!("{title}: {text}")).collect()
 }
 
 pub(super) fn progress(sample: &Sample) -> String {
@@ -61,6 +70,60 @@ pub(super) fn load_plot(section: &Section, width: f64) -> Option<String> {
         |subject| cases.iter().filter(|it| it.subject == subject).filter_map(point).collect();
     let all: Vec<_> = section.subjects().into_iter().map(|it| series(it, points(it))).collect();
     Some(plot::against_load(section.part.labels()?, &all, width))
+}
+
+fn product_finding(product: &ChatProduct) -> String {
+    let side = |Measured { name, outcome, .. }: &Measured| {
+        let mut parts = vec![format!("{} CPUs", number(outcome.server_cpus()))];
+        for operation in [Operation::Token, Operation::Open] {
+            let p99 = outcome.timeline.total(operation).percentile("p99");
+            parts.extend(p99.map(|it| format!("{} p99 {} ms", operation.name(), millis(it))));
+        }
+        let limited = outcome.costs.iter().find(|it| it.name == LIMITED && it.value == 1.0);
+        parts.extend(limited.map(|it| it.name.clone()));
+        format!(" {name}: {}.", parts.join(", "))
+    };
+    format!("{}.{}", product.load, product.sides.iter().map(side).collect::<String>())
+}
+
+fn product_section(product: &ChatProduct) -> String {
+    let (mut latencies, mut costs) = (Vec::new(), Vec::new());
+    for (operation, name) in Operation::ALL {
+        latencies.extend(product.sides.iter().map(|side| {
+            let all = side.outcome.timeline.total(operation);
+            vec![
+                ("operation", Some(name.to_owned())),
+                ("", Some(side.name.to_owned())),
+                ("samples", Some(grouped(all.count() as f64))),
+                ("p50 ms", all.percentile("p50").map(millis)),
+                ("p99 ms", all.percentile("p99").map(millis)),
+                ("p99.9 ms", all.percentile("p99.9").map(millis)),
+            ]
+        }));
+    }
+    for figure in product.sides.iter().flat_map(|side| &side.outcome.costs) {
+        let mut row = vec![("", Some(format!("{} {}", figure.name, figure.unit)))];
+        row.extend(product.sides.iter().map(|side| {
+            let value = side.outcome.costs.iter().find(|it| it.name == figure.name);
+            let show = |it: f64| if it.fract() == 0.0 { grouped(it) } else { number(it) };
+            (side.name, value.map(|it| show(it.value)))
+        }));
+        if !costs.contains(&row) {
+            costs.push(row);
+        }
+    }
+    let sides = product.sides.iter().map(|side| format!("{}: {}", side.name, side.includes));
+    format!(
+        "<h2 id=product>{}</h2><p>Users load sidebars, open chats, ask questions, read live \
+         answers and delete chats, all at once and in an open loop. Every result is checked. Each \
+         side has one round. A percentile's steps are as wide as its need for samples requires.\
+         </p>{}<div class=plots>{}</div>{}<h3>CPU time and background work</h3>{}",
+        chat_product::TITLE,
+        list(&sides.collect::<Vec<_>>()),
+        product.plots().concat(),
+        table(latencies),
+        table(costs)
+    )
 }
 
 fn finding(section: &Section) -> String {

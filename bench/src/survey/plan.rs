@@ -34,7 +34,7 @@ pub(super) enum Work {
 
 pub(crate) fn parts(options: &Survey) -> Vec<Part> {
     let rates = capped(&options.rates, options.max_rate);
-    let answers = capped(&options.answers, options.max_rate.map(|rate| rate / TOKEN_RATE));
+    let answers = answers(options);
     let part = |id, title, work, nodes, loads: &[NonZeroU32]| Part {
         id,
         title,
@@ -56,6 +56,11 @@ pub(crate) fn parts(options: &Survey) -> Vec<Part> {
         part("failover", "A leader's death", Work::Failover, 3, &answers[..1]),
         part("device", "The device's synced write", Work::Device, 0, &[NonZeroU32::MIN]),
     ]
+}
+
+/// The loads of live answers, in ascending order.
+pub(super) fn answers(options: &Survey) -> Vec<NonZeroU32> {
+    capped(&options.answers, options.max_rate.map(|rate| rate / TOKEN_RATE))
 }
 
 /// The rounds at one load. In a turn, each peer runs directly before or after Starcite, so a third

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::report::{Figure, Latencies, Spread};
 use crate::scenario::{LIMITED, P99_MICROS_MAX, answers, append};
+use crate::survey::chat_product::ChatProduct;
 use crate::survey::plan::{Part, Work};
 use crate::survey::subject::Subject;
 
@@ -22,6 +23,7 @@ pub(crate) struct Results {
     pub(crate) started: SystemTime,
     /// By heading.
     pub(crate) facts: Vec<(&'static str, Facts)>,
+    pub(crate) product: Option<ChatProduct>,
     pub(crate) sections: Vec<Section>,
     pub(crate) notes: Vec<String>,
     /// Why the figures are invalid.

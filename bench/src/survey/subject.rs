@@ -3,10 +3,12 @@
 use std::env;
 use std::ffi::OsStr;
 use std::path::Path;
-use std::process::Command;
 
 use crate::live::nats;
 use crate::options::{Broker, Peer};
+use crate::process::version;
+use crate::scenario::product;
+use crate::scenario::product::peer::Programs;
 use crate::{peer, redis};
 
 const PEERS: [(Subject, &str); 4] = [
@@ -61,6 +63,7 @@ impl Subject {
 pub(super) struct Peers {
     /// Each with its build and its settings.
     pub(super) installed: Vec<(Subject, String)>,
+    pub(super) of_product: Option<Programs>,
     /// A sentence for each of the others.
     pub(super) missing: Vec<String>,
 }
@@ -76,15 +79,13 @@ impl Peers {
                 Err(why) => peers.missing.push(format!("{} is not measured: {why}.", peer.name())),
             }
         }
+        let name = product::peer::NAME;
+        match Programs::find(path) {
+            Ok(programs) => peers.of_product = Some(programs),
+            Err(why) => peers.missing.push(format!("{name} is not measured: {why}.")),
+        }
         peers
     }
-}
-
-/// What a program prints for `--version`.
-pub(super) fn version(program: &Path) -> Result<String, String> {
-    let output = Command::new(program).arg("--version").output();
-    let output = output.map_err(|error| format!("{} cannot be run: {error}", program.display()))?;
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 fn describe(peer: Subject, program: &Path) -> Result<String, String> {

@@ -50,9 +50,10 @@ fn a_bad_option_gets_one_line_with_its_permitted_values() {
         ("disk --seconds -1", "'--seconds <SECONDS>': it must be a number of seconds from 0 to"),
         ("disk --second 1", "`disk` takes --seconds"),
         ("log --writers 0", "--writers"),
+        ("product --tokens 0", "from 1 to 2000"),
         ("report --url 127.0.0.1:1", "--max-rate"),
         ("report --seconds nan", "from 0.1 to"),
-        ("nothing", "takes report, answers"),
+        ("nothing", "takes report, product, answers"),
     ];
     for (words, part) in cases {
         let line = parse(&format!("bench {words}")).unwrap_err();

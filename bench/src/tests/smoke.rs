@@ -97,7 +97,7 @@ fn everything_runs_against_the_server_where_it_is_built() {
         scenarios.push(report.json()["scenario"].as_str().unwrap().to_owned());
     });
     assert!(sound.unwrap());
-    let before = ["answers", "disk", "log", "cores", "append", "append"];
+    let before = ["product", "answers", "disk", "log", "cores", "append", "append"];
     let after = ["tail", "topics", "pipe", "chats", "footprint", "create", "restart", "archive"];
     assert_eq!(scenarios, [&before[..], &after[..]].concat());
 }

@@ -98,6 +98,7 @@ fn the_page_marks_each_round_that_the_generator_limited() {
     let html = page::html(&Results {
         started: UNIX_EPOCH,
         facts: Vec::new(),
+        product: None,
         sections: vec![section([(0.9, 1.0), (0.8, 499.0), (0.1, 500.0)].map(limited).into())],
         notes: Vec::new(),
         failures: vec!["502 <html>".to_owned()],
@@ -136,6 +137,9 @@ fn a_machine_gets_every_section_and_the_names_of_missing_peers() {
         assert!(page.contains(&format!("<h2 id={id}>")), "{id}");
         assert_eq!(read(&format!("{id}.hlog")).matches("\nTag=").count(), 1, "{id}");
     }
+    assert_eq!(page.find("<h2"), page.find("<h2 id=product>"));
+    assert!(Some(0.0) < json["product"]["sides"][0]["figures"]["sidebar p50"].as_f64());
+    assert!(read("product.svg").contains(">sidebar<"));
     let failover = &json["sections"]["failover"]["rounds"][0];
     assert_eq!(failover["samples"], 60);
     assert!(Some(1.0) <= failover["figures"]["reconnections"].as_f64(), "{failover}");

@@ -1,0 +1,74 @@
+//! An HTTP/1.1 connection over TLS, whose bodies can be written and read piece by piece.
+
+use std::io;
+use std::net::SocketAddr;
+
+use flate2::read::GzDecoder;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::scenario::product::store::Result;
+use crate::server::credentials::HOST;
+
+pub(super) struct Connection(Box<BufReader<TlsStream<TcpStream>>>);
+
+impl Connection {
+    pub(super) async fn open(node: SocketAddr, tls: &TlsConnector) -> Result<Connection> {
+        let socket = TcpStream::connect(node).await?;
+        socket.set_nodelay(true)?;
+        let socket = Box::pin(tls.connect(HOST.try_into()?, socket)).await?;
+        Ok(Connection(Box::new(BufReader::new(socket))))
+    }
+
+    pub(super) async fn send(&mut self, text: &str) -> Result<()> {
+        self.0.write_all(text.as_bytes()).await?;
+        Ok(self.0.flush().await?)
+    }
+
+    /// Reads the status and the whole body of a response.
+    pub(super) async fn response(&mut self) -> Result<(u16, String)> {
+        let ((status, head), mut body) = (self.head().await?, Vec::new());
+        match head.lines().find_map(|line| line.strip_prefix("content-length: ")) {
+            Some(length) => self.read(length.parse()?, &mut body).await?,
+            None => while self.chunk(&mut body).await? {},
+        }
+        if head.contains("content-encoding: gzip") {
+            return Ok((status, io::read_to_string(GzDecoder::new(&body[..]))?));
+        }
+        Ok((status, String::from_utf8(body)?))
+    }
+
+    /// Reads the status and the head of a response.
+    pub(super) async fn head(&mut self) -> Result<(u16, String)> {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            head += &self.line().await?;
+        }
+        Ok((head.split(' ').nth(1).ok_or("a response has no status")?.parse()?, head))
+    }
+
+    /// Adds the next chunk to `body`. Returns whether the body continues.
+    pub(super) async fn chunk(&mut self, body: &mut Vec<u8>) -> Result<bool> {
+        let length = usize::from_str_radix(self.line().await?.trim_end(), 16)?;
+        self.read(length, body).await?;
+        self.line().await?;
+        Ok(0 < length)
+    }
+
+    async fn read(&mut self, length: usize, body: &mut Vec<u8>) -> Result<()> {
+        let start = body.len();
+        body.resize(start + length, 0);
+        self.0.read_exact(&mut body[start..]).await?;
+        Ok(())
+    }
+
+    async fn line(&mut self) -> Result<String> {
+        let mut line = String::new();
+        match self.0.read_line(&mut line).await? {
+            0 => Err("the server closed the connection".into()),
+            _ => Ok(line),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! What a chat product needs from its storage.
+
+use std::error::Error;
+use std::{fmt, iter};
+
+use crate::scenario::model_output::Answer;
+
+pub(super) const TITLE: &str = "The colors of the sky";
+/// The chats of a sidebar, which is also the number that each user begins with.
+pub(crate) const SIDEBAR_CHATS: usize = 20;
+/// The most tokens that a writer sends before it waits for their acknowledgement.
+/// The client libraries end an upload after about as much time.
+pub(super) const UPLOAD_TOKENS: usize = 500;
+
+pub(crate) type Failure = Box<dyn Error + Send + Sync>;
+pub(crate) type Result<T> = std::result::Result<T, Failure>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Chat {
+    pub(crate) user: usize,
+    pub(crate) number: usize,
+}
+
+pub(crate) trait Store {
+    /// An answer that is being written.
+    type Run;
+    type Reader: Reader;
+
+    async fn create(&self, chat: Chat) -> Result<()>;
+    async fn delete(&self, chat: Chat) -> Result<()>;
+    /// The ids of a user's most recent chats.
+    async fn sidebar(&self, user: usize) -> Result<Vec<String>>;
+    /// The texts of the last messages, or of all. A missing chat has none.
+    async fn messages(&self, chat: Chat, last: Option<usize>) -> Result<Vec<String>>;
+    /// Stores a question, and returns its position.
+    async fn ask(&self, chat: Chat, text: &str) -> Result<u64>;
+    /// Follows the answer to a question, on a new connection.
+    async fn follow(&self, chat: Chat, question: u64) -> Result<Self::Reader>;
+    async fn begin(&self, chat: Chat, question: u64) -> Result<Self::Run>;
+    async fn write(&self, run: &mut Self::Run, payload: &str) -> Result<()>;
+    /// Returns when the whole answer is durable.
+    async fn end(&self, run: Self::Run, text: &str) -> Result<()>;
+    /// Stores at once what a live answer would leave behind.
+    async fn import(&self, chat: Chat, question: u64, answer: &Answer) -> Result<()>;
+}
+
+pub(crate) trait Reader {
+    /// The payload of the next token; `None` at the answer's end.
+    async fn token(&mut self) -> Result<Option<String>>;
+}
+
+/// Its id.
+impl fmt::Display for Chat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "chat-{}-{}", self.user, self.number)
+    }
+}
+
+/// A failure with its causes, since PostgreSQL's client keeps the server's message in a cause.
+pub(super) fn explain(failure: &Failure) -> String {
+    let causes = iter::successors(failure.source(), |&cause| cause.source());
+    causes.fold(failure.to_string(), |text, cause| format!("{text}: {cause}"))
+}

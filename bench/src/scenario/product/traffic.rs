@@ -1,0 +1,300 @@
+//! The visits and the turns of a chat product's users. They begin at planned times, which are the
+//! same for every store and do not depend on its responses.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use futures_util::future::try_join;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use histories::dice::Dice;
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::timeout;
+
+use crate::cpu;
+use crate::options::{Form, Product};
+use crate::process::Process;
+use crate::report::{Figure, Unit};
+use crate::scenario::model_output::Answer;
+use crate::scenario::product::ledger::{Ledger, State};
+use crate::scenario::product::store::{Chat, Reader, Result, SIDEBAR_CHATS, Store, explain};
+use crate::scenario::product::timeline::{Operation, Timeline};
+use crate::scenario::product::timer::Timer;
+use crate::scenario::product::{Outcome, SERVER_CPUS};
+use crate::scenario::{LIMITED, cpu_per_request, is_limit, seconds};
+
+const TOKEN_GAP: Duration = Duration::from_millis(20);
+const QUESTION_TOKENS: usize = 15;
+/// The turns that each chat has before the measurement.
+const FILLED_TURNS: usize = 2;
+const FILL_WRITERS: usize = 32;
+/// The messages that a page shows when it opens a chat.
+const OPENED_MESSAGES: usize = 20;
+const TURNS_PER_CREATION: usize = 4;
+const TURNS_PER_DELETION: usize = 20;
+/// The longest delay of a visit or a turn. It also bounds how many are in progress.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct Traffic<'a, S> {
+    runtime: &'a Runtime,
+    store: &'a S,
+    options: &'a Product,
+    start: Instant,
+    ledger: RefCell<Ledger>,
+    timeline: RefCell<Timeline>,
+    /// The number of texts so far, which seeds the next one.
+    texts: Cell<usize>,
+    failures: Cell<u64>,
+    first_failure: OnceCell<String>,
+}
+
+/// The progress of a visit or a turn.
+struct Clock {
+    /// The place of its next operation on the timeline.
+    planned: Duration,
+    /// When its next operation became due.
+    due: Instant,
+}
+
+pub(super) fn runtime() -> Result<Runtime> {
+    Ok(Builder::new_current_thread().enable_all().build()?)
+}
+
+pub(crate) fn describe(
+    Product { answers, tokens, visits, users, seconds, .. }: &Product,
+) -> String {
+    format!(
+        "{answers} live answers of {tokens} tokens and {visits} visits a second, by {users} users, \
+         for {seconds} seconds"
+    )
+}
+
+/// Reads an answer, and calls `arrived` with the number of each token.
+///
+/// # Errors
+/// Unless the reader gets exactly these payloads, and then the answer's end.
+pub(crate) async fn read_answer(
+    mut reader: impl Reader,
+    payloads: &[String],
+    arrived: impl Fn(u32),
+) -> Result<()> {
+    for (number, expected) in (0..).zip(payloads.iter().map(Some).chain([None])) {
+        let token = reader.token().await?;
+        if token.as_ref() != expected {
+            let [got, due] = [token.as_ref(), expected].map(|it| it.map_or("the end", |it| it));
+            return Err(format!("after {number} tokens, the reader got {got}, not {due}").into());
+        } else if token.is_some() {
+            arrived(number);
+        }
+    }
+    Ok(())
+}
+
+impl<'a, S: Store> Traffic<'a, S> {
+    /// Gives each user a sidebar of chats.
+    pub(super) fn filled(runtime: &'a Runtime, store: &'a S, options: &'a Product) -> Result<Self> {
+        // After the time of one answer, all answers are live.
+        let (users, warmup) = (options.users.get() as usize, TOKEN_GAP * options.tokens);
+        let traffic = Traffic {
+            runtime,
+            store,
+            options,
+            start: Instant::now(),
+            ledger: RefCell::new(Ledger::new(users)),
+            timeline: RefCell::new(Timeline::new(warmup..warmup + seconds(options.seconds)?)),
+            texts: Cell::new(0),
+            failures: Cell::new(0),
+            first_failure: OnceCell::new(),
+        };
+        let chats = stream::iter(0..users * SIDEBAR_CHATS).map(Ok);
+        let fill = |chat| within(TIMEOUT, traffic.fill_chat(chat % users));
+        let filled = runtime.block_on(chats.try_for_each_concurrent(FILL_WRITERS, fill));
+        filled.map_err(|failure| format!("the fill has failed: {}", explain(&failure)))?;
+        Ok(traffic)
+    }
+
+    /// Applies the traffic, and measures the CPU time of these servers.
+    pub(super) fn measure(mut self, servers: &[(String, &Process)]) -> Result<Outcome> {
+        self.start = Instant::now();
+        let (start, measured) = (self.start, self.timeline.borrow().measured.clone());
+        let cpu_at = |time: Duration| -> Result<Vec<Duration>> {
+            thread::sleep(time.saturating_sub(start.elapsed()));
+            let own = cpu::of_process(&fs::read_to_string("/proc/self/stat")?, 2);
+            let own = own.ok_or_else(|| "the kernel reports no CPU time".into());
+            servers.iter().map(|it| Ok(it.1.cpu_with_children()?)).chain([own]).collect()
+        };
+        let Product { answers, visits, tokens, .. } = *self.options;
+        let turns = self.arrivals(1, TOKEN_GAP * tokens / answers.get(), |number, chat, clock| {
+            within(TIMEOUT + TOKEN_GAP * tokens, self.turn(number, chat, clock))
+        });
+        let visits = self.arrivals(2, Duration::from_secs(1) / visits, |_, chat, clock| {
+            within(TIMEOUT, self.visit(chat, clock))
+        });
+        let [before, after] = thread::scope(|scope| {
+            let meter = scope.spawn(|| [measured.start, measured.end].map(cpu_at));
+            let done = self.runtime.block_on(try_join(turns, visits));
+            done.map(|_| meter.join().expect("the meter does not panic"))
+        })?;
+        let used = after?.into_iter().zip(before?).map(|(to, from)| to.saturating_sub(from));
+        let mut used: Vec<Duration> = used.collect();
+        let own = used.pop().expect("it was added last");
+
+        let (timeline, failures) = (self.timeline.into_inner(), self.failures.get());
+        let share = |time: Duration| time.div_duration_f64(timeline.length());
+        let cpus = |name: &str, time| Figure::new(name, Unit::Count, share(time));
+        let [lags, delays] = [Operation::Lag, Operation::Token].map(|it| timeline.total(it));
+        let is_limited = is_limit(share(own), lags.percentile("p99"), delays.percentile("p99"));
+        let mut costs = vec![cpus(SERVER_CPUS, used.iter().sum())];
+        let parts = servers.iter().zip(&used).filter(|_| 1 < servers.len());
+        costs.extend(parts.map(|((name, _), time)| cpus(&format!("{name} cpus"), *time)));
+        costs.extend([
+            cpu_per_request("server cpu/token", used.iter().sum(), delays.count()),
+            cpus("generator cpus", own),
+            Figure::count(LIMITED, is_limited.into()),
+            Figure::count("failures", failures),
+        ]);
+        let fault = self.first_failure.get();
+        let fault = fault.map(|it| format!("{failures} visits or turns failed, the first at {it}"));
+        Ok(Outcome { timeline, costs, fault })
+    }
+
+    /// Begins `work` once in each interval, at a random time and with a random chat.
+    async fn arrivals<F: Future<Output = Result<()>>>(
+        &self,
+        seed: u64,
+        interval: Duration,
+        work: impl Fn(usize, Chat, Clock) -> F,
+    ) -> Result<()> {
+        let (mut dice, end) = (Dice::unsalted(seed), self.timeline.borrow().measured.end);
+        let plan = (0_usize..).map(|number| {
+            let planned = interval.mul_f64(number as f64 + dice.below(1_000_000) as f64 / 1e6);
+            let user = dice.index(self.options.users.get() as usize);
+            let chat = Chat { user, number: dice.index(SIDEBAR_CHATS) };
+            (number, chat, Clock { planned, due: self.start + planned })
+        });
+        let (timer, work) = (&Timer::new()?, &work);
+        stream::iter(plan.take_while(|it| it.2.planned < end))
+            .then(|it| async move { timer.sleep_until(it.2.due).await.map(|()| it) })
+            .try_for_each_concurrent(None, |(number, chat, clock)| async move {
+                if let Err(failure) = work(number, chat, clock).await {
+                    self.failures.set(self.failures.get() + 1);
+                    let text = || format!("{:.1?}: {}", self.start.elapsed(), explain(&failure));
+                    self.first_failure.get_or_init(text);
+                }
+                Ok(())
+            })
+            .await
+    }
+
+    async fn visit(&self, chat: Chat, mut clock: Clock) -> Result<()> {
+        let requested = Instant::now();
+        let ids = self.timed(Operation::Sidebar, &mut clock, self.store.sidebar(chat.user)).await?;
+        self.ledger.borrow().check_sidebar(chat.user, requested, &ids)?;
+        self.timed(Operation::Open, &mut clock, self.read(chat, Some(OPENED_MESSAGES))).await
+    }
+
+    async fn turn(&self, number: usize, mut chat: Chat, mut clock: Clock) -> Result<()> {
+        let (store, began, clock) = (self.store, clock.due, &mut clock);
+        if number.is_multiple_of(TURNS_PER_CREATION) || !self.ledger.borrow().takes_turn(chat) {
+            chat = self.ledger.borrow_mut().add(chat.user);
+            self.timed(Operation::Create, clock, store.create(chat)).await?;
+        }
+        self.ledger.borrow_mut().set(chat, State::Busy);
+        let question = self.timed(Operation::Question, clock, self.ask(chat)).await?;
+        let reader = self.timed(Operation::Follow, clock, store.follow(chat, question)).await?;
+        self.timed(Operation::History, clock, self.read(chat, None)).await?;
+        let run = self.timed(Operation::RunStart, clock, store.begin(chat, question)).await?;
+
+        let answer = self.compose(chat, self.options.tokens as usize);
+        clock.due = Instant::now();
+        let Clock { planned, due } = *clock;
+        let read = read_answer(reader, &answer.payloads, |token| {
+            self.record(Operation::Token, planned + TOKEN_GAP * token, due + TOKEN_GAP * token);
+            if token == 0 {
+                self.record(Operation::FirstToken, planned, began);
+            }
+        });
+        let answered = try_join(self.write_answer(run, &answer, clock), read).await;
+        answered.map_err(|failure| format!("the answer in {chat}: {}", explain(&failure)))?;
+        clock.due = Instant::now();
+        self.ledger.borrow_mut().acknowledge(chat, clock.due);
+        if !number.is_multiple_of(TURNS_PER_DELETION) {
+            self.ledger.borrow_mut().set(chat, State::Idle { began, ended: clock.due });
+            return Ok(());
+        }
+        self.timed(Operation::Delete, clock, store.delete(chat)).await?;
+        self.ledger.borrow_mut().set(chat, State::Deleted(clock.due));
+        self.read(chat, None).await
+    }
+
+    async fn write_answer(
+        &self,
+        mut run: S::Run,
+        answer: &Answer,
+        clock: &mut Clock,
+    ) -> Result<()> {
+        let timer = Timer::new()?;
+        for payload in &answer.payloads {
+            self.store.write(&mut run, payload).await?;
+            clock.planned += TOKEN_GAP;
+            clock.due += TOKEN_GAP;
+            // The time that the store has held the writer up is no lag of the generator.
+            let ready = clock.due.max(Instant::now());
+            timer.sleep_until(clock.due).await?;
+            self.record(Operation::Lag, clock.planned, ready);
+        }
+        self.timed(Operation::RunEnd, clock, self.store.end(run, &answer.text)).await
+    }
+
+    async fn fill_chat(&self, user: usize) -> Result<()> {
+        let (began, chat) = (Instant::now(), self.ledger.borrow_mut().add(user));
+        self.store.create(chat).await?;
+        for _ in 0..FILLED_TURNS {
+            let question = self.ask(chat).await?;
+            let answer = self.compose(chat, self.options.tokens as usize);
+            self.store.import(chat, question, &answer).await?;
+            self.ledger.borrow_mut().acknowledge(chat, Instant::now());
+        }
+        self.ledger.borrow_mut().set(chat, State::Idle { began, ended: Instant::now() });
+        Ok(())
+    }
+
+    async fn ask(&self, chat: Chat) -> Result<u64> {
+        let position = self.store.ask(chat, &self.compose(chat, QUESTION_TOKENS).text).await?;
+        self.ledger.borrow_mut().acknowledge(chat, Instant::now());
+        Ok(position)
+    }
+
+    async fn read(&self, chat: Chat, last: Option<usize>) -> Result<()> {
+        let requested = Instant::now();
+        let page = self.store.messages(chat, last).await?;
+        Ok(self.ledger.borrow().check_messages(chat, last, requested, &page)?)
+    }
+
+    /// Generates a chat's next message.
+    fn compose(&self, chat: Chat, tokens: usize) -> Answer {
+        let message = Answer::new(Form::AiSdk, self.texts.replace(self.texts.get() + 1), tokens);
+        self.ledger.borrow_mut().send(chat, &message.text);
+        message
+    }
+
+    async fn timed<T>(
+        &self,
+        operation: Operation,
+        clock: &mut Clock,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let result = work.await;
+        self.record(operation, clock.planned, clock.due);
+        clock.due = Instant::now();
+        result.map_err(|failure| format!("{}: {}", operation.name(), explain(&failure)).into())
+    }
+
+    fn record(&self, operation: Operation, planned: Duration, due: Instant) {
+        self.timeline.borrow_mut().record(operation, planned, due.elapsed());
+    }
+}
+
+async fn within(time: Duration, work: impl Future<Output = Result<()>>) -> Result<()> {
+    timeout(time, work).await.map_err(|_| format!("it did not end within {time:?}"))?
+}
