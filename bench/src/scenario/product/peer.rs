@@ -132,7 +132,6 @@ struct StreamReader {
 
 impl Store for Client {
     type Run = Run;
-    type Reader = StreamReader;
 
     async fn create(&self, chat: Chat) -> Result<()> {
         self.query(CREATE, &[&chat.to_string(), &chat.user.to_string(), &TITLE]).await.map(drop)
@@ -156,7 +155,7 @@ impl Store for Client {
         self.append(chat, "user", text).await
     }
 
-    async fn follow(&self, chat: Chat, question: u64) -> Result<StreamReader> {
+    async fn follow(&self, chat: Chat, question: u64) -> Result<impl Reader> {
         let (key, valkey) = (key(chat, question), Valkey::open(self.valkey).await?);
         Ok(StreamReader { key, cursor: "0".to_owned(), valkey, strings: VecDeque::new() })
     }

@@ -106,19 +106,28 @@ struct Run {
     acknowledged: usize,
     sent: usize,
     upload: Option<Connection>,
+    /// The events of the open upload, for its retry.
+    events: String,
 }
 
-struct Tail {
+struct Tail<'a> {
+    client: &'a Client,
+    chat: Chat,
+    cursor: u64,
     connection: Connection,
     input: Vec<u8>,
 }
 
 impl Store for Client {
     type Run = Run;
-    type Reader = Tail;
 
     async fn create(&self, chat: Chat) -> Result<()> {
-        self.post(chat, "", json!({"id": chat.to_string(), "title": TITLE})).await.map(drop)
+        let body = json!({"id": chat.to_string(), "title": TITLE}).to_string();
+        match self.exchange(chat.user, "POST /v1/sessions", JSON, &body).await? {
+            // An earlier attempt has created it.
+            (409, _) => Ok(()),
+            response => parse(response).map(drop),
+        }
     }
 
     async fn delete(&self, chat: Chat) -> Result<()> {
@@ -149,21 +158,16 @@ impl Store for Client {
         number(&self.post(chat, &format!("/{chat}/append"), event).await?, "seq")
     }
 
-    async fn follow(&self, chat: Chat, question: u64) -> Result<Tail> {
-        // In a cluster, the reader uses another node than the writer.
-        let mut connection = Connection::open(self.node(chat.user + 1).0, &self.tls).await?;
-        let line = format!("GET /v1/sessions/{chat}/tail?cursor={question}");
-        connection.send(&self.head(chat.user, &line, "accept: text/event-stream")).await?;
-        match connection.head().await?.0 {
-            200 => Ok(Tail { connection, input: Vec::new() }),
-            status => Err(format!("{line}: {status}").into()),
-        }
+    async fn follow(&self, chat: Chat, cursor: u64) -> Result<impl Reader> {
+        let connection = self.open_tail(chat, cursor).await?;
+        Ok(Tail { client: self, chat, cursor, connection, input: Vec::new() })
     }
 
     async fn begin(&self, chat: Chat, _question: u64) -> Result<Run> {
         let start = json!({"idempotency_key": self.random_id(), "ttl_seconds": 30});
         let number = number(&self.post(chat, &format!("/{chat}/runs"), start).await?, "run")?;
-        Ok(Run { chat, number, producer: self.random_id(), acknowledged: 0, sent: 0, upload: None })
+        let (producer, events) = (self.random_id(), String::new());
+        Ok(Run { chat, number, producer, acknowledged: 0, sent: 0, upload: None, events })
     }
 
     async fn write(&self, run: &mut Run, payload: &str) -> Result<()> {
@@ -179,7 +183,9 @@ impl Store for Client {
             }
         };
         let event = token_event(payload);
-        upload.send(&format!("{head}{:x}\r\n{event}\r\n", event.len())).await?;
+        // After a failure, `settle` reads the server's response and retries.
+        let _ = upload.send(&format!("{head}{:x}\r\n{event}\r\n", event.len())).await;
+        run.events += &event;
         run.upload = Some(upload);
         run.sent += 1;
         Ok(())
@@ -216,16 +222,34 @@ impl Client {
         }
     }
 
+    async fn open_tail(&self, chat: Chat, cursor: u64) -> Result<Connection> {
+        // In a cluster, the reader uses another node than the writer.
+        let mut connection = Connection::open(self.node(chat.user + 1).0, &self.tls).await?;
+        let line = format!("GET /v1/sessions/{chat}/tail?cursor={cursor}");
+        connection.send(&self.head(chat.user, &line, "accept: text/event-stream")).await?;
+        match connection.head().await?.0 {
+            200 => Ok(connection),
+            status => Err(format!("{line}: {status}").into()),
+        }
+    }
+
     /// Ends the open upload, and checks that the server has stored all its tokens.
     async fn settle(&self, run: &mut Run) -> Result<()> {
         let Some(mut upload) = run.upload.take() else { return Ok(()) };
-        upload.send("0\r\n\r\n").await?;
-        let (receipt, tokens) = (parse(upload.response().await?)?, run.sent - run.acknowledged);
+        let _ = upload.send("0\r\n\r\n").await;
+        let receipt = match upload.response().await {
+            Err(_) | Ok((429 | 503, _)) => {
+                self.await_retry().await;
+                parse(self.exchange(run.chat.user, &run.upload_line(), NDJSON, &run.events).await?)?
+            }
+            Ok(response) => parse(response).inspect(|_| self.node(run.chat.user).1.put(upload))?,
+        };
+        let tokens = run.sent - run.acknowledged;
         if receipt["events"] != tokens {
             return Err(format!("an upload of {tokens} tokens got {receipt}").into());
         }
         run.acknowledged = run.sent;
-        self.node(run.chat.user).1.put(upload);
+        run.events.clear();
         Ok(())
     }
 
@@ -256,9 +280,13 @@ impl Client {
                 }
                 _ => return Ok(response),
             }
-            self.retries.set(self.retries.get() + 1);
-            tokio::time::sleep(RETRY_PAUSE).await;
+            self.await_retry().await;
         }
+    }
+
+    async fn await_retry(&self) {
+        self.retries.set(self.retries.get() + 1);
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 
     fn head(&self, user: usize, line: &str, headers: &str) -> String {
@@ -292,12 +320,13 @@ impl Run {
     }
 }
 
-impl Reader for Tail {
+impl Reader for Tail<'_> {
     async fn token(&mut self) -> Result<Option<String>> {
         loop {
             while let Some(end) = memchr::memchr(b'\n', &self.input) {
                 let line: Vec<u8> = self.input.drain(..=end).collect();
                 let Some(event) = str::from_utf8(&line)?.strip_prefix("data: ") else { continue };
+                self.cursor += 1;
                 // Parsing each event would make the generator the limit.
                 if let Some((_, rest)) = event.split_once(r#""type":"token","payload":"#) {
                     return Ok(rest.split_inclusive('}').next().map(str::to_owned));
@@ -308,7 +337,9 @@ impl Reader for Tail {
                 }
             }
             if !self.connection.chunk(&mut self.input).await? {
-                return Err("the tail ended before the run".into());
+                // A node ends its tails when it has no leader.
+                self.client.await_retry().await;
+                self.connection = self.client.open_tail(self.chat, self.cursor).await?;
             }
         }
     }

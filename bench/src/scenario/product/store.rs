@@ -9,8 +9,8 @@ pub(super) const TITLE: &str = "The colors of the sky";
 /// The chats of a sidebar, which is also the number that each user begins with.
 pub(crate) const SIDEBAR_CHATS: usize = 20;
 /// The most tokens that a writer sends before it waits for their acknowledgement.
-/// The client libraries end an upload after about as much time.
-pub(super) const UPLOAD_TOKENS: usize = 500;
+/// The TypeScript client ends an upload after about as much time.
+pub(super) const UPLOAD_TOKENS: usize = 200;
 
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
@@ -24,7 +24,6 @@ pub(crate) struct Chat {
 pub(crate) trait Store {
     /// An answer that is being written.
     type Run;
-    type Reader: Reader;
 
     async fn create(&self, chat: Chat) -> Result<()>;
     async fn delete(&self, chat: Chat) -> Result<()>;
@@ -35,7 +34,7 @@ pub(crate) trait Store {
     /// Stores a question, and returns its position.
     async fn ask(&self, chat: Chat, text: &str) -> Result<u64>;
     /// Follows the answer to a question, on a new connection.
-    async fn follow(&self, chat: Chat, question: u64) -> Result<Self::Reader>;
+    async fn follow(&self, chat: Chat, question: u64) -> Result<impl Reader>;
     async fn begin(&self, chat: Chat, question: u64) -> Result<Self::Run>;
     async fn write(&self, run: &mut Self::Run, payload: &str) -> Result<()>;
     /// Returns when the whole answer is durable.
