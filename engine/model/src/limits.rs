@@ -86,11 +86,6 @@ pub const HTTP2_STREAMS_MAX: u32 = 256;
 /// Bytes of a request's body that may wait in one stream: a client a tenth of a second away sends a
 /// megabyte a second.
 pub const HTTP2_STREAM_WINDOW_BYTES: u32 = 128 * 1024;
-/// The same for all streams of a connection.
-pub const HTTP2_WINDOW_BYTES: u32 = 8 * HTTP2_STREAM_WINDOW_BYTES;
-/// Bytes of memory that small frames of these bodies may take beside their content, for each
-/// connection. Frames with sixty bytes fill the window first.
-pub const HTTP2_SMALL_FRAMES_BYTES: usize = 4 * HTTP2_WINDOW_BYTES as usize;
 /// Bytes of an answer that may wait in one stream for the socket: 8 MiB on a connection with all
 /// its streams.
 pub const HTTP2_SEND_BYTES: usize = 32 * 1024;

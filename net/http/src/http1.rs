@@ -31,7 +31,7 @@ const UPLOAD_POLLS_MAX: usize = 256;
 struct Responder<F> {
     /// The requests of a connection reuse this allocation.
     handler: RefCell<Option<Pin<Box<F>>>>,
-    /// The response to a lent upload, until hyper takes it.
+    /// The response to a lent upload or an unread body, until hyper takes it.
     reply: Cell<Option<Box<Reply>>>,
 }
 
@@ -47,6 +47,7 @@ pub(crate) async fn serve(
     let (lender, responder) = (&lender, &responder);
     // A read ends with its client. A change goes on.
     let (is_reading, mut probe) = (&Cell::new(false), Probe::default());
+    let is_held = &Cell::new(false);
     let service = service_fn(|request: hyper::Request<Incoming>| {
         if request.method().is_safe() && request.body().is_end_stream() {
             is_reading.set(true);
@@ -57,6 +58,18 @@ pub(crate) async fn serve(
         responder.begin(handler.respond(connection, request));
         poll_fn(move |cx| {
             let mut reply = ready!(responder.poll(cx));
+            if lender.take_abandoned() {
+                // In its next poll, hyper skips the body if the rest has arrived, or else decides
+                // to close. Only a response after that decision says `connection: close`.
+                responder.reply.set(Some(Box::new(reply)));
+                is_held.set(true);
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            if is_held.take() {
+                // The rest of a body does not start the deadline of a head.
+                connection.link.is_idle_since(connection.link.now());
+            }
             is_reading.set(false);
             if let Body::Streamed(body) = reply.body_mut() {
                 // A tail lasts for hours, and does not keep the room that its handler needed.
@@ -104,7 +117,10 @@ pub(crate) async fn serve(
                 }
                 // hyper hands over one part in each poll, and wakes this task for the next one.
                 polls += 1;
-                if link.is_upload() && polls < UPLOAD_POLLS_MAX && runtime::rt::take_own_wake() {
+                if (link.is_upload() || is_held.get())
+                    && polls < UPLOAD_POLLS_MAX
+                    && runtime::rt::take_own_wake()
+                {
                     continue;
                 }
             }

@@ -23,13 +23,13 @@ use h2::Reason;
 use h2::server::{Builder, Connection as Protocol};
 use model::limits::{
     HEAD_BYTES_MAX, HEADERS_MAX, HTTP2_COOKIES_MAX, HTTP2_RESETS_MAX, HTTP2_RESETS_SECONDS,
-    HTTP2_SEND_BYTES, HTTP2_SMALL_FRAMES_BYTES, HTTP2_STREAM_WINDOW_BYTES, HTTP2_STREAMS_MAX,
-    HTTP2_WINDOW_BYTES,
+    HTTP2_SEND_BYTES, HTTP2_STREAM_WINDOW_BYTES, HTTP2_STREAMS_MAX,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::connection::{Connection, Ended, Handler};
 use crate::http2::batch::Batch;
+use crate::inbox::Inboxes;
 use crate::link::{Link, Overdue};
 use crate::socket::Socket;
 
@@ -37,9 +37,12 @@ use crate::socket::Socket;
 const HEADER_OVERHEAD_BYTES: usize = 32;
 /// The largest head by that measure: whatever head fits over HTTP/1.1 does here.
 const MEASURED_HEAD_BYTES_MAX: usize = HEAD_BYTES_MAX + HEADERS_MAX * HEADER_OVERHEAD_BYTES;
-/// The most bytes that a connection reads in one turn of its task: others wait meanwhile, and a
-/// client can send without end what needs no answer.
-const TURN_BYTES: usize = 256 * 1024;
+/// After this many bytes, a connection joins the unread frames and lets other tasks run. A frame
+/// with data has ten bytes or more, so `h2` holds less than 4 MiB for them.
+const ROUND_BYTES: usize = 128 * 1024;
+/// The window of a connection. Waiting streams cannot fill it. Their own windows bound the memory,
+/// since each counts as a connection.
+const WINDOW_BYTES: u32 = 1 << 30;
 
 /// Serves HTTP/2 until the client disconnects or is idle, or the server stops.
 pub(crate) async fn serve(
@@ -49,18 +52,22 @@ pub(crate) async fn serve(
 ) -> Ended {
     let link = &connection.link;
     link.carries_streams();
-    let turn = Rc::new(Cell::new(0));
-    let transport = Transport { socket: socket.clone(), turn: Rc::clone(&turn) };
-    let mut protocol = match begin(connection, transport, &turn).await {
+    let round_bytes = Rc::new(Cell::new(0));
+    let transport = Transport { socket: socket.clone(), round_bytes: Rc::clone(&round_bytes) };
+    let mut protocol = match begin(connection, transport).await {
         Ok(protocol) => protocol,
         Err(ended) => return ended,
     };
     let (resets, open) = (Rc::new(Resets::new(link)), Rc::new(Cell::new(0)));
     let (batch, waker) = Batch::new(poll_fn(|cx| Poll::Ready(cx.waker().clone())).await);
     let (mut is_told, mut is_refused, mut idle_since) = (false, false, None);
+    let mut inboxes = Inboxes::default();
     poll_fn(|cx| {
         link.watch(cx.waker());
-        turn.set(0);
+        if ROUND_BYTES <= round_bytes.get() {
+            round_bytes.set(0);
+            inboxes.join_frames();
+        }
         if link.take_poke()
             && let Some(late) = link.overdue()
         {
@@ -82,6 +89,7 @@ pub(crate) async fn serve(
         loop {
             match protocol.poll_accept(&mut Context::from_waker(&waker)) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
+                    let request = request.map(|stream| inboxes.add(stream));
                     stream::begin(handler, connection, (&resets, &open, &batch), request, respond);
                 }
                 Poll::Ready(Some(Err(error))) => {
@@ -111,13 +119,11 @@ pub(crate) async fn serve(
 async fn begin(
     connection: &Connection,
     transport: Transport,
-    turn: &Cell<usize>,
 ) -> Result<Protocol<Transport, Bytes>, Ended> {
     let link = &connection.link;
     let mut agreed = pin!(settings().handshake(transport));
     poll_fn(|cx| {
         link.watch(cx.waker());
-        turn.set(0);
         if link.take_poke()
             && let Some(late) = link.overdue()
         {
@@ -143,14 +149,17 @@ fn settings() -> Builder {
     settings
         .max_concurrent_streams(HTTP2_STREAMS_MAX)
         .initial_window_size(HTTP2_STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(HTTP2_WINDOW_BYTES)
-        .data_frame_budget(HTTP2_SMALL_FRAMES_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        // `ROUND_BYTES` bounds the frames instead. Beyond this budget `h2` would close the
+        // connection, and it never refunds the frames that it discards after an early response.
+        .data_frame_budget(usize::MAX)
+        // Frames for a stream that `h2` has forgotten count as errors of the connection.
+        .reset_stream_duration(Duration::from_secs(HTTP2_RESETS_SECONDS))
         .max_send_buffer_size(HTTP2_SEND_BYTES)
         .max_header_list_size(u32::try_from(head_bytes_max).expect("a head is small"))
         // Requests that are reset before this task has seen them.
         .max_pending_accept_reset_streams(HTTP2_STREAMS_MAX as usize)
-        // Streams that the server resets, since the client breaks the protocol or its request is
-        // refused early.
+        // Streams that the server resets, since the client breaks the protocol.
         .max_local_error_reset_streams(Some(HTTP2_RESETS_MAX as usize));
     settings
 }
@@ -188,8 +197,8 @@ impl Resets {
 /// A client's socket for `h2`, which asks for the traits of another runtime.
 struct Transport {
     socket: Socket,
-    /// Bytes that were read in this turn of the connection's task.
-    turn: Rc<Cell<usize>>,
+    /// Bytes that were read since the connection last joined its frames.
+    round_bytes: Rc<Cell<usize>>,
 }
 
 impl AsyncRead for Transport {
@@ -198,12 +207,12 @@ impl AsyncRead for Transport {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if TURN_BYTES <= self.turn.get() {
+        if ROUND_BYTES <= self.round_bytes.get() {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         self.socket.poll_take(cx, into.remaining(), |bytes| {
-            self.turn.set(self.turn.get() + bytes.len());
+            self.round_bytes.set(self.round_bytes.get() + bytes.len());
             into.put_slice(bytes);
         })
     }

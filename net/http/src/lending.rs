@@ -39,6 +39,7 @@ pub(crate) struct Lender {
     is_at_head_end: Cell<bool>,
     /// Whether hyper has flushed since it last got something to write for a lent body.
     is_flushed: Cell<bool>,
+    is_body_abandoned: Cell<bool>,
 }
 
 /// Who reads the socket.
@@ -73,6 +74,7 @@ impl Lender {
             events: RefCell::default(),
             is_at_head_end: Cell::new(false),
             is_flushed: Cell::new(true),
+            is_body_abandoned: Cell::new(false),
         });
         (Rc::clone(&lender), Transport { lender, socket: socket.clone() })
     }
@@ -80,6 +82,16 @@ impl Lender {
     /// Whether an upload has the socket, so that hyper has nothing to do.
     pub(crate) fn is_uploading(&self) -> bool {
         self.reader.get() == Reader::Upload && self.is_flushed.get()
+    }
+
+    /// Records that a handler has dropped its request's body before the end.
+    pub(crate) fn abandon_body(&self) {
+        self.is_body_abandoned.set(true);
+    }
+
+    /// Whether a handler has done so since the last call.
+    pub(crate) fn take_abandoned(&self) -> bool {
+        self.is_body_abandoned.take()
     }
 
     /// The bytes that follow those in hyper's buffer.
@@ -161,12 +173,7 @@ impl Read for Transport {
     ) -> Poll<io::Result<()>> {
         let lender = &*self.lender;
         if lender.reader.get() == Reader::Abandoned {
-            let was_idle = lender.link.is_idle();
             ready!(lender.poll_decode(cx, |_| {}));
-            // The rest of a body does not start the deadline of a head.
-            if was_idle && lender.unread.borrow().is_empty() {
-                lender.link.is_idle_since(lender.link.now());
-            }
         }
         match lender.reader.get() {
             Reader::Hyper => lender.poll_take(cx, into.remaining(), |bytes| {

@@ -23,6 +23,7 @@ pub mod first_request;
 pub mod headers;
 mod http1;
 pub mod http2;
+mod inbox;
 mod lending;
 pub mod link;
 pub mod meters;

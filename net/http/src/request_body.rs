@@ -3,14 +3,14 @@
 use std::error::Error;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use h2::RecvStream;
 use hyper::HeaderMap;
 use hyper::body::{Body, Incoming};
 use hyper::header::CONTENT_LENGTH;
 
+use crate::inbox::Inbox;
 use crate::lending::Lender;
 use crate::lending::upload::LentUpload;
 
@@ -28,26 +28,28 @@ pub struct RequestBody(Source);
 
 #[derive(Debug)]
 enum Source {
-    Hyper(Incoming),
+    Hyper(Incoming, Rc<Lender>),
     Socket(Box<LentUpload>),
-    Http2 { stream: RecvStream, announced: u64 },
+    Http2 { inbox: Inbox, announced: u64 },
 }
 
 impl RequestBody {
     /// The body whose head hyper has just read.
     #[inline]
     pub(crate) fn of_http1(incoming: Incoming, lender: &Rc<Lender>) -> RequestBody {
-        let upload = LentUpload::new(lender, incoming).map(Box::new);
-        RequestBody(upload.map_or_else(Source::Hyper, Source::Socket))
+        RequestBody(match LentUpload::new(lender, incoming) {
+            Ok(upload) => Source::Socket(Box::new(upload)),
+            Err(incoming) => Source::Hyper(incoming, Rc::clone(lender)),
+        })
     }
 
     /// The body of a stream of HTTP/2.
-    pub(crate) fn of_stream(stream: RecvStream, headers: &HeaderMap) -> RequestBody {
+    pub(crate) fn of_stream(inbox: Inbox, headers: &HeaderMap) -> RequestBody {
         // The protocol's library refuses a length that is no number, and one that the body does not
         // have.
         let announced = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok());
         let announced = announced.and_then(|value| value.parse().ok()).unwrap_or(0);
-        RequestBody(Source::Http2 { stream, announced })
+        RequestBody(Source::Http2 { inbox, announced })
     }
 
     /// Passes the next part to `take`, in one or more pieces, and returns its length.
@@ -64,12 +66,12 @@ impl RequestBody {
     /// Whether a part that has arrived may need another poll of the connection: hyper hands over
     /// one part in each.
     pub fn is_paced(&self) -> bool {
-        matches!(self.0, Source::Hyper(_))
+        matches!(self.0, Source::Hyper(..))
     }
 
     pub(crate) fn poll_part(&mut self, cx: &mut Context<'_>) -> Part<Bytes> {
         match &mut self.0 {
-            Source::Hyper(body) => {
+            Source::Hyper(body, _) => {
                 let frame = Pin::new(body).poll_frame(cx).map_err(Into::into);
                 frame.map_ok(|frame| frame.into_data().unwrap_or_default())
             }
@@ -78,30 +80,35 @@ impl RequestBody {
                 let taken = upload.poll_take(cx, |data| part.extend_from_slice(data));
                 taken.map_ok(|_| part.into()).map_err(|_| UNREADABLE.into())
             }
-            Source::Http2 { stream, .. } => {
-                let Some(part) = ready!(stream.poll_data(cx)?) else { return Poll::Ready(None) };
-                // The handler holds the bytes now: the client may send as many again.
-                stream.flow_control().release_capacity(part.len())?;
-                Poll::Ready(Some(Ok(part)))
-            }
+            Source::Http2 { inbox, .. } => inbox.poll_part(cx).map_err(Into::into),
         }
     }
 
     /// Whether it is known that no part follows.
     pub(crate) fn is_done(&self) -> bool {
         match &self.0 {
-            Source::Hyper(body) => body.is_end_stream(),
+            Source::Hyper(body, _) => body.is_end_stream(),
             Source::Socket(upload) => upload.is_done(),
-            Source::Http2 { stream, .. } => stream.is_end_stream(),
+            Source::Http2 { inbox, .. } => inbox.is_done(),
         }
     }
 
     /// The length that the client has announced for an unread body, or 0.
     pub(crate) fn announced(&self) -> u64 {
         match &self.0 {
-            Source::Hyper(body) => body.size_hint().lower(),
+            Source::Hyper(body, _) => body.size_hint().lower(),
             Source::Socket(_) => 0,
             Source::Http2 { announced, .. } => *announced,
+        }
+    }
+}
+
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        if let Source::Hyper(body, lender) = &self.0
+            && !body.is_end_stream()
+        {
+            lender.abandon_body();
         }
     }
 }

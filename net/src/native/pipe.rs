@@ -117,7 +117,7 @@ impl Options {
     }
 
     fn numbered(&self, client: &Client<'_>, streamed: Duration) -> Option<Numbered> {
-        // `streamed_ms` invites further numbered uploads, which a node of 0.4.0 would number from 1.
+        // `streamed_ms` invites further uploads, which a node of 0.4.0 would number from 1.
         let is_upgraded = PROTOCOL_7 <= client.shared.gateway.protocol();
         let streamed_ms = is_upgraded.then_some(streamed.as_millis());
         self.producer_seq.map(|producer_seq| Numbered { producer_seq, streamed_ms })

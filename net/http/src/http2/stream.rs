@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Bytes, BytesMut};
 use h2::server::SendResponse;
-use h2::{Reason, RecvStream, SendStream};
+use h2::{Reason, SendStream};
 use hyper::body::Body as _;
 use hyper::header::{CONNECTION, CONTENT_LENGTH, COOKIE, DATE, EXPECT, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
@@ -17,6 +17,7 @@ use model::limits::HEADERS_MAX;
 use crate::connection::{Connection, CountedConnection, Handler};
 use crate::http2::batch::{Batch, Member};
 use crate::http2::{HEADER_OVERHEAD_BYTES, MEASURED_HEAD_BYTES_MAX, Resets};
+use crate::inbox::Inbox;
 use crate::link::{Link, Overdue};
 use crate::reply::{self, Body, Reply};
 use crate::request_body::RequestBody;
@@ -50,7 +51,7 @@ pub(super) fn begin(
     handler: &Rc<impl Handler>,
     connection: &Rc<Connection>,
     (resets, open, batch): (&Rc<Resets>, &Rc<Cell<u32>>, &Rc<Batch>),
-    request: Request<RecvStream>,
+    request: Request<Inbox>,
     respond: SendResponse<Bytes>,
 ) {
     let Connection { server, link, listener, memory, .. } = &**connection;
@@ -92,7 +93,7 @@ pub(super) fn begin(
 
 /// Browsers send each cookie as a field of its own (RFC 9113, 8.2.3). All count as the one header
 /// that they are in HTTP/1.1.
-fn is_head_too_large(request: &Request<RecvStream>) -> bool {
+fn is_head_too_large(request: &Request<Inbox>) -> bool {
     let (headers, uri) = (request.headers(), request.uri());
     let cookies = headers.get_all(COOKIE).iter().count();
     let fields = headers.iter().map(|(name, value)| match *name == COOKIE {
@@ -124,13 +125,13 @@ async fn serve(
     connection: Connection,
     _counted: (CountedConnection, CountedStream),
     (resets, batch): (Rc<Resets>, Rc<Batch>),
-    request: Request<RecvStream>,
+    request: Request<Inbox>,
     mut respond: SendResponse<Bytes>,
 ) {
     let (server, link) = (&connection.server, &connection.link);
     let (is_head, is_safe) = (request.method() == Method::HEAD, request.method().is_safe());
     let waits = |expected: &HeaderValue| expected.as_bytes().eq_ignore_ascii_case(b"100-continue");
-    if request.headers().get(EXPECT).is_some_and(waits) && !request.body().is_end_stream() {
+    if request.headers().get(EXPECT).is_some_and(waits) && !request.body().is_done() {
         let mut go_on = Response::new(());
         *go_on.status_mut() = StatusCode::CONTINUE;
         let _ = respond.send_informational(go_on);
@@ -160,7 +161,7 @@ async fn serve(
 
 /// The request as a client would send it over HTTP/1.1: handlers and tokens look at the header
 /// `host`.
-fn like_http1(request: Request<RecvStream>) -> Request<RequestBody> {
+fn like_http1(request: Request<Inbox>) -> Request<RequestBody> {
     let (mut head, body) = request.into_parts();
     let authority = head.uri.authority().map(|authority| authority.as_str());
     if let Some(host) = authority.and_then(|authority| HeaderValue::from_str(authority).ok()) {

@@ -81,6 +81,7 @@ impl Drop for LentUpload {
     fn drop(&mut self) {
         if !self.is_done && self.lender.reader.get() != Reader::Broken {
             self.lender.reader.set(Reader::Abandoned);
+            self.lender.abandon_body();
         }
     }
 }

@@ -2,6 +2,7 @@
 //! HTTP/1.1 allows.
 
 mod plain;
+mod unread_bodies;
 
 use std::future::Future;
 use std::path::PathBuf;

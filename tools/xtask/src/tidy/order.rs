@@ -60,7 +60,7 @@ const ORDERS: &[(&str, Layers)] = &[
     (
         "net/http/src/",
         &[
-            &["chunks", "headers", "link", "origin", "problem"],
+            &["chunks", "headers", "inbox", "link", "origin", "problem"],
             &["meters", "params", "reply", "socket"],
             &["compress", "lending", "multipart", "sse"],
             &["request_body"],

@@ -165,6 +165,33 @@ fn consecutive_requests_get_responses_in_order() {
 }
 
 #[test]
+fn a_response_before_its_body_keeps_the_connection_or_says_that_it_closes() {
+    let server = Server::shared();
+    let framings = [
+        ("content-length: 2", "{}"),
+        ("content-length: 2\r\nexpect: 100-continue", "{}"),
+        ("transfer-encoding: chunked", "2\r\n{}\r\n0\r\n\r\n"),
+    ];
+    for (start, status) in [("POST /nowhere", 404), ("OPTIONS /v1/sessions", 204)] {
+        for (framing, body) in framings {
+            for sent in [0, 1, body.len()] {
+                let request =
+                    format!("{start} HTTP/1.1\r\nhost: x\r\n{framing}\r\n\r\n{}", &body[..sent]);
+                let mut connection = Connection::open(server.address()).unwrap();
+                connection.send(request.as_bytes()).unwrap();
+                let response = connection.receive("POST").unwrap();
+                assert_eq!(response.status, status, "{request}");
+                let closes = response.header("connection") == Some("close");
+                assert_eq!(closes, sent < body.len(), "{request}");
+                if !closes {
+                    connection.call(&Request::get("/v1/sessions")).unwrap().expect(200);
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn a_request_in_pieces_is_one_request() {
     let server = Server::shared();
     let api = server.api();

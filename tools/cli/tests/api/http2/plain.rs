@@ -19,7 +19,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// The type of a frame with settings, which is its fourth byte.
 const SETTINGS: u8 = 4;
 
-async fn open(address: SocketAddr) -> Client {
+pub(super) async fn open(address: SocketAddr) -> Client {
     let stream = TcpStream::connect(address).await.expect("the server listens");
     let (requests, connection) = Builder::new().handshake(stream).await.expect("it is sent");
     Client { requests, connection: tokio::spawn(connection), authority: address.to_string() }
