@@ -189,6 +189,58 @@ fn a_retried_stream_is_stored_once() {
 }
 
 #[test]
+fn uploads_and_batches_continue_one_producer() {
+    let server = Server::shared();
+    let api = server.api();
+    let id = api.session("continued");
+    let upload = |first: u64, text: &str| {
+        let query = format!("?type=token&producer_id=p&producer_seq={first}");
+        let lines: String = text.chars().map(|it| format!("{{\"text\":\"{it}\"}}\n")).collect();
+        api.pipe(&target(&id, &query), LINES, &lines)
+    };
+    assert_eq!(upload(1, "ab").expect(200)["first_seq"], 1);
+    let event =
+        json!({"type": "token", "payload": {"text": "c"}, "producer_id": "p", "producer_seq": 3});
+    api.append(&id, &json!({"events": [event]})).expect(201);
+    // A retry may be longer than the first attempt.
+    for text in ["de", "de", "def"] {
+        let stored = upload(4, text).expect(200);
+        assert_eq!(stored["events"], text.len());
+        assert_eq!(stored["last_seq"], 3 + text.len());
+        assert_eq!((&stored["producer_seq"], stored.get("first_seq")), (&json!(4), None));
+    }
+    for (first, text, code) in [
+        (4, "dxf", "producer_replay_conflict"),
+        (1, "ab", "producer_replay_conflict"),
+        (8, "h", "producer_seq_conflict"),
+    ] {
+        let refused = upload(first, text).expect(409);
+        assert_eq!((&refused["error"], &refused["producer_seq"]), (&json!(code), &json!(first)));
+    }
+    upload(7, "g").expect(200);
+    assert!(api.events(&id).iter().all(|event| event["producer_seq"] == event["seq"]));
+    let joined = api.get(&format!("/v1/sessions/{id}/events?join=text")).expect(200);
+    assert_eq!(joined["events"][0]["payload"]["text"], "abcdefg");
+}
+
+#[test]
+fn a_response_shows_whether_the_body_was_streamed() {
+    let server = Server::shared();
+    let api = server.api();
+    let id = api.session("probed");
+    let target = target(&id, "?type=t&producer_id=p&producer_seq=1");
+    let buffered = json!({"events": 0, "producer_seq": 1, "streamed_ms": 0});
+    until("the upgrade is recorded", || api.pipe(&target, LINES, "\n\n").expect(200) == buffered);
+    assert_eq!(api.last_seq(&id), 0);
+    let mut pipe = Pipe::open(&server, &target, LINES);
+    pipe.send("{}\n");
+    until("the first line has arrived", || api.last_seq(&id) == 1);
+    std::thread::sleep(Duration::from_millis(100));
+    pipe.send("\n");
+    assert!(50 <= pipe.end().expect(200)["streamed_ms"].as_u64().unwrap());
+}
+
+#[test]
 fn a_wrong_event_ends_the_stream_and_names_its_place() {
     let server = Server::shared();
     let api = server.api();
@@ -211,7 +263,13 @@ fn a_wrong_event_ends_the_stream_and_names_its_place() {
     assert_eq!(api.last_seq(&id), 2);
     let none = api.pipe("/v1/sessions/never-there/append?type=t", LINES, "{}\n").expect(404);
     assert_eq!(none["error"], "session_not_found");
-    for query in ["?run=x", "?close=perhaps", "?producer_id="] {
+    for query in [
+        "?run=x",
+        "?close=perhaps",
+        "?producer_id=",
+        "?producer_seq=2",
+        "?producer_id=p&producer_seq=0",
+    ] {
         api.pipe(&target(&id, query), LINES, "{}\n").refused(400, "invalid_parameter");
     }
 }
