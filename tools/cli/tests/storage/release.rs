@@ -165,6 +165,11 @@ fn a_data_directory_of_the_fourth_release_is_complete_and_usable() {
 }
 
 #[test]
+fn a_data_directory_of_the_fifth_release_is_complete_and_usable() {
+    is_complete_and_usable("0.4.0", 36);
+}
+
+#[test]
 fn a_stopped_cluster_that_never_recorded_a_protocol_is_complete_and_usable() {
     let directory = unpack("0.2.0-cluster");
     let node = |name: &str| {

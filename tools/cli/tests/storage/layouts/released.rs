@@ -41,16 +41,19 @@ of_releases! {
     second "0.1.0-second"
     third "0.2.0"
     fourth "0.3.0"
+    fifth "0.4.0"
 }
 
 #[test]
 fn a_packed_archive_is_read_continued_and_erased() {
     it_is_read_continued_and_erased("0.3.0-packed", "packed");
+    it_is_read_continued_and_erased("0.4.0-packed", "packed");
 }
 
 #[test]
 fn the_events_of_a_packed_archive_are_redacted() {
     its_events_are_redacted("0.3.0-packed", "packed");
+    its_events_are_redacted("0.4.0-packed", "packed");
 }
 
 /// The sessions that are not deleted. Forks and closed sessions came with 0.2.0.
