@@ -6,10 +6,14 @@ import { history } from "./history.ts"
 
 const chat = await new Starcite("http://127.0.0.1:4000").open("ses_sky")
 await chat.append("message", { text: "Why is the sky blue?" })
-await chat.run(async run => {
-  const messages = await history(chat)
-  const answer = streamText({ model: openai("gpt-6-luna"), messages, abortSignal: run.signal })
-  await run.pipe(answer.textStream)
-  // `textStream` ends silently if the model call fails. Awaiting `finishReason` throws the error.
-  await answer.finishReason
-})
+await chat.run(run => run.pipe(answer(run.signal)))
+
+async function* answer(abortSignal: AbortSignal) {
+  const { stream } = streamText({ model: openai("gpt-6-luna"), messages: await history(chat), abortSignal })
+  // `textStream` would end silently after a failure.
+  for await (const part of stream) {
+    if (part.type === "text-delta") yield part.text
+    if (part.type === "error") throw part.error
+    if (part.type === "finish" && part.finishReason === "error") throw new Error("The model failed")
+  }
+}

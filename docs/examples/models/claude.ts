@@ -10,7 +10,7 @@ await chat.run(run => run.pipe(answer(run.signal)))
 
 async function* answer(signal: AbortSignal) {
   const request = { model: "claude-haiku-5-5", max_tokens: 4096, messages: await history(chat) }
-  for await (const event of anthropic.messages.stream(request, { signal })) {
+  for await (const event of await anthropic.messages.create({ ...request, stream: true }, { signal })) {
     if (event.type === "content_block_delta" && event.delta.type === "text_delta") yield event.delta.text
   }
 }

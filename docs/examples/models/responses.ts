@@ -11,5 +11,10 @@ await chat.run(run => run.pipe(answer(run.signal)))
 async function* answer(signal: AbortSignal) {
   const input = await history(chat)
   const stream = await openai.responses.create({ model: "gpt-6-luna", input, stream: true }, { signal })
-  for await (const event of stream) if (event.type === "response.output_text.delta") yield event.delta
+  for await (const event of stream) {
+    if (event.type === "response.output_text.delta") yield event.delta
+    // OpenAI reports a failure within the stream as an event.
+    if (event.type === "response.failed") throw new Error(event.response.error?.message)
+    if (event.type === "error") throw new Error(event.message)
+  }
 }

@@ -26,6 +26,9 @@ use crate::harness::wait::until;
 
 /// The words of a model's answer.
 const WORDS: u32 = 40;
+/// The programs of the guide on models.
+const MODEL_PROGRAMS: [&str; 6] =
+    ["responses.ts", "responses.py", "completions.ts", "claude.ts", "ai-sdk.ts", "claude.py"];
 
 /// The files of a page. Its name stands in backticks before each, at the end of a line.
 fn examples(page: &str) -> Vec<(&str, &str)> {
@@ -205,10 +208,8 @@ fn each_provider_answers_into_a_session() {
         let question = events.iter().rposition(|event| event["type"] == "message");
         events[question.map_or(0, |place| place + 1)..].to_vec()
     };
-    let programs =
-        ["responses.ts", "responses.py", "completions.ts", "claude.ts", "ai-sdk.ts", "claude.py"];
     let mut stopped = 0;
-    for (n, file) in programs.into_iter().enumerate() {
+    for (n, file) in MODEL_PROGRAMS.into_iter().enumerate() {
         reader.set_pace("slow");
         let mut program = reader.start(file);
         until("it writes", || {
@@ -246,9 +247,23 @@ fn each_provider_answers_into_a_session() {
     let messages = asked["requests"].as_array().and_then(|all| all.last()?["messages"].as_array());
     let messages = messages.expect("there are messages");
     let questions = messages.iter().filter(|message| message["role"] == "user");
-    assert_eq!(questions.count(), programs.len());
+    assert_eq!(questions.count(), MODEL_PROGRAMS.len());
     assert_eq!(messages[1], json!({"role": "assistant", "content": counted(WORDS)}));
     reader.run("adapters.ts");
+}
+
+#[test]
+fn a_failure_within_a_providers_stream_fails_the_run() {
+    let server = Server::start_with(&[]);
+    let reader = Reader::new("models", &[("4000", server.address().port())]);
+    reader.set_pace("failing");
+    for file in MODEL_PROGRAMS {
+        let output = reader.command(file).output().expect("it starts");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && errors.contains("The model broke"), "{file}: {errors}");
+        let last = server.api().events("ses_sky").pop().expect("there are events");
+        assert_eq!(last["payload"]["status"], "failed", "{file}");
+    }
 }
 
 #[test]
