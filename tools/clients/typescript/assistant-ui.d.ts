@@ -1,9 +1,12 @@
 import type { ResumableStreamStore } from "assistant-stream/resumable";
+import type { OwnerOption } from "./owner.js";
 import type { Starcite } from "./starcite.js";
 /**
- * @param {Starcite} starcite @param {{ prefix?: string }} [options] a stream is the session with this before its id
+ * @param {Starcite} starcite
+ * @param {{ prefix?: string, owner?: OwnerOption<string> }} [options] a stream is the session with `prefix` before its id
  * @returns {ResumableStreamStore}
  */
-export declare function createResumableStreamStore(starcite: Starcite, { prefix }?: {
+export declare function createResumableStreamStore(starcite: Starcite, { prefix, owner }?: {
     prefix?: string;
+    owner?: OwnerOption<string>;
 }): ResumableStreamStore;

@@ -2,16 +2,19 @@
  * A `ResumableStreamStore` of `assistant-stream`, the package beneath assistant-ui, that keeps streams in Starcite. A stream is
  * a session, and its producer a run, whose number is the lease.
  * @import { ResumableStreamStore } from "assistant-stream/resumable"
+ * @import { OwnerOption } from "./owner.js"
  * @import { Run, Session, Starcite } from "./starcite.js"
  */
 import { ResumableStreamError } from "assistant-stream/resumable"
+import { ownerOf } from "./owner.js"
 import { isRunEvent } from "./starcite.js"
 
 /**
- * @param {Starcite} starcite @param {{ prefix?: string }} [options] a stream is the session with this before its id
+ * @param {Starcite} starcite
+ * @param {{ prefix?: string, owner?: OwnerOption<string> }} [options] a stream is the session with `prefix` before its id
  * @returns {ResumableStreamStore}
  */
-export function createResumableStreamStore(starcite, { prefix = "assistant-stream:" } = {}) {
+export function createResumableStreamStore(starcite, { prefix = "assistant-stream:", owner } = {}) {
   /** The producers that work here, by stream and by lease. @type {Map<string, Run>} */
   const runs = new Map()
   /** @param {string} streamId */
@@ -20,7 +23,8 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
   /** @type {NonNullable<ResumableStreamStore["acquireLease"]>} */
   const acquireLease = async (streamId, { ttlMs = 86_400_000 } = {}) => {
     try {
-      const made = await starcite.create({ id: prefix + streamId, ttlSeconds: Math.ceil(ttlMs / 1000) })
+      const ttlSeconds = Math.ceil(ttlMs / 1000)
+      const made = await starcite.create({ id: prefix + streamId, ttlSeconds, owner: await ownerOf(owner, streamId) })
       const run = await made.begin()
       const token = String(run.id)
       runs.set(streamId, run).set(token, run)

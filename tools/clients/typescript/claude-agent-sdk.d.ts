@@ -1,3 +1,4 @@
+import type { OwnerOption } from "./owner.js";
 import type { Session, Starcite } from "./starcite.js";
 export type SessionKey = {
     projectKey: string;
@@ -14,11 +15,12 @@ export type Entry = {
  * `ttlSeconds` after its last entry.
  *
  * @param {Starcite} starcite
- * @param {{ prefix?: string, ttlSeconds?: number }} [options]
+ * @param {{ prefix?: string, ttlSeconds?: number, owner?: OwnerOption<SessionKey> }} [options]
  */
-export declare function createSessionStore(starcite: Starcite, { prefix, ttlSeconds }?: {
+export declare function createSessionStore(starcite: Starcite, { prefix, ttlSeconds, owner }?: {
     prefix?: string;
     ttlSeconds?: number;
+    owner?: OwnerOption<SessionKey>;
 }): {
     /** The session that holds a transcript. Sends nothing. @param {SessionKey} key @returns {Session} */
     session: (key: SessionKey) => Session;

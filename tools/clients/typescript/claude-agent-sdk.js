@@ -1,10 +1,12 @@
 /**
  * A `SessionStore` of the Claude Agent SDK: any host can resume a session that another host began.
  *
+ * @import { OwnerOption } from "./owner.js"
  * @import { Session, Starcite } from "./starcite.js"
  * @typedef {{ projectKey: string, sessionId: string, subpath?: string }} SessionKey
  * @typedef {{ type: string, uuid?: string, [member: string]: unknown }} Entry
  */
+import { ownerOf } from "./owner.js"
 import { PART_LENGTH, batches, isTooDeep, partsOf } from "./parts.js"
 import { Sessions, ignoreGone } from "./stores.js"
 import { Ttl } from "./ttl.js"
@@ -17,9 +19,9 @@ const PAGE_EVENTS_MAX = 1000
  * `ttlSeconds` after its last entry.
  *
  * @param {Starcite} starcite
- * @param {{ prefix?: string, ttlSeconds?: number }} [options]
+ * @param {{ prefix?: string, ttlSeconds?: number, owner?: OwnerOption<SessionKey> }} [options]
  */
-export function createSessionStore(starcite, { prefix = "claude", ttlSeconds } = {}) {
+export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, owner } = {}) {
   const [sessions, ttl] = [new Sessions(starcite, prefix, ttlSeconds), new Ttl(ttlSeconds)]
   /** The latest unfinished `append` of each session. @type {Map<string, Promise<void>>} */
   const appending = new Map()
@@ -33,7 +35,8 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds } =
     await ttl.applying(session, async () => {
       if (await send().then(() => true, ignoreGone)) return
       const { projectKey: project_key, sessionId: session_id, subpath } = key
-      await sessions.create(session, { project_key, session_id, subpath, transcript: subpath ? "subagent" : "main" })
+      const metadata = { project_key, session_id, subpath, transcript: subpath ? "subagent" : "main" }
+      await sessions.create(session, metadata, await ownerOf(owner, key))
       await send()
     })
   }

@@ -1,5 +1,6 @@
 import type { RunnableConfig } from "@langchain/core/runnables";
 import type * as langgraph from "@langchain/langgraph-checkpoint";
+import type { OwnerOption } from "./owner.js";
 import type { Starcite } from "./starcite.js";
 /**
  * A checkpointer for LangGraph.
@@ -8,6 +9,7 @@ import type { Starcite } from "./starcite.js";
  * @import * as langgraph from "@langchain/langgraph-checkpoint"
  * @import { Dumped, Serialized } from "./checkpoint-values.js"
  * @import { Event, Write } from "./checkpoints.js"
+ * @import { OwnerOption } from "./owner.js"
  * @import { Starcite } from "./starcite.js"
  */
 import { BaseCheckpointSaver } from "@langchain/langgraph-checkpoint";
@@ -27,13 +29,15 @@ export declare class StarciteSaver extends BaseCheckpointSaver {
     #private;
     /**
      * @param {Starcite} starcite
-     * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean }} [options]
+     * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean,
+     *   owner?: OwnerOption<string> }} [options] an `owner` function gets the `thread_id`
      */
-    constructor(starcite: Starcite, { prefix, ttlSeconds, serde, compress }?: {
+    constructor(starcite: Starcite, { prefix, ttlSeconds, serde, compress, owner }?: {
         prefix?: string;
         ttlSeconds?: number;
         serde?: langgraph.SerializerProtocol;
         compress?: boolean;
+        owner?: OwnerOption<string>;
     });
     /** @param {RunnableConfig} config @returns {Promise<langgraph.CheckpointTuple | undefined>} */
     getTuple(config: RunnableConfig): Promise<langgraph.CheckpointTuple | undefined>;

@@ -5,11 +5,13 @@
  * @import * as langgraph from "@langchain/langgraph-checkpoint"
  * @import { Dumped, Serialized } from "./checkpoint-values.js"
  * @import { Event, Write } from "./checkpoints.js"
+ * @import { OwnerOption } from "./owner.js"
  * @import { Starcite } from "./starcite.js"
  */
 import { BaseCheckpointSaver, TASKS, WRITES_IDX_MAP, getCheckpointId, maxChannelVersion } from "@langchain/langgraph-checkpoint"
 import { decode, encode } from "./checkpoint-values.js"
 import { Append, CHECKPOINT, CheckpointReader, VALUES, WRITES, valueSeqs } from "./checkpoints.js"
+import { ownerOf } from "./owner.js"
 import { StarciteError } from "./starcite.js"
 import { Sessions, ignoreGone } from "./stores.js"
 import { Ttl } from "./ttl.js"
@@ -33,16 +35,19 @@ export class StarciteSaver extends BaseCheckpointSaver {
   #sessions
   #ttl
   #compress
+  #owner
 
   /**
    * @param {Starcite} starcite
-   * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean }} [options]
+   * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean,
+   *   owner?: OwnerOption<string> }} [options] an `owner` function gets the `thread_id`
    */
-  constructor(starcite, { prefix = "langgraph-js", ttlSeconds, serde, compress = false } = {}) {
+  constructor(starcite, { prefix = "langgraph-js", ttlSeconds, serde, compress = false, owner } = {}) {
     super(serde)
     this.#sessions = new Sessions(starcite, prefix, ttlSeconds)
     this.#ttl = new Ttl(ttlSeconds)
     this.#compress = compress
+    this.#owner = owner
   }
 
   /** @param {RunnableConfig} config @returns {Promise<langgraph.CheckpointTuple | undefined>} */
@@ -193,7 +198,7 @@ export class StarciteSaver extends BaseCheckpointSaver {
     const session = this.#session(namespace)
     for (let attempts = 0; attempts < PUT_ATTEMPTS_MAX; attempts++) {
       if (await attempt().catch(ignoreGone)) return
-      await this.#sessions.create(session, namespace)
+      await this.#sessions.create(session, namespace, await ownerOf(this.#owner, namespace.thread_id))
     }
     const message = `The session was deleted during each of ${PUT_ATTEMPTS_MAX} attempts to store a step`
     throw new StarciteError("session_not_found", message, `POST /v1/sessions/${encodeURIComponent(session.id)}/append`, { status: 404 })

@@ -1,8 +1,4 @@
-/**
- * An `EventStore` of the Model Context Protocol: a client whose connection broke gets the messages that it has missed.
- *
- * @import { Session, Starcite } from "./starcite.js"
- */
+import type { OwnerOption } from "./owner.js";
 import type { Starcite } from "./starcite.js";
 /**
  * The store of one MCP session. Make one for each, with its transport: some versions of the protocol's packages name streams
@@ -10,10 +6,11 @@ import type { Starcite } from "./starcite.js";
  *
  * @param {Starcite} starcite
  * @param {string} sessionId what the transport's `sessionIdGenerator` returns
- * @param {{ ttlSeconds?: number }} [options] for how long messages are kept after the last one
+ * @param {{ ttlSeconds?: number, owner?: OwnerOption<string> }} [options] messages are kept for `ttlSeconds` after the last one
  */
-export declare function createEventStore(starcite: Starcite, sessionId: string, { ttlSeconds }?: {
+export declare function createEventStore(starcite: Starcite, sessionId: string, { ttlSeconds, owner }?: {
     ttlSeconds?: number;
+    owner?: OwnerOption<string>;
 }): {
     /** @param {string} streamId @param {object} message */
     storeEvent(streamId: string, message: object): Promise<string>;

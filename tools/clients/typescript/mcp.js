@@ -1,8 +1,10 @@
 /**
  * An `EventStore` of the Model Context Protocol: a client whose connection broke gets the messages that it has missed.
  *
+ * @import { OwnerOption } from "./owner.js"
  * @import { Session, Starcite } from "./starcite.js"
  */
+import { ownerOf } from "./owner.js"
 
 /**
  * The store of one MCP session. Make one for each, with its transport: some versions of the protocol's packages name streams
@@ -10,16 +12,16 @@
  *
  * @param {Starcite} starcite
  * @param {string} sessionId what the transport's `sessionIdGenerator` returns
- * @param {{ ttlSeconds?: number }} [options] for how long messages are kept after the last one
+ * @param {{ ttlSeconds?: number, owner?: OwnerOption<string> }} [options] messages are kept for `ttlSeconds` after the last one
  */
-export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400 } = {}) {
+export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, owner } = {}) {
   const id = `mcp:${sessionId}`
   /** @type {Promise<{ session: Session, createdAt: string }> | undefined} */
   let opened
   /** @param {string} streamId */
   const typeOf = streamId => `mcp.${encodeURIComponent(streamId)}`
   const open = async () => {
-    const session = await starcite.open(id, { ttlSeconds })
+    const session = await starcite.open(id, { ttlSeconds, owner: await ownerOf(owner, sessionId) })
     return { session, createdAt: (await session.get()).created_at }
   }
   /**
@@ -29,8 +31,8 @@ export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400 } = 
   const idOf = (seq, stream, createdAt) => [sessionId, seq, stream, createdAt].map(encodeURIComponent).join("/")
   /** @param {string} eventId */
   const place = eventId => {
-    const [owner, seq, stream, createdAt] = eventId.split("/").map(decodeURIComponent)
-    return owner === sessionId && stream !== undefined ? { stream, seq: Number(seq), createdAt } : undefined
+    const [mcpSession, seq, stream, createdAt] = eventId.split("/").map(decodeURIComponent)
+    return mcpSession === sessionId && stream !== undefined ? { stream, seq: Number(seq), createdAt } : undefined
   }
 
   return {

@@ -2,8 +2,10 @@
  * What the package `resumable-stream` offers, with Starcite in the place of Redis: an answer of a model goes on when its
  * reader has left, and can be read again from its beginning.
  *
+ * @import { OwnerOption } from "./owner.js"
  * @import { Starcite } from "./starcite.js"
  */
+import { ownerOf } from "./owner.js"
 import { isRunEvent } from "./starcite.js"
 
 const DAY_SECONDS = 86_400
@@ -13,8 +15,9 @@ const DAY_SECONDS = 86_400
  * @param {object} [options]
  * @param {((promise: Promise<unknown>) => void) | null} [options.waitUntil] keeps the program alive until a stream has ended
  * @param {string} [options.keyPrefix] a stream is the session with this before its id
+ * @param {OwnerOption<string>} [options.owner] a function gets the stream's id
  */
-export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = "resumable-stream" } = {}) {
+export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = "resumable-stream", owner } = {}) {
   /** @param {string} streamId */
   const idOf = streamId => `${keyPrefix}:${streamId}`
 
@@ -62,7 +65,7 @@ export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = 
 
   /** @param {string} streamId @param {() => ReadableStream<string>} makeStream @returns {Promise<ReadableStream<string> | null>} */
   async function createNewResumableStream(streamId, makeStream) {
-    const session = await starcite.open(idOf(streamId), { ttlSeconds: DAY_SECONDS })
+    const session = await starcite.open(idOf(streamId), { ttlSeconds: DAY_SECONDS, owner: await ownerOf(owner, streamId) })
     const run = await session.begin({ takeover: true })
     /** The caller's, until it leaves. @type {ReadableStreamDefaultController<string> | undefined} */
     let caller
@@ -96,7 +99,7 @@ export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = 
     /** @param {string} streamId @param {() => ReadableStream<string>} makeStream @param {number} [skipCharacters] */
     async resumableStream(streamId, makeStream, skipCharacters) {
       try {
-        await starcite.create({ id: idOf(streamId), ttlSeconds: DAY_SECONDS })
+        await starcite.create({ id: idOf(streamId), ttlSeconds: DAY_SECONDS, owner: await ownerOf(owner, streamId) })
       } catch (/** @type {any} */ error) {
         if (error.code !== "session_exists") throw error
         return (await resumeExistingStream(streamId, skipCharacters)) ?? null

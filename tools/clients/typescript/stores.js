@@ -1,4 +1,5 @@
 /** How the stores for agent frameworks name and find their sessions. The package does not export this file. */
+/** @import { Owner } from "./owner.js" */
 /** @import { Session, SessionRecord, Starcite } from "./starcite.js" */
 
 /** The sessions whose handle a store keeps. Each handle is a producer, which the server must remember. */
@@ -34,9 +35,12 @@ export class Sessions {
     return session
   }
 
-  /** Creates a session unless it exists. @param {Session} session @param {Record<string, unknown>} metadata */
-  async create({ id }, metadata) {
-    await this.#starcite.open(id, { metadata: { ...metadata, store: this.#prefix }, ttlSeconds: this.#ttlSeconds })
+  /**
+   * Creates a session unless it exists.
+   * @param {Session} session @param {Record<string, unknown>} metadata @param {Owner} [owner]
+   */
+  async create({ id }, metadata, owner) {
+    await this.#starcite.open(id, { metadata: { ...metadata, store: this.#prefix }, ttlSeconds: this.#ttlSeconds, owner })
   }
 
   /**

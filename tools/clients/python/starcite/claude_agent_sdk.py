@@ -24,6 +24,7 @@ from claude_agent_sdk import (
 from . import types as t
 from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
 from ._local import async_current_owner
+from ._owners import AsyncOwnerOption, async_owner_of
 from ._parts import PART_CHARACTERS, is_too_deep, parts_of
 from ._stores import GONE, HANDLES_MAX, batches, ignoring, parse_time, session_id
 from ._ttl import Ttl
@@ -34,12 +35,20 @@ ENTRY, PART = "claude.entry", "claude.part"
 class StarciteSessionStore(SessionStore):
     """Keeps each transcript in a session whose id begins with `prefix`.
 
-    The server deletes a transcript `ttl_seconds` after its last entry."""
+    The server deletes a transcript `ttl_seconds` after its last entry. An `owner` function gets its key."""
 
-    def __init__(self, starcite: AsyncStarcite, *, prefix: str = "claude", ttl_seconds: int | None = None) -> None:
+    def __init__(
+        self,
+        starcite: AsyncStarcite,
+        *,
+        prefix: str = "claude",
+        ttl_seconds: int | None = None,
+        owner: AsyncOwnerOption[SessionKey] = None,
+    ) -> None:
         if not isinstance(starcite, AsyncStarcite):
             raise TypeError(f"StarciteSessionStore needs an AsyncStarcite, not {type(starcite).__name__}")
         self._starcite, self._prefix, self._ttl = starcite, prefix, Ttl(ttl_seconds)
+        self._owner = owner
         self._handle = lru_cache(HANDLES_MAX)(starcite.session)
         #: By process, event loop and session. A lock exists only while a call uses it.
         self._locks: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
@@ -62,7 +71,8 @@ class StarciteSessionStore(SessionStore):
                     await session.append_batch(batch)
                 return
             metadata = {**key, "store": self._prefix, "transcript": "subagent" if key.get("subpath") else "main"}
-            await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl.seconds)
+            owner = await async_owner_of(self._owner, key)
+            await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl.seconds, owner=owner)
             for batch in requests:
                 await session.append_batch(batch)
 

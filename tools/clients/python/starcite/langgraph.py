@@ -37,6 +37,7 @@ from ._channel_versions import next_version, with_plain_versions
 from ._checkpoints import CHECKPOINT, VALUES, WRITES, Append, CheckpointReader, value_seqs
 from ._core import StarciteError, session_path
 from ._local import Local, async_current_owner
+from ._owners import OwnerOption, owner_of
 from ._stores import GONE, HANDLES_MAX, ignoring, session_id
 from ._sync import Session, Starcite
 from ._ttl import Ttl
@@ -75,7 +76,8 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
     LangGraph looks for a checkpoint whenever it enters a subgraph. In a shared session, each such search would read the
     whole thread. The server deletes a session `ttl_seconds` after its last event.
 
-    With `compress`, values take less space, and the client of version 0.3.0 cannot read them."""
+    With `compress`, values take less space, and the client of version 0.3.0 cannot read them. An `owner` function
+    gets the `thread_id`, and may block."""
 
     def __init__(
         self,
@@ -85,11 +87,13 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
         ttl_seconds: int | None = None,
         serde: SerializerProtocol | None = None,
         compress: bool = False,
+        owner: OwnerOption[str] = None,
     ) -> None:
         if not isinstance(starcite, Starcite):
             raise TypeError(f"StarciteSaver needs a Starcite, also for async graphs, not {type(starcite).__name__}")
         super().__init__(serde=serde)
         self._starcite, self._prefix, self._ttl, self._compress = starcite, prefix, Ttl(ttl_seconds), compress
+        self._owner = owner
         self._handle = lru_cache(HANDLES_MAX)(starcite.session)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
@@ -309,7 +313,11 @@ class StarciteSaver(BaseCheckpointSaver[Any]):
         return self._handle(session_id(self._prefix, *names))
 
     def _fields(self, namespace: _Namespace) -> SessionInput:
-        return {"metadata": {"store": self._prefix, **namespace._asdict()}, "ttl_seconds": self._ttl.seconds}
+        return {
+            "metadata": {"store": self._prefix, **namespace._asdict()},
+            "ttl_seconds": self._ttl.seconds,
+            "owner": owner_of(self._owner, namespace.thread_id),
+        }
 
     def _namespaces(self, thread_id: object) -> builtins.list[_Namespace]:
         """Those of a thread, or of all threads. The top graph is last: an interrupted copy does not look whole."""

@@ -15,6 +15,7 @@ from mcp.types import JSONRPCMessage, jsonrpc_message_adapter
 
 from ._async import AsyncStarcite
 from ._core import StarciteError
+from .types import Owner
 
 
 class StarciteEventStore(EventStore):
@@ -22,8 +23,8 @@ class StarciteEventStore(EventStore):
 
     Two MCP sessions must not share one: both name their streams `1`, `2` and so on."""
 
-    def __init__(self, starcite: AsyncStarcite, *, ttl_seconds: int = 86_400) -> None:
-        self._starcite, self._ttl_seconds = starcite, ttl_seconds
+    def __init__(self, starcite: AsyncStarcite, *, ttl_seconds: int = 86_400, owner: Owner | None = None) -> None:
+        self._starcite, self._ttl_seconds, self._owner = starcite, ttl_seconds, owner
         self._session = starcite.session("mcp_" + secrets.token_urlsafe(12))
         #: That of the session while it exists. An event's id names it, since seqs begin again after an expiry.
         self._created_at: str | None = None
@@ -31,7 +32,7 @@ class StarciteEventStore(EventStore):
     async def store_event(self, stream_id: str, message: JSONRPCMessage | None) -> str:
         created_at = self._created_at
         if created_at is None:
-            await self._starcite.open(self._session.id, ttl_seconds=self._ttl_seconds)
+            await self._starcite.open(self._session.id, ttl_seconds=self._ttl_seconds, owner=self._owner)
             created_at = self._created_at = (await self._session.get())["created_at"]
         # A client chooses the names of streams, and a comma or an asterisk has a meaning among types.
         kind = "mcp." + quote(stream_id, safe="")

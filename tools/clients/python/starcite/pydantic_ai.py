@@ -26,6 +26,7 @@ from pydantic_ai.messages import ModelMessagesTypeAdapter
 
 from ._async import PAGE_EVENTS_MAX, AsyncSession, AsyncStarcite
 from ._core import scanned_seq
+from ._owners import AsyncOwnerOption, async_owner_of
 from ._parts import REFERENCE, Assembly, fits, split
 from ._stores import GONE, HANDLES_MAX, batches, ignoring, session_id
 from ._ttl import Ttl
@@ -58,12 +59,20 @@ class StarciteConversationStore(ConversationStore):
     """Keeps each conversation in a session whose id begins with `prefix`.
 
     `delete` deletes all messages of a conversation. A fork has its own copy of the messages that it keeps. The server
-    deletes a conversation `ttl_seconds` after its last change."""
+    deletes a conversation `ttl_seconds` after its last change. An `owner` function gets the conversation's id."""
 
-    def __init__(self, starcite: AsyncStarcite, *, prefix: str = "pydantic-ai", ttl_seconds: int | None = None) -> None:
+    def __init__(
+        self,
+        starcite: AsyncStarcite,
+        *,
+        prefix: str = "pydantic-ai",
+        ttl_seconds: int | None = None,
+        owner: AsyncOwnerOption[str] = None,
+    ) -> None:
         if not isinstance(starcite, AsyncStarcite):
             raise TypeError(f"StarciteConversationStore needs an AsyncStarcite, not {type(starcite).__name__}")
         self._starcite, self._prefix, self._ttl = starcite, prefix, Ttl(ttl_seconds)
+        self._owner = owner
         self._handle = lru_cache(HANDLES_MAX)(starcite.session)
 
     def session(self, conversation_id: str) -> AsyncSession:
@@ -149,7 +158,8 @@ class StarciteConversationStore(ConversationStore):
                 await self._erase(id, state)
             elif state.created_at is None:
                 metadata = {"store": self._prefix, "conversation_id": id}
-                await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl.seconds)
+                owner = await async_owner_of(self._owner, id)
+                await self._starcite.open(session.id, metadata=metadata, ttl_seconds=self._ttl.seconds, owner=owner)
             else:
                 if record.scope is not None and (stored is None or stored.scope != record.scope):
                     with ignoring(*GONE):

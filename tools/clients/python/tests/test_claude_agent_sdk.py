@@ -167,3 +167,16 @@ def test_the_example_of_the_guide_resumes_a_session(
         monkeypatch.setattr(sys, "argv", ["agent.py", prompt])
         exec(example("claude_agent.py", shared_server.url), {})
     assert capsys.readouterr().out == "One.\nOne. Two.\n"
+
+
+async def test_transcripts_get_their_owner(shared_server: Server) -> None:
+    ann: Any = {"type": "user", "id": unique()}
+
+    async def find(key: Any) -> Any:
+        return {"type": "user", "id": key["project_key"]}
+
+    async with AsyncStarcite(shared_server.url) as starcite:
+        for owner in (ann, find):
+            store = StarciteSessionStore(starcite, prefix=unique(), owner=owner)
+            await store.append({"project_key": ann["id"], "session_id": "1"}, [entry()])
+        assert len([one async for one in starcite.list(owner=ann)]) == 2

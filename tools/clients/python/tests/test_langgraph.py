@@ -441,3 +441,16 @@ def test_the_example_of_the_guide_continues_its_thread(
     for _ in range(2):
         exec(example("graph.py", shared_server.url), {})
     assert capsys.readouterr().out == "Message 1\nMessage 3\n"
+
+
+def test_the_function_of_the_guide_gives_threads_and_their_copies_an_owner(shared_server: Server) -> None:
+    guide, ann, bob = dict[str, Any](), unique(), unique()
+    exec(example("owners.py", shared_server.url), guide)
+    for namespace in ("", "subgraph"):
+        guide["saver"].put_writes(at("1", f"{ann}/1", namespace), [("channel", 1)], "task")
+    guide["saver"].copy_thread(f"{ann}/1", f"{bob}/1")
+    with Starcite(shared_server.url) as starcite:
+        assert [len([*starcite.list(owner={"type": "user", "id": id})]) for id in (ann, bob)] == [2, 2]
+        unknown: Any = {}
+        with pytest.raises(TypeError, match="`owner` returned None for 'thread'"):
+            StarciteSaver(starcite, prefix=unique(), owner=unknown.get).put_writes(at("1"), [], "task")

@@ -266,3 +266,10 @@ def test_the_example_of_the_guide_continues_its_conversation(
     for _ in range(2):
         exec(example("conversation.py", shared_server.url), {})
     assert capsys.readouterr().out == "2 messages\n4 messages\n"
+
+
+async def test_a_conversation_gets_its_owner(shared_server: Server) -> None:
+    async with AsyncStarcite(shared_server.url) as starcite:
+        store = StarciteConversationStore(starcite, prefix=unique(), owner=lambda id: {"type": "user", "id": id})
+        await store.save(await Agent("test").run("Hello", conversation=Conversation(conversation_id="ann")))
+        assert (await store.session("ann").get())["creator_principal"]["id"] == "ann"

@@ -1,7 +1,13 @@
 // What a backend does to its users' chats: creating them for an owner, and removing metadata.
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
+import { createResumableStreamStore } from "../assistant-ui.js"
+import { createSessionStore } from "../claude-agent-sdk.js"
+import { StarciteSaver } from "../langgraph.js"
+import { createEventStore } from "../mcp.js"
+import { createResumableStreamContext } from "../resumable-stream.js"
 import { Starcite } from "../starcite.js"
+import { example, run, user } from "./frameworks.js"
 import { serveWithTokens } from "./issuer.js"
 import { take } from "./server.js"
 
@@ -35,6 +41,42 @@ test("a list by owner has no other sessions, even if the server ignores the filt
   const { mock } = t.mock.method(globalThis, "fetch", (url, init) => send(String(url).replace("owner=", "unknown="), init))
   assert.deepEqual(await listed(owner), [chat.id])
   assert.match(String(mock.calls[0].arguments[0]), /owner=user%3Aidp%3A7/)
+})
+
+/** Each writes the chat with this id through a store. */
+const STORES = {
+  claude: (id, options) => createSessionStore(backend, options).append({ projectKey: "p", sessionId: id }, [{ type: "user" }]),
+  langgraph(thread_id, options) {
+    const configurable = { thread_id, checkpoint_ns: "subgraph", checkpoint_id: "1" }
+    return new StarciteSaver(backend, options).putWrites({ configurable }, [["channel", 1]], "task")
+  },
+  mcp: (id, options) => createEventStore(backend, id, options).storeEvent("1", {}),
+  async resumable(id, options) {
+    let written
+    const streams = createResumableStreamContext(backend, { ...options, waitUntil: end => (written = end) })
+    await take(await streams.resumableStream(id, () => ReadableStream.from(["a"])))
+    await written
+  },
+  async assistant(id, options) {
+    const store = createResumableStreamStore(backend, options)
+    await store.acquire(id)
+    await store.finalize(id, "done")
+  },
+}
+
+for (const [name, write] of Object.entries(STORES)) {
+  test(`the store for ${name} gives its chats an owner`, async () => {
+    await write("fixed", { owner: { type: "user", id: name } })
+    await write(name, { owner: async key => ({ type: "user", id: key.sessionId ?? key }) })
+    await assert.rejects(write("unknown", { owner() {} }), /`owner` returned undefined for .*"unknown"/)
+    assert.equal((await take((await user(backend, server.url, name)).list())).length, 2)
+  })
+}
+
+test("the guide's function gives a thread to its user", async () => {
+  const program = (await example("frameworks/owners.mjs", server.url)).replace('"), {', `", { token: "${sign(3600)}" }), {`)
+  await run(`${program}await checkpointer.putWrites({ configurable: { thread_id: "eve/1", checkpoint_id: "1" } }, [], "task")`)
+  assert.equal((await take(backend.list({ owner: { type: "user", id: "eve" } }))).length, 1)
 })
 
 test("`removeMetadata` removes keys, and `null` is a value", async () => {
