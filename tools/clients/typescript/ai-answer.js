@@ -5,11 +5,18 @@
  * @import { Usage } from "./ai-entries.js"
  * @import { Output, Turn } from "./ai-route.js"
  * @import { Started } from "./ai-turn.js"
+ * @import { Run } from "./starcite.js"
  */
 import { toUIMessageStream } from "ai"
+import { WrittenChunks, hasContent } from "./ai-chunks.js"
 import { CHUNK_TYPE, MESSAGE_TYPE } from "./ai-entries.js"
+import { spanAfter } from "./ai-history.js"
 import { asJson, settled, withChunks } from "./ai-messages.js"
+import { findUnfinishedSteps, isFailure } from "./ai-prompt.js"
 import { endOnError, isReplaced } from "./ai-turn.js"
+import { StarciteError } from "./starcite.js"
+
+/** @typedef {() => Promise<UIMessageChunk | undefined>} NextChunk */
 
 /**
  * Appends the chunks and then the whole message, and ends the run.
@@ -17,40 +24,95 @@ import { endOnError, isReplaced } from "./ai-turn.js"
  * @param {(turn: Pick<Turn, "abortSignal" | "addUsage">) => Output | PromiseLike<Output>} generate
  * @param {(error: unknown) => void} onError
  */
-export async function writeAnswer({ run, start }, generate, onError) {
-  /** @type {UIMessageChunk[]} */ const chunks = []
-  let { usage } = start
+export async function writeAnswer({ run, answerId, stored }, generate, onError) {
+  const written = new WrittenChunks()
+  /** The chunks that wait for the start of a regeneration. @type {UIMessageChunk[]} */ let held = []
+  /** @type {string | undefined} */ let reason
+  let usage = typeof stored === "function" ? undefined : stored.start.usage
   const addUsage = (/** @type {Usage} */ added) => void (usage = sum(usage, added))
   const failure = new AbortController()
   const abortSignal = AbortSignal.any([run.signal, failure.signal])
-  const record = new TransformStream({
-    transform(chunk, controller) {
-      if (abortSignal.aborted) return
-      // The stream may bring an id of its own, but the message is already stored under ours.
-      chunks.push(asJson(chunk.type === "start" ? { ...chunk, messageId: start.message.id } : chunk))
-      controller.enqueue(chunks.at(-1))
-    },
-  })
   try {
     const output = await generate({ abortSignal, addUsage })
     const stream = "stream" in output ? toChunks(output.stream, addUsage) : output
-    await run.pipe(stream.pipeThrough(record), { type: CHUNK_TYPE })
+    const next = readChunks(stream, answerId, abortSignal)
+    if (typeof stored === "function") {
+      held = await readUntilContent(next)
+      if (held.some(hasContent)) stored = await stored()
+      else await run.pipe(held.filter(({ type }) => type === "error"), { type: CHUNK_TYPE })
+    }
+    if (typeof stored !== "function") {
+      await writeChunks(run, stored.seq, written, async () => held.shift() ?? next())
+    }
   } catch (error) {
     failure.abort(error)
-    if (!run.isStopped && !isReplaced(error)) onError(error)
+    if (error instanceof StarciteError) reason = error.code
+    if (!run.isStopped && !isReplaced(error) && reason !== "chat_changed") onError(error)
   }
-  const hasFailed = failure.signal.aborted || chunks.some(({ type }) => type === "error")
+  const chunks = [...written.chunks, ...held]
+  const hasFailed = failure.signal.aborted || chunks.some(isFailure)
   const isAborted = run.isStopped || chunks.some(({ type }) => type === "abort")
   const status = isAborted ? "stopped" : hasFailed ? "failed" : "done"
   try {
+    if (typeof stored === "function") return await run.end({ status, reason })
+    const { start, seq } = stored
     await endOnError(run, async () => {
       const whole = await withChunks(start.message, chunks)
       const message = status === "done" ? whole : settled(whole)
-      await run.append(MESSAGE_TYPE, { ...start, message, status, usage })
+      const unfinishedSteps = findUnfinishedSteps(start, chunks, status === "done")
+      const place = { firstSeq: start.firstSeq ?? seq, span: spanAfter(start) }
+      await run.append(MESSAGE_TYPE, { ...start, ...place, message, status, usage, unfinishedSteps })
     })
     await run.end({ status })
   } catch (error) {
     if (!isReplaced(error)) throw error
+  }
+}
+
+/**
+ * @param {ReadableStream<UIMessageChunk>} stream @param {string} messageId @param {AbortSignal} signal
+ * @returns {NextChunk}
+ */
+function readChunks(stream, messageId, signal) {
+  const reader = stream.getReader()
+  // This also ends the wait for a model that ignores the signal.
+  const cancel = () => void reader.cancel().catch(() => {})
+  if (signal.aborted) cancel()
+  else signal.addEventListener("abort", cancel)
+  // Node keeps a combined signal alive while it has a listener.
+  const release = () => signal.removeEventListener("abort", cancel)
+  reader.closed.then(release, release)
+  return async () => {
+    const { done, value: chunk } = await reader.read()
+    signal.throwIfAborted()
+    // The stream may bring an id of its own, but the message is stored under ours.
+    return done ? undefined : asJson(chunk.type === "start" ? { ...chunk, messageId } : chunk)
+  }
+}
+
+/** @param {NextChunk} next */
+async function readUntilContent(next) {
+  const chunks = []
+  for (let chunk; (chunk = await next()); ) {
+    chunks.push(chunk)
+    if (hasContent(chunk)) break
+  }
+  return chunks
+}
+
+/** @param {Run} run @param {number} startSeq @param {WrittenChunks} written @param {NextChunk} next */
+async function writeChunks(run, startSeq, written, next) {
+  /** @type {ReturnType<WrittenChunks["takeSnapshot"]>} */ let snapshot
+  async function* untilSnapshot() {
+    for (let chunk; !snapshot && (chunk = await next()); snapshot = written.takeSnapshot(startSeq)) {
+      written.add(chunk)
+      yield chunk
+    }
+  }
+  for (; ; snapshot = undefined) {
+    await run.pipe(untilSnapshot(), { type: CHUNK_TYPE })
+    if (!snapshot || run.isStopped) return
+    await run.appendBatch(snapshot)
   }
 }
 

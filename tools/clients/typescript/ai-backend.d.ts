@@ -1,5 +1,6 @@
 import type { UIMessage } from "ai";
 import type { ChatSummary } from "./ai-transcript.js";
+import type { ForkOptions } from "./options.js";
 import type { Session } from "./starcite.js";
 /**
  * The messages of a chat as a page shows them, with their details.
@@ -29,3 +30,20 @@ export declare function addMessage<Message extends UIMessage = UIMessage>(sessio
     waitMs?: number;
     signal?: AbortSignal;
 }): Promise<Message>;
+/**
+ * Merges top-level keys into the metadata of a message, also during an answer.
+ *
+ * @param {Session} session @param {string} messageId
+ * @param {{ metadata: object, signal?: AbortSignal }} changes @returns {Promise<void>}
+ */
+export declare function updateMessage(session: Session, messageId: string, { metadata, signal, ...others }: {
+    metadata: object;
+    signal?: AbortSignal;
+}): Promise<void>;
+/**
+ * Creates a chat that ends with this message. It has all earlier events, including replaced versions.
+ *
+ * @param {Session} session @param {string} messageId
+ * @param {Omit<ForkOptions, "seq" | "fork">} [options] @returns {Promise<Session>}
+ */
+export declare function forkAtMessage(session: Session, messageId: string, options?: Omit<ForkOptions, "seq" | "fork">): Promise<Session>;

@@ -10,6 +10,8 @@ export declare function findDefect(messages: unknown[]): Promise<string | undefi
  * @param {UIMessage} message @param {UIMessageChunk[]} chunks @returns {Promise<UIMessage>}
  */
 export declare function withChunks(message: UIMessage, chunks: UIMessageChunk[]): Promise<UIMessage>;
+/** Whether a tool call needs a page's output. @param {UIMessage} message */
+export declare function awaitsOutput({ parts }: UIMessage): boolean;
 /**
  * The stored message with the approvals and tool outputs that a page has added to its copy. Nothing
  * else is taken from the copy, so a page cannot change the input of a call that it approves.

@@ -4,10 +4,10 @@
  * @import { UIMessage, UIMessageChunk } from "ai"
  */
 import { isToolUIPart, readUIMessageStream, safeValidateUIMessages } from "ai"
+import { compact } from "./ai-chunks.js"
 
 /** The states of a tool call that still waits for a decision or an output. */
 const PENDING_STATES = ["input-available", "approval-requested", "approval-responded"]
-const DELTA_TYPES = ["text-delta", "reasoning-delta", "tool-input-delta"]
 /** A model that takes such a call for a failure would repeat it. */
 const OUTCOME_UNKNOWN =
   "The tool call was interrupted, and its outcome is unknown. It may have taken effect, " +
@@ -34,7 +34,8 @@ export async function findDefect(messages) {
 export async function withChunks(message, chunks) {
   const stream = new ReadableStream({
     start(controller) {
-      for (const chunk of joinDeltas(chunks)) controller.enqueue(structuredClone(chunk))
+      // The AI SDK copies the message after each chunk, so fewer chunks are cheaper.
+      for (const chunk of compact(chunks)) controller.enqueue(structuredClone(chunk))
       controller.close()
     },
   })
@@ -43,22 +44,12 @@ export async function withChunks(message, chunks) {
   return message
 }
 
-/**
- * The AI SDK copies the message after each chunk, so fewer chunks are cheaper.
- * @param {UIMessageChunk[]} chunks
- */
-function joinDeltas(chunks) {
-  /** @type {any[]} */ const joined = []
-  for (const chunk of /** @type {any[]} */ (chunks)) {
-    const [text, id] =
-      chunk.type === "tool-input-delta" ? ["inputTextDelta", "toolCallId"] : ["delta", "id"]
-    const last = joined.at(-1)
-    if (DELTA_TYPES.includes(chunk.type) && last?.type === chunk.type && last[id] === chunk[id]) {
-      last[text] += chunk[text]
-      last.providerMetadata = chunk.providerMetadata ?? last.providerMetadata
-    } else joined.push({ ...chunk })
-  }
-  return joined
+/** Whether a tool call needs a page's output. @param {UIMessage} message */
+export function awaitsOutput({ parts }) {
+  return parts.filter(isToolUIPart).some(({ state, approval, providerExecuted }) => {
+    const isDue = state === "input-available" || (state === "approval-responded" && approval.approved)
+    return isDue && !providerExecuted
+  })
 }
 
 /**

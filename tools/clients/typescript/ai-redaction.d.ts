@@ -1,7 +1,7 @@
 import type { Redactions } from "./api.js";
 import type { Session } from "./starcite.js";
 /**
- * Redacts a message with its chunks, its copies and its earlier versions. The messages that an edit
+ * Redacts a message with its chunks, copies, updates and earlier versions. The messages that an edit
  * of it has replaced are redacted too, since they would otherwise return to the chat.
  *
  * @param {Session} session @param {string} messageId

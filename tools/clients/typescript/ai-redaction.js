@@ -2,14 +2,14 @@
  * Erases a message of a chat, and its copies in forks.
  *
  * @import { Redactions } from "./api.js"
- * @import { Range } from "./ai-versions.js"
+ * @import { Range } from "./ai-copies.js"
  * @import { Session, SessionRecord } from "./starcite.js"
  */
-import { findRanges, findVersions } from "./ai-versions.js"
+import { findOrphanedUpdates, findRanges, findVersions } from "./ai-copies.js"
 import { StarciteError } from "./starcite.js"
 
 /**
- * Redacts a message with its chunks, its copies and its earlier versions. The messages that an edit
+ * Redacts a message with its chunks, copies, updates and earlier versions. The messages that an edit
  * of it has replaced are redacted too, since they would otherwise return to the chat.
  *
  * @param {Session} session @param {string} messageId
@@ -54,21 +54,25 @@ export async function redactMessage(session, messageId, { forks, signal } = {}) 
 async function redactVersions(session, { created_at: createdAt }, ids, signal) {
   const options = { createdAt, signal }
   /** @type {Range[]} */ const ranges = []
+  /** @param {Range[]} found */
+  async function redact(found) {
+    for (const { from, to } of found) await session.redact(from, to, options)
+    ranges.push(...found)
+  }
   for (;;) {
     const found = await findVersions(session, ids, options)
     const newest = found.versions.at(-1)
-    if (!newest) return { ranges, ids }
+    if (!newest) break
     const { run } = await session.get({ signal })
     if (newest.isPartial && run && run.seq < newest.seq) {
       const cause = `The answer ${newest.id} is still being written; stop it first`
       throw new StarciteError("run_active", cause, requestOf(session), { status: 409 })
     }
-    for (const range of await findRanges(session, found.versions, ids, options)) {
-      await session.redact(range.from, range.to, options)
-      ranges.push(range)
-    }
+    await redact(await findRanges(session, found.versions, ids, options))
     ids = found.ids
   }
+  await redact(await findOrphanedUpdates(session, options))
+  return { ranges, ids }
 }
 
 /**

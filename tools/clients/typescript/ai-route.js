@@ -8,6 +8,7 @@
  */
 import { writeAnswer } from "./ai-answer.js"
 import { findDefect } from "./ai-messages.js"
+import { switchVersion } from "./ai-switch.js"
 import { checkLast } from "./ai-transcript.js"
 import { continueAnswer, invalid, questionOf, startAnswer } from "./ai-turn.js"
 import { StarciteError } from "./starcite.js"
@@ -55,6 +56,9 @@ export async function respond(starcite, request, generate, options = {}) {
   try {
     const body = await readBody(request)
     const session = starcite.session(body.id)
+    if (body.trigger === "switch-version") {
+      return Response.json({ seq: await switchVersion(session, body, options) })
+    }
     const started =
       questionOf(body) || body.trigger === "regenerate-message"
         ? await startAnswer(starcite, body, { ...options, last })
@@ -66,7 +70,9 @@ export async function respond(starcite, request, generate, options = {}) {
     const output = turn => generate({ ...turn, messages, session, body })
     const answering = writeAnswer(started, output, onError).catch(onError)
     waitUntil?.(answering)
-    return Response.json({ seq: started.seq }, { status: 202 })
+    const { run, stored } = started
+    const place = typeof stored === "function" ? { seq: run.seq, run: run.id } : { seq: stored.seq }
+    return Response.json(place, { status: 202 })
   } catch (error) {
     if (!(error instanceof StarciteError)) throw error
     const status = 400 <= error.status ? error.status : 502
@@ -85,7 +91,7 @@ async function readBody(request) {
   }
   if (!Array.isArray(body.messages)) throw invalid("`messages` must be a list")
   const messages = body.messages.slice(-2)
-  if (messages.length === 0 && body.trigger === "regenerate-message") return body
+  if (messages.length === 0 && ["regenerate-message", "switch-version"].includes(body.trigger)) return body
   const defect = await findDefect(messages)
   if (defect) throw invalid(`The last two \`messages\` are not UI messages: ${defect}`)
   if (messages.at(-1).role === "system") throw invalid("A page cannot send a system message")

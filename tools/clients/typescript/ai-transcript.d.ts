@@ -1,6 +1,7 @@
 import type { UIMessageChunk } from "ai";
 import type { Entry, MessageDetails, RunEnd, Status } from "./ai-entries.js";
 import type { Session } from "./starcite.js";
+import { MetadataUpdates } from "./ai-metadata.js";
 export type ChatSummary = {
     /**
      * whether the chat has messages before the loaded ones
@@ -60,6 +61,15 @@ export declare class Transcript {
     cursor: number;
     /** The ids of the messages that the newest redaction has removed. @type {Set<string>} */
     redactedIds: Set<string>;
+    updates: MetadataUpdates;
+    /**
+     * The newest end of a run, with its error if it stored no answer.
+     * @type {RunEnd & { seq: number, errorText?: string } | undefined}
+     */
+    lastEnd: (RunEnd & {
+        seq: number;
+        errorText?: string;
+    }) | undefined;
     /** @param {Session} session */
     constructor(session: Session);
     get activeAnswer(): Answer | undefined;
@@ -84,6 +94,9 @@ export declare class Transcript {
     search(id: unknown, signal?: AbortSignal): Promise<Entry | undefined>;
     /** Applies the events that the session has now. @param {AbortSignal} [signal] */
     catchUp(signal?: AbortSignal): Promise<void>;
-    /** Applies new events, and yields the type of each change. @param {AbortSignal} signal */
-    follow(signal: AbortSignal): AsyncGenerator<string, void, unknown>;
+    /**
+     * Applies new events. Yields the type of each, or nothing if it leaves the messages unchanged.
+     * @param {AbortSignal} signal
+     */
+    follow(signal: AbortSignal): AsyncGenerator<string | undefined, void, unknown>;
 }

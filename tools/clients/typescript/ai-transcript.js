@@ -8,14 +8,19 @@
  *
  * @import { UIMessageChunk } from "ai"
  * @import { Entry, MessageDetails, RunEnd, Status } from "./ai-entries.js"
+ * @import { Place } from "./ai-history.js"
  * @import { Event, Session } from "./starcite.js"
  */
-import { CHUNK_TYPE, MESSAGE_TYPE, REDACTION_TYPE, entryOf, noteEnd, readEvents } from "./ai-entries.js"
-import { settled, withChunks } from "./ai-messages.js"
+import { addChunk, findChunks, readJoined } from "./ai-chunks.js"
+import { CHUNK_TYPE, MESSAGE_TYPE, METADATA_TYPE, REDACTION_TYPE, entryOf, noteEnd } from "./ai-entries.js"
+import { completeInterrupted, readBefore } from "./ai-history.js"
+import { awaitsOutput, settled } from "./ai-messages.js"
+import { MetadataUpdates } from "./ai-metadata.js"
 import { isRunEvent } from "./starcite.js"
 
-const SELECTION = { types: [MESSAGE_TYPE, CHUNK_TYPE, "run.ended", REDACTION_TYPE], join: "delta" }
-const PAGE_EVENTS_MAX = 1000
+/** The events that change the chat, also when no answer is in progress. */
+const CHANGE_TYPES = [MESSAGE_TYPE, METADATA_TYPE, REDACTION_TYPE]
+const TYPES = [...CHANGE_TYPES, CHUNK_TYPE, "run.ended"]
 /** The page size of the search for a message. */
 const SEARCH_MESSAGES = 200
 
@@ -49,6 +54,13 @@ export class Transcript {
   cursor = 0
   /** The ids of the messages that the newest redaction has removed. @type {Set<string>} */
   redactedIds = new Set()
+  updates = new MetadataUpdates()
+  /**
+   * The newest end of a run, with its error if it stored no answer.
+   * @type {RunEnd & { seq: number, errorText?: string } | undefined}
+   */
+  lastEnd
+  /** @type {string | undefined} */ #errorText
   /** @type {string | undefined} */ #createdAt
   /** Whether the session has no events before the first entry, whatever its position. */
   #isAtStart = false
@@ -74,7 +86,7 @@ export class Transcript {
     const [last, active] = [this.entries.at(-1), this.activeAnswer?.start]
     return this.entries
       .filter(entry => entry === active || 0 < entry.message.parts.length)
-      .map(entry => (entry === last ? entry.message : settled(entry.message)))
+      .map(entry => this.updates.applyTo(entry === last ? entry.message : settled(entry.message)))
   }
 
   /** The actor of the newest answer's question, if that is a user. */
@@ -91,7 +103,11 @@ export class Transcript {
   get summary() {
     const { entries, hasOlder, askedBy } = this
     const details = Object.fromEntries(entries.map(entry => [entry.message.id, entry.details]))
-    return { hasOlder, details, lastStatus: entries.at(-1)?.details.status, askedBy }
+    const newest = entries.at(-1)
+    if (newest?.details.status === "done" && awaitsOutput(newest.message)) {
+      details[newest.message.id] = { ...newest.details, status: "waiting" }
+    }
+    return { hasOlder, details, lastStatus: newest && details[newest.message.id].status, askedBy }
   }
 
   /**
@@ -103,6 +119,8 @@ export class Transcript {
     const page = await session.events({ last: 1, types: [MESSAGE_TYPE], signal })
     transcript.#createdAt = page.created_at
     for (const event of page.events) await transcript.#apply(event)
+    const options = { createdAt: page.created_at, signal }
+    if (transcript.activeAnswer) transcript.cursor = await findChunks(session, transcript.cursor, options)
     if (transcript.activeAnswer || transcript.entries[0]?.statusRun) await transcript.catchUp(signal)
     if (transcript.activeAnswer) {
       // A run that a fork cuts through has no event that ends it.
@@ -112,7 +130,10 @@ export class Transcript {
     }
     // `last_seq` also counts events that arrived during the server's scan.
     transcript.cursor = Math.max(transcript.cursor, page.next_cursor ?? page.last_seq)
-    await transcript.loadOlder(count - transcript.entries.length, signal)
+    // The updates of a whole chat need not wait for its messages.
+    const all = count === Infinity && transcript.updates.load(session, [{ firstSeq: 0 }], options)
+    await Promise.all([transcript.loadOlder(count - transcript.entries.length, signal), all])
+    await transcript.updates.load(session, transcript.entries, options)
     return transcript
   }
 
@@ -139,35 +160,12 @@ export class Transcript {
     }
   }
 
-  /**
-   * @param {{ position: number, seq: number }} first
-   * @param {number} count @param {AbortSignal} [signal]
-   */
-  async #readBefore(first, count, signal) {
-    /** @type {Entry[]} */ const older = []
-    let position = first.position
-    let before = /** @type {number | null} */ (first.seq)
-    /** The first end of a run after the event. @type {RunEnd | undefined} */ let end
-    while (older.length < count && 0 < position && before !== null) {
-      // A question takes one event, and an answer three.
-      const limit = Math.min(3 * (count - older.length), PAGE_EVENTS_MAX)
-      const types = [MESSAGE_TYPE, "run.ended"]
-      const options = { before, limit, types, createdAt: this.#createdAt, signal }
-      const page = await this.#session.events(options)
-      for (const event of page.events.reverse()) {
-        if (isRunEvent(event)) end = /** @type {RunEnd} */ (event.payload)
-        if (event.type !== MESSAGE_TYPE) continue
-        const entry = entryOf(this.#session, event)
-        if (end && !entry.isPartial) noteEnd(entry, end)
-        end = undefined
-        if (position <= entry.position || older.length === count) continue
-        if (entry.isPartial) await this.#readInterrupted(entry, signal)
-        older.push(entry)
-        position = entry.position
-      }
-      before = page.previous_cursor
-    }
-    return older.reverse()
+  /** @param {Place} first @param {number} count @param {AbortSignal} [signal] */
+  async #readBefore(first, count, signal, updates = this.updates) {
+    const options = { createdAt: this.#createdAt, signal }
+    const older = await readBefore(this.#session, first, count, options)
+    await updates.load(this.#session, [...older, ...this.entries], options)
+    return older
   }
 
   /** Reads the loaded messages again after a redaction. An answer in progress continues. */
@@ -175,7 +173,9 @@ export class Transcript {
     this.#redactions++
     const kept = this.activeAnswer ? this.entries.slice(-1) : []
     const count = Math.max(1, this.entries.length - kept.length)
-    const older = await this.#readBefore(kept[0] ?? { position: Infinity, seq: this.cursor }, count)
+    const [first, updates] = [kept[0] ?? { position: Infinity, seq: this.cursor }, new MetadataUpdates()]
+    const older = await this.#readBefore(first, count, undefined, updates)
+    this.updates = updates
     this.#isAtStart = older.length < count
     this.redactedIds = new Set(this.entries.map(({ message }) => message.id))
     this.entries = [...older, ...kept]
@@ -184,17 +184,20 @@ export class Transcript {
 
   /** Applies the events that the session has now. @param {AbortSignal} [signal] */
   async catchUp(signal) {
-    for await (const event of this.#eventsAfter(this.cursor, signal)) await this.#apply(event)
+    const options = { types: TYPES, createdAt: this.#createdAt, signal }
+    for await (const event of readJoined(this.#session, this.cursor, options)) await this.#apply(event)
   }
 
-  /** Applies new events, and yields the type of each change. @param {AbortSignal} signal */
+  /**
+   * Applies new events. Yields the type of each, or nothing if it leaves the messages unchanged.
+   * @param {AbortSignal} signal
+   */
   async *follow(signal) {
-    const options = { ...SELECTION, cursor: this.cursor, createdAt: this.#createdAt, signal }
+    const options = { types: TYPES, join: "delta", cursor: this.cursor, createdAt: this.#createdAt, signal }
     for await (const event of this.#session.follow(options)) {
-      const isChange =
-        [MESSAGE_TYPE, REDACTION_TYPE].includes(event.type) || this.activeAnswer !== undefined
+      const isChange = CHANGE_TYPES.includes(event.type) || this.activeAnswer !== undefined
       await this.#apply(event)
-      if (isChange) yield event.type
+      yield isChange ? event.type : undefined
     }
   }
 
@@ -202,10 +205,16 @@ export class Transcript {
   async #apply(event) {
     if (event.seq <= this.cursor) return
     this.cursor = event.seq
-    if (event.type === CHUNK_TYPE) this.activeAnswer?.chunks.push(event.payload)
+    if (event.type === CHUNK_TYPE && this.activeAnswer) addChunk(this.activeAnswer.chunks, event.payload)
+    else if (event.type === CHUNK_TYPE) this.#errorText = event.payload.errorText
+    else if (event.type === METADATA_TYPE) this.updates.add(event)
     else if (event.type === MESSAGE_TYPE) await this.#put(entryOf(this.#session, event))
     else if (event.type === REDACTION_TYPE) await this.#reload()
-    else if (isRunEvent(event)) await this.#endAnswer(event.payload)
+    else if (isRunEvent(event)) {
+      await this.#endAnswer(event.payload)
+      this.lastEnd = { ...event.payload, seq: event.seq, errorText: this.#errorText }
+      this.#errorText = undefined
+    }
   }
 
   /** @param {Entry} entry */
@@ -224,28 +233,7 @@ export class Transcript {
     if (newest) noteEnd(newest, end)
     if (!answer) return
     const { start, chunks, result } = answer
-    if (!result) start.message = settled(await withChunks(start.message, chunks))
+    if (!result) await completeInterrupted(start, chunks)
     answer.end = end
-  }
-
-  /**
-   * Rebuilds an answer whose route never stored the whole message.
-   * @param {Entry} start @param {AbortSignal} [signal]
-   */
-  async #readInterrupted(start, signal) {
-    const chunks = []
-    for await (const event of this.#eventsAfter(start.seq, signal)) {
-      if (isRunEvent(event)) noteEnd(start, event.payload)
-      if (event.type === CHUNK_TYPE) chunks.push(event.payload)
-      else if (event.type === MESSAGE_TYPE || isRunEvent(event)) break
-    }
-    // A run that a fork cuts through has no end.
-    noteEnd(start, { status: "stopped" })
-    start.message = settled(await withChunks(start.message, chunks))
-  }
-
-  /** @param {number} cursor @param {AbortSignal} [signal] */
-  #eventsAfter(cursor, signal) {
-    return readEvents(this.#session, { ...SELECTION, cursor, createdAt: this.#createdAt, signal })
   }
 }

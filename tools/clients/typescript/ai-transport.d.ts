@@ -1,5 +1,6 @@
 import type { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai";
 import type { ChatSummary } from "./ai-transcript.js";
+import type { MessageVersion } from "./ai-versions.js";
 import type { Starcite } from "./starcite.js";
 export type TransportOptions = {
     /**
@@ -25,8 +26,18 @@ export type TransportOptions = {
     pageSize?: number;
 };
 export type ChatHelpers<Message extends UIMessage> = {
-    setMessages: (update: (messages: Message[]) => Message[]) => void;
     sendMessage: () => Promise<void>;
+} & ({
+    setMessages: (update: (messages: Message[]) => Message[]) => void;
+} | {
+    messages: Message[] | {
+        value: Message[];
+    };
+});
+export type Accepted = {
+    seq: number;
+    run?: number;
+    isStarted: boolean;
 };
 export type SendOptions = ChatRequestOptions & {
     trigger: string;
@@ -48,11 +59,16 @@ export type ChatState = ChatSummary & {
  * @property {number} [pageSize] the messages in a page of history; 50 if absent
  */
 /**
- * What the transport needs from the result of `useChat`.
+ * What the transport needs from a `Chat`, or from the result of `useChat` in React or Vue.
  * @template {UIMessage} Message
- * @typedef {object} ChatHelpers
- * @property {(update: (messages: Message[]) => Message[]) => void} setMessages
- * @property {() => Promise<void>} sendMessage
+ * @typedef {{ sendMessage: () => Promise<void> } & (
+ *   | { setMessages: (update: (messages: Message[]) => Message[]) => void }
+ *   | { messages: Message[] | { value: Message[] } }
+ * )} ChatHelpers
+ */
+/**
+ * The route's response. With `run`, the answer is not stored yet, and `seq` is the start of its run.
+ * @typedef {{ seq: number, run?: number, isStarted: boolean }} Accepted
  */
 /**
  * @typedef {ChatRequestOptions & {
@@ -93,6 +109,20 @@ export declare class StarciteChatTransport<Message extends UIMessage = UIMessage
     connect(chat: ChatHelpers<Message>): () => void;
     /** Adds the previous page of history to the chat. */
     loadOlder(): Promise<void>;
+    /**
+     * The versions of a message, oldest first. Reads all stored messages, so call it on demand.
+     * @param {string} messageId @param {{ signal?: AbortSignal }} [options]
+     * @returns {Promise<MessageVersion<Message>[]>}
+     */
+    listVersions(messageId: string, options?: {
+        signal?: AbortSignal;
+    }): Promise<MessageVersion<Message>[]>;
+    /**
+     * Replaces a message and all later ones with a listed version and the messages that followed it.
+     * Resolves when the route has stored the switch.
+     * @param {string} messageId @param {number} versionId @param {ChatRequestOptions} [options]
+     */
+    switchVersion(messageId: string, versionId: number, options?: ChatRequestOptions): Promise<void>;
     /** For `useChat`. `connect` resumes answers, so this only retries after a failure to read. */
     reconnectToStream(): Promise<null>;
     /**

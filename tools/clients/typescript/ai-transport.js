@@ -3,6 +3,7 @@
  *
  * @import { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai"
  * @import { Answer, ChatSummary } from "./ai-transcript.js"
+ * @import { MessageVersion } from "./ai-versions.js"
  * @import { Starcite } from "./starcite.js"
  */
 import { isToolUIPart } from "ai"
@@ -10,12 +11,14 @@ import { CHUNK_TYPE, REDACTION_TYPE } from "./ai-entries.js"
 import { completesDecisions, withDecisions, withToolResponses } from "./ai-messages.js"
 import { Outbox } from "./ai-outbox.js"
 import { Transcript } from "./ai-transcript.js"
+import { listVersions } from "./ai-versions.js"
 import { StarciteError } from "./starcite.js"
 
 /** How often a page checks whether another page has created the chat. */
 const CREATION_POLL_MS = 3000
 /** The errors after which the loaded messages no longer exist. */
 const GONE_CODES = ["session_deleted", "session_not_found", "resume_invalidated"]
+const [FAILED_TEXT, LOST_TEXT] = ["The answer failed.", "The route stopped writing the answer."]
 
 /**
  * @typedef {object} TransportOptions
@@ -27,11 +30,16 @@ const GONE_CODES = ["session_deleted", "session_not_found", "resume_invalidated"
  * @property {number} [pageSize] the messages in a page of history; 50 if absent
  */
 /**
- * What the transport needs from the result of `useChat`.
+ * What the transport needs from a `Chat`, or from the result of `useChat` in React or Vue.
  * @template {UIMessage} Message
- * @typedef {object} ChatHelpers
- * @property {(update: (messages: Message[]) => Message[]) => void} setMessages
- * @property {() => Promise<void>} sendMessage
+ * @typedef {{ sendMessage: () => Promise<void> } & (
+ *   | { setMessages: (update: (messages: Message[]) => Message[]) => void }
+ *   | { messages: Message[] | { value: Message[] } }
+ * )} ChatHelpers
+ */
+/**
+ * The route's response. With `run`, the answer is not stored yet, and `seq` is the start of its run.
+ * @typedef {{ seq: number, run?: number, isStarted: boolean }} Accepted
  */
 /**
  * @typedef {ChatRequestOptions & {
@@ -138,11 +146,29 @@ export class StarciteChatTransport {
     await transcript.loadOlder(this.#options.pageSize)
     const messages = /** @type {Message[]} */ (transcript.messages)
     const older = messages.slice(0, Math.max(0, messages.findIndex(({ id }) => known.has(id))))
-    this.#chat?.setMessages(shown => {
+    this.#updateChat(shown => {
       const shownIds = new Set(shown.map(({ id }) => id))
       return [...older.filter(({ id }) => !shownIds.has(id)), ...shown]
     })
     this.#publish()
+  }
+
+  /**
+   * The versions of a message, oldest first. Reads all stored messages, so call it on demand.
+   * @param {string} messageId @param {{ signal?: AbortSignal }} [options]
+   * @returns {Promise<MessageVersion<Message>[]>}
+   */
+  listVersions(messageId, options) {
+    return listVersions(this.#session, messageId, options)
+  }
+
+  /**
+   * Replaces a message and all later ones with a listed version and the messages that followed it.
+   * Resolves when the route has stored the switch.
+   * @param {string} messageId @param {number} versionId @param {ChatRequestOptions} [options]
+   */
+  async switchVersion(messageId, versionId, options = {}) {
+    await this.#fetch({ trigger: "switch-version", messageId, versionId, messages: [] }, options)
   }
 
   /** For `useChat`. `connect` resumes answers, so this only retries after a failure to read. */
@@ -234,10 +260,8 @@ export class StarciteChatTransport {
    * Sends the last message, and the tool responses in the message before it.
    * @param {SendOptions} options
    * @param {string} [storedId] keeps the route from restoring that message after its removal
-   * @returns {Promise<{ seq: number, isStarted: boolean }>}
    */
   async #post({ trigger, messageId, messages, ...options }, storedId) {
-    const { api, credentials, fetch = globalThis.fetch } = this.#options
     const last = messages.at(-1)
     messages = messages.filter(message => message === last || !this.#outbox.has(message.id))
     if (trigger === "regenerate-message" && last?.role !== "user") {
@@ -251,8 +275,13 @@ export class StarciteChatTransport {
       const parts = [{ type: "step-start" }, ...message.parts.filter(isToolUIPart)]
       return [/** @type {UIMessage} */ ({ id: message.id, role: message.role, parts })]
     })
-    const own = { id: this.id, trigger, messageId, messages: sent, version: this.#version }
-    if (storedId !== undefined) Object.assign(own, { storedId })
+    return this.#fetch({ trigger, messageId, messages: sent, storedId, canDefer: true }, options)
+  }
+
+  /** @param {object} members @param {ChatRequestOptions} options @returns {Promise<Accepted>} */
+  async #fetch(members, options) {
+    const { api, credentials, fetch = globalThis.fetch } = this.#options
+    const own = { id: this.id, version: this.#version, ...members }
     const body = JSON.stringify({ ...(await resolve(this.#options.body)), ...options.body, ...own })
     const headers = new Headers(await resolve(this.#options.headers))
     new Headers(options.headers).forEach((value, name) => headers.set(name, value))
@@ -261,8 +290,8 @@ export class StarciteChatTransport {
     const response = await fetch(api, { method: "POST", headers, body, credentials })
     const { status } = response
     const text = await response.text()
-    const { seq, error, message } = (await new Response(text).json().catch(() => null)) ?? {}
-    if (response.ok && Number.isInteger(seq)) return { seq, isStarted: status === 202 }
+    const { seq, run, error, message } = (await new Response(text).json().catch(() => null)) ?? {}
+    if (response.ok && Number.isInteger(seq)) return { seq, run, isStarted: status === 202 }
     const isOwn = typeof error === "string" && typeof message === "string"
     const cause = isOwn ? message : `The route responded with ${status}: ${text.slice(0, 200)}`
     throw new StarciteError(isOwn ? error : "route_failed", cause, `POST ${api}`, { status })
@@ -270,7 +299,7 @@ export class StarciteChatTransport {
 
   /**
    * Waits until the transcript has what the route responded.
-   * @param {Promise<{ seq: number, isStarted: boolean }>} response @param {AbortSignal} [signal]
+   * @param {Promise<Accepted>} response @param {AbortSignal} [signal]
    * @returns the request's answer, unless another request has superseded it
    */
   async #awaitAnswer(response, signal) {
@@ -281,7 +310,8 @@ export class StarciteChatTransport {
     }
     response.then(settle, settle)
     await this.#until(() => isSettled, signal)
-    const { seq, isStarted } = await response
+    const { seq, run, isStarted } = await response
+    if (run !== undefined) return this.#awaitRegeneration(run, seq, signal)
     const newestSeq = () => this.#transcript.entries.at(-1)?.seq ?? 0
     await this.#until(() => {
       this.#pollNow()
@@ -289,6 +319,22 @@ export class StarciteChatTransport {
     }, signal)
     const { answer } = this.#transcript
     return isStarted && answer?.start.seq === seq ? answer : undefined
+  }
+
+  /**
+   * Waits for the first part of a regeneration, or for the end of its run.
+   * @param {number} run @param {number} seq of the run's start @param {AbortSignal} [signal]
+   */
+  async #awaitRegeneration(run, seq, signal) {
+    const isLater = (/** @type {{ seq: number } | undefined} */ event) => seq < (event?.seq ?? 0)
+    await this.#until(() => [this.#transcript.answer?.start, this.#transcript.lastEnd].some(isLater), signal)
+    const { answer, lastEnd: end } = this.#transcript
+    if (isLater(answer?.start)) return answer?.start.run === run ? answer : undefined
+    if (end?.run !== run || end.reason === "takeover") return undefined
+    if (end.status === "lost") throw new Error(LOST_TEXT)
+    if (end.status !== "failed") return undefined
+    if (!end.reason) throw new Error(end.errorText ?? FAILED_TEXT)
+    throw new StarciteError(end.reason, `The answer failed with ${end.reason}`, `POST ${this.#options.api}`)
   }
 
   /**
@@ -313,16 +359,21 @@ export class StarciteChatTransport {
     if (status === "stopped" || reason === "takeover" || isReplaced()) {
       // This reason keeps the AI SDK from continuing the answer automatically.
       yield { type: "finish", finishReason: "interrupted" }
-    } else if (status === "failed") yield { type: "error", errorText: "The answer failed." }
+      // Svelte's `Chat` has an AI SDK that predates this reason, and only an abort has that effect.
+      if (this.#chat && !("setMessages" in this.#chat) && Array.isArray(this.#chat.messages)) {
+        throw new DOMException("The answer was interrupted", "AbortError")
+      }
+    } else if (status === "failed") yield { type: "error", errorText: FAILED_TEXT }
     else if (status === "lost" && !answer.result) {
-      yield { type: "error", errorText: "The route stopped writing the answer." }
+      yield { type: "error", errorText: LOST_TEXT }
     }
   }
 
   /** Stops the model. The next request waits for this. @param {Promise<number>} started */
   #stop(started) {
     const stop = async (/** @type {number} */ seq) => {
-      this.#leftSeq = seq
+      // The answer of a regeneration follows the seq that the route has named.
+      this.#leftSeq = Math.max(this.#leftSeq, seq)
       this.#pollNow()
       await this.#session.stop().catch(error => (this.#failure = error))
     }
@@ -369,14 +420,14 @@ export class StarciteChatTransport {
         // A request that creates the chat needs the chunks of its answer, which a load would skip.
         if (!isMissing || !this.#request) await this.#load(signal)
         for await (const type of this.#transcript.follow(signal)) {
-          if (type === CHUNK_TYPE) {
+          if (!type || type === CHUNK_TYPE) {
             this.#wake()
             continue
           }
           const { entries, redactedIds } = this.#transcript
           // `#show` would wait for the end of a request, and leave the text visible until then.
           if (type === REDACTION_TYPE) {
-            this.#chat?.setMessages(shown => shown.filter(({ id }) => !redactedIds.has(id)))
+            this.#updateChat(shown => shown.filter(({ id }) => !redactedIds.has(id)))
           }
           // Another tab may have edited a message before the loaded pages.
           if (entries.length === 1) await this.#transcript.loadOlder(pageSize - 1, signal)
@@ -469,13 +520,22 @@ export class StarciteChatTransport {
     this.#outbox.prune(this.#transcript)
     const last = structuredClone(messages.pop())
     let newest = last
-    this.#chat?.setMessages(shown => {
+    this.#updateChat(shown => {
       // The user may have responded to only some of the calls so far.
       if (last && !activeAnswer) newest = withResponses(last, shown.find(({ id }) => id === last.id))
       return /** @type {Message[]} */ (this.#outbox.merge(newest ? [...messages, newest] : [], shown))
     })
     this.#publish()
     return Boolean(activeAnswer || (isNew && last && newest && completesDecisions(last, newest)))
+  }
+
+  /** @param {(shown: Message[]) => Message[]} update */
+  #updateChat(update) {
+    const chat = this.#chat
+    if (!chat) return
+    if ("setMessages" in chat) chat.setMessages(update)
+    else if (Array.isArray(chat.messages)) chat.messages = update(chat.messages)
+    else chat.messages.value = update(chat.messages.value)
   }
 
   /** @param {() => boolean} condition @param {AbortSignal} [signal] */

@@ -3,31 +3,34 @@
  * earlier answer can write after its start.
  *
  * @import { UIMessage } from "ai"
- * @import { Entry, MessageDetails } from "./ai-entries.js"
+ * @import { Entry, Put } from "./ai-entries.js"
  * @import { Body, RespondOptions } from "./ai-route.js"
  * @import { Run, Session, Starcite } from "./starcite.js"
  */
 import { generateId } from "ai"
 import { MESSAGE_TYPE } from "./ai-entries.js"
+import { withSpans } from "./ai-history.js"
 import { hasSameParts, settled, withDecisions, withToolResponses } from "./ai-messages.js"
+import { forPrompt, unfinishedStepsOf } from "./ai-prompt.js"
 import { Transcript } from "./ai-transcript.js"
 import { StarciteError } from "./starcite.js"
 
 /** How long a request waits for an active run to end or to store a message. */
 const [RUN_WAIT_MS, RUN_POLL_MS] = [10_000, 100]
 /** Each round of simultaneous requests stores at least one of them. */
-const ROUNDS_MAX = 20
+export const ROUNDS_MAX = 20
 
 /**
- * The payload of an `ai.message`.
- * @typedef {{ position: number, message: UIMessage } & Partial<MessageDetails>} Put
+ * @typedef {object} StoredStart
+ * @property {Put} start the partial message that the chunks extend
+ * @property {number} seq of the partial message
  */
 /**
  * @typedef {object} Started
  * @property {Run} run
  * @property {UIMessage[]} history
- * @property {Put} start the partial message that the chunks extend
- * @property {number} seq of the partial message
+ * @property {string} answerId
+ * @property {StoredStart | (() => Promise<StoredStart>)} stored a regeneration calls it at its first part
  */
 /** @typedef {RespondOptions & { last: number }} Options */
 
@@ -50,7 +53,7 @@ export async function startAnswer(starcite, body, { last, ttlSeconds, metadata }
     try {
       const run = await session.begin({ takeover: true, ttlSeconds })
       const chat = { session, run, transcript }
-      return await endOnError(run, () => storeCheckedTurn(chat, body, answer, last))
+      return await endOnError(run, () => startTurn(chat, body, answer, last))
     } catch (error) {
       if (!isReplaced(error) || round === ROUNDS_MAX) throw error
     }
@@ -101,7 +104,7 @@ export const questionOf = ({ messages }) => messages.slice(-1).find(({ role }) =
 const wasStored = body => body.storedId !== undefined && body.storedId === questionOf(body)?.id
 
 /** @param {string} message */
-const changed = message => new StarciteError("chat_changed", message, "POST", { status: 409 })
+export const changed = message => new StarciteError("chat_changed", message, "POST", { status: 409 })
 
 /** Whether a newer question or a timeout has ended the run. @param {unknown} error */
 export const isReplaced = error => error instanceof StarciteError && error.code === "run_ended"
@@ -168,12 +171,16 @@ async function findReplaced(transcript, body, last) {
     throw invalid(`The answer ${id} cannot be regenerated, because no message precedes it`)
   }
   const isEdit = question && !hasSameParts(replaced.message, question)
-  const removed = entries.slice(entries.indexOf(replaced) + (isEdit ? 0 : 1))
+  checkShown(entries.slice(entries.indexOf(replaced) + (isEdit ? 0 : 1)), body)
+  return replaced
+}
+
+/** @param {Entry[]} removed the messages that the request would remove @param {Body} body */
+export function checkShown(removed, body) {
   const version = body.version ?? Infinity
   if (removed.some(({ seq, message }) => message.role === "user" && version < seq)) {
     throw changed("The request would remove a message or an edit that the page did not show yet")
   }
-  return replaced
 }
 
 /**
@@ -185,42 +192,66 @@ async function findReplaced(transcript, body, last) {
  */
 
 /**
- * A run does not lock out a redaction, so a stored question is written again only if no event has
- * arrived since the route checked it.
+ * A regeneration stores nothing before its first part, so an early failure leaves the chat unchanged.
+ * Pages of version 0.4.0 need the seq of the answer at once, and do not send `canDefer`.
  * @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last
+ * @returns {Promise<Started>}
  */
-async function storeCheckedTurn(chat, body, answer, last) {
-  let expectedSeq = wasStored(body) ? chat.run.seq : undefined
-  for (let round = 1; ; round++) {
-    try {
-      return await storeTurn({ ...chat, expectedSeq }, body, answer, last)
-    } catch (/** @type {any} */ error) {
-      if (error?.code !== "expected_seq_conflict" || round === ROUNDS_MAX) throw error
+async function startTurn(chat, body, answer, last) {
+  let plan = await planTurn(chat, body, answer, last)
+  const isDeferred = plan.isRegeneration && body.canDefer === true
+  // A run does not lock out a redaction, so a stored question is written again only if no event has
+  // arrived since the route checked it.
+  let expectedSeq = wasStored(body) || isDeferred ? chat.run.seq : undefined
+  async function store() {
+    for (let round = 1; ; round++) {
+      try {
+        return await storeStart({ ...chat, expectedSeq }, plan.puts)
+      } catch (/** @type {any} */ error) {
+        if (error?.code !== "expected_seq_conflict" || round === ROUNDS_MAX) throw error
+      }
+      expectedSeq = (await chat.session.get()).last_seq
+      plan = await planTurn(chat, body, answer, last)
     }
-    expectedSeq = (await chat.session.get()).last_seq
   }
+  const stored = isDeferred ? store : await store()
+  return { run: chat.run, history: plan.history, answerId: answer.id, stored }
 }
 
 /** @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last */
-async function storeTurn(chat, body, answer, last) {
+async function planTurn(chat, body, answer, last) {
   const { transcript } = chat
   await transcript.catchUp()
   const replaced = await findReplaced(transcript, body, last)
-  const [question, newest] = [questionOf(body), transcript.entries.at(-1)]
+  const { entries } = transcript
+  const [question, newest] = [questionOf(body), entries.at(-1)]
   /** @type {Put[]} */ const puts = []
   if (newest && !replaced) {
     const { message } = await takeResponses(chat, newest, body.messages.at(-2))
-    if (message !== newest.message) puts.push(versionOf(newest, message))
+    if (message !== newest.message) puts.push(copyOf(newest, message))
   }
   let position = replaced?.position ?? (newest ? newest.position + 1 : 0)
+  const isRepeated = replaced && (!question || hasSameParts(replaced.message, question))
   if (question) {
+    const edit = replaced && { firstSeq: replaced.firstSeq, version: versionAfter(replaced, newest) }
     // A question keeps its author and time when somebody regenerates its answer.
-    const isCopy = replaced && hasSameParts(replaced.message, question)
-    puts.push(isCopy ? versionOf(replaced, question) : { position, message: question })
+    puts.push(isRepeated ? copyOf(replaced, question) : { position, message: question, ...edit })
     position++
   }
-  const kept = transcript.entries.filter(entry => entry.position < (puts[0]?.position ?? position))
-  return storeStart(chat, puts, { position, message: answer }, historyOf([...kept, ...puts]))
+  const kept = entries.filter(entry => entry.position < (puts[0]?.position ?? position))
+  const history = historyOf(transcript, [...kept.map(entry => copyOf(entry, entry.message)), ...puts])
+  const removed = isRepeated ? entries.filter(entry => position <= entry.position) : []
+  const version = removed[0]?.position === position ? versionAfter(removed[0], newest) : undefined
+  const isRegeneration = removed.some(({ message }) => 0 < message.parts.length)
+  return { puts: [...puts, { position, message: answer, version }], history, isRegeneration }
+}
+
+/** An empty answer at the end of a chat is no version. @param {Entry} replaced @param {Entry} [newest] */
+function versionAfter(replaced, newest) {
+  const { version } = replaced.details
+  if (replaced === newest && replaced.message.parts.length === 0) return version
+  const count = (version?.count ?? 1) + 1
+  return { number: count, count }
 }
 
 /** @param {LockedChat} chat @param {UIMessage | undefined} copy the page's copy of the answer */
@@ -233,13 +264,16 @@ async function storeContinuation(chat, copy) {
   const { message, isRefused } = await takeResponses(chat, newest, copy)
   if (isRefused) {
     // The decisions count, but the model cannot continue without the outputs.
-    if (message !== newest.message) await run.append(MESSAGE_TYPE, versionOf(newest, message))
+    const [decided] = withSpans(transcript.entries, [copyOf(newest, message)])
+    if (message !== newest.message) await run.append(MESSAGE_TYPE, decided)
     const cause = `Only ${transcript.askedBy}, who asked the question, can send its tool outputs`
     throw new StarciteError("forbidden_tool_output", cause, "POST", { status: 403 })
   }
-  const { author, usage } = newest.details
-  const history = [...historyOf(transcript.entries.slice(0, -1)), message]
-  return storeStart(chat, [], { position: newest.position, message, author, usage }, history)
+  const start = { ...copyOf(newest, message), status: undefined, time: undefined }
+  const earlier = transcript.entries.slice(0, -1).map(entry => copyOf(entry, entry.message))
+  const continued = forPrompt(transcript.updates.applyTo(message), start.unfinishedSteps)
+  const history = [...historyOf(transcript, earlier), continued]
+  return { run, history, answerId: message.id, stored: await storeStart(chat, [start]) }
 }
 
 /**
@@ -257,21 +291,26 @@ async function takeResponses({ session, run, transcript: { askedBy } }, newest, 
 }
 
 /** @param {Entry} entry @param {UIMessage} message @returns {Put} */
-const versionOf = ({ position, details }, message) => ({ position, message, ...details })
+export function copyOf(entry, message) {
+  const { position, firstSeq, details } = entry
+  return { position, message, firstSeq, unfinishedSteps: unfinishedStepsOf(entry), ...details }
+}
 
-/** @param {{ message: UIMessage }[]} entries */
-function historyOf(entries) {
-  return entries.map(({ message }) => settled(message)).filter(({ parts }) => 0 < parts.length)
+/** @param {Transcript} transcript @param {Put[]} puts */
+function historyOf({ updates }, puts) {
+  return puts
+    .map(({ message, unfinishedSteps }) => forPrompt(settled(updates.applyTo(message)), unfinishedSteps))
+    .filter(({ parts }) => 0 < parts.length)
 }
 
 /**
- * Stores the messages and the start of their answer, all or none.
- * @param {LockedChat} chat @param {Put[]} puts @param {Put} start @param {UIMessage[]} history
- * @returns {Promise<Started>}
+ * Stores the messages, all or none. The last is the start of their answer.
+ * @param {LockedChat} chat @param {Put[]} puts @returns {Promise<StoredStart>}
  */
-async function storeStart({ run, expectedSeq }, puts, start, history) {
-  const payloads = [...puts, { ...start, partial: true }]
-  const events = payloads.map(payload => ({ type: MESSAGE_TYPE, payload }))
+async function storeStart({ run, transcript, expectedSeq }, puts) {
+  const payloads = withSpans(transcript.entries, puts)
+  const [start] = payloads.splice(-1)
+  const events = [...payloads, { ...start, partial: true }].map(payload => ({ type: MESSAGE_TYPE, payload }))
   const receipts = await run.appendBatch(events, { expectedSeq })
-  return { run, history, start, seq: receipts[payloads.length - 1].seq }
+  return { start, seq: receipts[payloads.length].seq }
 }

@@ -4,6 +4,8 @@ import { readFile } from "node:fs/promises"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import {
+  getToolName,
+  isToolUIPart,
   lastAssistantMessageIsCompleteWithApprovalResponses as hasApprovals,
   lastAssistantMessageIsCompleteWithToolCalls as hasOutputs,
 } from "ai"
@@ -11,7 +13,7 @@ import { addMessage, loadMessages, redactMessage, respond } from "../ai.js"
 import { Starcite } from "../starcite.js"
 import { eventually } from "./ai/browser.js"
 import { Script } from "./ai/model.js"
-import { generateWith, openPage, route, shows, textsOf } from "./ai/pages.js"
+import { fromGuide, generateWith, idle, openPage, route, shows, textsOf } from "./ai/pages.js"
 import { guides } from "./frameworks.js"
 import { serveWithTokens } from "./issuer.js"
 import { numbers, take } from "./server.js"
@@ -196,6 +198,19 @@ test("the model learns that an interrupted tool may have taken effect", async co
   await shows(ann, "streaming", "Wait", "input-available")
   await ann.ask("Thanks")
   assert.match(results(script)[0].output.value, /may have taken effect/)
+})
+
+test("a page tool that was called while no page was open waits for its output", async context => {
+  const { open, script, session } = await share(context)
+  const messages = [{ id: "q", role: "user", parts: [{ type: "text", text: "Locate" }] }]
+  await route(backend, generateWith(script))("", { method: "POST", body: JSON.stringify({ id: session.id, messages }) })
+  await idle(session)
+  const ann = await open("ann", { sendAutomaticallyWhen, onToolCall: assert.fail })
+  assert.deepEqual([detailsOf(ann)[1].status, (await loadMessages(session)).lastStatus], ["waiting", "waiting"])
+  const runWaitingTools = await fromGuide("function runWaitingTools", { getToolName, isToolUIPart })
+  await runWaitingTools(ann, () => "Oslo")
+  await shows(ann, "ready", "Locate", "output-availableAnswer 2")
+  assert.equal(ann.getState().lastStatus, "done")
 })
 
 test("only the user who asked answers a page tool", async context => {

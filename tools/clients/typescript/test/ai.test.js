@@ -7,6 +7,7 @@ import { createUIMessageStream } from "ai"
 import { Transcript } from "../ai-transcript.js"
 import { addMessage, loadMessages, redactMessage, respond } from "../ai.js"
 import { Starcite } from "../starcite.js"
+import { words } from "./ai/pages.js"
 import { guides } from "./frameworks.js"
 import { numbers, serve } from "./server.js"
 
@@ -15,11 +16,6 @@ await server.ready()
 const starcite = new Starcite(server.url)
 
 const question = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })
-const words = (...deltas) => [
-  { type: "text-start", id: "t" },
-  ...deltas.map(delta => ({ type: "text-delta", id: "t", delta })),
-  { type: "text-end", id: "t" },
-]
 const call = toolCallId => ({ type: "tool-input-available", toolCallId, toolName: "where", input: { n: 1 } })
 const streamOf = chunks => createUIMessageStream({ execute: ({ writer }) => chunks.forEach(writer.write) })
 const textsOf = messages => messages.map(({ parts }) => parts.map(part => part.text ?? part.state).join())

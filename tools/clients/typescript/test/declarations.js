@@ -15,6 +15,7 @@ export const tsc = join(root, "node_modules/typescript7/bin/tsc")
 const modules = [
   ...["starcite", "resumable-stream", "assistant-ui", "mcp", "claude-agent-sdk", "langgraph"],
   ...["ai", "ai-route", "ai-transport", "ai-transcript", "ai-messages", "ai-redaction", "ai-entries", "ai-backend", "ai-react"],
+  ...["ai-vue", "ai-svelte", "ai-metadata", "ai-versions", "owner"],
 ]
 const schemasWanted = ["ActiveRun", "Event", "EventPage", "IssuedToken", "Principal", "Receipt", "Redactions", "Session"]
 

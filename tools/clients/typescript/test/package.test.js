@@ -93,8 +93,13 @@ const chat = `
 import { useChat } from "@ai-sdk/react"
 import { convertToModelMessages, streamText, toUIMessageStream, tool, jsonSchema, type UIMessage } from "ai"
 import { Starcite } from "starcite"
-import { StarciteChatTransport, addMessage, loadMessages, respond, type MessageDetails } from "starcite/ai"
+import { StarciteChatTransport, addMessage, loadMessages, respond, type MessageDetails, type MessageVersion } from "starcite/ai"
 import { useStoredChat } from "starcite/ai/react"
+import * as svelte from "starcite/ai/svelte"
+import * as vue from "starcite/ai/vue"
+// Svelte's Chat has the same base class, but from another version of the AI SDK.
+import { Chat } from "@ai-sdk/react"
+import { useChat as useVueChat } from "@ai-sdk/vue"
 
 type Message = UIMessage<{ mood: string }>
 const starcite = new Starcite()
@@ -114,6 +119,9 @@ const [transport, typedTransport] = [new StarciteChatTransport(starcite, "a"), n
 export const disconnect: () => void = transport.connect(useChat({ id: transport.id, transport }))
 typedTransport.connect(useChat<Message>({ id: "b", transport: typedTransport }))
 export const details: MessageDetails | undefined = useStoredChat(useChat<Message>(), typedTransport).details.a
+export const versions: MessageVersion<Message>[] = await typedTransport.listVersions("a")
+export const hasOlder: boolean = vue.useStoredChat(useVueChat({ transport }), transport).value.hasOlder
+svelte.useStoredChat(new Chat({ transport }), transport).subscribe(state => state.hasOlder)
 
 const { id } = await addMessage(starcite.session("b"), { role: "assistant", parts: [{ type: "text", text: "Hi" }] })
 const loaded = await loadMessages<Message>(starcite.session("b"))
@@ -134,7 +142,7 @@ test("a TypeScript project can install and use it", async context => {
   const run = 'import { Starcite } from "starcite"; console.log(new Starcite().session("a").id)'
   assert.equal((await execute("node", ["--input-type=module", "-e", run], { cwd: dir })).stdout, "a\n")
 
-  for (const name of ["@ai-sdk", "@anthropic-ai", "@langchain", "@modelcontextprotocol", "ai", "assistant-stream", "resumable-stream"]) {
+  for (const name of ["@ai-sdk", "@anthropic-ai", "@langchain", "@modelcontextprotocol", "ai", "assistant-stream", "resumable-stream", "svelte", "vue"]) {
     await symlink(join(root, "node_modules", name), join(dir, "node_modules", name))
   }
   await writeFile(join(dir, "use.ts"), program)

@@ -9,12 +9,15 @@ import { fileURLToPath } from "node:url"
 import { transformAsync } from "@babel/core"
 import reactCompiler from "babel-plugin-react-compiler"
 import { build } from "esbuild"
+import { compile, compileModule } from "svelte/compiler"
+import { compileScript, parse } from "vue/compiler-sfc"
 import { redactMessage } from "../../ai.js"
 import { Starcite } from "../../starcite.js"
 import { guides } from "../frameworks.js"
 import { serveWithTokens } from "../issuer.js"
 import { folder, numbers } from "../server.js"
 import { eventually, launch } from "./browser.js"
+import { guideCode } from "./pages.js"
 
 const here = file => fileURLToPath(new URL(file, import.meta.url))
 const PAGE = join(await folder({ after }), "page.js")
@@ -281,6 +284,68 @@ test("the guide's page offers older messages under React Compiler", async () => 
   await first.run("document.querySelector('button').click()")
   await first.until(seen, [70, "Ask"])
 })
+
+/** Compiles a component into a script that defines `mount`, which defines `unmount`. */
+const COMPILERS = {
+  vue: source => `${compileScript(parse(source).descriptor, { id: "page", inlineTemplate: true, genDefaultAs: "Page" }).content}
+    import { createApp } from "vue"
+    window.mount = (app = createApp(Page)) => void (app.mount(document.body), window.unmount = () => app.unmount())`,
+  svelte: source => `${compile(source, { name: "Page" }).js.code}
+    import { mount, unmount } from "svelte"
+    window.mount = (page = mount(Page, { target: document.body })) => void (window.unmount = () => unmount(page))`,
+}
+const svelteModules = {
+  name: "svelte",
+  setup: bundler => bundler.onLoad({ filter: /\.svelte\.js$/ }, async ({ path }) => {
+    return { contents: compileModule(await readFile(path, "utf8"), {}).js.code }
+  }),
+}
+
+for (const [id, compilePage] of Object.entries(COMPILERS)) {
+  test(`the guide's page for ${id} loads, resumes and stops answers`, async () => {
+    await open(second, id)
+    await second.run("chat.sendMessage({ text: 'Hello' })")
+    const settings = `"${server.url}", { token: "${sign(3600)}" }), "${id}", { headers: { "x-user": "ann" }, pageSize: 1 }`
+    const page = await guideCode(`starcite/ai/${id}`)
+    const source = page
+      .replace('"http://127.0.0.1:4000"), "chat"', settings)
+      .replace("Why is the sky blue?", "Count")
+      .replace("transport })", "transport, sendAutomaticallyWhen: () => void window.decisions++ })")
+    const stdin = { contents: compilePage(source), resolveDir: here(".") }
+    const options = { bundle: true, conditions: ["svelte"], plugins: [svelteModules], minifyWhitespace: true, write: false }
+    const { outputFiles } = await build({ stdin, ...options })
+    await first.open(`${app.url}/script/${id}`)
+    await first.run(`(() => { ${outputFiles[0].text}; mount() })()`)
+    const has = (...texts) => first.until("[...document.querySelectorAll('p')].map(one => one.textContent)", texts)
+    const press = name => first.run(`[...document.querySelectorAll('button')].find(one => one.textContent === "${name}").click()`)
+    await has("Answer 1")
+    await press("Older")
+    await has("Hello", "Answer 1")
+    await press("Ask")
+    await has("Hello", "Answer 1", "Count", "1 2 ")
+    await first.run("unmount()")
+    await first.run("mount()")
+    await has("1 2 ")
+    await release(id)
+    await has("1 2 3 4")
+    await shows(second, "ready", "Hello", "Answer 1", "Count", "1 2 3 4")
+    await send(second, "Count")
+    await has("1 2 3 4", "Count", "1 2 ")
+    await press("Stop")
+    await eventually(() => runStatuses(id), ["done", "done", "stopped"])
+
+    // The page must not continue an answer that another tab has stopped.
+    await second.until("chat.status", "ready")
+    await send(second, "Count")
+    await has("1 2 3 4", "Count", "1 2 ", "Count", "1 2 ")
+    await first.run("window.decisions = 0")
+    await second.until("[chat.status, shown.at(-1)]", ["streaming", "1 2 "])
+    await second.run("chat.stop().then(() => void chat.sendMessage({ text: 'Count' }))")
+    await has("1 2 3 4", "Count", "1 2 ", "Count", "1 2 ", "Count", "1 2 ")
+    assert.equal(await first.run("window.decisions"), 0)
+    await press("Stop")
+  })
+}
 
 test("a redacted message leaves every tab, also during an answer", async () => {
   const redact = async index => {

@@ -1,7 +1,10 @@
 // Pages without a browser: the AI SDK's `Chat` with the transport, and the route as its `fetch`.
+import { readFile } from "node:fs/promises"
+import { join } from "node:path"
 import { Chat } from "@ai-sdk/react"
 import { convertToModelMessages, isStepCount, streamText } from "ai"
 import { StarciteChatTransport, respond } from "../../ai.js"
+import { guides } from "../frameworks.js"
 import { eventually } from "./browser.js"
 
 export const textsOf = ({ messages }) => messages.map(({ parts }) => parts.map(part => part.text ?? part.state ?? "").join(""))
@@ -26,3 +29,25 @@ export async function openPage(test, starcite, id, fetch, options) {
   await eventually(() => transport.getState().isLoaded)
   return Object.assign(chat, { getState: transport.getState, ask: text => chat.sendMessage({ text }) })
 }
+
+/** The first block of the guide that has the text. */
+export async function guideCode(text) {
+  const guide = await readFile(join(guides, "use-chat.md"), "utf8")
+  return Array.from(guide.matchAll(/^```\w+\n(.*?)^```/gms), ([, code]) => code).find(code => code.includes(text))
+}
+
+/** Runs the block of the guide that makes this declaration, and returns the declared value. */
+export async function fromGuide(declaration, scope = {}) {
+  const body = `return (async () => { ${await guideCode(declaration)}; return ${declaration.split(" ")[1]} })()`
+  return new Function(...Object.keys(scope), body)(...Object.values(scope))
+}
+
+export const words = (...deltas) => [
+  { type: "text-start", id: "t" },
+  ...deltas.map(delta => ({ type: "text-delta", id: "t", delta })),
+  { type: "text-end", id: "t" },
+]
+
+/** A stream that ignores a stop, and never ends. */
+export const hanging = chunks => new ReadableStream({ start: out => chunks.forEach(chunk => out.enqueue(chunk)) })
+export const idle = session => eventually(async () => !(await session.get()).run)
