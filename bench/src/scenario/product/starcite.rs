@@ -223,13 +223,17 @@ impl Client {
     }
 
     async fn open_tail(&self, chat: Chat, cursor: u64) -> Result<Connection> {
-        // In a cluster, the reader uses another node than the writer.
-        let mut connection = Connection::open(self.node(chat.user + 1).0, &self.tls).await?;
         let line = format!("GET /v1/sessions/{chat}/tail?cursor={cursor}");
-        connection.send(&self.head(chat.user, &line, "accept: text/event-stream")).await?;
-        match connection.head().await?.0 {
-            200 => Ok(connection),
-            status => Err(format!("{line}: {status}").into()),
+        loop {
+            // In a cluster, the reader uses another node than the writer.
+            let mut connection = Connection::open(self.node(chat.user + 1).0, &self.tls).await?;
+            connection.send(&self.head(chat.user, &line, "accept: text/event-stream")).await?;
+            match connection.head().await? {
+                // An unavailable node responds with an empty stream.
+                (200, head) if head.contains("\ncontent-length:") => self.await_retry().await,
+                (200, _) => return Ok(connection),
+                (status, _) => return Err(format!("{line}: {status}").into()),
+            }
         }
     }
 
