@@ -113,7 +113,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Sessions on disk are damaged or can't be read; replace the node's data."
+          summary: "Sessions on disk are damaged or can't be read; `starcite status` names the remedy."
       - alert: StarciteDataReplaced
         expr: "starcite_problem{cause='data_replaced'} > 0"
         for: 1m

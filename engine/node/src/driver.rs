@@ -12,7 +12,7 @@ use model::ids::{Micros, Now, ShardId};
 use model::limits::QUEUE_SLOTS_KEPT;
 use runtime::fatal::ending;
 use runtime::{reactor, rt};
-use shard::effect::{Clients, DamagedBlock, Effect, FromShard, Input, perform};
+use shard::effect::{Clients, DamagedBlock, Effect, FileName, FromShard, Input, perform};
 use shard::shard::Shard;
 
 use crate::inbox::Inbox;
@@ -161,6 +161,9 @@ impl Driver {
                 shown = Some((at, is_ready));
                 self.show(&meters, &mut refusals);
                 self.tell_free_space(at);
+                if let Some(number) = self.stopper.status().verification() {
+                    self.shard.step(Input::Verify(number), self.clock.now(at));
+                }
                 self.warn(at, &refusals, &mut warned);
             }
             if self.stopper.listeners_closed() {
@@ -255,7 +258,11 @@ impl Driver {
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),
                 damaged_table: self.shard.damaged_table(),
+                unhealable_group: self.shard.unhealable_group(),
+                damaged_chunk: self.damaged_chunk(),
+                unrepaired_session: self.shard.unrepaired_session().cloned(),
                 is_damaged: self.shard.is_damaged(),
+                verified: self.shard.verified(),
                 chunk_bytes: self.shard.chunk_bytes(),
                 refuses_sessions: refusals.are_current(),
             },
@@ -264,6 +271,11 @@ impl Driver {
         if self.id == ShardId(0) {
             status.report_neighbours(self.shard.neighbours());
         }
+    }
+
+    fn damaged_chunk(&self) -> Option<String> {
+        let file = FileName::Chunk(self.shard.damaged_chunk()?);
+        Some(self.disk.path_of(file).display().to_string())
     }
 
     /// All shards may rewrite chunks at the same time, so each may count on its share only.
@@ -315,6 +327,14 @@ impl Driver {
                 file = %self.disk.path_of(damage.file).display(),
                 offset = damage.offset,
                 "a page of a table is damaged: check the disk; a single node may need a backup"
+            );
+        }
+        if let Some(chunk) = self.shard.last_damaged_chunk()
+            && warned.damaged_chunk.replace(chunk) != Some(chunk)
+        {
+            tracing::error!(
+                file = %self.disk.path_of(FileName::Chunk(chunk)).display(),
+                "a chunk's header, directory or trailer is damaged: check the disk"
             );
         }
         let is_full = self.shard.sessions_exceed_budget() || refusals.are_current();
@@ -387,6 +407,7 @@ struct Warned {
     log_read_fails: bool,
     damaged: Option<DamagedBlock>,
     damaged_table: Option<shard::TableDamage>,
+    damaged_chunk: Option<u64>,
     session_store_is_full: bool,
     /// Whether the shard is short of CPU.
     is_slow: bool,

@@ -77,6 +77,9 @@ pub enum Input {
     Evict(EvictionOrder),
     /// The shard's share of the free bytes on the disk. Sent while it has chunks to repack.
     FreeSpace(u64),
+    /// Another node waits for the [verification](crate::cluster::replacement::Requests) with this
+    /// number. Repeated as long as it waits.
+    Verify(u64),
     /// Time has passed. Sent every few milliseconds while anything is in flight, less often when
     /// idle.
     Tick,

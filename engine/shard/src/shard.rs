@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use model::cluster::PROTOCOL_5;
 use model::error::{Code, Refusal};
-use model::ids::{ArchiveId, GroupId, Now, Placement, ShardId};
+use model::ids::{ArchiveId, GroupId, Now, Placement, SessionId, ShardId};
 use model::limits::{
     ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, IN_USE_SECONDS,
     LOG_KEPT_BYTES_PER_SHARD, MERGE_PAUSE_MICROS, SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
@@ -283,6 +283,7 @@ impl Shard {
                 self.turn.notices.push_back(Notice::Evict(order));
             }
             Input::FreeSpace(bytes) => self.files.space.free_bytes = Some(bytes),
+            Input::Verify(number) => self.turn.notices.push_back(Notice::Verify(number)),
             Input::Tick => self.tick(now),
         }
         self.deliver_notices(now);
@@ -496,9 +497,29 @@ impl Shard {
         self.files.damage.block.as_ref()
     }
 
-    /// Whether this shard knows of data that it needs from other replicas.
+    /// A session with a damaged block whose repair has failed.
+    pub fn unrepaired_session(&self) -> Option<&SessionId> {
+        self.files.damage.unrepaired.as_ref()
+    }
+
+    /// The number of a chunk whose header, directory or trailer is damaged.
+    pub fn damaged_chunk(&self) -> Option<u64> {
+        self.files.damage.chunks.first().copied()
+    }
+
+    /// The last chunk that was found so, even if it has been replaced since.
+    pub fn last_damaged_chunk(&self) -> Option<u64> {
+        self.files.damage.last_chunk
+    }
+
+    /// Whether this shard knows of damage that it has yet to repair.
     pub fn is_damaged(&self) -> bool {
-        self.has_table_damage() || self.files.damage.lacks_blocks
+        self.has_table_damage() || self.files.damage.lacks_blocks || self.damaged_chunk().is_some()
+    }
+
+    /// The number of the last verification if it has read everything, or else 0.
+    pub fn verified(&self) -> u64 {
+        self.files.damage.verified
     }
 
     /// Why events stay in chunks, as of the last order to evict.

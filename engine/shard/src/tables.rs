@@ -25,6 +25,9 @@ use self::page::Page;
 use self::table::Table;
 use crate::effect::FileName;
 
+/// Further damage is found again, by its next reader or by a rebuild.
+pub(crate) const DAMAGED_PAGES_MAX: usize = 64;
+
 /// A part of a table that cannot be read, or fails its checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableDamage {

@@ -111,7 +111,7 @@ async fn receive(core: &Core, socket: TcpStream, pending: PendingHandshake) {
     };
     drop(pending);
     if lane == Lane::Founding {
-        let answered = answer_state(core, &stream, &mut incoming, session).await;
+        let answered = answer_state(core, &stream, &mut incoming, session, remote.version).await;
         return answered.unwrap_or_else(|broken| log_end(&broken));
     }
     let home = core.home_of(&remote);
@@ -251,6 +251,7 @@ async fn answer_state(
     stream: &Stream,
     incoming: &mut Incoming<'_>,
     mut session: PeerSession,
+    protocol: u16,
 ) -> Result<(), Broken> {
     let seconds = Duration::from_secs(PEER_HANDSHAKE_SECONDS);
     let asked = rt::timeout(seconds, incoming.expect(Some(Lane::Founding), Kind::State)).await;
@@ -258,7 +259,8 @@ async fn answer_state(
     let label = Label { lane, kind: Kind::State };
     let said = session.receiving.open(label, &body);
     let state = if said == Some(&replacement::REQUEST) {
-        replacement::encode(core.gateway.stopper().status().consent(session.other.name.tag()))
+        let (requester, process) = (session.other.name.tag(), session.other.started_at);
+        replacement::encode(core.gateway.stopper().status().consent(requester, process), protocol)
     } else {
         let said = said.and_then(BootstrapState::decode);
         said.ok_or(Broken::Protocol("it says nothing of its cluster"))?;

@@ -78,6 +78,10 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
         "deletions_pending": shards.iter().map(|shard| shard.gauges.deletions_pending).sum::<u64>(),
         "erasure_obstacle": shards.iter().find_map(|shard| shard.erasure_obstacle.as_deref()),
         "damaged_table": shards.iter().find_map(|shard| Some(shard.damaged_table?.to_string())),
+        "unhealable_group": shards.iter().find_map(|shard| Some(shard.unhealable_group?.0)),
+        "damaged_chunk": shards.iter().find_map(|shard| shard.damaged_chunk.as_deref()),
+        "unrepaired_session":
+            shards.iter().find_map(|it| Some(it.unrepaired_session.as_ref()?.as_str())),
         "chunks_to_repack": shards.iter().map(|shard| shard.gauges.chunks_to_repack).sum::<u64>(),
         "chunks_repacked": shards.iter().map(|shard| shard.gauges.chunks_repacked).sum::<u64>(),
         "repacking_awaits_upgrade": false,

@@ -107,13 +107,7 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
     if let Some(obstacle) = report["erasure_obstacle"].as_str() {
         add(Cause::ErasureBlocked, &format!("cannot erase deleted sessions: {obstacle}"));
     }
-    if let Some(damage) = report["damaged_table"].as_str() {
-        let text = format!(
-            "has a damaged table, which can make sessions unreadable: {damage}; a cluster heals \
-             that by itself, and a single node may need a backup"
-        );
-        add(Cause::DamagedTable, &text);
-    }
+    problems.extend(damage(report).map(|text| (Cause::DamagedTable, text)));
     problems.extend(ownership_problem(&report["archive"]));
     problems.extend(disk(report));
     problems.extend(troubles(&report["archive"]));
@@ -126,6 +120,37 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
         problems.push((Cause::SessionStoreFilling, text));
     }
     problems
+}
+
+/// The damage in a node's files, each with its way out.
+fn damage(report: &Value) -> impl Iterator<Item = String> {
+    let table = report["damaged_table"].as_str().map(|damage| {
+        let outlook = match report["unhealable_group"].as_u64() {
+            Some(group) => format!(
+                "no running node has group {group} intact: start the missing nodes, or else keep \
+                 the files of all nodes and combine their exports"
+            ),
+            None => "a cluster heals that from an intact replica, and a single node may need a \
+                     backup"
+                .to_owned(),
+        };
+        format!("has a damaged table, which can make sessions unreadable: {damage}; {outlook}")
+    });
+    let chunk = report["damaged_chunk"].as_str().map(|path| {
+        format!(
+            "may not start again until it has rewritten the damaged {path}: keep it running; it \
+             needs free space, and a copy of each damaged block"
+        )
+    });
+    let block = report["unrepaired_session"].as_str().map(|session| {
+        format!(
+            "has damaged events of the session {session:?}, and finds no intact copy: bring back \
+             a node, archive or backup that has them, or delete the session"
+        )
+    });
+    [table, chunk, block].into_iter().flatten().map(|text| {
+        format!("{text} (see \"Damaged or missing files\" in docs/operating/troubleshooting.md)")
+    })
 }
 
 fn not_ready(report: &Value) -> String {

@@ -4,6 +4,7 @@ mod archive_faults;
 mod archive_lives;
 mod archiving;
 mod backup;
+mod damaged_replicas;
 mod disasters;
 mod disk;
 mod drill;

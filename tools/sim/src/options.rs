@@ -6,7 +6,7 @@ mod features;
 pub(crate) mod scenes;
 pub(crate) mod theme;
 
-use model::cluster::PEER_PROTOCOLS;
+use model::cluster::{PEER_PROTOCOLS, PROTOCOL_6};
 use shard::timing::Timing;
 
 use crate::base::acts::Act;
@@ -17,6 +17,7 @@ use crate::faults::scenario::Scenario;
 use crate::faults::triggered_faults::{Strike, Trigger};
 use crate::machines::disk::Health;
 use crate::machines::network::Weather;
+use crate::machines::node::OLD_FILES;
 use crate::options::scenes::Scene;
 use crate::options::theme::Theme;
 
@@ -121,6 +122,8 @@ pub(crate) struct Options {
     pub(crate) spare_pulses: usize,
     /// Whether the archive, or a single node, goes back in time after the audits.
     pub(crate) rollback: bool,
+    /// Whether several nodes are damaged at once after the audits.
+    pub(crate) spreads_damage: bool,
     /// The deliberate bug in every node, if any.
     #[cfg(feature = "sabotage")]
     pub(crate) sabotage: Option<shard::Sabotage>,
@@ -182,6 +185,11 @@ impl Options {
     /// Microseconds from the start until the planned upgrade; 0 if there is none.
     pub(crate) fn upgrade_micros(&self) -> u64 {
         self.safety * self.upgrade.unwrap_or(0) / 1_000
+    }
+
+    /// Microseconds from the start until the cluster has recorded a protocol.
+    pub(crate) fn micros_until(&self, protocol: u16) -> u64 {
+        if protocol <= self.old_protocol { 0 } else { self.upgrade_micros() }
     }
 
     /// Whether any client deletes sessions.
@@ -266,6 +274,7 @@ impl Options {
             rate: 0,
             spare_pulses: Timing::DEFAULT.spare_pulses,
             rollback: false,
+            spreads_damage: false,
             #[cfg(feature = "sabotage")]
             sabotage: None,
         }
@@ -307,7 +316,9 @@ impl Options {
             "features" if value == "some" => *self = Options::of(self.seed),
             "features" if value == "all" => self.add_all_features(),
             "cache" if value.parse::<u64>().is_ok() => self.cache = value.parse().ok(),
-            "files" if value == "old" => self.begin_with_old_files(),
+            "files" if value == "old" => self.begin_with(OLD_FILES),
+            "protocol" if value == "6" => self.begin_with(PROTOCOL_6),
+            "damage" if matches!(value, "on" | "none") => self.spreads_damage = value == "on",
             "upgrade" => self.upgrade = Some(number()?.min(1_000)),
             "theme" => {
                 let found = Theme::ALL.iter().find(|theme| theme.name() == value);

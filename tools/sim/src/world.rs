@@ -480,7 +480,10 @@ impl World {
         }
         | PeerMessage::Leader { .. } = message
         {
-            assert!(self.options.upgrade_micros() <= now.0, "an older node cannot read this");
+            assert!(
+                self.has_recorded(model::cluster::PROTOCOL_6),
+                "an older node cannot read this"
+            );
         }
         let lane = match &message {
             PeerMessage::Raft { .. }

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use metrics::gauge;
 use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS};
-use model::ids::{GroupId, Placement, Seq, ShardId};
+use model::ids::{GroupId, Placement, Seq, SessionId, ShardId};
 use model::intent::Intent;
 use model::metric::Metric;
 use shard::NodeId;
 use shard::cluster::lost_groups::LostGroups;
-use shard::cluster::replacement::{Consent, Responder};
+use shard::cluster::replacement::{Consent, Requests, Responder};
 use shard::cluster::{Cluster, tag};
 use shard::effect::{ChunkBytes, Gauges, Lack};
 use shard::neighbours::NeighbourStatus;
@@ -108,8 +108,16 @@ pub struct ShardStatus {
     pub erasure_obstacle: Option<String>,
     /// The last damage that the shard has found in a table.
     pub damaged_table: Option<shard::TableDamage>,
-    /// Whether it needs records or blocks from other replicas.
+    /// A group with damaged records, of which no live replica can send a snapshot.
+    pub unhealable_group: Option<GroupId>,
+    /// The path of a chunk whose header, directory or trailer is damaged.
+    pub damaged_chunk: Option<String>,
+    /// A session with a damaged block whose repair has failed.
+    pub unrepaired_session: Option<SessionId>,
+    /// Whether it knows of damage that it has yet to repair.
     pub is_damaged: bool,
+    /// The last verification of its files that it has passed.
+    pub verified: u64,
     /// Why events stay in chunks, as of the last order to evict.
     pub chunk_bytes: ChunkBytes,
     /// Whether the shard has recently refused a session for lack of memory, and has no more room
@@ -167,6 +175,8 @@ pub struct NodeStatus {
     /// others have.
     provenance: Mutex<Provenance>,
     held_back: AtomicBool,
+    /// The nodes that want to replace their damaged files.
+    replacements: Mutex<Requests>,
 }
 
 /// Makes a node's status report.
@@ -238,6 +248,7 @@ impl NodeStatus {
             keyed: OnceLock::new(),
             provenance: Mutex::new(Provenance::Original),
             held_back: AtomicBool::new(false),
+            replacements: Mutex::default(),
         };
         status.look_at_majority();
         status
@@ -295,13 +306,15 @@ impl NodeStatus {
             && Readiness::of(Grounds { groups_not_ready: 0, ..grounds }) == Readiness::Ready
     }
 
-    /// The response to a node that wants to replace its damaged files.
-    pub fn consent(&self, requester: NameTag) -> Consent {
+    /// The response to a process of a node that wants to replace its damaged files.
+    pub fn consent(&self, requester: NameTag, process: u64) -> Consent {
         let write = lock(&self.wanted).write.clone();
         let neighbours = lock(&self.neighbours).statuses.clone();
         let is_ready =
             |it: ShardStatus| it.failing.is_none() && self.revision() <= it.gauges.targets;
         let doublings = lock(&self.wanted).intent.doublings().ordered;
+        // Read first: a report with a later verification may also have the damage that it found.
+        let verified = self.shards().map(|it| it.map_or(0, |it| it.verified)).min().unwrap_or(0);
         let responder = Responder {
             own: self.own,
             write: &write,
@@ -310,8 +323,18 @@ impl NodeStatus {
             neighbours: &neighbours,
             is_ready: self.is_up_to_date() && self.shards().all(|it| it.is_some_and(is_ready)),
             is_damaged: self.shards().flatten().any(|it| it.is_damaged),
+            verified,
         };
-        responder.consent(requester)
+        lock(&self.replacements).respond(&responder, (requester, process), self.uptime_micros())
+    }
+
+    /// The verification of this node's files for which another node waits.
+    pub(crate) fn verification(&self) -> Option<u64> {
+        lock(&self.replacements).verification(self.uptime_micros())
+    }
+
+    fn uptime_micros(&self) -> u64 {
+        u64::try_from(self.uptime().as_micros()).expect("five hundred thousand years")
     }
 
     /// Whether groups without a replica here keep this node from being ready.

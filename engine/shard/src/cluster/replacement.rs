@@ -2,7 +2,9 @@
 //!
 //! Damaged files may hide votes and acknowledgements, so the node can only return as a new member.
 //! It first discards its files, which it may do only while every group has an intact majority
-//! without them.
+//! without them. Damage can stay unnoticed, so a node reads its own files before it consents.
+
+use std::collections::BTreeMap;
 
 use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_6, replicas};
 use model::ids::GroupId;
@@ -16,13 +18,15 @@ pub const PAUSE_MICROS: u64 = 2_000_000;
 const ROUNDS: u32 = 3;
 /// Rounds in a row in which two nodes hear another process. One that has ended falls silent sooner.
 const HEARD_ROUNDS: u32 = 8;
+/// Microseconds after its last request for which a node counts as waiting.
+const WAITING_MICROS: u64 = 30 * PAUSE_MICROS;
 /// With fewer replicas, no majority remains without one of them.
 const FACTOR_MIN: u32 = 3;
 
 /// A node's response to a request for replacement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consent {
-    /// The node is intact, and this many data nodes must be.
+    /// The node has verified its files, and this many data nodes must have.
     Given {
         needed: u16,
     },
@@ -31,6 +35,55 @@ pub enum Consent {
     HearsRequester,
     NotReady,
     Damaged,
+    /// The node is still reading its files.
+    Verifying,
+    /// The consent of 0.4.0, which reads nothing.
+    Unverified,
+}
+
+/// The nodes that wait for this node's consent. Each of their processes needs a verification that
+/// began after its first request. Verifications have rising numbers, and a later one serves too.
+#[derive(Debug, Default)]
+pub struct Requests {
+    waiting: BTreeMap<NameTag, Request>,
+    newest: u64,
+}
+
+#[derive(Debug)]
+struct Request {
+    process: u64,
+    verification: u64,
+    expires_at: u64,
+}
+
+impl Requests {
+    /// Responds to a process of a node, at a monotonic time in microseconds.
+    pub fn respond(
+        &mut self,
+        responder: &Responder<'_>,
+        (requester, process): (NameTag, u64),
+        now: u64,
+    ) -> Consent {
+        let consent = responder.consent(requester);
+        if matches!(consent, Consent::HoldsNoData | Consent::HearsRequester) {
+            return consent;
+        }
+        self.waiting.retain(|_, request| now < request.expires_at);
+        let known = self.waiting.get(&requester).filter(|request| request.process == process);
+        let verification = known.map_or(self.newest + 1, |request| request.verification);
+        self.newest = self.newest.max(verification);
+        let expires_at = now + WAITING_MICROS;
+        self.waiting.insert(requester, Request { process, verification, expires_at });
+        match consent {
+            Consent::Given { .. } if responder.verified < verification => Consent::Verifying,
+            _ => consent,
+        }
+    }
+
+    /// The verification that the shards should have, if a node waits.
+    pub fn verification(&self, now: u64) -> Option<u64> {
+        self.waiting.values().any(|request| now < request.expires_at).then_some(self.newest)
+    }
 }
 
 /// The state of a node that gets a request.
@@ -45,10 +98,13 @@ pub struct Responder<'a> {
     /// Whether all its shards are ready, under the newest configuration.
     pub is_ready: bool,
     pub is_damaged: bool,
+    /// The last verification that all its shards have passed.
+    pub verified: u64,
 }
 
 impl Responder<'_> {
-    pub fn consent(&self, requester: NameTag) -> Consent {
+    /// The response once the files are verified.
+    pub(crate) fn consent(&self, requester: NameTag) -> Consent {
         if !self.write.iter().any(|node| node.name == self.own) {
             Consent::HoldsNoData
         } else if self.neighbours.iter().any(|it| it.alive && tag(it.node) == requester) {

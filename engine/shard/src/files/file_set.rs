@@ -15,11 +15,11 @@ pub(crate) mod locks;
 mod reserve;
 pub(crate) mod space;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use model::ids::GroupId;
+use model::ids::{GroupId, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 use raft::Index;
 
@@ -30,14 +30,12 @@ use crate::base::aligned::AlignedBuffer;
 use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId};
 use crate::files::checkpoint::{GroupMark, covered};
 use crate::files::file_writer::{FileState, FileWriter};
-use crate::tables::TableDamage;
 use crate::tables::table::Table;
+use crate::tables::{DAMAGED_PAGES_MAX, TableDamage};
 use crate::wal::LogIdentity;
 
 /// The first id of jobs' reads. Those of blocks and of the page cache lie below.
 const FIRST_READ: u64 = 1 << 63;
-/// Further damage is found again, by its next reader or by a rebuild.
-const DAMAGED_PAGES_MAX: usize = 64;
 
 /// A moment in the life of a shard. It has passed once a checkpoint that began later is durable.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,6 +107,18 @@ pub(crate) struct KnownDamage {
     pub(crate) wants_rebuild: bool,
     /// Whether a block is being repaired, or waits for another attempt.
     pub(crate) lacks_blocks: bool,
+    /// The session of such a block, which no other replica could send.
+    pub(crate) unrepaired: Option<SessionId>,
+    /// The chunks whose header, directory or trailer is damaged, until no start needs them.
+    pub(crate) chunks: BTreeSet<u64>,
+    /// The last one that was found.
+    pub(crate) last_chunk: Option<u64>,
+    /// The groups with records that cannot be read.
+    pub(crate) groups: BTreeSet<GroupId>,
+    /// Whether keys cannot be read that serve all groups, such as those of lists.
+    pub(crate) lacks_keys: bool,
+    /// The number of the last verification if it has read everything, or else 0.
+    pub(crate) verified: u64,
 }
 
 impl KnownDamage {
@@ -299,6 +309,7 @@ impl FileSet {
             let is_in_use = may_be_named || self.erasing == Some(FileName::Chunk(chunk));
             if self.has_passed(barrier) && !is_in_use {
                 self.remove(FileName::Chunk(chunk));
+                self.damage.chunks.remove(&chunk);
             } else {
                 self.obsolete.push((barrier, chunk));
             }

@@ -89,6 +89,8 @@ pub(crate) enum Notice {
     /// A receipt may be able to advance from this monotonic time on.
     ReceiptsDue(u64),
     Evict(EvictionOrder),
+    /// See [`Input::Verify`](crate::effect::Input::Verify).
+    Verify(u64),
     /// Copy these blocks, each given with its last event, without their redacted text. The chunks
     /// must not be locked.
     RewriteBlocks(Vec<(Slot, Extent, Seq)>),

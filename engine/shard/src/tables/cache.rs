@@ -8,7 +8,7 @@ use model::limits::READS_IN_FLIGHT_MAX;
 
 use super::page::Page;
 use super::table::Table;
-use super::{PageSource, TableDamage, Tables, Unread};
+use super::{DAMAGED_PAGES_MAX, PageSource, TableDamage, Tables, Unread};
 use crate::effect::{DiskOp, ReadId};
 
 /// The first number of these reads. Reads of blocks count from 1.
@@ -58,6 +58,8 @@ pub(crate) struct PageCache {
     retried: u64,
     /// The last damage that was found in a table which still exists.
     pub(crate) damage: Option<TableDamage>,
+    /// All such damage that the shard has yet to take. One page must not hide another.
+    pub(crate) found: Vec<TableDamage>,
 }
 
 impl PageSource for PageCache {
@@ -91,7 +93,7 @@ impl PageSource for PageCache {
         if self.count_failure(table, id, Cause::Value) {
             return Unread::Damaged(table.damage(place));
         }
-        self.drop_pages(id..(id.0, place + 1));
+        self.drop_page(table, place);
         self.page(table, place).err().unwrap_or(Unread::Pending)
     }
 
@@ -147,9 +149,21 @@ impl PageCache {
         *failures = (failures.0.saturating_add(1), cause);
         let is_damaged = READ_ATTEMPTS <= failures.0;
         if is_damaged {
-            self.damage = Some(table.damage(id.1));
+            self.report(table.damage(id.1));
         }
         is_damaged
+    }
+
+    pub(crate) fn report(&mut self, damage: TableDamage) {
+        self.damage = Some(damage);
+        if self.found.len() < DAMAGED_PAGES_MAX && !self.found.contains(&damage) {
+            self.found.push(damage);
+        }
+    }
+
+    /// Has the next use of a page read it from the disk.
+    pub(crate) fn drop_page(&mut self, table: &Table, place: usize) {
+        self.drop_pages((table.mark.number, place)..(table.mark.number, place + 1));
     }
 
     fn drop_pages(&mut self, pages: Range<PageId>) {
@@ -200,6 +214,7 @@ impl PageCache {
     pub(crate) fn forget(&mut self, table: &Table) {
         self.drop_pages((table.mark.number, 0)..(table.mark.number + 1, 0));
         self.damage.take_if(|damage| damage.file == table.file());
+        self.found.retain(|damage| damage.file != table.file());
         self.has_news = true;
     }
 }

@@ -240,7 +240,8 @@ impl Disk for FakeDisk {
                     FileName::Segment(number) => self.segments.get(&number),
                     _ => self.files.get(&file),
                 };
-                buffer.extend_from_slice(content.map_or(&[], |all| &all[begin..begin + bytes]));
+                let content = content.and_then(|all| all.get(begin..begin + bytes));
+                buffer.extend_from_slice(content.unwrap_or_default());
                 let is_table = matches!(file, FileName::Table(_));
                 let fails = if is_table { self.unreadable_tables } else { self.unreadable };
                 let is_lost = fails || content.is_none();

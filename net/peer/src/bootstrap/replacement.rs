@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::Instant;
 
-use model::cluster::{NodeName, PROTOCOL_6};
+use model::cluster::{NodeName, PROTOCOL_6, PROTOCOL_7};
 use model::config::CLUSTER_NODES;
 use model::intent::Intent;
 use shard::cluster::replacement::{Consent, Decision, Rounds};
@@ -16,6 +16,10 @@ use crate::links::{Common, Links};
 
 /// The body of the request. It differs from each state of a bootstrap.
 pub(crate) const REQUEST: [u8; 1] = [3];
+
+const WAY_OUT: &str = "if that lasts, keep this node's files, which may have the last copy of some \
+                       sessions, and follow \"When healing cannot finish\" in \
+                       docs/operating/troubleshooting.md";
 
 impl Links {
     /// Blocks for one round of requests. Returns the decision, with a reason for the operator.
@@ -46,13 +50,19 @@ fn obstacles(names: &[NodeName], responses: &[Result<Consent, String>]) -> Strin
         Ok(Consent::HearsRequester) => Some(format!("{name} hears another process of this node")),
         Ok(Consent::NotReady) => Some(format!("{name} is not ready or full")),
         Ok(Consent::Damaged) => Some(format!("{name} has damaged files too")),
+        Ok(Consent::Verifying) => Some(format!("{name} is verifying its files")),
+        Ok(Consent::Unverified) => {
+            Some(format!("{name} cannot verify its files before an upgrade"))
+        }
         Err(why) => Some(format!("{name} is unavailable ({why})")),
     });
     let texts: Vec<String> = texts.collect();
     if texts.is_empty() {
         format!("this node knows too few of the data nodes; add them to {}", CLUSTER_NODES.name)
-    } else {
+    } else if responses.iter().any(|it| matches!(it, Ok(Consent::Verifying))) {
         texts.join(", ")
+    } else {
+        format!("{}; {WAY_OUT}", texts.join(", "))
     }
 }
 
@@ -82,23 +92,30 @@ fn request(common: &Common, name: &NodeName, address: SocketAddr) -> Result<Cons
     wire.receive_sealed(&mut session, decode)
 }
 
-pub(crate) fn encode(consent: Consent) -> Vec<u8> {
+/// `protocol` is that of the connection. The cluster cannot record its upgrade while the last
+/// upgraded node waits for consent.
+pub(crate) fn encode(consent: Consent, protocol: u16) -> Vec<u8> {
+    let is_current = PROTOCOL_7 <= protocol;
     match consent {
+        Consent::Given { needed } if is_current => [[4, 6], needed.to_le_bytes()].concat(),
         Consent::Given { needed } => [[4, 0], needed.to_le_bytes()].concat(),
+        Consent::Verifying if is_current => vec![4, 5],
         Consent::HoldsNoData => vec![4, 1],
         Consent::HearsRequester => vec![4, 2],
-        Consent::NotReady => vec![4, 3],
+        Consent::NotReady | Consent::Verifying | Consent::Unverified => vec![4, 3],
         Consent::Damaged => vec![4, 4],
     }
 }
 
-fn decode(body: &[u8]) -> Option<Consent> {
+pub(crate) fn decode(body: &[u8]) -> Option<Consent> {
     match *body {
-        [4, 0, low, high] => Some(Consent::Given { needed: u16::from_le_bytes([low, high]) }),
+        [4, 0, _, _] => Some(Consent::Unverified),
         [4, 1] => Some(Consent::HoldsNoData),
         [4, 2] => Some(Consent::HearsRequester),
         [4, 3] => Some(Consent::NotReady),
         [4, 4] => Some(Consent::Damaged),
+        [4, 5] => Some(Consent::Verifying),
+        [4, 6, low, high] => Some(Consent::Given { needed: u16::from_le_bytes([low, high]) }),
         _ => None,
     }
 }

@@ -50,7 +50,7 @@ fn tables(server: &Server) -> Vec<PathBuf> {
     tables.map(|entry| entry.path()).collect()
 }
 
-fn damage_title(server: &Server, title: &[u8]) {
+pub(super) fn damage_title(server: &Server, title: &[u8]) {
     for path in tables(server) {
         let mut bytes = fs::read(&path).unwrap();
         while let Some(place) = bytes.windows(title.len()).position(|it| it == title) {

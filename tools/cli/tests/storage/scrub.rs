@@ -1,6 +1,7 @@
 //! The scrub finds damaged blocks that no client reads.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use serde_json::json;
@@ -10,7 +11,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
 use crate::harness::disk::{chunks, flip};
-use crate::harness::operator::metric;
+use crate::harness::operator::{metric, run};
 use crate::harness::random::noise;
 use crate::harness::server::Server;
 use crate::harness::session::{Api, loose};
@@ -56,6 +57,14 @@ fn a_single_node_reports_the_file_and_the_session_of_a_damaged_block() {
         server.log().lines().any(|line| line.contains("is damaged") && names(line))
     });
     until("the alert fires", || 0.0 < metric(&api, "starcite_chunk_read_failures_total"));
+    flip(&chunk, 12);
+    let words = ["degraded", &chat, "delete the session", "may not start again"];
+    until("the status names the way out", || {
+        let status = run(&server, &["status"]).1;
+        words.iter().all(|word| status.contains(word))
+    });
+    api.delete(&chat);
+    until("the chunk is removed", || !chunk.exists());
 }
 
 #[test]
@@ -93,4 +102,28 @@ fn a_cluster_repairs_the_copies_of_an_idle_session_one_after_the_other() {
         });
     }
     assert!(cluster.nodes.iter().all(|node| node.api().events(&chat) == events));
+}
+
+#[test]
+fn a_cluster_starts_again_after_it_has_repaired_the_first_sectors_of_chunks() {
+    let mut cluster = Cluster::stopped(3);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&SETTINGS));
+    let mut cluster = cluster.started();
+    let api = cluster.nodes[0].api();
+    // The second chat keeps the chunk in use after the repair of the first.
+    let chats = [idle_chat(&api), idle_chat(&api)];
+    let events = chats.each_ref().map(|chat| api.events(chat));
+    api.flush();
+    for node in &cluster.nodes[..2] {
+        let size = |chunk: &PathBuf| fs::metadata(chunk).map_or(0, |it| it.len());
+        let chunk = chunks(node).into_iter().max_by_key(size).unwrap();
+        let file = fs::OpenOptions::new().write(true).open(&chunk).unwrap();
+        file.write_all_at(&[0; 512], 0).and_then(|()| file.sync_all()).unwrap();
+        until("the chunk is replaced", || !chunk.exists());
+    }
+    (0..3).for_each(|node| cluster.kill(node));
+    for node in &cluster.started().nodes {
+        assert_eq!(chats.each_ref().map(|chat| node.api().events(chat)), events);
+        assert!(!node.log().contains("a file is damaged"));
+    }
 }

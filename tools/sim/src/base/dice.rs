@@ -37,6 +37,8 @@ pub enum Concern {
     Doubler,
     Script(usize),
     Rival,
+    /// Damage on several nodes.
+    Damage,
     /// What `features=all` and `features=some` add.
     Features,
     /// The settings of one feature.
@@ -71,6 +73,7 @@ impl From<Concern> for Salt {
             Concern::Features => (24, 0),
             Concern::Feature(place) => (25, place),
             Concern::Rival => (27, 0),
+            Concern::Damage => (28, 0),
             Concern::Scene => (30, 0),
             Concern::Load => (31, 0),
             Concern::Doubler => (33, 0),

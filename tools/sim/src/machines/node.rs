@@ -8,7 +8,7 @@ use model::ids::{Placement, ShardId};
 use model::limits::MERGE_PAUSE_MICROS;
 use raft::{Index, NodeId, Term};
 use shard::cluster::Cluster;
-use shard::cluster::replacement::Rounds;
+use shard::cluster::replacement::{Requests, Rounds};
 use shard::effect::{Input, TailId, Ticket};
 use shard::recovery::{self, Seen};
 use shard::shard::{Options, Shard};
@@ -56,6 +56,8 @@ pub(crate) struct Process {
     /// The caller of each tail, and the shard that serves it.
     pub(crate) tails: BTreeMap<TailId, (Caller, u32)>,
     pub(crate) followers: BTreeMap<Caller, TailId>,
+    /// The nodes that want to replace their files.
+    pub(crate) replacements: Requests,
     /// Its other tasks.
     pub(crate) tasks: Tasks,
     /// The archiver, if there is an archive.

@@ -1,5 +1,7 @@
 //! The workloads and settings that a run may have beside appends and reads.
 
+use model::cluster::PROTOCOL_6;
+
 use crate::base::acts::Act;
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::MILLI;
@@ -53,9 +55,12 @@ impl Options {
         if dice.permille(250) {
             self.upgrade = Some(dice.below(UPGRADE_LATEST));
             if dice.permille(500) {
-                self.begin_with_old_files();
+                self.begin_with(OLD_FILES);
+            } else if dice.permille(600) {
+                self.begin_with(PROTOCOL_6);
             }
         }
+        self.spreads_damage = dice.permille(100);
     }
 
     /// The seed's faults stay, and members change too.
@@ -73,8 +78,8 @@ impl Options {
         }
     }
 
-    pub(super) fn begin_with_old_files(&mut self) {
-        self.old_protocol = OLD_FILES;
+    pub(super) fn begin_with(&mut self, protocol: u16) {
+        self.old_protocol = protocol;
         self.upgrade.get_or_insert(UPGRADE_LATEST);
     }
 }

@@ -29,6 +29,11 @@ fn a_few_seeds_pass() {
 }
 
 #[test]
+fn a_cluster_upgrades_from_protocol_6() {
+    passes("0 features=all protocol=6 load=light seconds=3 damage=none");
+}
+
+#[test]
 fn faults_meet_slow_pulses() {
     passes("--seeds 0..2 theme=members load=light pulses=few");
 }

@@ -83,6 +83,13 @@ fn a_damaged_table_heals_without_an_operator() {
     reaches(options, &[Reached::TableHealed]);
 }
 
+/// Nodes with different damage waited for each other, and consented without reading their files.
+#[test]
+fn damage_on_several_nodes_costs_no_last_copy() {
+    let options = "extras=none nodes=3 damage=on faults=none think=300 seconds=2";
+    reaches(options, &[Reached::LastCopyKept, Reached::NodesHealedEachOther]);
+}
+
 /// A full replica was too far behind to get the deletions that would have freed its disk.
 #[test]
 fn a_full_replica_that_is_far_behind_recovers_after_deletions() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use histories::verdict::Kind;
-use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, ZoneTag, replicas};
+use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_6, ZoneTag, replicas};
 use model::ids::GroupId;
 use raft::NodeId;
 use shard::effect::Input;
@@ -123,9 +123,21 @@ impl World {
         }
     }
 
+    /// The protocol that the cluster has recorded.
+    pub(crate) fn protocol(&self) -> u16 {
+        if self.has_recorded(PEER_PROTOCOLS.1) {
+            PEER_PROTOCOLS.1
+        } else {
+            self.options.old_protocol
+        }
+    }
+
+    pub(crate) fn has_recorded(&self, protocol: u16) -> bool {
+        self.options.micros_until(protocol) <= self.now().0
+    }
+
     /// Sends the operators' current targets to a node.
     pub(crate) fn tell_intent(&mut self, node: usize) {
-        let is_upgraded = self.options.upgrade_micros() <= self.now().0;
         let targets = OperatorTargets {
             number: self.intent,
             seq: self.intent,
@@ -134,9 +146,9 @@ impl World {
             draining: self.draining.iter().map(|node| self.nodes[*node].tag).collect(),
             preferred: Vec::new(),
             doublings: self.doubler.doublings,
-            protocol: if is_upgraded { PEER_PROTOCOLS.1 } else { self.options.old_protocol },
+            protocol: self.protocol(),
         };
-        let process = self.nodes[node].process.as_ref().filter(|_| is_upgraded);
+        let process = self.nodes[node].process.as_ref().filter(|_| self.has_recorded(PROTOCOL_6));
         if let Some(archiver) = process.and_then(|process| process.archiver.as_ref()) {
             archiver.upgrade();
         }

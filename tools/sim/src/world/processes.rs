@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use histories::verdict::Kind;
-use model::cluster::PEER_PROTOCOLS;
+use model::cluster::PROTOCOL_6;
 use shard::cluster::{Cluster, replacement};
 use shard::recovery::check_owner;
 use shard::timing::Timing;
@@ -117,11 +117,10 @@ impl World {
         }
     }
 
-    /// Handles a failed start, which only damage excuses. After the upgrade no operator helps, and
-    /// a damaged table must not cost the log.
+    /// Handles a failed start, which only damage excuses. From protocol 6 on no operator helps,
+    /// and a damaged table must not cost the log.
     fn cannot_open(&mut self, node: usize, what: String) {
-        let is_upgraded = self.options.upgrade_micros() <= self.now().0;
-        let protocol = if is_upgraded { PEER_PROTOCOLS.1 } else { self.options.old_protocol };
+        let (is_upgraded, protocol) = (self.has_recorded(PROTOCOL_6), self.protocol());
         let (frame, this) = (self.frame(node), &self.nodes[node]);
         let is_own = this.disks.iter().zip(0..).all(|(disk, shard)| {
             check_owner(&disk.files, frame.options(this.shards, shard).identity()).is_ok()

@@ -1,8 +1,10 @@
 //! A node that cannot open its files replaces them without an operator, once the others consent.
 
 use histories::verdict::Kind;
+use model::cluster::PROTOCOL_7;
 use raft::{Index, NodeId};
 use shard::cluster::replacement::{Consent, Decision, PAUSE_MICROS, Responder, Rounds};
+use shard::effect::Input;
 use shard::shard::Shard;
 
 use crate::base::count::Reached;
@@ -42,21 +44,33 @@ impl World {
         self.start(node);
     }
 
-    fn consent(&self, node: usize, requester: usize) -> Option<Consent> {
+    fn consent(&mut self, node: usize, requester: usize) -> Option<Consent> {
         let is_cut = self.network.is_cut(node, requester) || self.network.is_cut(requester, node);
         if is_cut || self.now() < self.nodes[node].paused_until {
             return None;
         }
+        let neighbours = self.shards_of(node).next()?.neighbours();
         let responder = Responder {
             own: self.nodes[node].tag,
             write: &self.data_nodes(),
             factor: self.options.factor,
             groups: self.group_placement().groups_after(self.doubler.doublings.ordered),
-            neighbours: &self.shards_of(node).next()?.neighbours(),
+            neighbours: &neighbours,
             is_ready: self.shards_of(node).all(Shard::is_ready),
             is_damaged: self.shards_of(node).any(Shard::is_damaged),
+            verified: self.shards_of(node).map(Shard::verified).min()?,
         };
-        Some(responder.consent(self.nodes[requester].tag))
+        let (now, requester) = (self.now().0, &self.nodes[requester]);
+        let process = (requester.tag, u64::from(requester.life));
+        let requests = &mut self.nodes[node].process.as_mut()?.replacements;
+        let consent = requests.respond(&responder, process, now);
+        if let Some(number) = requests.verification(now) {
+            (0..self.nodes[node].shards).for_each(|it| self.input(node, it, Input::Verify(number)));
+        }
+        Some(match consent {
+            Consent::Given { .. } if !self.has_recorded(PROTOCOL_7) => Consent::Unverified,
+            _ => consent,
+        })
     }
 
     /// Checks that a majority of each group has the committed entries that a member may have had.

@@ -135,6 +135,10 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
     world.audit_erasure();
     world.audit_restore();
     world.audit_full_disk();
+    // An archive that has gone back may lack evicted events.
+    if past.is_none() {
+        world.audit_spread_damage();
+    }
     world.audit_rollback(past);
     world.report(&logs, recovery)
 }

@@ -1,7 +1,10 @@
 //! A node that starts with a damaged table must heal without an operator. Only before the cluster
-//! has recorded its upgrade does the operator replace the disk.
+//! has recorded protocol 6 does the operator replace the disk.
+
+mod several_nodes;
 
 use histories::verdict::Kind;
+use model::cluster::PROTOCOL_6;
 
 use crate::base::count::Reached;
 use crate::base::queue::{MILLI, SECOND};
@@ -15,7 +18,7 @@ const HEALING: u64 = 120 * SECOND;
 impl World {
     /// Notes a node's report of a damaged table, if its files have rotted.
     pub(crate) fn note_damaged_table(&mut self, node: usize, shard: u32) {
-        let is_upgraded = self.options.upgrade_micros() <= self.now().0;
+        let is_upgraded = self.has_recorded(PROTOCOL_6);
         let this = &mut self.nodes[node];
         let Some(running) = this.running(shard) else { return };
         let damage = running.shard.damaged_table();

@@ -85,7 +85,7 @@ fn alert(cause: Cause) -> Alert {
         Cause::ErasureBlocked => ("StarciteErasureBlocked", WARNING, "15m",
             "Deleted sessions cannot be erased; `starcite status` names the obstacle."),
         Cause::DamagedTable => ("StarciteDamagedTable", CRITICAL, "1m",
-            "Sessions on disk are damaged or can't be read; replace the node's data."),
+            "Sessions on disk are damaged or can't be read; `starcite status` names the remedy."),
         Cause::DataReplaced => ("StarciteDataReplaced", WARNING, "1m",
             "The node found damaged files at its start and replaced its data; check its disk."),
         Cause::ArchiveDown => ("StarciteArchiveDown", CRITICAL, "5m",

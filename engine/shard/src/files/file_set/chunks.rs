@@ -19,8 +19,10 @@ pub(crate) struct Chunks {
     to_count: BTreeSet<u64>,
     /// Those with a block that cannot be read.
     pub(crate) unreadable: BTreeSet<u64>,
-    /// Those in which an erasure has failed since the last attempt to empty them.
-    pub(crate) unerasable: BTreeSet<u64>,
+    /// Those in which a read has failed since their ends were last checked.
+    suspects: BTreeSet<u64>,
+    /// Damaged ones for which an attempt to empty them is due.
+    pub(crate) to_salvage: BTreeSet<u64>,
     /// Why their bytes stay, as of the last order to evict.
     pub(crate) held: ChunkBytes,
 }
@@ -55,6 +57,7 @@ impl Chunks {
         self.unused.remove(&chunk);
         self.to_count.remove(&chunk);
         self.unreadable.remove(&chunk);
+        self.suspects.remove(&chunk);
     }
 
     pub(crate) fn get(&self, chunk: u64) -> Option<&ChunkMeta> {
@@ -105,6 +108,16 @@ impl Chunks {
     pub(crate) fn suspect_unused(&mut self, chunk: u64) {
         self.to_count.remove(&chunk);
         self.unused.extend(self.all.contains_key(&chunk).then_some(chunk));
+    }
+
+    /// Has a chunk's ends checked. They may share a bad sector with a block.
+    pub(crate) fn suspect_damage(&mut self, chunk: u64) {
+        self.suspects.extend(self.all.contains_key(&chunk).then_some(chunk));
+    }
+
+    /// Takes such a chunk, with the place of its directory.
+    pub(crate) fn take_suspect(&mut self) -> Option<(u64, Trailer)> {
+        self.suspects.pop_first().map(|chunk| (chunk, self.all[&chunk].directory))
     }
 
     pub(crate) fn has_unused(&self) -> bool {

@@ -65,6 +65,7 @@ impl Shard {
                     Ok(events) => self.fetched(read.purpose, Ok(events)),
                     Err(damage) => {
                         self.note_damage(&read, damage);
+                        self.files.chunks.suspect_damage(read.extent.chunk);
                         self.turn.notices.push_back(Notice::BlockLost(Box::new(read), damage));
                     }
                 }

@@ -50,7 +50,9 @@ impl Shard {
 
     /// Whether a table is damaged, or memory still lacks pinned records because one was.
     pub(crate) fn has_table_damage(&self) -> bool {
-        self.pages.damage.is_some() || self.machine.lacks_pinned()
+        self.pages.damage.is_some()
+            || !self.files.damage.groups.is_empty()
+            || self.machine.lacks_pinned()
     }
 
     #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Transfers leaderships: to the nodes that operators prefer, and away from nodes that are being
-//! drained or have a broken link.
+//! drained, have a broken link or have damaged records of the group.
 
-use model::cluster::{NameTag, replicas};
+use model::cluster::{NameTag, PROTOCOL_7, replicas};
 use model::ids::{GroupId, Now};
 use model::limits::{DECLINED_MS, LEARNER_LAG_MAX, TRANSFERS_PER_SECOND};
 use raft::{NodeId, PeerState};
@@ -57,11 +57,31 @@ impl Shard {
     }
 
     /// Whether this node gives up even the groups that operators want it to lead: they drain it, it
-    /// is about to stop, it has no room to write, or a table is damaged.
+    /// is about to stop, it has no room to write, or damage affects all its groups.
     fn must_resign(&self) -> bool {
         self.targets.drains(tag(self.options.cluster.own))
             || self.log_writes.lacks_room
-            || self.has_table_damage()
+            || self.files.damage.lacks_keys
+            || self.machine.lacks_pinned()
+            // An earlier release would return a damaged group to a node that accepts any.
+            || (self.has_table_damage() && !self.all_nodes_speak(PROTOCOL_7))
+    }
+
+    /// A group with damaged records here, of which no live voter is known to have all records. The
+    /// leader also knows who is behind its log: such a voter needs a snapshot itself.
+    pub fn unhealable_group(&self) -> Option<GroupId> {
+        self.files.damage.groups.iter().copied().find(|group| {
+            let slot = self.slot_of(*group);
+            let node = &self.groups[slot].node;
+            let (voters, first) = (&node.membership().voters, node.status().first);
+            let is_behind = |id| node.progress().any(|it| it.id == id && it.matched.next() < first);
+            let can_heal = |id: &NodeId| self.can_send_snapshot(*id, slot) && !is_behind(*id);
+            1 < voters.len() && !voters.iter().any(can_heal)
+        })
+    }
+
+    fn can_send_snapshot(&self, node: NodeId, slot: usize) -> bool {
+        self.is_alive(node, slot) && !self.exports.is_requested_by(slot, node)
     }
 
     /// Whether this node leads a group, and can give it away. A new leader first applies its log,
@@ -80,16 +100,19 @@ impl Shard {
         }
     }
 
-    /// Whether a node is alive and accepts leaderships.
+    /// Whether a node is alive, accepts leaderships and has the group's state.
     pub(crate) fn can_lead(&self, node: NodeId, group: GroupId) -> bool {
-        self.neighbours.can_lead(node, group) && !self.targets.drains(tag(node))
+        self.neighbours.can_lead(node, group)
+            && !self.targets.drains(tag(node))
+            && !self.exports.is_requested_by(self.slot_of(group), node)
     }
 
     /// Transfers leaderships to the nodes that should have them, a few each second. A node that is
     /// being drained may be about to stop, so it transfers a quarter of them at once.
     pub(crate) fn spread_leaders(&mut self, now: Now) {
         let led = self.involved().filter(|group| self.may_transfer(group)).count();
-        let share = if self.is_draining() { led.div_ceil(4) } else { 0 };
+        let is_urgent = self.is_draining() || !self.files.damage.groups.is_empty();
+        let share = if is_urgent { led.div_ceil(4) } else { 0 };
         let mut left = share.max(TRANSFERS_PER_SECOND);
         let mut slots = self.active_groups.involved.to_vec();
         // An operator's transfer does not queue behind the balancing.
@@ -158,24 +181,31 @@ impl Shard {
     /// prefer, even if either node is short of CPU. Otherwise it is the first of those that should
     /// hold the group, if it can take over and is not being drained. If this node must give up its
     /// leaderships and none of them can take over, it is any other voter that can. Only then may a
-    /// node with worse links take over.
+    /// node with worse links take over. A damaged group heals only under another leader, so as a
+    /// last resort it goes to an intact voter that accepts no leaderships.
     fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
         let group = &self.groups[slot];
         let (own, preferred) = (self.options.cluster.own, self.targets.preferred(group.id));
-        if !self.may_transfer(group) || (preferred == Some(tag(own)) && !self.must_resign()) {
+        let is_damaged = self.files.damage.groups.contains(&group.id);
+        let stays = preferred == Some(tag(own)) && !self.must_resign() && !is_damaged;
+        if !self.may_transfer(group) || stays {
             return None;
         }
-        let draining = self.is_draining();
+        let draining = self.is_draining() || is_damaged;
+        let is_able = |id: &&NodeId| {
+            **id != own
+                && self.can_send_snapshot(**id, slot)
+                && is_caught_up(&group.node, **id)
+                && !has_declined(group, **id, now)
+        };
         let fit = |id: &&NodeId| {
             let is_willing = self.can_lead(**id, group.id)
                 && (draining || self.neighbours.is_settled(**id, now.monotonic));
             let is_ordered = preferred == Some(tag(**id))
                 && !self.targets.drains(tag(**id))
                 && self.neighbours.can_lead_on_order(**id, group.id, self.targets.seq);
-            **id != own
-                && (is_willing || is_ordered)
-                && is_caught_up(&group.node, **id)
-                && !has_declined(group, **id, now)
+            (is_willing || is_ordered)
+                && is_able(id)
                 && (draining || !self.is_worse_connected(**id, group, now))
         };
         // A group is not served while its leader changes, which takes long on a busy node.
@@ -190,7 +220,9 @@ impl Shard {
                 return transferee.copied();
             }
         }
-        voters.iter().filter(|_| draining).find(fit).copied()
+        let heals = is_damaged && self.may_supersede();
+        let willing = voters.iter().filter(|_| draining).find(fit);
+        willing.or_else(|| voters.iter().filter(|_| heals).find(is_able)).copied()
     }
 }
 

@@ -62,7 +62,7 @@ enum Reason {
     Merge,
     /// Single blocks are copied, since every copy omits redacted text.
     Redact,
-    /// Damage hides the owner of a block, so its chunk cannot be erased in place.
+    /// A chunk is damaged outside its blocks, so that a start or an erasure may fail.
     Salvage,
 }
 
@@ -84,6 +84,8 @@ pub(super) struct Compaction {
     /// When the next repacking may begin, and how many in a row did not succeed.
     repack_at: u64,
     repack_attempts: u32,
+    /// When the next attempt to empty the damaged chunks is due.
+    salvage_at: u64,
     /// When small chunks are searched for next. The first search waits for a pause too.
     merge_at: Option<u64>,
     /// When the pause before the next chunk's first count began.
@@ -138,6 +140,7 @@ impl Job for Compaction {
         let due = self.with_damaged_records.extract_if(.., |_, at| *at + pause <= now.monotonic);
         due.for_each(|(chunk, _)| shard.files.chunks.suspect_unused(chunk));
         self.request_count(shard, now);
+        self.request_salvage(shard, now);
     }
 
     fn receive(&mut self, shard: &mut Shard, notice: Notice, _: Now) -> Option<Notice> {
@@ -207,6 +210,16 @@ impl Compaction {
         }
     }
 
+    /// A chunk stays while one of its blocks has no intact copy. An attempt may visit all records.
+    fn request_salvage(&mut self, shard: &mut Shard, now: Now) {
+        if shard.files.damage.chunks.is_empty() {
+            self.salvage_at = 0;
+        } else if self.salvage_at <= now.monotonic && matches!(self.stage, Stage::Idle) {
+            self.salvage_at = now.monotonic + survey_pause(shard);
+            shard.files.chunks.to_salvage.extend(&shard.files.damage.chunks);
+        }
+    }
+
     fn begin(&mut self, shard: &mut Shard, now: Now) -> Option<Stage> {
         // A running flush changes what is in chunks, and obsolete ones how much must leave.
         if shard.files.locks.checkpoint || shard.files.has_obsolete_chunks() {
@@ -221,7 +234,7 @@ impl Compaction {
                 Survey::new(shard, Rule::new(shard, order, now), chunks, &mut self.shares, now);
             return Some(Stage::Survey(survey));
         }
-        if !shard.files.chunks.unerasable.is_empty() && self.may_rewrite(shard, now) {
+        if !shard.files.chunks.to_salvage.is_empty() && self.may_rewrite(shard, now) {
             return begin_salvage(shard);
         }
         if 0 < shard.files.chunks.plain() && self.repack_at <= now.monotonic {
@@ -311,15 +324,14 @@ impl Compaction {
     }
 }
 
-/// Each failed pass of erasure causes one attempt, also for chunks that an earlier sweep could not
-/// read: another replica may be back.
+/// Also takes chunks that an earlier sweep could not read: another replica may be back.
 fn begin_salvage(shard: &mut Shard) -> Option<Stage> {
     let files = &mut shard.files;
-    let failed = std::mem::take(&mut files.chunks.unerasable);
+    let failed = std::mem::take(&mut files.chunks.to_salvage);
     let is_due = |chunk| failed.contains(&chunk) && !files.is_open(FileName::Chunk(chunk));
     let chunks = first_for_sweep(files.chunks.iter().filter(|it| is_due(it.0)));
     let later = failed.iter().filter(|it| chunks.last().is_some_and(|last| last < *it));
-    files.chunks.unerasable.extend(later);
+    files.chunks.to_salvage.extend(later);
     (!chunks.is_empty()).then(|| Stage::Sweep(Sweep::of_chunks(shard, Reason::Salvage, chunks)))
 }
 

@@ -489,7 +489,7 @@ impl Pass {
             self.step = Step::Chunks(file.number() + 1);
             shard.files.chunks.release(file.number(), *erased.as_ref().unwrap_or(&0));
             let is_damaged = erased.as_ref().is_err_and(|error| error.is_damage);
-            shard.files.chunks.unerasable.extend(is_damaged.then_some(file.number()));
+            shard.files.chunks.to_salvage.extend(is_damaged.then_some(file.number()));
         }
         match erased {
             Ok(bytes) => shard.facts.erased_bytes += bytes,

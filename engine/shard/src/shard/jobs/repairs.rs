@@ -9,8 +9,8 @@
 //!
 //! If no member has the events, the reader and the repair each read them from the archive. If that
 //! lacks them too, the reader gets an error. No member is asked again for a while: members that
-//! lack the same events would otherwise ask each other in circles. A cluster node then retries
-//! by itself, since the member with the last copy must not discard its files meanwhile.
+//! lack the same events would otherwise ask each other in circles. The node then reports the
+//! session and retries by itself. The member with the last copy keeps its files meanwhile.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -42,7 +42,7 @@ const NO_REPLICA: Damage = "block cannot be read, and no other replica has it";
 pub(super) struct Repairs {
     /// The first one is being fetched.
     lost: VecDeque<Lost>,
-    /// Blocks that are being read from the archive, by the numbers of their reads.
+    /// Blocks that are being read from the archive or the disk, by the numbers of their reads.
     restoring: BTreeMap<u64, Lost>,
     patch: Option<Patch>,
     /// Blocks that no member could send, by chunk and offset, and until when no member is asked
@@ -51,6 +51,8 @@ pub(super) struct Repairs {
     unavailable: BTreeMap<(u64, u64), u64>,
     /// At most [`REPAIRS_PER_SHARD`] unrepaired blocks, each with the time of its next attempt.
     retries: VecDeque<(u64, SessionId, Extent)>,
+    /// Those of them that no member could send.
+    failed: Vec<Extent>,
     /// The number of the newest request to another member.
     newest: u64,
 }
@@ -108,6 +110,18 @@ impl Lost {
         Seq(self.extent.first.0 - 1 + self.events.len() as u64)
     }
 
+    /// The read of the events that have yet to arrive.
+    fn read(&self, session: &Session, number: u64) -> PendingRead {
+        PendingRead {
+            purpose: Purpose::Repair(number),
+            life: session.numbered_life(self.session.clone()),
+            stored: None,
+            extent: self.extent,
+            cursor: self.cursor(),
+            last: self.last,
+        }
+    }
+
     fn want(&self) -> Want {
         Want {
             session: self.session.clone(),
@@ -141,6 +155,9 @@ impl Job for Repairs {
     fn tick(&mut self, shard: &mut Shard, now: Now) {
         self.unavailable.retain(|_, until| now.monotonic < *until);
         shard.files.damage.lacks_blocks = !(self.lost.is_empty() && self.retries.is_empty());
+        self.failed.retain(|failed| self.retries.iter().any(|(.., extent)| extent == failed));
+        let failed = self.retries.iter().find(|(.., extent)| self.failed.first() == Some(extent));
+        shard.files.damage.unrepaired = failed.map(|(_, session, _)| session.clone());
         let timeout = REPAIR_TIMEOUT_MS * 1_000;
         if let Some(lost) = self.lost.front_mut() {
             let late = |(_, _, at): &(_, _, u64)| timeout <= now.monotonic.saturating_sub(*at);
@@ -186,7 +203,7 @@ impl Repairs {
     /// Begins to repair a block that a reader waits for.
     fn block_lost(&mut self, shard: &mut Shard, read: PendingRead, damage: Damage, now: Now) {
         if matches!(read.purpose, Purpose::Move(_)) {
-            self.retry_later(shard, read.life.session(), read.extent, now);
+            self.retry_later(read.life.session(), read.extent, now);
             return shard.fetched(read.purpose, Err(damage));
         }
         let Some(session) = session_of(shard, read.life.session(), read.life.number) else {
@@ -200,7 +217,8 @@ impl Repairs {
             let last = last.min(read.last);
             return shard.reads.request(PendingRead { extent, stored, last, ..read });
         }
-        self.retry_later(shard, read.life.session(), extent, now);
+        self.retry_later(read.life.session(), extent, now);
+        shard.files.damage.lacks_blocks = true;
         // A request of another replica does not wait: that replica can ask other members, and this
         // node may be waiting for it.
         let waits = !matches!(read.purpose, Purpose::EventRequest(..));
@@ -225,9 +243,9 @@ impl Repairs {
         }
     }
 
-    fn retry_later(&mut self, shard: &Shard, session: &SessionId, extent: Extent, now: Now) {
+    fn retry_later(&mut self, session: &SessionId, extent: Extent, now: Now) {
         let is_new = self.retries.iter().all(|(.., known)| *known != extent);
-        if is_new && self.retries.len() < REPAIRS_PER_SHARD && !shard.options.cluster.is_alone() {
+        if is_new && self.retries.len() < REPAIRS_PER_SHARD {
             self.retries.push_back((now.monotonic + RETRY_MICROS, session.clone(), extent));
         }
     }
@@ -246,11 +264,19 @@ impl Repairs {
             && let Some(session) = machine.sessions.living(slot)
             && let Some(block) = session.block_of(extent.first).filter(|it| it.0 == extent)
         {
-            self.lost.push_back(Lost::new(id.clone(), session.life, block, NO_REPLICA));
+            let lost = Lost::new(id.clone(), session.life, block, NO_REPLICA);
+            if !shard.options.cluster.is_alone() {
+                self.lost.push_back(lost);
+            } else if self.may_restore(&lost) {
+                // Its disk may have failed only for a while. If not, the archive serves the read.
+                let number = shard.reads.take_number();
+                shard.reads.request(lost.read(session, number));
+                self.restoring.insert(number, lost);
+            }
         } else if loaded.is_ok() {
             return;
         }
-        self.retry_later(shard, &id, extent, now);
+        self.retry_later(&id, extent, now);
     }
 
     /// Asks the next member for the first block. If none is left, ends its repair.
@@ -263,6 +289,9 @@ impl Repairs {
         let Some(member) = group.node.membership().members().find(fit) else {
             let place = (lost.extent.chunk, lost.extent.offset);
             self.unavailable.insert(place, now.monotonic + SNAPSHOT_SILENCE_MS * 1_000);
+            if !self.failed.contains(&lost.extent) {
+                self.failed.push(lost.extent);
+            }
             if !shard.options.cluster.is_alone() {
                 lost.damage = NO_REPLICA;
             }
@@ -280,22 +309,19 @@ impl Repairs {
         self.lost.push_front(lost);
     }
 
+    fn may_restore(&self, lost: &Lost) -> bool {
+        let is_known = self.restoring.values().any(|known| known.extent == lost.extent);
+        !is_known && self.restoring.len() < REPAIRS_PER_SHARD
+    }
+
     /// Reads the next events of a block from the archive, if that has all of them.
     fn restore(&mut self, shard: &mut Shard, lost: Lost) {
-        let is_known = self.restoring.values().any(|known| known.extent == lost.extent);
-        if is_known || REPAIRS_PER_SHARD <= self.restoring.len() {
+        if !self.may_restore(&lost) {
             return;
         }
         let number = shard.reads.take_number();
         let Some(session) = session_of(shard, &lost.session, lost.life) else { return };
-        let read = PendingRead {
-            purpose: Purpose::Repair(number),
-            life: session.numbered_life(lost.session.clone()),
-            stored: None,
-            extent: lost.extent,
-            cursor: lost.cursor(),
-            last: lost.last,
-        };
+        let read = lost.read(session, number);
         if let Some(read) = in_archive(session, read).filter(|read| read.last == lost.last) {
             shard.reads.request(read);
             self.restoring.insert(number, lost);

@@ -1,24 +1,35 @@
-//! The scrub reads every record, every block that a session refers to, and every page of the
-//! tables, once in an interval. An idle session could otherwise be corrupted on one replica after
-//! the other, until no copy is left. The shard repairs a damaged block as it does for any reader.
-//! A damaged table is reported, and the scrub continues after the damage.
+//! The scrub reads all that is in use of chunks and tables, once in an interval. An idle session
+//! could otherwise be corrupted on one replica after the other, until no copy is left, and a node
+//! could look healthy although it cannot start again. The scrub only reports damage to the jobs
+//! that repair it, and continues.
 //!
-//! The scrub visits the sessions and then the pages in a circle, evenly spread over the interval,
-//! with one read at a time. Its position is not stored. Each start draws one, so that a node that
-//! restarts often does not check the same sessions again and again.
+//! Its [circle] is evenly spread over the interval, with one read at a time. Its position is not
+//! stored. Each start draws one, so that a node that restarts often does not check the same
+//! sessions again and again.
+//!
+//! A *verification* is a checkpoint and then a whole circle without pauses, also if the scrub is
+//! off. Another node waits for it before it [discards its files](crate::cluster::replacement).
 
-use std::collections::VecDeque;
+mod circle;
+mod file_check;
 
 use model::doubling::HashRange;
-use model::ids::{GroupId, Now, Placement, Seq, SessionId};
+use model::ids::{GroupId, Now, Placement};
 
+use self::circle::{Circle, Step};
+use self::file_check::{FileCheck, Progress};
 use super::{Job, Notice};
-use crate::files::block_reads::{PendingRead, Purpose};
+use crate::base::aligned::AlignedBuffer;
+use crate::effect::{BatchNumber, FileName};
+use crate::files::block_reads::Purpose;
+use crate::files::file_set::Barrier;
 use crate::shard::Shard;
 use crate::state::residency::walk::Walk;
-use crate::state::sessions::{Sessions, Slot};
+use crate::tables::TableDamage;
 use crate::tables::keys::{KeyRange, Section};
-use crate::tables::{PageSource, Unread};
+
+/// Monotonic microseconds after which a verification is repeated for a node that still waits.
+const REPEAT_MICROS: u64 = 3_600_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
@@ -27,15 +38,14 @@ pub(super) struct Scrub {
     /// Each microsecond adds the number of steps in a circle, and each step costs one interval.
     credit: u128,
     credited_at: Option<u64>,
-    /// The walk over the records.
-    walk: Walk,
-    /// Its next sessions, each with the seq after the first event of its last checked block.
-    walked: VecDeque<(SessionId, Seq)>,
-    /// After the walk, the number of a table and the place of its next page.
-    page: (u64, usize),
+    circle: Circle,
     is_reading: bool,
+    check: Option<FileCheck>,
     /// Whether the start is over. Until then, the log may still delete sessions that are erased.
     has_begun: bool,
+    /// The number of the running verification, and its checkpoint.
+    verifying: Option<(u64, Barrier)>,
+    repeat_at: u64,
 }
 
 impl Scrub {
@@ -44,67 +54,80 @@ impl Scrub {
         let group = u32::try_from(random % u64::from(placement.groups()));
         let first = HashRange::from(GroupId(group.expect("a remainder of a u32")));
         let start = KeyRange::records(placement, first).start;
+        let walk = Walk::over(KeyRange { start, ..KeyRange::section(Section::Records) });
         Scrub {
             interval,
             credit: interval.map_or(0, |interval| u128::from(random % interval)),
-            credited_at: None,
-            walk: Walk::over(KeyRange { start, ..KeyRange::section(Section::Records) })
-                .past_damage(),
-            walked: VecDeque::new(),
-            page: (0, 0),
-            is_reading: false,
-            has_begun: false,
+            circle: Circle::new(walk),
+            ..Scrub::default()
         }
     }
 
-    /// Finds the next sessions. Returns whether it has passed only receipts.
-    fn find_scrubbed(&mut self, shard: &mut Shard) -> bool {
-        let (walk, machine) = (self.walk.in_steps_of(shard.slice_records()), &mut shard.machine);
-        let Ok(slots) = machine.walk(&mut shard.pages, walk) else { return false };
-        let ids = slots.into_iter().map(|slot| (machine.sessions.id(slot).clone(), Seq(0)));
-        self.walked.extend(ids);
-        shard.turn.more_work = true;
-        self.walked.is_empty()
+    /// The cost of the next step, if that is due.
+    fn due_cost(&self, shard: &Shard) -> Option<u128> {
+        match self.verifying {
+            Some((_, checkpoint)) if shard.files.has_passed(checkpoint) => Some(0),
+            Some(_) => None,
+            None => self.interval.map(u128::from).filter(|cost| *cost <= self.credit),
+        }
     }
 
-    /// Begins to read the first session's next block. Returns whether the session is done instead.
-    fn scrub_session(&mut self, shard: &mut Shard) -> bool {
-        let machine = &mut shard.machine;
-        let (id, from) = self.walked.front_mut().expect("the walk has found a session");
-        let loaded = machine.load_in_passing(&mut shard.pages, id.as_str());
-        if loaded == Err(Unread::Pending) {
-            return false;
+    /// Known damage must heal first, since the verification would fail.
+    fn verify(&mut self, shard: &mut Shard, number: u64, now: Now) {
+        let is_due = shard.files.damage.verified < number || self.repeat_at <= now.monotonic;
+        if is_due && self.verifying.is_none() && !shard.is_damaged() {
+            // The scrub reads neither the checkpoint nor the log, so their content is written anew.
+            let has_log = BatchNumber(0) < shard.wal.durable_batch();
+            let checkpoint =
+                if has_log { shard.files.request_checkpoint() } else { Barrier::default() };
+            (self.verifying, self.circle) = (Some((number, checkpoint)), Circle::new(Walk::all()));
         }
-        let slot = machine.sessions.resident(id.as_str());
-        if let Some(read) = slot.and_then(|slot| next_block(&machine.sessions, slot, *from)) {
-            (*from, self.is_reading) = (read.extent.first.next(), true);
-            shard.reads.request(read);
-            return false;
-        }
-        self.walked.pop_front();
-        true
     }
 
-    /// Checks the next page, or begins a new circle. Returns whether the step is done.
-    fn scrub_page(&mut self, shard: &mut Shard) -> bool {
-        let (number, place) = self.page;
-        let next = shard.machine.residency.tables.files.iter().filter_map(|table| {
-            let place = if table.mark.number == number { place } else { 0 };
-            (number <= table.mark.number && place < table.pages()).then_some((table, place))
-        });
-        let Some((table, place)) = next.min_by_key(|(table, _)| table.mark.number) else {
-            (self.walk, self.page) = (Walk::all().past_damage(), (0, 0));
-            return true;
-        };
-        let is_done = shard.pages.page(table, place).err() != Some(Unread::Pending);
-        self.page = (table.mark.number, place + usize::from(is_done));
-        is_done
+    fn end_circle(&mut self, shard: &mut Shard, now: Now) {
+        let circle = std::mem::replace(&mut self.circle, Circle::new(Walk::all()));
+        if let Some((number, _)) = self.verifying.take() {
+            shard.files.damage.verified = if circle.has_omissions { 0 } else { number };
+            self.repeat_at = now.monotonic + REPEAT_MICROS;
+        }
+    }
+
+    /// The check ends without a result if its file has been replaced.
+    fn check_file(&mut self, shard: &mut Shard) {
+        let Some(check) = &mut self.check else { return };
+        let (file, files) = (check.file, &mut shard.files);
+        let table = shard.machine.residency.tables.files.iter().find(|it| it.file() == file);
+        let is_chunk = matches!(file, FileName::Chunk(chunk) if files.chunks.get(chunk).is_some());
+        let progress = (is_chunk || table.is_some()).then(|| check.work(files));
+        shard.turn.more_work |= progress != Some(Progress::Pending);
+        match (progress, table) {
+            (Some(Progress::Pending | Progress::Again), _) => return,
+            (Some(Progress::Damaged), Some(table)) => {
+                shard.pages.report(TableDamage { file, offset: table.mark.index.start });
+            }
+            (Some(Progress::Damaged), None) => {
+                files.damage.chunks.insert(file.number());
+                files.damage.last_chunk = Some(file.number());
+            }
+            // Reads may have failed only for a while.
+            (Some(Progress::Intact), None) => _ = files.damage.chunks.remove(&file.number()),
+            (Some(Progress::Intact), Some(_)) | (None, _) => {}
+        }
+        self.check = None;
     }
 }
 
 impl Job for Scrub {
     /// Takes the next step, if one is due.
-    fn poll(&mut self, shard: &mut Shard, _: Now) {
+    fn poll(&mut self, shard: &mut Shard, now: Now) {
+        if self.check.is_none()
+            && let Some((chunk, directory)) = shard.files.chunks.take_suspect()
+        {
+            self.check = Some(FileCheck::of_chunk(chunk, directory));
+        }
+        if self.check.is_some() {
+            return self.check_file(shard);
+        }
         if !self.has_begun {
             self.has_begun = shard.is_ready() && shard.log_reads.is_over();
             return;
@@ -113,52 +136,46 @@ impl Job for Scrub {
         if self.is_reading || !shard.machine.residency.holds.repaired.is_empty() {
             return;
         }
-        let cost = self.interval.map(u128::from);
-        let Some(cost) = cost.filter(|cost| *cost <= self.credit) else { return };
-        let is_done = if !self.walked.is_empty() {
-            self.scrub_session(shard)
-        } else if self.walk.is_over() {
-            self.scrub_page(shard)
-        } else {
-            self.find_scrubbed(shard)
-        };
-        if is_done {
-            self.credit -= cost;
-            shard.turn.more_work |= cost <= self.credit;
+        let Some(cost) = self.due_cost(shard) else { return };
+        match self.circle.work(shard) {
+            Step::Unfinished => return,
+            Step::Read(read) => {
+                self.is_reading = true;
+                return shard.reads.request(read);
+            }
+            Step::Check(check) => self.check = Some(check),
+            Step::Done => {}
+            Step::Last => self.end_circle(shard, now),
         }
+        self.credit -= cost;
+        shard.turn.more_work |= self.check.is_some() || self.due_cost(shard).is_some();
     }
 
     /// Lets time pass. A scrub that is behind catches up by one circle at most.
     fn tick(&mut self, shard: &mut Shard, now: Now) {
         let Some(interval) = self.interval else { return };
-        let machine = &shard.machine;
-        let pages: usize = machine.residency.tables.files.iter().map(|table| table.pages()).sum();
-        let steps = u128::from(machine.session_count()) + pages as u128 + 1;
+        let steps = Circle::steps(shard);
         let before = self.credited_at.replace(now.monotonic).unwrap_or(now.monotonic);
         let earned = u128::from(now.monotonic.saturating_sub(before)) * steps;
         self.credit = (self.credit + earned).min(u128::from(interval) * steps);
     }
 
-    /// Its read ends after a repair, if the block was damaged.
-    fn receive(&mut self, _: &mut Shard, notice: Notice, _: Now) -> Option<Notice> {
-        let Notice::BlockRead(Purpose::Scrub, _) = notice else { return Some(notice) };
-        self.is_reading = false;
+    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
+        match notice {
+            // Its read ends after a repair, if the block was damaged.
+            Notice::BlockRead(Purpose::Scrub, block) => {
+                self.is_reading = false;
+                self.circle.has_omissions |= block.is_err();
+            }
+            Notice::FileRead(read, bytes) => {
+                let (owner, piece) =
+                    (shard.files.identity(), bytes.as_ref().map(AlignedBuffer::as_slice));
+                let is_own = self.check.as_mut().is_some_and(|it| it.done(owner, read, piece));
+                return (!is_own).then_some(Notice::FileRead(read, bytes));
+            }
+            Notice::Verify(number) => self.verify(shard, number, now),
+            _ => return Some(notice),
+        }
         None
     }
-}
-
-/// The read of a session's first block on this disk that begins at `from` or later.
-fn next_block(sessions: &Sessions, slot: Slot, from: Seq) -> Option<PendingRead> {
-    let session = sessions.living(slot)?;
-    let checked = session.extents.partition_point(|extent| extent.first < from);
-    let next = session.extents[checked..].iter().find(|extent| extent.archive().is_none())?;
-    let (extent, last) = session.block_of(next.first)?;
-    Some(PendingRead {
-        purpose: Purpose::Scrub,
-        life: session.numbered_life(sessions.id(slot).clone()),
-        stored: None,
-        extent,
-        cursor: Seq(extent.first.0 - 1),
-        last,
-    })
 }

@@ -95,7 +95,7 @@ impl Job for TableMerges {
             (&notice, &mut self.running)
             && let Err(damage) = merge.done(*read, bytes.as_ref().map(AlignedBuffer::as_slice))
         {
-            shard.pages.damage = Some(damage);
+            shard.pages.report(damage);
             self.unreadable = Some((damage.file, now.monotonic + UNREADABLE_MICROS));
             self.abort(shard);
         }

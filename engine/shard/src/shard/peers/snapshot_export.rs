@@ -32,12 +32,18 @@ use crate::shard::jobs::Notice;
 use crate::state::machine::Place;
 use crate::state::snapshot_frames::NextFrames;
 
+/// Monotonic microseconds for which a request shows that its sender lacks a group's state. A node
+/// with damaged records sends three in that time.
+const REQUEST_MICROS: u64 = 8_000_000;
+
 /// Snapshots that are being sent, and those that wait for their turn.
 #[derive(Debug, Default)]
 pub(crate) struct Exports {
     running: BTreeMap<u64, Export>,
     /// Slots and receivers.
     waiting: VecDeque<(usize, NodeId)>,
+    /// Members that have requested a snapshot, and until when that counts.
+    requesters: BTreeMap<(usize, NodeId), u64>,
     /// Receivers that refused a snapshot, and until when they are offered none.
     backoff: BTreeMap<(usize, NodeId), u64>,
     /// Followers that have installed a snapshot and replicate from there.
@@ -151,6 +157,11 @@ impl Exports {
         self.catching_up.contains_key(&(slot, follower))
     }
 
+    /// Whether a member lacks some of a group's state, and so cannot lead it.
+    pub(crate) fn is_requested_by(&self, slot: usize, member: NodeId) -> bool {
+        self.requesters.contains_key(&(slot, member))
+    }
+
     /// The slots of groups whose log keeps more entries, for receivers of snapshots.
     fn kept_slots(&self) -> BTreeSet<usize> {
         let taken = self.running.values().filter(|export| export.head.is_some());
@@ -254,6 +265,9 @@ impl Shard {
     /// node that takes no entries learns of its removal only from a snapshot.
     fn snapshot_requested(&mut self, slot: usize, from: NodeId, now: Now) {
         let (node, applied) = (&self.groups[slot].node, self.groups[slot].applied().1);
+        if node.membership().is_member(from) {
+            self.exports.requesters.insert((slot, from), now.monotonic + REQUEST_MICROS);
+        }
         let is_removed = !node.membership().is_member(from)
             && node.progress().any(|peer| peer.id == from && peer.matched <= applied);
         if node.status().role.leads()
@@ -355,6 +369,7 @@ impl Shard {
         }
         self.exports.running = running;
         self.exports.backoff.retain(|_, until| now.monotonic < *until);
+        self.exports.requesters.retain(|_, until| now.monotonic < *until);
         self.look_at_catching_up(now);
         for place in 0..self.exports.waiting.len() {
             self.close_gap(self.exports.waiting[place].0);
@@ -545,6 +560,9 @@ impl Shard {
         let key = (export.slot, from);
         if installed {
             self.facts.snapshots_sent += 1;
+            if export.head.is_some() {
+                self.exports.requesters.remove(&key);
+            }
             let has = export.head.as_ref().map_or(export.offered, |head| head.last).1;
             let (at, begun_at) = (now.monotonic, export.begun_at);
             let catching_up = CatchingUp { has, at, begun_at, asked: false };

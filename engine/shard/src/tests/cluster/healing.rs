@@ -4,7 +4,7 @@ use histories::dice::noise;
 use histories::stored_text;
 use model::api::{List, Reply};
 use model::ask::Query;
-use model::cluster::{PROTOCOL_5, PROTOCOL_6};
+use model::cluster::{PROTOCOL_5, PROTOCOL_6, PROTOCOL_7};
 use model::doubling::Doublings;
 use model::ids::{GroupId, Micros};
 use model::life::Life;
@@ -522,4 +522,112 @@ fn no_merge_hides_known_damage() {
     }
     assert!(0 < net.shard(own).facts().table_merges);
     assert_eq!(net.shard(own).damaged_table(), Some(damage));
+}
+
+impl Net {
+    /// Restarts all nodes with their chats in tables, and some records damaged.
+    fn restart_with_damage(&mut self, damaged: &[(NodeId, String)]) {
+        self.nodes.values_mut().for_each(|it| it.shard.as_mut().unwrap().flush_now());
+        self.pass(500);
+        founders().into_iter().for_each(|own| self.kill(own));
+        damaged.iter().for_each(|(own, name)| self.damage_record(*own, name));
+        founders().into_iter().for_each(|own| self.restart(own));
+        self.pass(15_000);
+    }
+
+    fn group_of_chat(&self, name: &str) -> GroupId {
+        self.nodes[&founders()[0]].options.placement.founding_group(name)
+    }
+}
+
+/// A cluster in which each node leads several groups, and a chat that each node leads.
+fn with_led_chats(protocol: u16) -> (Net, Vec<(NodeId, String)>) {
+    let mut net = Net::new(4 * GROUPS, 1 << 20);
+    net.protocol = protocol;
+    net.pass(15_000);
+    for name in (0..CHATS).map(chat) {
+        net.call(&create(&name));
+        net.append(&name, "first");
+    }
+    let leaders = net.leaders();
+    let led = |own| (0..CHATS).map(chat).find(|it| leaders[&net.group_of_chat(it).0] == own);
+    let chats = founders().into_iter().map(|own| (own, led(own).unwrap())).collect();
+    (net, chats)
+}
+
+#[test]
+fn nodes_with_damage_in_different_groups_heal_each_other() {
+    for protocol in [PROTOCOL_6, PROTOCOL_7] {
+        let (mut net, chats) = with_led_chats(protocol);
+        net.restart_with_damage(&chats);
+        let before = net.leaders();
+        chats.iter().for_each(|(own, name)| _ = net.ask(*own, Query::Session(id(name))));
+        assert!(chats.iter().all(|(own, _)| net.shard(*own).is_damaged()));
+        net.pass(30_000);
+        assert_eq!(net.leaders(), before);
+        for (own, name) in chats {
+            assert!(net.has_intact_tables(own) && !net.shard(own).is_damaged());
+            assert_eq!(net.events(own, &name).len(), 1);
+        }
+    }
+}
+
+#[test]
+fn damage_costs_only_the_leadership_of_its_group() {
+    let (mut net, chats) = with_led_chats(PROTOCOL_7);
+    net.restart_with_damage(&chats[..1]);
+    net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });
+    let ((own, name), mut expected) = (chats[0].clone(), net.leaders());
+    let group = net.group_of_chat(&name).0;
+    net.ask(own, Query::Session(id(&name)));
+    net.pass(1_200);
+    expected.insert(group, net.leaders()[&group]);
+    assert!(expected[&group] != own && 0 < net.gauges(own).groups_led);
+    for _ in 0..200 {
+        net.pass(100);
+        assert_eq!(net.leaders(), expected);
+    }
+    assert!(net.shard(own).is_damaged() && net.shard(own).unhealable_group().is_none());
+    assert!(matches!(net.ask(own, Query::List(List::default())), Some(Reply::Sessions { .. })));
+}
+
+#[test]
+fn two_damaged_replicas_fail_their_verification_and_wait_for_the_third() {
+    let (mut net, chats) = with_led_chats(PROTOCOL_7);
+    let [one, other, intact] = founders()[..] else { unreachable!("three nodes") };
+    let (name, group) = (chats[0].1.clone(), net.group_of_chat(&chats[0].1));
+    net.restart_with_damage(&[(one, name.clone()), (other, name)]);
+    net.kill(intact);
+    net.pass(2_000);
+    assert!(!net.verifies(one, 1) && !net.verifies(other, 1));
+    net.pass(5_000);
+    let term = net.shard(one).status(group).term;
+    net.pass(20_000);
+    assert_eq!(net.shard(one).status(group).term, term, "the leadership stays where it is");
+    assert_eq!([one, other].map(|it| net.shard(it).unhealable_group()), [Some(group); 2]);
+    net.restart(intact);
+    net.pass(20_000);
+    assert!(net.verifies(one, 1) && net.verifies(other, 1));
+}
+
+#[test]
+fn the_scrub_reads_an_index_and_a_record_that_memory_has() {
+    for is_index in [false, true] {
+        let (mut net, own) = with_tables();
+        let options = &mut net.nodes.get_mut(&own).unwrap().options;
+        (options.session_cache_bytes, options.scrub_interval_micros) = (None, Some(1_000_000));
+        net.restart(own);
+        net.pass(3_000);
+        net.events(own, &chat(7));
+        if is_index {
+            let table = &net.shard(own).machine.residency.tables.files[0];
+            let (file, end) = (table.file(), usize::try_from(table.mark.index.end).unwrap());
+            net.disk(own).files.get_mut(&file).unwrap()[end - 1] ^= 1;
+        } else {
+            net.damage_record(own, &chat(7));
+        }
+        assert!(!net.has_intact_tables(own));
+        net.pass(10_000);
+        net.check_healed(own, CHATS);
+    }
 }

@@ -4,7 +4,7 @@ use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_5, PROTOCOL_6, 
 
 use crate::cluster::Cluster;
 use crate::cluster::replacement::Decision::{Confirm, Discard, Exit, Wait};
-use crate::cluster::replacement::{Consent, Responder, Rounds, may_request, suffices};
+use crate::cluster::replacement::{Consent, Requests, Responder, Rounds, may_request, suffices};
 use crate::neighbours::NeighbourStatus;
 use crate::tests::cluster::node;
 
@@ -16,7 +16,7 @@ fn data_nodes(count: u32) -> Vec<DataNode> {
 
 fn intact(write: &[DataNode], factor: u32) -> Responder<'_> {
     let (own, is_ready, is_damaged) = (NameTag(2), true, false);
-    Responder { own, write, factor, groups: 64, neighbours: &[], is_ready, is_damaged }
+    Responder { own, write, factor, groups: 64, neighbours: &[], is_ready, is_damaged, verified: 0 }
 }
 
 #[test]
@@ -26,6 +26,7 @@ fn a_replacement_needs_a_majority_of_any_group() {
         for count in 0..=nodes as usize {
             let mut responses = vec![consent; count];
             responses.extend([Consent::HoldsNoData, Consent::NotReady, Consent::Damaged]);
+            responses.extend([Consent::Verifying, Consent::Unverified]);
             assert_eq!(suffices(&responses), needed <= count, "{count} of {nodes}");
             responses.push(Consent::HearsRequester);
             assert!(!suffices(&responses));
@@ -86,4 +87,22 @@ fn two_nodes_may_be_missing_only_if_they_share_no_group() {
         let responder = Responder { neighbours: &others.map(ready), ..intact(&write, 3) };
         assert_eq!(responder.consent(REQUESTER), Consent::Given { needed });
     }
+}
+
+#[test]
+fn each_waiting_process_needs_a_verification_after_its_first_request() {
+    let (write, mut requests) = (data_nodes(3), Requests::default());
+    let given = Consent::Given { needed: 2 };
+    for (seconds, process, verified, expected, wanted) in [
+        (0, 1, 0, Consent::Verifying, 1),
+        (2, 1, 1, given, 1),
+        (4, 2, 1, Consent::Verifying, 2),
+        (6, 2, 2, given, 2),
+        (600, 2, 2, Consent::Verifying, 3),
+    ] {
+        let (responder, now) = (Responder { verified, ..intact(&write, 3) }, seconds * 1_000_000);
+        assert_eq!(requests.respond(&responder, (REQUESTER, process), now), expected);
+        assert_eq!(requests.verification(now), Some(wanted));
+    }
+    assert_eq!(requests.verification(1_000_000_000), None);
 }

@@ -13,7 +13,7 @@ use crate::files::chunk::TRAILER_BYTES;
 use crate::state::session::Extent;
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
-use crate::tests::world::{create, id};
+use crate::tests::world::{World, append, create, id};
 
 const INTERVAL_MS: u64 = 2_000;
 const SESSIONS: [&str; 3] = ["a", "b", "c"];
@@ -40,6 +40,13 @@ impl Net {
         let options = &mut self.nodes.get_mut(&own).unwrap().options;
         options.scrub_interval_micros = Some(INTERVAL_MS * 1_000);
         self.restart(own);
+    }
+
+    /// Whether a node passes a verification, and could consent to a replacement.
+    pub(super) fn verifies(&mut self, own: NodeId, number: u64) -> bool {
+        self.give(own, Input::Verify(number));
+        self.pass(1_000);
+        self.shard(own).verified() == number && !self.shard(own).is_damaged()
     }
 
     fn facts_of(&self, own: NodeId) -> Facts {
@@ -202,4 +209,90 @@ fn a_chunk_whose_damage_stops_an_erasure_is_replaced() {
     assert_eq!(net.shard(own).erasure_obstacle(), None);
     assert!(!net.disk(own).files.contains_key(&file) && !net.disk(own).has_text("<text of b>"));
     assert!(["a", "c"].map(|name| net.events(own, name)) == whole);
+}
+
+#[test]
+fn the_scrub_replaces_a_chunk_that_is_damaged_outside_its_blocks() {
+    for part in ["header", "directory", "trailer", "length"] {
+        let mut net = filled();
+        let own = founders()[1];
+        let whole = SESSIONS.map(|name| net.events(own, name));
+        let chunk = net.extents(own)[0].chunk;
+        net.restart_with_scrub(own);
+        let directory = net.shard(own).files.chunks.get(chunk).unwrap().directory.offset;
+        let bytes = net.disk(own).files.get_mut(&FileName::Chunk(chunk)).unwrap();
+        let trailer = bytes.len() - TRAILER_BYTES;
+        match part {
+            "header" => bytes[12] ^= 1,
+            "directory" => bytes[usize::try_from(directory).unwrap() + 12] ^= 1,
+            "trailer" => bytes[trailer + 12] ^= 1,
+            _ => bytes.truncate(trailer),
+        }
+        // The old checkpoint still names the chunk.
+        net.disk(own).full_for_checkpoints = true;
+        net.pass(2 * INTERVAL_MS);
+        assert_eq!(net.shard(own).damaged_chunk(), Some(chunk), "{part}");
+        net.disk(own).full_for_checkpoints = false;
+        net.pass(20_000);
+        assert!(!net.shard(own).is_damaged(), "{part}");
+        assert!(!net.disk(own).files.contains_key(&FileName::Chunk(chunk)), "{part}");
+        net.restart_with_scrub(own);
+        net.pass(1_500);
+        assert!(SESSIONS.map(|name| net.events(own, name)) == whole, "{part}");
+    }
+}
+
+#[test]
+fn a_repair_for_a_reader_leaves_no_damaged_header() {
+    let mut net = filled();
+    let own = founders()[1];
+    let whole = SESSIONS.map(|name| net.events(founders()[0], name));
+    let file = FileName::Chunk(net.extents(own)[0].chunk);
+    net.disk(own).files.get_mut(&file).unwrap()[..512].fill(0);
+    for _ in 0..2 {
+        assert!(SESSIONS.map(|name| net.events(own, name)) == whole);
+        net.pass(1_000);
+        assert!(!net.disk(own).files.contains_key(&file));
+        net.kill(own);
+        net.restart(own);
+        net.pass(1_500);
+    }
+}
+
+#[test]
+fn a_verification_fails_while_only_a_stopped_node_has_a_block() {
+    let mut net = filled();
+    let [one, other, intact] = founders()[..] else { unreachable!("three nodes") };
+    net.kill(intact);
+    net.pass(2_000);
+    assert!(net.verifies(one, 1));
+    for own in [one, other] {
+        let first = net.extents(own)[0];
+        net.damage(own, first);
+    }
+    assert!(!net.verifies(one, 2));
+    assert_eq!(net.shard(one).unrepaired_session(), Some(&id("a")));
+    net.restart(intact);
+    net.pass(20_000);
+    assert!(net.verifies(one, 2));
+    assert_eq!(net.shard(one).unrepaired_session(), None);
+}
+
+#[test]
+fn a_single_node_reports_an_unreadable_block_until_its_disk_recovers() {
+    let mut world = World::new(1, 64 * 1024);
+    world.create("a");
+    world.append(append("a", None, "text")).unwrap();
+    let mut world = world.restart_from_checkpoint();
+    world.disk.unreadable = true;
+    world.tail("a", 0);
+    for _ in 0..40 {
+        world.pass(1_000_000);
+        assert_eq!(world.shard.unrepaired_session(), Some(&id("a")));
+    }
+    world.disk.unreadable = false;
+    (0..40).for_each(|_| world.pass(1_000_000));
+    assert!(!world.shard.is_damaged());
+    let tail = world.tail("a", 0);
+    assert_eq!(world.drain(tail).len(), 1);
 }
