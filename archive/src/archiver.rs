@@ -143,9 +143,10 @@ impl Archiver {
     }
 
     pub fn status(&self) -> Status {
-        let status = self.board.status();
+        let mut status = self.board.status();
         let renewal = self.credentials.as_ref().and_then(Credentials::failure);
-        Status { advice: renewal.or(status.advice), ..status }
+        status.advice = renewal.or(status.advice);
+        status
     }
 
     pub fn board(&self) -> &StatusBoard {

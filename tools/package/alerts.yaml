@@ -156,6 +156,13 @@ groups:
           severity: warning
         annotations:
           summary: "Nodes use different archives; give all nodes the same archive settings."
+      - alert: StarciteArchiveChanged
+        expr: "starcite_problem{cause='archive_changed'} > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The node evicts nothing to a changed archive; correct or confirm the change."
       - alert: StarciteArchiveIncomplete
         expr: "starcite_problem{cause='archive_incomplete'} > 0"
         for: 5m

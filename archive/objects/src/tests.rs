@@ -16,3 +16,4 @@ mod paced;
 mod packed;
 mod packing;
 mod redactions;
+mod trust;

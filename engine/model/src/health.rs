@@ -70,6 +70,7 @@ causes! {
     ArchiveNotOwned     "archive_not_owned"     Degraded;
     ArchiveNotRestored  "archive_not_restored"  Healthy;
     ArchivesDiffer      "archives_differ"       Degraded;
+    ArchiveChanged      "archive_changed"       Degraded;
     ArchiveIncomplete   "archive_incomplete"    Degraded;
     ArchiveEventsLost   "archive_events_lost"   Degraded;
     BehindArchive       "behind_archive"        Degraded;

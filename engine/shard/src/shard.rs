@@ -527,6 +527,11 @@ impl Shard {
         self.files.chunks.held
     }
 
+    /// The archive that the node had at the shard's last flush.
+    pub fn checkpointed_archive(&self) -> Option<ArchiveId> {
+        self.machine.residency.awaited
+    }
+
     /// The archives that alone hold events of this shard. Visits every session in memory.
     pub fn archives(&self) -> BTreeSet<ArchiveId> {
         let sessions = self.machine.sessions.after(None);

@@ -19,6 +19,8 @@ pub struct ArchiveState {
     pub place: String,
     /// Its id, once it was reached.
     pub id: Option<ArchiveId>,
+    /// The archive that the node may evict to, once it knows one.
+    pub trusted: Option<ArchiveId>,
     /// The name of its layout, once that is known.
     pub layout: Option<&'static str>,
     /// The id by which the archive knows this cluster.
@@ -100,6 +102,7 @@ impl ArchiveState {
             "owner": owner.map(hex),
             "cluster": self.cluster.map(hex),
             "id": self.id.map(|id| id.to_string()),
+            "trusted": self.trusted.map(|id| id.to_string()),
             "error": self.error,
             "advice": self.advice,
             "lasts_seconds": self.lasts.as_secs(),

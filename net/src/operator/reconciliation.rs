@@ -13,15 +13,19 @@ use sessions::Notices;
 
 use super::Operator;
 
-const CAUSES: [Cause; 3] =
-    [Cause::BehindArchive, Cause::ArchiveIncomplete, Cause::ArchiveEventsLost];
+const CAUSES: [Cause; 4] = [
+    Cause::BehindArchive,
+    Cause::ArchiveChanged,
+    Cause::ArchiveIncomplete,
+    Cause::ArchiveEventsLost,
+];
 const POLL: Duration = Duration::from_millis(20);
 
 /// The task's problems, and the operator's order for it. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Reconciliation {
     /// One for each of [`CAUSES`].
-    notices: [Notices; 3],
+    notices: [Notices; 4],
     state: Arc<Mutex<State>>,
 }
 
@@ -70,12 +74,12 @@ impl Operator {
         if self.archive.is_none() {
             return Err(Refusal::because(Code::InvalidParameter, "this node has no archive"));
         }
-        let cause = match order {
-            Order::AcceptLoss => Cause::ArchiveEventsLost,
-            Order::SkipComparison => Cause::BehindArchive,
+        let causes: &[Cause] = match order {
+            Order::AcceptLoss => &[Cause::ArchiveEventsLost, Cause::ArchiveChanged],
+            Order::SkipComparison => &[Cause::BehindArchive],
         };
         let state = || self.reconciliation.state();
-        let has_problem = state().causes.contains(&cause);
+        let has_problem = state().causes.iter().any(|cause| causes.contains(cause));
         let obeyed = async {
             while *state().order.get_or_insert(order) != order {
                 rt::sleep(POLL).await;

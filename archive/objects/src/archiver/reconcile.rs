@@ -6,10 +6,13 @@
 //!      +--it is higher, or the node is a copy--> catch_up: holds back what the archive has more of
 //! ```
 //!
-//! Each node raises a counter in the archive after its writes, and keeps the count in its
-//! [`Memory`]. While the two agree, only a rare sample of sessions is compared. No mark goes back
+//! Each node raises a counter in the archive before its first write and after later ones, and keeps
+//! the count in its [`Memory`].
+//!
+//! While the two agree, only a rare sample of sessions is compared. No mark goes back
 //! and nothing is replicated: each node repairs the archive from its own replicas (`repair`), and
 //! reports its own `findings`. If the archive has lost its `identity`, a node writes that again.
+//! Another archive at the same place needs `trust`.
 
 mod audit;
 mod catch_up;
@@ -19,21 +22,24 @@ mod identity;
 mod memory;
 mod repair;
 pub(super) mod requests;
+pub(crate) mod trust;
 
 use std::cell::RefCell;
 use std::time::Duration;
 
-use futures_util::future::join5;
+use futures_util::future::{join, join5};
 use model::api::Reply;
 use model::health::Cause;
 use model::ids::{ArchiveId, Micros, ShardId};
 use model::reconcile::{Hold, Order, Reconcile};
 use tokio::sync::Mutex;
 
-use super::Node;
+use super::status::Permit;
 use super::tasks::STOP_POLL;
+use super::{Node, StatusBoard};
 use findings::Findings;
 pub use memory::Memory;
+pub use trust::{Peer, Place};
 
 /// What reconciliation needs of a node beyond [`Node`].
 #[expect(async_fn_in_trait, reason = "a task stays on its core")]
@@ -44,6 +50,9 @@ pub trait Host: Node {
     fn has_caught_up(&self) -> bool;
 
     async fn ask_shard(&self, shard: ShardId, step: Reconcile) -> Reply;
+
+    /// One entry for each other data node, whether it responds or not.
+    async fn peers(&self) -> Vec<Peer>;
 
     /// Stores the memory durably, and returns whether that succeeded.
     async fn save(&self, memory: Memory) -> bool;
@@ -72,6 +81,10 @@ pub struct Start {
     pub memory: Memory,
     /// The archives that hold evicted events, except those that the settings declare lost.
     pub needed: Vec<ArchiveId>,
+    /// The archive that a single node had at its last checkpoint.
+    pub checkpointed: Option<ArchiveId>,
+    /// The archives that the settings declare lost.
+    pub lost: Vec<ArchiveId>,
     /// When its data directory was created. Older sessions that it lacks are a former owner's.
     pub created_at: Micros,
     pub is_alone: bool,
@@ -80,6 +93,21 @@ pub struct Start {
 }
 
 impl Start {
+    /// Keeps the node from writing until [`run`] permits it. Must precede the node's first job.
+    pub fn restrict(&self, board: &StatusBoard) {
+        board.set_permit(Permit { trusted: self.trusted(), writable: None });
+    }
+
+    /// 0.4.0 remembered only its last archive, which was wrong if it lacked all evicted events.
+    fn trusted(&self) -> Option<ArchiveId> {
+        let last = ArchiveId(self.memory.archive);
+        if self.memory.trusted.is_some() || last.0 == 0 {
+            return self.memory.trusted();
+        }
+        let is_right = self.needed.contains(&last) || self.memory.loss_accepted_at != 0;
+        Some(self.needed.first().copied().filter(|_| !is_right).unwrap_or(last))
+    }
+
     /// The archives that the node is known to have used. One may appear twice.
     pub fn archives(&self) -> impl Iterator<Item = ArchiveId> {
         let last = ArchiveId(self.memory.archive);
@@ -96,9 +124,12 @@ struct Reconciler<'a, H> {
 
 /// Reconciles until the server stops. One core does that for the whole node.
 pub async fn run(host: &impl Host, start: Start) {
-    let (findings, saved) = (RefCell::new(Findings::new(start.memory)), Mutex::new(start.memory));
+    let mut memory = Memory { stopped_on: 0, ..start.memory };
+    memory.trust(start.trusted());
+    let (findings, saved) = (RefCell::new(Findings::new(memory)), Mutex::new(start.memory));
     let it = Reconciler { host, start, findings, saved };
-    join5(it.restore_identity(), it.count(), it.catch_up(), it.audit(), it.enforce()).await;
+    let identify = join(it.restore_identity(), it.decide_trust());
+    join5(identify, it.count(), it.catch_up(), it.audit(), it.enforce()).await;
 }
 
 impl<H: Host> Reconciler<'_, H> {
@@ -109,7 +140,8 @@ impl<H: Host> Reconciler<'_, H> {
         while !self.host.is_stopping() {
             if let Some(order) = self.host.take_order() {
                 tracing::warn!(?order, "an operator has overruled the comparison with the archive");
-                self.findings.borrow_mut().obey(order, self.host.wall());
+                self.findings.borrow_mut().obey(order, self.host.status().id, self.host.wall());
+                self.update_permit();
             }
             let (hold, problems) = {
                 let findings = self.findings.borrow();

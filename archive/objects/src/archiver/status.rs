@@ -55,6 +55,15 @@ pub struct Status {
     pub since: Duration,
     /// Sessions of which the archive holds other events; not all of them if there are very many.
     pub conflicts: Vec<SessionId>,
+    /// `None` for an archiver without a node, which may use any archive.
+    permit: Option<Permit>,
+}
+
+/// The archives that reconciliation lets a node evict to, and write to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Permit {
+    pub(crate) trusted: Option<ArchiveId>,
+    pub(crate) writable: Option<ArchiveId>,
 }
 
 impl Status {
@@ -73,7 +82,24 @@ impl Status {
         }
     }
 
-    /// Whether the server may write, evict and erase.
+    /// The only archive that the node may evict to, once it knows one.
+    pub fn trusted(&self) -> Option<ArchiveId> {
+        self.permit.map_or(self.id, |permit| permit.trusted)
+    }
+
+    pub fn is_trusted(&self) -> bool {
+        self.trusted() == self.id
+    }
+
+    pub(crate) fn may_write(&self) -> bool {
+        self.is_owner() && self.id.is_some_and(|archive| self.permits(archive))
+    }
+
+    fn permits(&self, archive: ArchiveId) -> bool {
+        self.permit.is_none_or(|permit| permit.writable == Some(archive))
+    }
+
+    /// Only an owner writes, evicts and erases.
     pub fn is_owner(&self) -> bool {
         self.cluster.is_none() || self.ownership == Ownership::Owner
     }
@@ -150,6 +176,7 @@ impl StatusBoard {
             advice: None,
             since: Duration::ZERO,
             conflicts: Vec::new(),
+            permit: None,
         };
         let (errors, conflicts) = (BTreeMap::new(), BTreeSet::new());
         let (differing, rejected) = (BTreeSet::new(), BTreeSet::new());
@@ -281,6 +308,16 @@ impl StatusBoard {
         if let Some(known) = known {
             tracing::warn!(id = %identity.id, before = %known, "the archive was emptied or replaced");
         }
+    }
+
+    pub(crate) fn set_permit(&self, permit: Permit) {
+        self.inner().status.permit = Some(permit);
+    }
+
+    /// Whether the node may write to an archive; by default to the present one, if that is known.
+    pub(crate) fn permits(&self, archive: Option<ArchiveId>) -> bool {
+        let status = &self.inner().status;
+        archive.or(status.id).is_none_or(|archive| status.permits(archive))
     }
 
     pub(crate) fn lacks_identity(&self) -> bool {

@@ -69,7 +69,7 @@ async fn take_seat(node: &impl Node) {
 async fn evict(node: &impl Node) {
     while !node.is_stopping() {
         let (bytes, status) = (node.next_excess().await, node.status());
-        let is_usable = !status.refuses_reads && status.is_owner();
+        let is_usable = !status.refuses_reads && status.is_owner() && status.is_trusted();
         if let Some(archive) = status.id.filter(|_| 0 < bytes && is_usable) {
             node.evict(archive, bytes, status.has_tails());
         }

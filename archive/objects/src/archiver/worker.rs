@@ -169,7 +169,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             Job::Sweep { now, after } => {
                 let sweep =
                     async |_| crate::redacting::sweep(&self.store, now, after.as_deref()).await;
-                self.as_owner(ArchiveOperation::Cleanup, sweep).await.map(JobOutcome::Swept)
+                self.as_writer(ArchiveOperation::Cleanup, sweep).await.map(JobOutcome::Swept)
             }
             Job::Redactions { after } => {
                 let list = async |_| self.store.all_redactions(after.as_deref()).await;
@@ -285,7 +285,24 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         &self,
         work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
     ) -> Result<T, Trouble> {
-        self.as_owner(ArchiveOperation::Write, work).await
+        self.as_writer(ArchiveOperation::Write, work).await
+    }
+
+    async fn as_writer<T>(
+        &self,
+        operation: ArchiveOperation,
+        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        let refusal = || Trouble::Passing("this node may not write to the archive yet".to_owned());
+        if !self.board.permits(None) {
+            return Err(refusal());
+        }
+        // An attempt may find another archive.
+        let permitted = async |archive| match self.board.permits(Some(archive)) {
+            true => work(archive).await.map(Some),
+            false => Ok(None),
+        };
+        self.as_owner(operation, permitted).await?.ok_or_else(refusal)
     }
 
     async fn as_owner<T>(
@@ -316,7 +333,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         };
         let write = async || {
             self.check_archive(Some(archive)).await?;
-            self.as_owner(operation, &run).await
+            self.as_writer(operation, &run).await
         };
         match job {
             PackedJob::Encode(_) => run(archive).await,
@@ -412,7 +429,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             false => Err(Trouble::Broken("the archive was replaced meanwhile".to_owned())),
         };
         let response = match request {
-            Request::Raise { .. } => self.change(run).await,
+            Request::Raise { .. } => self.as_owner(ArchiveOperation::Write, run).await,
             _ => self.attempts(ArchiveOperation::Reconcile, run).await,
         };
         response.map(JobOutcome::Reconciled)

@@ -151,8 +151,10 @@ impl Copier {
         }
         let lines = read(ends, &session, base.seq).await?;
         // Nodes differ in what they have evicted to another archive. So a history that begins
-        // after such events begins with an object, whose mark tells all nodes where.
-        let begins_later = base.digest == 0 && Seq(0) < base.seq && !lines.is_empty();
+        // after such events begins with an object, whose mark tells all nodes where. A pack could
+        // not follow the objects from before the change either.
+        let begins = !lines.is_empty() || session.progress.is_none();
+        let begins_later = begins && base.digest == 0 && Seq(0) < base.seq;
         if begins_later || lines.last().is_some_and(|line| line.seq < last) {
             self.waiting.borrow_mut().hurry(life, ends.now().0, true);
             return None;

@@ -3,6 +3,9 @@
 //! Each object names the digest of the history that it continues, so the objects form a chain.
 //! Objects outside the chain come from two writers that copied the same events in different steps,
 //! which is harmless, or from a history that diverged after a backup was restored.
+//!
+//! A node that has evicted events to another archive begins a new chain after them, at a later
+//! *origin*. The digests of chains with different origins cannot be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,6 +93,27 @@ impl Folder {
             wanted = name.base;
         }
         chain
+    }
+
+    /// The event at which the chain of an object begins; `None` if it has lost a link.
+    fn origin(&self, name: &Name) -> Option<Seq> {
+        let oldest = self.chain(name.end.digest).last().copied().unwrap_or(*name);
+        (oldest.base == 0).then_some(oldest.first)
+    }
+
+    /// The chains with events from before the origin of the newest object, the newest first.
+    pub(super) async fn earlier_chains(&self, bucket: &impl Bucket) -> Result<Vec<Name>, Trouble> {
+        let (mut all, mut origin) = (Vec::new(), self.newest().and_then(|it| self.origin(it)));
+        while let Some(before) = origin
+            && let Some(head) =
+                self.names.iter().rfind(|it| it.first < before && it.base != it.end.digest)
+        {
+            let chain = self.chain(head.end.digest);
+            self.must_agree(bucket, head, &chain).await?;
+            all.extend(chain);
+            origin = self.origin(head).filter(|it| *it < before);
+        }
+        Ok(all)
     }
 
     /// Whether no object is missing before the newest one.
@@ -209,6 +233,7 @@ impl Folder {
         if let Some(stored) = stored.filter(|stored| stored.seq <= name.end.seq)
             && name.end != stored
             && self.passes(bucket, &chain, stored).await? != Some(true)
+            && own.first().is_none_or(|head| !self.are_origins_different(head, name))
         {
             return Ok(Vec::new());
         }
@@ -256,12 +281,34 @@ impl Folder {
         agreeing.insert(head.end.digest);
         for name in self.names.iter().rev().filter(|name| name.end.seq <= head.end.seq) {
             let is_known = agreeing.contains(&name.end.digest);
-            if !is_known && self.passes(bucket, chain, name.end).await? == Some(false) {
+            if !is_known
+                && self.passes(bucket, chain, name.end).await? == Some(false)
+                && !self.differs_only_in_origin(bucket, chain, name).await?
+            {
                 return Err(branches(&self.key(head), &self.key(name)));
             }
             agreeing.extend([name.end.digest, name.base]);
         }
         Ok(())
+    }
+
+    fn are_origins_different(&self, one: &Name, other: &Name) -> bool {
+        self.origin(one).zip(self.origin(other)).is_some_and(|(one, other)| one != other)
+    }
+
+    /// Whether an object has another origin than a chain, and ends with events of that chain.
+    async fn differs_only_in_origin(
+        &self,
+        bucket: &impl Bucket,
+        chain: &[Name],
+        name: &Name,
+    ) -> Result<bool, Trouble> {
+        if !chain.first().is_some_and(|head| self.are_origins_different(head, name)) {
+            return Ok(false);
+        }
+        let own = self.read_chain(bucket, chain, name.end.seq).await?;
+        let other = self.read_chain(bucket, &self.chain(name.end.digest), name.end.seq).await?;
+        Ok(chunk::agree(&own, &other))
     }
 
     /// Compares the newest second copy of events with the chain. Two imports can give different

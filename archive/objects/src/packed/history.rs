@@ -25,6 +25,8 @@ pub struct History {
     pub tail: Vec<Line>,
     folder: Folder,
     chain: Vec<Name>,
+    /// The objects from before the origin of the chain.
+    earlier: Vec<Name>,
     redactions: Redactions,
 }
 
@@ -44,6 +46,7 @@ impl History {
         let chain = folder.chain(stored.digest);
         folder.must_have_one_history(bucket).await?;
         folder.must_have_one_text(bucket, &chain).await?;
+        let earlier = folder.earlier_chains(bucket).await?;
         let mut parts: Vec<&Frame> = parts.iter().collect();
         parts.sort_by_key(|part| part.name.recency());
         let later = parts.partition_point(|part| part.name.end.seq < stored.seq);
@@ -86,7 +89,7 @@ impl History {
         };
         let (life, newest) = (frame.life, frame.name);
         let redactions = Redactions::default();
-        Ok(Some(History { life, state, newest, stored, tail, folder, chain, redactions }))
+        Ok(Some(History { life, state, newest, stored, tail, folder, chain, earlier, redactions }))
     }
 
     /// Hides redacted text that its objects and packs may still have.
@@ -100,23 +103,24 @@ impl History {
         self.newest.end.seq
     }
 
-    /// The first event from which on none is missing.
+    /// Its first event. Later ones are missing only if another archive has them.
     pub fn first(&self) -> Seq {
-        let in_objects = self.chain.iter().map(|name| name.first).min();
+        let in_objects = self.chain.iter().chain(&self.earlier).map(|name| name.first).min();
         in_objects.or(self.tail.first().map(|line| line.seq)).unwrap_or(self.last().next())
     }
 
     /// Whether a server finds all events before the tail. It reads no packs.
     pub fn is_attachable(&self) -> bool {
-        self.first() == Seq(1) && !self.folder.has_returned()
+        self.first() == Seq(1) && self.earlier.is_empty() && !self.folder.has_returned()
     }
 
-    /// Consecutive events that include `seq`; none if it is missing.
+    /// Consecutive events that include `seq`, or the next ones if it is missing.
     pub async fn events(&self, bucket: &impl Bucket, seq: Seq) -> Result<Vec<Line>, Trouble> {
-        if self.stored.seq < seq {
+        let later = self.chain.iter().chain(&self.earlier).filter(|name| seq <= name.end.seq);
+        let Some(name) = later.min_by_key(|name| name.first.max(seq)) else {
             return Ok(self.tail.clone());
-        }
-        let mut lines = self.folder.read_chain(bucket, &self.chain, seq).await?;
+        };
+        let mut lines = self.folder.read_chain(bucket, &[*name], name.end.seq).await?;
         self.redactions.mask(&mut lines);
         Ok(lines)
     }

@@ -20,6 +20,7 @@ use crate::forgetting::forget;
 use crate::packed::catalog::{Catalog, Marked};
 use crate::packed::copier::{Copier, Pace, PackedEnds};
 use crate::packed::folder::Folder;
+use crate::packed::history::History;
 use crate::packed::jobs::{PackedJob, PackedOutcome};
 use crate::packed::name::Name;
 use crate::packed::packs::PackWatch;
@@ -35,6 +36,7 @@ struct Session {
     row: SessionRow,
     events: Vec<Line>,
     progress: Option<PackedProgress>,
+    elsewhere: Seq,
 }
 
 /// A cluster of one node.
@@ -78,7 +80,7 @@ impl Node {
 
     fn append(&self, id: &str, count: u64, text: &str) {
         let ((life, row), mut sessions) = (session(id, 10), self.sessions.borrow_mut());
-        let new = Session { row, events: Vec::new(), progress: None };
+        let new = Session { row, events: Vec::new(), progress: None, elsewhere: Seq(0) };
         let Session { row, events, .. } = sessions.entry(life.session().clone()).or_insert(new);
         let timed = NumberedLife::new(row.id.clone(), Micros(row.created_at.0 + self.delay), 0);
         events.extend(lines(&timed, row.last_seq.0 + 1, row.last_seq.0 + count, text));
@@ -131,8 +133,8 @@ fn unarchived(session: &Session) -> UnarchivedRow {
         generation: 0,
         kind: None,
         archived_seq: session.progress.unwrap_or_default().packed.seq,
-        elsewhere: Seq(0),
-        row_changed: false,
+        elsewhere: session.elsewhere,
+        row_changed: session.progress.is_none(),
         context: None,
         record: Some(session.row.last_seq.0.to_le_bytes().into()),
         progress: session.progress,
@@ -269,6 +271,36 @@ fn the_newest_hundred_events_take_a_list_and_a_get() {
     let (Session { events, progress, .. }, _) = (node.get("a"), node.bucket.requests.take());
     let read = done(node.objects.read(&life("a"), progress.map(|it| it.stored), Seq(55), Seq(154)));
     assert_eq!((read.unwrap(), node.bucket.requests.get()), (events[54..].to_vec(), (2, 0)));
+}
+
+/// The archive has 20 events when it returns, and the node has evicted some to another one.
+#[test]
+fn a_chain_that_begins_later_hides_no_event() {
+    for (elsewhere, added) in [(20, 0), (20, 5), (10, 0), (10, 5), (23, 5), (25, 5)] {
+        let node = Node::on(&Memory::default());
+        node.append("a", 20, "token");
+        node.flush(2 * MINUTE);
+        node.append("a", added, "token");
+        for session in node.sessions.borrow_mut().values_mut() {
+            (session.progress, session.elsewhere) = (None, Seq(elsewhere));
+        }
+        node.flush(0);
+        assert_eq!(node.bucket.keys(keys::PACKED).len(), 2);
+        let Session { mut events, progress, .. } = node.get("a");
+        let stored = progress.map(|it| it.stored);
+        let read = done(node.objects.read(&life("a"), stored, Seq(1), Seq(5))).unwrap();
+        assert!(read.starts_with(&events[..5]), "{elsewhere}, {added}");
+
+        let folder = done(Folder::of_life(&node.bucket, &life("a"))).unwrap();
+        let history = done(History::read(&node.bucket, folder, &[])).unwrap().unwrap();
+        let find = |seq| {
+            let lines = done(history.events(&node.bucket, Seq(seq))).unwrap();
+            lines.into_iter().find(|line| line.seq.0 == seq)
+        };
+        events.retain(|line| line.seq.0 <= 20 || elsewhere < line.seq.0);
+        assert_eq!(Vec::from_iter((1..=20 + added).filter_map(find)), events);
+        assert!(history.first() == Seq(1) && !history.is_attachable());
+    }
 }
 
 #[test]

@@ -272,7 +272,7 @@ settings! {
     ARCHIVE_LAYOUT "STARCITE_ARCHIVE_LAYOUT" "archive-layout" Word(&["v1", "packed"]), "`v1`"
         "Layout of a directory or a bucket. `packed` needs fewer requests and bytes; an existing archive continues in it once all nodes are upgraded.";
     LOST_ARCHIVES "STARCITE_LOST_ARCHIVES" "" Text, "none"
-        "Comma-separated ids of earlier archives that no longer exist. Receipts of deletions do not wait for them.";
+        "Comma-separated ids of earlier archives that no longer exist. Receipts of deletions do not wait for them, and a node evicts to the archive that replaces one.";
     ARCHIVE_FLUSH_INTERVAL_MS "STARCITE_ARCHIVE_FLUSH_INTERVAL_MS" "archive-flush-interval-ms" Integer, "`5000`"
         "Milliseconds between two checks for events to archive.";
     ARCHIVE_LINGER_MS "STARCITE_ARCHIVE_LINGER_MS" "archive-linger-ms" IntegerOrZero, "`0`"

@@ -93,7 +93,7 @@ pub struct Tip {
 /// How an operator overrules a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// The evicted events that the archive lacks are gone for good.
+    /// The evicted events that the archive lacks are gone for good, and so is a former archive.
     AcceptLoss,
     /// The node continues from its own state, whatever the archive has.
     SkipComparison,

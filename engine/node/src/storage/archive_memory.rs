@@ -34,3 +34,8 @@ pub fn write(data_dir: &Path, content: &str) -> io::Result<()> {
     fs::rename(&temporary, data_dir.join(FILE))?;
     layout::sync_dir(data_dir)
 }
+
+/// Copies the file, so that a backup knows its archive. An unreadable file must not stop a backup.
+pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    read(from).ok().flatten().map_or(Ok(()), |bytes| write(to, &String::from_utf8_lossy(&bytes)))
+}

@@ -2,6 +2,7 @@
 //! sessions to one.
 
 pub(crate) mod messages;
+mod parts;
 mod repack;
 mod restore;
 mod takeover;
@@ -46,7 +47,7 @@ enum Action {
         #[arg(long, value_name = "TIME")]
         created_at: Option<Micros>,
     },
-    /// Read every event and record, compare them with their checksums, and report damage and gaps.
+    /// Read every event and record, and report damage, gaps and all that `restore` would refuse.
     Verify(verify::Verify),
     /// Convert the sessions of layout v1 to the layout packed, while servers run. Repeat the
     /// command after an interruption.
@@ -244,6 +245,10 @@ fn read(
             Some(event) => event.seq.next(),
             None => Seq(archive::object_start(from).0 + model::limits::ARCHIVE_OBJECT_EVENTS),
         };
+    }
+    // A keeper may have no event of its own.
+    if next <= last && !(first == last && is_keeper(session.as_str())) {
+        gaps.push(format!("events {next} to {last} are missing"));
     }
     Ok(gaps)
 }

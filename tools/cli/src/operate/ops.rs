@@ -186,7 +186,8 @@ enum GroupsAction {
 
 #[derive(Debug, Subcommand)]
 enum ArchiveAction {
-    /// Accept that the evicted events which `starcite status` reports as missing are lost.
+    /// Accept that the evicted events which `starcite status` reports as missing are lost, and
+    /// confirm a changed archive.
     AcceptLoss,
     /// Serve this node's data although the archive may be newer. Erased text can return, and seqs
     /// can be given to other events.

@@ -39,6 +39,7 @@ impl Backlog {
     fn state(&self) -> ArchiveState {
         let status = self.archiver.status();
         ArchiveState {
+            trusted: status.trusted(),
             place: status.place,
             id: status.id,
             layout: status.layout.map(|layout| layout.name()),

@@ -34,6 +34,7 @@ pub(crate) struct DiskWatch {
 enum Eviction {
     NoArchive,
     ArchiveUnavailable,
+    ArchiveUnconfirmed,
     /// The sums over all shards.
     Surveyed(ChunkBytes),
 }
@@ -61,6 +62,9 @@ impl DiskWatch {
         if status.id.is_none() || status.error.is_some() {
             return Eviction::ArchiveUnavailable;
         }
+        if !status.is_trusted() {
+            return Eviction::ArchiveUnconfirmed;
+        }
         let mut all = ChunkBytes::default();
         for shard in gateway.stopper().status().shards().flatten() {
             let ChunkBytes { evictable, unarchived, kept, blocked, sessions } = shard.chunk_bytes;
@@ -82,6 +86,7 @@ fn notice(measured: Measured, eviction: Eviction) -> Option<String> {
         _ if over == 0 => return None,
         Eviction::NoArchive => "it has no archive to evict events to".to_owned(),
         Eviction::ArchiveUnavailable => "its archive is unavailable".to_owned(),
+        Eviction::ArchiveUnconfirmed => "its archive is not confirmed".to_owned(),
         Eviction::Surveyed(it) if it.sessions == 0 || over / PROGRESS_SHARE < it.evictable => {
             return None;
         }

@@ -181,7 +181,9 @@ fn serve_configured(
         segment_bytes: SEGMENT_BYTES,
         cluster,
         intent,
-        archive: archive.map(|archiver| Arc::new(ArchiveAccess(archiver)) as Arc<dyn Archive>),
+        archive: archive
+            .clone()
+            .map(|archiver| Arc::new(ArchiveAccess(archiver)) as Arc<dyn Archive>),
     };
     let (startup, provenance) = (membership.startup(), membership.provenance());
     let links = membership.links(&config);
@@ -237,7 +239,11 @@ fn serve_configured(
         log_started(&config, &settings, cores);
         when_up(&config, &token)?;
     }
+    let stopper = node.stopper();
     node.join()?;
+    if let Some(archiver) = archive {
+        reconciling::record_stop(&config, stopper.status(), &archiver);
+    }
     if let Err(error) = data_dir.forget_replacement() {
         tracing::warn!("{error}; the status keeps its warning about replaced data");
     }
@@ -311,6 +317,7 @@ fn start_archiver(
     let directory = directory::describe(config, is_copy, &reconciling.start);
     let archiver =
         Archiver::start_for(settings, Some((cluster, directory))).map_err(Failure::failed)?;
+    reconciling.start.restrict(archiver.board());
     let schedule = Schedule {
         pace: Pace::new(Duration::from_millis(settings.flush_interval_ms), config.erase_within),
         linger: Duration::from_millis(settings.linger_ms),

@@ -140,6 +140,9 @@ fn commands_show_half_a_surrogate_pair() {
     }
     assert_eq!(browse(&archive, &["cat", "s"]).trim_end(), event);
     assert!(browse(&archive, &["ls"]).contains(half));
+    // A restore takes it in a payload, but not in a session's metadata.
+    let row = archive.path().join("archive/sessions/v1/cw.json");
+    fs::write(row, session.replace(half, "{}")).unwrap();
     let verified: Value = serde_json::from_str(&browse(&archive, &["verify"])).unwrap();
     assert_eq!(verified, json!({"sessions": 1, "events": 1, "faults": 0}));
 }

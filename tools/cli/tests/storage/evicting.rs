@@ -159,8 +159,6 @@ fn another_archive_than_the_one_with_the_events_is_said() {
     server.kill();
     let other = directory.path().join("other");
     server.replace_environment("STARCITE_ARCHIVE_DIR", other.to_str().unwrap());
-    // Events that left for the new archive would be missing once the first one is back.
-    server.replace_environment("STARCITE_DISK_MAX_SIZE", "10GB");
     server.run();
     let api = server.api();
     let cold = api.get(&format!("/v1/sessions/{id}/events?cursor=0&limit=10"));

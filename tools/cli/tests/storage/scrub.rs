@@ -65,6 +65,7 @@ fn a_single_node_reports_the_file_and_the_session_of_a_damaged_block() {
     });
     api.delete(&chat);
     until("the chunk is removed", || !chunk.exists());
+    until("the status names no damage", || !run(&server, &["status"]).1.contains("damaged"));
 }
 
 #[test]

@@ -182,6 +182,7 @@ names! {
         ErasureAudited "erasure audited on an intact node",
         ErasureAuditedAfterDamage "erasure audited on a damaged or restored node",
         ArchiveErasureExempted "archive exempt from the audit of erasure",
+        WrongArchiveAtBound "wrong archive on a node above its disk bound",
         ArchiveLossReported "evicted events reported as lost",
         HeldBehindArchive "append refused by a node that is older than its archive",
         ArchiveErasureAudited "erasure audited in the archive",

@@ -66,6 +66,8 @@ pub(crate) struct ArchiveStore {
     /// Whether it supports conditional writes. Otherwise it ignores the conditions.
     keeps_conditions: bool,
     pub(crate) is_unavailable: bool,
+    /// Whether all nodes trusted the first store when it was last replaced.
+    pub(crate) was_trusted: bool,
     /// Chance per thousand that a request or its answer is lost.
     pub(crate) losses: u32,
     /// Maximum microseconds of a request.
@@ -86,6 +88,7 @@ impl ArchiveStore {
             newest: 0,
             keeps_conditions,
             is_unavailable: false,
+            was_trusted: false,
             losses: 0,
             micros_max: MICROS_MAX,
             dice,

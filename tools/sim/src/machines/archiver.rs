@@ -16,7 +16,7 @@ use model::cluster::{PROTOCOL_5, PROTOCOL_6};
 use model::config::ReadCacheSettings;
 use model::ids::{Micros, Placement};
 use objects::Objects;
-use objects::archiver::reconcile::{self, Start};
+use objects::archiver::reconcile::{self, Peer, Place, Start};
 use objects::archiver::tasks::{self, Schedule};
 use objects::archiver::{Job, JobOutcome, StatusBoard, Worker, WorkerSettings};
 use objects::ownership::Holder;
@@ -109,10 +109,13 @@ impl Archiver {
             name: archiver.setup.holder.node.to_string(),
             memory: archiver.setup.reconciled.memory.get(),
             needed: Vec::new(),
+            checkpointed: None,
+            lost: Vec::new(),
             created_at: Micros(0),
             is_alone: archiver.setup.is_alone,
             pause: Duration::from_micros(RECHECK),
         };
+        start.restrict(&archiver.board);
         let core = Core { archiver: Rc::clone(&archiver), shard: 0 };
         tasks.begin(async move { reconcile::run(&core, start).await });
         tasks.begin(Rc::clone(&archiver).read_earlier_lives());
@@ -123,6 +126,12 @@ impl Archiver {
             }
         }
         archiver
+    }
+
+    /// What the node reports to the others.
+    pub(crate) fn as_peer(&self) -> Peer {
+        let status = self.board.status();
+        Peer { place: status.id.map_or(Place::Unknown, Place::Archive), trusted: status.trusted() }
     }
 
     /// Tells that the cluster has recorded its upgrade.

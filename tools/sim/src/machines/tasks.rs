@@ -19,6 +19,7 @@ use std::time::Duration;
 use model::api::Reply;
 use model::ask::Ask;
 use model::ids::{Micros, Now};
+use objects::archiver::reconcile::Peer;
 use shard::effect::{Completion, EvictionOrder};
 
 use crate::machines::archive_store::{Asked, StoreReply};
@@ -33,6 +34,8 @@ pub(crate) enum TaskRequest {
     Store(Asked),
     /// Return the bytes by which the node's disks exceed their limit.
     Excess,
+    /// Return what the other nodes report of their archives.
+    Peers,
 }
 
 /// The answer to a request.
@@ -42,6 +45,7 @@ pub(crate) enum TaskReply {
     Shard(Reply),
     Store(StoreReply),
     Excess(u64),
+    Peers(Vec<Peer>),
 }
 
 /// A message from a task to a shard, without an answer.
@@ -122,6 +126,13 @@ impl Desk {
         match self.request(TaskRequest::Excess).await {
             TaskReply::Excess(bytes) => bytes,
             other => unreachable!("the disks were looked at, not {other:?}"),
+        }
+    }
+
+    pub(crate) async fn peers(&self) -> Vec<Peer> {
+        match self.request(TaskRequest::Peers).await {
+            TaskReply::Peers(peers) => peers,
+            other => unreachable!("the peers were asked, not {other:?}"),
         }
     }
 

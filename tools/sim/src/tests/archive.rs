@@ -72,6 +72,16 @@ fn events_leave_the_disks_and_no_reader_misses_one() {
 }
 
 #[test]
+fn no_event_leaves_for_a_wrong_archive() {
+    for nodes in [1, 3] {
+        let options = "extras=none archive=on faults=archive-exchange,kill calm=2000 seconds=6";
+        assert!(finds(&format!("{options} nodes={nodes}"), |run| {
+            3 < run.reached(Reached::WrongArchiveAtBound) && 0 < run.reached(Reached::EvictedBytes)
+        }));
+    }
+}
+
+#[test]
 fn an_archive_or_a_single_node_goes_back_in_time() {
     let options = "extras=none archive=on deletions=on rollback=on faults=none seconds=6";
     let (cluster, single) = (format!("{options} nodes=3 packed=on"), format!("{options} nodes=1"));

@@ -9,8 +9,10 @@ use histories::history::{Stored, stored};
 use histories::verdict::Kind;
 use model::api::{Reply, Unarchived};
 use model::ask::Query;
+use model::health::Cause;
 use model::ids::{ArchiveId, Seq};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
+use objects::archiver::reconcile::Peer;
 use objects::ownership::Holder;
 use objects::packed::catalog::{Catalog, Marked};
 use objects::store::{Layout, Store, Trouble};
@@ -137,6 +139,11 @@ impl World {
                     let answer = TaskReply::Excess(self.excess(node));
                     self.queue.plan(now + 1, Event::Task { node, life, number, answer });
                 }
+                TaskRequest::Peers => {
+                    self.confirm_first_archive(node);
+                    let answer = TaskReply::Peers(self.peers_of(node));
+                    self.queue.plan(now + MILLI, Event::Task { node, life, number, answer });
+                }
                 TaskRequest::Shard(shard, request) => {
                     self.next_name += 1;
                     let ticket = Ticket(self.next_name);
@@ -150,17 +157,36 @@ impl World {
         }
     }
 
-    /// Bytes by which a node's disks exceed their limit. While another archive is in place, nothing
-    /// is evicted: events that leave the disks for that archive could not be read once the first
-    /// one is back.
-    fn excess(&self, node: usize) -> u64 {
+    fn peers_of(&self, node: usize) -> Vec<Peer> {
+        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != node);
+        let archivers = others.map(|(_, it)| it.process.as_ref()?.archiver.as_ref());
+        archivers.map(|it| it.map(|it| it.as_peer()).unwrap_or_default()).collect()
+    }
+
+    /// The operator confirms only the first store. A cluster may have met another one before it.
+    fn confirm_first_archive(&self, node: usize) {
+        let reconciled = &self.nodes[node].reconciled;
+        if self.archive_store.is_first() && reconciled.problem(Cause::ArchiveChanged).is_some() {
+            reconciled.confirmed.set(Some(self.first_archive()));
+        }
+    }
+
+    /// Bytes by which a node's disks exceed their limit. No cluster can know that its very first
+    /// archive is the wrong one, so the disks have no limit while such a store is in place.
+    fn excess(&mut self, node: usize) -> u64 {
         let bytes: u64 =
             self.nodes[node].disks.iter().map(crate::machines::disk::Disk::file_bytes).sum();
         let most = self.options.archive.as_ref().map_or(u64::MAX, |it| it.disk_bytes_max);
         // As a server does, a full node evicts even below its bound.
         let full = self.shards_of(node).filter(|shard| shard.no_space()).count() as u64;
         let excess = bytes.saturating_sub(most).max(full * self.options.segment_bytes);
-        if self.archive_store.is_first() { excess } else { 0 }
+        if 0 < excess && !self.archive_store.is_first() {
+            if !self.archive_store.was_trusted {
+                return 0;
+            }
+            self.counters.reach(Reached::WrongArchiveAtBound);
+        }
+        excess
     }
 
     /// Counts the evictions of a process that ends.
@@ -194,6 +220,9 @@ impl World {
             ArchiveFault::Slow(micros) => self.archive_store.micros_max = micros,
             ArchiveFault::Exchanged => {
                 self.counters.count(Fault::ArchiveExchanged);
+                let first = Some(self.first_archive());
+                self.archive_store.was_trusted =
+                    self.nodes.iter().all(|it| it.reconciled.memory.get().trusted() == first);
                 self.archive_store.exchange();
             }
         }

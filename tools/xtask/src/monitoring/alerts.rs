@@ -96,6 +96,8 @@ fn alert(cause: Cause) -> Alert {
             "Another server owns the archive, so this node archives nothing; see `starcite status`."),
         Cause::ArchiveNotRestored => ("StarciteArchiveNotRestored", WARNING, "15m",
             "The archive holds sessions that this cluster lacks; restore or discard them."),
+        Cause::ArchiveChanged => ("StarciteArchiveChanged", CRITICAL, "5m",
+            "The node evicts nothing to a changed archive; correct or confirm the change."),
         Cause::ArchiveIncomplete => ("StarciteArchiveIncomplete", WARNING, "5m",
             "The archive went back in time; keep the node running while it copies again."),
         Cause::ArchiveEventsLost => ("StarciteArchiveEventsLost", CRITICAL, "1m",

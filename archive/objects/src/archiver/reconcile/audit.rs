@@ -60,7 +60,7 @@ impl<H: Host> Reconciler<'_, H> {
 
     fn writable_archive(&self) -> Option<ArchiveId> {
         let can_read = self.host.has_caught_up() && !self.findings.borrow().is_uncompared;
-        self.archive().filter(|_| can_read && self.host.status().is_owner())
+        self.archive().filter(|_| can_read && self.host.status().may_write())
     }
 
     /// Returns whether all sessions were compared.

@@ -1,4 +1,4 @@
-//! Checks the node's counter, and raises it after the node has changed the archive.
+//! Checks the node's counter, and raises it before the first write and after later ones.
 
 use model::cluster::PROTOCOL_6;
 use model::ids::ArchiveId;
@@ -17,6 +17,9 @@ impl<H: Host> Reconciler<'_, H> {
         while !self.host.is_stopping() {
             let status = self.host.status();
             let may_write = status.is_owner() && PROTOCOL_6 <= self.host.protocol();
+            if let Some(archive) = status.id.filter(|_| status.is_owner() && !may_write) {
+                self.begin_writes(archive);
+            }
             // Such an error stops evictions, and only another request of its kind ends it.
             let has_failed = self.host.board().has_failed(ArchiveOperation::Reconcile);
             // The counter of a copy moves for as long as the original runs.
@@ -31,12 +34,19 @@ impl<H: Host> Reconciler<'_, H> {
                 continue;
             }
             let memory = self.memory();
-            let is_due = covered != changes || memory.confirmed != memory.attempted;
+            let is_first = self.findings.borrow().raised_in != Some(archive);
+            let is_due = is_first || covered != changes || memory.confirmed != memory.attempted;
             if has_counter && is_due && self.raise(archive).await {
                 covered = changes;
+                self.begin_writes(archive);
             }
             self.pause(self.start.pause, |_| self.host.status().id != Some(archive)).await;
         }
+    }
+
+    fn begin_writes(&self, archive: ArchiveId) {
+        self.findings.borrow_mut().raised_in = Some(archive);
+        self.update_permit();
     }
 
     /// Returns whether the counter was read.
@@ -45,6 +55,17 @@ impl<H: Host> Reconciler<'_, H> {
         let Ok(Response::Counter(found)) = self.request(archive, request).await else {
             return false;
         };
+        match found {
+            Some(found) => match self.is_moved(archive, found).await {
+                Ok(true) => {
+                    tracing::info!("the archive is unchanged since this node's clean stop");
+                    self.findings.borrow_mut().skip_comparison();
+                }
+                Ok(false) => {}
+                Err(_) => return false,
+            },
+            None => self.begin_writes(archive),
+        }
         let mut findings = self.findings.borrow_mut();
         let lacks_archive = self.start.needed.iter().any(|needed| *needed != archive);
         if findings.counted_in.is_none() && lacks_archive && findings.memory.loss_accepted_at == 0 {
@@ -53,6 +74,28 @@ impl<H: Host> Reconciler<'_, H> {
         let counted = found.unwrap_or(Counted { count: 0, store_run: 0 });
         findings.note_count(archive, counted, self.start.is_alone);
         found.is_some()
+    }
+
+    /// Whether this is the first check of a copy from a clean stop, after which no server has used
+    /// the archive. One of this cluster would have raised the counter, and any other would have
+    /// removed the seat.
+    async fn is_moved(&self, archive: ArchiveId, found: Counted) -> Result<bool, String> {
+        let (stopped, board) = (self.start.memory, self.host.board());
+        let is_candidate = stopped.is_copy
+            && stopped.stopped_on != 0
+            && (stopped.archive, stopped.confirmed) == (archive.0, found.count)
+            && self.findings.borrow().counted_in.is_none();
+        let Some(own) = board.directory().filter(|_| is_candidate).map(|it| it.holder) else {
+            return Ok(false);
+        };
+        let Response::Owner(Some(note)) = self.request(archive, Request::Owner).await? else {
+            return Ok(false);
+        };
+        let seat = note.seat(own.node).filter(|_| Some(note.cluster) == board.cluster());
+        Ok(seat.is_some_and(|it| {
+            it.holder.directory == stopped.stopped_on
+                || (it.holder, it.former) == (own, stopped.stopped_on)
+        }))
     }
 
     /// The memory allows for the new count before the archive can have it, so that no crash looks

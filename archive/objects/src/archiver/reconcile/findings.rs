@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use model::config::LOST_ARCHIVES;
 use model::ending::NumberedLife;
 use model::health::Cause;
 use model::ids::{ArchiveId, Micros};
@@ -20,6 +21,12 @@ pub(super) struct Findings {
     pub(super) memory: Memory,
     /// The archive whose counter this process has read.
     pub(super) counted_in: Option<ArchiveId>,
+    /// The archive whose counter this process has raised, or cannot raise for lack of one.
+    pub(super) raised_in: Option<ArchiveId>,
+    /// The present archive, if it waits for an operator's confirmation.
+    pub(super) unconfirmed: Option<ArchiveId>,
+    /// An archive that most nodes have, while no node is known to have another one.
+    pub(super) common: Option<ArchiveId>,
     /// Whether a copy still waits for its first comparison.
     pub(super) is_uncompared: bool,
     pub(super) catch_up: Pass,
@@ -108,19 +115,32 @@ impl Findings {
         self.audit.requested += 1;
     }
 
-    pub(super) fn obey(&mut self, order: Order, now: Micros) {
+    pub(super) fn obey(&mut self, order: Order, present: Option<ArchiveId>, now: Micros) {
         match order {
             Order::AcceptLoss => {
+                if self.unconfirmed.take_if(|it| Some(*it) == present).is_some() {
+                    self.memory.trust(present);
+                }
+                // A confirmation alone must not hide later losses.
+                if self.losses.sessions.is_empty() && self.losses.more == 0 {
+                    return;
+                }
                 let created = self.losses.sessions.iter().map(|(it, _)| it.life.created_at);
                 self.memory.loss_accepted_at = created.fold(now, Micros::max).0 + 1;
                 self.losses = Losses::default();
             }
-            Order::SkipComparison => {
-                (self.memory.is_copy, self.memory.may_be_behind) = (false, false);
-                (self.is_uncompared, self.behind) = (false, Behind::default());
-                (self.catch_up.settled, self.catch_up.failure) = (self.catch_up.requested, None);
-            }
+            Order::SkipComparison => self.skip_comparison(),
         }
+    }
+
+    pub(super) fn skip_comparison(&mut self) {
+        (self.memory.is_copy, self.memory.may_be_behind) = (false, false);
+        (self.is_uncompared, self.behind) = (false, Behind::default());
+        (self.catch_up.settled, self.catch_up.failure) = (self.catch_up.requested, None);
+    }
+
+    pub(super) fn copies_to(&self, archive: ArchiveId) -> bool {
+        [self.memory.trusted(), self.common].contains(&Some(archive))
     }
 
     pub(super) fn is_accepted(&self, session: &Reliance) -> bool {
@@ -142,6 +162,7 @@ impl Findings {
             (Cause::BehindArchive, self.uncompared()),
             (Cause::BehindArchive, self.lagging()),
             (Cause::BehindArchive, self.undeleted()),
+            (Cause::ArchiveChanged, self.changed()),
             (Cause::ArchiveIncomplete, self.incomplete()),
             (Cause::ArchiveEventsLost, self.lost()),
         ];
@@ -180,8 +201,26 @@ impl Findings {
         ))
     }
 
+    fn changed(&self) -> Option<String> {
+        let present = self.unconfirmed?;
+        let withheld = if self.copies_to(present) { "evicts" } else { "archives and evicts" };
+        let (why, setting) = match self.memory.trusted() {
+            Some(former) => (
+                format!("its cluster has used archive {former}"),
+                format!(" or with {}={former}", LOST_ARCHIVES.name),
+            ),
+            None => ("most nodes do not have that one".to_owned(), String::new()),
+        };
+        Some(format!(
+            "{withheld} nothing to archive {present}, because {why}; check the mount and the \
+             settings, or confirm the change with `starcite ops archive accept-loss` on this \
+             node{setting}"
+        ))
+    }
+
     fn incomplete(&self) -> Option<String> {
-        (self.audit.is_due() && self.memory.doubt == Doubt::Certain).then(|| {
+        let copies = self.unconfirmed.is_none_or(|it| self.copies_to(it));
+        (copies && self.audit.is_due() && self.memory.doubt == Doubt::Certain).then(|| {
             format!(
                 "has an archive that was replaced or went back in time, and may lack committed \
                  events; keep the node running while it copies and erases again{}",

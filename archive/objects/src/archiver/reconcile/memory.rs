@@ -1,5 +1,6 @@
 //! What a node remembers of its archive across restarts.
 
+use model::ids::ArchiveId;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::hex;
@@ -25,6 +26,12 @@ pub struct Memory {
     pub(super) doubt: Doubt,
     /// An operator has accepted the losses of sessions that were created before this time.
     pub(super) loss_accepted_at: u64,
+    /// The archive that the node may evict to; 0 while that is open, and `None` from 0.4.0.
+    pub(super) trusted: Option<u64>,
+    /// The [directory](crate::ownership::Holder::directory) on which a single node has stopped
+    /// cleanly, with all that its archive had. It is 0 while the node runs.
+    #[serde(with = "hex", skip_serializing_if = "hex::is_zero")]
+    pub(super) stopped_on: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -38,6 +45,27 @@ pub(super) enum Doubt {
 }
 
 impl Memory {
+    pub fn trusted(&self) -> Option<ArchiveId> {
+        self.trusted.filter(|it| *it != 0).map(ArchiveId)
+    }
+
+    pub(super) fn trust(&mut self, archive: Option<ArchiveId>) {
+        self.trusted = Some(archive.map_or(0, |it| it.0));
+    }
+
+    /// What holds for a backup, whose files are not from one moment.
+    #[must_use]
+    pub fn of_backup(self) -> Memory {
+        Memory { trusted: self.trusted.or(Some(self.archive)), ..Memory::default() }
+    }
+
+    /// The memory of a single node after its clean stop.
+    #[must_use]
+    pub fn stopped(self, directory: u64) -> Memory {
+        let is_current = 0 < self.confirmed && !self.is_copy && !self.may_be_behind;
+        Memory { stopped_on: if is_current { directory } else { 0 }, ..self }
+    }
+
     pub fn json(&self) -> String {
         seal(self)
     }

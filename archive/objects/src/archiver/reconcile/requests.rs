@@ -9,6 +9,7 @@ use model::ids::{ArchiveId, Micros, SessionId};
 use super::{Host, Reconciler};
 use crate::archiver::job::{Job, JobOutcome};
 use crate::deletion::DeletionMark;
+use crate::ownership::OwnerNote;
 use crate::redaction::RedactionMark;
 use crate::store::evidence::{Counted, Counter, Holding};
 use crate::store::{Store, Trouble};
@@ -21,6 +22,7 @@ pub(super) const UNEXPECTED: &str = "the archive gave an unexpected response";
 pub enum Request {
     Counter(String),
     Raise { name: String, found: u64, count: u64 },
+    Owner,
     Holding(NumberedLife),
     AllDeletions(Option<String>),
     Deletions(SessionId),
@@ -31,6 +33,7 @@ pub enum Request {
 pub enum Response {
     Counter(Option<Counted>),
     Raised(bool),
+    Owner(Option<OwnerNote>),
     /// An error if the life's objects are damaged, or have two histories.
     Holding(Result<Box<Holding>, String>),
     /// The marks, and where the next page begins.
@@ -52,6 +55,11 @@ impl Request {
                 let new = Counter { count: *count, archive: archive.0, owner, written_at: now.0 };
                 Response::Raised(store.replace_counter(name, *found, &new).await?)
             }
+            Request::Owner => Response::Owner(match store.owner().await {
+                // A damaged note must not stop the comparison.
+                Err(Trouble::Lasting(_)) => None,
+                note => note?,
+            }),
             Request::Holding(life) => Response::Holding(match store.holding(life).await {
                 Err(Trouble::Broken(why)) => Err(why),
                 holding => Ok(Box::new(holding?)),

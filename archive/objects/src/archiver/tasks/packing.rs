@@ -56,7 +56,7 @@ pub(crate) async fn run(node: &impl Node, pace: Pace) {
 fn packed_archive(node: &impl Node) -> Option<ArchiveId> {
     let status = node.status();
     let is_packed = status.layout.is_some_and(|layout| layout != Layout::V1);
-    status.id.filter(|_| is_packed && status.is_owner())
+    status.id.filter(|_| is_packed && status.may_write())
 }
 
 impl<N: Node> Packing<'_, N> {

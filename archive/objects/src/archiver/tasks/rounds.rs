@@ -181,7 +181,7 @@ impl<N: Node> Rounds<'_, N> {
     fn archive(&self) -> Option<ArchiveId> {
         let status = self.node.status();
         let is_v1 = !self.schedule.wants_packed && status.layout == Some(Layout::V1);
-        status.id.filter(|_| is_v1 && status.is_owner())
+        status.id.filter(|_| is_v1 && status.may_write())
     }
 }
 

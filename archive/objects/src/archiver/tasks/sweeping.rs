@@ -16,7 +16,7 @@ pub(super) async fn run(node: &impl Node, erase_within: Duration) {
     let period = erase_within / 2;
     let (mut next, mut after) = (node.now() + period.min(FIRST_PAUSE), None);
     while !node.is_stopping() {
-        if node.now() < next || !node.status().is_owner() {
+        if node.now() < next || !node.status().may_write() {
             node.sleep(STOP_POLL).await;
             continue;
         }

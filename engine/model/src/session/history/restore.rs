@@ -150,7 +150,9 @@ impl RestoredPart {
         ImportWith { part: self.part, extras: self.extras, at: 0 }
     }
 
-    fn check(&self, created_at: Micros) -> Result<(), String> {
+    /// # Errors
+    /// Why a server refuses the part.
+    pub fn check(&self, created_at: Micros) -> Result<(), String> {
         self.part.check()?;
         let is_same = self.part.made.as_ref().is_none_or(|made| made.created_at == created_at.0);
         ensure(is_same, "it has two times of creation")?;

@@ -56,6 +56,10 @@ const CAUSES = {
     "Stored sessions are damaged",
     "Follow “Damaged or missing files” in `docs/operating/troubleshooting.md`.",
   ],
+  archive_changed: [
+    "A node has another archive than before",
+    "Follow “A changed archive” in `docs/operating/archive.md`.",
+  ],
   archive_down: [
     "The archive is unavailable",
     "Correct this error. New events wait on the nodes' disks meanwhile.",

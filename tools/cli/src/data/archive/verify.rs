@@ -10,11 +10,13 @@ use percent_encoding::percent_decode_str;
 use serde_json::json;
 use shard::record::SessionRecord;
 
+use super::parts::SessionParts;
 use super::read;
 use crate::base::failure::Failure;
 use crate::base::progress::Progress;
 use crate::base::{output, parallel};
 use crate::client::remote::escape;
+use crate::data::export_format::ArchivedSession;
 
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
@@ -67,20 +69,19 @@ impl Verify {
 
 /// Returns the number of a session's events, and its faults.
 fn check(browser: &Browser, row: &SessionRow, progress: &Progress) -> (u64, Vec<String>) {
-    let mut events = 0;
-    let mut faults = match browser.bounds(&row.id) {
-        Ok(None) => Vec::new(),
-        Ok(Some((first, last))) => {
-            // Events missing before the first one count too. A keeper begins where its base ends.
-            let first = if is_keeper(row.id.as_str()) { first } else { Seq(1) };
-            let count = |_: &[u8]| {
-                events += 1;
-                progress.add(0, 1);
-                Ok(())
-            };
-            read(browser, &row.id, first, last, count).unwrap_or_else(|it| vec![it.to_string()])
+    // A restore needs no keeper.
+    let restored = (!is_keeper(row.id.as_str())).then(|| rehearse_restore(browser, row, progress));
+    let (events, mut faults) = match restored {
+        Some(Ok(events)) => (events, Vec::new()),
+        Some(Err(_)) if matches!(ArchivedSession::find(browser, &row.life()), Ok(None)) => {
+            // A running cluster has deleted it meanwhile.
+            return (0, Vec::new());
         }
-        Err(error) => vec![error],
+        Some(Err(refusal)) => {
+            let (events, gaps) = find_gaps(browser, row);
+            (events, if gaps.is_empty() { vec![refusal] } else { gaps })
+        }
+        None => find_gaps(browser, row),
     };
     let record = browser.record(&row.id).and_then(|record| {
         record.map_or(Ok(()), |(_, bytes)| SessionRecord::read(&bytes).map(drop))
@@ -92,5 +93,40 @@ fn check(browser: &Browser, row: &SessionRow, progress: &Progress) -> (u64, Vec<
         }
     }
     progress.add(1, 0);
+    (events, faults)
+}
+
+/// Returns the number of events that a restore would send, or its first reason to refuse.
+fn rehearse_restore(
+    browser: &Browser,
+    row: &SessionRow,
+    progress: &Progress,
+) -> Result<u64, String> {
+    let Some(archived) = ArchivedSession::find(browser, &row.life())? else { return Ok(0) };
+    // A restore does without a damaged record, which has its own check.
+    let parts = SessionParts::new(&archived, archived.recorded().unwrap_or_default())?;
+    parts.each::<String>(Seq(0), |part| {
+        progress.add(0, part.restored.part.events.len() as u64);
+        Ok(true)
+    })?;
+    Ok(archived.last.0)
+}
+
+/// Returns the number of readable events, and all gaps up to the first damage.
+fn find_gaps(browser: &Browser, row: &SessionRow) -> (u64, Vec<String>) {
+    let mut events = 0;
+    let faults = match browser.bounds(&row.id) {
+        Ok(None) => Vec::new(),
+        Ok(Some((first, last))) => {
+            // Events missing before the first one count too. A keeper begins where its base ends.
+            let first = if is_keeper(row.id.as_str()) { first } else { Seq(1) };
+            let count = |_: &[u8]| {
+                events += 1;
+                Ok(())
+            };
+            read(browser, &row.id, first, last, count).unwrap_or_else(|it| vec![it.to_string()])
+        }
+        Err(error) => vec![error],
+    };
     (events, faults)
 }

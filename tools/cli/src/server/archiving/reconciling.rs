@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use archive::reconcile::{Host, Memory, Report, Start};
+use archive::Archiver;
+use archive::reconcile::{Host, Memory, Peer, Place, Report, Start};
 use model::api::Reply;
+use model::cluster::{NodeName, PROTOCOL_7};
 use model::config::{Adapter, LOST_ARCHIVES, ServeConfig};
 use model::health::Cause;
 use model::ids::{ArchiveId, Micros, ShardId};
@@ -14,8 +17,9 @@ use model::reconcile::{Order, Reconcile};
 use net::Reconciliation;
 use node::storage::archive_memory;
 use node::storage::data_dir::provenance::Provenance;
-use node::{DataDir, ShardStatus};
+use node::{DataDir, NodeStatus, ShardStatus};
 use runtime::rt;
+use serde_json::Value;
 use shard::effect::Lack;
 use shard::shard::Shard;
 
@@ -24,11 +28,16 @@ use super::{Core, POLL};
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// Held while the memory is written. A thread that saves it can outlast the cores.
+static SAVING: Mutex<()> = Mutex::new(());
+
 #[derive(Debug, Clone)]
 pub(crate) struct Reconciling {
     pub(crate) start: Start,
     pub(crate) operator: Reconciliation,
     data_dir: PathBuf,
+    /// The data nodes of the settings.
+    configured: Vec<NodeName>,
 }
 
 /// Reads the node's memory of its archive, and records whether the directory is a copy. Joining the
@@ -37,18 +46,30 @@ pub(crate) fn recall(data_dir: &DataDir, config: &ServeConfig) -> Memory {
     if config.archive.adapter == Adapter::None {
         return Memory::default();
     }
-    let read = archive_memory::read(data_dir.path()).map_err(|error| error.to_string());
-    let read = read.and_then(|json| json.map_or(Ok(Memory::default()), |it| Memory::parse(&it)));
-    let mut memory = read.unwrap_or_else(|error| {
+    let mut memory = load(data_dir.path()).unwrap_or_else(|error| {
         let file = archive_memory::FILE;
         tracing::warn!(file, error, "cannot read the file; the node compares all sessions instead");
         Memory::default()
     });
+    if data_dir.provenance() == Provenance::Backup {
+        memory = memory.of_backup();
+    }
     if data_dir.provenance() != Provenance::Original {
         memory.is_copy = true;
         save(data_dir.path(), memory);
     }
     memory
+}
+
+/// Records the clean stop of a single node, which spares a moved directory the comparison.
+pub(crate) fn record_stop(config: &ServeConfig, node: &NodeStatus, archiver: &Archiver) {
+    let is_alone = node.intent().write(&config.cluster.write) == [config.cluster.own.clone()];
+    // 0.4.0 writes before it raises the counter.
+    let holder = archiver.status().holder.filter(|_| is_alone && PROTOCOL_7 <= node.protocol());
+    let _saving = SAVING.lock().unwrap_or_else(PoisonError::into_inner);
+    if let (Some(holder), Ok(memory)) = (holder, load(&config.data_dir)) {
+        save(&config.data_dir, memory.stopped(holder.directory));
+    }
 }
 
 impl Reconciling {
@@ -77,11 +98,21 @@ impl Reconciling {
             name: format!("{cluster:016x}-{:08x}", config.cluster.own.tag().0),
             memory,
             needed: needed.into_iter().collect(),
+            checkpointed: shards
+                .iter()
+                .find_map(|it| it.1.checkpointed_archive())
+                .filter(|_| is_alone),
+            lost: config.archive.lost.clone(),
             created_at: Micros(data_dir.manifest().made_at),
             is_alone,
             pause: interval.saturating_mul(2).clamp(PAUSE_MIN, PAUSE_MAX),
         };
-        Reconciling { start, operator, data_dir: data_dir.path().to_owned() }
+        Reconciling {
+            start,
+            operator,
+            data_dir: data_dir.path().to_owned(),
+            configured: config.cluster.write.clone(),
+        }
     }
 }
 
@@ -93,6 +124,25 @@ fn unconfigured(archive: ArchiveId) -> (Cause, String) {
     );
     tracing::error!(%archive, "this node {text}");
     (Cause::ArchiveEventsLost, text)
+}
+
+fn peer(report: &[u8]) -> Peer {
+    let report: Value = serde_json::from_slice(report).unwrap_or_default();
+    let id = |text: &Value| u64::from_str_radix(text.as_str()?, 16).ok().map(ArchiveId);
+    match report.get("archive") {
+        None => Peer::default(),
+        Some(Value::Null) => Peer { place: Place::Unconfigured, trusted: None },
+        Some(archive) => Peer {
+            place: id(&archive["id"]).map_or(Place::Unknown, Place::Archive),
+            // 0.4.0 trusts whichever archive it has.
+            trusted: id(archive.get("trusted").unwrap_or(&archive["id"])),
+        },
+    }
+}
+
+fn load(data_dir: &Path) -> Result<Memory, String> {
+    let json = archive_memory::read(data_dir).map_err(|error| error.to_string())?;
+    json.map_or(Ok(Memory::default()), |it| Memory::parse(&it))
 }
 
 /// A full or failing disk has its own reports, and the task retries.
@@ -119,11 +169,24 @@ impl Host for Core {
         self.gateway.reconcile(shard, step).await
     }
 
+    async fn peers(&self) -> Vec<Peer> {
+        let (stopper, mut peers) = (self.gateway.stopper(), Vec::new());
+        let nodes = stopper.status().intent().write(&self.reconciling.configured);
+        for node in nodes.iter().map(NodeName::tag).filter(|it| *it != stopper.status().own()) {
+            peers.push(peer(&self.gateway.report_of(node).await.unwrap_or_default()));
+        }
+        peers
+    }
+
     /// A core must not wait for a disk.
     async fn save(&self, memory: Memory) -> bool {
         let data_dir = self.reconciling.data_dir.clone();
         let builder = thread::Builder::new().name("archive-counter".to_owned());
-        let Ok(saving) = builder.spawn(move || save(&data_dir, memory)) else { return false };
+        let write = move || {
+            let _saving = SAVING.lock().unwrap_or_else(PoisonError::into_inner);
+            save(&data_dir, memory)
+        };
+        let Ok(saving) = builder.spawn(write) else { return false };
         while !saving.is_finished() {
             rt::sleep(POLL).await;
         }

@@ -1,5 +1,8 @@
 //! A node or its archive goes back in time, or the archive loses its identity.
 
+mod changed;
+mod moved;
+
 use std::fs;
 use std::path::PathBuf;
 
@@ -47,6 +50,7 @@ macro_rules! in_all_stores {
         }
     )*};
 }
+use in_all_stores;
 
 in_all_stores! {
     an_older_archive_is_repaired

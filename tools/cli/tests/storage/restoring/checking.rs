@@ -91,6 +91,20 @@ fn verify_and_restore_report_an_object_with_a_malformed_name() {
 }
 
 #[test]
+fn verify_reports_what_restore_refuses() {
+    let archive = Archive::new();
+    filled(&archive).kill();
+    // As in an archive of 0.2.0, no checksum covers the event.
+    fs::remove_file(archive.path("records/v1/dA.json")).unwrap();
+    let object = archive.path("events/v1/dA/1.ndjson");
+    let event = fs::read_to_string(&object).unwrap();
+    fs::write(&object, event.replace("\"inserted_at\":\"2", "\"inserted_at\":\"x")).unwrap();
+    archive.restore(&Server::start_with(&[]), &[]).says(70, "session t: event 1: ");
+    let found = archive.command(&["verify"]).says(1, "\"faults\":1").output;
+    assert!(found.contains("event 1: "), "{found}");
+}
+
+#[test]
 fn repack_converts_an_archive_beside_its_server() {
     let archive = Archive::new();
     let mut old = filled(&archive);

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use model::api::Reply;
 use model::ask::Query;
 use model::health::Cause;
-use model::ids::{Seq, SessionId, ShardId};
+use model::ids::{ArchiveId, Seq, SessionId, ShardId};
 use model::reconcile::{Order, Reconcile};
-use objects::archiver::reconcile::{Host, Memory, Report};
+use objects::archiver::reconcile::{Host, Memory, Peer, Report};
 
 use super::transport::Core;
 
@@ -17,6 +17,8 @@ use super::transport::Core;
 pub(crate) struct Reconciled {
     pub(crate) memory: Cell<Memory>,
     report: RefCell<Report>,
+    /// The archive that the operator is about to confirm.
+    pub(crate) confirmed: Cell<Option<ArchiveId>>,
     /// The sessions of which a shard has listed evicted events.
     pub(crate) evicted: RefCell<BTreeSet<SessionId>>,
 }
@@ -48,13 +50,18 @@ impl Host for Core {
         reply
     }
 
+    async fn peers(&self) -> Vec<Peer> {
+        self.archiver.way.desk.peers().await
+    }
+
     async fn save(&self, memory: Memory) -> bool {
         self.archiver.setup.reconciled.memory.set(memory);
         true
     }
 
     fn take_order(&self) -> Option<Order> {
-        None
+        let confirmed = self.archiver.setup.reconciled.confirmed.take()?;
+        (self.archiver.board.status().id == Some(confirmed)).then_some(Order::AcceptLoss)
     }
 
     fn publish(&self, report: Report) {

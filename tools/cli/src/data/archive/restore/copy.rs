@@ -5,19 +5,16 @@ use std::sync::atomic::Ordering;
 use archive::Attachment;
 use model::api::SessionRow;
 use model::history::RunEvent;
-use model::ids::{Micros, Seq};
+use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 use net::FoundSession;
 
 use super::Restoring;
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::data::archive::messages::Messages;
-use crate::data::export_format::{ArchivedSession, Recorded, Replay, SessionState, now};
-use crate::data::import::{Sender, Splitter};
-
-/// A record that later events follow is applied only if it lets the session live this much longer.
-const EXPIRY_MARGIN_MICROS: u64 = 60 * 60 * 1_000_000;
+use crate::data::archive::parts::SessionParts;
+use crate::data::export_format::{ArchivedSession, SessionState};
+use crate::data::import::Sender;
 
 /// Why a copy ends early.
 #[derive(Debug)]
@@ -59,53 +56,25 @@ impl Restoring<'_> {
     fn try_copy(&self, session: Attachment, sender: &mut Sender<'_>) -> Result<(), Stop> {
         let archived = ArchivedSession::open(&self.source.browser, session)?;
         let (row, last) = (&archived.row, archived.last);
-        let mut recorded = archived.recorded().unwrap_or_else(|why| {
+        let recorded = archived.recorded().unwrap_or_else(|why| {
             output::note(&format!("session {} is restored without its record: {why}", row.id));
             None
         });
-        let is_short = recorded.take_if(|it| last < it.state.last_seq()).is_some();
-        let recorded_seq = recorded.as_ref().map(|it| it.state.last_seq());
-        let is_current = recorded_seq == Some(last);
-        let lives_on = |it: &&Recorded| {
-            it.state.expires_at().is_none_or(|at| now().0 + EXPIRY_MARGIN_MICROS < at.0)
-        };
-        let earlier_record = recorded.as_ref().filter(lives_on);
-        let mut earlier_record = earlier_record.and_then(|it| it.state.record.clone());
-        let open_run = recorded.as_ref().and_then(|it| it.run.clone());
-        let mut replay = begin(&archived, recorded)?;
-        let state = replay.state();
+        let parts = SessionParts::new(&archived, recorded)?;
+        let (state, is_current) = (parts.state(), parts.is_current());
         if sender.skips_expired(&row.id, state.expires_at()) {
             return Ok(());
         }
         self.check_fork(row, last);
-        self.short.fetch_add(u64::from(is_short), Ordering::Relaxed);
+        self.short.fetch_add(u64::from(parts.is_short), Ordering::Relaxed);
         let found = self.target.find(&row.id, row.created_at)?;
         if found.is_some_and(|found| is_whole(&found, &state, last))
             && (is_current || !may_end_in_run(&archived)?)
         {
-            sender.count_whole(false, row.created_at, open_run.filter(|_| is_current));
+            sender.count_whole(false, row.created_at, parts.open_run.filter(|_| is_current));
             return Ok(());
         }
-        // The record stands for its events. Of those, the server's last one is sent for comparison.
-        let recorded_seq = recorded_seq.unwrap_or(Seq(0));
-        let first = Seq(found.map_or(0, |found| found.last_seq)).min(recorded_seq).max(Seq(1));
-        let mut splitter = Splitter::resuming(state, first, open_run).unchanged_up_to(last);
-        for event in archived.events(first, last) {
-            let (seq, json) = event?;
-            // A record that no event follows goes with the last part, unless the row is newer.
-            let record = earlier_record.take_if(|_| recorded_seq < seq);
-            let is_full = record.is_some() || splitter.is_full(json.len());
-            if is_full && !sender.send(splitter.cut().followed_by(record))? {
-                return Ok(());
-            }
-            let at = if recorded_seq < seq { replay.add(seq, &json)? } else { Micros(0) };
-            splitter.add(&json, at);
-        }
-        splitter.set_state(replay.state());
-        for part in splitter.finish() {
-            sender.send(part)?;
-        }
-        Ok(())
+        parts.each(Seq(found.map_or(0, |found| found.last_seq)), |part| Ok(sender.send(part)?))
     }
 }
 
@@ -117,24 +86,6 @@ pub(super) fn is_whole(found: &FoundSession, state: &SessionState, last: Seq) ->
         && (found.created_at, found.last_seq, found.last_event_at)
             == (made.created_at, last.0, last_at)
         && made.updated_at <= found.updated_at
-}
-
-/// The state after the record's last event, or before the first event if there is no record. Either
-/// has the time of the archive's last event, from which a TTL counts.
-fn begin(archived: &ArchivedSession<'_>, recorded: Option<Recorded>) -> Result<Replay, String> {
-    let last = archived.last;
-    let newest = |known: Seq| (known < last).then(|| archived.event(last)).transpose();
-    if let Some(Recorded { mut state, .. }) = recorded {
-        let later = archived.state(newest(state.last_seq())?.as_deref())?;
-        state.rest.last_at = state.rest.last_at.max(later.rest.last_at);
-        return archived.continuing(state);
-    }
-    let newest = newest(Seq(0))?;
-    let messages = match archived.context()? {
-        Some(context) => Some(Messages::from_state(context, last)),
-        None => newest.as_deref().and_then(Messages::from_last),
-    };
-    Ok(Replay::new(archived.state(newest.as_deref())?, messages))
 }
 
 /// Whether the newest events belong to a run that does not end among them. An interrupted restore

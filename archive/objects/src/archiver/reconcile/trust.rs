@@ -1,0 +1,120 @@
+//! Decides whether the archive at the configured place is the cluster's. A missing mount or a
+//! mistyped prefix looks like a new archive, and events that are evicted there are lost with it.
+//!
+//! A node evicts only to the archive that it *trusts*. It copies to another one only if the cluster
+//! has changed as a whole, because the marks of its copies reach all replicas.
+
+use model::ids::ArchiveId;
+
+use super::{Host, Reconciler};
+use crate::archiver::status::Permit;
+use crate::archiver::tasks::STOP_POLL;
+
+/// What another data node reports.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Peer {
+    pub place: Place,
+    pub trusted: Option<ArchiveId>,
+}
+
+/// What a node finds at its configured place.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Place {
+    /// The node does not respond, or has not reached its archive.
+    #[default]
+    Unknown,
+    Unconfigured,
+    Archive(ArchiveId),
+}
+
+/// A node's archive beside those of the other data nodes.
+pub(crate) struct Census<'a> {
+    pub(crate) present: ArchiveId,
+    pub(crate) peers: &'a [Peer],
+}
+
+impl Census<'_> {
+    /// The archive to trust; `None` while that is open. `traces` are the archives that the node's
+    /// files name.
+    pub(crate) fn trusted(
+        &self,
+        known: Option<ArchiveId>,
+        traces: &[ArchiveId],
+    ) -> Option<ArchiveId> {
+        let of_peers = || self.peers.iter().filter_map(|peer| peer.trusted);
+        if self.is_majority(of_peers().filter(|it| *it == self.present).count()) {
+            return Some(self.present);
+        }
+        // While the peers disagree, an emptied node does not take its own setting for the answer.
+        let of_peer = of_peers().min_by_key(|it| *it == self.present);
+        let traced = traces.iter().copied().max_by_key(|it| *it == self.present);
+        let first = self.is_common().then_some(self.present);
+        known.or(of_peer).or(traced.filter(|_| self.is_complete())).or(first)
+    }
+
+    /// Whether most nodes have this node's archive.
+    fn is_common(&self) -> bool {
+        let same = self.peers.iter().filter(|peer| peer.place == Place::Archive(self.present));
+        self.is_majority(1 + same.count())
+    }
+
+    /// Whether the places of most nodes are known.
+    fn is_complete(&self) -> bool {
+        self.is_majority(1 + self.peers.iter().filter(|peer| peer.place != Place::Unknown).count())
+    }
+
+    fn is_disputed(&self) -> bool {
+        let agreeing = [Place::Unknown, Place::Archive(self.present)];
+        self.peers.iter().any(|peer| !agreeing.contains(&peer.place))
+    }
+
+    fn is_majority(&self, nodes: usize) -> bool {
+        self.peers.len() + 1 < 2 * nodes
+    }
+}
+
+impl<H: Host> Reconciler<'_, H> {
+    pub(super) async fn decide_trust(&self) {
+        let mut attempts = 0;
+        while !self.host.is_stopping() {
+            let untrusted = self.host.status().id.filter(|it| self.memory().trusted() != Some(*it));
+            let Some(present) = untrusted else {
+                attempts = 0;
+                self.findings.borrow_mut().unconfirmed = None;
+                self.host.sleep(STOP_POLL).await;
+                continue;
+            };
+            let peers = self.host.peers().await;
+            self.note_census(&Census { present, peers: &peers });
+            let pause = self.retry_pause(attempts / 8).min(self.start.pause);
+            attempts = attempts.saturating_add(1);
+            self.pause(pause, |_| self.host.status().id != Some(present)).await;
+        }
+    }
+
+    fn note_census(&self, census: &Census<'_>) {
+        let (mut findings, present) = (self.findings.borrow_mut(), census.present);
+        let traces = match &self.start.needed[..] {
+            [] => self.start.checkpointed.as_slice(),
+            needed => needed,
+        };
+        let trusted = census.trusted(findings.memory.trusted(), traces);
+        let trusted = trusted.map(|it| if self.start.lost.contains(&it) { present } else { it });
+        findings.memory.trust(trusted);
+        let is_unconfirmed = trusted.map_or(census.is_disputed(), |it| it != present);
+        findings.unconfirmed = is_unconfirmed.then_some(present);
+        if census.is_disputed() {
+            findings.common = None;
+        } else if census.is_common() {
+            findings.common = Some(present);
+        }
+        drop(findings);
+        self.update_permit();
+    }
+
+    pub(super) fn update_permit(&self) {
+        let findings = self.findings.borrow();
+        let writable = findings.raised_in.filter(|it| findings.copies_to(*it));
+        self.host.board().set_permit(Permit { trusted: findings.memory.trusted(), writable });
+    }
+}
