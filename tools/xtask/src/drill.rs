@@ -6,7 +6,7 @@ use crate::cargo::{self, cargo_with};
 use crate::released::{self, Profile};
 
 /// The options, the variables that the drills read, and the defaults.
-const SIZES: [(&str, &str, u64); 10] = [
+const SIZES: [(&str, &str, u64); 11] = [
     ("--kills", "DRILL_KILLS", 200),
     ("--all", "DRILL_ALL", 50),
     ("--rounds", "DRILL_ROUNDS", 5),
@@ -17,6 +17,7 @@ const SIZES: [(&str, &str, u64); 10] = [
     ("--seed", "DRILL_SEED", 1),
     ("--doublings", "DRILL_DOUBLINGS", 3),
     ("--per-zone", "DRILL_PER_ZONE", 3),
+    ("--cuts", "DRILL_CUTS", 40),
 ];
 
 /// The drills that need the released server.

@@ -60,7 +60,7 @@ cargo xtask tidy        the code rules only
 cargo xtask docs        generates documents from tables
 cargo xtask drill       long tests with real processes and faults; --kills 200 --all 50 --rounds 5
                         --cycles 20 --seconds 20 --memory 0 --rest 70 --seed 1, --doublings N, --per-zone N,
-                        --old BINARY of an older version, and names of drills may follow
+                        --cuts 40, --old BINARY of an older version, and names of drills may follow
 cargo xtask soak        the simulator with fresh seeds and random features, for --minutes N; also
                         takes --jobs N, and --seed N for the first seed
 cargo xtask package     builds the tar archive and the Debian package; `tar` for the archive only,

@@ -1,4 +1,6 @@
-//! One or all nodes are killed at random moments.
+//! One or all nodes are killed at random moments. In `power`, their disks lose power too.
+
+mod power;
 
 use histories::dice::{Dice, Salt};
 
