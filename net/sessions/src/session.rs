@@ -278,6 +278,7 @@ pub fn list(params: &Params) -> Result<List, Problem> {
         limit,
         visibility,
         metadata,
+        tenant: filters::owner_tenant(params)?,
         creators,
         forked_from,
         order,

@@ -26,6 +26,7 @@ pub(crate) fn list_parameters() -> Vec<Value> {
         parameter("metadata.user", "Sessions whose metadata has this text as `user`", &string()),
         filters(),
         parameter("owner", "Sessions of this owner alone, as in `user:ann`", &text()),
+        parameter("owner_tenant", "Sessions of this tenant, which a token must reach", &text()),
     ]
 }
 

@@ -225,6 +225,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             Code::InvalidCursor,
             Code::InvalidListQuery,
             Code::InvalidMetadata,
+            Code::ForbiddenTenant,
         ]),
         O::ReadSession => Details::json("Session"),
         O::ChangeSession => Details::json("Session").body("SessionChange").errors(&[

@@ -2,12 +2,13 @@
 
 use std::pin::pin;
 
-use http::{Handled, Request, reply};
+use http::{Excerpt, Handled, Problem, Request, reply};
 use hyper::StatusCode;
 use model::api;
 use model::ask::{Ask, Query};
 use model::command::{Command, PatchRemoving, SetHidden};
 use model::ending::Close;
+use model::error::Code;
 use model::expiry::{Expiry, PatchExpiry};
 use model::ids::SessionId;
 use sessions::audit::{Action, Actor, Entry};
@@ -88,6 +89,14 @@ async fn update(client: &Client<'_>, change: impl Into<Ask>, input: Read) -> Han
 pub(super) async fn list(client: &Client<'_>, request: &Request) -> Handled {
     let params = session::list_params(request.uri().query().unwrap_or_default())?;
     let list = session::list(&params)?;
+    // An empty page would tell a caller that deletes a user's data that nothing is left.
+    if let Some(named) = &list.tenant
+        && let Some(own) = client.caller.audience().tenant.filter(|own| own != named)
+    {
+        let (own, named) = (Excerpt(&own), Excerpt(named));
+        let cause = format!("the token is for tenant `{own}`, and cannot reach tenant `{named}`");
+        return Err(Problem::because(Code::ForbiddenTenant, cause));
+    }
     let includes_event = session::includes_last_event(&params, list.limit)?;
     let order = list.order.clone();
     let _permit = client.caller.hold(Pool::Lists)?;

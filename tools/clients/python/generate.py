@@ -57,7 +57,10 @@ SCHEMAS: dict[str, set[str]] = {
 }
 #: Parameters of a path that functions take as they are.
 PARAMETERS = {
-    "SessionFilters": ("/v1/sessions", {"limit", "cursor", "metadata", "metadata.user", "damaged"}),
+    "SessionFilters": (
+        "/v1/sessions",
+        {"limit", "cursor", "metadata", "metadata.user", "damaged", "owner_tenant"},
+    ),
     "PageParameters": ("/v1/sessions/{id}/events", {"id", "types", "join_ignore", "created_at"}),
 }
 NAMES = {"string": "str", "integer": "int", "boolean": "bool", "null": "None", "mapping": "Mapping[str, Any]"}

@@ -84,6 +84,16 @@ pub(super) fn owner(params: &Params) -> Result<Option<Creators>, Problem> {
     value.as_str().and_then(Creators::owner).map(Some).ok_or_else(wrong)
 }
 
+/// Reads `owner_tenant`.
+///
+/// # Errors
+/// `InvalidListQuery`.
+pub(super) fn owner_tenant(params: &Params) -> Result<Option<Box<str>>, Problem> {
+    let Some(value) = params.get("owner_tenant") else { return Ok(None) };
+    let wrong = || super::parameter(Code::InvalidListQuery, "owner_tenant", value, "a tenant's id");
+    value.as_str().filter(|id| !id.is_empty()).map(|id| Some(id.into())).ok_or_else(wrong)
+}
+
 fn unusable(name: &str, value: &Value) -> Problem {
     let rule = "`metadata.KEY=TEXT` or `metadata[KEY]=TEXT`, with a key and one text";
     Problem::field(

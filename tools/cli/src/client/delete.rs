@@ -28,7 +28,7 @@ pub(crate) struct Delete {
     #[arg(long, value_name = "TYPE:ID", value_parser = owner, conflicts_with_all = ["sessions", "metadata", "from"])]
     owner: Option<Creators>,
     /// The owner's tenant. Needed only if the server has no authentication, and several tenants
-    /// have such an owner.
+    /// have such an owner. The command fails if the token cannot reach this tenant.
     #[arg(long, requires = "owner", conflicts_with_all = ["sessions", "metadata", "from"])]
     tenant: Option<String>,
     /// Delete all sessions whose metadata has this text or number, including hidden sessions, and

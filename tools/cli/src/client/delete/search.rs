@@ -58,7 +58,10 @@ impl Search<'_> {
             let Owner { tenant_id, kind, id } = &row.creator_principal;
             **kind == *owner.kind && **id == *owner.id && tenant.is_none_or(|it| it == tenant_id)
         };
-        let found = self.list(&format!("&owner={}", escape(&name)), is_owned)?;
+        // The server refuses a tenant that the token cannot reach.
+        let of_tenant =
+            tenant.map(|it| format!("&owner_tenant={}", escape(it))).unwrap_or_default();
+        let found = self.list(&format!("&owner={}{of_tenant}", escape(&name)), is_owned)?;
         // Only a token limits a list to one tenant.
         let tenants: BTreeSet<&str> =
             found.iter().map(|row| &*row.creator_principal.tenant_id).collect();

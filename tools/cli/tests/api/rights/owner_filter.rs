@@ -81,6 +81,28 @@ fn deleting_an_owner_takes_all_their_chats_and_names_the_forks_of_others() {
 }
 
 #[test]
+fn the_command_fails_if_its_token_cannot_reach_the_named_tenant() {
+    let deployment = Deployment::start(&[]);
+    deployment.create_for("user:ann", "chat", None);
+    let url = format!("http://{}", deployment.server.address());
+    for (token, tenant) in [
+        (deployment.token(&["foreign", "service", "no", "yes"], ""), "acme"),
+        (deployment.backend.clone(), "globex"),
+        (deployment.token_of_ann(json!({})), "globex"),
+        (deployment.token_of_ann(json!({"session_ids": ["chat"]})), "globex"),
+    ] {
+        let (status, deleted, notes) = delete(&url, &token, &["--yes", "--tenant", tenant]);
+        let is_named = notes.contains(&format!("cannot reach tenant `{tenant}`"));
+        assert!((status, deleted) == (1, 0) && is_named, "{notes}");
+    }
+    for expected in [1, 0] {
+        let (status, deleted, notes) =
+            delete(&url, &deployment.backend, &["--yes", "--tenant", "acme"]);
+        assert_eq!((status, deleted), (0, expected), "{notes}");
+    }
+}
+
+#[test]
 fn the_command_checks_the_tenant_type_and_id_of_each_row() {
     let server = Server::start();
     let api = server.api();
