@@ -4,7 +4,7 @@
 //! the state of the archive. `import` imports sessions, `tenants` moves them to other tenants,
 //! `zone` records the node's zone, `doubling` doubles the groups, `upgrade` records that all nodes
 //! are upgraded. `problems` finds what is wrong, for `overview` and for the alerts' `gauges`.
-//! `callers` shows and suspends callers.
+//! `callers` shows and suspends callers. `replication` tells a backup whether the node is behind.
 
 mod archive;
 mod callers;
@@ -20,6 +20,7 @@ mod overview;
 pub(crate) mod pages;
 mod problems;
 mod reconciliation;
+mod replication;
 pub(crate) mod routes;
 mod session_store;
 mod start;

@@ -27,6 +27,7 @@ pub mod end;
 pub mod format;
 pub mod inspect;
 pub mod recover;
+pub(crate) mod salvage;
 mod segments;
 
 use std::collections::{BTreeMap, VecDeque};

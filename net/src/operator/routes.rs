@@ -43,6 +43,7 @@ sessions::routes! {
     Drained GET "/ops/drained" Operator OpsStatus "Tell whether the node is drained";
     Group GET "/ops/groups/{number}" Operator OpsStatus "List the nodes that hold a group";
     Members GET "/ops/members" Operator OpsStatus "List the members of the cluster";
+    Replication GET "/ops/replication" Operator OpsStatus "Compare the node with its leaders";
     AnyEvents GET "/ops/events/{id}" Operator SessionRead "Read a page of any session's events";
     AnySession GET "/ops/sessions/{id}" Operator SessionRead "Read a session of any tenant";
     AnySessions GET "/ops/sessions" Operator SessionList "List the sessions of all tenants";
@@ -198,6 +199,7 @@ async fn handle(
                 .await?
         }
         Operation::Members => members::members(operator, &shared.gateway).await,
+        Operation::Replication => operator::replication::progress(operator, &shared.gateway).await,
         Operation::Token => {
             let issued = backend_token(shared, &input::query(&request)?);
             audit::token_issued(Actor::operator(connection), &issued);

@@ -18,6 +18,7 @@ mod memory;
 mod release;
 mod restoring;
 mod s3_credentials;
+mod salvage;
 mod scrub;
 mod space;
 mod transfer;

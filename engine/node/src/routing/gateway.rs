@@ -334,6 +334,11 @@ impl Gateway {
         self.0.stopper.status().protocol()
     }
 
+    /// This node as a member of groups.
+    pub fn member(&self) -> MemberId {
+        MemberId(self.0.cluster.own.0)
+    }
+
     /// How sessions map to groups.
     pub fn placement(&self) -> Placement {
         self.0.placement

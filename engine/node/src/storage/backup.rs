@@ -19,14 +19,14 @@ use model::ids::ShardId;
 use model::limits::SEGMENT_BYTES;
 use rustix::fs::{Advice, fadvise};
 use shard::checkpoint::{Head, Reader};
-use shard::effect::{BatchNumber, FileName};
+use shard::effect::{BatchNumber, FileName, SegmentNumber};
 use shard::recovery::newest_checkpoint;
-use shard::wal::{LogFloor, LogIdentity, inspect};
+use shard::wal::{LogFloor, LogIdentity, end, inspect};
 
 use crate::storage::data_dir::{self, LOST_AND_FOUND, provenance};
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::offline::{Checked, OfflineDir};
-use crate::storage::open::{OpenError, corrupt, failed, list};
+use crate::storage::open::{OpenError, corrupt, failed, list, read_only};
 use crate::storage::{archive_memory, log_end};
 
 /// How often the copy of a shard is tried. A try fails if the server removes a segment or a chunk
@@ -52,11 +52,13 @@ pub fn copy(from: &Path, to: &Path) -> Result<Checked, OpenError> {
         for tries in 1.. {
             let done = copy_shard(&source, &target, manifest.identity(shard));
             match done.map(|was_overtaken| (copy.shard(shard).check(), was_overtaken)) {
+                // A listing can miss a file that is renamed meanwhile, so damage must show twice.
                 Ok((Ok(checked), was_overtaken))
-                    if checked.damage.is_empty() || !was_overtaken || tries == TRIES =>
+                    if checked.damage.is_empty()
+                        || (!was_overtaken && 1 < tries)
+                        || tries == TRIES =>
                 {
-                    all.archives.extend(checked.archives);
-                    all.damage.extend(checked.damage);
+                    all.add(checked);
                     break;
                 }
                 Ok((Err(error), false)) if tries == TRIES && error.fatal == Fatal::Corruption => {
@@ -75,6 +77,15 @@ pub fn copy(from: &Path, to: &Path) -> Result<Checked, OpenError> {
         .and_then(|()| data_dir::write_manifest(to, &manifest))
         .map_err(|error| failed(to, &error))?;
     Ok(all)
+}
+
+/// Whether a copy shows that no other node can have acknowledged events.
+pub fn is_of_single_node(copy: &Path) -> bool {
+    let Ok(Some(manifest)) = data_dir::read_manifest(copy) else { return false };
+    let is_alone =
+        |shard| read_only(copy, &manifest, shard).is_ok_and(|it| !it.opening.names_others());
+    manifest.founding.as_ref().is_some_and(|founding| founding.members == [manifest.member()])
+        && (0..manifest.placement.shards()).map(ShardId).all(is_alone)
 }
 
 fn make_empty(to: &Path) -> Result<(), OpenError> {
@@ -155,6 +166,37 @@ fn copy_log(
     identity: LogIdentity,
     stored: Option<LogFloor>,
 ) -> Result<(), OpenError> {
+    let stored_end = log_end::read(to).map_err(|error| failed(to.log_end(), &error))?;
+    let last = end::decode(&stored_end, identity).unwrap_or(SegmentNumber(0));
+    // This read precedes the copy, so only damage can end the chain before these batches.
+    let newest = inspect::headers(&read_segment(&from.segment(last)).unwrap_or_default(), 0)
+        .filter(|(offset, header)| header.check_place(identity, last, *offset).is_ok())
+        .map(|(_, header)| header.durable)
+        .max();
+    let (segment, batch) = copy_chain(from, to, identity, stored)?;
+    if last < segment && newest < Some(batch) {
+        return Ok(());
+    }
+    // Without the later batches, the copy would look like an intact but shorter log.
+    let first = stored.unwrap_or_else(LogFloor::first).segment.0.max(segment.0 - 1);
+    for number in (first..=last.0).map(SegmentNumber) {
+        let (path, target) = (from.segment(number), to.segment(number));
+        let image = match read_segment(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            read => read.map_err(|error| failed(&path, &error))?,
+        };
+        write_segment(&target, &image).map_err(|error| failed(&target, &error))?;
+    }
+    Ok(())
+}
+
+/// Copies consecutive intact batches. Returns the first segment and batch that the copy lacks.
+fn copy_chain(
+    from: &ShardDir,
+    to: &ShardDir,
+    identity: LogIdentity,
+    stored: Option<LogFloor>,
+) -> Result<(SegmentNumber, BatchNumber), OpenError> {
     let floor = stored.unwrap_or_else(LogFloor::first);
     let (mut number, mut next) = (floor.segment, (floor.batch, floor.chain));
     loop {
@@ -166,7 +208,11 @@ fn copy_log(
                 let is_behind = floor.segment < number;
                 // A log that was never written to has no segment at all.
                 let is_unused = stored.is_none() && segments.is_empty();
-                return if is_behind || is_unused { Ok(()) } else { Err(failed(&path, &error)) };
+                return if is_behind || is_unused {
+                    Ok((number, next.0))
+                } else {
+                    Err(failed(&path, &error))
+                };
             }
             Err(error) => return Err(failed(&path, &error)),
         };
@@ -180,7 +226,7 @@ fn copy_log(
             end = offset + batch.bytes;
         }
         if end == 0 {
-            return Ok(());
+            return Ok((number, next.0));
         }
         let target = to.segment(number);
         write_segment(&target, &image[..end]).map_err(|error| failed(&target, &error))?;
@@ -201,7 +247,7 @@ fn read_segment(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 fn write_segment(path: &Path, batches: &[u8]) -> io::Result<()> {
-    let file = layout::create_new(path)?;
+    let file = layout::create(path)?;
     file.write_all_at(batches, 0)?;
     file.set_len(SEGMENT_BYTES)?;
     file.sync_all()

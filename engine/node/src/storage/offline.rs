@@ -7,7 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use model::api::Event;
-use model::ids::{ArchiveId, GroupId, ShardId};
+use model::ids::{ArchiveId, GroupId, Micros, ShardId};
+use model::intent::is_private;
 use model::packed::{Block, Decompressor};
 use shard::cluster::Cluster;
 use shard::effect::FileName;
@@ -85,6 +86,21 @@ pub struct Checked {
     pub archives: BTreeSet<ArchiveId>,
     /// One line for each damaged place.
     pub damage: BTreeSet<String>,
+    pub sessions: u64,
+    /// Counts evicted events, and shared events for each fork.
+    pub events: u64,
+    /// The time of the newest event, or change or deletion of a session.
+    pub changed_at: Option<Micros>,
+}
+
+impl Checked {
+    pub(crate) fn add(&mut self, shard: Checked) {
+        self.archives.extend(shard.archives);
+        self.damage.extend(shard.damage);
+        self.sessions += shard.sessions;
+        self.events += shard.events;
+        self.changed_at = self.changed_at.max(shard.changed_at);
+    }
 }
 
 /// Chunks kept open at once.
@@ -120,6 +136,14 @@ impl OfflineShard {
         for (place, part) in self.parts()?.into_iter().enumerate() {
             let sessions = self.sessions(part)?;
             checked.archives.extend(sessions.archives());
+            checked.damage.extend(sessions.file_damage().iter().map(|it| it.text.clone()));
+            for session in sessions.iter().filter(|it| !is_private(it.id.as_str())) {
+                checked.sessions += 1;
+                checked.events += session.last_seq().0;
+                checked.changed_at = checked.changed_at.max(Some(session.changed_at()));
+            }
+            let deleted_at = sessions.deletions().map(|it| it.deleted_at).max();
+            checked.changed_at = checked.changed_at.max(deleted_at);
             let pages = if place == 0 { sessions.damaged_pages(&self.files) } else { Vec::new() };
             let pages = pages.into_iter().map(|damage| Loss { session: None, damage });
             checked.damage.extend(sessions.losses().chain(pages).map(|loss| self.describe(&loss)));

@@ -3,10 +3,10 @@
 
 use std::borrow::Cow;
 use std::fs::{self, File};
-use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 use model::error::Fatal;
 use model::ids::{Placement, SessionId, ShardId};
@@ -43,6 +43,12 @@ pub struct OpenError {
 impl OpenError {
     pub fn new(fatal: Fatal, text: String) -> OpenError {
         OpenError { fatal, text, is_damage: fatal == Fatal::Corruption }
+    }
+}
+
+impl fmt::Display for OpenError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
     }
 }
 

@@ -14,6 +14,7 @@
 //! read notices a block that was written to the wrong place.
 
 mod erase;
+mod salvage;
 
 use bytes::Bytes;
 use model::api::Event;
@@ -22,6 +23,7 @@ use model::limits::BLOCK_BYTES;
 use model::packed::{Block, Pack};
 
 pub use crate::files::chunk::erase::{Erasable, blocks_of, erase_blocks};
+pub(crate) use crate::files::chunk::salvage::intact_blocks;
 
 use crate::base::codec::{Put, Take, put_frame};
 use crate::state::session::Extent;

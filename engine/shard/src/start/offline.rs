@@ -1,7 +1,12 @@
 //! Reads the sessions of a shard whose server does not run, for programs that copy them elsewhere.
 //! Like everything in this crate it does no IO of its own: the caller provides the [`Files`].
 
+mod after_gap;
+mod log_gaps;
+mod shard_files;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use model::api::Event;
 use model::command::{ArchivedCommand, Decoded, Decoder, owned};
@@ -15,16 +20,23 @@ use model::redaction::Ranges;
 use model::run::RunId;
 use raft::{Content, Entry};
 
+use self::after_gap::{AfterGap, Skipped};
+use self::log_gaps::LogGaps;
+pub use self::shard_files::FileDamage;
+use self::shard_files::ShardFiles;
 use crate::effect::FileName;
 use crate::shard::Options;
-use crate::start::records::{BlockingPages, OnDamage, damaged_pages};
-use crate::start::recovery::{Files, read_with};
+use crate::start::opening::History;
+use crate::start::records::{BlockingPages, damaged_pages};
+use crate::start::recovery::Files;
+use crate::state::divisions::Divided;
 use crate::state::ending::deletion;
 use crate::state::forks::{Role, Source};
-use crate::state::machine::{Machine, Place, names_several};
+use crate::state::machine::{Applied, Machine, Place, names_several};
 use crate::state::session::{Extent, Session};
 use crate::tables::keys::KeyRange;
 use crate::tables::{Loss, PageSource, TableDamage, Unread};
+use crate::wal::LogFloor;
 
 /// The sessions of some groups, as of the end of the log.
 #[derive(Debug)]
@@ -34,40 +46,55 @@ pub struct StoredSessions {
     /// The ids whose state is unknown, and the damaged pages that may have further ones.
     lost: BTreeMap<SessionId, TableDamage>,
     pages: Vec<TableDamage>,
+    damage: Vec<FileDamage>,
+    gaps: LogGaps,
+    /// The groups that have entries after lost ones.
+    after_gap: BTreeMap<GroupId, AfterGap>,
+    skipped: Skipped,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub struct StoredSession<'a> {
     pub id: &'a SessionId,
     session: &'a Session,
+    redacted: &'a Ranges,
 }
 
 /// Reads the sessions of some founding groups and their descendants, with the effect of all entries
 /// in the log. That includes entries that this replica cannot know to be committed: no acknowledged
 /// event may be missing. Damaged records cost only their [sessions](StoredSessions::losses).
+/// Damage in the log leaves sessions [incomplete](StoredSessions::may_be_incomplete).
 ///
 /// # Errors
-/// Other files that cannot be read, are missing or are damaged.
-pub fn read<F: Files>(
+/// A checkpoint, table or snapshot that cannot be opened, or a log of another version.
+pub fn read<F: Files<Error: Display>>(
     options: Options,
     files: &F,
     groups: BTreeSet<GroupId>,
 ) -> Result<StoredSessions, F::Error> {
     let placement = options.placement;
-    let is_wanted = |group| groups.contains(&group);
-    let read = read_with(options, files, OnDamage::Continue, is_wanted, |_| {})?;
-    let ((machine, logs), mut pages) = (read.opening.into_history(), BlockingPages::new(files));
-    let mut sessions = StoredSessions { machine, groups, lost: BTreeMap::new(), pages: Vec::new() };
+    let ShardFiles { opening, gaps, damage } = ShardFiles::read(&options, files, &groups)?;
+    let log = FileName::Segment(opening.floor().unwrap_or_else(LogFloor::first).segment);
+    let (machine, histories) = opening.into_history(!gaps.is_empty());
+    let mut pages = BlockingPages::new(files);
+    let mut sessions = StoredSessions {
+        machine,
+        groups,
+        lost: BTreeMap::new(),
+        pages: Vec::new(),
+        damage,
+        gaps,
+        after_gap: BTreeMap::new(),
+        skipped: Skipped::default(),
+    };
     for group in sessions.groups.clone() {
         let range = KeyRange::records(placement, group.into());
         let losses = pages.load_range(&mut sessions.machine, range);
         losses.into_iter().for_each(|loss| sessions.note(loss));
     }
     // A parent comes before the groups that its entries make.
-    for (group, numbers_lives, entries) in logs {
-        let log = FileName::Segment(read.recovered.next.segment);
-        let replayed = sessions.replay(group, numbers_lives, &entries, &mut pages);
-        replayed.map_err(|what| files.damaged(log, &what))?;
+    for history in histories {
+        sessions.replay(history, &mut pages).map_err(|what| files.damaged(log, &what))?;
     }
     Ok(sessions)
 }
@@ -83,23 +110,27 @@ fn origin_of(command: &Decoded<'_>) -> Option<SessionId> {
 }
 
 impl StoredSessions {
-    fn replay(
-        &mut self,
-        group: GroupId,
-        numbers_lives: bool,
-        entries: &[Entry],
-        pages: &mut dyn PageSource,
-    ) -> Result<(), String> {
-        let mut numbers_lives = numbers_lives || !self.machine.divisions.lineage(group).is_empty();
+    fn replay(&mut self, history: History, pages: &mut dyn PageSource) -> Result<(), String> {
+        let History { group, numbers_lives, floor, entries } = history;
+        let division = self.machine.divisions.lineage(group).last().map(|(_, index)| *index);
+        let mut numbers_lives = numbers_lives || division.is_some();
+        // A child's entries follow the entry that has divided its parent.
+        let mut last = floor.max(division.unwrap_or_default());
         let mut decoder = Decoder::default();
-        for Entry { term, index, content } in entries {
+        for Entry { term, index, content } in &entries {
+            if !self.gaps.is_empty()
+                && (*index != last.next() || self.gaps.is_unlinked(group, *index))
+            {
+                self.after_gap.insert(group, AfterGap::default());
+            }
+            last = *index;
             match content {
                 Content::Command(payload) => {
                     let command = decoder.decode(payload)?;
                     numbers_lives |= command.numbers_lives();
                     let at = Place { group, term: *term, index: *index, numbers_lives };
                     if self.may_apply(&command, pages) {
-                        self.machine.apply(at, &command);
+                        self.apply(at, &command);
                     }
                 }
                 Content::NoOp | Content::Membership(_) => {}
@@ -110,6 +141,20 @@ impl StoredSessions {
             }
         }
         Ok(())
+    }
+
+    fn apply(&mut self, at: Place, command: &Decoded<'_>) {
+        let divides = matches!(command, Decoded::Other(ArchivedCommand::Divide(_)));
+        match self.after_gap.get_mut(&at.group) {
+            None => _ = self.machine.apply(at, command),
+            Some(group) if divides => {
+                if let Applied::Divided(Divided::Made(child)) = self.machine.apply(at, command) {
+                    let inherited = group.clone();
+                    self.after_gap.insert(child, inherited);
+                }
+            }
+            Some(group) => group.apply(&mut self.machine, at, command, &mut self.skipped),
+        }
     }
 
     /// Whether a command's outcome depends on no lost session. If it does, its own is lost too.
@@ -144,6 +189,30 @@ impl StoredSessions {
         known.chain(self.pages.iter().map(|damage| Loss { session: None, damage: *damage }))
     }
 
+    /// The damage in the log and at the ends of chunks.
+    pub fn file_damage(&self) -> &[FileDamage] {
+        &self.damage
+    }
+
+    /// Whether a lost entry of the log may have changed, redacted or deleted a session.
+    pub fn may_be_incomplete(&self, stored: &StoredSession<'_>) -> bool {
+        let group = stored.session.group;
+        self.after_gap.contains_key(&group) || self.gaps.may_lack_end(group)
+    }
+
+    /// The sessions that readable entries name, but whose creation depends on a lost one.
+    pub fn without_beginning(&self) -> impl Iterator<Item = &SessionId> {
+        let sessions = &self.machine.sessions;
+        self.skipped.ids.iter().filter(|id| {
+            sessions.find(id.as_str()).is_none_or(|slot| sessions.get(slot).role() != Role::Shown)
+        })
+    }
+
+    fn stored<'a>(&'a self, id: &'a SessionId, session: &'a Session) -> StoredSession<'a> {
+        let redacted = self.skipped.redacted.get(id).unwrap_or_else(|| session.redacted());
+        StoredSession { id, session, redacted }
+    }
+
     /// The damaged pages of all the shard's tables, also those that hold no record.
     pub fn damaged_pages(&self, files: &impl Files) -> Vec<TableDamage> {
         damaged_pages(files, &self.machine.residency.tables)
@@ -157,7 +226,7 @@ impl StoredSessions {
     pub fn iter(&self) -> impl Iterator<Item = StoredSession<'_>> {
         let sessions = &self.machine.sessions;
         let all = sessions.after(None);
-        let all = all.map(|(id, slot)| StoredSession { id, session: sessions.get(slot) });
+        let all = all.map(|(id, slot)| self.stored(id, sessions.get(slot)));
         let all = all.filter(|stored| {
             stored.session.role() == Role::Shown && !self.lost.contains_key(stored.id)
         });
@@ -169,7 +238,7 @@ impl StoredSessions {
     pub fn source(&self, session: &SessionId, seq: Seq) -> Option<(StoredSession<'_>, Seq)> {
         let slot = self.machine.sessions.find(session.as_str())?;
         let Source { id, session, last } = self.machine.source(slot, seq)?;
-        Some((StoredSession { id, session }, last))
+        Some((self.stored(id, session), last))
     }
 
     /// The archives that alone hold some of their events.
@@ -206,6 +275,11 @@ impl<'a> StoredSession<'a> {
         Life { session: self.id.clone(), created_at: self.session.created_at }
     }
 
+    /// The time of its newest event or change.
+    pub fn changed_at(&self) -> Micros {
+        self.session.last_at.max(self.session.updated_at)
+    }
+
     /// When its expiry was last set or renewed, other than by an event.
     pub fn ttl_from(&self) -> Micros {
         self.session.expiry().map_or(self.session.created_at, |expiry| expiry.set_at)
@@ -225,7 +299,7 @@ impl<'a> StoredSession<'a> {
     /// The events that readers get in their redacted form. Blocks and [`StoredSession::recent`] may
     /// still have the originals, also those of a fork's source.
     pub fn redacted(&self) -> &'a Ranges {
-        self.session.redacted()
+        self.redacted
     }
 
     /// Blocks of sealed chunks with the events before those of [`StoredSession::recent`], in seq

@@ -44,6 +44,15 @@ pub struct Opening {
     command_bytes: u64,
 }
 
+/// The entries of a group that its sessions lack.
+pub(super) struct History {
+    pub(super) group: GroupId,
+    pub(super) numbers_lives: bool,
+    /// The last entry whose effect the sessions have; 0 if the group does not exist yet.
+    pub(super) floor: Index,
+    pub(super) entries: Vec<Entry>,
+}
+
 /// The recovered log of one group.
 #[derive(Debug)]
 struct GroupLog {
@@ -388,12 +397,18 @@ impl Opening {
         self.machine.lacks_pinned() || tables.any(|table| table.is_unreadable())
     }
 
-    /// The sessions as of the checkpoint and the snapshots, and for each group whether it numbers
-    /// the lives of ids, and its entries after them.
-    pub(crate) fn into_history(self) -> (Machine, Vec<(GroupId, bool, Vec<Entry>)>) {
+    /// For each group, the last entry whose effect the sessions have.
+    pub(super) fn floors(&self) -> impl Iterator<Item = (GroupId, (Term, Index))> {
+        self.groups.iter().map(|(group, log)| (*group, log.floor))
+    }
+
+    /// The sessions as of the checkpoint and the snapshots, and each group's entries after them.
+    /// With `has_gaps`, the entries continue after a missing index.
+    pub(super) fn into_history(self, has_gaps: bool) -> (Machine, Vec<History>) {
         let divisions = &self.machine.divisions;
         let history = |(group, mut log): (GroupId, GroupLog)| {
-            (group, log.numbers_lives, log.history(divisions.exists(group)))
+            let entries = log.history_across(divisions.exists(group), has_gaps);
+            History { group, numbers_lives: log.numbers_lives, floor: log.floor.1, entries }
         };
         let logs = self.groups.into_iter().map(history).collect();
         (self.machine, logs)
@@ -536,11 +551,15 @@ impl GroupLog {
     /// A group that does not exist yet has no floor. Its entries begin after the one of its parent
     /// that makes it.
     fn history(&mut self, exists: bool) -> Vec<Entry> {
+        self.history_across(exists, false)
+    }
+
+    fn history_across(&mut self, exists: bool, has_gaps: bool) -> Vec<Entry> {
         let first = self.entries.keys().next().filter(|_| !exists);
         let mut last = first.map_or(self.floor, |first| (Term(0), Index(first.0 - 1)));
         let mut history = Vec::new();
         for (index, (term, content)) in std::mem::take(&mut self.entries) {
-            if self.is_dropped || index != last.1.next() || term < last.0 {
+            if self.is_dropped || (index != last.1.next() && !has_gaps) || term < last.0 {
                 break;
             }
             last = (term, index);

@@ -135,38 +135,69 @@ pub fn read<F: Files>(
     read_with(options, files, OnDamage::Fail, is_wanted, |_| {})
 }
 
-pub(super) fn read_with<F: Files>(
+fn read_with<F: Files>(
     options: Options,
     files: &F,
     on_damage: OnDamage,
     is_wanted: impl Fn(GroupId) -> bool,
     mut see: impl FnMut(Seen<'_>),
 ) -> Result<Read, F::Error> {
-    let (identity, segment_bytes) = (options.identity(), options.segment_bytes);
-    let placement = options.placement;
-    let mut opening = Opening::new(options);
+    let (identity, mut opening) = (options.identity(), Opening::new(options.clone()));
+    let (segments, others) = list(files)?;
+    if let Some(name) = newest_checkpoint(&others)
+        && let Some(chunk) =
+            load_checkpoint(files, name, identity, &mut opening, on_damage, &mut see)?
+    {
+        let entries = read_directory(files, identity, chunk, &mut opening)?;
+        let loaded = opening.newest_chunk(&entries);
+        loaded.map_err(|what| files.damaged(FileName::Chunk(chunk), &what))?;
+    }
+    for chunk in opening.chunks().clone() {
+        open_chunk(files, identity, chunk, &mut opening)?;
+    }
+    let is_wanted = |group| is_wanted(options.placement.ancestor(group, 0));
+    let (recovered, records) = read_log(&options, files, &segments, &mut opening, is_wanted, see)?;
+    for number in opening.snapshots() {
+        for chunk in load_snapshot(&options, files, number, &mut opening, on_damage)? {
+            open_chunk(files, identity, chunk, &mut opening)?;
+        }
+    }
+    Ok(Read { opening, recovered, others, counts: (segments.len(), records) })
+}
+
+/// The segments in ascending order, and the other files.
+pub(super) fn list<F: Files>(files: &F) -> Result<(Vec<SegmentNumber>, Vec<FileName>), F::Error> {
     let (segments, others): (Vec<FileName>, Vec<FileName>) =
         files.names()?.into_iter().partition(|name| matches!(name, FileName::Segment(_)));
-    if let Some(newest) = newest_checkpoint(&others) {
-        load_checkpoint(files, newest, identity, &mut opening, on_damage, &mut see)?;
-    }
-    let mut recovery = Recovery::new(identity, segment_bytes, opening.floor());
     let mut numbers: Vec<SegmentNumber> =
         segments.iter().map(|name| SegmentNumber(name.number())).collect();
     numbers.sort_unstable();
-    for number in &numbers {
+    Ok((numbers, others))
+}
+
+/// Returns where the log continues, and the number of its records.
+pub(super) fn read_log<F: Files>(
+    options: &Options,
+    files: &F,
+    numbers: &[SegmentNumber],
+    opening: &mut Opening,
+    is_wanted: impl Fn(GroupId) -> bool,
+    mut see: impl FnMut(Seen<'_>),
+) -> Result<(Recovered, u64), F::Error> {
+    let mut recovery = Recovery::new(options.identity(), options.segment_bytes, opening.floor());
+    for number in numbers {
         let name = FileName::Segment(*number);
         let length = files.length(name)?.min(BLOCK_BYTES as u64);
         recovery.peek(*number, &files.read(name, 0..length)?);
     }
     let mut records = 0;
-    for number in &numbers {
+    for number in numbers {
         let name = FileName::Segment(*number);
         let mut refused = None;
         let mut sink = |record: &Record<'_>, place| {
             records += 1;
             see(Seen::Record(record));
-            if is_wanted(placement.ancestor(record.group, 0))
+            if is_wanted(record.group)
                 && let Err(what) = opening.record(record, place)
             {
                 refused.get_or_insert(what);
@@ -183,22 +214,27 @@ pub(super) fn read_with<F: Files>(
     let recovered = recovery.finish();
     let recovered = recovered
         .map_err(|what| files.damaged(FileName::Segment(what.segment), &what.to_string()))?;
-    check_end(files, identity, recovered.next.segment, &numbers)?;
-    for number in opening.snapshots() {
-        let name = FileName::Snapshot(number);
-        let (range, bytes) = (opening.range_of_snapshot(number), whole(files, name)?);
-        let mut pages = BlockingPages::new(files);
-        let losses = pages.load_range(&mut opening.machine, KeyRange::records(placement, range));
-        if !losses.is_empty() && on_damage != OnDamage::Continue && !may_supersede(&bytes, identity)
-        {
-            pages.refuse(&losses)?;
-        }
-        let chunks = opening.snapshot(number, &bytes, !losses.is_empty());
-        for chunk in chunks.map_err(|what| files.damaged(name, &what))? {
-            open_chunk(files, identity, chunk, &mut opening)?;
-        }
+    check_end(files, options.identity(), recovered.next.segment, numbers)?;
+    Ok((recovered, records))
+}
+
+/// Returns the chunks that the snapshot names.
+pub(super) fn load_snapshot<F: Files>(
+    options: &Options,
+    files: &F,
+    number: u64,
+    opening: &mut Opening,
+    on_damage: OnDamage,
+) -> Result<Vec<u64>, F::Error> {
+    let (name, identity) = (FileName::Snapshot(number), options.identity());
+    let (range, bytes) = (opening.range_of_snapshot(number), whole(files, name)?);
+    let mut pages = BlockingPages::new(files);
+    let losses =
+        pages.load_range(&mut opening.machine, KeyRange::records(options.placement, range));
+    if !losses.is_empty() && on_damage != OnDamage::Continue && !may_supersede(&bytes, identity) {
+        pages.refuse(&losses)?;
     }
-    Ok(Read { opening, recovered, others, counts: (numbers.len(), records) })
+    opening.snapshot(number, &bytes, !losses.is_empty()).map_err(|what| files.damaged(name, &what))
 }
 
 /// Opens a shard from its files, and removes those that it does not need.
@@ -283,14 +319,15 @@ fn whole<F: Files>(files: &F, name: FileName) -> Result<Cow<'_, [u8]>, F::Error>
     files.read(name, 0..files.length(name)?)
 }
 
-fn load_checkpoint<F: Files>(
+/// Returns the chunk whose directory completes the checkpoint, if there is one.
+pub(super) fn load_checkpoint<F: Files>(
     files: &F,
     name: FileName,
     identity: LogIdentity,
     opening: &mut Opening,
     on_damage: OnDamage,
     see: &mut impl FnMut(Seen<'_>),
-) -> Result<(), F::Error> {
+) -> Result<Option<u64>, F::Error> {
     let bytes = whole(files, name)?;
     let head = opening.checkpoint(&bytes).map_err(|what| files.damaged(name, &what))?;
     // A small checkpoint is one sector, and a disk can return an earlier one in its place. A start
@@ -305,23 +342,23 @@ fn load_checkpoint<F: Files>(
     if let Some(stored) = head.stored.clone() {
         open_tables(files, identity, &stored, &mut opening.machine, on_damage)?;
     }
-    for number in opening.chunks().clone() {
-        let trailer = open_chunk(files, identity, number, opening)?;
-        if newest_chunk != Some(number) {
-            continue;
-        }
-        let name = FileName::Chunk(number);
-        let directory = files.read(name, trailer.offset..trailer.offset + trailer.bytes)?;
-        let entries = chunk::read_directory(&directory, trailer, number);
-        let entries = entries.map_err(|what| files.damaged(name, what))?;
-        opening.newest_chunk(&entries).map_err(|what| files.damaged(name, &what))?;
-    }
-    Ok(())
+    Ok(newest_chunk)
+}
+
+pub(super) fn read_directory<F: Files>(
+    files: &F,
+    identity: LogIdentity,
+    number: u64,
+    opening: &mut Opening,
+) -> Result<Vec<chunk::Entry>, F::Error> {
+    let (name, trailer) = (FileName::Chunk(number), open_chunk(files, identity, number, opening)?);
+    let directory = files.read(name, trailer.offset..trailer.offset + trailer.bytes)?;
+    chunk::read_directory(&directory, trailer, number).map_err(|what| files.damaged(name, what))
 }
 
 /// Checks both ends of a chunk. So a file that is missing, truncated or from elsewhere is noticed
 /// at the start, not at the first read.
-fn open_chunk<F: Files>(
+pub(super) fn open_chunk<F: Files>(
     files: &F,
     identity: LogIdentity,
     number: u64,

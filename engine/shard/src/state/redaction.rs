@@ -52,7 +52,7 @@ impl Machine {
     }
 
     /// Adds ranges as a change of the session's row. Returns whether any event was not redacted.
-    fn redact_now(&mut self, slot: Slot, ranges: &Ranges, at: u64) -> bool {
+    pub(crate) fn redact_now(&mut self, slot: Slot, ranges: &Ranges, at: u64) -> bool {
         let (id, session) = (self.sessions.id(slot).clone(), self.sessions.get(slot));
         // An archive tells the states before a redaction from those after it by this time.
         let at = later(session.last_at.max(Micros(session.updated_at.0 + 1)), at);

@@ -11,6 +11,7 @@ mod merging;
 mod opening;
 mod packing;
 mod restart;
+mod salvage;
 mod space;
 mod start;
 mod tables;

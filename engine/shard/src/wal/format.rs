@@ -51,7 +51,7 @@ pub const RECORD_HEAD_BYTES: usize = 32;
 
 const HEADER_CRC_AT: usize = HEADER_BYTES - 4;
 const RECORD_CRC_FROM: usize = 8;
-const RECORD_ALIGN: usize = 8;
+pub(super) const RECORD_ALIGN: usize = 8;
 const RECORD_VERSION: u16 = 1;
 const KIND_ENTRY: u16 = 1;
 const KIND_HARD_STATE: u16 = 2;
@@ -507,6 +507,16 @@ pub(crate) fn entry_payload(bytes: &[u8], group: GroupId, term: u64, index: u64)
         }
         _ => None,
     }
+}
+
+/// The record at the beginning of any bytes, and its length with the padding.
+pub(super) fn first_record(bytes: &[u8]) -> Option<(Record<'_>, usize)> {
+    // A search would otherwise compute a checksum at each place.
+    if u16_at(bytes.first_chunk::<RECORD_HEAD_BYTES>()?, 10) != RECORD_VERSION {
+        return None;
+    }
+    let mut records = Records { body: bytes, at: 0, left: 1 };
+    Some((records.read()?, records.at))
 }
 
 /// Bytes of a record in a batch.

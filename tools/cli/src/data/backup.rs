@@ -1,14 +1,19 @@
 //! `backup`: copies a node's data directory while the node runs.
 
+mod catch_up;
+
 use std::path::PathBuf;
 
 use clap::Args;
+use node::storage::backup;
 use node::storage::offline::Checked;
 
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::text::escaped;
+use crate::data::export_format::now;
 use crate::settings;
+use catch_up::Freshness;
 
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
@@ -24,7 +29,13 @@ impl Backup {
     /// Copies the directory, and checks that the copy can be read.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let from = settings::data_dir(self.data_dir)?;
-        let Checked { archives, damage } = node::storage::backup::copy(&from, &self.to)?;
+        let (began, mut freshness) = (now(), catch_up::wait(&from));
+        let Checked { archives, damage, sessions, events, changed_at } =
+            backup::copy(&from, &self.to)?;
+        // A single node has all events, even if it does not respond.
+        if matches!(freshness, Freshness::Behind(_)) && backup::is_of_single_node(&self.to) {
+            freshness = Freshness::CaughtUp { other_groups: 0 };
+        }
         for archive in archives {
             output::note(&format!(
                 "the copy needs archive {archive}, which alone holds older events: back it up \
@@ -32,14 +43,34 @@ impl Backup {
             ));
         }
         damage.iter().for_each(|place| output::note(&escaped(place)));
+        let newest = changed_at.map(|at| format!(", last changed at {at}")).unwrap_or_default();
+        output::line(&format!("the copy holds {sessions} sessions with {events} events{newest}"))?;
+        let mut faults = Vec::new();
         if !damage.is_empty() {
-            return Err(Failure::failed(format!(
-                "{} is copied to {}, but is damaged in {} places; keep earlier backups too",
-                from.display(),
-                self.to.display(),
-                damage.len()
-            )));
+            faults.push(format!("is damaged in {} places", damage.len()));
         }
-        output::line(&format!("{} copied to {}", from.display(), self.to.display()))
+        match freshness {
+            Freshness::Behind(why) => faults.push(format!(
+                "may be stale: the node did not catch up with its cluster within {} seconds ({why})",
+                catch_up::TIMEOUT.as_secs()
+            )),
+            _ if !damage.is_empty() => {}
+            Freshness::CaughtUp { other_groups: 0 } => {
+                output::line(&format!("it is up to date as of {began}"))?;
+            }
+            Freshness::CaughtUp { other_groups } => output::line(&format!(
+                "it is up to date as of {began}, but lacks {other_groups} groups of other nodes"
+            ))?,
+            Freshness::Ready => output::line("the node's version cannot confirm that it is up to date")?,
+            Freshness::Stopped => output::line("the node is stopped, so the copy ends at that stop")?,
+        }
+        let (from, to) = (from.display(), self.to.display());
+        if faults.is_empty() {
+            return output::line(&format!("{from} copied to {to}"));
+        }
+        let faults = faults.join(", and ");
+        Err(Failure::failed(format!(
+            "the copy {to} is kept, but {faults}; keep earlier backups too"
+        )))
     }
 }

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use model::ids::ShardId;
 use node::storage::offline::OfflineDir;
 use serde_json::json;
 
@@ -23,23 +22,21 @@ impl Deletions {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let dir = OfflineDir::open(&self.dir)?;
         let (mut lines, mut losses) = (Lines::new(), Losses::default());
-        for number in 0..dir.manifest().placement.shards() {
-            let shard = dir.shard(ShardId(number));
-            for groups in shard.parts()? {
-                let sessions = shard.sessions(groups)?;
-                losses.note_records(&shard, sessions.losses());
-                for deletion in sessions.deletions() {
-                    let line = json!({
-                        "id": deletion.session.as_str(),
-                        "tenant_id": deletion.creator.tenant_id,
-                        "created_at": deletion.created_at.to_string(),
-                        "deleted_at": deletion.deleted_at.to_string(),
-                    });
-                    lines.line(line.to_string().as_bytes())?;
-                }
+        losses.read(&dir, |losses, shard, sessions| {
+            losses.note_sessions(shard, sessions, |_| true);
+            for deletion in sessions.deletions() {
+                let line = json!({
+                    "id": deletion.session.as_str(),
+                    "tenant_id": deletion.creator.tenant_id,
+                    "created_at": deletion.created_at.to_string(),
+                    "deleted_at": deletion.deleted_at.to_string(),
+                });
+                lines.line(line.to_string().as_bytes())?;
             }
-        }
+            Ok(())
+        })?;
         lines.finish()?;
+        losses.note_unassigned();
         losses.finish()
     }
 }

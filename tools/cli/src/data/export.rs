@@ -9,10 +9,9 @@ use std::path::PathBuf;
 
 use archive::Redactions;
 use clap::Args;
-use model::ids::{Seq, ShardId};
+use model::ids::Seq;
 use model::intent::is_private;
 use node::storage::offline::OfflineDir;
-use shard::Loss;
 use shard::offline::StoredSession;
 
 use crate::base::failure::Failure;
@@ -27,6 +26,7 @@ use crate::data::export_format::{
 };
 use crate::data::losses::Losses;
 use directory::{Directory, Unreadable, damaged, evicted_seq, find, life_of, one_line};
+use later::masked;
 
 /// Sessions that are looked up in the archive before the first of them is printed.
 const SESSIONS_AHEAD: usize = 128;
@@ -56,48 +56,40 @@ impl Export {
         }));
         let is_all = self.sessions.is_empty();
         let mut missing: BTreeSet<String> = self.sessions.into_iter().collect();
-        let mut damaged_pages = BTreeSet::new();
+        let mut losses = Losses::default();
         let mut out = Printer {
             lines: Lines::new(),
             progress: Progress::new("export"),
             sum: End::default(),
             left_out: 0,
             deleted: 0,
-            losses: Losses::default(),
+            incomplete: 0,
         };
         out.line(&Line::Export(Begin { format: FORMAT }))?;
-        for number in 0..dir.manifest().placement.shards() {
-            let mut shard = dir.shard(ShardId(number));
-            for groups in shard.parts()? {
-                let sessions = &shard.sessions(groups)?;
-                let is_missed = |loss: &Loss| match &loss.session {
-                    Some(id) => !is_private(id.as_str()) && (is_all || missing.remove(id.as_str())),
-                    None => is_all,
-                };
-                out.losses.note_records(&shard, sessions.losses().filter(is_missed));
-                let pages = sessions.losses().filter(|loss| loss.session.is_none());
-                damaged_pages.extend(pages.map(|loss| shard.describe(&loss)));
-                let (shard, archive, redacted) = (&mut shard, archive.as_ref(), &redacted);
-                let mut from = Directory { shard, sessions, archive, redacted };
-                let wanted = sessions.iter().filter(|session| {
-                    let id = session.id.as_str();
-                    !is_private(id) && (is_all || missing.remove(id))
-                });
-                for some in wanted.collect::<Vec<_>>().chunks(SESSIONS_AHEAD) {
-                    for (session, archived) in some.iter().zip(look_up(archive, some)) {
-                        out.session(&mut from, session, archived)?;
-                    }
+        losses.read(&dir, |losses, shard, sessions| {
+            let mut is_wanted = |id: &str| !is_private(id) && (is_all || missing.remove(id));
+            losses.note_sessions(shard, sessions, &mut is_wanted);
+            let (archive, redacted) = (archive.as_ref(), &redacted);
+            let mut from = Directory { shard, sessions, archive, redacted };
+            let wanted = sessions.iter().filter(|session| is_wanted(session.id.as_str()));
+            for some in wanted.collect::<Vec<_>>().chunks(SESSIONS_AHEAD) {
+                for (session, archived) in some.iter().zip(look_up(archive, some)) {
+                    out.session(&mut from, session, archived, losses)?;
                 }
             }
-        }
-        if !missing.is_empty() {
-            damaged_pages.iter().for_each(|page| out.losses.note(page));
+            Ok(())
+        })?;
+        if is_all || !missing.is_empty() || 0 < losses.count + out.incomplete {
+            losses.note_unassigned();
         }
         let End { sessions, events, .. } = out.sum;
-        out.line(&Line::End(End { damaged: out.losses.count, ..out.sum }))?;
+        out.line(&Line::End(End { damaged: losses.count, ..out.sum }))?;
         out.lines.finish()?;
         output::note(&format!("exported {sessions} sessions with {events} events"));
-        out.losses.finish()?;
+        if 0 < out.incomplete {
+            output::note(&format!("{} of them are marked `possibly_incomplete`", out.incomplete));
+        }
+        losses.finish()?;
         if !missing.is_empty() {
             let ids = Vec::from_iter(missing).join(", ");
             return Err(Failure::failed(format!("the directory has no session {ids}")));
@@ -136,7 +128,8 @@ struct Printer {
     left_out: u64,
     /// Sessions whose evicted events were removed with their deletion.
     deleted: u64,
-    losses: Losses,
+    /// Sessions that are marked as possibly incomplete.
+    incomplete: u64,
 }
 
 impl Printer {
@@ -152,6 +145,7 @@ impl Printer {
         from: &mut Directory<'_>,
         session: &StoredSession<'_>,
         archived: Lookup<'_>,
+        losses: &mut Losses,
     ) -> Result<(), Failure> {
         let note = |text: &str| output::note(&escaped(&format!("session {} {text}", session.id)));
         let alone =
@@ -167,22 +161,23 @@ impl Printer {
             own.mask(redactions);
         }
         let archived = archived.map_err(alone).ok().flatten();
-        let own_last = session.last_seq();
-        let shared_seq = archived.as_ref().map_or(Seq(0), |it| it.last.min(own_last));
-        let (mut pieces, mut shared) = (Pieces::default(), None);
-        let read = from.events(session, archived.as_ref(), &mut |seq, json| {
+        let archived_last = archived.as_ref().map_or(Seq(0), |it| it.last);
+        let (mut pieces, mut shared, mut own_last) = (Pieces::default(), None, Seq(0));
+        let read = from.events(session, session.last_seq(), archived.as_ref(), &mut |seq, json| {
             pieces.add(json);
-            if seq == shared_seq {
-                shared = Some(json.to_owned());
+            own_last = seq;
+            if seq <= archived_last {
+                json.clone_into(shared.get_or_insert_with(String::new));
             }
             Ok(())
         });
+        let mut damage = None;
         match read {
             Ok(()) => {}
             Err(Unreadable::Failed(failure)) => return Err(failure),
             Err(Unreadable::Damaged(why)) => {
-                self.losses.note(&format!("session {} was not exported: {why}", session.id));
-                return Ok(());
+                own.truncate(own_last);
+                damage = Some(why);
             }
             Err(Unreadable::Evicted(why)) => {
                 note(&format!("was not exported: {why}"));
@@ -199,25 +194,40 @@ impl Printer {
             }
         }
         let later = archived.as_ref().and_then(|archived| {
-            later::with_later(&own, &pieces, shared.as_deref(), archived).map_err(alone).ok()?
+            let (shared, redacted) = (shared.as_deref(), session.redacted());
+            later::with_later(&own, &pieces, shared, archived, redacted).map_err(alone).ok()?
         });
         let (state, pieces) = later.unwrap_or((own, pieces));
         let last = state.last_seq();
+        if let Some(why) = damage {
+            let id = session.id;
+            if last == Seq(0) {
+                losses.note(&format!("session {id} was not exported: {why}"));
+                return Ok(());
+            }
+            losses.note(&format!("session {id} has a damaged block after event {own_last}: {why}"));
+        }
         let line = SessionLine::new(state, pieces);
-        let line = line.map_err(|error| damaged(session, &error.to_string()))?;
+        let mut line = line.map_err(|error| damaged(session, &error.to_string()))?;
+        if last < session.last_seq() || from.sessions.may_be_incomplete(session) {
+            note(&format!("is possibly incomplete: it is exported with {last} events"));
+            line.possibly_incomplete = true;
+            self.incomplete += 1;
+        }
         self.line(&Line::Session(Box::new(line)))?;
         let lost =
             |why: String| Failure::failed(escaped(&format!("session {}: {why}", session.id)));
-        match from
-            .events(session, archived.as_ref(), &mut |_, json| self.lines.line(json.as_bytes()))
-        {
+        match from.events(session, own_last, archived.as_ref(), &mut |_, json| {
+            self.lines.line(json.as_bytes())
+        }) {
             Ok(()) => {}
             Err(Unreadable::Failed(failure)) => return Err(failure),
             Err(Unreadable::Evicted(why) | Unreadable::Damaged(why)) => return Err(lost(why)),
             Err(Unreadable::Deleted(_)) => return Err(lost("it was deleted meanwhile".to_owned())),
         }
         for event in archived.iter().flat_map(|archived| archived.events(own_last.next(), last)) {
-            self.lines.line(one_line(&event.map_err(lost)?.1).as_bytes())?;
+            let (seq, json) = event.map_err(lost)?;
+            self.lines.line(one_line(&masked(session.redacted(), seq, json)).as_bytes())?;
         }
         self.sum.sessions += 1;
         self.sum.events += last.0;

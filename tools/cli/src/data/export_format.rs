@@ -68,7 +68,7 @@ pub(crate) struct Export {
 pub(crate) struct End {
     pub(crate) sessions: u64,
     pub(crate) events: u64,
-    /// The damaged places whose sessions the export lacks.
+    /// The damaged places whose sessions or events the export lacks.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) damaged: u64,
 }
@@ -120,6 +120,9 @@ pub(crate) struct SessionLine {
     /// In base64. It has its own checksum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     record: Option<String>,
+    /// Whether damage may have cost events or changes. The digest leaves it out as well.
+    #[serde(default, skip_deserializing, skip_serializing_if = "is_false")]
+    pub(crate) possibly_incomplete: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -251,6 +254,7 @@ impl SessionLine {
             digests: Vec::new(),
             generation: None,
             record: None,
+            possibly_incomplete: false,
         };
         let own = Digest { to: 0, digest: hex(digest(&serde_json::to_string(&line)?)) };
         line.digests = [vec![own], events.finish()].concat();

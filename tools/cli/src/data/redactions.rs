@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use model::ids::ShardId;
 use model::intent::is_private;
 use node::storage::offline::OfflineDir;
 use serde_json::{Value, json};
@@ -24,27 +23,25 @@ impl Redactions {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let dir = OfflineDir::open(&self.dir)?;
         let (mut lines, mut losses) = (Lines::new(), Losses::default());
-        for number in 0..dir.manifest().placement.shards() {
-            let shard = dir.shard(ShardId(number));
-            for groups in shard.parts()? {
-                let sessions = shard.sessions(groups)?;
-                losses.note_records(&shard, sessions.losses());
-                for session in sessions.iter() {
-                    if session.redacted().is_empty() || is_private(session.id.as_str()) {
-                        continue;
-                    }
-                    let ranges = session.redacted().iter();
-                    let ranges = ranges.map(|(from, to)| json!({"from": from.0, "to": to.0}));
-                    let line = json!({
-                        "id": session.id.as_str(),
-                        "created_at": session.life().created_at.to_string(),
-                        "ranges": Value::from_iter(ranges),
-                    });
-                    lines.line(line.to_string().as_bytes())?;
+        losses.read(&dir, |losses, shard, sessions| {
+            losses.note_sessions(shard, sessions, |_| true);
+            for session in sessions.iter() {
+                if session.redacted().is_empty() || is_private(session.id.as_str()) {
+                    continue;
                 }
+                let ranges = session.redacted().iter();
+                let ranges = ranges.map(|(from, to)| json!({"from": from.0, "to": to.0}));
+                let line = json!({
+                    "id": session.id.as_str(),
+                    "created_at": session.life().created_at.to_string(),
+                    "ranges": Value::from_iter(ranges),
+                });
+                lines.line(line.to_string().as_bytes())?;
             }
-        }
+            Ok(())
+        })?;
         lines.finish()?;
+        losses.note_unassigned();
         losses.finish()
     }
 }

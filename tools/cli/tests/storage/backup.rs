@@ -172,6 +172,37 @@ fn a_copy_replaces_nothing() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("is not empty"));
 }
 
+#[test]
+fn a_copy_says_what_it_holds_and_fails_if_its_node_cannot_catch_up() {
+    let mut cluster = Cluster::start();
+    let backup = |node: &Server, name: &str, status: i32, expected: &[&str]| {
+        let place = node.directory().join(name);
+        let (found, text) = run(node, &["backup", &place.to_string_lossy()]);
+        assert!(found == status && expected.iter().all(|it| text.contains(it)), "{text}");
+        export(&place).join("\n").matches("{\"seq\":").count()
+    };
+    let sessions = cluster.sessions(4);
+    cluster.append(&sessions, 1);
+    let expected = ["4 sessions with 4 events, last changed at 2", "up to date as of 2"];
+    assert_eq!(backup(&cluster.nodes[2], "current", 0, &expected), 4);
+
+    cluster.kill(2);
+    cluster.append(&sessions, 2);
+    assert_eq!(backup(&cluster.nodes[2], "stopped", 0, &["the node is stopped"]), 4);
+    cluster.kill(0);
+    cluster.kill(1);
+    cluster.spawn(2);
+    let api = cluster.nodes[2].api();
+    until("the node runs", || {
+        api.try_call(&Request::get("/metrics")).is_ok_and(|it| it.status == 200)
+    });
+    let expected = ["4 sessions with 4 events", "did not catch up with its cluster within 10"];
+    assert_eq!(backup(&cluster.nodes[2], "stale", 1, &expected), 4);
+
+    cluster.restart(0);
+    assert_eq!(backup(&cluster.nodes[2], "caught-up", 0, &["up to date"]), 8);
+}
+
 /// Copies a directory as `cp -r` does.
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-r").args([from, to]).status();

@@ -23,7 +23,7 @@ pub(super) enum Unreadable {
     Evicted(String),
     /// The session was deleted at this time, and the archive has removed its evicted events.
     Deleted(Micros),
-    /// A block cannot be read. Other sessions can still be exported.
+    /// A block cannot be read. The earlier events and other sessions can still be exported.
     Damaged(String),
     Failed(Failure),
 }
@@ -46,16 +46,17 @@ pub(super) struct Directory<'a> {
 }
 
 impl Directory<'_> {
-    /// Reads all events of a session as readers see them, each as one line. `archived` is the
-    /// session in the archive.
+    /// Reads a session's events up to `until` as readers see them, each as one line. `archived` is
+    /// the session in the archive.
     pub(super) fn events(
         &mut self,
         session: &StoredSession<'_>,
+        until: Seq,
         archived: Option<&ArchivedSession<'_>>,
         each: &mut Each<'_>,
     ) -> Result<(), Unreadable> {
         let marks = self.redacted.get(&session.life());
-        self.stored_events(session, archived, &mut |seq, json| {
+        self.stored_events(session, until, archived, &mut |seq, json| {
             if session.redacted().contains(seq) {
                 return each(seq, &String::from_utf8_lossy(&redact(seq, json.as_bytes())));
             }
@@ -67,18 +68,21 @@ impl Directory<'_> {
     fn stored_events(
         &mut self,
         session: &StoredSession<'_>,
+        until: Seq,
         archived: Option<&ArchivedSession<'_>>,
         each: &mut Each<'_>,
     ) -> Result<(), Unreadable> {
-        let missing = |seq| damaged(session, &format!("event {seq} is missing in this directory"));
+        let missing =
+            |seq| Unreadable::Damaged(format!("event {seq} is missing in this directory"));
         let stored = |seq, json: &[u8], each: &mut Each<'_>| {
             let json = std::str::from_utf8(json);
             each(seq, &one_line(json.map_err(|error| damaged(session, &error.to_string()))?))
         };
         let mut next = Seq(1);
-        while next <= session.last_seq() {
+        while next <= until {
             let source = self.sessions.source(session.id, next);
             let (source, last) = source.ok_or_else(|| missing(next))?;
+            let last = last.min(until);
             let (recent, events) = source.recent();
             let extents = source.extents();
             let ends = extents.iter().skip(1).map(|next| next.first).chain([recent]);
@@ -101,7 +105,7 @@ impl Directory<'_> {
                 }
             }
             if next != recent.min(last.next()) {
-                return Err(missing(next).into());
+                return Err(missing(next));
             }
             for event in events.take_while(|event| event.seq <= last) {
                 stored(event.seq, &event.json, each)?;

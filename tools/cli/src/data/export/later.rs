@@ -1,6 +1,8 @@
 //! Adds to a backup's session what the archive has got since the backup.
 
 use model::history::is_same_event;
+use model::ids::Seq;
+use model::redaction::{Ranges, redact};
 
 use crate::data::export_format::{ArchivedSession, Pieces, SessionState};
 
@@ -14,6 +16,7 @@ pub(super) fn with_later(
     pieces: &Pieces,
     shared: Option<&str>,
     archived: &ArchivedSession<'_>,
+    redacted: &Ranges,
 ) -> Result<Option<(SessionState, Pieces)>, String> {
     let (last, theirs) = (own.last_seq(), archived.state(None)?);
     let is_newer = own.made().updated_at < theirs.made().updated_at;
@@ -40,10 +43,20 @@ pub(super) fn with_later(
     let (mut replay, mut pieces) = (archived.continuing(state)?, pieces.clone());
     for event in archived.events(last.next(), archived.last) {
         let (seq, json) = event?;
+        let json = masked(redacted, seq, json);
         if known < seq {
             replay.add(seq, &json)?;
         }
         pieces.add(&json);
     }
     Ok(Some((replay.state(), pieces)))
+}
+
+/// An archived event as readers see it. A damaged directory can know of a redaction whose events it
+/// has lost, and which the archive has yet to apply.
+pub(super) fn masked(redacted: &Ranges, seq: Seq, json: String) -> String {
+    if !redacted.contains(seq) {
+        return json;
+    }
+    String::from_utf8_lossy(&redact(seq, json.as_bytes())).into_owned()
 }

@@ -84,6 +84,25 @@ impl SessionState {
         }
     }
 
+    /// Drops what it knows of the events after `last`, so that their retries are no duplicates.
+    pub(crate) fn truncate(&mut self, last: Seq) {
+        let SessionState { rest, extras, on_lost, record, ttl_from: _ } = self;
+        (*on_lost, *record) = (None, None);
+        rest.first = last.next().0;
+        // A batch may have events on both sides.
+        rest.batches.clear();
+        for table in [&mut rest.producers, &mut rest.keys, &mut extras.epochs] {
+            table.retain(|known| known.seq <= last.0);
+        }
+        if let Some(window) = &mut rest.window {
+            window.entries.retain(|entry| entry.seq <= last.0);
+        }
+        extras.forked_from.take_if(|origin| last < origin.seq);
+        if let Some(stream) = &mut extras.stream {
+            stream.fork.take_if(|fork| last < fork.seq);
+        }
+    }
+
     fn ttl_micros(&self) -> Option<u64> {
         match self.extras.expiry? {
             Expiry::After(seconds) => Some(u64::from(seconds) * MICROS_PER_SECOND),

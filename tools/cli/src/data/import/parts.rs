@@ -109,7 +109,7 @@ impl Parts {
             return Err("the export is truncated; the sessions before the end were imported".into());
         }
         if self.lacks_damaged {
-            return Err("the export lacks damaged sessions; the others were imported".into());
+            return Err("the export lacks damaged sessions or events; the rest was imported".into());
         }
         Ok(())
     }

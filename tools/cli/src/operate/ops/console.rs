@@ -262,6 +262,11 @@ impl Console {
         self.ask("GET", "/ops/members")
     }
 
+    /// How much of each group's log the node has stored.
+    pub(crate) fn replication<T: DeserializeOwned>(&self) -> Result<T, Trouble> {
+        parsed(self.ask("GET", "/ops/replication")?)
+    }
+
     /// The leader and the members of a group.
     pub(crate) fn group(&self, group: &str) -> Result<Value, Trouble> {
         self.ask("GET", &format!("/ops/groups/{}", escape(group)))
@@ -434,6 +439,10 @@ fn imported(response: &Value) -> Imported {
 }
 
 fn list<T: DeserializeOwned>(response: Value) -> Result<Vec<T>, Trouble> {
+    parsed(response)
+}
+
+fn parsed<T: DeserializeOwned>(response: Value) -> Result<T, Trouble> {
     serde_json::from_value(response).map_err(|error| {
         Trouble::Failed(Failure::failed(format!("cannot read the server's response: {error}")))
     })
