@@ -175,6 +175,7 @@ pub struct NodeStatus {
     /// others have.
     provenance: Mutex<Provenance>,
     held_back: AtomicBool,
+    doubts_archive: AtomicBool,
     /// The nodes that want to replace their damaged files.
     replacements: Mutex<Requests>,
 }
@@ -248,6 +249,7 @@ impl NodeStatus {
             keyed: OnceLock::new(),
             provenance: Mutex::new(Provenance::Original),
             held_back: AtomicBool::new(false),
+            doubts_archive: AtomicBool::new(false),
             replacements: Mutex::default(),
         };
         status.look_at_majority();
@@ -322,7 +324,8 @@ impl NodeStatus {
             groups: self.placement.groups_after(doublings),
             neighbours: &neighbours,
             is_ready: self.is_up_to_date() && self.shards().all(|it| it.is_some_and(is_ready)),
-            is_damaged: self.shards().flatten().any(|it| it.is_damaged),
+            is_damaged: self.doubts_archive.load(Ordering::Acquire)
+                || self.shards().flatten().any(|it| it.is_damaged),
             verified,
         };
         lock(&self.replacements).respond(&responder, (requester, process), self.uptime_micros())
@@ -373,6 +376,12 @@ impl NodeStatus {
     /// Says whether the shards refuse clients until they are compared with the archive.
     pub fn set_held_back(&self, is_held_back: bool) {
         self.held_back.store(is_held_back, Ordering::Release);
+    }
+
+    /// Says whether the archive may lack events that this node has evicted. Another node may then
+    /// have their last copy, so this one consents to no replacement.
+    pub fn set_doubts_archive(&self, doubts: bool) {
+        self.doubts_archive.store(doubts, Ordering::Release);
     }
 
     /// Says what the data directory was when the node started.

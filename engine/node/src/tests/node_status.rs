@@ -6,6 +6,7 @@ use model::intent::Intent;
 use shard::NodeId;
 use shard::cluster::Cluster;
 use shard::cluster::lost_groups::LostGroups;
+use shard::cluster::replacement::Consent;
 use shard::effect::{Gauges, Lack};
 use shard::neighbours::NeighbourStatus;
 use shard::timing::Timing;
@@ -386,4 +387,19 @@ fn a_cluster_that_most_nodes_founded_waits_for_no_other() {
     assert!(!status.is_divided());
     status.note_affiliation(name_tag("b"), Affiliation::Elsewhere);
     assert!(status.is_divided());
+}
+
+#[test]
+fn a_consent_needs_verified_files_and_an_archive_without_losses() {
+    let status = status("a");
+    set(&status, &Intent::default(), true);
+    for (verified, doubts_archive, expected) in [
+        (0, false, Consent::Verifying),
+        (1, true, Consent::Damaged),
+        (1, false, Consent::Given { needed: 2 }),
+    ] {
+        status.report(ShardId(0), ShardStatus { verified, ..shard(0, 4, 0) });
+        status.set_doubts_archive(doubts_archive);
+        assert_eq!(status.consent(name_tag("c"), 1), expected);
+    }
 }

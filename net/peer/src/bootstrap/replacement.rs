@@ -49,7 +49,7 @@ fn obstacles(names: &[NodeName], responses: &[Result<Consent, String>]) -> Strin
         Ok(Consent::Given { .. } | Consent::HoldsNoData) => None,
         Ok(Consent::HearsRequester) => Some(format!("{name} hears another process of this node")),
         Ok(Consent::NotReady) => Some(format!("{name} is not ready or full")),
-        Ok(Consent::Damaged) => Some(format!("{name} has damaged files too")),
+        Ok(Consent::Damaged) => Some(format!("{name} has damaged files or archive losses")),
         Ok(Consent::Verifying) => Some(format!("{name} is verifying its files")),
         Ok(Consent::Unverified) => {
             Some(format!("{name} cannot verify its files before an upgrade"))

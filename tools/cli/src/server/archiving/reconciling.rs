@@ -200,5 +200,8 @@ impl Host for Core {
     fn publish(&self, report: Report) {
         self.reconciling.operator.publish(&report.problems);
         self.gateway.stopper().status().set_held_back(report.is_held_back);
+        let losses = [Cause::ArchiveChanged, Cause::ArchiveIncomplete, Cause::ArchiveEventsLost];
+        let doubts = report.problems.iter().any(|(cause, _)| losses.contains(cause));
+        self.gateway.stopper().status().set_doubts_archive(doubts);
     }
 }
