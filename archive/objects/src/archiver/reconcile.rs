@@ -98,14 +98,14 @@ impl Start {
         board.set_permit(Permit { trusted: self.trusted(), writable: None });
     }
 
-    /// 0.4.0 remembered only its last archive, which was wrong if it lacked all evicted events.
+    /// 0.4.0 remembered only its last archive, which may be wrong if another has evicted events.
     fn trusted(&self) -> Option<ArchiveId> {
         let last = ArchiveId(self.memory.archive);
         if self.memory.trusted.is_some() || last.0 == 0 {
             return self.memory.trusted();
         }
-        let is_right = self.needed.contains(&last) || self.memory.loss_accepted_at != 0;
-        Some(self.needed.first().copied().filter(|_| !is_right).unwrap_or(last))
+        let has_all = self.needed.iter().all(|it| *it == last);
+        (has_all || self.memory.loss_accepted_at != 0).then_some(last)
     }
 
     /// The archives that the node is known to have used. One may appear twice.

@@ -233,7 +233,7 @@ impl Folder {
         if let Some(stored) = stored.filter(|stored| stored.seq <= name.end.seq)
             && name.end != stored
             && self.passes(bucket, &chain, stored).await? != Some(true)
-            && own.first().is_none_or(|head| !self.are_origins_different(head, name))
+            && (own.is_empty() || !self.differs_only_in_origin(bucket, &chain, &own[0]).await?)
         {
             return Ok(Vec::new());
         }

@@ -29,15 +29,18 @@ fn the_first_archive_is_the_one_of_most_nodes() {
 fn a_node_without_a_memory_follows_its_peers_and_then_its_files() {
     check(0, &[2], &[(1, 1), (0, 0)], 1);
     check(0, &[], &[(1, 2), (1, 0)], 2);
-    check(0, &[], &[(1, 1), (2, 2)], 2);
+    check(0, &[], &[(1, 1), (2, 2)], 1);
+    check(0, &[], &[(1, 1), (2, 0)], 1);
+    check(0, &[], &[(2, 2), (3, 3)], 0);
     check(0, &[2], &[(0, 0), (0, 0)], 0);
     check(0, &[2], &[], 2);
-    check(0, &[1, 2], &[], 1);
+    check(0, &[1, 2], &[], 0);
 }
 
 #[test]
 fn only_the_trust_of_most_nodes_replaces_a_confirmation() {
     check(2, &[], &[], 2);
+    check(2, &[], &[(1, 0), (1, 0)], 2);
     check(2, &[], &[(1, 1), (1, 2)], 2);
     check(2, &[], &[(1, 1), (1, 1)], 1);
 }

@@ -166,7 +166,8 @@ impl World {
     /// The operator confirms only the first store. A cluster may have met another one before it.
     fn confirm_first_archive(&self, node: usize) {
         let reconciled = &self.nodes[node].reconciled;
-        if self.archive_store.is_first() && reconciled.problem(Cause::ArchiveChanged).is_some() {
+        let is_needed = self.archive_store.is_first() && !self.archive_store.was_trusted;
+        if is_needed && reconciled.problem(Cause::ArchiveChanged).is_some() {
             reconciled.confirmed.set(Some(self.first_archive()));
         }
     }

@@ -205,11 +205,14 @@ impl Findings {
         let present = self.unconfirmed?;
         let withheld = if self.copies_to(present) { "evicts" } else { "archives and evicts" };
         let (why, setting) = match self.memory.trusted() {
+            Some(former) if self.memory.is_found_again => {
+                (format!("its cluster has used archive {former}"), String::new())
+            }
             Some(former) => (
                 format!("its cluster has used archive {former}"),
                 format!(" or with {}={former}", LOST_ARCHIVES.name),
             ),
-            None => ("most nodes do not have that one".to_owned(), String::new()),
+            None => ("that may not be its cluster's".to_owned(), String::new()),
         };
         Some(format!(
             "{withheld} nothing to archive {present}, because {why}; check the mount and the \

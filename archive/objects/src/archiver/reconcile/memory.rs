@@ -28,6 +28,9 @@ pub struct Memory {
     pub(super) loss_accepted_at: u64,
     /// The archive that the node may evict to; 0 while that is open, and `None` from 0.4.0.
     pub(super) trusted: Option<u64>,
+    /// Whether that archive was present while the settings declared it lost. Such a stale entry
+    /// confirms no change.
+    pub(super) is_found_again: bool,
     /// The [directory](crate::ownership::Holder::directory) on which a single node has stopped
     /// cleanly, with all that its archive had. It is 0 while the node runs.
     #[serde(with = "hex", skip_serializing_if = "hex::is_zero")]
@@ -56,7 +59,11 @@ impl Memory {
     /// What holds for a backup, whose files are not from one moment.
     #[must_use]
     pub fn of_backup(self) -> Memory {
-        Memory { trusted: self.trusted.or(Some(self.archive)), ..Memory::default() }
+        Memory {
+            trusted: self.trusted.or(Some(self.archive)),
+            is_found_again: self.is_found_again,
+            ..Memory::default()
+        }
     }
 
     /// The memory of a single node after its clean stop.

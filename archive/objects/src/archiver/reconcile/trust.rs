@@ -14,6 +14,7 @@ use crate::archiver::tasks::STOP_POLL;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Peer {
     pub place: Place,
+    /// `None` from 0.4.0, which evicts to any archive.
     pub trusted: Option<ArchiveId>,
 }
 
@@ -45,11 +46,14 @@ impl Census<'_> {
         if self.is_majority(of_peers().filter(|it| *it == self.present).count()) {
             return Some(self.present);
         }
-        // While the peers disagree, an emptied node does not take its own setting for the answer.
-        let of_peer = of_peers().min_by_key(|it| *it == self.present);
-        let traced = traces.iter().copied().max_by_key(|it| *it == self.present);
-        let first = self.is_common().then_some(self.present);
-        known.or(of_peer).or(traced.filter(|_| self.is_complete())).or(first)
+        let common = self.is_common().then_some(self.present);
+        known.or(match (of_peers().next(), traces) {
+            (Some(one), _) if of_peers().all(|it| it == one) => Some(one),
+            (Some(_), _) => common.filter(|_| of_peers().any(|it| it == self.present)),
+            (None, []) => common,
+            (None, [only]) => self.is_complete().then_some(*only),
+            (None, _) => None,
+        })
     }
 
     /// Whether most nodes have this node's archive.
@@ -77,9 +81,14 @@ impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn decide_trust(&self) {
         let mut attempts = 0;
         while !self.host.is_stopping() {
-            let untrusted = self.host.status().id.filter(|it| self.memory().trusted() != Some(*it));
+            let found = self.host.status().id;
+            let untrusted = found.filter(|it| self.memory().trusted() != Some(*it));
             let Some(present) = untrusted else {
                 attempts = 0;
+                if let Some(trusted) = found {
+                    self.findings.borrow_mut().memory.is_found_again =
+                        self.start.lost.contains(&trusted);
+                }
                 self.findings.borrow_mut().unconfirmed = None;
                 self.host.sleep(STOP_POLL).await;
                 continue;
@@ -99,9 +108,12 @@ impl<H: Host> Reconciler<'_, H> {
             needed => needed,
         };
         let trusted = census.trusted(findings.memory.trusted(), traces);
-        let trusted = trusted.map(|it| if self.start.lost.contains(&it) { present } else { it });
+        let is_lost = trusted.is_some_and(|it| self.start.lost.contains(&it));
+        let trusted =
+            if is_lost && !findings.memory.is_found_again { Some(present) } else { trusted };
         findings.memory.trust(trusted);
-        let is_unconfirmed = trusted.map_or(census.is_disputed(), |it| it != present);
+        let is_stuck = census.is_disputed() || census.is_complete();
+        let is_unconfirmed = trusted.map_or(is_stuck, |it| it != present);
         findings.unconfirmed = is_unconfirmed.then_some(present);
         if census.is_disputed() {
             findings.common = None;

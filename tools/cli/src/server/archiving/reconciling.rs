@@ -134,8 +134,7 @@ fn peer(report: &[u8]) -> Peer {
         Some(Value::Null) => Peer { place: Place::Unconfigured, trusted: None },
         Some(archive) => Peer {
             place: id(&archive["id"]).map_or(Place::Unknown, Place::Archive),
-            // 0.4.0 trusts whichever archive it has.
-            trusted: id(archive.get("trusted").unwrap_or(&archive["id"])),
+            trusted: id(&archive["trusted"]),
         },
     }
 }

@@ -101,6 +101,19 @@ fn an_order_or_a_setting_confirms_a_change() {
 }
 
 #[test]
+fn a_stale_setting_confirms_no_change() {
+    let (archive, wrong) = (Archive::local("v1"), Archive::local("v1"));
+    let mut server = archive.start(&[]);
+    await_trust(&server);
+    let status: Value = serde_json::from_str(&archive.says(&["status"])).unwrap();
+    let stale = [("STARCITE_LOST_ARCHIVES", status["id"].as_str().unwrap())];
+    restart_on(&mut server, &archive, &stale);
+    until("the node has found the archive", || memory(&server)["is_found_again"] == true);
+    restart_on(&mut server, &wrong, &stale);
+    await_problem(&server, UNCONFIRMED);
+}
+
+#[test]
 fn the_wrong_setting_of_an_emptied_node_does_not_spread() {
     let (archive, wrong) = (Archive::local("packed"), Archive::local("packed"));
     let mut cluster = Cluster::stopped(3);
