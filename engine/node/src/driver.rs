@@ -42,6 +42,8 @@ const SHOW_WATCHED: Duration = Duration::from_millis(25);
 const SPACE_STAYS: Duration = Duration::from_secs(5);
 /// If at most this many tasks are runnable, they run before a log write begins.
 const FEW_TASKS: usize = 3;
+/// How long an idle log waits while the core reads further requests: about one quick sync.
+const GATHER_MAX: Duration = Duration::from_micros(100);
 /// How long a stopping core waits for requests in flight, once no new ones can come.
 pub const DRAIN: Duration = Duration::from_secs(10);
 
@@ -195,8 +197,26 @@ impl Driver {
         if !self.inbox.completed() {
             reactor::look();
             rt::yield_now().await;
+            self.gather_arrived().await;
         }
         self.inbox.take_turn(inputs);
+    }
+
+    /// Lets requests that have already arrived share the log write that this turn may begin. They
+    /// would otherwise wait for its sync, and then for their own. The core never waits for more.
+    async fn gather_arrived(&self) {
+        let until = rt::poll_began() + GATHER_MAX;
+        while !self.disk.is_writing() && rt::poll_began() < until {
+            // The run queue admits uploads behind this task, so they need a second yield.
+            if 0 < rt::runnable() {
+                rt::yield_now().await;
+            }
+            if !reactor::has_input() {
+                return;
+            }
+            reactor::look();
+            rt::yield_now().await;
+        }
     }
 
     fn turn(&mut self, at: Instant, inputs: &mut Vec<Input>, effects: &mut Vec<Effect>) {

@@ -48,6 +48,14 @@ pub fn look() {
     });
 }
 
+/// Whether the core knows, without a system call, that [`look`] would find something.
+pub fn has_input() -> bool {
+    HERE.with_borrow(|here| {
+        let ring = here.as_ref().and_then(|reactor| reactor.ring.as_ref());
+        ring.is_some_and(|ring| ring.borrow_mut().has_input())
+    })
+}
+
 /// The sockets of one core.
 pub(crate) struct Reactor {
     ring: Option<RefCell<SocketRing>>,

@@ -154,8 +154,12 @@ impl ShardDisk {
 
     /// Whether no operation is in flight.
     pub(crate) fn is_idle(&self) -> bool {
-        let writes = self.0.batch.get().is_some() || self.has_next();
-        !writes && self.0.jobs.get() == 0
+        !self.is_writing() && self.0.jobs.get() == 0
+    }
+
+    /// Whether a batch of the log is not durable yet.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.0.batch.get().is_some() || self.has_next()
     }
 
     /// Handles a job that a file thread has finished.

@@ -113,8 +113,13 @@ impl SocketRing {
 
     /// Whether a wait would submit or find something. Makes no system call.
     pub(super) fn has_work(&mut self) -> bool {
+        self.has_input() || !self.ring.submission().is_empty()
+    }
+
+    /// Whether a wait would find something. Makes no system call.
+    pub(super) fn has_input(&mut self) -> bool {
         let (_, queue, completions) = self.ring.split();
-        queue.taskrun() || queue.cq_overflow() || !queue.is_empty() || !completions.is_empty()
+        queue.taskrun() || queue.cq_overflow() || !completions.is_empty()
     }
 
     /// Waits for a completion, a signal or the timeout, and wakes the tasks of the completions.

@@ -31,11 +31,13 @@ impl Outbox {
         Outbox { priority: Priority::Low, ..Outbox::default() }
     }
 
-    /// Takes over the flush of a socket, if many tasks wait. The connection is woken if it must go
+    /// Takes over the flush of a socket, if other tasks wait. The connection is woken if it must go
     /// on with the flush.
     pub fn takes(&self, socket: &Socket, waker: &Waker) -> bool {
         let mut sockets = self.sockets.borrow_mut();
-        if !socket.may_postpone_flush() || (sockets.is_empty() && rt::runnable() < TASKS_MIN) {
+        // The tails that one sync wakes share a system call, however few they are.
+        let tasks_min = if self.priority == Priority::Low { 1 } else { TASKS_MIN };
+        if !socket.may_postpone_flush() || (sockets.is_empty() && rt::runnable() < tasks_min) {
             return false;
         }
         socket.postpone_flush();
