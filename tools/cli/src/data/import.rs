@@ -120,13 +120,20 @@ fn read_all(
     if files.is_empty() {
         return read_any("standard input", io::stdin().lock(), invalid, &mut give);
     }
+    // A later export may have what a damaged one lacks.
+    let mut last_failure: Option<Failure> = None;
     for path in files {
         let name = path.display().to_string();
-        let file = File::open(path);
-        let file = file.map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
-        read_any(&name, BufReader::new(file), invalid, &mut give)?;
+        let outcome = File::open(path)
+            .map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))
+            .and_then(|file| read_any(&name, BufReader::new(file), invalid, &mut give));
+        if let Err(failure) = outcome
+            && let Some(earlier) = last_failure.replace(failure)
+        {
+            output::note(&earlier.to_string());
+        }
     }
-    Ok(())
+    last_failure.map_or(Ok(()), Err)
 }
 
 /// Reads an input of either form to its end.

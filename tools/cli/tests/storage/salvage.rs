@@ -156,7 +156,12 @@ fn a_damaged_block_ends_its_chat_unless_the_archive_continues_it() {
     let target = Server::start();
     let (status, text) = import(&target, &damaged);
     assert!(status == 1 && text.contains("imported=2"), "{text}");
-    assert_eq!(import(&target, &intact).0, 0);
+    let files = [("damaged", &damaged), ("intact", &intact)].map(|(name, exported)| {
+        let file = target.directory().join(name);
+        fs::write(&file, &exported.text).unwrap();
+        file.to_str().unwrap().to_owned()
+    });
+    assert_eq!(run(&target, &["import", &files[0], &files[1]]).0, 1);
     assert_eq!(target.api().append("chat", &numbered("p", 5)).expect(201)["seq"], 5);
 }
 

@@ -27,6 +27,8 @@ pub(super) struct Skipped {
     pub(super) ids: BTreeSet<SessionId>,
     /// All redacted ranges of such sessions. They can exceed the last event that is left.
     pub(super) redacted: BTreeMap<SessionId, Ranges>,
+    /// The ids whose expiry was taken back. The leader may have proposed their deletion meanwhile.
+    revived: BTreeSet<SessionId>,
 }
 
 impl AfterGap {
@@ -51,7 +53,16 @@ impl AfterGap {
         at.group = home;
         let creates = other.is_some_and(ArchivedCommand::makes_session);
         let is_unused = !is_living(machine, &id) && !skipped.ids.contains(&id);
-        if let Some((life, time)) = other.and_then(deleted_life) {
+        let deleted = match other {
+            Some(ArchivedCommand::Delete(it)) => {
+                Some((it.life.to_native(), Micros(it.at.to_native())))
+            }
+            Some(ArchivedCommand::Expire(it)) if !self.renewed.contains(&id) => {
+                skipped.expire(owned::<Expire>(&**it))
+            }
+            _ => None,
+        };
+        if let Some((life, time)) = deleted {
             if let Some(slot) = machine.sessions.find(id.as_str()) {
                 // A later life stays. An earlier one was deleted within a gap.
                 if life < machine.sessions.get(slot).life {
@@ -85,6 +96,17 @@ impl AfterGap {
 }
 
 impl Skipped {
+    /// Returns the life that the step deletes, and the time.
+    fn expire(&mut self, Expire { session, life, step, at, .. }: Expire) -> Option<(u64, Micros)> {
+        match step {
+            ExpiryStep::Mark => _ = self.revived.remove(&session),
+            ExpiryStep::TakeBack => _ = self.revived.insert(session),
+            ExpiryStep::Delete if self.revived.contains(&session) => {}
+            ExpiryStep::Delete => return Some((life, Micros(at))),
+        }
+        None
+    }
+
     /// Appends no notice, because its seq is unknown.
     fn redact(&mut self, machine: &mut Machine, Redact { session: id, from, to, at, .. }: Redact) {
         let Some(slot) = machine.sessions.find(id.as_str()) else { return };
@@ -102,16 +124,4 @@ impl Skipped {
 
 fn is_living(machine: &Machine, id: &SessionId) -> bool {
     machine.sessions.find(id.as_str()).is_some_and(|slot| !machine.sessions.get(slot).has_ended())
-}
-
-/// The life that a command deletes, and the time.
-fn deleted_life(command: &ArchivedCommand) -> Option<(u64, Micros)> {
-    match command {
-        ArchivedCommand::Delete(it) => Some((it.life.to_native(), Micros(it.at.to_native()))),
-        ArchivedCommand::Expire(it) => {
-            let Expire { life, step, at, .. } = owned(&**it);
-            (step == ExpiryStep::Delete).then_some((life, Micros(at)))
-        }
-        _ => None,
-    }
 }

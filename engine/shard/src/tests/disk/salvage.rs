@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use model::command::Command;
 use model::doubling::Doublings;
-use model::ids::{GroupId, Placement, Seq};
+use model::expiry::{Expire, ExpiryStep};
+use model::ids::{GroupId, Micros, Placement, Seq};
 use model::limits::BLOCK_BYTES;
 use model::redaction::{Ranges, Redact};
 
@@ -159,6 +161,23 @@ fn deletions_redactions_and_new_sessions_count_after_a_lost_entry() {
     assert_eq!(sessions.iter().next().unwrap().redacted(), &Ranges::of(Seq(2), Seq(4)));
     assert_eq!(Vec::from_iter(sessions.without_beginning()), [&id("late fork")]);
     assert_eq!(sessions.deletions().count(), 2);
+}
+
+#[test]
+fn an_expiry_deletes_after_a_lost_entry_unless_it_was_taken_back() {
+    for (before, left) in [(ExpiryStep::Mark, 0), (ExpiryStep::TakeBack, 1)] {
+        let mut world = World::new(1, 1 << 20);
+        world.create("chat");
+        say(&mut world, "chat", "<lost>");
+        for step in [before, ExpiryStep::Delete] {
+            let (session, expires_at) = (id("chat"), Micros(1));
+            let expire = Expire { session, life: 0, expires_at, last_seq: 1, step, at: 0 };
+            world.ask(Command::Expire(Box::new(expire)));
+            world.run();
+        }
+        damage(&mut world, "<lost>");
+        assert_eq!(read(&world).iter().count(), left, "after {before:?}");
+    }
 }
 
 #[test]
