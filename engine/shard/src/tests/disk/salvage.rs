@@ -172,7 +172,7 @@ fn an_expiry_deletes_after_a_lost_entry_unless_it_was_taken_back() {
         for step in [before, ExpiryStep::Delete] {
             let (session, expires_at) = (id("chat"), Micros(1));
             let expire = Expire { session, life: 0, expires_at, last_seq: 1, step, at: 0 };
-            world.ask(Command::Expire(Box::new(expire)));
+            world.shard.propose_own(0, Command::Expire(Box::new(expire)), world.now);
             world.run();
         }
         damage(&mut world, "<lost>");
