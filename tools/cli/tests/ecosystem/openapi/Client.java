@@ -42,9 +42,10 @@ class Client {
     equal(read.getProducerId(), "writer");
 
     sessions.createSession(new SessionInput().id("java2").metadata(Map.of("user", id)));
-    var first = sessions.listSessions(1L, null, null, null, null, null, null, id, null, null);
+    var first = sessions.listSessions(1L, null, null, null, null, null, null, id, null, null, null);
     var rest =
-        sessions.listSessions(1L, first.getNextCursor(), null, null, null, null, null, id, null, null);
+        sessions.listSessions(
+            1L, first.getNextCursor(), null, null, null, null, null, id, null, null, null);
     equal(rest.getSessions().get(0).getId(), "java2");
 
     var contexts = new ContextsApi(client);
