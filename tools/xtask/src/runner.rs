@@ -174,7 +174,7 @@ impl Runner {
             }
             thread::sleep(POLL);
             running.retain_mut(|test| {
-                let Some(ended) = test.check(self.limits(test.test.lane).time) else { return true };
+                let Some(ended) = test.check(self.time_max(&test.test)) else { return true };
                 self.remove_scratch(test.child.id());
                 unfinished.remove(&ended.name);
                 report(ended);
@@ -182,6 +182,12 @@ impl Runner {
             });
         }
         Ok(())
+    }
+
+    /// A build shares the CPUs with the heaviest tests, so it gets the time of a long computation.
+    fn time_max(&self, test: &Test) -> Duration {
+        let lane = if test.name.starts_with("build::") { Lane::Idle } else { test.lane };
+        self.limits(lane).time
     }
 
     fn limits(&self, lane: Lane) -> Limits {
