@@ -160,20 +160,9 @@ impl Shard {
             Some(_) if self.exports.holds(slot) => usize::MAX,
             Some(_) => self.room_to_keep(),
         };
-        let group = &mut self.groups[slot];
-        let first = group.applied().1.0 + 1 - group.kept.len() as u64;
-        let (last, mut next) = (group.applied().1, first);
-        while limit < group.kept_bytes
-            && (0 == room || passed.is_none_or(|passed| next <= passed.0))
-            && let Some(bytes) = group.kept.pop_front()
-        {
-            group.kept_bytes -= bytes as usize;
-            next += 1;
-        }
-        if first < next {
-            assert!(next <= last.0 + 1, "what is let go of is applied");
-            group.node.compact(raft::Index(next - 1));
-        }
+        self.groups[slot].drop_kept(|index, kept_bytes| {
+            limit < kept_bytes && (0 == room || passed.is_none_or(|passed| index <= passed))
+        });
     }
 
     /// Applies a command. `counts` is set on the node that proposed it, so that replicas and

@@ -231,6 +231,14 @@ impl Group {
         self.node.membership().is_member(own) && !self.presumed_removed
     }
 
+    /// Whether this node is a member as of an entry, or of a later one.
+    pub(crate) fn is_member_since(&self, own: NodeId, index: Index) -> bool {
+        // While a snapshot replaces the sessions, the log already begins after it.
+        let status = self.node.status();
+        let mut indexes = index.0.max(status.first.0 - 1)..=status.last.0;
+        indexes.any(|index| self.node.membership_at(Index(index)).is_member(own))
+    }
+
     /// Whether a leader is known. A single node needs none.
     pub(crate) fn is_led(&self) -> bool {
         self.node.status().leader.is_some() || self.node.knows_all()
@@ -441,6 +449,24 @@ impl Group {
         let status = self.node.status();
         if status.role == Role::Leader && status.term == entry.term {
             self.serving = Some(entry.term);
+        }
+    }
+
+    /// Drops the oldest applied entries from memory. `may_drop` gets the index of each, and the
+    /// bytes that are still kept.
+    #[inline]
+    pub(crate) fn drop_kept(&mut self, may_drop: impl Fn(Index, usize) -> bool) {
+        let first = self.applied.1.0 + 1 - self.kept.len() as u64;
+        let mut next = first;
+        while may_drop(Index(next), self.kept_bytes)
+            && let Some(bytes) = self.kept.pop_front()
+        {
+            self.kept_bytes -= bytes as usize;
+            next += 1;
+        }
+        if first < next {
+            assert!(next <= self.applied.1.0 + 1, "only applied entries are dropped");
+            self.node.compact(Index(next - 1));
         }
     }
 

@@ -9,7 +9,7 @@ use model::ids::Now;
 use model::limits::{
     CHANGES_PER_SECOND, MEMBERSHIP_ASK_SECONDS, PRESUMED_REMOVED_TIMEOUTS, STALE_TAIL_MS,
 };
-use raft::{ELECTION_TIMEOUTS_MAX, Index, Membership, NodeId};
+use raft::{ELECTION_TIMEOUTS_MAX, Membership, NodeId};
 
 use crate::cluster::tag;
 use crate::cluster::timing::Timing;
@@ -127,26 +127,18 @@ impl Shard {
             }
         }
         for slot in self.active_groups.former.to_vec() {
-            let status = self.groups[slot].node.status();
+            let group = &self.groups[slot];
+            let status = group.node.status();
             let due = slot as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
             // A learner has no vote, so it is outside before it knows that its removal is
             // committed. It may not know that of its addition either.
             if due
                 && status.committed < status.last
-                && self.is_member_since(slot, self.groups[slot].applied().1)
+                && group.is_member_since(self.options.cluster.own, group.applied().1)
             {
                 self.ask_wanted_nodes(slot);
             }
         }
-    }
-
-    /// Whether this node is a member of a group as of an entry, or of a later one.
-    pub(crate) fn is_member_since(&self, slot: usize, index: Index) -> bool {
-        let (group, own) = (&self.groups[slot], self.options.cluster.own);
-        // While a snapshot replaces the sessions, the log already begins after it.
-        let status = group.node.status();
-        let mut indexes = index.0.max(status.first.0 - 1)..=status.last.0;
-        indexes.any(|index| group.node.membership_at(Index(index)).is_member(own))
     }
 
     /// Asks the nodes that should hold a group in place of this one whether this one is still a

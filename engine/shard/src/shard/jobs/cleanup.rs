@@ -189,5 +189,5 @@ fn has_left(shard: &Shard, slot: usize) -> bool {
         && group.node.is_outside()
         && has_state()
         && is_idle()
-        && !shard.is_member_since(slot, status.committed)
+        && !group.is_member_since(own, status.committed)
 }

@@ -582,16 +582,6 @@ fn forget_entries(shard: &mut Shard, group: GroupId, up_to: Index) -> bool {
     if !is_passed || is_needed {
         return false;
     }
-    let first = group.applied().1.0 + 1 - group.kept.len() as u64;
-    let mut next = first;
-    while next <= up_to.0
-        && let Some(bytes) = group.kept.pop_front()
-    {
-        group.kept_bytes -= bytes as usize;
-        next += 1;
-    }
-    if first < next {
-        group.node.compact(Index(next - 1));
-    }
+    group.drop_kept(|index, _| index <= up_to);
     true
 }
