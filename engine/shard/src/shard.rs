@@ -463,7 +463,7 @@ impl Shard {
 
     /// The groups that have left this node, and whose sessions it has dropped.
     pub fn dropped(&self) -> impl Iterator<Item = GroupId> {
-        self.groups.iter().filter(|group| group.is_dropped).map(|group| group.id)
+        self.groups.iter().filter(|group| group.replica.is_dropped()).map(|group| group.id)
     }
 
     /// The Raft status of each of the shard's groups.

@@ -7,3 +7,4 @@ pub(crate) mod dividing;
 pub(crate) mod group;
 mod leadership;
 mod members;
+pub(crate) mod replica;

@@ -21,6 +21,7 @@ use crate::files::file_set::chunks::{ChunkMeta, Chunks};
 use crate::files::file_set::{FileSet, Found};
 use crate::shard::groups::dividing::{Dividing, ParkedLog};
 use crate::shard::groups::group::Group;
+use crate::shard::groups::replica::Replica;
 use crate::shard::{Options, Shard};
 use crate::state::divisions::doublings;
 use crate::state::ending::Doubts;
@@ -476,7 +477,7 @@ fn open_group(
     let tail_uncertain = exists.then_some(Life(options.life));
     let restored = Restored { hard_state: log.hard_state, snapshot, entries, tail_uncertain };
     let mut group = Group::open(options, id, restored);
-    (group.is_dropped, group.has_early_changes) = (log.is_dropped, log.has_early_changes);
+    group.replica = Replica::running(log.is_dropped, log.has_early_changes);
     if let Some(entry) = log.commit {
         group.commit_known(entry);
     }

@@ -99,7 +99,8 @@ impl Shard {
             self.proposals.release(reserved(&request));
             let slot = self.home_of(&request);
             let group = &self.groups[slot];
-            let has_state = group.is_hosted(self.options.cluster.own) && !group.is_dropped;
+            let has_state =
+                group.is_hosted(self.options.cluster.own) && !group.replica.is_dropped();
             match resume {
                 Resume::Answer(asked) if has_state => self.answer_read(asked, request, now),
                 Resume::Answer(_) | Resume::Command => self.ask_again(slot, request, now),

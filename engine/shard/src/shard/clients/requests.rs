@@ -29,6 +29,7 @@ use crate::shard::clients::damaged_records::Discarding;
 use crate::shard::clients::listing::Listing;
 use crate::shard::clients::parked::Resume;
 use crate::shard::groups::group::{Group, Read};
+use crate::shard::groups::replica::{Contents, Replica};
 use crate::state::context::not_found;
 use crate::state::ending::deletion;
 use crate::state::ending::deletions::{KEPT_MICROS, Key, Record};
@@ -451,7 +452,7 @@ impl Shard {
     fn read_confirmed(&mut self, slot: usize, read: Read, now: Now) {
         let group = &self.groups[slot];
         let has_state = group.is_hosted(self.options.cluster.own)
-            && !(group.is_dropped || group.is_replaced || group.has_early_changes)
+            && group.replica == Replica::Running(Contents::Applied)
             && self.machine.divisions.is_whole(group.id);
         if has_state && group.hears_leader() {
             self.answer_read(slot, read, now);

@@ -10,6 +10,7 @@ use raft::Node;
 
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::shard::Shard;
+use crate::shard::groups::group::Delay;
 use crate::wal::{LogFloor, RecordKind, Wal};
 
 /// Monotonic microseconds for which unapplied entries may keep an old segment before they are
@@ -107,7 +108,7 @@ impl Shard {
         let due = self.wal.would_release(applied);
         let mut pinning = if due { Vec::new() } else { self.wal.pinning(applied) };
         // Committed entries that wait for their turn are applied soon and need not be rewritten.
-        pinning.retain(|group| !self.groups[self.slot_of(*group)].is_behind);
+        pinning.retain(|group| self.groups[self.slot_of(*group)].delay != Some(Delay::Behind));
         self.recycling.flush_due = due || self.flush_frees_space();
         if pinning.is_empty() {
             self.recycling.pinned_since = None;

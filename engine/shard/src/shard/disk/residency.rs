@@ -5,6 +5,7 @@ use model::ids::Now;
 
 use crate::files::flush::TablePlan;
 use crate::shard::Shard;
+use crate::shard::groups::group::Delay;
 use crate::tables::{TableDamage, Tables};
 
 /// About the memory of a dirty record without a session.
@@ -94,7 +95,7 @@ impl Shard {
             return;
         }
         for slot in std::mem::take(&mut self.active_groups.loading) {
-            self.groups[slot].is_loading = false;
+            self.groups[slot].delay.take_if(|delay| *delay == Delay::Loading);
             self.wake(slot);
         }
         // A job that has waited for the page counts as running again.

@@ -13,6 +13,7 @@ use crate::effect::BatchNumber;
 use crate::shard::Shard;
 use crate::shard::disk::log_reads::entries_of;
 use crate::shard::disk::log_writes::AfterBatch;
+use crate::shard::groups::group::Delay;
 use crate::wal::RecordKind;
 
 impl Shard {
@@ -29,7 +30,7 @@ impl Shard {
         while 0 < room
             && let Some(slot) = self.active_groups.behind.pop_front()
         {
-            self.groups[slot].is_behind = false;
+            self.groups[slot].delay = None;
             self.apply_some(slot, &mut room, now);
             self.wake(slot);
             self.drain_awake(&mut room, now);
@@ -55,7 +56,7 @@ impl Shard {
                 self.act(slot, &mut ready, room, now);
             }
             let group = &mut self.groups[slot];
-            if group.has_committed() && !std::mem::replace(&mut group.is_behind, true) {
+            if group.has_committed() && group.delay.replace(Delay::Behind).is_none() {
                 self.active_groups.behind.push_back(slot);
             }
             if self.groups[slot].has_reads() {
@@ -94,9 +95,10 @@ impl Shard {
         }
         self.write(slot, ready);
         let group = &mut self.groups[slot];
-        assert!(!group.has_early_changes || ready.committed.is_empty(), "a snapshot comes first");
+        let may_commit = ready.committed.is_empty() || !group.replica.has_early_changes();
+        assert!(may_commit, "a snapshot comes first");
         group.take_committed(&mut ready.committed);
-        if !group.is_behind && group.has_committed() {
+        if group.delay.is_none() && group.has_committed() {
             self.apply_some(slot, room, now);
         }
         if ready.reads.is_empty() && ready.snapshots.is_empty() {

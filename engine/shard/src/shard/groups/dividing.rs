@@ -292,7 +292,7 @@ impl Shard {
     pub(crate) fn close_gap(&mut self, slot: usize) {
         let group = &mut self.groups[slot];
         if let Some(entry) = self.machine.divisions.next_division(group.id)
-            && !group.is_replaced
+            && group.replica.is_running()
             && group.commit_known(entry)
         {
             self.wake(slot);

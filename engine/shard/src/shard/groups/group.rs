@@ -18,6 +18,7 @@ use crate::cluster::tag;
 use crate::effect::{Lack, TailId, Ticket};
 use crate::files::checkpoint::GroupMark;
 use crate::shard::Options;
+use crate::shard::groups::replica::{Contents, Replica};
 use crate::state::divisions::Lineage;
 
 #[derive(Debug)]
@@ -31,13 +32,10 @@ pub(crate) struct Group {
     waiting: VecDeque<Waiting>,
     /// Committed entries that are not applied yet.
     committed: VecDeque<Entry>,
-    /// Whether the group waits for its turn to apply them.
-    pub(crate) is_behind: bool,
-    /// Whether its next entry waits for sessions that are being read from the disk.
-    pub(crate) is_loading: bool,
-    /// Whether a snapshot is replacing the group's sessions. Committed entries behind it wait.
-    pub(crate) is_replaced: bool,
+    pub(crate) delay: Option<Delay>,
+    pub(crate) replica: Replica,
     /// Whether a snapshot was requested for records that cannot be read, and is not installed yet.
+    /// Damage can be found in any state of the replica.
     pub(crate) needs_healing: bool,
     /// Reads that came in this turn.
     gathering: Vec<Read>,
@@ -97,11 +95,15 @@ pub(crate) struct Group {
     /// Whether the group comes to this node by a doubling. Its present members serve it meanwhile,
     /// so the node stays ready without a vote in it.
     pub(crate) is_expected: bool,
-    /// Whether the group has left this node and its sessions were dropped. It needs a snapshot
-    /// before any entry.
-    pub(crate) is_dropped: bool,
-    /// Whether sessions were removed or marked ahead of the log. It needs a snapshot too.
-    pub(crate) has_early_changes: bool,
+}
+
+/// Why a group's committed entries are not applied at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Delay {
+    /// The group waits for its turn.
+    Behind,
+    /// The next entry waits for sessions that are being read from the disk.
+    Loading,
 }
 
 #[derive(Debug)]
@@ -180,9 +182,8 @@ impl Group {
             wanted,
             waiting: VecDeque::new(),
             committed: VecDeque::new(),
-            is_behind: false,
-            is_loading: false,
-            is_replaced: false,
+            delay: None,
+            replica: Replica::Running(Contents::Applied),
             needs_healing: false,
             gathering: Vec::new(),
             rounds: VecDeque::new(),
@@ -208,8 +209,6 @@ impl Group {
             numbers_lives: false,
             rejoined_at: None,
             is_expected: false,
-            is_dropped: false,
-            has_early_changes: false,
         }
     }
 
@@ -290,7 +289,7 @@ impl Group {
                     && !self.is_leader_silent
                     && self.caught_up
                     && !self.node.withholds_responses()
-                    && !self.is_replaced
+                    && self.replica.is_running()
                     && status.applied == status.committed
             }
         }
@@ -408,8 +407,7 @@ impl Group {
     pub(crate) fn next_committed(&mut self) -> Option<Entry> {
         /// More memory than for so many entries was needed by a start or a burst, and is freed.
         const CAPACITY_KEPT: usize = 16;
-        let next =
-            if self.is_replaced || self.is_loading { None } else { self.committed.pop_front() };
+        let next = if self.has_committed() { self.committed.pop_front() } else { None };
         if self.committed.is_empty() && CAPACITY_KEPT < self.committed.capacity() {
             self.committed = VecDeque::new();
         }
@@ -418,7 +416,11 @@ impl Group {
 
     /// Whether committed entries can be applied.
     pub(crate) fn has_committed(&self) -> bool {
-        !self.is_replaced && !self.is_loading && !self.committed.is_empty()
+        !self.committed.is_empty() && self.replica.is_running() && !self.is_loading()
+    }
+
+    pub(crate) fn is_loading(&self) -> bool {
+        self.delay == Some(Delay::Loading)
     }
 
     /// Takes the next entry back until a later turn.
@@ -429,7 +431,7 @@ impl Group {
     /// Takes the next entry back, since its sessions are not in memory yet.
     pub(crate) fn wait_for_load(&mut self, entry: Entry) {
         self.committed.push_front(entry);
-        self.is_loading = true;
+        self.delay = Some(Delay::Loading);
     }
 
     /// The committed entries that are not applied yet.
@@ -440,7 +442,7 @@ impl Group {
     /// Discards those of them whose effect a snapshot has.
     pub(crate) fn skip_committed(&mut self, last: Index) {
         self.committed.retain(|entry| last < entry.index);
-        self.is_loading = false;
+        self.delay.take_if(|delay| *delay == Delay::Loading);
     }
 
     pub(crate) fn note_applied(&mut self, entry: &Entry) {
@@ -497,22 +499,26 @@ impl Group {
     pub(crate) fn needs_snapshot_for(&self, body: &Body) -> bool {
         match body {
             Body::Append { committed, .. } => {
-                self.is_dropped || (self.has_early_changes && self.applied.1 < *committed)
+                self.replica.is_dropped()
+                    || (self.replica.has_early_changes() && self.applied.1 < *committed)
             }
-            Body::Quiesce { .. } => self.is_dropped || self.has_early_changes,
+            Body::Quiesce { .. } => self.replica.contents() != Contents::Applied,
             _ => false,
         }
     }
 
     /// See [`Node::commit_known`]. No entry may be applied after an early change.
     pub(crate) fn commit_known(&mut self, entry: (Term, Index)) -> bool {
-        !self.has_early_changes && self.node.commit_known(entry)
+        !self.replica.has_early_changes() && self.node.commit_known(entry)
     }
 
     /// Records that the group's state and entries were dropped.
     pub(crate) fn note_dropped(&mut self) {
-        (self.is_dropped, self.caught_up) = (true, false);
-        (self.kept, self.kept_bytes) = (VecDeque::new(), 0);
+        assert!(self.replica.is_running(), "no snapshot relies on dropped sessions");
+        self.replica = Replica::running(true, self.replica.has_early_changes());
+        self.caught_up = false;
+        self.kept = VecDeque::new();
+        self.kept_bytes = 0;
     }
 
     /// Takes the next waiting request whose outcome the applied entry decides, if there is one.
@@ -578,8 +584,8 @@ impl Group {
             membership: self.node.membership_applied(),
             has_later_commands: self.has_later_commands,
             numbers_lives: self.numbers_lives,
-            is_dropped: self.is_dropped,
-            has_early_changes: self.has_early_changes,
+            is_dropped: self.replica.is_dropped(),
+            has_early_changes: self.replica.has_early_changes(),
             lineage,
         }
     }

@@ -110,7 +110,7 @@ impl Cleanup {
             shard.machine.supersede(range);
         }
         // A group that only waits for a read must not skip a division.
-        supersedes || !(hold.has_losses() || shard.groups[slot].is_loading)
+        supersedes || !(hold.has_losses() || shard.groups[slot].is_loading())
     }
 
     fn begin_drop(&mut self, shard: &mut Shard, slot: usize, now: Now) {
@@ -176,11 +176,13 @@ fn has_left(shard: &Shard, slot: usize) -> bool {
         applied < status.last
             || 0 < shard.machine.by_group.len(group.id)
             || shard.machine.deletions.has_group(group.id)
-            || (shard.machine.residency.is_converted && !group.is_dropped && Index(0) < applied)
+            || (shard.machine.residency.is_converted
+                && !group.replica.is_dropped()
+                && Index(0) < applied)
     };
     let is_idle = || {
         !(group.awake || group.has_waiting() || group.has_reads())
-            && (applied == status.committed || group.is_loading)
+            && (applied == status.committed || group.is_loading())
             && last_committed(group).1 == status.committed
             && shard.log_writes.waiting.iter().all(|write| write.slot != slot)
     };

@@ -93,7 +93,8 @@ impl Behind {
             && group.applied().1 == self.applied
             && status.committed == self.applied
             && status.last < leader_applied
-            && !(group.is_dropped || group.is_replaced)
+            && group.replica.is_running()
+            && !group.replica.is_dropped()
     }
 }
 

@@ -208,7 +208,9 @@ impl Erasure {
 
     fn begin_pass(&mut self, shard: &mut Shard, mut selection: Selection, now: Now) {
         // A group dropped since its slice has lost the texts that the archiver must forget.
-        selection.up_to.retain(|group, _| !shard.groups[shard.slot_of(*group)].is_dropped);
+        selection
+            .up_to
+            .retain(|group, _| !shard.groups[shard.slot_of(*group)].replica.is_dropped());
         let (mut texts, room) = (selection.collect_texts(&shard.machine), selection.room);
         let mut completed = shard.machine.unerased.begin_pass(room);
         let is_capped = completed.len() == room;
@@ -245,7 +247,8 @@ impl Erasure {
         }
         shard.machine.leftovers.begin_pass();
         // The entries of a parent hold events of its children.
-        let applied = shard.groups.iter().filter(|it| it.is_dropped || homes.contains(&it.id));
+        let applied =
+            shard.groups.iter().filter(|it| it.replica.is_dropped() || homes.contains(&it.id));
         let applied = applied.map(|group| (group.id, group.applied().1));
         let in_memory: Vec<_> = applied.chain(up_to.clone()).collect();
         let wait = shard.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);

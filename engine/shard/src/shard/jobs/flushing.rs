@@ -134,7 +134,7 @@ fn leftovers(shard: &mut Shard) -> Vec<Leftover> {
     let Machine { leftovers, divisions, .. } = &mut shard.machine;
     let is_absent = |part: &HashRange| {
         let home = divisions.home_of_slot(part.group.0);
-        !divisions.exists(home) || shard.groups[shard.options.slot_of(home)].is_dropped
+        !divisions.exists(home) || shard.groups[shard.options.slot_of(home)].replica.is_dropped()
     };
     leftovers.begin_checkpoint(shard.files.first_chunk_for_newcomers(), |range| {
         let doublings = divisions.most();

@@ -196,7 +196,7 @@ impl Healing {
         let home = shard.machine.divisions.home_of_slot(range.group.0);
         let slot = shard.machine.divisions.exists(home).then(|| shard.slot_of(home));
         let has_state = |slot: &usize| {
-            !shard.groups[*slot].is_dropped && Index(0) < shard.groups[*slot].applied().1
+            !shard.groups[*slot].replica.is_dropped() && Index(0) < shard.groups[*slot].applied().1
         };
         let Some(slot) = slot.filter(has_state) else {
             if try_supersede(shard) {

@@ -42,6 +42,7 @@ use crate::files::file_set::Origin;
 use crate::files::file_set::locks::GroupLock;
 use crate::files::file_writer::FileState;
 use crate::shard::Shard;
+use crate::shard::groups::replica::Replica;
 use crate::state::residency::holds::Hold;
 
 /// Monotonic microseconds after a snapshot without room in which no such group is tried again. An
@@ -269,7 +270,8 @@ impl Imports {
             import.files().for_each(|file| shard.files.discard(file));
         }
         if import.heals.is_some() || end == End::Installed {
-            shard.groups[import.slot].is_replaced = false;
+            let group = &mut shard.groups[import.slot];
+            group.replica = Replica::Running(group.replica.contents());
             shard.wake(import.slot);
         }
         import.hold.take().into_iter().for_each(|hold| shard.machine.release(hold));
@@ -361,9 +363,10 @@ impl Import {
             return;
         }
         let group = &mut shard.groups[self.slot];
-        group.is_replaced = self.hold.as_ref().is_some_and(Hold::has_losses);
-        let found = if group.is_loading { Heals::Stalled } else { Heals::Running };
-        self.heals = group.is_replaced.then_some(found);
+        if self.hold.as_ref().is_some_and(Hold::has_losses) {
+            group.replica = Replica::Healing(group.replica.contents());
+            self.heals = Some(if group.is_loading() { Heals::Stalled } else { Heals::Running });
+        }
         (self.stage, self.heard_at) = (Stage::Frames, now.monotonic);
         self.request_frames(shard, now);
     }
@@ -372,7 +375,7 @@ impl Import {
     fn check(&mut self, shard: &mut Shard, now: Now) -> Result<(), End> {
         let since = |at: u64| now.monotonic.saturating_sub(at);
         let is_loading = self.hold.as_ref().is_some_and(|hold| !hold.is_loaded());
-        let is_stalled = self.stage == Stage::Install && shard.groups[self.slot].is_loading;
+        let is_stalled = self.stage == Stage::Install && shard.groups[self.slot].is_loading();
         // The next import begins with the damage known.
         let is_stuck =
             shard.pages.damage.is_some() && (is_loading || (is_stalled && self.heals.is_none()));

@@ -293,7 +293,7 @@ impl Shard {
                 | Body::VoteReply { granted: true }
                 | Body::TimeoutNow
         );
-        if elects && group.has_early_changes {
+        if elects && group.replica.has_early_changes() {
             return;
         }
         group.node.step(message);

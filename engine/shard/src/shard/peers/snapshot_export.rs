@@ -338,7 +338,7 @@ impl Shard {
             let reached =
                 self.is_alive(*to, *slot) && !self.exports.backoff.contains_key(&(*slot, *to));
             let group = &self.groups[*slot];
-            !group.is_replaced
+            group.replica.is_running()
                 && self.machine.divisions.is_whole(group.id)
                 && (reached || !group.node.status().role.leads())
         })?;
@@ -506,7 +506,8 @@ impl Shard {
     ) -> Part {
         let known = self.exports.running.get_mut(&number);
         let group = &self.groups[slot];
-        let is_whole = self.machine.divisions.is_whole(group.id) && !group.has_early_changes;
+        let is_whole =
+            self.machine.divisions.is_whole(group.id) && !group.replica.has_early_changes();
         let known = known.filter(|export| export.to == from && export.slot == slot);
         let Some(export) = known.filter(|_| is_whole) else {
             return Part::Gone;

@@ -106,7 +106,7 @@ fn no_entry_follows_an_early_deletion_after_a_restart() {
     net.restart(full);
     record_upgrade(&mut net);
     net.pass(3_000);
-    assert!(net.shard(full).groups[0].has_early_changes && applied(&net) == before);
+    assert!(net.shard(full).groups[0].replica.has_early_changes() && applied(&net) == before);
     net.holds = |_| false;
     check_that_it_catches_up(&mut net, full);
 }

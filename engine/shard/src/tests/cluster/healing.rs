@@ -325,7 +325,7 @@ fn a_node_that_may_lack_a_keeper_neither_lists_forks_nor_deletes_their_base() {
     assert!(matches!(net.ask(own, sharers), Some(Reply::NotLeader { leader: Some(_) })));
     net.call(&delete(base.as_str()));
     net.pass(3_000);
-    assert!(net.shard(own).groups.iter().any(|group| group.is_loading));
+    assert!(net.shard(own).groups.iter().any(|group| group.is_loading()));
     net.holds = |_| false;
     net.pass(15_000);
     assert_eq!(net.events(own, fork.as_str()).len(), 1);
@@ -429,7 +429,7 @@ fn a_stalled_group_that_leaves_the_node_is_dropped() {
         net.append(&chat(7), "later");
         net.pass(500);
         (0..doublings).for_each(|_| net.double());
-        assert!(net.shard(own).groups.iter().any(|group| group.is_loading));
+        assert!(net.shard(own).groups.iter().any(|group| group.is_loading()));
         net.replace_first(doublings);
         net.check_emptied(own);
     }

@@ -114,7 +114,8 @@ fn remove(shard: &mut Shard, slot: usize, id: &SessionId, life: u64) -> Result<(
     if found.is_some() {
         let (place, _) = machine.remove_missing(id);
         shard.tails.close_session(place, TailEnd::SessionDeleted, machine);
-        (group.has_early_changes, shard.files.has_changes) = (true, true);
+        group.replica.note_early_change();
+        shard.files.has_changes = true;
     }
     Ok(())
 }

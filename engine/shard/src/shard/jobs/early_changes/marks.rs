@@ -167,7 +167,8 @@ fn apply(shard: &mut Shard, slot: usize, mark: &EarlyMark) -> Result<(), Unread>
     machine.load_in_passing(&mut shard.pages, id)?;
     let found = machine.find_life(group.id, id, mark.life);
     if found.is_some_and(|place| machine.mark_early(id, place, mark.archive, mark.seq)) {
-        (group.has_early_changes, shard.files.has_changes) = (true, true);
+        group.replica.note_early_change();
+        shard.files.has_changes = true;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use super::replacement::Replacement;
 use super::{End, Heals, Import, Stage};
 use crate::files::file_set::locks::GroupLock;
 use crate::shard::Shard;
+use crate::shard::groups::replica::Replica;
 use crate::state::ending::Doubts;
 use crate::state::residency::holds::Hold;
 
@@ -33,7 +34,7 @@ impl Import {
         }
         let group = &shard.groups[self.slot];
         if self.heals.is_none() {
-            let waits = shard.files.locks.checkpoint || group.is_behind || group.is_loading;
+            let waits = shard.files.locks.checkpoint || group.delay.is_some();
             return !waits
                 && !shard.divides_first(self.slot, &self.download.lineage)
                 && (!self.hold.as_ref().is_some_and(Hold::has_losses)
@@ -74,8 +75,8 @@ impl Import {
             group.skip_committed(head.last.1);
             shard.machine.merges.remove(&self.group);
         }
-        (group.is_replaced, group.needs_healing) = (true, false);
-        (group.is_dropped, group.has_early_changes) = (false, false);
+        group.replica = Replica::Replacing;
+        group.needs_healing = false;
         // So that checkpoints are written in a format that has them.
         group.has_later_commands |= self.download.has_later_commands;
         group.numbers_lives = self.download.numbers_lives;
