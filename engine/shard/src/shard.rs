@@ -34,7 +34,7 @@ use crate::effect::{
 use crate::files::block_reads::{Purpose, Reads};
 use crate::files::chunk::Format;
 use crate::files::file_set::FileSet;
-use crate::files::file_set::locks::GroupLock;
+use crate::files::file_set::locks::Lock;
 use crate::readers::tails::Tails;
 use crate::shard::clients::Waiting;
 use crate::shard::clients::proposals::Proposals;
@@ -351,8 +351,8 @@ impl Shard {
     /// Whether the shard waits for time to pass, so that ticks should come every few milliseconds.
     pub fn busy(&self) -> bool {
         self.has_work()
-            || self.files.locks.checkpoint
-            || self.files.locks.chunks
+            || self.files.locks.is_held(Lock::Checkpoint)
+            || self.files.locks.is_held(Lock::Chunks)
             || self.wal.in_flight().is_some()
             || self.wal.wants_mark()
             || self.tails.has_stalled()
@@ -494,7 +494,8 @@ impl Shard {
         self.options.hot_bytes_max / 4 * 3 <= self.machine.hot_bytes.held
             || SEGMENTS_PER_CHECKPOINT * 3 / 2 <= self.wal.segments_in_use()
             || !self.log_reads.is_over()
-            || !matches!(self.files.locks.group, GroupLock::Free | GroupLock::Dropping)
+            || self.files.locks.is_held(Lock::Copying)
+            || self.files.locks.are_sessions_mixed()
     }
 
     /// Whether a part of the log that was read when the shard was opened can no longer be read.

@@ -25,7 +25,7 @@ use model::limits::CHECKPOINT_BYTES_PER_TURN;
 use raft::Index;
 
 use self::chunks::Chunks;
-use self::locks::Locks;
+use self::locks::{Locks, Token};
 use self::space::Space;
 use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId};
 use crate::files::checkpoint::{GroupMark, covered};
@@ -95,6 +95,7 @@ pub(crate) enum Origin {
 pub(crate) struct MergedTables {
     pub(crate) inputs: Range<usize>,
     pub(crate) outputs: Vec<Arc<Table>>,
+    pub(crate) lock: Token,
 }
 
 #[derive(Debug, Default)]

@@ -9,6 +9,7 @@ use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT};
 use raft::Node;
 
 use crate::effect::{BatchNumber, SegmentNumber};
+use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
 use crate::shard::groups::group::Delay;
 use crate::wal::{LogFloor, RecordKind, Wal};
@@ -93,7 +94,7 @@ impl Shard {
     /// end of the log.
     pub(crate) fn look_at_log(&mut self, now: Now) {
         self.recycling.flush_due = false;
-        if self.files.locks.checkpoint {
+        if self.files.locks.is_held(Lock::Checkpoint) {
             return;
         }
         let erasure_waits = self.recycling.waits_for_checkpoint(self.wal.current_segment());

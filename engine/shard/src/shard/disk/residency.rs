@@ -3,6 +3,7 @@
 
 use model::ids::Now;
 
+use crate::files::file_set::locks::Lock;
 use crate::files::flush::TablePlan;
 use crate::shard::Shard;
 use crate::shard::groups::group::Delay;
@@ -99,7 +100,8 @@ impl Shard {
             self.wake(slot);
         }
         // A job that has waited for the page counts as running again.
-        self.turn.more_work |= self.files.locks.chunks || self.files.locks.values;
+        self.turn.more_work |=
+            self.files.locks.is_held(Lock::Chunks) || self.files.locks.is_held(Lock::Values);
         self.queries.resume();
         self.resume_parked(now);
         self.resume_event_requests();

@@ -16,7 +16,7 @@ use raft::{Content, Entry, Index, Life, Restored, Snapshot, Term};
 
 use super::{Job, Notice};
 use crate::cluster::tag;
-use crate::files::file_set::locks::GroupLock;
+use crate::files::file_set::locks::{Lock, Token};
 use crate::shard::Shard;
 use crate::shard::groups::group::{Group, open_node};
 use crate::state::divisions::Lineage;
@@ -32,6 +32,7 @@ pub(super) struct Cleanup {
     check_at: u64,
     /// Groups whose sessions are being dropped.
     dropping: Vec<usize>,
+    lock: Option<Token>,
     /// A group whose records are in memory for that, or are being loaded.
     held: Option<(usize, Index, Hold)>,
 }
@@ -55,7 +56,7 @@ impl Job for Cleanup {
             shard.tails.close_session(place, TailEnd::Lost, &mut shard.machine);
         }
         if self.dropping.is_empty() {
-            shard.files.locks.group = GroupLock::Free;
+            shard.files.locks.set(&mut self.lock, Lock::Dropping, false);
             self.held.take().into_iter().for_each(|(.., hold)| shard.machine.release(hold));
         }
         shard.turn.more_work = true;
@@ -69,7 +70,7 @@ impl Job for Cleanup {
         let erases_leftovers = machine.residency.holds.erased.is_some()
             && machine.leftovers.are_in_pass()
             && !shard.dividing.has_parked();
-        let is_locked = locks.checkpoint || locks.group != GroupLock::Free || erases_leftovers;
+        let is_locked = !locks.is_available(Lock::Dropping) || erases_leftovers;
         if now.monotonic < self.check_at || is_locked {
             return;
         }
@@ -139,7 +140,7 @@ impl Cleanup {
         shard.turn.notices.push_back(Notice::GroupChanged(group.id));
         shard.take_lineage(slot, lineage, true, now);
         self.dropping.push(slot);
-        shard.files.locks.group = GroupLock::Dropping;
+        shard.files.locks.set(&mut self.lock, Lock::Dropping, true);
         shard.facts.groups_dropped += 1;
         shard.turn.more_work = true;
         shard.wake(slot);

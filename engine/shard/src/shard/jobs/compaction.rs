@@ -35,6 +35,7 @@ use crate::effect::{EvictionOrder, FileName};
 use crate::files::block_reads::Purpose;
 use crate::files::chunk::Format;
 use crate::files::file_set::chunks::ChunkMeta;
+use crate::files::file_set::locks::{Lock, Token};
 use crate::shard::Shard;
 
 const PAUSE_MICROS: u64 = EVICTION_PAUSE_MS * 1_000;
@@ -69,6 +70,8 @@ enum Reason {
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
     stage: Stage,
+    /// Held unless it is idle.
+    lock: Option<Token>,
     /// The node's request, until it is begun.
     order: Option<EvictionOrder>,
     shares: Shares,
@@ -189,7 +192,8 @@ impl Stage {
 
 impl Compaction {
     fn enter(&mut self, shard: &mut Shard, stage: Stage) {
-        (shard.files.locks.chunks, shard.turn.more_work) = (!matches!(stage, Stage::Idle), true);
+        shard.files.locks.set(&mut self.lock, Lock::Chunks, !matches!(stage, Stage::Idle));
+        shard.turn.more_work = true;
         self.stage = stage;
     }
 
@@ -222,7 +226,7 @@ impl Compaction {
 
     fn begin(&mut self, shard: &mut Shard, now: Now) -> Option<Stage> {
         // A running flush changes what is in chunks, and obsolete ones how much must leave.
-        if shard.files.locks.checkpoint || shard.files.has_obsolete_chunks() {
+        if shard.files.locks.is_held(Lock::Checkpoint) || shard.files.has_obsolete_chunks() {
             return None;
         }
         if shard.files.chunks.has_unused() && !shard.files.locks.are_sessions_mixed() {

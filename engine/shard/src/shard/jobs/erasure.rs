@@ -42,6 +42,7 @@ use self::selection::{IDS_PER_RECORD, Selection};
 use super::{Job, Notice};
 use crate::effect::{BatchNumber, EraseBlocks, EraseError, FileName, Forget, SegmentNumber};
 use crate::files::file_set::Barrier;
+use crate::files::file_set::locks::{Lock, Token};
 use crate::shard::Shard;
 use crate::shard::disk::archiver::ARCHIVER_REQUESTS;
 use crate::state::machine::Machine;
@@ -107,6 +108,8 @@ struct Pass {
     error: Option<String>,
     records: RecordErasure,
     step: Step,
+    /// Held during [`Step::Records`].
+    lock: Option<Token>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -270,6 +273,7 @@ impl Erasure {
             is_incomplete: is_partial,
             error: None,
             records: RecordErasure::default(),
+            lock: None,
         });
         shard.turn.more_work = true;
     }
@@ -352,10 +356,10 @@ impl Pass {
             }
             Step::Archiver => return self.archiver_has_forgotten(shard) && self.free_ids(shard),
         }
-        shard.files.locks.values = self.step == Step::Records;
+        shard.files.locks.set(&mut self.lock, Lock::Values, self.step == Step::Records);
         let waits = matches!(self.step, Step::Rewrite { .. })
             || (matches!(self.step, Step::Chunks(_)) && shard.files.has_open_before(self.files));
-        if waits && shard.files.locks.chunks && self.waits_until <= now.monotonic {
+        if waits && shard.files.locks.is_held(Lock::Chunks) && self.waits_until <= now.monotonic {
             shard.turn.notices.push_back(Notice::ChunksNeeded);
         }
         shard.turn.more_work |= self.step != before;
@@ -530,7 +534,7 @@ impl Pass {
 
 /// Frees the memory of deleted sessions, once no flush needs their former state.
 fn free_deleted(shard: &mut Shard) {
-    if shard.files.locks.checkpoint {
+    if shard.files.locks.is_held(Lock::Checkpoint) {
         return;
     }
     for (slot, born) in shard.machine.free_deleted() {

@@ -10,7 +10,7 @@ use super::Job;
 use crate::base::sabotage::Sabotage;
 use crate::effect::{BatchNumber, FileName};
 use crate::files::checkpoint::{GroupMark, Head, covered};
-use crate::files::file_set::locks::{GroupLock, Unreplaced};
+use crate::files::file_set::locks::{Lock, Token, Unreplaced};
 use crate::files::file_set::space::SPACE_RETRY_MICROS;
 use crate::files::flush::{Flush, Plan, Progress, PublishedTables, TablePlan};
 use crate::shard::Shard;
@@ -25,6 +25,7 @@ const CONVERT_PAUSE_MICROS: u64 = 60_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Flushing {
     running: Option<Box<Flush>>,
+    lock: Option<Token>,
     /// Whether its checkpoint names the output of a merge.
     has_merged: bool,
     /// When dirty records may cause the next flush.
@@ -48,7 +49,8 @@ impl Job for Flushing {
                 (shard.files.has_changes, self.running) = (true, None);
             }
         }
-        (shard.files.locks.checkpoint, shard.turn.more_work) = (self.running.is_some(), true);
+        shard.files.locks.set(&mut self.lock, Lock::Checkpoint, self.running.is_some());
+        shard.turn.more_work = true;
     }
 }
 
@@ -72,10 +74,7 @@ impl Flushing {
     }
 
     fn begin(&mut self, shard: &mut Shard, now: Now) {
-        let unreplaced = match shard.files.locks.group {
-            GroupLock::Paused(unreplaced) => Some(unreplaced),
-            _ => None,
-        };
+        let unreplaced = shard.files.locks.unreplaced();
         let groups = group_marks(shard, unreplaced);
         let floor = shard.wal.floor_after(|group| covered(&groups, group));
         #[cfg(feature = "sabotage")]
@@ -103,18 +102,15 @@ impl Flushing {
         self.running = Some(Box::new(Flush::begin(&mut shard.machine, &mut shard.files, plan)));
         (self.has_merged, self.records_at) =
             (shard.files.merged.is_some(), now.monotonic + PAUSE_MICROS);
-        (shard.files.locks.checkpoint, shard.files.has_changes) = (true, false);
+        self.lock = Some(shard.files.locks.acquire(Lock::Checkpoint));
+        shard.files.has_changes = false;
         shard.recycling.flush_due = false;
     }
 }
 
 fn may_begin(shard: &Shard, now: Now) -> bool {
-    let is_consistent = match shard.files.locks.group {
-        GroupLock::Free | GroupLock::Copying => true,
-        GroupLock::Paused(_) => shard.writes_tables(now),
-        GroupLock::Replacing | GroupLock::Dropping => false,
-    };
-    is_consistent
+    shard.files.locks.is_available(Lock::Checkpoint)
+        && (!shard.files.locks.is_held(Lock::Paused) || shard.writes_tables(now))
         && BatchNumber(0) < shard.wal.durable_batch()
         && shard.files.space.checkpoint_retry_at.is_none_or(|at| at <= now.monotonic)
 }
@@ -147,7 +143,7 @@ fn table_plan(shard: &Shard) -> TablePlan {
     let mut earlier = shard.machine.residency.tables.clone();
     if let Some(merged) = &shard.files.merged {
         earlier.files.splice(merged.inputs.clone(), merged.outputs.iter().cloned());
-        earlier.superseded.retain(|_| !shard.files.locks.is_rebuilding());
+        earlier.superseded.retain(|_| !shard.files.locks.is_held(Lock::Rebuild));
     }
     shard.table_plan(earlier)
 }
@@ -158,7 +154,8 @@ fn published(shard: &mut Shard, head: &Head, tables: Option<PublishedTables>, ha
     let (files, facts) = (&mut shard.files, &mut shard.facts);
     if let Some(merged) = files.merged.take_if(|_| has_merged) {
         merged.outputs.iter().for_each(|table| files.close(table.file()));
-        (files.locks.tables, facts.table_merges) = (None, facts.table_merges + 1);
+        files.locks.release(merged.lock);
+        facts.table_merges += 1;
     }
     let snapshot = head.stored.as_ref().and_then(|stored| Some(stored.replacing?.1));
     files.replace_checkpoint(head.number, &head.groups, snapshot, replaced.into_iter());

@@ -21,7 +21,7 @@ use model::ids::Now;
 use raft::Index;
 
 use super::Job;
-use crate::files::file_set::locks::GroupLock;
+use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
 use crate::state::residency::stored_record::StoredRecord;
 use crate::tables::keys::{self, KeyRange, Section};
@@ -104,7 +104,7 @@ impl Job for Healing {
             self.forget_healed(shard);
         }
         let files = &mut shard.files;
-        if files.locks.is_rebuilding() || 0 < self.unexamined {
+        if files.locks.is_held(Lock::Rebuild) || 0 < self.unexamined {
             return;
         }
         if files.damage.pages.is_empty() {
@@ -112,13 +112,15 @@ impl Job for Healing {
             if std::mem::take(&mut self.has_requests) {
                 shard.groups.iter_mut().for_each(|group| group.needs_healing = false);
             }
-            (files.locks.superseding, self.examine_at) = (false, now.monotonic + EXAMINE_MICROS);
+            files.locks.cancel_supersede();
+            self.examine_at = now.monotonic + EXAMINE_MICROS;
         }
         let found = shard.pages.damage.into_iter().chain(shard.pages.found.drain(..));
         found.for_each(|damage| files.damage.add_page(damage));
         if self.examine_at <= now.monotonic {
             self.examine_at = now.monotonic + EXAMINE_MICROS;
-            (self.unexamined, files.locks.superseding) = (files.damage.pages.len(), false);
+            self.unexamined = files.damage.pages.len();
+            files.locks.cancel_supersede();
         }
     }
 }
@@ -156,7 +158,7 @@ impl Healing {
         let (tables, files) = (&shard.machine.residency.tables.files, &shard.files);
         let awaits_rebuild = |(damage, finding): &(TableDamage, Finding)| {
             finding.remedy == Remedy::Rebuild
-                && (files.damage.wants_rebuild || files.locks.is_rebuilding())
+                && (files.damage.wants_rebuild || files.locks.is_held(Lock::Rebuild))
                 && tables.iter().any(|table| table.file() == damage.file)
         };
         let last = shard.pages.damage;
@@ -178,7 +180,7 @@ impl Healing {
 
     fn load_pinned(&mut self, shard: &mut Shard, now: Now) {
         let waits = shard.pages.damage.is_some() && now.monotonic < self.load_at;
-        if waits || shard.files.locks.group != GroupLock::Free {
+        if waits || shard.files.locks.is_group_locked() {
             return;
         }
         match shard.machine.load_pinned(&mut shard.pages) {
@@ -224,7 +226,7 @@ fn request_snapshot_from_all(shard: &mut Shard, slot: usize) {
 }
 
 fn try_supersede(shard: &mut Shard) -> bool {
-    shard.files.locks.group == GroupLock::Free && shard.files.locks.try_supersede()
+    !shard.files.locks.is_group_locked() && shard.files.locks.try_supersede()
 }
 
 /// Fails only while pages are being read.

@@ -39,7 +39,7 @@ use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::FileName;
 use crate::files::chunk_writer::ChunkWriter;
 use crate::files::file_set::Origin;
-use crate::files::file_set::locks::GroupLock;
+use crate::files::file_set::locks::{Lock, Token};
 use crate::files::file_writer::FileState;
 use crate::shard::Shard;
 use crate::shard::groups::replica::Replica;
@@ -94,6 +94,7 @@ struct Import {
     /// The snapshot's index, term and members. They come after the last frame.
     head: Option<Snapshot>,
     stage: Stage,
+    lock: Token,
     download: Download,
     fetch: Fetch,
     /// `None` once it is known that no event was missing.
@@ -224,7 +225,7 @@ impl Imports {
 
     /// Begins with the next snapshot that was offered.
     fn begin(&mut self, shard: &mut Shard, now: Now) {
-        while shard.files.locks.group == GroupLock::Free
+        while shard.files.locks.is_available(Lock::Copying)
             && let Some((slot, offer)) = self.take_offer()
         {
             let group = &shard.groups[slot];
@@ -242,7 +243,6 @@ impl Imports {
                 continue;
             }
             self.running = Some(Import::new(shard, slot, offer, now));
-            shard.files.locks.group = GroupLock::Copying;
         }
     }
 
@@ -275,7 +275,8 @@ impl Imports {
             shard.wake(import.slot);
         }
         import.hold.take().into_iter().for_each(|hold| shard.machine.release(hold));
-        (shard.files.locks.group, shard.turn.more_work) = (GroupLock::Free, true);
+        shard.files.locks.release(import.lock);
+        shard.turn.more_work = true;
     }
 }
 
@@ -303,6 +304,7 @@ impl Import {
             file,
             head: None,
             stage: Stage::Loading,
+            lock: shard.files.locks.acquire(Lock::Copying),
             download: Download::default(),
             fetch: Fetch::new(offer.from),
             chunk: Some(ChunkWriter::create(&mut shard.files, file, format, Origin::Remote)),

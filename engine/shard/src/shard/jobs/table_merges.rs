@@ -10,7 +10,7 @@ use model::ids::Now;
 use super::{Job, Notice};
 use crate::effect::FileName;
 use crate::files::file_set::MergedTables;
-use crate::files::file_set::locks::TableLock;
+use crate::files::file_set::locks::{Lock, Token};
 use crate::files::file_writer::FileState;
 use crate::files::merge::{self, Merge};
 use crate::files::rebuild::Rebuild;
@@ -26,7 +26,7 @@ const UNREADABLE_MICROS: u64 = 3_600_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct TableMerges {
-    running: Option<Running>,
+    running: Option<(Running, Token)>,
     retry_at: u64,
     /// A table that a merge could not read, and until when only later tables are merged.
     unreadable: Option<(FileName, u64)>,
@@ -50,7 +50,7 @@ impl Running {
 
 impl Job for TableMerges {
     fn poll(&mut self, shard: &mut Shard, now: Now) {
-        let Some(running) = &mut self.running else {
+        let Some((running, _)) = &mut self.running else {
             if shard.files.merged.is_some() {
                 return self.discard_without_checkpoint(shard, now);
             }
@@ -69,7 +69,7 @@ impl Job for TableMerges {
             Running::Merge(merge) => (Ok(merge.work(files, ops)), merge.writer.is_complete(files)),
             Running::Rebuild(rebuild) => {
                 let progress = rebuild.work(&mut shard.pages, files);
-                (progress, rebuild.is_complete() && !files.locks.checkpoint)
+                (progress, rebuild.is_complete() && !files.locks.is_held(Lock::Checkpoint))
             }
         };
         shard.turn.more_work |= progress == Ok(true);
@@ -78,20 +78,20 @@ impl Job for TableMerges {
             return self.abort(shard);
         }
         match self.running.take_if(|_| is_complete) {
-            Some(Running::Merge(merge)) => {
+            Some((Running::Merge(merge), lock)) => {
                 let output = merge.writer.into_table(&mut shard.files).map(Arc::new);
-                complete(shard, merge.places, Vec::from_iter(output));
+                complete(shard, merge.places, Vec::from_iter(output), lock);
             }
-            Some(Running::Rebuild(rebuild)) => {
+            Some((Running::Rebuild(rebuild), lock)) => {
                 let (inputs, outputs) = rebuild.finish(&mut shard.machine.residency);
-                complete(shard, 0..inputs, outputs);
+                complete(shard, 0..inputs, outputs, lock);
             }
             None => {}
         }
     }
 
     fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
-        if let (Notice::FileRead(read, bytes), Some(Running::Merge(merge))) =
+        if let (Notice::FileRead(read, bytes), Some((Running::Merge(merge), _))) =
             (&notice, &mut self.running)
             && let Err(damage) = merge.done(*read, bytes.as_ref().map(AlignedBuffer::as_slice))
         {
@@ -107,7 +107,7 @@ impl TableMerges {
     fn begin(&mut self, shard: &mut Shard, now: Now) {
         let (residency, locks) = (&shard.machine.residency, &shard.files.locks);
         let tables = &residency.tables.files;
-        let is_locked = locks.tables.is_some() || locks.values || locks.superseding;
+        let is_locked = !locks.is_available(Lock::Merge);
         let waits = now.monotonic < self.retry_at || residency.is_superseding;
         if tables.is_empty() || is_locked || waits || shard.no_space_to_write() {
             return;
@@ -142,8 +142,9 @@ impl TableMerges {
         };
         let page_bytes = shard.page_bytes();
         let merge = Merge::new(&mut shard.files, tables, places, page_bytes);
-        self.running = Some(Running::Merge(Box::new(merge)));
-        (shard.files.locks.tables, shard.turn.more_work) = (Some(TableLock::Merge), true);
+        let lock = shard.files.locks.acquire(Lock::Merge);
+        self.running = Some((Running::Merge(Box::new(merge)), lock));
+        shard.turn.more_work = true;
     }
 
     fn begin_rebuild(&mut self, shard: &mut Shard) {
@@ -152,28 +153,31 @@ impl TableMerges {
             shard.options.groups_after(0).map(|it| KeyRange::records(placement, it.into()));
         let plan = shard.table_plan(residency.tables.clone());
         let rebuild = Rebuild::new(plan, ranges.collect(), residency);
-        self.running = Some(Running::Rebuild(Box::new(rebuild)));
+        let lock = shard.files.locks.acquire(Lock::Rebuild);
+        self.running = Some((Running::Rebuild(Box::new(rebuild)), lock));
         shard.files.damage.wants_rebuild = false;
-        (shard.files.locks.tables, shard.turn.more_work) = (Some(TableLock::Rebuild), true);
+        shard.turn.more_work = true;
     }
 
     /// Gives up a complete merge if its checkpoint has found no room.
     fn discard_without_checkpoint(&mut self, shard: &mut Shard, now: Now) {
         let files = &mut shard.files;
         if files.space.checkpoint_retry_at.is_some()
-            && !(files.locks.checkpoint || files.locks.is_rebuilding())
+            && !(files.locks.is_held(Lock::Checkpoint) || files.locks.is_held(Lock::Rebuild))
             && let Some(merged) = files.merged.take()
         {
             merged.outputs.iter().for_each(|table| files.discard(table.file()));
-            (files.locks.tables, self.retry_at) = (None, now.monotonic + RETRY_MICROS);
+            files.locks.release(merged.lock);
+            self.retry_at = now.monotonic + RETRY_MICROS;
         }
     }
 
     fn abort(&mut self, shard: &mut Shard) {
         let files = &mut shard.files;
-        self.running.take().iter().flat_map(Running::files).for_each(|file| files.discard(file));
-        files.damage.wants_rebuild |= files.locks.is_rebuilding();
-        files.locks.tables = None;
+        let (running, lock) = self.running.take().expect("only a running rewrite fails");
+        running.files().into_iter().for_each(|file| files.discard(file));
+        files.damage.wants_rebuild |= files.locks.is_held(Lock::Rebuild);
+        files.locks.release(lock);
     }
 }
 
@@ -182,8 +186,8 @@ fn has_room_to_copy(shard: &Shard, tables: &[Arc<Table>]) -> bool {
     shard.wal.has_begun() && shard.files.space.has_free(bytes + 3 * shard.options.segment_bytes)
 }
 
-fn complete(shard: &mut Shard, inputs: Range<usize>, outputs: Vec<Arc<Table>>) {
+fn complete(shard: &mut Shard, inputs: Range<usize>, outputs: Vec<Arc<Table>>, lock: Token) {
     shard.facts.table_bytes_merged += outputs.iter().map(|table| table.bytes()).sum::<u64>();
-    shard.files.merged = Some(MergedTables { inputs, outputs });
+    shard.files.merged = Some(MergedTables { inputs, outputs, lock });
     shard.files.request_checkpoint();
 }

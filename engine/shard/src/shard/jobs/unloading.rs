@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use model::ids::{Micros, Now, SessionId};
 
 use super::Job;
+use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
 use crate::state::residency::walk::Walk;
 use crate::state::sessions::Slot;
@@ -66,7 +67,7 @@ impl Job for Unloading {
 impl Unloading {
     /// Only a flush lets dirty records leave. Requests one if nothing else can.
     fn follow_flushes(&mut self, shard: &mut Shard, now: Now) {
-        let is_running = shard.files.locks.checkpoint;
+        let is_running = shard.files.locks.is_held(Lock::Checkpoint);
         if is_running && !self.saw_flush {
             self.flush_at = now.monotonic + PAUSE_MICROS;
         }

@@ -5,7 +5,7 @@ use model::ids::GroupId;
 use raft::NodeId;
 
 use crate::effect::FileName;
-use crate::files::file_set::locks::GroupLock;
+use crate::files::file_set::locks::Lock;
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
 use crate::tests::world::create;
@@ -54,7 +54,7 @@ impl Net {
     }
 
     fn is_paused(&self, own: NodeId) -> bool {
-        matches!(self.shard(own).files.locks.group, GroupLock::Paused(_))
+        self.shard(own).files.locks.is_held(Lock::Paused)
     }
 }
 

@@ -20,6 +20,7 @@ use model::expiry::{CreateExpiring, Expiry};
 use model::ids::Seq;
 
 use crate::effect::{FileName, Ticket};
+use crate::files::file_set::locks::Lock;
 use crate::readers::lists::{ListTurn, Lists, Writes};
 use crate::tests::state::ending::delete;
 use crate::tests::world::{OLD_FILES, World, append, id};
@@ -323,7 +324,7 @@ fn a_flush_skips_the_turn_of_a_reply_but_keeps_up_with_many() {
             }
             world.run_some(1);
             before < world.shard.machine.residency.changes.flushes
-                && !world.shard.files.locks.checkpoint
+                && !world.shard.files.locks.is_held(Lock::Checkpoint)
         };
         (1..10_000).find(is_last).unwrap()
     };

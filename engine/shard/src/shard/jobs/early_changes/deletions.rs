@@ -9,7 +9,6 @@ use raft::{Index, NodeId};
 
 use super::{Behind, has_divided, send};
 use crate::cluster::peer::{DeletedLife, SnapshotStep};
-use crate::files::file_set::locks::GroupLock;
 use crate::shard::Shard;
 use crate::state::residency::loading::Reach;
 use crate::tables::Unread;
@@ -65,7 +64,7 @@ impl Deletions {
             return self.ask_next(shard, behind);
         };
         // An import relies on the blocks that it has found here.
-        if shard.files.locks.group != GroupLock::Free {
+        if shard.files.locks.is_group_locked() {
             return;
         }
         for _ in 0..SESSIONS_PER_TURN {

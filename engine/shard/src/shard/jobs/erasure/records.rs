@@ -72,7 +72,7 @@ impl Pass {
             return;
         }
         let RecordErasure { keys, ranges, values, is_writing, .. } = &mut self.records;
-        if *is_writing || shard.files.locks.tables.is_some() {
+        if *is_writing || shard.files.locks.is_rewriting_tables() {
             return;
         }
         while ranges.len() < RANGES_PER_TURN

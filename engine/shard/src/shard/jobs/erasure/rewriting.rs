@@ -11,6 +11,7 @@ use model::limits::EVICTION_BYTES_MAX;
 use model::redaction::Ranges;
 
 use super::{Pass, Step};
+use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
 use crate::shard::jobs::Notice;
 use crate::state::machine::Machine;
@@ -82,7 +83,7 @@ impl Pass {
                 self.step = Step::Chunks(0);
             }
             Some(place) => {
-                if !shard.files.locks.checkpoint {
+                if !shard.files.locks.is_held(Lock::Checkpoint) {
                     shard.files.request_checkpoint();
                 }
                 self.step = Step::Flush(next + place);
@@ -97,7 +98,7 @@ impl Pass {
     /// Has the next blocks with text rewritten. The sessions before `next` are done, and `tried` is
     /// the first block of the previous attempt.
     pub(super) fn rewrite_text(&mut self, shard: &mut Shard, next: usize, tried: Option<Extent>) {
-        if shard.files.locks.chunks || shard.files.has_open_before(self.files) {
+        if shard.files.locks.is_held(Lock::Chunks) || shard.files.has_open_before(self.files) {
             return;
         }
         let rest = self.redacted.iter().enumerate().skip(next);

@@ -5,7 +5,7 @@ use raft::Index;
 
 use super::replacement::Replacement;
 use super::{End, Heals, Import, Stage};
-use crate::files::file_set::locks::GroupLock;
+use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
 use crate::shard::groups::replica::Replica;
 use crate::state::ending::Doubts;
@@ -34,7 +34,7 @@ impl Import {
         }
         let group = &shard.groups[self.slot];
         if self.heals.is_none() {
-            let waits = shard.files.locks.checkpoint || group.delay.is_some();
+            let waits = shard.files.locks.is_held(Lock::Checkpoint) || group.delay.is_some();
             return !waits
                 && !shard.divides_first(self.slot, &self.download.lineage)
                 && (!self.hold.as_ref().is_some_and(Hold::has_losses)
@@ -99,7 +99,8 @@ impl Import {
         shard.machine.residency.holds.replaced = Some(self.group);
         self.replacement =
             Replacement::new(is_in_log, Doubts { has_skipped_entries, has_lost_records });
-        (self.stage, shard.files.locks.group) = (Stage::Replace, GroupLock::Replacing);
+        self.stage = Stage::Replace;
+        shard.files.locks.exchange(&mut self.lock, Lock::Replacing);
         self.begin_replacing(shard);
         Ok(())
     }

@@ -17,7 +17,7 @@ use super::{End, Import};
 use crate::base::codec::Take;
 use crate::base::sort_key::SortKey;
 use crate::files::file_set::Barrier;
-use crate::files::file_set::locks::{GroupLock, Unreplaced};
+use crate::files::file_set::locks::{Lock, Unreplaced};
 use crate::files::frame_reader::{FrameReader, NextFrame};
 use crate::shard::Shard;
 use crate::state::encoding::{Frame, take_frame};
@@ -122,7 +122,8 @@ impl Import {
     fn pause(&mut self, shard: &mut Shard, pause: Pause) {
         let unreplaced = Unreplaced { group: self.group, file: self.file, last: self.head().last };
         (self.replacement.pause, self.replacement.changed) = (Some(pause), 0);
-        (shard.files.locks.group, shard.turn.more_work) = (GroupLock::Paused(unreplaced), true);
+        shard.files.locks.pause(&mut self.lock, unreplaced);
+        shard.turn.more_work = true;
     }
 
     /// Ends a pause if it can.
@@ -132,13 +133,16 @@ impl Import {
             Some(Pause::Checkpoint(barrier)) => {
                 let has_failed =
                     shard.files.space.checkpoint_retry_at.is_some() || !shard.writes_tables(now);
-                if shard.files.locks.checkpoint || !(shard.files.has_passed(barrier) || has_failed)
+                if shard.files.locks.is_held(Lock::Checkpoint)
+                    || !(shard.files.has_passed(barrier) || has_failed)
                 {
                     return true;
                 }
             }
             Some(Pause::Retry) => {
-                if shard.files.locks.checkpoint || now.monotonic < self.replacement.retry_at {
+                if shard.files.locks.is_held(Lock::Checkpoint)
+                    || now.monotonic < self.replacement.retry_at
+                {
                     return true;
                 }
             }
@@ -150,7 +154,8 @@ impl Import {
                 self.begin_replacing(shard);
             }
         }
-        (self.replacement.pause, shard.files.locks.group) = (None, GroupLock::Replacing);
+        self.replacement.pause = None;
+        shard.files.locks.exchange(&mut self.lock, Lock::Replacing);
         false
     }
 

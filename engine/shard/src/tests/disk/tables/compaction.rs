@@ -10,6 +10,7 @@ use super::archiving::archive_all;
 use super::{SECOND, chat, with_chats};
 use crate::chunk::{TRAILER_BYTES, read_trailer};
 use crate::effect::{EvictionOrder, FileName, Input, NoPeers, perform};
+use crate::files::file_set::locks::Lock;
 use crate::tables::keys;
 use crate::tests::state::ending::delete;
 use crate::tests::world::{FakeArchive, World, append, id};
@@ -238,7 +239,7 @@ fn a_walk_pauses_for_the_write_and_the_reply_of_an_append() {
     };
     turn(&mut world);
     let mut slices = Vec::new();
-    while world.shard.files.locks.chunks {
+    while world.shard.files.locks.is_held(Lock::Chunks) {
         world.ask(Command::Append(append("live", None, "hello")));
         assert_eq!((turn(&mut world), turn(&mut world)), (0, 0));
         assert!(!world.shard.has_urgent_work());
