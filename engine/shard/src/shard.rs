@@ -14,7 +14,6 @@ mod turn;
 
 use std::collections::BTreeSet;
 
-use model::cluster::PROTOCOL_6;
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, Now, Placement, SessionId, ShardId};
 use model::limits::{
@@ -32,7 +31,6 @@ use crate::effect::{
     ChunkBytes, DamagedBlock, Effect, Facts, FromShard, Gauges, Input, Lack, Ticket, ToShard,
 };
 use crate::files::block_reads::{Purpose, Reads};
-use crate::files::chunk::Format;
 use crate::files::file_set::FileSet;
 use crate::files::file_set::locks::Lock;
 use crate::readers::tails::Tails;
@@ -164,6 +162,11 @@ impl Options {
         let founding_here = (founding - self.shard.0).div_ceil(shards);
         assert_eq!(self.placement.shard(group), self.shard, "routed here");
         (group.0 / founding * founding_here + group.0 % founding / shards) as usize
+    }
+
+    /// The slot of the group that holds a session.
+    pub(crate) fn home(&self, machine: &Machine, session: &str) -> usize {
+        self.slot_of(machine.divisions.home(session))
     }
 
     /// The identity that the log's files carry.
@@ -322,7 +325,7 @@ impl Shard {
             self.poll_unloading(now);
         }
         self.files.submit(&mut self.turn.ops);
-        self.pages.end_turn(self.cache_bytes() / 4, &mut self.turn.ops);
+        self.pages.end_turn(self.options.cache_bytes() / 4, &mut self.turn.ops);
         self.turn.ops.append(&mut self.reads.ops);
         self.turn.end(effects);
         let messages = self.tails.messages.drain(..);
@@ -357,7 +360,7 @@ impl Shard {
             || self.wal.wants_mark()
             || self.tails.has_stalled()
             || self.queries.lists.has_paused()
-            || self.no_space()
+            || self.files.space.no_space()
             || !self.log_reads.is_over()
             || !self.is_ready()
     }
@@ -375,7 +378,7 @@ impl Shard {
     /// Whether, as of the last turn, this node votes in every group that it should hold, every
     /// group held here can commit and is caught up, and there is room for new requests.
     pub fn is_ready(&self) -> bool {
-        self.active_groups.failing().next().is_none() && !self.log_writes.lacks_room
+        self.active_groups.is_ready(&self.log_writes)
     }
 
     /// The other nodes, as this shard's pulses and messages show them.
@@ -426,7 +429,7 @@ impl Shard {
             groups_quiet: (self.groups.len() - self.active_groups.ticking.len()) as u64,
             start_entries: self.log_reads.entries,
             start_entries_left: self.log_reads.unapplied,
-            no_space: self.no_space(),
+            no_space: self.files.space.no_space(),
             slow: self.is_slow(),
         }
     }
@@ -561,24 +564,12 @@ impl Shard {
         self.turn.notices.push_back(Notice::ChunksNeeded);
     }
 
-    /// The format of new chunks.
-    pub(crate) fn chunk_format(&self) -> Format {
-        if self.writes_old_files() { Format::Plain } else { Format::Packed }
-    }
-
-    /// Whether the shard writes the files of 0.2.0. Tests of repacking and conversion create their
-    /// old data in this way.
-    pub(crate) fn writes_old_files(&self) -> bool {
-        self.targets.protocol < PROTOCOL_6
-    }
-
     pub(crate) fn slot_of(&self, group: GroupId) -> usize {
         self.options.slot_of(group)
     }
 
-    /// The slot of the group that holds a session.
     pub(crate) fn home(&self, session: &str) -> usize {
-        self.slot_of(self.machine.divisions.home(session))
+        self.options.home(&self.machine, session)
     }
 
     pub(crate) fn refuse(&mut self, ticket: Ticket, code: Code) {

@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
-use model::ids::{GroupId, SessionId};
+use model::ids::{GroupId, Now, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 use raft::Index;
 
@@ -29,7 +29,9 @@ use self::locks::{Locks, Token};
 use self::space::Space;
 use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId};
 use crate::files::checkpoint::{GroupMark, covered};
+use crate::files::chunk::Format;
 use crate::files::file_writer::{FileState, FileWriter};
+use crate::state::machine::Machine;
 use crate::tables::table::Table;
 use crate::tables::{DAMAGED_PAGES_MAX, TableDamage};
 use crate::wal::LogIdentity;
@@ -44,6 +46,10 @@ pub(crate) struct Barrier(u64);
 #[derive(Debug)]
 pub(crate) struct FileSet {
     identity: LogIdentity,
+    segment_bytes: u64,
+    /// The format of new chunks. With plain ones, the shard writes the files of 0.2.0. Tests of
+    /// repacking and conversion create their old data in this way.
+    pub(crate) chunk_format: Format,
     next_number: u64,
     next_read: u64,
     open: BTreeMap<FileName, OpenFile>,
@@ -148,6 +154,8 @@ impl FileSet {
         let newest = chunks.numbers().fold(newest.max(checkpoint), u64::max);
         FileSet {
             identity,
+            segment_bytes,
+            chunk_format: Format::Packed,
             next_number: newest + 1,
             next_read: FIRST_READ,
             open: BTreeMap::new(),
@@ -171,6 +179,17 @@ impl FileSet {
 
     pub(crate) fn identity(&self) -> LogIdentity {
         self.identity
+    }
+
+    /// Whether the next flush writes tables. Without room for the conversion, flushes keep the
+    /// smaller, earlier format.
+    pub(crate) fn writes_tables(&self, machine: &Machine, now: Now) -> bool {
+        let needed = machine.session_bytes + self.segment_bytes;
+        machine.residency.is_converted
+            || (self.chunk_format == Format::Packed
+                && self.space.convert_at <= now.monotonic
+                && self.space.checkpoint_retry_at.is_none()
+                && self.space.has_free(needed))
     }
 
     pub(crate) fn take_number(&mut self) -> u64 {

@@ -16,6 +16,8 @@ use crate::state::machine::Machine;
 use crate::state::session::{Extent, Session};
 use crate::state::sessions::{INDEX_ENTRY_BYTES, Slot};
 
+/// About the memory of a dirty record without a session.
+const RECORD_BYTES_MIN: u64 = 512;
 /// Bytes of a session without the parts that can grow. The index by id and the index for lists
 /// each hold a copy of the id.
 pub(crate) fn fixed_bytes(id: &str) -> u64 {
@@ -61,6 +63,12 @@ impl Machine {
     /// Bytes that count against the budget for sessions.
     pub(crate) fn budgeted_bytes(&self) -> u64 {
         self.session_bytes + self.deletions.held_bytes()
+    }
+
+    /// About the memory of one record.
+    pub(crate) fn record_bytes(&self) -> u64 {
+        let average = self.session_bytes / self.sessions.len().max(1) as u64;
+        average.max(RECORD_BYTES_MIN)
     }
 
     /// Bytes of the fields that lists filter by or find a session by.

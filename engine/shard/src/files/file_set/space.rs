@@ -3,17 +3,33 @@
 use model::ids::Now;
 
 use super::reserve::Reserve;
+use crate::effect::LogWrite;
 
 /// Monotonic microseconds between retries when the disk has no room.
 pub(crate) const SPACE_RETRY_MICROS: u64 = 500_000;
 /// Monotonic microseconds for which the node counts as above its bound after an order to evict.
 const ORDER_MICROS: u64 = 60_000_000;
 
+/// A batch in flight for which the disk had no room.
+#[derive(Debug)]
+pub(crate) struct RefusedBatch {
+    /// `None` while it is being written again.
+    pub(crate) write: Option<LogWrite>,
+    pub(crate) retry_at: u64,
+    /// Whether the room that the reserve has released was not enough.
+    pub(crate) is_stuck: bool,
+}
+
 #[derive(Debug)]
 pub(crate) struct Space {
     pub(crate) reserve: Reserve,
     /// The shard's share of the free bytes on the disk, once it is known.
     pub(crate) free_bytes: Option<u64>,
+    /// When to retry after the disk had no room for a segment.
+    pub(crate) segment_retry_at: Option<u64>,
+    pub(crate) refused_batch: Option<RefusedBatch>,
+    /// Since when records wait that cannot be submitted to the disk.
+    pub(crate) log_stuck_since: Option<u64>,
     /// When to retry a checkpoint that has found no room. Set until one is durable.
     pub(crate) checkpoint_retry_at: Option<u64>,
     /// Whether a group waits for a snapshot that has found no room.
@@ -28,11 +44,37 @@ impl Space {
         Space {
             reserve: Reserve::new(segment_bytes),
             free_bytes: None,
+            segment_retry_at: None,
+            refused_batch: None,
+            log_stuck_since: None,
             checkpoint_retry_at: None,
             lacks_snapshot_room: false,
             convert_at: 0,
             above_bound_until: 0,
         }
+    }
+
+    /// Whether the disk lacks room for the reserve, the log, a flush or a snapshot.
+    pub(crate) fn no_space(&self) -> bool {
+        self.no_space_to_write() || self.lacks_snapshot_room
+    }
+
+    /// The same without snapshots. While only one of those lacks room, other groups still grow.
+    pub(crate) fn no_space_to_write(&self) -> bool {
+        self.reserve.is_short() || self.is_disk_full()
+    }
+
+    /// Whether the last attempt to write the log, a segment or a checkpoint found no room.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.segment_retry_at.is_some()
+            || self.refused_batch.is_some()
+            || self.checkpoint_retry_at.is_some()
+    }
+
+    /// Whether records wait for room on the disk.
+    pub(crate) fn is_log_full(&self) -> bool {
+        (self.log_stuck_since.is_some() && self.segment_retry_at.is_some())
+            || self.refused_batch.as_ref().is_some_and(|refused| refused.is_stuck)
     }
 
     /// Whether so many bytes are free beside the reserve, as far as that is known.

@@ -81,7 +81,7 @@ impl Shard {
                 format!("the session's record is damaged, and {fork} shows its events; {remedy}");
             return Err(Refusal::because(Code::ArchiveReadUnavailable, cause));
         }
-        if self.is_disk_full() {
+        if self.files.space.is_disk_full() {
             return Err(Refusal::because(Code::EventStoreBackpressure, "the disk has no room"));
         }
         if self.files.locks.try_supersede() {

@@ -115,7 +115,7 @@ impl Shard {
         }
         self.proposals.add(reserved);
         self.note_ending(slot, &command);
-        self.wake_for_entries(slot);
+        self.active_groups.wake_for_entries(&mut self.groups, slot);
     }
 
     /// Proposes a command of the shard itself, if this node leads the group. No client waits for
@@ -180,7 +180,7 @@ impl Shard {
     /// Whether there is room for a client's command of so many bytes.
     fn admits(&self, slot: usize, command: &Command, bytes: usize) -> bool {
         // No flush may be able to free memory before such a command has freed the disk.
-        let is_urgent = self.no_space_to_write() && frees_space(command);
+        let is_urgent = self.files.space.no_space_to_write() && frees_space(command);
         let has_disk_room = self.has_disk_room() && !self.needs_full_member(slot);
         let has_room = (is_urgent || self.has_memory_for(bytes))
             && (has_disk_room || self.may_use_reserve(command));

@@ -132,7 +132,7 @@ impl Shard {
             let knows = if self.queries.draft.is_some() {
                 Ok(true)
             } else {
-                self.limit_backlog();
+                self.options.limit_backlog(&mut self.machine);
                 self.machine.knows_unarchived(
                     (ask.archive, &groups),
                     &mut self.pages,

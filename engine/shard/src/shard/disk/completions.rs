@@ -19,11 +19,15 @@ impl Shard {
             Completion::LogDurable { batch, buffer } => self.batch_durable(batch, buffer, now),
             Completion::LogRefused(write) => self.batch_refused(write, now),
             Completion::Reserved { bytes } => {
-                self.files.space.reserve.resized(bytes, self.log_writes.refused.is_some(), now);
+                self.files.space.reserve.resized(
+                    bytes,
+                    self.files.space.refused_batch.is_some(),
+                    now,
+                );
             }
             Completion::SegmentReady { number } => {
                 self.wal.segment_ready(number);
-                self.log_writes.segment_retry_at = None;
+                self.files.space.segment_retry_at = None;
             }
             Completion::FileWritten { file, buffer } => self.files.written(file, buffer),
             Completion::FilePublished { file } => self.files.ended(file, FileState::Durable),
@@ -31,7 +35,7 @@ impl Shard {
                 self.files.ended(file, FileState::NoSpace);
             }
             Completion::NoSpace { what: NoSpace::Segment(number) } => {
-                self.log_writes.segment_retry_at = Some(now.monotonic + SPACE_RETRY_MICROS);
+                self.files.space.segment_retry_at = Some(now.monotonic + SPACE_RETRY_MICROS);
                 self.wal.prepare_failed(number);
                 self.look_at_log(now);
             }

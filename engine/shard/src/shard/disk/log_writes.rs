@@ -8,6 +8,7 @@ use model::limits::LOG_STALL_MS;
 use raft::{Message, Receipt};
 
 use crate::effect::{BatchNumber, DiskOp, LogWrite};
+use crate::files::file_set::space::RefusedBatch;
 use crate::shard::Shard;
 use crate::wal::format::Header;
 
@@ -19,27 +20,12 @@ const IN_USE_MICROS: u64 = 1_000_000;
 /// Monotonic microseconds between two attempts to write a batch for which the disk has no room.
 const REFUSED_RETRY_MICROS: u64 = 100_000;
 
-/// A batch in flight for which the disk had no room.
-#[derive(Debug)]
-pub(crate) struct RefusedBatch {
-    /// `None` while it is being written again.
-    write: Option<LogWrite>,
-    retry_at: u64,
-    /// Whether the room that the reserve has released was not enough.
-    is_stuck: bool,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct LogWrites {
     /// What waits for a batch to become durable, in batch order.
     pub(crate) waiting: VecDeque<AfterBatch>,
     /// When the log last had something to do.
     pub(crate) active_at: u64,
-    /// When to retry after the disk had no room for a segment.
-    pub(crate) segment_retry_at: Option<u64>,
-    pub(crate) refused: Option<RefusedBatch>,
-    /// Since when records wait that cannot be submitted to the disk.
-    stuck_since: Option<u64>,
     /// Whether this node has no room for new entries, but other nodes may have.
     pub(crate) lacks_room: bool,
 }
@@ -47,12 +33,6 @@ pub(crate) struct LogWrites {
 impl LogWrites {
     pub(crate) fn is_in_use(&self, now: Now) -> bool {
         now.monotonic < self.active_at + IN_USE_MICROS
-    }
-
-    /// Whether records wait for room on the disk.
-    pub(crate) fn is_full(&self) -> bool {
-        (self.stuck_since.is_some() && self.segment_retry_at.is_some())
-            || self.refused.as_ref().is_some_and(|refused| refused.is_stuck)
     }
 }
 
@@ -68,10 +48,10 @@ pub(crate) struct AfterBatch {
 
 impl Shard {
     pub(crate) fn write_log(&mut self, now: Now) {
-        if self.log_writes.segment_retry_at.is_none_or(|at| at <= now.monotonic) {
+        if self.files.space.segment_retry_at.is_none_or(|at| at <= now.monotonic) {
             self.turn.ops.extend(self.wal.segments_wanted(self.recycling.is_rewriting()));
         }
-        if let Some(refused) = &mut self.log_writes.refused
+        if let Some(refused) = &mut self.files.space.refused_batch
             && refused.retry_at <= now.monotonic
             && !self.files.space.reserve.is_resizing()
             && let Some(write) = refused.write.take()
@@ -101,12 +81,12 @@ impl Shard {
     /// start.
     fn look_at_room(&mut self, now: Now) {
         let is_stuck = self.wal.in_flight().is_none() && self.wal.pending();
-        let since = self.log_writes.stuck_since.unwrap_or(now.monotonic);
-        self.log_writes.stuck_since = is_stuck.then_some(since);
+        let since = self.files.space.log_stuck_since.unwrap_or(now.monotonic);
+        self.files.space.log_stuck_since = is_stuck.then_some(since);
         let is_over = is_stuck && LOG_STALL_MS * 1_000 <= now.monotonic.saturating_sub(since);
         let is_full =
             !self.wal.has_room() || self.options.hot_bytes_max <= self.machine.hot_bytes.held;
-        let is_refused = self.log_writes.segment_retry_at.is_some()
+        let is_refused = self.files.space.segment_retry_at.is_some()
             || self.files.space.reserve.is_short()
             || (self.files.space.checkpoint_retry_at.is_some() && is_full);
         let is_lacking = is_over || is_refused || !self.wal.has_begun();
@@ -116,18 +96,19 @@ impl Shard {
     /// Makes room for a batch that the disk has refused. The batch is repeated unchanged, since the
     /// disk may hold any part of it.
     pub(crate) fn batch_refused(&mut self, write: LogWrite, now: Now) {
-        let is_stuck = self.log_writes.refused.is_some();
+        let is_stuck = self.files.space.refused_batch.is_some();
         let retry_at = now.monotonic + if is_stuck { REFUSED_RETRY_MICROS } else { 0 };
         self.turn.ops.extend(self.wal.shrink());
         self.turn.ops.extend(self.files.space.reserve.release(write.buffer.len() as u64, now));
-        self.log_writes.refused = Some(RefusedBatch { write: Some(write), retry_at, is_stuck });
+        self.files.space.refused_batch =
+            Some(RefusedBatch { write: Some(write), retry_at, is_stuck });
     }
 
     /// Takes back the buffer of a durable batch, and carries out what has waited for it.
     pub(crate) fn batch_durable(&mut self, batch: BatchNumber, buffer: AlignedBuffer, now: Now) {
         self.health.syncs.note(buffer.len(), self.log_writes.active_at, now.monotonic);
         self.wal.durable(batch, buffer);
-        self.log_writes.refused = None;
+        self.files.space.refused_batch = None;
         self.recycling.note_durable(batch, &mut self.wal);
         self.log_writes.active_at = now.monotonic;
         self.files.remove_unnamed();
@@ -136,7 +117,7 @@ impl Shard {
             if !after.messages.is_empty() {
                 self.send_all(after.slot, after.messages);
             }
-            self.wake_for_entries(after.slot);
+            self.active_groups.wake_for_entries(&mut self.groups, after.slot);
         }
     }
 }

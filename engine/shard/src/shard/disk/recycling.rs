@@ -99,7 +99,7 @@ impl Shard {
         }
         let erasure_waits = self.recycling.waits_for_checkpoint(self.wal.current_segment());
         // Without a spare, this segment is the last one with room for rewritten entries.
-        let is_last = self.log_writes.segment_retry_at.is_some() && 1 < self.wal.segments_in_use();
+        let is_last = self.files.space.segment_retry_at.is_some() && 1 < self.wal.segments_in_use();
         if self.wal.segments_in_use() < SEGMENTS_PER_CHECKPOINT && !erasure_waits && !is_last {
             self.recycling.pinned_since = None;
             self.recycling.flush_due = self.flush_frees_space();
@@ -119,7 +119,7 @@ impl Shard {
         let may_wait = now.monotonic.saturating_sub(since) < REWRITE_AFTER_MICROS
             && self.wal.segments_in_use() < SEGMENTS_MAX
             && !is_last;
-        if !may_wait && (!self.no_space_to_write() || self.are_few(&pinning)) {
+        if !may_wait && (!self.files.space.no_space_to_write() || self.are_few(&pinning)) {
             let due = |group: &GroupId| self.may_rewrite(*group, is_last);
             let pinning: Vec<_> = pinning.into_iter().filter(due).collect();
             pinning.into_iter().for_each(|group| self.rewrite(group));
@@ -181,6 +181,6 @@ impl Shard {
     pub(crate) fn release_log(&mut self, floor: LogFloor) {
         self.turn.ops.extend(self.wal.release(floor));
         // A released segment makes room for the next one.
-        self.log_writes.segment_retry_at = self.log_writes.segment_retry_at.map(|_| 0);
+        self.files.space.segment_retry_at = self.files.space.segment_retry_at.map(|_| 0);
     }
 }

@@ -5,20 +5,19 @@ use model::ids::Now;
 
 use crate::files::file_set::locks::Lock;
 use crate::files::flush::TablePlan;
-use crate::shard::Shard;
 use crate::shard::groups::group::Delay;
+use crate::shard::{Options, Shard};
+use crate::state::machine::Machine;
 use crate::tables::{TableDamage, Tables};
 
-/// About the memory of a dirty record without a session.
-const RECORD_BYTES_MIN: u64 = 512;
 /// Sessions that wait for the archive in memory, however small the cache is.
 const BACKLOG_SESSIONS_MIN: u64 = 4;
 
-impl Shard {
+impl Options {
     /// Bytes up to which idle sessions stay in memory. The rest of the budget is for pages, and for
     /// sessions that become dirty during a flush.
     pub(crate) fn cache_bytes(&self) -> u64 {
-        self.options.session_cache_bytes.unwrap_or(self.options.session_bytes_max / 2)
+        self.session_cache_bytes.unwrap_or(self.session_bytes_max / 2)
     }
 
     /// The size of a table's pages. A small cache must still hold several.
@@ -29,19 +28,42 @@ impl Shard {
     /// The memory for the keys of a table that a flush writes. Those of a chat take about a
     /// quarter of its own memory, and a flush begins at a third of the cache. The sessions of a
     /// conversion can far exceed the budget, and would otherwise take thousands of tables.
-    fn flush_key_bytes(&self) -> usize {
-        let bytes = self.cache_bytes().max(self.machine.budgeted_bytes() / 2) / 12;
+    fn flush_key_bytes(&self, machine: &Machine) -> usize {
+        let bytes = self.cache_bytes().max(machine.budgeted_bytes() / 2) / 12;
         usize::try_from(bytes.clamp(1 << 10, 1 << 27)).expect("it is small")
     }
 
-    pub(crate) fn table_plan(&self, earlier: Tables) -> TablePlan {
-        TablePlan { earlier, page_bytes: self.page_bytes(), key_bytes_max: self.flush_key_bytes() }
+    pub(crate) fn table_plan(&self, machine: &Machine, earlier: Tables) -> TablePlan {
+        TablePlan {
+            earlier,
+            page_bytes: self.page_bytes(),
+            key_bytes_max: self.flush_key_bytes(machine),
+        }
     }
 
     /// Whether sessions take most of their budget. Background work must then wait before it keeps
     /// further ones in memory.
+    pub(crate) fn is_crowded(&self, machine: &Machine) -> bool {
+        self.session_bytes_max / 4 * 3 < machine.budgeted_bytes()
+    }
+
+    /// Lets the archiver's backlog take half of the cache. The rest of it waits on disk.
+    pub(crate) fn limit_backlog(&self, machine: &mut Machine) {
+        let sessions = self.cache_bytes() / 2 / machine.record_bytes();
+        machine.limit_backlog(sessions.max(BACKLOG_SESSIONS_MIN));
+    }
+
+    /// Whether dirty records keep so much memory that a flush should write them.
+    pub(crate) fn has_many_dirty_records(&self, machine: &Machine) -> bool {
+        let dirty = machine.residency.changes.dirty() as u64;
+        0 < dirty && self.cache_bytes() / 3 <= dirty * machine.record_bytes()
+    }
+}
+
+impl Shard {
+    /// Whether sessions take most of their budget.
     pub fn is_crowded(&self) -> bool {
-        self.options.session_bytes_max / 4 * 3 < self.machine.budgeted_bytes()
+        self.options.is_crowded(&self.machine)
     }
 
     /// The last damage that was found in a table.
@@ -59,35 +81,6 @@ impl Shard {
     #[cfg(test)]
     pub(crate) fn report_damage(&mut self, damage: TableDamage) {
         self.pages.damage = Some(damage);
-    }
-
-    /// About the memory of one record.
-    pub(crate) fn record_bytes(&self) -> u64 {
-        let average = self.machine.session_bytes / self.machine.sessions.len().max(1) as u64;
-        average.max(RECORD_BYTES_MIN)
-    }
-
-    /// Lets the archiver's backlog take half of the cache. The rest of it waits on disk.
-    pub(crate) fn limit_backlog(&mut self) {
-        let sessions = self.cache_bytes() / 2 / self.record_bytes();
-        self.machine.limit_backlog(sessions.max(BACKLOG_SESSIONS_MIN));
-    }
-
-    /// Whether dirty records keep so much memory that a flush should write them.
-    pub(crate) fn has_many_dirty_records(&self) -> bool {
-        let dirty = self.machine.residency.changes.dirty() as u64;
-        0 < dirty && self.cache_bytes() / 3 <= dirty * self.record_bytes()
-    }
-
-    /// Whether the next flush writes tables. Without room for the conversion, flushes keep the
-    /// smaller, earlier format.
-    pub(crate) fn writes_tables(&self, now: Now) -> bool {
-        let needed = self.machine.session_bytes + self.options.segment_bytes;
-        self.machine.residency.is_converted
-            || (!self.writes_old_files()
-                && self.files.space.convert_at <= now.monotonic
-                && self.files.space.checkpoint_retry_at.is_none()
-                && self.files.space.has_free(needed))
     }
 
     /// Has all that has waited for pages try again, if some have arrived.

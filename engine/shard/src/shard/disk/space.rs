@@ -6,6 +6,7 @@ use model::ids::{GroupId, Now};
 use model::intent::is_reserved;
 use model::limits::MERGED_CHUNKS_MIN;
 
+use crate::files::chunk::Format;
 use crate::shard::Shard;
 
 /// About the most that a session's record adds to a table, beside the session's own bytes.
@@ -24,29 +25,17 @@ pub(crate) fn frees_space(command: &Command) -> bool {
 }
 
 impl Shard {
-    /// Whether the disk lacks room for the reserve, the log, a flush or a snapshot.
+    /// Whether the disk lacks room for anything that the shard writes.
     pub fn no_space(&self) -> bool {
-        self.no_space_to_write() || self.files.space.lacks_snapshot_room
-    }
-
-    /// The same without snapshots. While only one of those lacks room, other groups still grow.
-    pub(crate) fn no_space_to_write(&self) -> bool {
-        self.files.space.reserve.is_short() || self.is_disk_full()
+        self.files.space.no_space()
     }
 
     /// Whether the shard may soon rewrite chunks or tables, and must know the free space for that.
     pub fn needs_free_space(&self) -> bool {
         0 < self.files.chunks.plain()
             || self.machine.residency.is_converted
-            || !self.writes_old_files()
+            || self.files.chunk_format == Format::Packed
             || MERGED_CHUNKS_MIN <= self.files.chunks.numbers().len()
-    }
-
-    /// Whether the last attempt to write the log, a segment or a checkpoint found no room.
-    pub(crate) fn is_disk_full(&self) -> bool {
-        self.log_writes.segment_retry_at.is_some()
-            || self.log_writes.refused.is_some()
-            || self.files.space.checkpoint_retry_at.is_some()
     }
 
     /// Whether the disk has room for a client's write.
@@ -58,7 +47,7 @@ impl Shard {
     pub(crate) fn may_use_reserve(&self, command: &Command) -> bool {
         if frees_space(command) {
             // Records that cannot be written would collect in memory.
-            return !self.log_writes.is_full();
+            return !self.files.space.is_log_full();
         }
         // Operators' orders and the positions of feeds.
         self.wal.has_room() && is_reserved(command.session().as_str())
@@ -77,14 +66,14 @@ impl Shard {
     pub(crate) fn flush_frees_space(&self) -> bool {
         let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
         let shrinks = self.files.space.reserve.shrinks_after(self.unflushed_bytes());
-        self.no_space_to_write()
+        self.files.space.no_space_to_write()
             && ((shrinks && self.files.has_changes) || self.wal.would_release(applied))
     }
 
     /// Keeps the reserve at the size that the next flush needs.
     pub(crate) fn adjust_reserve(&mut self, now: Now) {
         // The room that a refused batch waits for must not return to the reserve.
-        if self.log_writes.refused.is_some() {
+        if self.files.space.refused_batch.is_some() {
             return;
         }
         let unflushed_bytes = self.unflushed_bytes();

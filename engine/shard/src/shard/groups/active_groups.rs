@@ -16,6 +16,7 @@ use crate::cluster::route::TIMEOUT_WITHOUT_QUORUM_MICROS;
 use crate::cluster::tag;
 use crate::effect::Lack;
 use crate::shard::Shard;
+use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::groups::group::Group;
 
 /// Monotonic microseconds that reads wait at a follower for entries that it has yet to apply; then
@@ -75,6 +76,24 @@ impl ActiveGroups {
         self.failing.iter().filter(|(_, from)| **from <= self.now).map(|(slot, _)| *slot)
     }
 
+    /// See [`Shard::is_ready`].
+    pub(crate) fn is_ready(&self, log_writes: &LogWrites) -> bool {
+        self.failing().next().is_none() && !log_writes.lacks_room
+    }
+
+    /// Has the group processed before the turn ends.
+    pub(crate) fn wake(&mut self, groups: &mut [Group], slot: usize) {
+        groups[slot].only_appends = false;
+        self.wake_for_entries(groups, slot);
+    }
+
+    /// The same after a proposal or a write, which change only the group's log.
+    pub(crate) fn wake_for_entries(&mut self, groups: &mut [Group], slot: usize) {
+        if !std::mem::replace(&mut groups[slot].awake, true) {
+            self.awake.push(slot);
+        }
+    }
+
     /// Which of the sets have a group.
     fn sets_of(&self, slot: usize) -> ([bool; 4], Option<u64>) {
         let sets = [&self.involved, &self.former, &self.ticking, &self.unsteady];
@@ -109,17 +128,8 @@ impl Shard {
         }
     }
 
-    /// Has the group processed before the turn ends.
     pub(crate) fn wake(&mut self, slot: usize) {
-        self.groups[slot].only_appends = false;
-        self.wake_for_entries(slot);
-    }
-
-    /// The same after a proposal or a write, which change only the group's log.
-    pub(crate) fn wake_for_entries(&mut self, slot: usize) {
-        if !std::mem::replace(&mut self.groups[slot].awake, true) {
-            self.active_groups.awake.push(slot);
-        }
+        self.active_groups.wake(&mut self.groups, slot);
     }
 
     /// Updates the sets after a group's turn.

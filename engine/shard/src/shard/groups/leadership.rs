@@ -1,7 +1,7 @@
 //! Transfers leaderships: to the nodes that operators prefer, and away from nodes that are being
 //! drained, are sick, have a broken link or have damaged records of the group.
 
-use model::cluster::{NameTag, PROTOCOL_7, replicas};
+use model::cluster::{NameTag, PROTOCOL_6, PROTOCOL_7, replicas};
 use model::ids::{GroupId, Now};
 use model::limits::{LEARNER_LAG_MAX, TRANSFERS_PER_SECOND};
 use raft::{NodeId, PeerState};
@@ -10,6 +10,7 @@ use crate::cluster::node_health::Motive;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::sickness::Sickness;
 use crate::cluster::tag;
+use crate::files::chunk::Format;
 use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 
@@ -29,6 +30,8 @@ impl Shard {
         // Most targets only drain a node, and the placement takes a hash for each group and node.
         let moves = targets.write != self.targets.write
             || targets.doublings.complete != self.targets.doublings.complete;
+        self.files.chunk_format =
+            if targets.protocol < PROTOCOL_6 { Format::Plain } else { Format::Packed };
         self.targets = targets;
         for slot in 0..self.groups.len() {
             if moves {

@@ -203,10 +203,10 @@ impl Compaction {
         let began = self.count_pause_began.take().unwrap_or(now.monotonic);
         let Some((chunk, blocks)) = shard.files.chunks.next_to_count() else { return };
         let is_counting = matches!(self.stage, Stage::Check(_)) || shard.files.chunks.has_unused();
-        if is_counting && shard.no_space() {
+        if is_counting && shard.files.space.no_space() {
             return;
         }
-        let longest = if shard.no_space() { FULL_COUNT_PAUSE_MICROS } else { u64::MAX };
+        let longest = if shard.files.space.no_space() { FULL_COUNT_PAUSE_MICROS } else { u64::MAX };
         if began + longest.min(blocks * COUNT_PAUSE_MICROS) <= now.monotonic {
             shard.files.chunks.suspect_unused(chunk);
         } else {
@@ -286,7 +286,7 @@ impl Compaction {
     /// Whether work that can wait may rewrite chunks. A start comes first: it needs the disk for
     /// the log. So does an eviction, since orders that come during a sweep are dropped.
     fn may_rewrite(&self, shard: &Shard, now: Now) -> bool {
-        shard.chunk_format() == Format::Packed
+        shard.files.chunk_format == Format::Packed
             && shard.wal.has_begun()
             && shard.log_reads.is_over()
             && (!shard.files.space.is_above_bound(now) || now.monotonic < self.backoff_until)
@@ -312,7 +312,7 @@ impl Compaction {
         }
         self.shares = Shares::default();
         // On a full disk, the log continues only in those segments.
-        if !shard.no_space_to_write() {
+        if !shard.files.space.no_space_to_write() {
             shard.turn.ops.extend(shard.wal.shrink());
         }
         // A flush brings events to a chunk, and lets segments of the log go.
@@ -349,7 +349,7 @@ fn survey_pause(shard: &Shard) -> u64 {
 /// old chunks can go. How much the new chunk takes is not known before it is written.
 fn has_room_to_rewrite(shard: &Shard) -> bool {
     let reserve = 3 * shard.options.segment_bytes + shard.machine.session_bytes;
-    !shard.no_space_to_write() && shard.files.space.has_free(reserve)
+    !shard.files.space.no_space_to_write() && shard.files.space.has_free(reserve)
 }
 
 /// As many chunks as one sweep takes, and at least one.

@@ -89,7 +89,7 @@ impl Behind {
     /// that the leader has applied.
     fn may_change(&self, shard: &Shard, slot: usize, leader_applied: Index) -> bool {
         let (group, status) = (&shard.groups[slot], shard.groups[slot].node.status());
-        shard.no_space()
+        shard.files.space.no_space()
             && group.applied().1 == self.applied
             && status.committed == self.applied
             && status.last < leader_applied

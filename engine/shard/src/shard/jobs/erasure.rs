@@ -196,7 +196,8 @@ impl Erasure {
             return false;
         }
         let pause = shard.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
-        let is_urgent = shard.no_space() && self.rests_until < now.monotonic.saturating_add(pause);
+        let is_urgent =
+            shard.files.space.no_space() && self.rests_until < now.monotonic.saturating_add(pause);
         (self.rests_until <= now.monotonic || is_urgent) && is_state_logged(shard)
     }
 
@@ -315,9 +316,9 @@ impl Erasure {
             shard.machine.deletions.pending_of(group, from).next().is_some()
         };
         let waits_for_log = matches!(pass.step, Step::Log(_))
-            || (matches!(pass.step, Step::Chunks(_)) && shard.log_writes.is_full());
+            || (matches!(pass.step, Step::Chunks(_)) && shard.files.space.is_log_full());
         if waits_for_log
-            && shard.is_disk_full()
+            && shard.files.space.is_disk_full()
             && !pass.is_capped
             && (shard.machine.erasing_groups().into_iter().any(has_later)
                 || shard.machine.unerased.has_uncovered())
@@ -371,7 +372,7 @@ impl Pass {
     fn erase_next_chunk(&mut self, shard: &mut Shard, next: u64) {
         // A full log may need the space that this pass frees. A deletion that it lacks is durable
         // on a quorum of other nodes.
-        let is_logged = self.batch <= shard.wal.durable_batch() || shard.log_writes.is_full();
+        let is_logged = self.batch <= shard.wal.durable_batch() || shard.files.space.is_log_full();
         if !is_logged || shard.files.has_open_before(self.files) {
             return;
         }
@@ -413,19 +414,19 @@ impl Pass {
             return;
         }
         let is_final = shard.options.cluster.is_alone() || shard.files.has_passed(self.checkpoint);
-        if !is_final && !shard.is_disk_full() {
+        if !is_final && !shard.files.space.is_disk_full() {
             shard.files.require(self.checkpoint);
             return;
         }
         if !is_final {
             let Some(commits) = self.commits else { return self.record_commits(shard) };
             // Only this pass may be able to free the space that a full log needs.
-            if shard.wal.durable_batch() < commits && !shard.log_writes.is_full() {
+            if shard.wal.durable_batch() < commits && !shard.files.space.is_log_full() {
                 return;
             }
         }
         let moved = shard.files.last_moves();
-        if shard.is_disk_full() && !shard.files.has_passed(moved) {
+        if shard.files.space.is_disk_full() && !shard.files.has_passed(moved) {
             self.postpone_redactions();
             self.postpone_reused_ids(&shard.machine);
         }

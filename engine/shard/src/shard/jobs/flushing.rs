@@ -61,7 +61,10 @@ impl Flushing {
         // Only events in chunks can be evicted, and packed events take long to fill the memory.
         let json_max = if files.space.is_above_bound(now) { half } else { UNFLUSHED_JSON_BYTES };
         let has_events = half <= hot.held || json_max.min(UNFLUSHED_JSON_BYTES) <= hot.json;
-        let has_records = || shard.has_many_dirty_records() && shard.writes_tables(now);
+        let has_records = || {
+            shard.options.has_many_dirty_records(&shard.machine)
+                && shard.files.writes_tables(&shard.machine, now)
+        };
         // Only a complete flush shows that there is room again, since an incomplete one removes
         // what it has written.
         files.space.checkpoint_retry_at.is_some()
@@ -92,8 +95,8 @@ impl Flushing {
             floor,
             groups,
             leftovers: leftovers(shard),
-            format: shard.chunk_format(),
-            tables: shard.writes_tables(now).then(|| table_plan(shard)),
+            format: shard.files.chunk_format,
+            tables: shard.files.writes_tables(&shard.machine, now).then(|| table_plan(shard)),
             replacing: unreplaced.map(|it| (it.group, it.file)),
         };
         if plan.tables.is_some() {
@@ -110,7 +113,8 @@ impl Flushing {
 
 fn may_begin(shard: &Shard, now: Now) -> bool {
     shard.files.locks.is_available(Lock::Checkpoint)
-        && (!shard.files.locks.is_held(Lock::Paused) || shard.writes_tables(now))
+        && (!shard.files.locks.is_held(Lock::Paused)
+            || shard.files.writes_tables(&shard.machine, now))
         && BatchNumber(0) < shard.wal.durable_batch()
         && shard.files.space.checkpoint_retry_at.is_none_or(|at| at <= now.monotonic)
 }
@@ -145,7 +149,7 @@ fn table_plan(shard: &Shard) -> TablePlan {
         earlier.files.splice(merged.inputs.clone(), merged.outputs.iter().cloned());
         earlier.superseded.retain(|_| !shard.files.locks.is_held(Lock::Rebuild));
     }
-    shard.table_plan(earlier)
+    shard.options.table_plan(&shard.machine, earlier)
 }
 
 /// Recycles segments and removes files, now that a checkpoint is durable.

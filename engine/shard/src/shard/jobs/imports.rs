@@ -282,7 +282,7 @@ impl Imports {
 
 impl Import {
     fn new(shard: &mut Shard, slot: usize, offer: Offer, now: Now) -> Box<Import> {
-        let (group, format) = (shard.groups[slot].id, shard.chunk_format());
+        let (group, format) = (shard.groups[slot].id, shard.files.chunk_format);
         let made_by = shard.options.placement.made_by(group);
         let range = HashRange {
             group,

@@ -358,7 +358,7 @@ impl Repairs {
         if session_of(shard, &lost.session, lost.life).is_none() {
             return;
         }
-        let (format, files) = (shard.chunk_format(), &mut shard.files);
+        let (format, files) = (shard.files.chunk_format, &mut shard.files);
         let Patch { chunk, replaced } = self.patch.get_or_insert_with(|| {
             let number = files.take_number();
             let chunk = ChunkWriter::create(files, number, format, Origin::Remote);

@@ -100,7 +100,7 @@ impl Shard {
 
     /// Whether clients may soon have to wait for the room that the jobs make.
     pub(crate) fn are_jobs_urgent(&self) -> bool {
-        self.is_room_short() || self.is_crowded()
+        self.is_room_short() || self.options.is_crowded(&self.machine)
     }
 
     /// The records that a job may visit in this turn.

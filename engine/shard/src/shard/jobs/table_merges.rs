@@ -59,7 +59,7 @@ impl Job for TableMerges {
         let state = running.files().last().map(|file| shard.files.state(*file));
         // The log needs the room more.
         if state == Some(FileState::NoSpace)
-            || (state == Some(FileState::Open) && shard.no_space_to_write())
+            || (state == Some(FileState::Open) && shard.files.space.no_space_to_write())
         {
             self.retry_at = now.monotonic + RETRY_MICROS;
             return self.abort(shard);
@@ -109,7 +109,7 @@ impl TableMerges {
         let tables = &residency.tables.files;
         let is_locked = !locks.is_available(Lock::Merge);
         let waits = now.monotonic < self.retry_at || residency.is_superseding;
-        if tables.is_empty() || is_locked || waits || shard.no_space_to_write() {
+        if tables.is_empty() || is_locked || waits || shard.files.space.no_space_to_write() {
             return;
         }
         let superseded = residency.tables.superseded.iter().map(|it| it.tables).max();
@@ -140,7 +140,7 @@ impl TableMerges {
             }
             tables
         };
-        let page_bytes = shard.page_bytes();
+        let page_bytes = shard.options.page_bytes();
         let merge = Merge::new(&mut shard.files, tables, places, page_bytes);
         let lock = shard.files.locks.acquire(Lock::Merge);
         self.running = Some((Running::Merge(Box::new(merge)), lock));
@@ -151,7 +151,7 @@ impl TableMerges {
         let (residency, placement) = (&shard.machine.residency, shard.options.placement);
         let ranges =
             shard.options.groups_after(0).map(|it| KeyRange::records(placement, it.into()));
-        let plan = shard.table_plan(residency.tables.clone());
+        let plan = shard.options.table_plan(&shard.machine, residency.tables.clone());
         let rebuild = Rebuild::new(plan, ranges.collect(), residency);
         let lock = shard.files.locks.acquire(Lock::Rebuild);
         self.running = Some((Running::Rebuild(Box::new(rebuild)), lock));

@@ -93,7 +93,7 @@ impl Unloading {
 
     /// Loads the records that will soon expire.
     fn load_due(&mut self, shard: &mut Shard, now: Now) {
-        let is_crowded = shard.is_crowded();
+        let is_crowded = shard.options.is_crowded(&shard.machine);
         let residency = &mut shard.machine.residency;
         let is_time = self.due_at <= now.monotonic;
         let horizon = Micros(now.wall.0 + DUE_AHEAD_MICROS);
@@ -131,7 +131,8 @@ impl Unloading {
             };
             self.expired = Some((second, now.monotonic, Walk::over(range).past_damage()));
         }
-        let may_step = self.expired_at <= now.monotonic || !shard.is_crowded();
+        let may_step =
+            self.expired_at <= now.monotonic || !shard.options.is_crowded(&shard.machine);
         let Unloading { expired, expired_at, .. } = self;
         let Some((second, began_at, walk)) = expired.as_mut().filter(|_| may_step) else { return };
         if shard.machine.walk(&mut shard.pages, walk).is_err() {
@@ -169,7 +170,7 @@ impl Unloading {
             return;
         }
         let crowding_before = crowding_bytes(shard);
-        shard.limit_backlog();
+        shard.options.limit_backlog(&mut shard.machine);
         let read: BTreeSet<&SessionId> =
             shard.reads.sessions().chain(shard.queries.pages.sessions()).collect();
         let is_needed = |id: &SessionId, slot: Option<Slot>| {
@@ -211,11 +212,12 @@ impl Unloading {
 
 /// Bytes of the sessions if they are crowded, and likewise of the windows of contexts.
 fn crowding_bytes(shard: &Shard) -> u64 {
-    let sessions = if shard.is_crowded() { shard.machine.budgeted_bytes() } else { 0 };
+    let sessions =
+        if shard.options.is_crowded(&shard.machine) { shard.machine.budgeted_bytes() } else { 0 };
     sessions + if shard.are_contexts_crowded() { shard.machine.context_bytes } else { 0 }
 }
 
 fn exceeds_cache(shard: &Shard) -> bool {
-    shard.cache_bytes() < shard.machine.budgeted_bytes()
+    shard.options.cache_bytes() < shard.machine.budgeted_bytes()
         || shard.options.hot_bytes_max / 8 < shard.machine.context_bytes
 }

@@ -23,7 +23,7 @@ pub(crate) struct FullMembers {
 impl Shard {
     /// Tells a leader with further entries if the disk is full.
     pub(super) fn report_no_room(&mut self, slot: usize, message: &Message) {
-        let is_full = self.log_writes.lacks_room && self.no_space_to_write();
+        let is_full = self.log_writes.lacks_room && self.files.space.no_space_to_write();
         if !(is_full || self.files.space.lacks_snapshot_room) {
             return;
         }

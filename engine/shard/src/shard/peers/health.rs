@@ -51,7 +51,7 @@ impl Shard {
     /// Why this shard leaves leading to other nodes, if its network or its disk is the cause.
     pub fn sickness(&self) -> Option<Sickness> {
         let is_stalled = self.health.is_disk_stalled
-            && self.log_writes.refused.is_none()
+            && self.files.space.refused_batch.is_none()
             && !self.options.cluster.is_alone();
         is_stalled.then_some(Sickness::StalledDisk).or(self.health.sickness)
     }

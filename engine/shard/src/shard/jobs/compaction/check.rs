@@ -53,7 +53,7 @@ impl Check {
     fn retire(&mut self, shard: &mut Shard) -> Vec<u64> {
         let plain = shard.files.chunks.plain();
         self.unused.iter().for_each(|chunk| shard.files.retire_chunk(*chunk));
-        if shard.chunk_format() == Format::Packed {
+        if shard.files.chunk_format == Format::Packed {
             shard.facts.chunks_repacked += (plain - shard.files.chunks.plain()) as u64;
         }
         if self.are_merged {

@@ -81,7 +81,7 @@ impl Shares {
         let shares = || self.by_chunk.iter().map(|(chunk, it)| (*chunk, &it.share));
         let space = &shard.files.space;
         let room = space.reserve.room_to_rewrite().saturating_add(space.free_bytes.unwrap_or(0));
-        let fitting = shard.no_space().then(|| choose(shares(), wanted, room));
+        let fitting = shard.files.space.no_space().then(|| choose(shares(), wanted, room));
         fitting
             .filter(|it| !it.chunks.is_empty())
             .unwrap_or_else(|| choose(shares(), wanted, u64::MAX))
@@ -165,7 +165,7 @@ impl Survey {
         };
         let is_enough = may_end && !choice.is_wasteful;
         // On a full disk, a later chunk may be the only one that fits.
-        if has_unknown && (!is_enough || shard.no_space()) {
+        if has_unknown && (!is_enough || shard.files.space.no_space()) {
             if is_fruitless && !std::mem::replace(&mut self.is_by_size, true) {
                 self.order_by_size(shard, shares);
             }
@@ -180,7 +180,7 @@ impl Survey {
 
     /// Whether other chunks may be better than those of the batch, or are known to be good enough.
     fn may_postpone(&self, shard: &Shard, shares: &Shares) -> bool {
-        !shard.no_space()
+        !shard.files.space.no_space()
             && self.batch.keys().all(|chunk| !shares.by_chunk.contains_key(chunk))
             && !(self.is_by_size && shares.choose(shard, self.rule.order.bytes).is_wasteful)
     }
@@ -193,7 +193,7 @@ impl Survey {
     }
 
     fn begin_batch(&mut self, shard: &Shard) {
-        let share = shard.cache_bytes() / shard.record_bytes();
+        let share = shard.options.cache_bytes() / shard.machine.record_bytes();
         let (mut entries, most) = (0, share.clamp(BATCH_ENTRIES_MIN, BATCH_ENTRIES_MAX));
         let class = self.unvisited.front().and_then(|chunk| block_class(shard, *chunk));
         while let Some(&chunk) = self.unvisited.front() {

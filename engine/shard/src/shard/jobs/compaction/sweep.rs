@@ -124,7 +124,7 @@ impl Sweep {
         reason: Reason,
         chunks: BTreeSet<u64>,
     ) -> Box<Sweep> {
-        let (number, format) = (shard.files.take_number(), shard.chunk_format());
+        let (number, format) = (shard.files.take_number(), shard.files.chunk_format);
         let reach = if matches!(reason, Reason::Evict(_)) { Reach::Family } else { Reach::Bases };
         Box::new(Sweep {
             reason,
@@ -180,7 +180,7 @@ impl Sweep {
         let lacks_room = match self.step {
             Step::Moving => !has_room_to_rewrite(shard),
             // The new chunk may have taken the room for the checkpoint that frees the old ones.
-            Step::Writing => shard.no_space_to_write(),
+            Step::Writing => shard.files.space.no_space_to_write(),
             Step::Failed | Step::Placing => false,
         };
         if self.step == Step::Failed || state == FileState::NoSpace || (can_wait && lacks_room) {

@@ -115,8 +115,11 @@ impl Marks {
         let all = || Walk::over(KeyRange::records(shard.options.placement, range)).past_damage();
         let walk = self.walk.get_or_insert_with(all);
         // The reserve must have room to flush the marked sessions.
-        let dirty = shard.machine.residency.changes.dirty() as u64 * shard.record_bytes();
-        if walk.is_over() || shard.is_crowded() || shard.files.space.reserve.shrinks_after(dirty) {
+        let dirty = shard.machine.residency.changes.dirty() as u64 * shard.machine.record_bytes();
+        if walk.is_over()
+            || shard.options.is_crowded(&shard.machine)
+            || shard.files.space.reserve.shrinks_after(dirty)
+        {
             return false;
         }
         let Ok(slots) = shard.machine.walk(&mut shard.pages, walk) else { return true };

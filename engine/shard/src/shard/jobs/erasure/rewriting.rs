@@ -78,7 +78,7 @@ impl Pass {
                 .is_some_and(|session| session.hot_first() <= it.ranges.last())
         };
         match self.redacted[next..].iter().position(is_hot) {
-            Some(_) if shard.is_disk_full() => {
+            Some(_) if shard.files.space.is_disk_full() => {
                 self.postpone_redactions();
                 self.step = Step::Chunks(0);
             }

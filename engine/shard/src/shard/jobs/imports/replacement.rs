@@ -105,13 +105,13 @@ impl Import {
         }
         let changed = self.replacement.changed;
         let fills_cache = RECORDS_PER_PAUSE_MIN <= changed
-            && shard.cache_bytes() / 3 < changed * shard.record_bytes();
+            && shard.options.cache_bytes() / 3 < changed * shard.machine.record_bytes();
         if now.monotonic < self.replacement.retry_at && self.hold.is_none() {
             self.pause(shard, Pause::Retry);
         } else if fills_cache
             && self.hold.is_none()
-            && shard.writes_tables(now)
-            && !shard.no_space_to_write()
+            && shard.files.writes_tables(&shard.machine, now)
+            && !shard.files.space.no_space_to_write()
         {
             let barrier = shard.files.request_checkpoint();
             self.pause(shard, Pause::Checkpoint(barrier));
@@ -131,8 +131,8 @@ impl Import {
         match self.replacement.pause {
             None => return false,
             Some(Pause::Checkpoint(barrier)) => {
-                let has_failed =
-                    shard.files.space.checkpoint_retry_at.is_some() || !shard.writes_tables(now);
+                let has_failed = shard.files.space.checkpoint_retry_at.is_some()
+                    || !shard.files.writes_tables(&shard.machine, now);
                 if shard.files.locks.is_held(Lock::Checkpoint)
                     || !(shard.files.has_passed(barrier) || has_failed)
                 {

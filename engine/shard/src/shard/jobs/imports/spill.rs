@@ -42,7 +42,8 @@ impl Spill {
 
     /// Whether they should move to a file.
     pub(super) fn is_large(&self, shard: &Shard) -> bool {
-        (shard.cache_bytes() / 16).min(SNAPSHOT_PART_BYTES as u64) < self.memory.len() as u64
+        (shard.options.cache_bytes() / 16).min(SNAPSHOT_PART_BYTES as u64)
+            < self.memory.len() as u64
     }
 
     /// Appends them to an open file, which takes the further ones too.
