@@ -2,7 +2,7 @@
 //! `settle` runs once a turn and produces the effects of all its inputs.
 //!
 //! The modules `groups`, `clients`, `disk` and `peers` extend [`Shard`], in the same four parts as
-//! its fields. The background work is in `jobs`.
+//! its fields. The background work is in `jobs`, and `scheduler` runs it.
 
 mod clients;
 mod digest;
@@ -10,6 +10,7 @@ mod disk;
 pub(crate) mod groups;
 mod jobs;
 pub(crate) mod peers;
+mod scheduler;
 mod turn;
 
 use std::collections::BTreeSet;
@@ -44,11 +45,11 @@ use crate::shard::groups::active_groups::ActiveGroups;
 use crate::shard::groups::dividing::Dividing;
 use crate::shard::groups::group::Group;
 use crate::shard::jobs::Notice;
-use crate::shard::jobs::scheduler::Jobs;
 use crate::shard::peers::event_server::EventServer;
 use crate::shard::peers::health::Health;
 use crate::shard::peers::neighbours::{NeighbourStatus, Neighbours};
 use crate::shard::peers::snapshot_export::Exports;
+use crate::shard::scheduler::Jobs;
 use crate::shard::turn::Turn;
 use crate::state::divisions::Lineage;
 use crate::state::machine::Machine;
@@ -208,8 +209,7 @@ pub struct Shard {
     exports: Exports,
     event_server: EventServer,
 
-    /// `None` while they run.
-    jobs: Option<Box<Jobs>>,
+    jobs: Jobs,
     turn: Turn,
     stalls: StallDetector,
     facts: Facts,
@@ -251,7 +251,7 @@ impl Shard {
             // A run that sends snapshots has led, and so has written at least one batch.
             exports: Exports::new(newest.0 << EXPORT_NUMBER_BITS),
             event_server: EventServer::default(),
-            jobs: Some(Box::new(Jobs::new(&options))),
+            jobs: Jobs::new(&options),
             turn: Turn::default(),
             stalls: StallDetector::default(),
             facts: Facts::default(),

@@ -2,21 +2,22 @@
 //! other job. They meet in the [file set](crate::files::file_set), with its barriers and locks, and
 //! in [notices](Notice).
 
-mod cleanup;
-mod compaction;
-mod early_changes;
-mod erasure;
-mod flushing;
-mod healing;
-mod imports;
-mod indexing;
-mod keeper_copies;
-mod receipts;
-mod repairs;
-pub(super) mod scheduler;
-mod scrub;
-mod table_merges;
-mod unloading;
+pub(super) mod cleanup;
+pub(super) mod compaction;
+pub(super) mod early_changes;
+pub(super) mod erasure;
+pub(super) mod flushing;
+pub(super) mod healing;
+pub(super) mod imports;
+pub(super) mod indexing;
+pub(super) mod keeper_copies;
+pub(super) mod receipts;
+pub(super) mod repairs;
+pub(super) mod scrub;
+pub(super) mod table_merges;
+pub(super) mod unloading;
+
+use std::ops::{BitOr, BitOrAssign};
 
 use model::aligned::AlignedBuffer;
 use model::ids::{GroupId, Now, Seq};
@@ -34,8 +35,45 @@ use crate::state::sessions::Slot;
 /// Monotonic microseconds after which receipts are checked when one of them has changed. Further
 /// changes share that check.
 pub(super) const SOON_MICROS: u64 = 50_000;
+/// Bytes that each record counts towards a slice.
+pub(super) const RECORD_COST_BYTES: usize = 1024;
 
-trait Job {
+/// When a job wants its next slice, the soonest first. `|` keeps the sooner of two.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[must_use]
+pub(crate) enum Next {
+    /// At once: it can continue without another input.
+    Again,
+    /// In the next turn, whenever that comes: it waits for a change in its parts.
+    Idle,
+    /// Not before this monotonic time, unless it gets a tick or a notice.
+    At(u64),
+}
+
+impl Next {
+    /// Only a tick or a notice can give the job work.
+    pub(crate) const ASLEEP: Next = Next::At(u64::MAX);
+
+    pub(crate) fn again_if(can_continue: bool) -> Next {
+        if can_continue { Next::Again } else { Next::Idle }
+    }
+}
+
+impl BitOr for Next {
+    type Output = Next;
+
+    fn bitor(self, other: Next) -> Next {
+        self.min(other)
+    }
+}
+
+impl BitOrAssign for Next {
+    fn bitor_assign(&mut self, other: Next) {
+        *self = *self | other;
+    }
+}
+
+pub(super) trait Job {
     /// Does one bounded slice of work. Sets `more_work` in the turn if the next slice needs no
     /// further input.
     fn poll(&mut self, shard: &mut Shard, now: Now);

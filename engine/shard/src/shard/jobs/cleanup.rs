@@ -26,7 +26,7 @@ const SESSIONS_PER_TURN: usize = 256;
 
 /// Groups are named by their slots.
 #[derive(Debug, Default)]
-pub(super) struct Cleanup {
+pub(crate) struct Cleanup {
     /// Groups that had left at the last check, with their last applied entries.
     left: BTreeMap<usize, Index>,
     check_at: u64,

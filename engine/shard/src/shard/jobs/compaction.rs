@@ -68,7 +68,7 @@ enum Reason {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Compaction {
+pub(crate) struct Compaction {
     stage: Stage,
     /// Held unless it is idle.
     lock: Option<Token>,

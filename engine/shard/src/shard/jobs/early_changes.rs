@@ -26,7 +26,7 @@ use crate::shard::Shard;
 const CHECK_MICROS: u64 = 2_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct EarlyChanges {
+pub(crate) struct EarlyChanges {
     /// The groups that were behind at the last check, by slot.
     behind: BTreeMap<usize, Behind>,
     check_at: u64,

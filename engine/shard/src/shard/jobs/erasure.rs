@@ -58,7 +58,7 @@ const FULL_PAUSE_MICROS: u64 = 5_000_000;
 const EVICTION_WAIT_MICROS: u64 = 3_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Erasure {
+pub(crate) struct Erasure {
     pass: Option<Pass>,
     /// What the next pass covers, until it begins.
     selection: Option<Selection>,

@@ -23,7 +23,7 @@ const PAUSE_MICROS: u64 = 100_000;
 const CONVERT_PAUSE_MICROS: u64 = 60_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Flushing {
+pub(crate) struct Flushing {
     running: Option<Box<Flush>>,
     lock: Option<Token>,
     /// Whether its checkpoint names the output of a merge.

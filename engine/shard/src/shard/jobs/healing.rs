@@ -31,7 +31,7 @@ use crate::tables::{DAMAGED_PAGES_MAX, PageSource, TableDamage, Unread};
 const EXAMINE_MICROS: u64 = 2_500_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Healing {
+pub(crate) struct Healing {
     /// How many of the damaged pages the present examination has yet to look at: the first ones.
     unexamined: usize,
     examine_at: u64,

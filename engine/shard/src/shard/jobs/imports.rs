@@ -63,7 +63,7 @@ struct Offer {
 
 /// The snapshot that is being installed, and those that wait for it.
 #[derive(Debug, Default)]
-pub(super) struct Imports {
+pub(crate) struct Imports {
     running: Option<Box<Import>>,
     /// The newest offer for each group, by slot. Senders repeat their offers, so an offer that is
     /// not repeated can be dropped.

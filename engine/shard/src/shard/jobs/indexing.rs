@@ -11,7 +11,7 @@ use crate::shard::Shard;
 const INDEX_WAIT_MICROS_MAX: u64 = 10_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Indexing {
+pub(crate) struct Indexing {
     /// Since when the index waits only for groups that are not ready.
     waits_since: Option<u64>,
 }

@@ -27,7 +27,7 @@ const RETRY_MICROS: u64 = 500_000;
 const LOOKED_AT_PER_TURN: usize = 64;
 
 #[derive(Debug, Default)]
-pub(super) struct KeeperCopies {
+pub(crate) struct KeeperCopies {
     /// By the session's `born`: its slot may get another session meanwhile.
     running: BTreeMap<u64, (Slot, Stage)>,
     /// The last session that was looked at.

@@ -24,7 +24,7 @@ const GROUPS_PER_TURN: usize = 2;
 const VISITED_PER_CHECK: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct Receipts {
+pub(crate) struct Receipts {
     deletions: DeletionSteps,
     redactions: RedactionSteps,
     check_at: u64,

@@ -39,7 +39,7 @@ const NO_REPLICA: Damage = "block cannot be read, and no other replica has it";
 
 /// Blocks that are fetched from other replicas, one after the other, and the file for them.
 #[derive(Debug, Default)]
-pub(super) struct Repairs {
+pub(crate) struct Repairs {
     /// The first one is being fetched.
     lost: VecDeque<Lost>,
     /// Blocks that are being read from the archive or the disk, by the numbers of their reads.

@@ -32,7 +32,7 @@ use crate::tables::keys::{KeyRange, Section};
 const REPEAT_MICROS: u64 = 3_600_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Scrub {
+pub(crate) struct Scrub {
     /// Monotonic microseconds for one circle; `None` if the scrub is off.
     interval: Option<u64>,
     /// Each microsecond adds the number of steps in a circle, and each step costs one interval.
@@ -50,7 +50,7 @@ pub(super) struct Scrub {
 
 impl Scrub {
     /// `random` selects the first group, and when its first session is due.
-    pub(super) fn new(interval: Option<u64>, placement: Placement, random: u64) -> Scrub {
+    pub(crate) fn new(interval: Option<u64>, placement: Placement, random: u64) -> Scrub {
         let group = u32::try_from(random % u64::from(placement.groups()));
         let first = HashRange::from(GroupId(group.expect("a remainder of a u32")));
         let start = KeyRange::records(placement, first).start;

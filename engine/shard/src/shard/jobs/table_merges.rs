@@ -25,7 +25,7 @@ const RETRY_MICROS: u64 = 10_000_000;
 const UNREADABLE_MICROS: u64 = 3_600_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct TableMerges {
+pub(crate) struct TableMerges {
     running: Option<(Running, Token)>,
     retry_at: u64,
     /// A table that a merge could not read, and until when only later tables are merged.

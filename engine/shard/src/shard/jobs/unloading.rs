@@ -29,7 +29,7 @@ const PAUSE_MICROS: u64 = 100_000;
 const FRUITLESS_PAUSE_MICROS_MAX: u64 = 5_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Unloading {
+pub(crate) struct Unloading {
     /// The key before which due records are loaded, and the walk that has yet to reach it.
     due_end: Option<Key>,
     due: Option<Walk>,

@@ -28,7 +28,7 @@ use crate::files::chunk_writer::ChunkWriter;
 use crate::files::file_set::Origin;
 use crate::files::file_writer::FileState;
 use crate::shard::Shard;
-use crate::shard::jobs::scheduler::RECORD_COST_BYTES;
+use crate::shard::jobs::RECORD_COST_BYTES;
 use crate::state::residency::loading::Reach;
 use crate::state::session::Extent;
 use crate::state::sessions::Slot;

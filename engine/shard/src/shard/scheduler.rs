@@ -1,0 +1,216 @@
+//! Runs the background jobs. After the clients' work, each gets one slice of a turn.
+//!
+//! A turn's writes and replies leave only at its end, so a slice delays them. Running jobs
+//! therefore skip the turns that write a request and reply to it. If further ones follow at once,
+//! the slices grow instead, so that the jobs keep up with a busy core.
+//!
+//! Only the scheduler knows both the shard and the jobs. Its submodules have one method for each
+//! job, which lends the job its parts and then performs the job's actions.
+
+/// Lends the whole shard to a job that has no parts yet.
+macro_rules! old_job {
+    ($name:ident, $job:ty) => {
+        pub(super) fn $name<T>(
+            &mut self,
+            _: Now,
+            call: impl FnOnce(&mut super::Old<$job>, &mut Shard) -> T,
+        ) -> T {
+            let mut job = super::Old(std::mem::take(&mut self.jobs.$name.job));
+            let result = call(&mut job, self);
+            self.jobs.$name.job = job.0;
+            result
+        }
+    };
+}
+
+mod chunks;
+mod erasing;
+mod tables;
+
+use std::ops::ControlFlow;
+
+use model::ids::Now;
+use model::limits::{CHECKPOINT_BYTES_PER_TURN, SLICE_BYTES_MIN};
+
+use crate::shard::jobs::{self, Job, Next, Notice, RECORD_COST_BYTES};
+use crate::shard::{Options, Shard};
+
+/// Turns with output in a row that have no slice.
+const SKIPPED_TURNS: usize = 2;
+
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    imports: Scheduled<jobs::imports::Imports>,
+    indexing: Scheduled<jobs::indexing::Indexing>,
+    repairs: Scheduled<jobs::repairs::Repairs>,
+    scrub: Scheduled<jobs::scrub::Scrub>,
+    compaction: Scheduled<jobs::compaction::Compaction>,
+    keeper_copies: Scheduled<jobs::keeper_copies::KeeperCopies>,
+    cleanup: Scheduled<jobs::cleanup::Cleanup>,
+    early_changes: Scheduled<jobs::early_changes::EarlyChanges>,
+    erasure: Scheduled<jobs::erasure::Erasure>,
+    receipts: Scheduled<jobs::receipts::Receipts>,
+    healing: Scheduled<jobs::healing::Healing>,
+    table_merges: Scheduled<jobs::table_merges::TableMerges>,
+    flushing: Scheduled<jobs::flushing::Flushing>,
+    unloading: Scheduled<jobs::unloading::Unloading>,
+}
+
+#[derive(Debug, Default)]
+struct Scheduled<J> {
+    job: J,
+    /// The monotonic time before which the job is not polled.
+    due_at: u64,
+}
+
+impl Jobs {
+    pub(crate) fn new(options: &Options) -> Jobs {
+        let interval = options.scrub_interval_micros;
+        let job = jobs::scrub::Scrub::new(interval, options.placement, options.life);
+        Jobs { scrub: Scheduled { job, due_at: 0 }, ..Jobs::default() }
+    }
+}
+
+struct Old<J>(J);
+
+impl<J: Job> Old<J> {
+    fn poll(&mut self, shard: &mut Shard, now: Now) -> Next {
+        self.0.poll(shard, now);
+        Next::Idle
+    }
+
+    fn tick(&mut self, shard: &mut Shard, now: Now) -> Next {
+        self.0.tick(shard, now);
+        Next::Idle
+    }
+
+    fn receive(
+        &mut self,
+        shard: &mut Shard,
+        notice: Notice,
+        now: Now,
+    ) -> ControlFlow<Next, Notice> {
+        self.0
+            .receive(shard, notice, now)
+            .map_or(ControlFlow::Break(Next::Idle), ControlFlow::Continue)
+    }
+}
+
+/// Gives a job a slice, if it is due.
+macro_rules! poll {
+    ($shard:ident, $job:ident, $now:ident) => {
+        if $shard.jobs.$job.due_at <= $now.monotonic {
+            match $shard.$job($now, |job, parts| job.poll(parts, $now)) {
+                Next::Again => $shard.turn.more_work = true,
+                Next::Idle => {}
+                Next::At(at) => $shard.jobs.$job.due_at = at,
+            }
+        }
+    };
+}
+
+/// Has a job check its deadlines, and makes it due.
+macro_rules! tick {
+    ($shard:ident, $job:ident, $now:ident) => {
+        $shard.jobs.$job.due_at = 0;
+        let next = $shard.$job($now, |job, parts| job.tick(parts, $now));
+        $shard.turn.more_work |= next == Next::Again;
+    };
+}
+
+/// Offers a notice to a job, and makes the job due.
+macro_rules! offer {
+    ($shard:ident, $job:ident, $notice:ident, $now:ident) => {{
+        $shard.jobs.$job.due_at = 0;
+        $shard.$job($now, |job, parts| job.receive(parts, $notice, $now))
+    }};
+}
+
+impl Shard {
+    /// Sets the size of this turn's slice. Returns whether there is one.
+    #[inline]
+    pub(crate) fn plan_slice(&mut self) -> bool {
+        let has_output =
+            self.wal.pending() || !self.turn.replies.is_empty() || !self.turn.sends.is_empty();
+        let in_a_row = if has_output { self.turn.outputs_in_a_row + 1 } else { 0 };
+        self.turn.outputs_in_a_row = in_a_row.min(CHECKPOINT_BYTES_PER_TURN / SLICE_BYTES_MIN);
+        let is_running = self.turn.more_work || self.queries.have_work();
+        if is_running && self.are_jobs_urgent() {
+            self.files.slice_bytes = CHECKPOINT_BYTES_PER_TURN;
+            return true;
+        }
+        self.files.slice_bytes = SLICE_BYTES_MIN * self.turn.outputs_in_a_row.max(1);
+        !(is_running && (1..=SKIPPED_TURNS).contains(&in_a_row))
+    }
+
+    /// Whether clients may soon have to wait for the room that the jobs make.
+    pub(crate) fn are_jobs_urgent(&self) -> bool {
+        self.is_room_short() || self.options.is_crowded(&self.machine)
+    }
+
+    /// The records that a job may visit in this turn.
+    pub(crate) fn slice_records(&self) -> usize {
+        let bytes =
+            if self.are_jobs_urgent() { CHECKPOINT_BYTES_PER_TURN } else { self.files.slice_bytes };
+        bytes / RECORD_COST_BYTES
+    }
+
+    /// Polls the jobs that run before the log is written. A lock that one releases is free for
+    /// the later ones in the same turn, and for the earlier ones before it can take it again.
+    pub(crate) fn poll_jobs(&mut self, now: Now) {
+        poll!(self, imports, now);
+        poll!(self, indexing, now);
+        poll!(self, repairs, now);
+        poll!(self, scrub, now);
+        poll!(self, compaction, now);
+        poll!(self, keeper_copies, now);
+        poll!(self, cleanup, now);
+        poll!(self, early_changes, now);
+        poll!(self, erasure, now);
+        poll!(self, receipts, now);
+        poll!(self, healing, now);
+        poll!(self, table_merges, now);
+        poll!(self, flushing, now);
+        self.deliver_notices(now);
+    }
+
+    /// The last work of a turn: all that needs a session in memory is known by then.
+    pub(crate) fn poll_unloading(&mut self, now: Now) {
+        poll!(self, unloading, now);
+    }
+
+    pub(crate) fn tick_jobs(&mut self, now: Now) {
+        tick!(self, imports, now);
+        tick!(self, repairs, now);
+        tick!(self, scrub, now);
+        tick!(self, compaction, now);
+        tick!(self, cleanup, now);
+        tick!(self, early_changes, now);
+        tick!(self, erasure, now);
+        tick!(self, receipts, now);
+        tick!(self, healing, now);
+    }
+
+    #[inline]
+    pub(crate) fn deliver_notices(&mut self, now: Now) {
+        while !self.turn.notices.is_empty() {
+            let next = self.deliver_notice(now).break_value();
+            self.turn.more_work |= next == Some(Next::Again);
+        }
+    }
+
+    /// A notice that no job takes is a response to work that has ended.
+    #[inline(never)]
+    fn deliver_notice(&mut self, now: Now) -> ControlFlow<Next, Notice> {
+        let notice = self.turn.notices.pop_front().expect("a notice waits");
+        let notice = offer!(self, imports, notice, now)?;
+        let notice = offer!(self, repairs, notice, now)?;
+        let notice = offer!(self, scrub, notice, now)?;
+        let notice = offer!(self, compaction, notice, now)?;
+        let notice = offer!(self, keeper_copies, notice, now)?;
+        let notice = offer!(self, early_changes, notice, now)?;
+        let notice = offer!(self, erasure, notice, now)?;
+        let notice = offer!(self, receipts, notice, now)?;
+        offer!(self, table_merges, notice, now)
+    }
+}
