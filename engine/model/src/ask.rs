@@ -4,28 +4,25 @@
 //! [`Query::properties`]: a kind without a row does not compile.
 
 mod attempt;
+pub mod call;
 
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::{BlocksPage, EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived};
 use crate::cluster::{PROTOCOL_6, PROTOCOL_7};
-use crate::command::{
-    Append, AppendBatch, Command, Create, MarkArchived, MoveTenant, Patch, SetHidden,
-};
+use crate::command::{Command, MarkArchived};
 use crate::context::{Change, Kind, NewestPage};
-use crate::creation::CreateSession;
-use crate::ending::{Close, Delete, MarkErased, MarkLives};
+use crate::ending::{MarkErased, MarkLives};
 use crate::error::Code;
 use crate::expiry::{CreateExpiring, PatchExpiry};
 use crate::fence::Fence;
 use crate::fork::Fork;
-use crate::history::{Import, ImportWith};
+use crate::history::Import;
 use crate::ids::{ArchiveId, Micros, SessionId};
 use crate::life::Life;
 use crate::reconcile::Reconcile;
-use crate::redaction::Redact;
-use crate::run::{AppendWith, ChangeRun, RunId};
+use crate::run::{AppendWith, RunId};
 
 pub use attempt::{Attempt, AttemptState, LeaderTerm};
 
@@ -66,19 +63,16 @@ pub enum What {
     See(Query),
 }
 
-/// A request that changes nothing.
+/// A request that changes nothing. [`call`] has the replies, except those that only routing needs.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum Query {
-    /// A session's row; answered by [`Reply::Session`](crate::api::Reply::Session).
+    /// A session's row.
     Session(SessionId),
-    /// Events after a cursor; answered by [`Reply::Events`](crate::api::Reply::Events).
+    /// Events after a cursor.
     Events(EventsPage),
-    /// The newest events before a seq, oldest first; answered by
-    /// [`Reply::Events`](crate::api::Reply::Events).
+    /// The newest events before a seq, oldest first.
     EventsBefore(EventsBefore),
-    /// A query about a context or a conversation; answered by
-    /// [`Reply::Context`](crate::api::Reply::Context) or
-    /// [`Reply::Events`](crate::api::Reply::Events).
+    /// A query about a context or a conversation.
     Context(ContextQuery),
     /// The outcome of an append or change whose reply was lost. If it was applied, the answer is
     /// [`Reply::Appended`](crate::api::Reply::Appended), for a batch with the place of its first
@@ -87,29 +81,23 @@ pub enum Query {
     AppendOutcome(Box<SentAppend>),
     /// The same for an append to a run, whose producers are its own.
     RunAppendOutcome(RunId, Box<SentAppend>),
-    /// Rows of sessions in the order of the list, from every shard; answered by
-    /// [`Reply::Sessions`](crate::api::Reply::Sessions).
+    /// Rows of sessions in the order of the list, from every shard.
     List(List),
     /// The state of groups, from the shards that lead them; answered by
     /// [`Reply::Groups`](crate::api::Reply::Groups).
     Groups(GroupsPage),
-    /// Sessions that are not completely archived; answered by
-    /// [`Reply::Unarchived`](crate::api::Reply::Unarchived). An archiver asks the shards of its own
-    /// node.
+    /// Sessions that are not completely archived. An archiver asks the shards of its own node.
     Unarchived(Unarchived),
-    /// The newest deletion of a session with this id, or that of the session that was created then;
-    /// answered by [`Reply::Deletion`](crate::api::Reply::Deletion).
+    /// The newest deletion of a session with this id, or that of the session that was created then.
     Deletion(SessionId, Option<Micros>),
     /// The sessions that show events of this one, also through forks that were deleted or have
-    /// expired; answered by [`Reply::Sessions`](crate::api::Reply::Sessions).
+    /// expired.
     Sharers(Life),
-    /// Events as they are stored; answered by [`Reply::Blocks`](crate::api::Reply::Blocks).
+    /// Events as they are stored.
     Blocks(BlocksPage),
-    /// A session of any kind as an archiver sees it; answered by
-    /// [`Reply::Unarchived`](crate::api::Reply::Unarchived) with that one row.
+    /// A session of any kind as an archiver sees it.
     Record(ArchiveId, SessionId),
-    /// The redactions of a session; answered by
-    /// [`Reply::Redactions`](crate::api::Reply::Redactions).
+    /// The redactions of a session.
     Redactions(SessionId),
     /// A step in comparing a node with its archive, for one of the node's own shards.
     Reconcile(Box<Reconcile>),
@@ -125,15 +113,13 @@ pub enum Query {
 /// A query about a context or a conversation.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum ContextQuery {
-    /// Its present state; answered by
-    /// [`ContextReply::Record`](crate::context::ContextReply::Record).
+    /// Its present state.
     Record(Kind, SessionId),
-    /// A context's window; answered by
-    /// [`ContextReply::Window`](crate::context::ContextReply::Window).
+    /// A context's window.
     Window(SessionId),
-    /// Messages after a cursor; answered by [`Reply::Events`](crate::api::Reply::Events).
+    /// Messages after a cursor.
     Messages(Kind, EventsPage),
-    /// The newest messages; answered by [`Reply::Events`](crate::api::Reply::Events).
+    /// The newest messages.
     Newest(Kind, NewestPage),
 }
 
@@ -282,11 +268,12 @@ impl ContextQuery {
     }
 }
 
-impl From<Command> for Ask {
-    fn from(command: Command) -> Ask {
+impl From<What> for Ask {
+    #[inline]
+    fn from(what: What) -> Ask {
         Ask {
             fence: None,
-            what: What::Do(command),
+            what,
             is_retry: false,
             created_at: None,
             attempt: None,
@@ -295,16 +282,16 @@ impl From<Command> for Ask {
     }
 }
 
+impl From<Command> for Ask {
+    #[inline]
+    fn from(command: Command) -> Ask {
+        What::Do(command).into()
+    }
+}
+
 impl From<Query> for Ask {
     fn from(query: Query) -> Ask {
-        Ask {
-            fence: None,
-            what: What::See(query),
-            is_retry: false,
-            created_at: None,
-            attempt: None,
-            is_confirmed: false,
-        }
+        What::See(query).into()
     }
 }
 
@@ -314,16 +301,11 @@ impl From<ContextQuery> for Ask {
     }
 }
 
-/// Commands without a box, and those with one.
+/// Payloads that have no row in [`call`].
 macro_rules! ask_from {
-    ($($plain:ident)*; $($boxed:ident => $variant:ident)*) => {
-        $(impl From<$plain> for Ask {
-            fn from(command: $plain) -> Ask {
-                Command::$plain(command).into()
-            }
-        })*
-        $(impl From<$boxed> for Ask {
-            fn from(command: $boxed) -> Ask {
+    ($($payload:ident => $variant:ident)*) => {
+        $(impl From<$payload> for Ask {
+            fn from(command: $payload) -> Ask {
                 Command::$variant(Box::new(command.into())).into()
             }
         })*
@@ -331,21 +313,11 @@ macro_rules! ask_from {
 }
 
 ask_from! {
-    Append Patch SetHidden;
-    CreateSession => CreateSession
-    Create => CreateSession
-    AppendBatch => AppendBatch
     Import => Import
-    MoveTenant => MoveTenant
-    Close => Close
     AppendWith => AppendWith
-    ChangeRun => ChangeRun
     CreateExpiring => CreateSession
     Fork => CreateSession
     PatchExpiry => PatchExpiry
-    ImportWith => CreateSession
-    Delete => Delete
-    Redact => Redact
     MarkErased => MarkErased
     MarkLives => MarkLives
     MarkArchived => MarkArchived

@@ -4,8 +4,8 @@
 //! In reading order: [`ids`] has identifiers, [`limits`] all bounds, and [`error`] the codes of
 //! refused requests. [`command`] is what Raft replicates ([`creation`], [`history`] for imports,
 //! [`run`], [`fork`], [`stream`], [`life`], [`ending`], [`expiry`], [`redaction`] and
-//! [`archived`]), [`ask`] what clients ask of shards, [`api`] the replies, and [`exchange`] the
-//! messages between connections and shards.
+//! [`archived`]), [`ask`] what clients ask of shards, [`api`] the replies, [`call`] which reply
+//! belongs to which request, and [`exchange`] the messages between connections and shards.
 //! [`fence`] limits the sessions that a client reaches, [`context`] has the types of the two older
 //! APIs, [`canonical`] the canonical JSON behind fingerprints, and [`json`] checks and merges
 //! metadata. [`cluster`] computes which nodes hold a group, [`doubling`] how groups divide,
@@ -42,6 +42,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 
+pub use ask::call;
 pub use session::{
     archived, ending, expiry, fork, history, life, reconcile, redaction, run, stream,
 };

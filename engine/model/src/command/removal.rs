@@ -3,7 +3,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{Command, Patch};
-use crate::expiry::Expiry;
+use crate::expiry::{Expiry, PatchExpiry};
 use crate::limits::REMOVED_KEYS_MAX;
 
 /// Removes top-level keys of a session's metadata, together with other changes: all or none.
@@ -18,6 +18,18 @@ pub struct PatchRemoving {
 }
 
 impl PatchRemoving {
+    /// The oldest command that has its effect.
+    pub fn into_command(self) -> Command {
+        if !self.keys.is_empty() {
+            return Command::PatchRemoving(Box::new(self));
+        }
+        let PatchRemoving { patch, expiry, .. } = self;
+        match expiry {
+            Some(expiry) => Command::PatchExpiry(Box::new(PatchExpiry { patch, expiry })),
+            None => Command::Patch(patch),
+        }
+    }
+
     pub(crate) fn chosen_bytes(&self) -> usize {
         let keys = self.keys.iter().map(|key| size_of_val(key) + key.len());
         self.patch.session.as_str().len() + self.patch.text_bytes() + keys.sum::<usize>()

@@ -23,11 +23,25 @@ pub struct AppendView<'a> {
     pub events: Events<'a>,
 }
 
+/// What few appends have.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct With {
     pub run: Option<RunId>,
     pub closes: bool,
     pub epoch: u64,
+}
+
+impl With {
+    #[inline]
+    pub(crate) fn is_some(self) -> bool {
+        self.run.is_some() || self.closes || self.epoch != 0
+    }
+
+    #[inline]
+    pub(crate) fn command(self, events: Appends) -> Command {
+        let With { run, closes, epoch } = self;
+        Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch }))
+    }
 }
 
 /// What each of [`Appends`] has beside its events.
@@ -241,10 +255,7 @@ impl<'a> AppendView<'a> {
         Some(match (self.with, events) {
             (None, Appends::One(append)) => Command::Append(append),
             (None, Appends::Batch(batch)) => Command::AppendBatch(Box::new(batch)),
-            (with, events) => {
-                let With { run, closes, epoch } = with?;
-                Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch }))
-            }
+            (with, events) => with?.command(events),
         })
     }
 

@@ -5,6 +5,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::SessionRow;
 use crate::ask::Ask;
+use crate::call::{Call, IntoCall};
 use crate::fork::ForkOrigin;
 use crate::ids::{Micros, SessionId};
 
@@ -17,6 +18,13 @@ pub struct Life {
 
 impl Life {
     /// A request that reaches this session alone.
+    pub fn call<C: IntoCall>(&self, call: C) -> Call<C::Reply> {
+        let call = call.of_life(Some(self.created_at));
+        assert_eq!(call.0.session(), Some(&self.session), "a request is about its life's id");
+        call
+    }
+
+    /// The same for a request of any kind.
     pub fn ask(&self, ask: impl Into<Ask>) -> Ask {
         let ask = ask.into();
         assert_eq!(ask.session(), Some(&self.session), "a request is about its life's id");
