@@ -25,12 +25,9 @@ use hyper::StatusCode;
 use log::MessageLog;
 use message::{Rules, refuse};
 use model::api;
-use model::ask::{Ask, ContextQuery};
+use model::call::{self, Call};
 use model::config::ContextSettings;
-use model::context::{
-    Action, Appended, Change, Compact, ContextReply, Kind, Message, MessagePlace, Record,
-    Replacement,
-};
+use model::context::{Appended, Compact, Kind, Message, MessagePlace, Record, Replacement};
 use model::error::Code;
 use model::ids::SessionId;
 use model::json::surrogates::replace_unpaired;
@@ -39,7 +36,7 @@ use notice::ClientView;
 use serde_json::Value;
 use sessions::audit::{Actor, Entry};
 use sessions::json::{Fields, digits, string};
-use sessions::{Client, Input, audit, input, unexpected};
+use sessions::{Client, Input, audit, input};
 use stream::ContextStream;
 
 use crate::contexts::token_count::Counter;
@@ -66,30 +63,14 @@ struct Api<'a> {
 }
 
 impl Api<'_> {
-    async fn ask(&self, ask: impl Into<Ask>) -> Result<ContextReply, Problem> {
-        match self.client.ask(ask).await? {
-            api::Reply::Context(answer) => Ok(*answer),
-            _ => Err(unexpected()),
-        }
-    }
-
-    async fn change(&self, action: Action) -> Result<ContextReply, Problem> {
-        let change = Change { kind: self.kind, session: self.id.clone(), at: 0, action };
-        self.ask(change).await
-    }
-
     async fn read(&self) -> Handled {
-        match self.ask(ContextQuery::Record(self.kind, self.id.clone())).await? {
-            ContextReply::Record(record) => Ok(reply::json(StatusCode::OK, write_record(&record))),
-            _ => Err(unexpected()),
-        }
+        let record = self.client.ask(call::context_record(self.kind, self.id.clone())).await?;
+        Ok(reply::json(StatusCode::OK, write_record(&record)))
     }
 
     /// Applies a change, logs it as `verb`, and returns the record.
-    async fn change_record(&self, action: Action, verb: &str) -> Result<Record, Problem> {
-        let ContextReply::Record(record) = self.change(action).await? else {
-            return Err(unexpected());
-        };
+    async fn change_record(&self, change: Call<Record>, verb: &str) -> Result<Record, Problem> {
+        let record = self.client.ask(change).await?;
         let kind = if self.kind == Kind::Context { "context" } else { "conversation" };
         self.log_change(&format!("{kind}.{verb}"), record.last_seq.0, record.version);
         Ok(record)
@@ -109,21 +90,24 @@ impl Api<'_> {
     async fn put(&self, input: &Input) -> Handled {
         self.counter().prepare();
         let put = settings::put(self.kind, &fields::of_input(input)?)?;
-        let record = self.change_record(Action::Put(put), "upserted").await?;
+        let change = call::put_context(self.kind, self.id.clone(), put);
+        let record = self.change_record(change, "upserted").await?;
         Ok(reply::json(StatusCode::OK, write_record(&record)))
     }
 
     async fn set_metadata(&self, input: &Input) -> Handled {
         let fields = fields::of_input(input)?;
         let metadata = settings::metadata(fields.get("metadata").unwrap_or("null"))?.into();
-        let record = self.change_record(Action::SetMetadata(metadata), "upserted").await?;
+        let change = call::set_context_metadata(self.kind, self.id.clone(), metadata);
+        let record = self.change_record(change, "upserted").await?;
         Ok(reply::json(StatusCode::OK, write_record(&record)))
     }
 
     async fn delete(&self) -> Handled {
         let entry = Entry::new(audit::Action::ContextDelete, Some(self.id.as_str()));
         let audited = entry.begin(Actor::of(&self.client));
-        let deleted = self.change_record(Action::Tombstone, "tombstoned").await;
+        let change = call::tombstone(self.kind, self.id.clone());
+        let deleted = self.change_record(change, "tombstoned").await;
         audited.end(audit::outcome(&deleted));
         deleted.map(|_| reply::nothing())
     }
@@ -149,10 +133,8 @@ impl Api<'_> {
         );
         let (payload, metadata) = (payload.into(), metadata.into());
         let message = Message { payload, metadata, tokens, part_types, expected_version };
-        let ContextReply::Appended(appended) = self.change(Action::Append(message)).await? else {
-            return Err(unexpected());
-        };
-        let Appended { seq, version } = appended;
+        let change = call::append_message(self.kind, self.id.clone(), message);
+        let Appended { seq, version } = self.client.ask(change).await?;
         let role = string(role)?.unwrap_or_default();
         self.client.shared.meters.message_appended(&role, source, tokens);
         self.log_change("message.appended", seq.0, version);
@@ -179,9 +161,7 @@ impl Api<'_> {
             replacements.push(self.replacement(place, json).await?);
         }
         let compact = Compact { replacements, expected_version };
-        let ContextReply::Compacted(version) = self.change(Action::Compact(compact)).await? else {
-            return Err(unexpected());
-        };
+        let version = self.client.ask(call::compact(self.kind, self.id.clone(), compact)).await?;
         Ok(reply::json(StatusCode::OK, Bytes::from(format!("{{\"version\":{version}}}"))))
     }
 
@@ -262,7 +242,7 @@ impl Api<'_> {
     }
 
     async fn exists(&self) -> Result<bool, Problem> {
-        match self.ask(ContextQuery::Record(self.kind, self.id.clone())).await {
+        match self.client.ask(call::context_record(self.kind, self.id.clone())).await {
             Err(problem) if is_missing(&problem) => Ok(false),
             answer => answer.map(|_| true),
         }
@@ -274,10 +254,7 @@ impl Api<'_> {
         let query = input::query(request)?;
         let version = number(&query, "cursor")?.unwrap_or(0).max(0).unsigned_abs();
         let has_messages = query.get("include_messages").is_none_or(|value| *value != "false");
-        let ContextReply::Window(window) = self.ask(ContextQuery::Window(self.id.clone())).await?
-        else {
-            return Err(unexpected());
-        };
+        let window = self.client.ask(call::window(self.id.clone())).await?;
         let oldest = window.entries.iter().find_map(|entry| match entry.place {
             MessagePlace::Logged(seq) => Some(seq.0),
             MessagePlace::Replaced(_) => None,
@@ -300,10 +277,7 @@ impl Api<'_> {
                 .ok_or_else(|| refuse(Code::InvalidParameter, why))
         });
         let budget = budget.transpose()?;
-        let ContextReply::Window(view) = self.ask(ContextQuery::Window(self.id.clone())).await?
-        else {
-            return Err(unexpected());
-        };
+        let view = self.client.ask(call::window(self.id.clone())).await?;
         if let Some(expected) = expected
             && expected != view.version
         {

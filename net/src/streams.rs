@@ -19,18 +19,16 @@ use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, HOST, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
 };
-use model::api::{self, List, SessionRow, Visibility};
-use model::ask::Query;
-use model::command::Command;
+use model::api::{List, SessionRow, Visibility};
+use model::call;
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
-use model::run::{AppendWith, Appends};
 use model::stream::{JSON, StreamAppend, StreamReply};
 use sessions::auth::callers::Pool;
 use sessions::deletion::delete_session;
 use sessions::system::now;
-use sessions::{AsksShards, Client, Shared, unexpected};
+use sessions::{AsksShards, Client, Shared};
 
 use self::offset::Offsets;
 
@@ -115,14 +113,11 @@ impl Stream<'_> {
     }
 
     async fn find_in(&self, shards: &impl AsksShards) -> Result<Found, Problem> {
-        let missing = match shards.ask(Query::Session(self.session.clone()).into()).await {
-            Ok(api::Reply::Session(row)) if row.importing => {
-                return Err(Code::SessionImporting.into());
-            }
-            Ok(api::Reply::Session(row)) if !is_over(&row) => return Ok(Found::Stream(row)),
-            Ok(api::Reply::Session(_)) => Found::Expired,
+        let missing = match shards.ask(call::session(self.session.clone())).await {
+            Ok(row) if row.importing => return Err(Code::SessionImporting.into()),
+            Ok(row) if !is_over(&row) => return Ok(Found::Stream(row)),
+            Ok(_) => Found::Expired,
             Err(problem) if problem.code() == Code::SessionNotFound => Found::Nothing,
-            Ok(_) => return Err(unexpected()),
             Err(problem) => return Err(problem),
         };
         Ok(if self.is_needed().await? { Found::Needed } else { missing })
@@ -130,7 +125,7 @@ impl Stream<'_> {
 
     /// Whether the path had a stream, and there is one that was made from it.
     async fn is_needed(&self) -> Result<bool, Problem> {
-        match self.client.ask(Query::Deletion(self.session.clone(), None)).await {
+        match self.client.ask(call::deletion(self.session.clone(), None)).await {
             Ok(_) => {}
             Err(problem) if problem.code() == Code::SessionNotFound => return Ok(false),
             Err(problem) => return Err(problem),
@@ -143,11 +138,8 @@ impl Stream<'_> {
         };
         let _permit = self.client.caller.hold(Pool::Lists)?;
         // The path is taken, also by forks of other clients.
-        match self.client.shared.gateway.call(Query::List(list)).await {
-            api::Reply::Sessions { rows, .. } => Ok(rows.iter().any(|row| !is_over(row))),
-            api::Reply::Refused(refusal) => Err(refusal.into()),
-            _ => Err(Code::RaftUnavailable.into()),
-        }
+        let forks = self.client.shared.gateway.request(list).await?;
+        Ok(forks.rows.iter().any(|row| !is_over(row)))
     }
 
     /// The refusal of an append to a stream that is not there.
@@ -163,16 +155,11 @@ impl Stream<'_> {
     }
 
     async fn send(&self, append: StreamAppend, closes: bool) -> Result<StreamReply, Problem> {
-        let events = Appends::Stream(append);
-        let with = AppendWith { events, run: None, closes, epoch: 0 };
-        let command = Command::AppendWith(Box::new(with));
+        let command = call::append_to_stream(append, closes);
         if RECORD_BYTES_MAX < command.bytes() {
             return Err(body::too_large(BODY_BYTES_MAX));
         }
-        match self.client.ask(command).await? {
-            api::Reply::Stream(reply) => Ok(reply),
-            _ => Err(unexpected()),
-        }
+        self.client.ask(command).await
     }
 
     /// An append without messages: it puts off the stream's expiry.

@@ -7,8 +7,8 @@ mod tagged;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::command::Create;
-use crate::expiry::CreateExpiring;
-use crate::fork::Fork;
+use crate::expiry::{CreateExpiring, Expiry};
+use crate::fork::{Fork, ForkOrigin};
 use crate::history::{Import, ImportWith, OptionalFields};
 use crate::ids::{ArchivedSessionId, SessionId};
 use crate::json::may_be_object;
@@ -36,6 +36,12 @@ pub enum Start {
 }
 
 impl CreateSession {
+    /// A session that has no events of its own.
+    pub fn empty(create: Create, expiry: Option<Expiry>, forked_from: Option<ForkOrigin>) -> Self {
+        let fields = OptionalFields { expiry, forked_from, ..OptionalFields::default() };
+        CreateSession { start: Start::Empty(create), fields }
+    }
+
     pub(crate) fn session(&self) -> &SessionId {
         match &self.start {
             Start::Empty(Create { session, .. }) | Start::Part(Import { session, .. }, _) => {
@@ -114,21 +120,19 @@ impl ArchivedCreateSession {
 
 impl From<Create> for CreateSession {
     fn from(create: Create) -> CreateSession {
-        CreateSession { start: Start::Empty(create), fields: OptionalFields::default() }
+        CreateSession::empty(create, None, None)
     }
 }
 
 impl From<CreateExpiring> for CreateSession {
     fn from(CreateExpiring { create, expiry }: CreateExpiring) -> CreateSession {
-        let fields = OptionalFields { expiry: Some(expiry), ..Default::default() };
-        CreateSession { start: Start::Empty(create), fields }
+        CreateSession::empty(create, Some(expiry), None)
     }
 }
 
 impl From<Fork> for CreateSession {
     fn from(Fork { create, origin, expiry }: Fork) -> CreateSession {
-        let fields = OptionalFields { expiry, forked_from: Some(origin), ..Default::default() };
-        CreateSession { start: Start::Empty(create), fields }
+        CreateSession::empty(create, expiry, Some(origin))
     }
 }
 

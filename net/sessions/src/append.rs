@@ -5,14 +5,13 @@ use std::pin::Pin;
 use std::task::{Poll, ready};
 
 use http::{Problem, body};
-use model::api::{self, Appended};
-use model::ask::Ask;
-use model::command::Command;
+use model::api::Appended;
+use model::call::{Call, FromReply, IntoCall};
 use model::ids::Micros;
 use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use runtime::rt;
 
-use crate::client::{Client, unexpected};
+use crate::client::Client;
 use crate::event;
 use crate::meters::Operation;
 use crate::meters::tenants::TenantMeters;
@@ -25,11 +24,7 @@ pub async fn append_batch(
     created_at: Option<Micros>,
 ) -> Result<Vec<Appended>, Problem> {
     let event::ParsedBatch { batch, payload_bytes } = parsed;
-    let outcome = match ask(client, Command::AppendBatch(Box::new(batch)), created_at).await {
-        Ok(api::Reply::AppendedBatch(receipts)) => Ok(receipts),
-        Ok(_) => Err(unexpected()),
-        Err(problem) => Err(problem),
-    };
+    let outcome = ask(client, batch.of_life(created_at)).await;
     client.meters().ingested(Operation::AppendEvent, &outcome);
     let receipts = outcome?;
     count_all(client, &receipts, &payload_bytes);
@@ -39,16 +34,14 @@ pub async fn append_batch(
 /// Sends an append to its shard at once, so that no future holds the command. Measures how long the
 /// reply takes.
 #[inline]
-pub fn ask(
+pub fn ask<R: FromReply>(
     client: &Client<'_>,
-    command: Command,
-    created_at: Option<Micros>,
-) -> impl Future<Output = Result<api::Reply, Problem>> + Unpin {
+    call: Call<R>,
+) -> impl Future<Output = Result<R, Problem>> + Unpin {
     let asked = rt::poll_began();
     // Field names of a form are longer as JSON, and are stored twice.
-    let fits = command.bytes() <= RECORD_BYTES_MAX;
-    let mut call =
-        if fits { Some(client.start(Ask { created_at, ..command.into() })) } else { None };
+    let fits = call.bytes() <= RECORD_BYTES_MAX;
+    let mut call = if fits { Some(client.start(call)) } else { None };
     poll_fn(move |cx| {
         let Some(call) = &mut call else {
             return Poll::Ready(Err(body::too_large(BODY_BYTES_MAX)));

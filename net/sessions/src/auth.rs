@@ -41,8 +41,9 @@ use std::time::{Duration, Instant, SystemTime};
 use callers::{Account, CoreCallers, Credential, Origin, Permit, Pool, Reason};
 use claims::Claims;
 use futures_util::future::Either;
-use model::api::{Reply, TailOpen};
+use model::api::{Reply, SessionRow, TailOpen};
 use model::ask::{Ask, Query, What};
+use model::call::IntoCall;
 use model::claims::Reach;
 use model::command::{Command, Principal};
 use model::error::{Code, Refusal};
@@ -267,8 +268,8 @@ impl Caller {
     }
 
     /// Sends a request to the shard that leads its session, if the caller may reach the session.
-    pub async fn call(&self, gateway: &Gateway, ask: impl Into<Ask>) -> Reply {
-        self.start(gateway, ask.into()).await
+    pub async fn call<C: IntoCall>(&self, gateway: &Gateway, call: C) -> Result<C::Reply, Refusal> {
+        self.start(gateway, call.into()).await.into_result()
     }
 
     /// The same as [`Gateway::start`] does it.
@@ -395,11 +396,8 @@ impl Caller {
         }
         // Checked after the tail is open: if the session is deleted or moves to another tenant from
         // now on, the shard that serves the tail ends it.
-        match self.read(gateway, life.ask(Query::Session(session)), confirmation).await {
-            Reply::Session(_) => tail,
-            Reply::Refused(refusal) => Err(*refusal),
-            _ => Err(Code::RaftUnavailable.into()),
-        }
+        let reply = self.read(gateway, life.ask(Query::Session(session)), confirmation).await;
+        reply.into_result::<Box<SessionRow>>().and(tail)
     }
 }
 

@@ -7,9 +7,10 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use http::{Connection, Problem};
-use model::api::{Reply, SessionRow};
+use model::api::Reply;
 use model::ask::Ask;
-use model::error::Code;
+use model::call::{FromReply, IntoCall};
+use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::life::Life;
 use model::limits::ANSWER_SECONDS;
@@ -33,13 +34,17 @@ pub struct Client<'a> {
 impl Client<'_> {
     /// Asks a shard, and waits for its answer no longer than [`ANSWER_SECONDS`]: by then the
     /// outcome is unknown.
-    pub async fn ask(&self, ask: impl Into<Ask>) -> Result<Reply, Problem> {
-        self.start(ask.into()).await
+    pub async fn ask<C: IntoCall>(&self, call: C) -> Result<C::Reply, Problem> {
+        self.start(call).await
     }
 
     /// The same as [`Gateway::start`] does it.
     #[inline]
-    pub fn start(&self, ask: Ask) -> impl Future<Output = Result<Reply, Problem>> + Unpin {
+    pub fn start<C: IntoCall>(
+        &self,
+        call: C,
+    ) -> impl Future<Output = Result<C::Reply, Problem>> + Unpin {
+        let ask: Ask = call.into();
         let (shared, link) = (self.shared, &self.connection.link);
         let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
         let is_read = ask.is_read();
@@ -52,20 +57,16 @@ impl Client<'_> {
     }
 
     #[inline]
-    fn outcome(&self, answer: Option<Reply>, is_read: bool) -> Result<Reply, Problem> {
+    fn outcome<R: FromReply>(&self, answer: Option<Reply>, is_read: bool) -> Result<R, Problem> {
         match answer {
             None => Err(Code::RaftTimeout.into()),
-            Some(Reply::Refused(refusal)) => {
+            Some(reply) if is_read => read_result(reply),
+            Some(reply) => reply.into_result().map_err(|refusal| {
                 if refusal.code == Code::SessionStoreBackpressure {
                     self.caller.refused(Reason::SessionMemory);
                 }
-                Err(refusal.into())
-            }
-            Some(Reply::NotLeader { .. }) => Err(Code::RaftUnavailable.into()),
-            Some(Reply::Session(row)) if is_read && row.is_unfinished_copy() => {
-                Err(Code::SessionNotFound.into())
-            }
-            Some(reply) => Ok(reply),
+                problem(refusal)
+            }),
         }
     }
 
@@ -78,11 +79,6 @@ impl Client<'_> {
     /// The same connection for requests about the server's own sessions, which no token reaches.
     pub(crate) fn as_server(&self) -> Client<'_> {
         Client { caller: self.shared.gate.key_holder(), ..*self }
-    }
-
-    /// The same for a request whose reply is a session's row.
-    pub async fn row(&self, ask: impl Into<Ask>) -> Result<Box<SessionRow>, Problem> {
-        row(self, ask.into()).await
     }
 
     /// Opens a tail, and waits no longer for that than for a reply.
@@ -119,16 +115,13 @@ impl Reading<'_, Client<'_>> {
 
 /// Asks a shard on behalf of a client.
 pub trait AsksShards {
-    /// The answer to a question that changes nothing.
-    fn ask(&self, query: Ask) -> impl Future<Output = Result<Reply, Problem>>;
+    /// Carries a query to its shard. The steps of a [`Reading`] have a confirmation.
+    fn send(&self, query: Ask, step: Option<&Confirmation>) -> impl Future<Output = Reply>;
 
-    /// The same for one step of a [`Reading`].
-    fn ask_step(
-        &self,
-        query: Ask,
-        _: &Confirmation,
-    ) -> impl Future<Output = Result<Reply, Problem>> {
-        self.ask(query)
+    /// The reply to a request that changes nothing.
+    fn ask<C: IntoCall>(&self, query: C) -> impl Future<Output = Result<C::Reply, Problem>> {
+        let query: Ask = query.into();
+        async move { read_result(self.send(query, None).await) }
     }
 
     /// Whether a further step needs no request to another node.
@@ -138,9 +131,9 @@ pub trait AsksShards {
 }
 
 /// A read that is part of this one uses this confirmation, and not its own.
-impl<C: AsksShards> AsksShards for Reading<'_, C> {
-    fn ask(&self, query: Ask) -> impl Future<Output = Result<Reply, Problem>> {
-        self.shards.ask_step(query, &self.confirmation)
+impl<S: AsksShards> AsksShards for Reading<'_, S> {
+    fn send(&self, query: Ask, _: Option<&Confirmation>) -> impl Future<Output = Reply> {
+        self.shards.send(query, Some(&self.confirmation))
     }
 
     fn has_replica(&self, session: &SessionId) -> bool {
@@ -149,15 +142,12 @@ impl<C: AsksShards> AsksShards for Reading<'_, C> {
 }
 
 impl AsksShards for Client<'_> {
-    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
-        Client::ask(self, query).await
-    }
-
-    async fn ask_step(&self, query: Ask, confirmation: &Confirmation) -> Result<Reply, Problem> {
+    async fn send(&self, query: Ask, step: Option<&Confirmation>) -> Reply {
         let link = &self.connection.link;
         let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
-        let step = pin!(self.caller.read(&self.shared.gateway, query, confirmation));
-        self.outcome(link.until(deadline, step).await, true)
+        let shards = (&self.shared.gateway, &*self.caller);
+        let reply = pin!(shards.send(query, step));
+        link.until(deadline, reply).await.unwrap_or_else(|| Refusal::from(Code::RaftTimeout).into())
     }
 
     fn has_replica(&self, session: &SessionId) -> bool {
@@ -167,14 +157,12 @@ impl AsksShards for Client<'_> {
 
 /// Without a connection that gives up waiting: its caller does.
 impl AsksShards for (&Gateway, &Caller) {
-    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
+    async fn send(&self, query: Ask, step: Option<&Confirmation>) -> Reply {
         let (gateway, caller) = self;
-        answered(caller.call(gateway, query).await)
-    }
-
-    async fn ask_step(&self, query: Ask, confirmation: &Confirmation) -> Result<Reply, Problem> {
-        let (gateway, caller) = self;
-        answered(caller.read(gateway, query, confirmation).await)
+        match step {
+            Some(confirmation) => caller.read(gateway, query, confirmation).await,
+            None => caller.start(gateway, query).await,
+        }
     }
 
     fn has_replica(&self, session: &SessionId) -> bool {
@@ -184,12 +172,11 @@ impl AsksShards for (&Gateway, &Caller) {
 
 /// On behalf of an operator, who reaches all sessions.
 impl AsksShards for Gateway {
-    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
-        answered(self.call(query).await)
-    }
-
-    async fn ask_step(&self, query: Ask, confirmation: &Confirmation) -> Result<Reply, Problem> {
-        answered(self.read(query, confirmation).await)
+    async fn send(&self, query: Ask, step: Option<&Confirmation>) -> Reply {
+        match step {
+            Some(confirmation) => self.read(query, confirmation).await,
+            None => self.start(query).await,
+        }
     }
 
     fn has_replica(&self, session: &SessionId) -> bool {
@@ -197,28 +184,17 @@ impl AsksShards for Gateway {
     }
 }
 
-fn answered(reply: Reply) -> Result<Reply, Problem> {
+/// Readers do not see a session before its copy is finished.
+fn read_result<R: FromReply>(reply: Reply) -> Result<R, Problem> {
     match reply {
-        Reply::Refused(refusal) => Err(refusal.into()),
-        Reply::NotLeader { .. } => Err(Code::RaftUnavailable.into()),
         Reply::Session(row) if row.is_unfinished_copy() => Err(Code::SessionNotFound.into()),
-        reply => Ok(reply),
+        reply => reply.into_result().map_err(problem),
     }
 }
 
-/// Sends a request whose reply is a session's row.
-///
-/// # Errors
-/// The shard's refusal.
-pub async fn row(shards: &impl AsksShards, ask: Ask) -> Result<Box<SessionRow>, Problem> {
-    match shards.ask(ask).await? {
-        Reply::Session(row) => Ok(row),
-        _ => Err(unexpected()),
+fn problem(refusal: Refusal) -> Problem {
+    if refusal.code == Code::InternalError {
+        tracing::error!(cause = &*refusal.message, "a request to a shard failed");
     }
-}
-
-/// A shard answered another question than it was asked.
-pub fn unexpected() -> Problem {
-    tracing::error!("a shard gave an answer of another kind than was asked for");
-    Code::InternalError.into()
+    refusal.into()
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::{Problem, body};
 use model::api::{self, SessionRow};
-use model::ask::{Ask, Query};
+use model::call::{self, IntoCall};
 use model::command::{Create, Principal};
 use model::error::{CarriedOut, Code};
 use model::fork::{ABANDONED, WHILE_COPYING};
@@ -165,8 +165,8 @@ impl Copy<'_> {
     }
 
     async fn send(&self, part: ImportWith) -> Result<Box<SessionRow>, Problem> {
-        let ask = Ask::from(part);
-        self.client.row(if self.stored.is_some() { self.life.ask(ask) } else { ask }).await
+        let created_at = self.stored.is_some().then_some(self.life.created_at);
+        self.client.ask(part.of_life(created_at)).await
     }
 
     /// Abandons the copy unless a retry can complete it, and returns the problem for the client.
@@ -190,12 +190,7 @@ pub async fn holder(
     client: &Client<'_>,
     session: &SessionId,
 ) -> Result<Option<Box<SessionRow>>, Problem> {
-    match client.shared.gateway.call(Query::Session(session.clone())).await {
-        api::Reply::Session(row) => Ok(Some(row)),
-        api::Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => Ok(None),
-        api::Reply::Refused(refusal) => Err(refusal.into()),
-        _ => Err(Code::RaftUnavailable.into()),
-    }
+    Ok(call::found(client.shared.gateway.request(call::session(session.clone())).await)?)
 }
 
 /// Frees the id of an unfinished copy for another session of the same creator.
@@ -233,7 +228,7 @@ pub(crate) async fn abandon(client: &Client<'_>, row: &SessionRow) -> Result<(),
         ..OptionalFields::default()
     };
     let with = ImportWith { part: empty_part(&row.id, row.last_seq), extras, at: 0 };
-    client.ask(row.life().ask(with)).await.map(drop)
+    client.ask(row.life().call(with)).await.map(drop)
 }
 
 /// A part of an import without events.

@@ -6,8 +6,7 @@ pub mod keeping_forks;
 pub mod redaction;
 
 use http::Problem;
-use model::api;
-use model::ask::{Ask, Query};
+use model::call;
 use model::ending::{Delete, Deletion};
 use model::error::Code;
 use model::ids::{Micros, SessionId};
@@ -15,7 +14,7 @@ use model::life::Life;
 
 use crate::audit::{self, Action, Actor, Entry};
 use crate::auth::Scope;
-use crate::client::{Client, unexpected};
+use crate::client::Client;
 use crate::creation::holder;
 use crate::deletion::keeping_forks::{FORKS_MAX, KeepingFork};
 
@@ -85,7 +84,7 @@ async fn delete_one(
     let entry = Entry::new(Action::SessionDelete, Some(session.as_str()));
     let mut change =
         Entry { deleted_with: with.map(SessionId::to_string), ..entry }.begin(Actor::of(client));
-    let deletion = receipt(client, Delete { session, created_at, life: 0, at: 0 }).await;
+    let deletion = client.ask(Delete { session, created_at, life: 0, at: 0 }).await;
     if let Ok(deletion) = &deletion {
         change.entry.tenant = Some(deletion.creator.tenant_id.to_string());
         change.entry.created_at = Some(deletion.created_at.to_string());
@@ -97,14 +96,6 @@ async fn delete_one(
         let _ = bridge::prune(client, fork).await;
     }
     Ok(deletion)
-}
-
-/// Sends a request whose reply is the receipt of a deletion.
-pub async fn receipt(client: &Client<'_>, ask: impl Into<Ask>) -> Result<Box<Deletion>, Problem> {
-    match client.ask(ask).await? {
-        api::Reply::Deletion(deletion) => Ok(deletion),
-        _ => Err(unexpected()),
-    }
 }
 
 /// The forks that keep events of a session, each after the one through which it was found. With
@@ -154,12 +145,12 @@ async fn life(
     session: &SessionId,
     created_at: Option<Micros>,
 ) -> Result<Option<Life>, Problem> {
-    match client.row(Query::Session(session.clone())).await {
+    match client.ask(call::session(session.clone())).await {
         Ok(row) if created_at.is_none_or(|at| at == row.created_at) => return Ok(Some(row.life())),
         Err(problem) if problem.code() != Code::SessionNotFound => return Err(problem),
         Ok(_) | Err(_) => {}
     }
-    match receipt(client, Query::Deletion(session.clone(), created_at)).await {
+    match client.ask(call::deletion(session.clone(), created_at)).await {
         Ok(deletion) => {
             Ok(Some(Life { session: deletion.session, created_at: deletion.created_at }))
         }

@@ -3,8 +3,8 @@
 
 use http::Problem;
 pub use model::api::Place;
-use model::api::{BlocksPage, Event, EventsBefore, EventsPage, Reply};
-use model::ask::{Ask, Query};
+use model::api::{BlocksPage, Event, EventsBefore, EventsPage};
+use model::call::{self, Events, IntoCall};
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
@@ -12,7 +12,7 @@ use model::limits::{BLOCKS_PER_REPLY, PAGE_LIMIT_MAX, TAIL_WINDOW_BYTES};
 use model::packed::Block;
 use runtime::{reactor, rt};
 
-use crate::client::{self, AsksShards, Reading, unexpected};
+use crate::client::{AsksShards, Reading};
 use crate::follow::Backlog;
 use crate::life;
 use crate::view::{End, Scan, View, Wanted};
@@ -64,11 +64,8 @@ impl PageQuery {
         if !client.has_replica(&session) && (created_at.is_none() || !view.is_of_all()) {
             let blocks = if view.is_of_all() { 0 } else { wanted.div_ceil(SHOWN_PER_BLOCK) };
             let limit = blocks.clamp(FIRST_BLOCKS, BLOCKS_PER_REPLY);
-            let query = Query::Blocks(BlocksPage { session: session.clone(), place, limit });
-            let reply = client.ask(Ask { created_at, ..Ask::from(query) }).await?;
-            let Reply::Blocks { blocks, last_seq, created_at: named } = reply else {
-                return Err(unexpected());
-            };
+            let query = BlocksPage { session: session.clone(), place, limit }.of_life(created_at);
+            let call::Blocks { blocks, last_seq, created_at: named } = client.ask(query).await?;
             created_at = created_at.or(named);
             // A page of all events takes only one reply.
             let needed = if view.is_of_all() { wanted } else { 1 };
@@ -147,7 +144,7 @@ impl PageRequest {
         view: &View,
     ) -> Result<Seq, Problem> {
         if view.is_of_all() || count == 0 {
-            let row = client::row(client, life.ask(Query::Session(life.session.clone()))).await?;
+            let row = client.ask(life.call(call::session(life.session.clone()))).await?;
             return Ok(Seq(row.last_seq.0.saturating_sub(count.into())));
         }
         let mut missing = count.min(PAGE_LIMIT_MAX);
@@ -308,10 +305,7 @@ impl<'a, C: AsksShards> Source<'a, C> {
             };
             self.blocks += limit;
             let page = BlocksPage { session: life.session.clone(), place, limit };
-            let reply = client.ask(life.ask(Query::Blocks(page))).await?;
-            let Reply::Blocks { mut blocks, last_seq, .. } = reply else {
-                return Err(unexpected());
-            };
+            let call::Blocks { mut blocks, last_seq, .. } = client.ask(life.call(page)).await?;
             if let Some(last) = self.last {
                 blocks = blocks.into_iter().filter_map(|it| it.within(Seq(1)..=last)).collect();
             }
@@ -324,7 +318,8 @@ impl<'a, C: AsksShards> Source<'a, C> {
         let (events, last_seq) = match place {
             Place::After(cursor) => {
                 let page = EventsPage { session: life.session.clone(), cursor, limit };
-                ask(client, life.ask(Query::Events(page))).await?
+                let Events { events, last_seq } = client.ask(life.call(page)).await?;
+                (events, last_seq)
             }
             Place::Before(_) | Place::Newest => {
                 let before = if let Place::Before(seq) = place { Some(seq) } else { None };
@@ -354,7 +349,7 @@ pub async fn newest(
 ) -> Result<Newest, Problem> {
     loop {
         let page = EventsBefore { session: life.session.clone(), before, limit };
-        let (events, last_seq) = ask(client, life.ask(Query::EventsBefore(page))).await?;
+        let Events { events, last_seq } = client.ask(life.call(page)).await?;
         let wanted =
             before.map_or(last_seq, |before| Seq(before.0.saturating_sub(1)).min(last_seq));
         let end = events.last().map_or(Seq(0), |last| last.seq);
@@ -373,12 +368,5 @@ pub async fn newest(
         // events' sizes are.
         let fit = u32::try_from(events.len()).unwrap_or(limit);
         limit = fit.min(limit - limit.div_ceil(4)).max(1);
-    }
-}
-
-async fn ask(client: &impl AsksShards, query: Ask) -> Result<(Vec<Event>, Seq), Problem> {
-    match client.ask(query).await? {
-        Reply::Events { events, last_seq } => Ok((events, last_seq)),
-        _ => Err(unexpected()),
     }
 }

@@ -3,11 +3,11 @@
 
 use http::{Problem, reply};
 use hyper::header::{HeaderName, HeaderValue};
-use model::ask::Query;
+use model::call;
 use model::ids::{Micros, SessionId};
 use model::life::Life;
 
-use crate::client::{AsksShards, row};
+use crate::client::AsksShards;
 
 const CREATED_AT: HeaderName = HeaderName::from_static("starcite-created-at");
 
@@ -22,7 +22,7 @@ pub async fn find(
 ) -> Result<Life, Problem> {
     match created_at {
         Some(created_at) => Ok(Life { session, created_at }),
-        None => Ok(row(shards, Query::Session(session).into()).await?.life()),
+        None => Ok(shards.ask(call::session(session)).await?.life()),
     }
 }
 

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use model::api::{Event, EventsPage, Reply, TailMessage, Watch};
-use model::ask::{ContextQuery, Query};
+use model::api::{Event, EventsPage, TailMessage, Watch};
+use model::call;
 use model::context::{Kind, Notice, Progress};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
@@ -156,13 +156,10 @@ impl Live {
         let cursor = self.reported.unwrap_or_default().last_seq;
         let (gateway, caller) = (self.gateway.clone(), Rc::clone(&self.caller));
         let page = EventsPage { session: self.id.clone(), cursor, limit: PAGE_MESSAGES };
-        let ask = Query::Context(ContextQuery::Messages(self.kind, page));
+        let ask = call::messages(self.kind, page);
         let reading = async move {
-            match caller.call(&gateway, ask).await {
-                Reply::Events { events, .. } if !events.is_empty() => Ok(events),
-                Reply::Refused(refusal) => Err(*refusal),
-                _ => Err(Code::RaftUnavailable.into()),
-            }
+            let events = caller.call(&gateway, ask).await?.events;
+            if events.is_empty() { Err(Refusal::from(Code::RaftUnavailable)) } else { Ok(events) }
         };
         self.reading = Some((Box::pin(reading), until));
     }

@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 
 use http::Problem;
-use model::api::{Event, EventsPage, Reply};
-use model::ask::ContextQuery;
+use model::api::{Event, EventsPage};
+use model::call::{self, Events};
 use model::context::{Kind, NewestPage};
 use model::error::Code;
 use model::ids::{Seq, SessionId};
@@ -13,7 +13,7 @@ use model::limits::{MESSAGES_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::redaction::is_redacted;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use sessions::{Client, unexpected};
+use sessions::Client;
 
 /// If at most this many unwanted messages lie between two wanted ones, they are read too: that is
 /// cheaper than another request.
@@ -55,7 +55,8 @@ impl MessageLog<'_> {
     pub(super) async fn newest(self, offset: u64, limit: u64) -> Result<Vec<Event>, Problem> {
         let session = self.id.clone();
         let first = NewestPage { session, offset, limit: page_limit(limit) };
-        let (events, last_seq) = self.ask(ContextQuery::Newest(self.kind, first)).await?;
+        let Events { events, last_seq } =
+            self.client.ask(call::newest_messages(self.kind, first)).await?;
         let last = last_seq.0.saturating_sub(offset);
         let floor = last.saturating_sub(limit);
         let mut newest = Newest::of(events);
@@ -108,14 +109,8 @@ impl MessageLog<'_> {
     async fn page(self, cursor: u64, last: u64) -> Result<(Vec<Event>, Seq), Problem> {
         let (session, limit) = (self.id.clone(), page_limit(last - cursor));
         let page = EventsPage { session, cursor: Seq(cursor), limit };
-        self.ask(ContextQuery::Messages(self.kind, page)).await
-    }
-
-    async fn ask(self, ask: ContextQuery) -> Result<(Vec<Event>, Seq), Problem> {
-        match self.client.ask(ask).await? {
-            Reply::Events { events, last_seq } => Ok((events, last_seq)),
-            _ => Err(unexpected()),
-        }
+        let page = self.client.ask(call::messages(self.kind, page)).await?;
+        Ok((page.events, page.last_seq))
     }
 }
 

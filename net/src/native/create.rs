@@ -7,8 +7,9 @@ use http::{Handled, Problem, reply};
 use hyper::StatusCode;
 use model::api::SessionRow;
 use model::command::{Create, Principal};
+use model::creation::CreateSession;
 use model::error::Code;
-use model::expiry::{CreateExpiring, Expiry};
+use model::expiry::Expiry;
 use sessions::audit::{Action, Actor, Entry};
 use sessions::creation::new_session;
 use sessions::json::{JsonFields, given, object, string};
@@ -142,10 +143,9 @@ impl Creation {
         members: &JsonFields<'_>,
     ) -> Result<Box<SessionRow>, Problem> {
         let create = self.create.clone();
-        match (&self.from, self.expiry) {
-            (Some(from), expiry) => fork::fork(client, members, from, create, expiry).await,
-            (None, Some(expiry)) => client.row(CreateExpiring { create, expiry }).await,
-            (None, None) => client.row(create).await,
+        match &self.from {
+            Some(from) => fork::fork(client, members, from, create, self.expiry).await,
+            None => client.ask(CreateSession::empty(create, self.expiry, None)).await,
         }
     }
 

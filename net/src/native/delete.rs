@@ -2,12 +2,12 @@
 
 use http::{Handled, Problem, Request, reply};
 use hyper::StatusCode;
-use model::ask::Query;
+use model::call;
 use model::error::Code;
 use model::ids::SessionId;
 use model::life::Life;
 use sessions::auth::callers::Pool;
-use sessions::deletion::{Reach, delete_forks, delete_session, keeping_forks, receipt};
+use sessions::deletion::{Reach, delete_forks, delete_session, keeping_forks};
 use sessions::{Client, input, render, session};
 
 use crate::operator::Operator;
@@ -37,7 +37,7 @@ pub(super) async fn read(
     session: SessionId,
     operator: Option<&Operator>,
 ) -> Handled {
-    let deletion = receipt(client, Query::Deletion(session, None)).await?;
+    let deletion = client.ask(call::deletion(session, None)).await?;
     let shared = client.shared;
     let origin = Life { session: deletion.session.clone(), created_at: deletion.created_at };
     let _permit = client.caller.hold(Pool::Lists)?;

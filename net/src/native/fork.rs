@@ -2,11 +2,12 @@
 
 use http::Problem;
 use model::api::SessionRow;
-use model::ask::Query;
+use model::call;
 use model::command::Create;
+use model::creation::CreateSession;
 use model::error::Code;
 use model::expiry::Expiry;
-use model::fork::{Fork, ForkOrigin};
+use model::fork::ForkOrigin;
 use model::history::{ImportedSession, OptionalFields};
 use model::ids::{Seq, SessionId};
 use model::intent::is_private;
@@ -57,7 +58,7 @@ pub(super) async fn fork(
     expiry: Option<Expiry>,
 ) -> Result<Box<SessionRow>, Problem> {
     client.caller.may(Scope::Read, Some(&from.session))?;
-    let origin = client.row(Query::Session(from.session.clone())).await?;
+    let origin = client.ask(call::session(from.session.clone())).await?;
     let source = origin.life();
     let seq = from.seq.unwrap_or(origin.last_seq);
     if origin.last_seq < seq {
@@ -74,8 +75,8 @@ pub(super) async fn fork(
     let origin = ForkOrigin { session: origin.id, created_at: origin.created_at, seq };
     let (placement, parent) = (client.shared.gateway.placement(), origin.session.as_str());
     if placement.hash_slot(parent) == placement.hash_slot(create.session.as_str()) {
-        let shared = Fork { create: create.clone(), origin: origin.clone(), expiry };
-        match client.row(shared).await {
+        let shared = CreateSession::empty(create.clone(), expiry, Some(origin.clone()));
+        match client.ask(shared).await {
             // It would be too deep, or one of too many.
             Err(problem) if problem.code() == Code::InvalidParameter => {}
             outcome => return outcome,

@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 use http::{Challenge, Handled, Params, Problem, Reply, Request, RequestBody, body, reply};
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, StatusCode};
-use model::api::{self, TailMessage};
-use model::ask::Query;
+use model::api::TailMessage;
+use model::call;
 use model::canonical::fingerprint_of;
 use model::cluster::PROTOCOL_7;
-use model::command::Command;
+use model::command::view::With;
 use model::error::Code;
 use model::ids::{Seq, SessionId};
 use model::life::Life;
 use model::limits::{BATCH_EVENTS_MAX, BODY_BYTES_MAX, PIPE_SILENCE_SECONDS};
-use model::run::{AppendWith, Appends, Line, Lines, LinesReply, RunId, RunRecord};
+use model::run::{Line, Lines, LinesReply, RunId, RunRecord};
 use node::Tail;
 use runtime::rt;
 use serde_json::Value;
@@ -27,7 +27,7 @@ use sessions::event::{StreamProducer, StreamWriter};
 use sessions::json::{self, JsonFields, string};
 use sessions::render::Numbered;
 use sessions::view::RunEvent;
-use sessions::{Client, input, life, render, session, unexpected};
+use sessions::{Client, input, life, render, session};
 
 use crate::native::lines::{Format, Piece, Splitter, with_quote};
 
@@ -338,7 +338,7 @@ impl Upload<'_> {
 
     /// Follows the session from now on; `None` if its worker is asked to stop already.
     async fn watch(&self) -> Result<Option<Tail>, Problem> {
-        let row = self.client.row(self.life.ask(Query::Session(self.life.session.clone()))).await?;
+        let row = self.client.ask(self.life.call(call::session(self.life.session.clone()))).await?;
         let goes_on = |run: &RunRecord| Some(run.run) == self.options.run && !run.stops;
         if !row.run.as_deref().is_some_and(goes_on) {
             return Ok(None);
@@ -512,12 +512,11 @@ impl Upload<'_> {
             number: [0; 16],
             at: 0,
         };
-        let (events, run) = (Appends::Lines(lines), self.options.run);
-        let command = Command::AppendWith(Box::new(AppendWith { events, run, closes, epoch: 0 }));
+        let command = call::append_lines(lines, With { run: self.options.run, closes, epoch: 0 });
         let asked = rt::poll_began();
-        let answer = self.client.start(self.life.ask(command)).await;
+        let answer = self.client.start(self.life.call(command)).await;
         self.client.shared.meters.append_answered(&answer, rt::poll_began() - asked);
-        let api::Reply::Lines(reply) = answer? else { return Err(unexpected()) };
+        let reply = answer?;
         self.renewed_at = self.client.connection.link.now();
         let before = self.known;
         self.known = reply;

@@ -8,8 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Handled, Problem, Request, reply, sse};
 use hyper::StatusCode;
-use model::api;
-use model::ask::{Ask, Query};
+use model::call::{self, IntoCall};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::json::{lossy_text, quoted};
@@ -26,7 +25,7 @@ use sessions::client::Reading;
 use sessions::follow::Until;
 use sessions::json::{Fields, integer, is_object, object, string};
 use sessions::session::Start;
-use sessions::{Client, Input, Route, View, input, render, session, system, unexpected};
+use sessions::{AsksShards, Client, Input, Route, View, input, render, session, system};
 use span::{Search, Span};
 
 use crate::native::event_stream::EventStream;
@@ -107,7 +106,6 @@ pub(super) async fn change(
     };
     let has_key = fields.get("idempotency_key").is_some();
     let answer = ask(client, ChangeRun { session, change, by: Some(by), at: 0 }).await?;
-    let api::Reply::Run(answer) = answer else { return Err(unexpected()) };
     Ok(match *answer {
         RunReply::Known(run) if has_key => reply::json(StatusCode::OK, render::run_started(&run)),
         RunReply::Started(run) | RunReply::Known(run) => {
@@ -133,7 +131,7 @@ pub(super) async fn change(
 
 /// Sends a change. A run whose beginning may have been lost is begun again with another number,
 /// since a session does not remember all of them. By the key it knows that both are one request.
-async fn ask(client: &Client<'_>, mut change: ChangeRun) -> Result<api::Reply, Problem> {
+async fn ask(client: &Client<'_>, mut change: ChangeRun) -> Result<Box<RunReply>, Problem> {
     let began = client.connection.link.now();
     loop {
         let answer = client.ask(change.clone()).await;
@@ -223,7 +221,7 @@ fn status(fields: &Fields<'_>) -> Result<RunStatus, Problem> {
 
 /// The active run.
 pub(super) async fn current(client: &Client<'_>, session: SessionId) -> Handled {
-    Ok(match client.row(Query::Session(session)).await?.run {
+    Ok(match client.ask(call::session(session)).await?.run {
         Some(run) => reply::json(StatusCode::OK, render::run(&run)),
         None => reply::nothing(),
     })
@@ -236,8 +234,8 @@ pub(super) async fn follow(client: &Client<'_>, session: SessionId, request: &Re
     let view = View::read(|name| params.get(name).filter(|_| name != "view"))?;
     let last_id = sse::last_event_id(request.headers(), &params)?;
     let reading = Reading::new(client, &session);
-    let query = Ask { created_at: session::created_at(&params)?, ..Query::Session(session).into() };
-    let row = match sessions::client::row(&reading, query).await {
+    let query = call::session(session).of_life(session::created_at(&params)?);
+    let row = match reading.ask(query).await {
         Err(problem) if problem.code() == Code::SessionNotFound => return Ok(reply::nothing()),
         row => row?,
     };

@@ -2,23 +2,23 @@
 
 use http::{Excerpt, Handled, Problem, Request, reply};
 use hyper::StatusCode;
-use model::api;
-use model::ask::{Ask, Query};
-use model::command::{Command, PatchRemoving, SetHidden};
+use model::api::SessionRow;
+use model::call::{self, IntoCall, Sessions};
+use model::command::{PatchRemoving, SetHidden};
 use model::ending::Close;
 use model::error::Code;
-use model::expiry::{Expiry, PatchExpiry};
+use model::expiry::Expiry;
 use model::ids::SessionId;
 use sessions::audit::{Action, Actor, Entry};
 use sessions::auth::callers::Pool;
 use sessions::meters::Operation;
 use sessions::system::now;
-use sessions::{Client, audit, render, session, unexpected};
+use sessions::{Client, audit, render, session};
 
 use crate::native::{Read, last_events};
 
 pub(super) async fn get(client: &Client<'_>, session: SessionId) -> Handled {
-    row(client, Query::Session(session)).await
+    row(client, call::session(session)).await
 }
 
 pub(super) async fn patch(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
@@ -34,14 +34,7 @@ pub(super) async fn patch(client: &Client<'_>, session: SessionId, input: Read) 
         let change = expiry
             .flatten()
             .map(|expiry| expiry_entry(&patch.session, expiry).begin(Actor::of(client)));
-        let command = match expiry {
-            _ if !keys.is_empty() => {
-                Command::PatchRemoving(Box::new(PatchRemoving { patch, keys, expiry }))
-            }
-            Some(expiry) => Command::PatchExpiry(Box::new(PatchExpiry { patch, expiry })),
-            None => Command::Patch(patch),
-        };
-        let reply = row(client, command).await;
+        let reply = row(client, PatchRemoving { patch, keys, expiry }).await;
         if let Some(change) = change {
             change.end(audit::outcome(&reply));
         }
@@ -67,7 +60,7 @@ pub(super) async fn set_hidden(
     hidden: bool,
     input: Read,
 ) -> Handled {
-    update(client, Command::SetHidden(SetHidden { session, hidden, at: 0 }), input).await
+    update(client, SetHidden { session, hidden, at: 0 }, input).await
 }
 
 pub(super) async fn close(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
@@ -75,7 +68,11 @@ pub(super) async fn close(client: &Client<'_>, session: SessionId, input: Read) 
 }
 
 /// Sends a change that takes no parameters. The body is ignored, but must be valid.
-async fn update(client: &Client<'_>, change: impl Into<Ask>, input: Read) -> Handled {
+async fn update(
+    client: &Client<'_>,
+    change: impl IntoCall<Reply = Box<SessionRow>>,
+    input: Read,
+) -> Handled {
     let outcome = match input.and_then(|input| input.members().map(drop)) {
         Ok(()) => row(client, change).await,
         Err(problem) => Err(problem),
@@ -98,17 +95,12 @@ pub(super) async fn list(client: &Client<'_>, request: &Request) -> Handled {
     let includes_event = session::includes_last_event(&params, list.limit)?;
     let order = list.order.clone();
     let _permit = client.caller.hold(Pool::Lists)?;
-    match client.ask(Query::List(list)).await? {
-        api::Reply::Sessions { rows, more, .. } => {
-            let events =
-                if includes_event { last_events::read(client, &rows).await } else { Vec::new() };
-            Ok(reply::json(StatusCode::OK, render::sessions(&rows, &events, more, &order).await))
-        }
-        _ => Err(unexpected()),
-    }
+    let Sessions { rows, more, .. } = client.ask(list).await?;
+    let events = if includes_event { last_events::read(client, &rows).await } else { Vec::new() };
+    Ok(reply::json(StatusCode::OK, render::sessions(&rows, &events, more, &order).await))
 }
 
 /// Sends a request whose response is a session's row.
-async fn row(client: &Client<'_>, ask: impl Into<Ask>) -> Handled {
-    Ok(reply::json(StatusCode::OK, render::session(&*client.row(ask).await?)))
+async fn row(client: &Client<'_>, ask: impl IntoCall<Reply = Box<SessionRow>>) -> Handled {
+    Ok(reply::json(StatusCode::OK, render::session(&*client.ask(ask).await?)))
 }

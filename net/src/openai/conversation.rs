@@ -5,8 +5,8 @@ use http::params::percent_decode;
 use http::{Excerpt, Handled, Params, Problem, Reply, Request, reply};
 use hyper::StatusCode;
 use model::api::SessionRow;
-use model::ask::Query;
-use model::command::{Command, Patch, TitleChange};
+use model::call;
+use model::command::{Patch, TitleChange};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::limits::BATCH_EVENTS_MAX;
@@ -17,7 +17,7 @@ use sessions::client::Reading;
 use sessions::creation::new_session;
 use sessions::deletion::{delete_session, redaction};
 use sessions::json::{Fields, JsonFields, elements};
-use sessions::{Client, Input, Scope, audit, event, session};
+use sessions::{AsksShards, Client, Input, Scope, audit, event, session};
 
 use super::ItemIndexes;
 use super::item::{self, ITEM, ITEM_DELETED, Item};
@@ -74,7 +74,7 @@ pub(super) async fn create(
             Some(conversation.events(ITEM, items, &item::new_refs()?)?)
         }
     };
-    let row = client.row(create).await?;
+    let row = client.ask(create).await?;
     if let Some(events) = events {
         append_batch(client, events, Some(row.created_at)).await?;
     }
@@ -100,7 +100,7 @@ pub(super) struct Conversation<'a> {
 
 impl Conversation<'_> {
     async fn row(&self) -> Result<Box<SessionRow>, Problem> {
-        self.client.row(Query::Session(self.session.clone())).await
+        self.client.ask(call::session(self.session.clone())).await
     }
 
     pub(super) async fn read(&self) -> Handled {
@@ -121,7 +121,7 @@ impl Conversation<'_> {
             expected_version: None,
             at: 0,
         };
-        Ok(shown(&*self.client.row(Command::Patch(patch)).await?))
+        Ok(shown(&*self.client.ask(patch).await?))
     }
 
     pub(super) async fn delete(&self) -> Handled {
@@ -159,8 +159,7 @@ impl Conversation<'_> {
     pub(super) async fn list(&self, query: &Params) -> Handled {
         let ListParams { limit, order, after } = ListParams::read(query)?;
         let reading = Reading::new(self.client, &self.session);
-        let row =
-            sessions::client::row(&reading, Query::Session(self.session.clone()).into()).await?;
+        let row = reading.ask(call::session(self.session.clone())).await?;
         let mut items = Items::open(self.client, reading, self.indexes, &row).await?;
         let after = match after {
             None => None,

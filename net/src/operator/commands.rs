@@ -5,9 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use model::api::Reply;
 use model::cluster::{NodeName, PROTOCOL_6, PROTOCOL_7};
-use model::command::Command;
 use model::config::{CLUSTER_NODES, NODES_MAX, NodeEntry};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Seq};
@@ -214,26 +212,20 @@ pub(super) async fn say(
     word: OperatorCommand,
     expected: Option<Seq>,
 ) -> Result<Seq, Refusal> {
-    let append = || gateway.call(Command::Append(intent::append(&word, expected)));
+    let append = || gateway.request(intent::append(&word, expected));
     let mut reply = append().await;
-    if matches!(&reply, Reply::Refused(refusal) if refusal.code == Code::SessionNotFound) {
+    if matches!(&reply, Err(refusal) if refusal.code == Code::SessionNotFound) {
         // Another node may have created the session meanwhile; the next append shows whether it
         // exists.
-        let made = gateway.call(intent::create()).await;
-        reply = match made {
-            Reply::Refused(refusal) if refusal.code != Code::SessionExists => return Err(*refusal),
+        reply = match gateway.request(intent::create()).await {
+            Err(refusal) if refusal.code != Code::SessionExists => return Err(refusal),
             _ => append().await,
         };
     }
-    match reply {
-        Reply::Appended(appended) => {
-            tracing::info!(word = word.name(), seq = appended.seq.0, "operator command recorded");
-            await_heard(gateway, appended.seq).await;
-            Ok(appended.seq)
-        }
-        Reply::Refused(refusal) => Err(*refusal),
-        _ => Err(Code::RaftUnavailable.into()),
-    }
+    let appended = reply?;
+    tracing::info!(word = word.name(), seq = appended.seq.0, "operator command recorded");
+    await_heard(gateway, appended.seq).await;
+    Ok(appended.seq)
 }
 
 async fn await_heard(gateway: &Gateway, seq: Seq) {

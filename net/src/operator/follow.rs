@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
-use model::api::{Reply, TailMessage, TailOpen};
-use model::ask::Query;
+use model::api::{TailMessage, TailOpen};
+use model::call;
 use model::cluster::NodeName;
 use model::error::Code;
 use model::intent::{self, Intent};
@@ -90,10 +90,10 @@ async fn listen(
         }
         status.set_intent(intent, write, complete);
     };
-    let asked = gateway.call(Query::Session(intent::session()));
+    let asked = gateway.request(call::session(intent::session()));
     let head = match rt::timeout(timeout, asked).await {
-        Some(Reply::Session(row)) => row.last_seq,
-        Some(Reply::Refused(refusal)) if refusal.code == Code::SessionNotFound => {
+        Some(Ok(row)) => row.last_seq,
+        Some(Err(refusal)) if refusal.code == Code::SessionNotFound => {
             // With an empty copy, the next start accepts tokens without this request.
             if let Some(keeper) = operator.config.keeper.as_ref().filter(|_| !callers.has_orders())
             {

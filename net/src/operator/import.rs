@@ -7,10 +7,9 @@ mod restore;
 pub(super) mod routes;
 mod run_end;
 
-use model::api::{Event, EventsPage, Reply};
-use model::ask::{Ask, ContextQuery, Query};
+use model::api::{Event, EventsPage};
+use model::call;
 use model::command::{ArchivedCommand, decode};
-use model::context::ContextReply;
 use model::error::{Code, Refusal};
 use model::history::{
     Import, ImportWith, OptionalFields, Restore, RestoreStep, RunEvent, is_same_event,
@@ -120,7 +119,7 @@ async fn import(
 /// Adds a part with the commands from before protocol 5. They cannot continue a complete session.
 async fn import_part(gateway: &Gateway, mut with: ImportWith) -> Result<Imported, Refusal> {
     for _ in 0..TRIES {
-        let refusal = match ask(gateway, with.clone().into_command()).await {
+        let refusal = match gateway.request(call::import(with.clone())).await {
             Ok(_) => return Ok(Imported::New),
             Err(refusal) => refusal,
         };
@@ -163,17 +162,12 @@ async fn is_deleted(
     session: &SessionId,
     created_at: Micros,
 ) -> Result<bool, Refusal> {
-    match ask(gateway, Query::Deletion(session.clone(), Some(created_at))).await {
-        Ok(_) => {}
-        Err(refusal) if refusal.code.status() == 404 => return Ok(false),
-        Err(refusal) => return Err(refusal),
+    let deletion = gateway.request(call::deletion(session.clone(), Some(created_at))).await;
+    if call::found(deletion)?.is_none() {
+        return Ok(false);
     }
-    match ask(gateway, Query::Session(session.clone())).await {
-        Ok(Reply::Session(row)) => Ok(row.created_at != created_at),
-        Ok(_) => Err(Code::InternalError.into()),
-        Err(refusal) if refusal.code.status() == 404 => Ok(true),
-        Err(refusal) => Err(refusal),
-    }
+    let row = call::found(gateway.request(call::session(session.clone())).await)?;
+    Ok(row.is_none_or(|row| row.created_at != created_at))
 }
 
 /// What a request can see of the session that a part belongs to.
@@ -198,17 +192,15 @@ impl Stored {
 /// `None` if no session of the part's kind has its id.
 async fn stored(gateway: &Gateway, part: &Import) -> Result<Option<Stored>, Refusal> {
     let id = part.session.clone();
-    let row = match part.kind {
-        None => Query::Session(id),
-        Some(kind) => Query::Context(ContextQuery::Record(kind, id)),
+    let found = if let Some(kind) = part.kind {
+        let record = gateway.request(call::context_record(kind, id)).await;
+        record.map(|it| (it.created_at, it.updated_at, it.last_seq, false))
+    } else {
+        let row = gateway.request(call::session(id)).await;
+        row.map(|it| (it.created_at, it.updated_at, it.last_seq, !it.importing))
     };
-    let (created_at, updated_at, last, is_complete) = match ask(gateway, row).await {
-        Ok(Reply::Session(row)) => (row.created_at, row.updated_at, row.last_seq, !row.importing),
-        Ok(Reply::Context(answer)) => match *answer {
-            ContextReply::Record(it) => (it.created_at, it.updated_at, it.last_seq, false),
-            _ => return Err(Code::InternalError.into()),
-        },
-        Ok(_) => return Err(Code::InternalError.into()),
+    let (created_at, updated_at, last, is_complete) = match found {
+        Ok(found) => found,
         Err(refusal) if refusal.code.status() == 404 => return Ok(None),
         Err(refusal) => return Err(refusal),
     };
@@ -232,13 +224,7 @@ async fn compare_events(gateway: &Gateway, part: &Import, last: Seq) -> Result<(
     let mut wanted = (part.first..=last.0).zip(&part.events).peekable();
     while let Some((next, _)) = wanted.peek() {
         let page = EventsPage { session: id.clone(), cursor: Seq(next - 1), limit: PAGE_LIMIT_MAX };
-        let page = match part.kind {
-            None => Query::Events(page),
-            Some(kind) => Query::Context(ContextQuery::Messages(kind, page)),
-        };
-        let Reply::Events { events, .. } = ask(gateway, page).await? else {
-            return Err(Code::InternalError.into());
-        };
+        let events = gateway.request(call::events(part.kind, page)).await?.events;
         if events.is_empty() {
             return Err(Code::EventGapDetected.into());
         }
@@ -272,12 +258,4 @@ fn another_event(seq: Seq, events: &[Event]) -> Refusal {
 
 fn differs(how: impl std::fmt::Display) -> Refusal {
     Refusal::because(Code::SessionExists, format_args!("with another history, {how}"))
-}
-
-pub(super) async fn ask(gateway: &Gateway, ask: impl Into<Ask>) -> Result<Reply, Refusal> {
-    match gateway.call(ask).await {
-        Reply::Refused(refusal) => Err(*refusal),
-        Reply::NotLeader { .. } => Err(Code::RaftUnavailable.into()),
-        reply => Ok(reply),
-    }
 }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future::or;
-use model::api::{Reply, SessionRow};
-use model::ask::Query;
+use model::api::SessionRow;
+use model::call;
 use model::cluster::PROTOCOL_7;
 use model::command::{Patch, Principal, TitleChange};
 use model::error::{Code, Refusal};
-use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
+use model::history::{Import, ImportWith, ImportedSession};
 use model::ids::{Seq, SessionId};
 use model::intent::{Restrictions, restriction_copies};
 use model::limits::BODY_BYTES_MAX;
@@ -22,7 +22,7 @@ use sessions::auth::callers::Callers;
 use sessions::creation::{empty_part, plain_session};
 use sessions::shared::archive_lookup::look_up;
 
-use super::import::{ArchiveLookup, ask};
+use super::import::ArchiveLookup;
 
 /// The pause between two checks. It doubles after each failure.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
@@ -65,11 +65,8 @@ async fn store(
     current: &Restrictions,
 ) -> Result<(), Refusal> {
     for session in restriction_copies() {
-        match ask(gateway, Query::Session(session)).await {
-            Ok(Reply::Session(row)) => return update(gateway, &row, current).await,
-            Ok(_) => return Err(Code::RaftUnavailable.into()),
-            Err(refusal) if refusal.code == Code::SessionNotFound => {}
-            Err(refusal) => return Err(refusal),
+        if let Some(row) = call::found(gateway.request(call::session(session)).await)? {
+            return update(gateway, &row, current).await;
         }
     }
     let session = unused_id(archive)
@@ -79,7 +76,7 @@ async fn store(
     let made =
         Some(Box::new(ImportedSession { metadata: encode(current)?, hidden: true, ..plain }));
     let part = Import { made, is_last: true, ..empty_part(&session, Seq(0)) };
-    ask(gateway, ImportWith { part, extras: OptionalFields::default(), at: 0 }).await.map(drop)
+    gateway.request(ImportWith::from(part)).await.map(drop)
 }
 
 /// Merges, so that a node which lags behind removes nothing.
@@ -102,7 +99,7 @@ async fn update(
         expected_version: Some(row.version),
         at: 0,
     };
-    ask(gateway, patch).await.map(drop)
+    gateway.request(patch).await.map(drop)
 }
 
 async fn unused_id(archive: &Arc<dyn ArchiveLookup>) -> Result<SessionId, String> {

@@ -8,8 +8,7 @@ use http::meters::exposition::Exposition;
 use http::{Connection, Handled, Params, Problem, Request, reply};
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
-use model::api;
-use model::ask::Query;
+use model::call;
 use model::error::Code;
 use model::ids::SessionId;
 use model::intent::{CallerAction, CallerName, OperatorCommand};
@@ -19,7 +18,7 @@ use serde_json::{Value, json};
 use sessions::audit::{Actor, Entry};
 use sessions::auth::{BackendRequest, BackendTokens};
 use sessions::openapi::Details;
-use sessions::{AsksShards, Route, Shared, audit, input, render, session, unexpected};
+use sessions::{AsksShards, Route, Shared, audit, input, render, session};
 
 use crate::operator::health::{detail, live, ready};
 use crate::operator::import::routes as import;
@@ -246,8 +245,7 @@ async fn events(connection: &Connection, id: SessionId, request: &Request) -> Ha
 }
 
 async fn one_session(shared: &Shared, id: SessionId) -> Handled {
-    let found = shared.gateway.ask(Query::Session(id).into()).await?;
-    let api::Reply::Session(row) = found else { return Err(unexpected()) };
+    let row = shared.gateway.ask(call::session(id)).await?;
     let mut reply = reply::json(StatusCode::OK, render::session(&row));
     reply::end_connection(&mut reply);
     Ok(reply)
@@ -257,8 +255,7 @@ async fn one_session(shared: &Shared, id: SessionId) -> Handled {
 async fn sessions(shared: &Shared, request: &Request) -> Handled {
     let list = session::list(&session::list_params(request.uri().query().unwrap_or_default())?)?;
     let order = list.order.clone();
-    let listed = shared.gateway.ask(Query::List(list).into()).await?;
-    let api::Reply::Sessions { rows, more, .. } = listed else { return Err(unexpected()) };
+    let call::Sessions { rows, more, .. } = shared.gateway.ask(list).await?;
     let mut reply = reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order).await);
     reply::end_connection(&mut reply);
     Ok(reply)

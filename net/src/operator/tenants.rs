@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use model::api::{List, Reply, SessionRow, Visibility};
-use model::ask::{Ask, Query};
+use model::api::{List, SessionRow, Visibility};
+use model::call::{IntoCall, Sessions};
 use model::command::{MoveTenant, Principal};
 use model::error::{Code, Refusal};
 use model::fence::Fence;
@@ -13,8 +13,6 @@ use model::ids::SessionId;
 use model::limits::LIST_LIMIT_MAX;
 use node::Gateway;
 use serde_json::{Map, Value, json};
-
-use super::import::ask;
 
 /// After this time a step starts no further moves, so that the operator gets an answer in time.
 const STEP: Duration = Duration::from_secs(3);
@@ -64,9 +62,7 @@ async fn step(
         // The default tenant has no index. A filter would scan all sessions in one request.
         let tenant = (from != Principal::SERVICE).then(|| from.into());
         let list = List { cursor: cursor.clone(), limit, visibility, tenant, ..List::default() };
-        let Reply::Sessions { rows, more, .. } = ask(gateway, Query::List(list)).await? else {
-            return Err(Code::RaftUnavailable.into());
-        };
+        let Sessions { rows, more, .. } = gateway.request(list).await?;
         let last: Option<Box<str>> = rows.last().map(|row| row.id.as_str().into());
         let wanted: Vec<SessionRow> =
             rows.into_iter().filter(|row| *row.creator.tenant_id == *from).collect();
@@ -105,9 +101,5 @@ async fn move_one(
     to: &str,
 ) -> Result<(), Refusal> {
     let to = MoveTenant { session, tenant_id: to.into(), at: 0 };
-    let fenced = match from {
-        Some(from) => Ask::from(to).within(Fence::tenant(from)),
-        None => to.into(),
-    };
-    ask(gateway, fenced).await.map(drop)
+    gateway.request(to.within(from.map(Fence::tenant))).await.map(drop)
 }

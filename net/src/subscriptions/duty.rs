@@ -9,9 +9,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::Problem;
 use metrics::counter;
-use model::api::{List, Reply, SessionChange};
-use model::ask::Ask;
-use model::command::Command;
+use model::api::{List, SessionChange};
+use model::call::{self, IntoCall};
 use model::error::Code;
 use model::fence::Fence;
 use model::ids::SessionId;
@@ -20,13 +19,12 @@ use model::limits::{
     SUBSCRIPTION_LINKS_MAX, SUBSCRIPTION_PATH_BYTES_MAX, WEBHOOK_SECONDS, WEBHOOKS_IN_FLIGHT_MAX,
 };
 use model::metric::Metric;
-use model::run::{AppendWith, Appends};
 use model::stream::{JSON, StreamAppend, StreamOutcome, Turn};
 use node::Readiness;
 use runtime::rt;
 use serde_json::json;
+use sessions::Identity;
 use sessions::system::now;
-use sessions::{Identity, unexpected};
 
 use super::driver::Driver;
 use super::feed::Feed;
@@ -520,23 +518,17 @@ impl Driver {
             number: [0; 16],
             at: 0,
         };
-        let events = Appends::Stream(append);
-        let with = AppendWith { events, run: None, closes: false, epoch: 0 };
-        let ask = Ask::from(Command::AppendWith(Box::new(with)));
-        let ask = match &record.subscription.tenant {
-            Some(tenant) => ask.within(Fence::tenant(tenant)),
-            None => ask,
-        };
+        let fence = record.subscription.tenant.as_deref().map(Fence::tenant);
+        let ask = call::append_to_stream(append, false).within(fence);
         let refused =
             |code: Code| Problem::because(code, format_args!("`wake_stream` is {stream:?}"));
         match self.store.ask(ask).await {
-            Ok(Reply::Stream(reply)) => match reply.outcome {
+            Ok(reply) => match reply.outcome {
                 // A later wake may have been announced by another node.
                 StreamOutcome::Taken | StreamOutcome::Repeated | StreamOutcome::Fenced => Ok(()),
                 StreamOutcome::OtherType => Err(refused(Code::ContentTypeConflict)),
                 _ => Err(refused(Code::SessionClosed)),
             },
-            Ok(_) => Err(unexpected()),
             Err(problem) if problem.code().status() < 500 => Err(refused(problem.code())),
             Err(problem) => Err(problem),
         }

@@ -8,8 +8,8 @@ use http::params::percent_decode;
 use http::{Connection, Problem, Reply, Request, body, reply};
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue};
-use model::api::{List, ListOrder, Reply as ShardReply};
-use model::ask::Query;
+use model::api::{List, ListOrder};
+use model::call;
 use model::cluster::PROTOCOL_7;
 use model::ending::Delete;
 use model::error::Code;
@@ -119,12 +119,11 @@ impl<'a> Control<'a> {
 
     /// A subscription that the client may see.
     async fn seen(&self, client: &Client<'_>, id: &str) -> Result<Record, Refusal> {
-        match client.ask(Query::Session(session(id))).await? {
-            ShardReply::Session(row) if !row.importing => {
-                self.store.record(&row).ok_or_else(|| Problem::from(Code::InternalError).into())
-            }
-            _ => Err(Refusal::not_found()),
+        let row = client.ask(call::session(session(id))).await?;
+        if row.importing {
+            return Err(Refusal::not_found());
         }
+        self.store.record(&row).ok_or_else(|| Problem::from(Code::InternalError).into())
     }
 
     pub(super) async fn create(
@@ -186,8 +185,8 @@ impl<'a> Control<'a> {
             let message = "There is a subscription with this id and other settings";
             Refusal::new(409, "SUBSCRIPTION_ALREADY_EXISTS", message)
         };
-        match client.ask(Query::Session(session(id))).await {
-            Ok(ShardReply::Session(row)) => {
+        match client.ask(call::session(session(id))).await {
+            Ok(row) => {
                 let record = self.store.record(&row);
                 let record = record.filter(|record| record.subscription.settings == *settings);
                 let record = self.reauthorize(client, record.ok_or_else(exists)?).await?;
@@ -200,7 +199,6 @@ impl<'a> Control<'a> {
             {
                 Err(exists().masking(problem.code()))
             }
-            Ok(_) => Err(Problem::from(Code::InternalError).into()),
             Err(problem) => Err(problem.into()),
         }
     }

@@ -11,7 +11,8 @@ use futures_util::future::join_all;
 use http::Problem;
 use http::link::Denial;
 use model::api::{EventsBefore, List, Reply, SessionRow, Visibility};
-use model::ask::{Ask, Query};
+use model::ask::Ask;
+use model::call::{self, IntoCall, Sessions};
 use model::command::{Patch, Principal, TitleChange};
 use model::doubling::HashRange;
 use model::ending::Delete;
@@ -19,13 +20,13 @@ use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::{CallerName, SUBSCRIPTION_STATE, is_private};
 use model::limits::{ANSWER_SECONDS, LIST_LIMIT_MAX, PAGE_LIMIT_MAX};
-use node::Gateway;
+use node::{Confirmation, Gateway};
 use runtime::rt;
 use serde::{Deserialize, Serialize};
 use sessions::auth::callers::Credential;
 use sessions::creation::inserted_at;
 use sessions::system::now;
-use sessions::{AsksShards, Shared, system, unexpected};
+use sessions::{AsksShards, Shared, system};
 
 use super::state::{Delivery, Effect, Event, Link, Moment, Refused, Subscription, Tail, Tails};
 
@@ -187,10 +188,7 @@ impl Store {
     ) -> Result<Vec<T>, Problem> {
         let (mut list, mut mapped) = (all(), Vec::new());
         loop {
-            let Reply::Sessions { rows, more, .. } = self.ask(Query::List(list.clone())).await?
-            else {
-                return Err(unexpected());
-            };
+            let Sessions { rows, more, .. } = self.ask(list.clone()).await?;
             for part in rows.chunks(ROWS_PER_TURN) {
                 mapped.extend(part.iter().filter_map(&map));
                 rt::yield_now().await;
@@ -202,13 +200,13 @@ impl Store {
         }
     }
 
-    pub(super) async fn ask(&self, ask: impl Into<Ask>) -> Result<Reply, Problem> {
-        let reply = rt::timeout(Duration::from_secs(ANSWER_SECONDS), self.gateway.call(ask)).await;
-        match reply.ok_or(Code::RaftTimeout)? {
-            Reply::Refused(refusal) => Err(refusal.into()),
-            Reply::NotLeader { .. } => Err(Code::RaftUnavailable.into()),
-            reply => Ok(reply),
-        }
+    pub(super) async fn ask<C: IntoCall>(&self, call: C) -> Result<C::Reply, Problem> {
+        self.send(call.into(), None).await.into_result().map_err(Problem::from)
+    }
+
+    /// The part of a list that lies in the groups which this node leads.
+    pub(super) async fn list_here(&self, list: List) -> Result<Sessions, Problem> {
+        self.gateway.list_here(list).await.into_result().map_err(Problem::from)
     }
 
     /// A session; `None` if there is none.
@@ -216,10 +214,9 @@ impl Store {
         &self,
         session: &SessionId,
     ) -> Result<Option<Box<SessionRow>>, Problem> {
-        match self.ask(Query::Session(session.clone())).await {
-            Ok(Reply::Session(row)) => Ok(Some(row)),
+        match self.ask(call::session(session.clone())).await {
+            Ok(row) => Ok(Some(row)),
             Err(problem) if problem.code() == Code::SessionNotFound => Ok(None),
-            Ok(_) => Err(unexpected()),
             Err(problem) => Err(problem),
         }
     }
@@ -276,15 +273,11 @@ impl Store {
             at: 0,
         };
         let stored = Record { subscription: next, version: read.version + 1, ..read.clone() };
-        let ask = match stored.subscription.feed {
-            Some(_) => Ask::from(patch).of_life(read.created_at),
-            None => patch.into(),
-        };
-        match self.ask(ask).await {
+        let created_at = stored.subscription.feed.is_some().then_some(read.created_at);
+        match self.ask(patch.of_life(created_at)).await {
             // A later life of the session may have reached the same version.
-            Ok(Reply::Session(row)) if row.created_at == read.created_at => Ok(Some(stored)),
-            Ok(Reply::Session(_)) => Ok(None),
-            Ok(_) => Err(unexpected()),
+            Ok(row) if row.created_at == read.created_at => Ok(Some(stored)),
+            Ok(_) => Ok(None),
             Err(problem) if problem.code() == Code::ExpectedVersionConflict => Ok(None),
             // It may have been stored all the same. No two changes are equal, since each wake has
             // an id of its own.
@@ -364,9 +357,7 @@ impl Store {
         let mut before = None;
         loop {
             let page = EventsBefore { session: session.clone(), before, limit: PAGE_LIMIT_MAX };
-            let Reply::Events { events, .. } = self.ask(Query::EventsBefore(page)).await? else {
-                return Err(unexpected());
-            };
+            let events = self.ask(page).await?.events;
             let is_old = |json: &[u8]| inserted_at(json).is_some_and(|at| at <= time);
             if let Some(event) = events.iter().rfind(|event| is_old(&event.json)) {
                 return Ok(event.seq);
@@ -382,11 +373,7 @@ impl Store {
     pub(super) async fn list(&self) -> Result<(Vec<Record>, Vec<HashRange>), Problem> {
         let (mut list, mut records) = (all(), Vec::new());
         loop {
-            let (rows, more, groups) = match self.gateway.list_here(list.clone()).await {
-                Reply::Sessions { rows, more, groups } => (rows, more, groups),
-                Reply::Refused(refusal) => return Err(refusal.into()),
-                _ => return Err(unexpected()),
-            };
+            let Sessions { rows, more, groups } = self.list_here(list.clone()).await?;
             records.extend(
                 rows.iter().filter(|row| !row.importing).filter_map(|row| self.record(row)),
             );
@@ -401,11 +388,7 @@ impl Store {
     pub(super) async fn led(&self) -> Result<Vec<HashRange>, Problem> {
         let nothing = (MARK.0.into(), "nothing".into());
         let list = List { limit: 1, metadata: vec![nothing], ..List::default() };
-        match self.gateway.list_here(list).await {
-            Reply::Sessions { groups, .. } => Ok(groups.iter().collect()),
-            Reply::Refused(refusal) => Err(refusal.into()),
-            _ => Err(unexpected()),
-        }
+        Ok(self.list_here(list).await?.groups.iter().collect())
     }
 
     /// One page of the streams that a subscription's tenant has.
@@ -416,16 +399,14 @@ impl Store {
     ) -> Result<(Vec<SessionRow>, bool), Problem> {
         let tenant = subscription.tenant.clone();
         let list = List { limit: LIST_LIMIT_MAX, visibility: Visibility::All, tenant, ..list };
-        match self.ask(Query::List(list)).await? {
-            Reply::Sessions { rows, more, .. } => Ok((rows, more)),
-            _ => Err(unexpected()),
-        }
+        self.ask(list).await.map(|page| (page.rows, page.more))
     }
 }
 
 impl AsksShards for Store {
-    async fn ask(&self, query: Ask) -> Result<Reply, Problem> {
-        Store::ask(self, query).await
+    async fn send(&self, ask: Ask, _: Option<&Confirmation>) -> Reply {
+        let reply = rt::timeout(Duration::from_secs(ANSWER_SECONDS), self.gateway.call(ask)).await;
+        reply.unwrap_or_else(|| Reply::Refused(Box::new(Code::RaftTimeout.into())))
     }
 }
 

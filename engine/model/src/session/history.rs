@@ -81,6 +81,12 @@ pub struct OptionalFields {
     pub generation: u64,
 }
 
+impl From<Import> for ImportWith {
+    fn from(part: Import) -> ImportWith {
+        ImportWith { part, extras: OptionalFields::default(), at: 0 }
+    }
+}
+
 impl ImportWith {
     /// The command for a part of an import. The session gets its extras with the last part. Nodes
     /// of 0.1.0 know the others.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use futures_lite::future::or;
 use model::api::{Follow, Reply, TailMessage, TailOpen};
 use model::ask::{Ask, Query, RetrySafety, What};
+use model::call::IntoCall;
 use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
 use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
@@ -78,6 +79,11 @@ impl Gateway {
     /// Sends a request to a member of its session's group, a command to the leader, and waits for
     /// the answer. An overloaded shard or core refuses at once with `EventStoreBackpressure`.
     /// Dropping the future cancels a list, and no other request.
+    pub async fn request<C: IntoCall>(&self, call: C) -> Result<C::Reply, Refusal> {
+        self.start(call.into()).await.into_result()
+    }
+
+    /// The same for a layer that passes on requests of any kind.
     pub async fn call(&self, ask: impl Into<Ask>) -> Reply {
         self.start(ask.into()).await
     }

@@ -3,8 +3,8 @@
 
 use model::api::{List, ListOrder, Reply, SessionRow, Visibility};
 use model::ask::Query;
+use model::call;
 use model::doubling::RangeSet;
-use model::error::Code;
 use model::fence::Fence;
 use model::ids::SessionId;
 use model::json::has_members;
@@ -36,13 +36,12 @@ async fn some(gateway: &Gateway, fence: &Fence, only: &[SessionId], list: List) 
     let limit = list.limit as usize;
     let mut found: Vec<SessionRow> = Vec::new();
     for session in only {
-        match gateway.call(Query::Session(session.clone())).await {
-            Reply::Session(row) if fence.admits(&row.creator).is_ok() && shows(&list, &row) => {
+        match call::found(gateway.request(call::session(session.clone())).await) {
+            Ok(Some(row)) if fence.admits(&row.creator).is_ok() && shows(&list, &row) => {
                 found.push(*row);
             }
-            Reply::Session(_) => {}
-            Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => {}
-            reply => return reply,
+            Ok(_) => {}
+            Err(refusal) => return refusal.into(),
         }
         if limit < found.len() && list.order == ListOrder::ById {
             break;

@@ -3,11 +3,11 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use http::Problem;
-use model::api::Reply;
+use model::call;
 use model::command::Principal;
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Seq, SessionId};
-use model::reconcile::{KnownSession, Reconcile, Remedy};
+use model::reconcile::{Inventory, KnownSession, Reconcile, Remedy};
 use node::Gateway;
 
 use crate::audit::{self, Action, Actor, Entry};
@@ -24,11 +24,8 @@ pub async fn discard(
     remedy: Option<Remedy>,
 ) -> Result<bool, Refusal> {
     let step = Reconcile::Damaged(session.clone(), remedy);
-    match gateway.reconcile(gateway.shard_of(session.as_str()), step).await {
-        Reply::Inventory(_) => Ok(true),
-        Reply::Refused(refusal) if refusal.code != Code::SessionNotFound => Err(*refusal),
-        _ => Ok(false),
-    }
+    let reply = gateway.reconcile(gateway.shard_of(session.as_str()), step).await;
+    Ok(call::found(reply.into_result::<Box<Inventory>>())?.is_some())
 }
 
 /// Marks the session as deleted, if its record is damaged and the caller reaches it. Returns

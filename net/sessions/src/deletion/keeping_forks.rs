@@ -2,7 +2,7 @@
 //!
 //! | kind of fork | found by | after a fork between them was deleted |
 //! | --- | --- | --- |
-//! | shared | [`Query::Sharers`], and its origin | always |
+//! | shared | [`call::sharers`], and its origin | always |
 //! | of a stream | its ancestors | while that deletion has a receipt |
 //! | copied | its origin | by the `bridge` of that fork |
 
@@ -10,11 +10,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 use http::Problem;
-use model::api::{List, Reply, SessionRow, Visibility};
-use model::ask::Query;
+use model::api::{List, SessionRow, Visibility};
+use model::call::{self, Sessions};
 use model::command::Principal;
 use model::ending::Deletion;
-use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use model::limits::LIST_LIMIT_MAX;
@@ -145,7 +144,7 @@ enum Sharers {
 
 impl Search<'_> {
     async fn add_sharers(&mut self, life: &Life) -> Result<(), Problem> {
-        let (rows, more) = self.rows(Query::Sharers(life.clone())).await?;
+        let Sessions { rows, more, .. } = self.gateway.request(call::sharers(life.clone())).await?;
         self.found.has_more |= more;
         for row in rows {
             // That session may be deleted, and have copied forks too.
@@ -196,11 +195,9 @@ impl Search<'_> {
 
     /// When a session had its id; `None` if its deletion is forgotten.
     async fn lifetime(&self, life: &Life) -> Result<Option<RangeInclusive<Micros>>, Problem> {
-        let end = match self.gateway.call(Query::Session(life.session.clone())).await {
-            Reply::Session(row) if row.created_at == life.created_at => Some(Micros(u64::MAX)),
-            Reply::Refused(refusal) if refusal.code != Code::SessionNotFound => {
-                return Err(refusal.into());
-            }
+        let row = self.gateway.request(call::session(life.session.clone())).await;
+        let end = match call::found(row)? {
+            Some(row) if row.created_at == life.created_at => Some(Micros(u64::MAX)),
             _ => self.deletion(&life.session, Some(life.created_at)).await?.map(|it| it.deleted_at),
         };
         Ok(end.map(|end| life.created_at..=end))
@@ -211,12 +208,7 @@ impl Search<'_> {
         session: &SessionId,
         created_at: Option<Micros>,
     ) -> Result<Option<Box<Deletion>>, Problem> {
-        match self.gateway.call(Query::Deletion(session.clone(), created_at)).await {
-            Reply::Deletion(deletion) => Ok(Some(deletion)),
-            Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => Ok(None),
-            Reply::Refused(refusal) => Err(refusal.into()),
-            _ => Err(Code::RaftUnavailable.into()),
-        }
+        Ok(call::found(self.gateway.request(call::deletion(session.clone(), created_at)).await)?)
     }
 
     /// Reads a page of a list, and leaves the request for the next page in its place.
@@ -224,18 +216,10 @@ impl Search<'_> {
         let Some(list) = next.take().filter(|_| !self.found.has_more) else { return Ok(None) };
         let page =
             List { limit: LIST_LIMIT_MAX, visibility: Visibility::WithExpired, ..list.clone() };
-        let (rows, more) = self.rows(Query::List(page)).await?;
+        let Sessions { rows, more, .. } = self.gateway.request(page).await?;
         let last = rows.last().filter(|_| more);
         *next = last.map(|last| List { cursor: Some(last.id.as_str().into()), ..list });
         Ok(Some(rows))
-    }
-
-    async fn rows(&self, query: Query) -> Result<(Vec<SessionRow>, bool), Problem> {
-        match self.gateway.call(query).await {
-            Reply::Sessions { rows, more, .. } => Ok((rows, more)),
-            Reply::Refused(refusal) => Err(refusal.into()),
-            _ => Err(Code::RaftUnavailable.into()),
-        }
     }
 
     fn add(&mut self, row: SessionRow, sharers: Sharers) {

@@ -3,8 +3,8 @@
 mod relatives;
 
 use http::Problem;
-use model::api::{Event, Reply};
-use model::ask::{Ask, Query};
+use model::api::Event;
+use model::call::{self, IntoCall};
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
@@ -12,7 +12,7 @@ use model::redaction::{EVENTS_REDACTED, NOTICE_MARK, Ranges, Receipt, Redact};
 use model::run::RunAuthor;
 
 use crate::audit::{self, Action, Actor, Entry};
-use crate::client::{AsksShards, Client, unexpected};
+use crate::client::{AsksShards, Client};
 use crate::creation::{abandon, holder};
 use crate::deletion::{check_rights, keeping_forks};
 use crate::json::JsonFields;
@@ -46,7 +46,7 @@ pub async fn receipt(
     session: SessionId,
     created_at: Option<Micros>,
 ) -> Result<Box<Receipt>, Problem> {
-    as_receipt(client.ask(Ask { created_at, ..Query::Redactions(session).into() }).await?)
+    client.ask(call::redactions(session).of_life(created_at)).await
 }
 
 /// Redacts the events `from` to `to` of one session, for any API. `with` is the session that the
@@ -72,7 +72,7 @@ pub async fn redact(
     };
     let mut change = entry.begin(Actor::of(client));
     let command = Redact { session: life.session.clone(), from, to, notice, at: 0 };
-    let receipt = client.ask(life.ask(command)).await.and_then(as_receipt);
+    let receipt = client.ask(life.call(command)).await;
     if let Ok(receipt) = &receipt {
         change.entry.tenant = Some(receipt.creator.tenant_id.to_string());
     }
@@ -139,11 +139,4 @@ pub async fn report(client: &Client<'_>, receipt: Box<Receipt>) -> Result<Report
         }
     }
     Ok(report)
-}
-
-fn as_receipt(reply: Reply) -> Result<Box<Receipt>, Problem> {
-    match reply {
-        Reply::Redactions(receipt) => Ok(receipt),
-        _ => Err(unexpected()),
-    }
 }

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use futures_lite::future::block_on;
-use http::Problem;
 use model::api::{Event, EventsBefore, Reply};
 use model::ask::{Ask, Query, What};
 use model::ids::{Micros, Seq, SessionId};
@@ -23,14 +22,14 @@ type Page = (Option<u64>, u32, Range<u64>, u64);
 struct Script(RefCell<VecDeque<Page>>);
 
 impl AsksShards for Script {
-    async fn ask(&self, ask: Ask) -> Result<Reply, Problem> {
+    async fn send(&self, ask: Ask, _: Option<&node::Confirmation>) -> Reply {
         let (place, count, seqs, last_seq) = self.0.borrow_mut().pop_front().expect("another page");
         let What::See(Query::EventsBefore(EventsBefore { before, limit, .. })) = ask.what else {
             panic!("it asks for {ask:?}");
         };
         assert_eq!((before, limit, ask.created_at), (place.map(Seq), count, Some(Micros(7))));
         let events = seqs.map(|seq| Event::new(Seq(seq), "{}".into())).collect();
-        Ok(Reply::Events { events, last_seq: Seq(last_seq) })
+        Reply::Events { events, last_seq: Seq(last_seq) }
     }
 }
 

@@ -1,13 +1,12 @@
 //! Gives a session its record, or creates a session whose events stay in the archive.
 
 use model::archived::Attach;
-use model::command::Command;
 use model::error::{Code, Refusal};
 use model::history::{Restore, RestoreStep};
 use model::ids::Micros;
 use node::Gateway;
 
-use super::{Imported, ask, is_deleted};
+use super::{Imported, is_deleted};
 use crate::operator::Operator;
 
 /// # Errors
@@ -32,7 +31,7 @@ pub(super) async fn attach(
         return Ok(Imported::Deleted);
     }
     let restore = Restore { created_at, step: RestoreStep::Attach(attach), at: 0 };
-    match ask(gateway, Command::Restore(Box::new(restore))).await {
+    match gateway.request(restore).await {
         Ok(_) => Ok(Imported::New),
         Err(refusal) if leaves_events && refusal.code == Code::SessionNotFound => {
             Ok(Imported::Deleted)

@@ -1,14 +1,13 @@
 //! Tells a command how much the cluster has of some sessions, so that it sends only the rest.
 
 use futures_util::future::try_join_all;
-use model::api::Reply;
-use model::ask::Query;
+use model::call;
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, Micros, SessionId};
 use node::Gateway;
 use serde::{Deserialize, Serialize};
 
-use super::{IMPORT_BATCH_SESSIONS_MAX, ask, is_deleted};
+use super::{IMPORT_BATCH_SESSIONS_MAX, is_deleted};
 
 /// A session whose position is requested.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -55,19 +54,15 @@ async fn position(gateway: &Gateway, query: PositionQuery) -> Result<Position, R
     let empty = || Refusal::because(Code::InvalidParameter, "a session's id is empty");
     let id = SessionId::new(query.session).ok_or_else(empty)?;
     // No archive has the id 0; the row does not depend on the archive.
-    let found = match ask(gateway, Query::Record(ArchiveId(0), id.clone())).await {
-        Ok(Reply::Unarchived(page)) => page.rows.first().map(|it| FoundSession {
-            created_at: it.row.created_at.0,
-            generation: it.generation,
-            updated_at: it.row.updated_at.0,
-            last_seq: it.row.last_seq.0,
-            last_event_at: it.row.last_event_at.map(|at| at.0),
-            is_importing: it.row.importing,
-        }),
-        Ok(_) => return Err(Code::InternalError.into()),
-        Err(refusal) if refusal.code.status() == 404 => None,
-        Err(refusal) => return Err(refusal),
-    };
+    let record = gateway.request(call::record(ArchiveId(0), id.clone())).await;
+    let found = call::found(record)?.map(|it| FoundSession {
+        created_at: it.row.created_at.0,
+        generation: it.generation,
+        updated_at: it.row.updated_at.0,
+        last_seq: it.row.last_seq.0,
+        last_event_at: it.row.last_event_at.map(|at| at.0),
+        is_importing: it.row.importing,
+    });
     let is_deleted = match query.created_at {
         Some(created_at) => is_deleted(gateway, &id, Micros(created_at)).await?,
         None => false,

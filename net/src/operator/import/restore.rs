@@ -1,12 +1,11 @@
 //! Restores a part of a session: compares what the session has, and adds what it lacks.
 
-use model::command::Command;
 use model::error::{Code, Refusal};
 use model::history::{Restore, RestoreStep, RestoredPart};
 use model::ids::Micros;
 use node::Gateway;
 
-use super::{Imported, TRIES, ask, compare_events, differs, import_part, stored};
+use super::{Imported, TRIES, compare_events, differs, import_part, stored};
 
 /// Creates a session, or continues one of the same life and tenant whose events are the same so
 /// far.
@@ -53,8 +52,8 @@ pub(super) async fn restore_part(
             }
         }
         let step = RestoreStep::Part(Box::new(restored.clone()));
-        let restore = Command::Restore(Box::new(Restore { created_at, step, at: 0 }));
-        let Err(refusal) = ask(gateway, restore).await else { return Ok(Imported::New) };
+        let restore = Restore { created_at, step, at: 0 };
+        let Err(refusal) = gateway.request(restore).await else { return Ok(Imported::New) };
         match refusal.code {
             Code::SessionExists => collision = Some(found.is_some()),
             // Another import has added events meanwhile.

@@ -3,16 +3,15 @@
 use std::fmt;
 use std::sync::Arc;
 
-use model::api::{Event, EventsPage, Reply};
-use model::ask::Query;
-use model::command::Command;
+use model::api::{Event, EventsPage};
+use model::call;
 use model::error::{Code, Refusal};
 use model::history::{CutRun, Restore, RestoreStep, RunEvent};
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
 
-use super::{ArchiveLookup, Imported, TRIES, ask};
+use super::{ArchiveLookup, Imported, TRIES};
 use sessions::shared::archive_lookup::look_up;
 
 /// Returns `Known` if the run needs no end: it has one, it is active here, or its session is gone.
@@ -26,8 +25,8 @@ pub(super) async fn end_run(
     mut cut: CutRun,
 ) -> Result<Imported, Refusal> {
     for _ in 0..TRIES {
-        let row = match ask(gateway, Query::Session(cut.session.clone())).await {
-            Ok(Reply::Session(row)) if row.created_at == created_at => row,
+        let row = match gateway.request(call::session(cut.session.clone())).await {
+            Ok(row) if row.created_at == created_at => row,
             Err(refusal) if refusal.code.status() != 404 => return Err(refusal),
             Ok(_) | Err(_) => return Ok(Imported::Known),
         };
@@ -47,7 +46,7 @@ pub(super) async fn end_run(
             }
         }
         let restore = Restore { created_at, step: RestoreStep::EndRun(cut.clone()), at: 0 };
-        let Err(refusal) = ask(gateway, Command::Restore(Box::new(restore))).await else {
+        let Err(refusal) = gateway.request(restore).await else {
             return Ok(Imported::New);
         };
         match refusal.code {
@@ -72,9 +71,7 @@ async fn has_run_event(
     };
     while cursor < last {
         let page = EventsPage { session: session.clone(), cursor, limit: PAGE_LIMIT_MAX };
-        let Reply::Events { events, .. } = ask(gateway, Query::Events(page)).await? else {
-            return Err(Code::InternalError.into());
-        };
+        let events = gateway.request(page).await?.events;
         if events.iter().any(is_of_run) {
             return Ok(true);
         }

@@ -3,10 +3,9 @@
 
 use futures_util::future::try_join_all;
 use http::Problem;
-use model::api::{List, Reply, SessionRow, Visibility};
-use model::ask::Query;
+use model::api::{List, SessionRow, Visibility};
+use model::call::Sessions;
 use model::intent::FEED_STATE;
-use sessions::unexpected;
 
 use super::positions::{BY_FEED, BY_NAME, FIRST, Owner, leaf_session};
 use crate::subscriptions::store::{Store, session};
@@ -17,7 +16,7 @@ const AT_ONCE: u32 = 64;
 pub(in crate::subscriptions) async fn remove_orphans(store: &Store) -> Result<(), Problem> {
     let mut list = leaves((BY_NAME, FIRST));
     loop {
-        let (rows, more) = page(store.gateway.list_here(list.clone()).await)?;
+        let Sessions { rows, more, .. } = store.list_here(list.clone()).await?;
         for row in rows.iter().filter(|row| is_leaf(row)) {
             let Ok(owner) = serde_json::from_str::<Owner>(&row.metadata) else { continue };
             let feed = store.row(&session(&owner.subscription)).await?;
@@ -35,7 +34,7 @@ pub(in crate::subscriptions) async fn remove_orphans(store: &Store) -> Result<()
 async fn remove(store: &Store, owner: &Owner) -> Result<(), Problem> {
     let (mut list, first) = (leaves((BY_FEED, &owner.tag)), leaf_session(owner, FIRST));
     loop {
-        let (rows, more) = page(store.ask(Query::List(list.clone())).await?)?;
+        let Sessions { rows, more, .. } = store.ask(list.clone()).await?;
         let others = rows.iter().filter(|row| is_leaf(row) && row.id != first);
         try_join_all(others.map(|row| store.delete(row.id.clone()))).await?;
         match rows.last().filter(|row| more && is_leaf(row)) {
@@ -58,12 +57,4 @@ fn leaves((name, value): (&str, &str)) -> List {
 /// A client's session can have the same metadata.
 fn is_leaf(row: &SessionRow) -> bool {
     row.id.as_str().starts_with(FEED_STATE)
-}
-
-fn page(reply: Reply) -> Result<(Vec<SessionRow>, bool), Problem> {
-    match reply {
-        Reply::Sessions { rows, more, .. } => Ok((rows, more)),
-        Reply::Refused(refusal) => Err(refusal.into()),
-        _ => Err(unexpected()),
-    }
 }

@@ -17,9 +17,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::join_all;
 use http::Problem;
 use metrics::counter;
+use model::call::IntoCall;
 use model::command::{Patch, Principal, TitleChange};
 use model::error::Code;
-use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
+use model::history::{Import, ImportWith, ImportedSession};
 use model::ids::{Seq, SessionId};
 use model::intent::{FEED_FIRST_LEAF, FEED_STATE};
 use model::life::Life;
@@ -300,7 +301,7 @@ impl Positions {
         count_bytes("written", &metadata);
         let session = self.session(&leaf.name);
         let ask = match &leaf.stored {
-            Some((life, version)) => life.ask(Patch {
+            Some((life, version)) => life.call(Patch {
                 session,
                 title: TitleChange::Keep,
                 metadata: Some(metadata),
@@ -311,7 +312,7 @@ impl Positions {
                 let plain = plain_session(self.creator.clone());
                 let made = Some(Box::new(ImportedSession { metadata, hidden: true, ..plain }));
                 let part = Import { made, is_last: true, ..empty_part(&session, Seq(0)) };
-                ImportWith { part, extras: OptionalFields::default(), at: 0 }.into()
+                ImportWith::from(part).of_life(None)
             }
         };
         // The gateway never retries a patch, so a conflict proves that nothing was written.
