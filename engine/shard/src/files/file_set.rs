@@ -25,10 +25,10 @@ use model::limits::CHECKPOINT_BYTES_PER_TURN;
 use raft::Index;
 
 use self::chunks::Chunks;
-use self::locks::{Locks, Token};
+use self::locks::{Lock, Locks, Token};
 use self::space::Space;
 use crate::effect::{DamagedBlock, DiskOp, EraseBlocks, FileName, ReadId};
-use crate::files::checkpoint::{GroupMark, covered};
+use crate::files::checkpoint::{Head, covered};
 use crate::files::chunk::Format;
 use crate::files::file_writer::{FileState, FileWriter};
 use crate::state::machine::Machine;
@@ -246,6 +246,14 @@ impl FileSet {
     }
 
     fn remove(&mut self, file: FileName) {
+        let is_needed = match file {
+            FileName::Chunk(number) => self.chunks.get(number).is_some(),
+            FileName::Checkpoint(number) => 0 < number && number == self.checkpoint,
+            FileName::Snapshot(number) => self.snapshots.contains_key(&number),
+            FileName::Table(_) => false,
+            FileName::Segment(_) => true,
+        };
+        assert!(!is_needed && self.erasing != Some(file), "{file:?} must be out of use");
         self.ops.push(DiskOp::FileRemove { file });
     }
 
@@ -352,19 +360,18 @@ impl FileSet {
     }
 
     /// Removes what a durable checkpoint replaces: the previous one, the `tables` that only that
-    /// has named, the snapshots that it covers, and obsolete chunks. It may name one `snapshot`.
-    pub(crate) fn replace_checkpoint(
-        &mut self,
-        number: u64,
-        groups: &[GroupMark],
-        snapshot: Option<u64>,
-        tables: impl Iterator<Item = FileName>,
-    ) {
-        assert_eq!(self.state(FileName::Checkpoint(number)), FileState::Durable);
-        let previous = std::mem::replace(&mut self.checkpoint, number);
+    /// has named, the snapshots that it covers, and obsolete chunks. It may name one snapshot.
+    pub(crate) fn replace_checkpoint(&mut self, head: &Head, tables: Vec<FileName>) {
+        assert_eq!(self.state(FileName::Checkpoint(head.number)), FileState::Durable);
+        assert!(self.checkpoint < head.number, "a start reads the newest checkpoint");
+        let previous = std::mem::replace(&mut self.checkpoint, head.number);
+        for (_, chunk) in self.obsolete.iter().filter(|(barrier, _)| self.has_passed(*barrier)) {
+            assert!(head.chunks.binary_search(chunk).is_err(), "no start needs a retired chunk");
+        }
+        let snapshot = head.stored.as_ref().and_then(|stored| Some(stored.replacing?.1));
         let previous = (0 < previous).then_some(FileName::Checkpoint(previous));
         let is_covered = |file: &u64, (group, last): &mut (GroupId, Index)| {
-            last.0 <= covered(groups, *group) && Some(*file) != snapshot
+            last.0 <= covered(&head.groups, *group) && Some(*file) != snapshot
         };
         let snapshots = self.snapshots.extract_if(.., is_covered);
         let snapshots: Vec<_> = snapshots.map(|(file, _)| FileName::Snapshot(file)).collect();
@@ -374,7 +381,7 @@ impl FileSet {
 
     #[cfg(feature = "sabotage")]
     pub(crate) fn remove_referenced(&mut self, file: FileName) {
-        self.remove(file);
+        self.ops.push(DiskOp::FileRemove { file });
     }
 
     /// Notes that a batch of this run is durable.
@@ -385,6 +392,12 @@ impl FileSet {
     }
 
     pub(crate) fn erase(&mut self, blocks: EraseBlocks) {
+        assert_eq!(self.erasing, None, "the disk overwrites one file at a time");
+        assert!(!self.is_open(blocks.file), "only a complete file is overwritten");
+        if let FileName::Table(_) = blocks.file {
+            let is_alone = self.locks.is_held(Lock::Values) && !self.locks.is_rewriting_tables();
+            assert!(is_alone, "no merge copies the values");
+        }
         self.erasing = Some(blocks.file);
         self.ops.push(DiskOp::EraseBlocks(blocks));
     }

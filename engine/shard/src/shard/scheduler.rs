@@ -170,7 +170,12 @@ impl Shard {
         poll!(self, receipts, now);
         poll!(self, healing, now);
         poll!(self, table_merges, now);
-        poll!(self, flushing, now);
+        self.check_new_segment(now);
+        if self.jobs.flushing.job.has_work(&self.options, &self.machine, &self.files, now)
+            || self.log_wants_checkpoint()
+        {
+            poll!(self, flushing, now);
+        }
         self.deliver_notices(now);
     }
 

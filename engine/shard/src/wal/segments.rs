@@ -250,7 +250,7 @@ impl Segments {
     /// segment on. A scan may read only a part of the older ones: the first may be gone, and the
     /// last may have been replaced.
     pub(super) fn note_rewritten(&mut self, group: GroupId, from: SegmentNumber) {
-        self.rewritten.insert(group, from);
+        self.rewritten.entry(group).and_modify(|known| *known = from.max(*known)).or_insert(from);
     }
 
     /// Releases the segments before `floor`. Returns those to remove; the others are recycled.

@@ -12,7 +12,7 @@ use crate::effect::{BatchNumber, SegmentNumber};
 use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
 use crate::shard::groups::group::Delay;
-use crate::wal::{LogFloor, RecordKind, Wal};
+use crate::wal::{RecordKind, Wal};
 
 /// Monotonic microseconds for which unapplied entries may keep an old segment before they are
 /// rewritten. Most are applied within the time of an election.
@@ -175,12 +175,5 @@ impl Shard {
             // left.
             None => self.wal.note_rewritten(group, from),
         }
-    }
-
-    /// Recycles the segments before `floor`, once a checkpoint is durable.
-    pub(crate) fn release_log(&mut self, floor: LogFloor) {
-        self.turn.ops.extend(self.wal.release(floor));
-        // A released segment makes room for the next one.
-        self.files.space.segment_retry_at = self.files.space.segment_retry_at.map(|_| 0);
     }
 }

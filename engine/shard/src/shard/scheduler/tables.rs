@@ -3,7 +3,7 @@
 use model::ids::Now;
 
 use crate::shard::Shard;
-use crate::shard::jobs::flushing::Flushing;
+use crate::shard::jobs::flushing::{self, Flushing};
 use crate::shard::jobs::indexing::Indexing;
 use crate::shard::jobs::table_merges::TableMerges;
 use crate::shard::jobs::unloading::Unloading;
@@ -13,7 +13,17 @@ impl Shard {
 
     old_job!(table_merges, TableMerges);
 
-    old_job!(flushing, Flushing);
+    pub(super) fn flushing<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut Flushing, &mut flushing::Parts) -> T,
+    ) -> T {
+        let Shard { options, groups, machine, files, pages, wal, recycling, facts, .. } = self;
+        let ops = &mut self.turn.ops;
+        let mut parts =
+            flushing::Parts { options, groups, machine, files, pages, wal, recycling, ops, facts };
+        call(&mut self.jobs.flushing.job, &mut parts)
+    }
 
     old_job!(unloading, Unloading);
 }
