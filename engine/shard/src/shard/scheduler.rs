@@ -169,7 +169,9 @@ impl Shard {
         poll!(self, erasure, now);
         poll!(self, receipts, now);
         poll!(self, healing, now);
-        poll!(self, table_merges, now);
+        if self.jobs.table_merges.job.has_work(&self.files, &self.facts) {
+            poll!(self, table_merges, now);
+        }
         self.check_new_segment(now);
         if self.jobs.flushing.job.has_work(&self.options, &self.machine, &self.files, now)
             || self.log_wants_checkpoint()

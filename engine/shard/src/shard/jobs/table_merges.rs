@@ -1,33 +1,48 @@
 //! Keeps the tables few. One merge or rebuild runs at a time. Its output replaces its inputs with
 //! the next checkpoint, so the tables in memory are always those that a start would find.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
 use model::ids::Now;
 
-use super::{Job, Notice};
-use crate::effect::FileName;
-use crate::files::file_set::MergedTables;
+use super::{Next, Notice};
+use crate::effect::{DiskOp, Facts, FileName};
 use crate::files::file_set::locks::{Lock, Token};
+use crate::files::file_set::{FileSet, MergedTables};
 use crate::files::file_writer::FileState;
 use crate::files::merge::{self, Merge};
 use crate::files::rebuild::Rebuild;
-use crate::shard::Shard;
+use crate::shard::Options;
+use crate::state::machine::Machine;
 use crate::tables::Unread;
+use crate::tables::cache::PageCache;
 use crate::tables::keys::KeyRange;
 use crate::tables::table::Table;
+use crate::wal::Wal;
 
 /// Monotonic microseconds between two attempts while the disk has no room.
 const RETRY_MICROS: u64 = 10_000_000;
 /// The same for a table that cannot be read.
 const UNREADABLE_MICROS: u64 = 3_600_000_000;
 
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) wal: &'a Wal,
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) ops: &'a mut Vec<DiskOp>,
+    pub(crate) facts: &'a mut Facts,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct TableMerges {
     running: Option<(Running, Token)>,
     retry_at: u64,
+    /// The count of checkpoints at which nothing was left to merge. Only the next one adds tables.
+    settled_at: Option<u64>,
     /// A table that a merge could not read, and until when only later tables are merged.
     unreadable: Option<(FileName, u64)>,
 }
@@ -48,120 +63,131 @@ impl Running {
     }
 }
 
-impl Job for TableMerges {
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
+impl TableMerges {
+    pub(crate) fn has_work(&self, files: &FileSet, facts: &Facts) -> bool {
+        self.settled_at != Some(facts.checkpoints) || files.damage.wants_rebuild
+    }
+
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
         let Some((running, _)) = &mut self.running else {
-            if shard.files.merged.is_some() {
-                return self.discard_without_checkpoint(shard, now);
-            }
-            return self.begin(shard, now);
+            self.discard_without_checkpoint(parts.files, now);
+            return self.begin(parts, now);
         };
-        let state = running.files().last().map(|file| shard.files.state(*file));
+        let state = running.files().last().map(|file| parts.files.state(*file));
         // The log needs the room more.
         if state == Some(FileState::NoSpace)
-            || (state == Some(FileState::Open) && shard.files.space.no_space_to_write())
+            || (state == Some(FileState::Open) && parts.files.space.no_space_to_write())
         {
             self.retry_at = now.monotonic + RETRY_MICROS;
-            return self.abort(shard);
+            self.abort(parts.files);
+            return Next::Idle;
         }
-        let (files, ops) = (&mut shard.files, &mut shard.turn.ops);
+        let Parts { files, ops, .. } = parts;
         let (progress, is_complete) = match running {
             Running::Merge(merge) => (Ok(merge.work(files, ops)), merge.writer.is_complete(files)),
             Running::Rebuild(rebuild) => {
-                let progress = rebuild.work(&mut shard.pages, files);
+                let progress = rebuild.work(parts.pages, files);
                 (progress, rebuild.is_complete() && !files.locks.is_held(Lock::Checkpoint))
             }
         };
-        shard.turn.more_work |= progress == Ok(true);
         if let Err(Unread::Damaged(damage)) = progress {
-            shard.files.damage.add_page(damage);
-            return self.abort(shard);
+            parts.files.damage.add_page(damage);
+            self.abort(parts.files);
+            return Next::Idle;
         }
         match self.running.take_if(|_| is_complete) {
             Some((Running::Merge(merge), lock)) => {
-                let output = merge.writer.into_table(&mut shard.files).map(Arc::new);
-                complete(shard, merge.places, Vec::from_iter(output), lock);
+                let output = merge.writer.into_table(parts.files).map(Arc::new);
+                complete(parts, merge.places, Vec::from_iter(output), lock);
             }
             Some((Running::Rebuild(rebuild), lock)) => {
-                let (inputs, outputs) = rebuild.finish(&mut shard.machine.residency);
-                complete(shard, 0..inputs, outputs, lock);
+                let (inputs, outputs) = rebuild.finish(&mut parts.machine.residency);
+                complete(parts, 0..inputs, outputs, lock);
             }
             None => {}
         }
+        Next::again_if(progress == Ok(true))
     }
 
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
+    pub(crate) fn receive(
+        &mut self,
+        parts: &mut Parts,
+        notice: Notice,
+        now: Now,
+    ) -> ControlFlow<Next, Notice> {
         if let (Notice::FileRead(read, bytes), Some((Running::Merge(merge), _))) =
             (&notice, &mut self.running)
             && let Err(damage) = merge.done(*read, bytes.as_ref().map(AlignedBuffer::as_slice))
         {
-            shard.pages.report(damage);
+            parts.pages.report(damage);
             self.unreadable = Some((damage.file, now.monotonic + UNREADABLE_MICROS));
-            self.abort(shard);
+            self.abort(parts.files);
         }
-        Some(notice)
+        ControlFlow::Continue(notice)
     }
-}
 
-impl TableMerges {
-    fn begin(&mut self, shard: &mut Shard, now: Now) {
-        let (residency, locks) = (&shard.machine.residency, &shard.files.locks);
-        let tables = &residency.tables.files;
-        let is_locked = !locks.is_available(Lock::Merge);
-        let waits = now.monotonic < self.retry_at || residency.is_superseding;
-        if tables.is_empty() || is_locked || waits || shard.files.space.no_space_to_write() {
-            return;
+    fn begin(&mut self, parts: &mut Parts, now: Now) -> Next {
+        self.settled_at = None;
+        if now.monotonic < self.retry_at {
+            return Next::At(self.retry_at);
         }
+        let residency = &parts.machine.residency;
+        let waits = residency.is_superseding || parts.files.space.no_space_to_write();
+        if waits || !parts.files.locks.is_available(Lock::Merge) {
+            return Next::Idle;
+        }
+        let tables = &residency.tables.files;
         let superseded = residency.tables.superseded.iter().map(|it| it.tables).max();
-        if (shard.files.damage.wants_rebuild || superseded.is_some())
-            && shard.files.damage.pages.is_empty()
-            && has_room_to_copy(shard, tables)
-        {
-            return self.begin_rebuild(shard);
+        let wants_rebuild = parts.files.damage.wants_rebuild || superseded.is_some();
+        if tables.is_empty() || (!wants_rebuild && merge::choose(tables).is_none()) {
+            self.settled_at = Some(parts.facts.checkpoints);
+            return Next::Idle;
+        }
+        if wants_rebuild && parts.files.damage.pages.is_empty() && has_room_to_copy(parts, tables) {
+            return self.begin_rebuild(parts);
         }
         let unreadable = self.unreadable.filter(|(_, until)| now.monotonic < *until);
         // Merges could move a damaged value again and again before it is examined.
         let unreadable = tables.iter().map(|table| table.file()).rposition(|file| {
             unreadable.is_some_and(|it| it.0 == file)
-                || shard.files.damage.pages.iter().any(|page| page.file == file)
+                || parts.files.damage.pages.iter().any(|page| page.file == file)
         });
         // A merge would mix superseded records with current ones.
         let first = unreadable.map_or(0, |place| place + 1).max(superseded.unwrap_or(0));
-        let Some(places) = merge::choose(&tables[first..]) else { return };
+        let Some(places) = merge::choose(&tables[first..]) else { return Next::Idle };
         let places = first + places.start..first + places.end;
-        if !has_room_to_copy(shard, &tables[places.clone()]) {
-            return;
+        if !has_room_to_copy(parts, &tables[places.clone()]) {
+            return Next::Idle;
         }
         #[cfg(feature = "sabotage")]
         let tables = &{
             let mut tables = tables.clone();
-            if shard.options.sabotage == Some(crate::base::sabotage::Sabotage::MergeKeepsOldest) {
+            if parts.options.sabotage == Some(crate::base::sabotage::Sabotage::MergeKeepsOldest) {
                 tables[places.clone()].reverse();
             }
             tables
         };
-        let page_bytes = shard.options.page_bytes();
-        let merge = Merge::new(&mut shard.files, tables, places, page_bytes);
-        let lock = shard.files.locks.acquire(Lock::Merge);
+        let page_bytes = parts.options.page_bytes();
+        let merge = Merge::new(parts.files, tables, places, page_bytes);
+        let lock = parts.files.locks.acquire(Lock::Merge);
         self.running = Some((Running::Merge(Box::new(merge)), lock));
-        shard.turn.more_work = true;
+        Next::Again
     }
 
-    fn begin_rebuild(&mut self, shard: &mut Shard) {
-        let (residency, placement) = (&shard.machine.residency, shard.options.placement);
+    fn begin_rebuild(&mut self, parts: &mut Parts) -> Next {
+        let (residency, placement) = (&parts.machine.residency, parts.options.placement);
         let ranges =
-            shard.options.groups_after(0).map(|it| KeyRange::records(placement, it.into()));
-        let plan = shard.options.table_plan(&shard.machine, residency.tables.clone());
+            parts.options.groups_after(0).map(|it| KeyRange::records(placement, it.into()));
+        let plan = parts.options.table_plan(parts.machine, residency.tables.clone());
         let rebuild = Rebuild::new(plan, ranges.collect(), residency);
-        let lock = shard.files.locks.acquire(Lock::Rebuild);
+        let lock = parts.files.locks.acquire(Lock::Rebuild);
         self.running = Some((Running::Rebuild(Box::new(rebuild)), lock));
-        shard.files.damage.wants_rebuild = false;
-        shard.turn.more_work = true;
+        parts.files.damage.wants_rebuild = false;
+        Next::Again
     }
 
     /// Gives up a complete merge if its checkpoint has found no room.
-    fn discard_without_checkpoint(&mut self, shard: &mut Shard, now: Now) {
-        let files = &mut shard.files;
+    fn discard_without_checkpoint(&mut self, files: &mut FileSet, now: Now) {
         if files.space.checkpoint_retry_at.is_some()
             && !(files.locks.is_held(Lock::Checkpoint) || files.locks.is_held(Lock::Rebuild))
             && let Some(merged) = files.merged.take()
@@ -172,8 +198,7 @@ impl TableMerges {
         }
     }
 
-    fn abort(&mut self, shard: &mut Shard) {
-        let files = &mut shard.files;
+    fn abort(&mut self, files: &mut FileSet) {
         let (running, lock) = self.running.take().expect("only a running rewrite fails");
         running.files().into_iter().for_each(|file| files.discard(file));
         files.damage.wants_rebuild |= files.locks.is_held(Lock::Rebuild);
@@ -181,13 +206,13 @@ impl TableMerges {
     }
 }
 
-fn has_room_to_copy(shard: &Shard, tables: &[Arc<Table>]) -> bool {
+fn has_room_to_copy(parts: &Parts, tables: &[Arc<Table>]) -> bool {
     let bytes: u64 = tables.iter().map(|table| table.bytes()).sum();
-    shard.wal.has_begun() && shard.files.space.has_free(bytes + 3 * shard.options.segment_bytes)
+    parts.wal.has_begun() && parts.files.space.has_free(bytes + 3 * parts.options.segment_bytes)
 }
 
-fn complete(shard: &mut Shard, inputs: Range<usize>, outputs: Vec<Arc<Table>>, lock: Token) {
-    shard.facts.table_bytes_merged += outputs.iter().map(|table| table.bytes()).sum::<u64>();
-    shard.files.merged = Some(MergedTables { inputs, outputs, lock });
-    shard.files.request_checkpoint();
+fn complete(parts: &mut Parts, inputs: Range<usize>, outputs: Vec<Arc<Table>>, lock: Token) {
+    parts.facts.table_bytes_merged += outputs.iter().map(|table| table.bytes()).sum::<u64>();
+    parts.files.merged = Some(MergedTables { inputs, outputs, lock });
+    parts.files.request_checkpoint();
 }

@@ -5,13 +5,22 @@ use model::ids::Now;
 use crate::shard::Shard;
 use crate::shard::jobs::flushing::{self, Flushing};
 use crate::shard::jobs::indexing::Indexing;
-use crate::shard::jobs::table_merges::TableMerges;
+use crate::shard::jobs::table_merges::{self, TableMerges};
 use crate::shard::jobs::unloading::Unloading;
 
 impl Shard {
     old_job!(indexing, Indexing);
 
-    old_job!(table_merges, TableMerges);
+    pub(super) fn table_merges<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut TableMerges, &mut table_merges::Parts) -> T,
+    ) -> T {
+        let Shard { options, wal, machine, files, pages, facts, .. } = self;
+        let ops = &mut self.turn.ops;
+        let mut parts = table_merges::Parts { options, wal, machine, files, pages, ops, facts };
+        call(&mut self.jobs.table_merges.job, &mut parts)
+    }
 
     pub(super) fn flushing<T>(
         &mut self,
