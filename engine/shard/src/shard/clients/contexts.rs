@@ -12,7 +12,7 @@ use model::ids::SessionId;
 
 use crate::effect::Ticket;
 use crate::readers::watches::Subject;
-use crate::shard::Shard;
+use crate::shard::{Options, Shard};
 use crate::state::context::{not_found, record};
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
@@ -90,11 +90,6 @@ impl Shard {
         self.options.hot_bytes_max / MEMORY_SHARE < self.machine.context_bytes
     }
 
-    /// Whether they use most of their memory. Only a flush lets the changed ones leave it.
-    pub(crate) fn are_contexts_crowded(&self) -> bool {
-        self.options.hot_bytes_max / MEMORY_SHARE / 4 * 3 < self.machine.context_bytes
-    }
-
     fn may_grow(&self, change: &Change) -> bool {
         match &change.action {
             Action::Put(_) | Action::Append(_) => true,
@@ -119,5 +114,12 @@ fn progress(session: &Session) -> Progress {
         tokens,
         needs_compaction: context.config.as_ref().is_some_and(|config| config.trigger < tokens),
         tombstoned: context.tombstoned,
+    }
+}
+
+impl Options {
+    /// Whether contexts use most of their memory. Only a flush lets the changed ones leave it.
+    pub(crate) fn are_contexts_crowded(&self, context_bytes: u64) -> bool {
+        self.hot_bytes_max / MEMORY_SHARE / 4 * 3 < context_bytes
     }
 }

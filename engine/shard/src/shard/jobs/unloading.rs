@@ -5,11 +5,17 @@ use std::collections::BTreeSet;
 
 use model::ids::{Micros, Now, SessionId};
 
-use super::Job;
+use super::Next;
+use crate::files::block_reads::Reads;
+use crate::files::file_set::FileSet;
 use crate::files::file_set::locks::Lock;
-use crate::shard::Shard;
+use crate::readers::pages::Pages;
+use crate::readers::tails::Tails;
+use crate::shard::Options;
+use crate::state::machine::Machine;
 use crate::state::residency::walk::Walk;
 use crate::state::sessions::Slot;
+use crate::tables::cache::PageCache;
 use crate::tables::keys::{self, Key, KeyRange, Section};
 
 /// Slots and receipts that one turn looks at.
@@ -27,6 +33,16 @@ const DUE_PAUSE_MICROS: u64 = 1_000_000;
 const PAUSE_MICROS: u64 = 100_000;
 /// The longest pause between flushes that try to make room, and make none.
 const FRUITLESS_PAUSE_MICROS_MAX: u64 = 5_000_000;
+
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) reads: &'a Reads,
+    pub(crate) page_readers: &'a Pages,
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) tails: &'a mut Tails,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Unloading {
@@ -55,46 +71,46 @@ pub(crate) struct Unloading {
     crowded_flush_at: u64,
 }
 
-impl Job for Unloading {
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        self.load_due(shard, now);
-        self.load_expired(shard, now);
-        self.follow_flushes(shard, now);
-        self.unload(shard, now);
-    }
-}
-
 impl Unloading {
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        self.load_due(parts, now)
+            | self.load_expired(parts, now)
+            | self.follow_flushes(parts, now)
+            | self.unload(parts, now)
+    }
+
     /// Only a flush lets dirty records leave. Requests one if nothing else can.
-    fn follow_flushes(&mut self, shard: &mut Shard, now: Now) {
-        let is_running = shard.files.locks.is_held(Lock::Checkpoint);
+    fn follow_flushes(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let is_crowded = || 0 < crowding_bytes(parts.options, parts.machine);
+        let is_running = parts.files.locks.is_held(Lock::Checkpoint);
         if is_running && !self.saw_flush {
             self.flush_at = now.monotonic + PAUSE_MICROS;
         }
         match (std::mem::replace(&mut self.saw_flush, is_running), is_running) {
             (true, false) => self.unload_at = 0,
-            (false, true) if 0 < crowding_bytes(shard) => {
+            (false, true) if is_crowded() => {
                 let pause =
                     (2 * self.fruitless_pause).clamp(PAUSE_MICROS, FRUITLESS_PAUSE_MICROS_MAX);
-                (self.fruitless_pause, self.crowded_flush_at) = (pause, now.monotonic + pause);
+                self.fruitless_pause = pause;
+                self.crowded_flush_at = now.monotonic + pause;
             }
             (false, false)
                 if self.is_stuck && self.flush_at.max(self.crowded_flush_at) <= now.monotonic =>
             {
-                let has_dirty = 0 < shard.machine.residency.changes.dirty();
-                if has_dirty && 0 < crowding_bytes(shard) && !shard.files.wants_checkpoint() {
-                    shard.files.request_checkpoint();
-                    shard.turn.more_work = true;
+                let has_dirty = 0 < parts.machine.residency.changes.dirty();
+                if has_dirty && is_crowded() && !parts.files.wants_checkpoint() {
+                    parts.files.request_checkpoint();
+                    return Next::Again;
                 }
             }
             _ => {}
         }
+        Next::Idle
     }
 
     /// Loads the records that will soon expire.
-    fn load_due(&mut self, shard: &mut Shard, now: Now) {
-        let is_crowded = shard.options.is_crowded(&shard.machine);
-        let residency = &mut shard.machine.residency;
+    fn load_due(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let residency = &mut parts.machine.residency;
         let is_time = self.due_at <= now.monotonic;
         let horizon = Micros(now.wall.0 + DUE_AHEAD_MICROS);
         // The horizon follows a clock that goes back, or it would keep records until then.
@@ -108,8 +124,9 @@ impl Unloading {
             self.due = Some(Walk::over(KeyRange { start, end, hash: None }).past_damage());
         }
         // A crowded shard takes one step after each pause, so expiry never stops.
-        let Some(walk) = self.due.as_mut().filter(|_| is_time || !is_crowded) else { return };
-        let outcome = shard.machine.walk(&mut shard.pages, walk);
+        let may_step = || is_time || !parts.options.is_crowded(parts.machine);
+        let Some(walk) = self.due.as_mut().filter(|_| may_step()) else { return Next::Idle };
+        let outcome = parts.machine.walk(parts.pages, walk);
         if outcome.is_ok() {
             self.due_at = now.monotonic + DUE_PAUSE_MICROS;
         }
@@ -117,30 +134,30 @@ impl Unloading {
             // The disk may recover, so the next search begins with what this one could not read.
             let unread = self.due.take().and_then(Walk::first_unvisited);
             self.due_end = unread.or(self.due_end.take());
-        } else {
-            shard.turn.more_work |= outcome.is_ok();
         }
+        Next::again_if(outcome.is_ok() && self.due.is_some())
     }
 
     /// Loads the expired sessions that have waited long enough on disk.
-    fn load_expired(&mut self, shard: &mut Shard, now: Now) {
+    fn load_expired(&mut self, parts: &mut Parts, now: Now) -> Next {
         if self.expired.is_none() {
-            let Some((second, range)) = shard.machine.residency.expired.next_due(now.monotonic)
+            let Some((second, range)) = parts.machine.residency.expired.next_due(now.monotonic)
             else {
-                return;
+                return Next::Idle;
             };
             self.expired = Some((second, now.monotonic, Walk::over(range).past_damage()));
         }
-        let may_step =
-            self.expired_at <= now.monotonic || !shard.options.is_crowded(&shard.machine);
+        let may_step = self.expired_at <= now.monotonic || !parts.options.is_crowded(parts.machine);
         let Unloading { expired, expired_at, .. } = self;
-        let Some((second, began_at, walk)) = expired.as_mut().filter(|_| may_step) else { return };
-        if shard.machine.walk(&mut shard.pages, walk).is_err() {
-            return;
+        let Some((second, began_at, walk)) = expired.as_mut().filter(|_| may_step) else {
+            return Next::Idle;
+        };
+        if parts.machine.walk(parts.pages, walk).is_err() {
+            return Next::Idle;
         }
-        (*expired_at, shard.turn.more_work) = (now.monotonic + DUE_PAUSE_MICROS, true);
+        *expired_at = now.monotonic + DUE_PAUSE_MICROS;
         if walk.is_over() {
-            let waiting = &mut shard.machine.residency.expired;
+            let waiting = &mut parts.machine.residency.expired;
             if walk.losses.is_empty() {
                 waiting.note_loaded(*second, *began_at);
             } else {
@@ -149,34 +166,31 @@ impl Unloading {
             }
             *expired = None;
         }
+        Next::Again
     }
 
-    /// How many sessions this turn may unload. The end of a flush or a snapshot makes thousands
-    /// idle at once, and appends wait for the turn.
-    fn unloads_max(&mut self, shard: &Shard) -> usize {
-        let inserted = shard.machine.sessions.inserted();
+    fn unload(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let inserted = parts.machine.sessions.inserted();
         let new = inserted - std::mem::replace(&mut self.inserted, inserted);
-        let least = if 0 < crowding_bytes(shard) { SLOTS_PER_TURN } else { UNLOADED_PER_TURN };
-        least + 2 * usize::try_from(new).expect("they were in memory together")
-    }
-
-    fn unload(&mut self, shard: &mut Shard, now: Now) {
-        let most = self.unloads_max(shard);
-        let is_due = exceeds_cache(shard) && self.unload_at <= now.monotonic;
+        let is_due = exceeds_cache(parts.options, parts.machine) && self.unload_at <= now.monotonic;
         // While pages are read, a walk may wait for the rest of its step.
-        let passing = shard.machine.residency.passing.len();
-        let has_passing = (0 < passing && shard.pages.is_idle()) || PASSING_MAX < passing;
-        if !(is_due || has_passing) || !shard.machine.residency.is_converted {
-            return;
+        let passing = parts.machine.residency.passing.len();
+        let has_passing = (0 < passing && parts.pages.is_idle()) || PASSING_MAX < passing;
+        if !(is_due || has_passing) || !parts.machine.residency.is_converted {
+            return Next::Idle;
         }
-        let crowding_before = crowding_bytes(shard);
-        shard.options.limit_backlog(&mut shard.machine);
+        let crowding_before = crowding_bytes(parts.options, parts.machine);
+        // The end of a flush or a snapshot makes thousands idle at once, and appends wait for the
+        // turn.
+        let least = if 0 < crowding_before { SLOTS_PER_TURN } else { UNLOADED_PER_TURN };
+        let most = least + 2 * usize::try_from(new).expect("they were in memory together");
+        parts.options.limit_backlog(parts.machine);
         let read: BTreeSet<&SessionId> =
-            shard.reads.sessions().chain(shard.queries.pages.sessions()).collect();
+            parts.reads.sessions().chain(parts.page_readers.sessions()).collect();
         let is_needed = |id: &SessionId, slot: Option<Slot>| {
-            read.contains(id) || slot.is_some_and(|slot| shard.tails.reports.has(slot))
+            read.contains(id) || slot.is_some_and(|slot| parts.tails.reports.has(slot))
         };
-        let (machine, mut freed) = (&mut shard.machine, Vec::new());
+        let (machine, mut freed) = (&mut *parts.machine, Vec::new());
         machine.residency.whole_trees.clear();
         while has_passing
             && freed.len() < most
@@ -184,7 +198,7 @@ impl Unloading {
         {
             freed.extend(machine.unload_record(&id, &is_needed));
         }
-        shard.turn.more_work |= has_passing && !machine.residency.passing.is_empty();
+        let mut can_continue = has_passing && !machine.residency.passing.is_empty();
         if is_due {
             let most = freed.len() + most;
             for _ in 0..SLOTS_PER_TURN {
@@ -198,26 +212,29 @@ impl Unloading {
             // The first circle may only have taken the sessions' second chances.
             self.is_stuck = 2 * machine.sessions.slots() < self.passed;
             if self.is_stuck {
-                (self.passed, self.unload_at) =
-                    (0, now.monotonic + PAUSE_MICROS.max(4 * machine.sessions.slots() as u64));
+                self.passed = 0;
+                self.unload_at =
+                    now.monotonic + PAUSE_MICROS.max(4 * machine.sessions.slots() as u64);
             }
-            shard.turn.more_work |= !self.is_stuck;
+            can_continue |= !self.is_stuck;
         }
-        freed.into_iter().for_each(|slot| shard.tails.forget(slot));
-        if crowding_bytes(shard) < crowding_before {
-            (self.fruitless_pause, self.crowded_flush_at) = (0, 0);
+        freed.into_iter().for_each(|slot| parts.tails.forget(slot));
+        if crowding_bytes(parts.options, parts.machine) < crowding_before {
+            self.fruitless_pause = 0;
+            self.crowded_flush_at = 0;
         }
+        Next::again_if(can_continue)
     }
 }
 
 /// Bytes of the sessions if they are crowded, and likewise of the windows of contexts.
-fn crowding_bytes(shard: &Shard) -> u64 {
-    let sessions =
-        if shard.options.is_crowded(&shard.machine) { shard.machine.budgeted_bytes() } else { 0 };
-    sessions + if shard.are_contexts_crowded() { shard.machine.context_bytes } else { 0 }
+fn crowding_bytes(options: &Options, machine: &Machine) -> u64 {
+    let sessions = if options.is_crowded(machine) { machine.budgeted_bytes() } else { 0 };
+    let contexts = machine.context_bytes;
+    sessions + if options.are_contexts_crowded(contexts) { contexts } else { 0 }
 }
 
-fn exceeds_cache(shard: &Shard) -> bool {
-    shard.options.cache_bytes() < shard.machine.budgeted_bytes()
-        || shard.options.hot_bytes_max / 8 < shard.machine.context_bytes
+fn exceeds_cache(options: &Options, machine: &Machine) -> bool {
+    options.cache_bytes() < machine.budgeted_bytes()
+        || options.hot_bytes_max / 8 < machine.context_bytes
 }

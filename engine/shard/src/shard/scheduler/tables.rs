@@ -6,7 +6,7 @@ use crate::shard::Shard;
 use crate::shard::jobs::flushing::{self, Flushing};
 use crate::shard::jobs::indexing::Indexing;
 use crate::shard::jobs::table_merges::{self, TableMerges};
-use crate::shard::jobs::unloading::Unloading;
+use crate::shard::jobs::unloading::{self, Unloading};
 
 impl Shard {
     old_job!(indexing, Indexing);
@@ -34,5 +34,15 @@ impl Shard {
         call(&mut self.jobs.flushing.job, &mut parts)
     }
 
-    old_job!(unloading, Unloading);
+    pub(super) fn unloading<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut Unloading, &mut unloading::Parts) -> T,
+    ) -> T {
+        let Shard { options, reads, machine, files, pages, tails, .. } = self;
+        let page_readers = &self.queries.pages;
+        let mut parts =
+            unloading::Parts { options, reads, page_readers, machine, files, pages, tails };
+        call(&mut self.jobs.unloading.job, &mut parts)
+    }
 }

@@ -328,6 +328,6 @@ fn windows_that_wait_for_the_archive_cause_few_flushes() {
         world.append(append("chat", None, "token")).unwrap();
         world.pass(100_000);
     }
-    assert!(world.shard.are_contexts_crowded());
+    assert!(world.shard.options.are_contexts_crowded(world.shard.machine.context_bytes));
     assert!(world.shard.facts().checkpoints < 20, "{:?}", world.shard.facts());
 }
