@@ -3,12 +3,20 @@
 use model::ids::Now;
 use model::limits::{INDEXED_PER_TURN, LIST_PARTS_BESIDE_WRITES};
 
-use super::Job;
-use crate::shard::Shard;
+use super::Next;
+use crate::state::sessions::Sessions;
 
 /// Monotonic microseconds for which the index waits for groups that have no leader or are behind.
 /// Their entries may create many sessions, which are faster to add to the index together.
 const INDEX_WAIT_MICROS_MAX: u64 = 10_000_000;
+
+pub(crate) struct Parts<'a> {
+    pub(crate) sessions: &'a mut Sessions,
+    /// Whether groups are applying the entries that the start has found.
+    pub(crate) is_replaying: bool,
+    pub(crate) is_ready: bool,
+    pub(crate) has_writes: bool,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Indexing {
@@ -16,20 +24,21 @@ pub(crate) struct Indexing {
     waits_since: Option<u64>,
 }
 
-impl Job for Indexing {
+impl Indexing {
     /// Adds some sessions to the index, fewer while writes are in flight.
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        if shard.machine.sessions.are_indexed()
-            || (0 < shard.log_reads.unapplied && !shard.active_groups.behind.is_empty())
-        {
-            return;
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        if parts.sessions.are_indexed() {
+            return Next::ASLEEP;
+        }
+        if parts.is_replaying {
+            return Next::Idle;
         }
         let since = *self.waits_since.get_or_insert(now.monotonic);
-        if !shard.is_ready() && now.monotonic.saturating_sub(since) < INDEX_WAIT_MICROS_MAX {
-            return;
+        if !parts.is_ready && now.monotonic.saturating_sub(since) < INDEX_WAIT_MICROS_MAX {
+            return Next::Idle;
         }
-        let parts = if shard.proposals.is_empty() { 1 } else { LIST_PARTS_BESIDE_WRITES };
-        shard.machine.sessions.index_some(INDEXED_PER_TURN / parts);
-        shard.turn.more_work |= !shard.machine.sessions.are_indexed();
+        let divisor = if parts.has_writes { LIST_PARTS_BESIDE_WRITES } else { 1 };
+        parts.sessions.index_some(INDEXED_PER_TURN / divisor);
+        Next::again_if(!parts.sessions.are_indexed())
     }
 }

@@ -4,12 +4,24 @@ use model::ids::Now;
 
 use crate::shard::Shard;
 use crate::shard::jobs::flushing::{self, Flushing};
-use crate::shard::jobs::indexing::Indexing;
+use crate::shard::jobs::indexing::{self, Indexing};
 use crate::shard::jobs::table_merges::{self, TableMerges};
 use crate::shard::jobs::unloading::{self, Unloading};
 
 impl Shard {
-    old_job!(indexing, Indexing);
+    pub(super) fn indexing<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut Indexing, &mut indexing::Parts) -> T,
+    ) -> T {
+        let mut parts = indexing::Parts {
+            is_replaying: 0 < self.log_reads.unapplied && !self.active_groups.behind.is_empty(),
+            is_ready: self.is_ready(),
+            has_writes: !self.proposals.is_empty(),
+            sessions: &mut self.machine.sessions,
+        };
+        call(&mut self.jobs.indexing.job, &mut parts)
+    }
 
     pub(super) fn table_merges<T>(
         &mut self,
