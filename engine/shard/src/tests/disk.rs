@@ -4,6 +4,7 @@ mod archive_erasure;
 mod erasure;
 mod eviction;
 mod idle_eviction;
+mod locks;
 mod log_end;
 mod log_reads;
 mod merging;
