@@ -229,7 +229,7 @@ impl Node {
         }
     }
 
-    /// Answers a pre-vote request. Changes no state, whatever the answer.
+    /// Answers a pre-vote request. Changes no durable state, whatever the answer.
     pub(crate) fn on_pre_vote_request(&mut self, message: &Message, last: (Term, Index)) {
         let granted = self.term() < message.term
             && !self.hears_leader()
@@ -237,6 +237,15 @@ impl Node {
             && self.rejoin_permits_vote(last);
         if !self.is_long_enough(last) {
             self.shorten_backoff();
+        }
+        // If two requests cross, both nodes win their pre-votes, and then split the vote. So one
+        // yields, but only in its first attempt, because its rival may be unable to win.
+        if granted
+            && matches!(self.state, RoleState::PreCandidate(_))
+            && self.failed_elections == 1
+            && (self.log.last(), self.id) < (last, message.from)
+        {
+            self.state = RoleState::Follower;
         }
         let term = if granted { message.term } else { self.term() };
         let reply = self.address(message.from, Body::PreVoteReply { granted });

@@ -231,6 +231,32 @@ fn a_snapshot_is_requested_once_for_each_follower() {
 }
 
 #[test]
+fn two_survivors_that_campaign_at_once_need_one_election() {
+    let mut nodes = [1, 2].map(|id| Node::new(config(id), restored(3, 1, &[1])));
+    nodes.iter_mut().for_each(Node::campaign);
+    // Pre-votes and votes take one round trip each.
+    for _ in 0..4 {
+        let sent: Vec<Message> = nodes.iter_mut().flat_map(|node| settle(node).0).collect();
+        for message in sent {
+            if let Some(node) = nodes.iter_mut().find(|node| node.id == message.to) {
+                node.step(message);
+            }
+        }
+    }
+    assert_eq!(nodes.map(|node| node.status().role), [Role::Follower, Role::Leader]);
+}
+
+#[test]
+fn a_pre_candidate_yields_only_once() {
+    let mut node = node(3, 1, &[]);
+    for role in [Role::Follower, Role::Candidate] {
+        node.campaign();
+        node.step(from(2, 2, pre_vote(place(0, 0))));
+        assert_eq!(node.status().role, role);
+    }
+}
+
+#[test]
 fn repeated_suspicion_delays_no_election() {
     let mut node = node(3, 1, &[]);
     node.step(from(2, 1, append(place(0, 0), Vec::new(), 0)));

@@ -181,8 +181,14 @@ impl Shard {
 
     pub(crate) fn tick_groups(&mut self) {
         for slot in self.active_groups.ticking.to_vec() {
-            self.groups[slot].node.tick();
-            if self.groups[slot].followed.is_some() {
+            let group = &mut self.groups[slot];
+            // The loss of a link can overtake the leader's last messages, which end the suspicion.
+            let is_unlinked = |leader| self.neighbours.linked().all(|node| node != leader);
+            if group.is_leader_silent && group.node.status().leader.is_some_and(is_unlinked) {
+                group.node.suspect_leader();
+            }
+            group.node.tick();
+            if group.followed.is_some() {
                 self.active_groups.leader_changes.put(slot, true);
             }
             self.wake(slot);

@@ -59,6 +59,23 @@ fn only_a_later_step_of_a_read_needs_no_round() {
 }
 
 #[test]
+fn the_last_messages_of_a_dead_leader_delay_no_election() {
+    let mut net = Net::new(1, 1 << 30);
+    net.pass(4_000);
+    net.call(&create("s"));
+    let leader = net.leaders()[&0];
+    let follower = net.follower();
+    let followed =
+        |net: &Net| net.nodes[&follower].shard.as_ref().unwrap().groups[0].node.status().leader;
+    net.give(follower, Input::Link { node: leader, protocol: None });
+    assert!(net.ask(leader, append("s", None, "last")).is_some());
+    assert_eq!(followed(&net), Some(leader));
+    net.cut.insert(leader);
+    net.pass(50);
+    assert_ne!(followed(&net), Some(leader));
+}
+
+#[test]
 fn groups_of_other_nodes_rest() {
     let mut net = Net::new(16, 1 << 30);
     for own in founders() {
