@@ -89,6 +89,10 @@ pub(crate) async fn serve(
         loop {
             match protocol.poll_accept(&mut Context::from_waker(&waker)) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
+                    // `h2` drops the request too once it has read the end of the connection.
+                    if link.follows_pause(runtime::rt::poll_began()) && socket.has_hung_up() {
+                        return Poll::Ready(Ended::Done(Bytes::new()));
+                    }
                     let request = request.map(|stream| inboxes.add(stream));
                     stream::begin(handler, connection, (&resets, &open, &batch), request, respond);
                 }

@@ -145,8 +145,11 @@ async fn serve(
         if !is_reset && respond.poll_reset(cx).is_ready() {
             is_reset = true;
             resets.add();
+            if link.follows_pause(runtime::rt::poll_began()) {
+                link.abandon();
+            }
         }
-        // What changes something goes on without its client, as it does over HTTP/1.1.
+        // A change that has begun goes on without its client, as it does over HTTP/1.1.
         if is_reset && is_safe {
             return Poll::Ready(None);
         }

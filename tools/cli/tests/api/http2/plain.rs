@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use h2::client::Builder;
 use hyper::StatusCode;
+use rustix::process::Signal;
 use tokio::net::TcpStream;
 
 use super::{Client, run};
@@ -125,4 +126,30 @@ fn the_first_forwarded_scheme_counts() {
         let created = server.api().call(&headers.iter().fold(Request::new("PUT", &path), add));
         assert_eq!(created.header("location"), Some(&*format!("{scheme}://localhost{path}")));
     }
+}
+
+#[test]
+fn a_paused_node_skips_the_changes_of_reset_streams_and_closed_connections() {
+    const RESET: &[u8] = b"\0\0\x04\x03\0\0\0\0\x01\0\0\0\x08";
+    let server = Server::start_with(&[]);
+    let api = server.api();
+    let paths =
+        ["reset", "closed", "waiting"].map(|it| format!("/v1/sessions/{}", api.session(it)));
+    let mut connections = paths.each_ref().map(|_| trickle(&server, PREFACE));
+    server.signal(Signal::STOP);
+    thread::sleep(Duration::from_secs(2));
+    for (connection, path) in connections.iter_mut().zip(&paths) {
+        // One frame with the method, the scheme, the host and the path is the whole of stream 1.
+        let mut frame = b"\0\0\0\x01\x05\0\0\0\x01\x02\x06DELETE\x86\x01\x09localhost\x04".to_vec();
+        frame.push(u8::try_from(path.len()).unwrap());
+        frame.extend_from_slice(path.as_bytes());
+        frame[2] = u8::try_from(frame.len() - 9).unwrap();
+        connection.send(&frame).unwrap();
+    }
+    connections[0].send(RESET).unwrap();
+    connections[1].finish().unwrap();
+    server.signal(Signal::CONT);
+    until("the waiting client's session is deleted", || api.get(&paths[2]).status == 404);
+    api.get(&paths[0]).expect(200);
+    api.get(&paths[1]).expect(200);
 }
