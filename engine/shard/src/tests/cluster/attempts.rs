@@ -3,9 +3,11 @@
 use model::api::Reply;
 use model::ask::{Ask, Attempt, AttemptState, LeaderTerm, Query};
 use model::command::Command;
+use model::error::{Code, Refusal};
 use model::ids::GroupId;
 
 use crate::tests::cluster::Net;
+use crate::tests::state::ending::delete;
 use crate::tests::world::{append, create, id};
 
 fn with_session() -> Net {
@@ -96,4 +98,29 @@ fn only_the_attempt_that_has_created_a_session_gets_its_row() {
     replace_leader(&mut net);
     assert_eq!(state(&mut net, "t", winner), created);
     assert_eq!(state(&mut net, "t", loser), Reply::Attempt(AttemptState::Committed));
+}
+
+#[test]
+fn a_resent_change_does_not_reach_the_next_session_of_its_id() {
+    let mut net = with_session();
+    let Command::Create(first) = create("t") else { panic!("a creation") };
+    let [creation, unnumbered] = [1, 2].map(|it| next_attempt(&mut net, it));
+    let Reply::Session(row) = net.call(&bound(first, creation)) else { panic!("the id is free") };
+    let numbered = Ask::from(append("t", Some(("p", 1)), "x"));
+    for request in [numbered.clone(), bound(append("t", None, "y"), unnumbered)] {
+        assert!(matches!(net.call(&request), Reply::Appended(_)));
+    }
+    // The forwarding node has received none of the three responses.
+    replace_leader(&mut net);
+    assert!(matches!(net.call(&delete("t")), Reply::Deletion(_)));
+    assert!(matches!(net.call(&create("t")), Reply::Session(_)));
+    for attempt in [creation, unnumbered] {
+        assert_eq!(state(&mut net, "t", attempt), Reply::Attempt(AttemptState::Committed));
+    }
+    let resent = Ask { is_retry: true, ..numbered.clone() };
+    assert_eq!(net.call(&resent), Refusal::from(Code::RaftTimeout).into());
+    let named = resent.of_life(row.created_at);
+    assert_eq!(net.call(&named), Refusal::from(Code::SessionNotFound).into());
+    // A first attempt finds the new session empty.
+    assert!(matches!(net.call(&numbered), Reply::Appended(it) if it.seq.0 == 1 && !it.deduped));
 }
