@@ -45,6 +45,17 @@ impl RangeSet {
         })
     }
 
+    /// Whether some session lies in both sets.
+    pub fn overlaps(&self, other: &RangeSet, placement: Placement) -> bool {
+        let mut pairs = self.0.iter().zip(other.0.iter()).flat_map(|(a, b)| a.iter().zip(b));
+        // Only during a doubling does one set have ranges of more doublings than the other's first.
+        let has_part = |wide: &RangeSet, narrow: &RangeSet| {
+            wide.iter().next().is_some_and(|it| usize::from(it.doublings) + 1 < narrow.0.len())
+                && narrow.iter().any(|range| wide.contains(placement, range.group.0))
+        };
+        pairs.any(|(a, b)| a & b != 0) || has_part(self, other) || has_part(other, self)
+    }
+
     #[must_use]
     pub fn union(&self, other: &RangeSet) -> RangeSet {
         if self.is_empty() {

@@ -31,7 +31,7 @@ type NodeCall<'a> = (NameTag, Pin<Box<dyn Future<Output = Option<Reply>> + 'a>>)
 
 impl Gateway {
     /// [`Reply::Sessions`] with the wanted number of rows at most, or a refusal. A deposed leader
-    /// may need an election timeout to notice, so a list can be that old.
+    /// may need an election timeout to notice. Its part counts unless its successor's arrives too.
     pub(crate) async fn list(&self, list: List) -> Reply {
         let began = Instant::now();
         let mut parts = Parts::new(self.hub().placement, &list);
@@ -52,8 +52,8 @@ impl Gateway {
             match response {
                 Some((node, Some(Reply::Sessions { rows, more, groups }))) => {
                     parts.put(node.0, rows, more, groups);
-                    if let Some(page) = parts.take_complete_page() {
-                        return page;
+                    if parts.missing().next().is_none() {
+                        return parts.into_page();
                     }
                 }
                 Some((node, Some(refused @ Reply::Refused(_)))) => {
@@ -87,7 +87,7 @@ impl Gateway {
                 refusal => return refusal,
             }
         }
-        parts.take_page()
+        parts.into_page()
     }
 
     /// Asks this node and each connected one, unless it still works on the list.

@@ -32,19 +32,18 @@ fn add(parts: &mut Parts, group: u32, doublings: u8) {
 #[test]
 fn each_session_is_listed_once_in_any_order_of_parts() {
     let orders: [&[(u32, u8)]; 3] = [
-        &[(0, 0), (2, 1), (0, 1), (1, 0)],
-        &[(2, 1), (0, 0), (7, 2), (1, 1), (3, 1)],
-        &[(3, 1), (1, 1), (1, 0), (0, 0)],
+        &[(2, 1), (0, 1), (1, 0)],
+        &[(2, 1), (0, 0), (7, 2), (1, 1), (3, 2), (0, 1), (2, 1)],
+        &[(3, 1), (1, 1), (1, 0), (0, 0), (1, 0)],
     ];
     for order in orders {
         let mut parts = Parts::new(placement(), &List::default());
         for (group, doublings) in order {
-            assert!(parts.take_complete_page().is_none(), "{order:?} before {group}");
+            assert!(parts.missing().next().is_some(), "{order:?} before {group}");
             add(&mut parts, *group, *doublings);
         }
-        let Some(Reply::Sessions { rows, .. }) = parts.take_complete_page() else {
-            panic!("{order:?}")
-        };
+        assert_eq!(parts.missing().next(), None, "{order:?}");
+        let Reply::Sessions { rows, .. } = parts.into_page() else { panic!("{order:?}") };
         assert!(rows.iter().map(|row| row.id.to_string()).eq(ids()), "{order:?}");
     }
 }
@@ -73,9 +72,20 @@ fn a_nodes_later_part_replaces_its_earlier_one() {
 
 #[test]
 fn a_page_without_a_row_to_continue_from_is_not_complete() {
+    let mut parts = Parts::new(placement(), &List::default());
+    parts.put(1, Vec::new(), true, groups([0, 1]));
+    assert_eq!(parts.missing().count(), 2);
+}
+
+#[test]
+fn a_deposed_leader_hides_no_session_of_its_successor() {
     let id = ids().find(|id| placement().founding_group(id) == GroupId(0)).unwrap();
     let mut parts = Parts::new(placement(), &List::default());
     parts.put(1, Vec::new(), false, groups([0]));
-    parts.put(2, vec![row(&id)], true, groups([0, 1]));
-    assert_eq!(parts.take_complete_page(), None);
+    parts.put(2, vec![row(&id)], false, groups([0, 1]));
+    assert_eq!(parts.missing().count(), 2);
+    // Only the successor responds again.
+    parts.put(2, vec![row(&id)], false, groups([0, 1]));
+    let page = Reply::Sessions { rows: vec![row(&id)], more: false, groups: groups([0, 1]) };
+    assert_eq!(parts.into_page(), page);
 }
