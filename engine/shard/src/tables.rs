@@ -155,7 +155,8 @@ impl Tables {
         // The sort is stable, so the newest table's entry stays.
         newest.sort_by_key(|(key, _)| *key);
         newest.dedup_by_key(|(key, _)| *key);
-        let items = newest.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| key.into());
+        newest.retain(|(_, is_set)| *is_set);
+        let items = newest.into_iter().map(|(key, _)| key.into());
         Ok((Part { items: items.collect(), next: (end < range.end).then_some(end) }, damage))
     }
 

@@ -181,8 +181,11 @@ fn head_bytes(key: &[u8]) -> usize {
 
 /// The id with which a key ends.
 pub(crate) fn id_of(key: &[u8]) -> SessionId {
-    let id = std::str::from_utf8(&key[head_bytes(key)..]).ok().and_then(SessionId::new);
-    id.expect("the key's page has a checksum")
+    SessionId::new(id_text_of(key)).expect("the key's page has a checksum")
+}
+
+pub(crate) fn id_text_of(key: &[u8]) -> &str {
+    std::str::from_utf8(&key[head_bytes(key)..]).expect("the key's page has a checksum")
 }
 
 /// The hash under which a table's filter has a key. Only records and bases are looked up one by

@@ -349,7 +349,12 @@ fn redacted_rows(
     redacted: &[Archived<Box<Ranges>>],
 ) -> Option<Vec<SessionRow>> {
     let both = (rows.len() == redacted.len()).then(|| rows.iter().zip(redacted))?;
-    both.map(|(row, ranges)| redacted_row(row, ranges)).collect()
+    // Collecting into an `Option` would grow the vector in steps, and rows are large.
+    let mut all = Vec::with_capacity(rows.len());
+    for (row, ranges) in both {
+        all.push(redacted_row(row, ranges)?);
+    }
+    Some(all)
 }
 
 fn session_row(wire: &ArchivedSessionRow) -> Option<SessionRow> {

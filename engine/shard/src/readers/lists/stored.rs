@@ -134,13 +134,14 @@ impl Scan {
             let part = tables.keys(turn.source, range, stored.keys_wanted)?;
             stored.keys_wanted = KEYS_AT_ONCE;
             allowance.charge(CHECKS_PER_LOOKUP + part.items.len(), 0);
-            stored.candidates.reserve(part.items.len());
             for key in part.items {
-                let id = keys::id_of(&key);
-                let group = turn.machine.divisions.home(id.as_str());
-                if !self.groups.has(group) || stored.seen.contains(&SortKey::new(id.as_str())) {
+                let id = keys::id_text_of(&key);
+                if !self.groups.has(turn.machine.divisions.home(id))
+                    || stored.seen.contains(&SortKey::new(id))
+                {
                     continue;
                 }
+                let id = keys::id_of(&key);
                 match stored.sieve.passes(tables, turn.source, &key) {
                     Ok(true) => stored.candidates.push_back((key, id)),
                     Ok(false) => {}
