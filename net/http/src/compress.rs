@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::Write;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use flate2::write::DeflateEncoder;
@@ -15,7 +15,7 @@ use hyper::body::Body as _;
 use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderMap, HeaderValue, VARY};
 use hyper::{Method, Request};
 use model::limits::COMPRESSORS_PER_CORE;
-use runtime::{reactor, rt};
+use runtime::reactor;
 
 use crate::headers::items;
 use crate::link::Link;
@@ -25,7 +25,7 @@ use crate::reply::{Body, Reply, StreamedBody};
 /// compressor.
 pub(crate) const COMPRESSED_BYTES_MIN: u64 = 8 * 1024;
 /// What is compressed in one turn of a connection. Live tokens wait that long.
-pub(crate) const PART_BYTES: usize = 12 * 1024;
+pub(crate) const PART_BYTES: usize = 8 * 1024;
 /// Compressed bytes that are sent together, which spares system calls.
 const OUTPUT_BYTES_MIN: usize = 16 * 1024;
 /// Compressors that a core keeps for its next responses.
@@ -40,8 +40,19 @@ type Encoder = DeflateEncoder<Vec<u8>>;
 type Idle = Rc<RefCell<Vec<Encoder>>>;
 
 /// The idle compressors of a core. Each busy one is counted by a clone.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Compressors(Idle);
+
+impl Default for Compressors {
+    fn default() -> Compressors {
+        Compressors(Rc::new(RefCell::new(vec![new_encoder()])))
+    }
+}
+
+/// Clears half a megabyte, so it runs at a core's start or in a turn of its own.
+fn new_encoder() -> Encoder {
+    Encoder::new(Vec::new(), Compression::fast())
+}
 
 impl Compressors {
     fn admit(&self) -> Option<Idle> {
@@ -71,13 +82,11 @@ pub(crate) fn compressed<B>(
         Body::Whole { pieces, .. } => pieces,
         Body::Streamed(_) => unreachable!("it has no length"),
     };
-    let kept = idle.borrow_mut().pop();
-    let mut encoder = kept.unwrap_or_else(|| Encoder::new(Vec::new(), Compression::fast()));
-    encoder.get_mut().extend_from_slice(&GZIP_HEADER);
+    let encoder = idle.borrow_mut().pop();
     // This turn has built the response, so the first part waits for the next one.
     link.may_work();
     let link = Rc::clone(link);
-    let body = CompressedBody { pieces, encoder: Some(encoder), crc: Crc::new(), link, idle };
+    let body = CompressedBody { pieces, encoder, crc: Crc::new(), link, idle };
     *reply.body_mut() = Body::Streamed(Box::new(body));
     reply.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     reply.headers_mut().insert(VARY, HeaderValue::from_static("accept-encoding"));
@@ -116,7 +125,7 @@ fn weight(parameter: &[u8]) -> f32 {
 struct CompressedBody {
     /// What is not compressed yet.
     pieces: VecDeque<Bytes>,
-    /// `None` once all is compressed.
+    /// `None` until it is created, and once all is compressed.
     encoder: Option<Encoder>,
     crc: Crc,
     link: Rc<Link>,
@@ -140,13 +149,19 @@ impl CompressedBody {
 
 impl StreamedBody for CompressedBody {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Vec<u8>>> {
-        while let Some(encoder) = &mut self.encoder {
-            if !self.link.may_work() {
-                // Between parts nothing may wait for the socket. The connection is not idle then.
-                self.link.look_at(None);
-                rt::give_way();
-                cx.waker().wake_by_ref();
-                return Poll::Pending;
+        while !self.pieces.is_empty() {
+            // Between parts nothing may wait for the socket. The connection is not idle then.
+            self.link.look_at(None);
+            ready!(self.link.poll_work(cx));
+            let Some(encoder) = &mut self.encoder else {
+                self.encoder = Some(new_encoder());
+                continue;
+            };
+            if encoder.get_ref().is_empty() {
+                encoder.get_mut().reserve(OUTPUT_BYTES_MIN + PART_BYTES);
+            }
+            if encoder.total_in() == 0 {
+                encoder.get_mut().extend_from_slice(&GZIP_HEADER);
             }
             let mut room = PART_BYTES;
             while 0 < room
@@ -164,7 +179,6 @@ impl StreamedBody for CompressedBody {
                 self.link.request_ends();
                 return Poll::Ready(self.finish());
             }
-            self.link.look_at(None);
             reactor::look();
             if OUTPUT_BYTES_MIN <= encoder.get_ref().len() {
                 return Poll::Ready(Some(std::mem::take(encoder.get_mut())));
@@ -174,6 +188,6 @@ impl StreamedBody for CompressedBody {
     }
 
     fn is_done(&self) -> bool {
-        self.encoder.is_none()
+        self.pieces.is_empty()
     }
 }

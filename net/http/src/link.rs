@@ -189,6 +189,16 @@ impl Link {
         !self.has_worked.replace(true)
     }
 
+    /// Waits for a turn in which the task may work, and lets the core's other tasks go first.
+    pub fn poll_work(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.may_work() {
+            return Poll::Ready(());
+        }
+        rt::give_way();
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
     /// Wakes the connection's task, so that it checks its state.
     pub(crate) fn poke(&self) {
         self.poked.set(true);

@@ -144,7 +144,7 @@ async fn read(mut reply: Reply, link: Rc<Link>) -> (Vec<u8>, usize) {
 #[test]
 fn a_long_answer_is_compressed_in_parts_between_other_tasks() {
     let least = usize::try_from(COMPRESSED_BYTES_MIN).unwrap();
-    let sizes = [least, PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, 3 * PART_BYTES, 500_000];
+    let sizes = [least, 2 * PART_BYTES - 1, PART_BYTES + 1, 3 * PART_BYTES, 500_000];
     for bytes in sizes {
         for piece in [97, PART_BYTES, bytes] {
             let (text, turns) = rt::run(None, move || async move {
@@ -171,7 +171,10 @@ fn a_reused_compressor_keeps_nothing_of_earlier_responses() {
             let (text, reply) = answer(bytes, bytes);
             let link = link();
             let reply = compressed(&request, reply, &compressors, &link);
-            assert!(read(reply, link).await.0 == text, "{bytes} bytes");
+            let concurrent = compressed(&request, answer(bytes, bytes).1, &compressors, &link);
+            for reply in [reply, concurrent] {
+                assert!(read(reply, Rc::clone(&link)).await.0 == text, "{bytes} bytes");
+            }
         }
     })
     .unwrap();
