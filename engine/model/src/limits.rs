@@ -510,7 +510,11 @@ pub const MESSAGES_LIMIT_DEFAULT: u64 = 100;
 /// Bytes of such a page. It ends early rather than exceed them, but has at least one message.
 pub const MESSAGES_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 
-/// Events that a tail fetches at a time during replay.
+/// Events, and bytes of JSON, that a shard unpacks for a page or a replay in one turn. Live tokens
+/// wait that long.
+pub const READ_SLICE_EVENTS: usize = 256;
+pub const READ_SLICE_BYTES: usize = 128 * 1024;
+/// Events in one message of a live tail, or in one copy for a keeper.
 pub const TAIL_FETCH_EVENTS: usize = 1_000;
 /// Largest `batch_size` of a tail.
 pub const TAIL_BATCH_MAX: u32 = 1_000;

@@ -209,7 +209,7 @@ pub async fn backlog(
 }
 
 /// Lets the appends that have arrived, and their readers, go first.
-async fn pause() {
+pub async fn pause() {
     reactor::look();
     rt::yield_to_all().await;
 }
@@ -264,7 +264,7 @@ impl<'a, C: AsksShards> Source<'a, C> {
         };
         let is_full = scan.is_full();
         let reached = scan.reached;
-        let mut selection = scan.finish().await;
+        let selection = &mut scan.selection;
         let count = selection.len() - usize::from(is_full);
         let newest = newest.unwrap_or_default();
         let looked = match place {
@@ -287,7 +287,7 @@ impl<'a, C: AsksShards> Source<'a, C> {
         selection.truncate(count, end);
         // Clients follow the newest page from `last_seq`, so it must not cover later appends.
         let last_seq = if place == Place::Newest { newest } else { last_seq };
-        Ok(Page::new(selection.into_events(), last_seq, looked))
+        Ok(Page::new(scan.into_events().await, last_seq, looked))
     }
 
     /// The blocks at a place, ascending, and the session's last seq.

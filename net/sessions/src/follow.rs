@@ -10,8 +10,9 @@ use model::api::{Event, Gap, TailEnd, TailMessage};
 use model::ids::Seq;
 use model::run::RunId;
 use node::Tail;
+use runtime::reactor;
 
-use crate::view::{Role, RunEvent, View};
+use crate::view::{Replay, Role, RunEvent, View};
 
 pub use deadlines::{Deadlines, Ending};
 
@@ -75,6 +76,8 @@ pub struct Follower<S = Tail> {
     until: Option<Until>,
     /// Events that the view shows and the reader has not taken.
     events: IntoIter<Event>,
+    /// Events that the view is still being applied to.
+    replay: Option<Box<Replay>>,
     is_replay: bool,
     /// The last event that came with `events`, shown or not.
     received: Seq,
@@ -95,6 +98,7 @@ impl<S: Source> Follower<S> {
             view,
             until: None,
             events: Vec::new().into_iter(),
+            replay: None,
             is_replay: true,
             received: cursor,
             cursor,
@@ -153,14 +157,17 @@ impl<S: Source> Follower<S> {
         let end = |end| Next::End(Ending::Tail(end));
         Poll::Ready(Some(match &mut self.source {
             _ if !self.events.as_slice().is_empty() => Next::Events,
+            _ if self.replay.is_some() => return self.poll_replay(cx),
             _ if self.is_complete => Next::End(Ending::Complete),
             None => end(TailEnd::SessionClosed),
             Some(source) => match ready!(source.poll_next(cx)) {
                 Some(TailMessage::Events { events, replay }) => {
-                    return Poll::Ready(self.receive(events, replay).then_some(Next::Events));
+                    self.is_replay = replay;
+                    return self.receive(events, cx);
                 }
                 Some(TailMessage::Gap(gap)) => {
-                    (self.cursor, self.received) = (gap.next, gap.next);
+                    self.cursor = gap.next;
+                    self.received = gap.next;
                     Next::Gap(gap)
                 }
                 Some(TailMessage::Closed(why)) => end(why),
@@ -180,22 +187,42 @@ impl<S: Source> Follower<S> {
         }))
     }
 
-    /// Keeps the events that the view shows. Returns whether there are any.
-    fn receive(&mut self, mut events: Vec<Event>, is_replay: bool) -> bool {
-        self.deadlines.shared.meters.tail_received(is_replay);
+    fn receive(&mut self, mut events: Vec<Event>, cx: &Context<'_>) -> Poll<Option<Next>> {
+        self.deadlines.shared.meters.tail_received(self.is_replay);
         if let Some(last) = self.until.and_then(|until| until.position(&events)) {
             events.truncate(last + 1);
             self.is_complete = true;
         }
         self.received = events.last().map_or(self.received, |last| last.seq);
-        let (shown, hidden_bytes) = self.view.shown(events, is_replay);
+        if self.is_replay && self.view.parses_replays() {
+            self.replay = Some(Box::new(Replay::new(events)));
+            return self.poll_replay(cx);
+        }
+        Poll::Ready(self.keep(self.view.shown(events)))
+    }
+
+    #[cold]
+    fn poll_replay(&mut self, cx: &Context<'_>) -> Poll<Option<Next>> {
+        loop {
+            ready!(self.deadlines.link.poll_work(cx));
+            if let Some(shown) = self.replay.as_mut().expect("it has begun").step(&self.view) {
+                self.replay = None;
+                return Poll::Ready(self.keep(shown));
+            }
+            reactor::look();
+        }
+    }
+
+    /// Keeps the events that the view shows; `None` if there are none.
+    #[inline]
+    fn keep(&mut self, (shown, hidden_bytes): (Vec<Event>, u64)) -> Option<Next> {
         self.credit(hidden_bytes);
         let shows_any = !shown.is_empty();
         if !shows_any {
             self.cursor = self.received;
         }
-        (self.events, self.is_replay) = (shown.into_iter(), is_replay);
-        shows_any
+        self.events = shown.into_iter();
+        shows_any.then_some(Next::Events)
     }
 
     /// The next of the events that [`Next::Events`] announced.

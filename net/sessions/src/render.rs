@@ -136,9 +136,10 @@ fn write_receipt(out: &mut Vec<u8>, appended: &Appended) {
 pub fn events(page: &Page) -> VecDeque<Bytes> {
     /// Short events are copied into pieces of this size, which is quicker than a piece for each.
     const PIECE_BYTES: usize = 32 * 1024;
+    const END_BYTES: usize = 128;
     let Page { events, last_seq, next_cursor, previous_cursor } = page;
     let mut pieces = VecDeque::new();
-    let mut left: usize = events.iter().map(|event| event.json.len() + 1).sum();
+    let mut left = END_BYTES + events.iter().map(|event| event.json.len() + 1).sum::<usize>();
     let mut joined = b"{\"events\":[".to_vec();
     for (place, event) in events.iter().enumerate() {
         joined.extend((0 < place).then_some(b','));

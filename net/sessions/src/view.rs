@@ -192,30 +192,59 @@ impl View {
         Event::new(event.seq, json)
     }
 
-    /// What a tail shows of events that follow each other, and how many bytes of them it does not.
-    /// Those that are replayed are joined.
-    pub fn shown(&self, mut events: Vec<Event>, is_replay: bool) -> (Vec<Event>, u64) {
+    /// What a tail shows of events without joining them, and how many bytes of them it does not.
+    pub fn shown(&self, mut events: Vec<Event>) -> (Vec<Event>, u64) {
         if self.is_plain() {
             return (events, 0);
         }
-        let bytes =
-            |events: &[Event]| events.iter().map(|event| event.json_bytes() as u64).sum::<u64>();
-        let all = bytes(&events);
-        if is_replay && self.needs_outlines() {
-            events.iter_mut().for_each(Event::find_outline);
+        let all = json_bytes(&events);
+        if !self.types.is_empty() || self.runs.is_some() {
+            events.retain(|event| self.shows(event));
         }
-        let shown = if is_replay && self.join.is_some() {
-            let mut selection = Selection::new(self);
-            events.into_iter().for_each(|event| selection.push(event, End::Back));
-            selection.into_events()
-        } else {
-            if !self.types.is_empty() || self.runs.is_some() {
-                events.retain(|event| self.shows(event));
-            }
-            events.into_iter().map(|event| self.written(event)).collect()
-        };
-        let hidden = all - bytes(&shown);
+        let shown: Vec<Event> = events.into_iter().map(|event| self.written(event)).collect();
+        let hidden = all - json_bytes(&shown);
         (shown, hidden)
+    }
+
+    /// Whether stored events need a [`Replay`].
+    pub(crate) fn parses_replays(&self) -> bool {
+        self.join.is_some() || self.needs_outlines()
+    }
+}
+
+fn json_bytes(events: &[Event]) -> u64 {
+    events.iter().map(|event| event.json_bytes() as u64).sum()
+}
+
+/// Consecutive stored events of a tail, to which a view is applied in steps.
+#[derive(Debug)]
+pub(crate) struct Replay {
+    bytes: u64,
+    unseen: std::vec::IntoIter<Event>,
+    shown: VecDeque<Shown>,
+}
+
+impl Replay {
+    const STEP_EVENTS: usize = 50;
+
+    pub(crate) fn new(events: Vec<Event>) -> Replay {
+        Replay { bytes: json_bytes(&events), unseen: events.into_iter(), shown: VecDeque::new() }
+    }
+
+    /// The last step returns the same as [`View::shown`], but joined.
+    pub(crate) fn step(&mut self, view: &View) -> Option<(Vec<Event>, u64)> {
+        let shown = std::mem::take(&mut self.shown);
+        let bytes = shown.iter().map(|shown| shown.bytes).sum();
+        let mut selection = Selection { view, shown, bytes };
+        let events = self.unseen.by_ref().take(Replay::STEP_EVENTS);
+        events.for_each(|event| selection.push(event, End::Back));
+        if !self.unseen.as_slice().is_empty() {
+            self.shown = selection.shown;
+            return None;
+        }
+        let shown = selection.into_events();
+        let hidden = self.bytes - json_bytes(&shown);
+        Some((shown, hidden))
     }
 }
 

@@ -111,13 +111,23 @@ impl Block {
     /// # Panics
     /// If a pack from a file or from another node was not [checked](Block::checked).
     pub fn events(&self, range: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
+        self.try_events(range, room).expect("the pack was checked")
+    }
+
+    /// The same from a pack that was not checked.
+    ///
+    /// # Errors
+    /// The pack is malformed.
+    pub fn try_events(
+        &self,
+        range: RangeInclusive<Seq>,
+        room: usize,
+    ) -> Result<Vec<Event>, Damage> {
         let seqs = self.first().max(*range.start())..=self.last().min(*range.end());
         match self {
-            _ if seqs.is_empty() => Vec::new(),
-            Block::Plain(events) => fitting(events, seqs, room),
-            Block::Packed { pack, first, .. } => {
-                render(pack, *first, seqs, room).expect("the pack was checked")
-            }
+            _ if seqs.is_empty() => Ok(Vec::new()),
+            Block::Plain(events) => Ok(fitting(events, seqs, room)),
+            Block::Packed { pack, first, .. } => render(pack, *first, seqs, room),
         }
     }
 }

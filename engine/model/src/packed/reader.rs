@@ -198,9 +198,7 @@ impl OpenPack {
                     bytes += shortened.text_bytes;
                 }
                 Piece::Rows(mut rows) => {
-                    while rows.advance()? {
-                        bytes += rows.fragment_bytes();
-                    }
+                    bytes += rows.measure()?;
                     pieces.resume(rows);
                 }
             }
@@ -296,7 +294,7 @@ impl<'a> Rows<'a> {
 
     /// Whether each of these rows stores a value for the hole.
     pub fn stores(&self, hole: usize) -> bool {
-        (self.changes.given & !self.changes.counted) >> hole & 1 == 1
+        self.changes.given >> hole & 1 == 1
     }
 
     /// The number of rows after the present one.
@@ -304,12 +302,67 @@ impl<'a> Rows<'a> {
         usize::try_from(self.left.end - self.left.start).expect("a pack is bounded")
     }
 
-    /// Advances by `count` rows. `visit` sees each value that they store, with its hole.
+    /// Advances by `count` rows, and appends the values that they store for a hole. Returns the
+    /// length of the longest value in any hole.
+    ///
+    /// # Errors
+    /// The lane is malformed.
+    // Within its caller, the loop would run out of registers.
+    #[inline(never)]
+    pub fn join(
+        &mut self,
+        count: usize,
+        joined: Option<usize>,
+        out: &mut Vec<u8>,
+    ) -> Result<usize, Damage> {
+        let mut widest = 0_usize;
+        self.pass(count, |hole, rest, length| {
+            widest = widest.max(length);
+            match rest.first_chunk::<16>() {
+                _ if joined != Some(hole) => {}
+                // A copy of a fixed length needs no call.
+                Some(padded) if length <= padded.len() => {
+                    let end = out.len() + length;
+                    out.extend_from_slice(padded);
+                    out.truncate(end);
+                }
+                Some(_) | None => out.extend_from_slice(&rest[..length]),
+            }
+        })?;
+        Ok(widest)
+    }
+
+    /// Advances to the last row. Returns the bytes of all fragments on the way.
+    fn measure(&mut self) -> Result<usize, Damage> {
+        let count = self.count_left();
+        let mut bytes = count * self.cursor.fixed_bytes;
+        self.pass(count, |_, _, length| bytes += length)?;
+        for (hole, value) in self.cursor.values.iter().enumerate() {
+            bytes += match *value {
+                _ if self.stores(hole) => 0,
+                Value::Counter(last) if self.changes.counted >> hole & 1 == 1 => {
+                    // A number has one digit for each power of ten that it reaches.
+                    let reaching = (0..=last.ilog10()).map(|power| last - 10_u64.pow(power) + 1);
+                    let digits: u64 = reaching.map(|numbers| numbers.min(count as u64)).sum();
+                    usize::try_from(digits).expect("a pack is bounded")
+                }
+                Value::Counter(_) | Value::Text(_) => count * value.len(),
+            };
+        }
+        Ok(bytes)
+    }
+
+    /// Advances by `count` rows. `visit` gets each stored value's hole, bytes that begin with the
+    /// value, and the value's length.
     ///
     /// # Errors
     /// The lane is malformed.
     #[inline]
-    pub fn pass(&mut self, count: usize, visit: impl FnMut(usize, &[u8])) -> Result<(), Damage> {
+    pub fn pass(
+        &mut self,
+        count: usize,
+        visit: impl FnMut(usize, &[u8], usize),
+    ) -> Result<(), Damage> {
         assert!(count <= self.count_left(), "the rows exist");
         self.left.start += count as u64;
         self.cursor.pass(self.changes, count as u64, visit).ok_or(MALFORMED)
@@ -361,7 +414,7 @@ pub struct Pieces<'a> {
 
 impl<'a> Pieces<'a> {
     /// Takes back the newest rows after their last one, so that no row is decoded twice.
-    pub(super) fn resume(&mut self, rows: Rows<'a>) {
+    pub fn resume(&mut self, rows: Rows<'a>) {
         assert!(rows.left.is_empty(), "all rows were read");
         self.passed = None;
         self.cursors[rows.lane] = Some(rows.cursor);
@@ -387,7 +440,8 @@ impl<'a> Pieces<'a> {
 
     fn rows(&mut self, lane: usize) -> Option<Option<Piece<'a>>> {
         let mut number = || u16::try_from(self.steps.number()?).ok();
-        let (changes, count) = (Changes { given: number()?, counted: number()? }, number()?);
+        let changes = Changes { given: number()?, counted: number()? };
+        let count = number().filter(|_| changes.given & changes.counted == 0)?;
         let first = self.next;
         self.next = Some(first + u64::from(count)).filter(|it| first < *it && *it <= self.end)?;
         let cursor = self.cursors.get_mut(lane)?;
@@ -472,7 +526,7 @@ impl<'a> Cursor<'a> {
     }
 
     fn skip(&mut self, changes: Changes, count: u64) -> Option<()> {
-        self.pass(changes, count, |_, _| {})
+        self.pass(changes, count, |_, _, _| {})
     }
 
     /// Advances `count` times, column by column, which keeps each loop in registers.
@@ -481,38 +535,38 @@ impl<'a> Cursor<'a> {
         &mut self,
         changes: Changes,
         count: u64,
-        mut visit: impl FnMut(usize, &[u8]),
+        mut visit: impl FnMut(usize, &[u8], usize),
     ) -> Option<()> {
         if count == 0 {
             return Some(());
         }
-        let mut times = self.later_times;
-        self.time = (0..count).try_fold(self.time, |time, _| times.step(time))?;
-        self.later_times = times;
+        self.time = self.later_times.steps(self.time, count)?;
         let mut input = self.later_values;
         let mut rows = count;
         // Most tokens differ in one hole.
         if changes.given.is_power_of_two() {
             let hole = changes.given.trailing_zeros() as usize;
             for _ in 1..count {
-                visit(hole, input.bytes()?);
+                let length = input.length()?;
+                let rest = input.0;
+                input.take(length)?;
+                visit(hole, rest, length);
             }
             rows = 1;
         }
         for _ in 0..rows {
             for hole in numbers(changes.given) {
                 let text = input.bytes()?;
-                visit(hole, text);
+                visit(hole, text, text.len());
                 *self.values.get_mut(hole)? = Value::Text(text);
             }
         }
         self.later_values = input;
         for hole in numbers(changes.counted) {
-            let steps = if changes.given >> hole & 1 == 1 { 1 } else { count };
             let value = self.values.get_mut(hole)?;
             *value = Value::Counter(match *value {
-                Value::Text(digits) => counter(digits)? + steps,
-                Value::Counter(number) => number + steps,
+                Value::Text(digits) => counter(digits)? + count,
+                Value::Counter(number) => number + count,
             });
         }
         Some(())

@@ -73,9 +73,30 @@ impl<'a> Input<'a> {
     }
 
     /// The time after a step.
-    #[inline]
+    #[inline(always)]
     pub(super) fn step(&mut self, from: u64) -> Option<u64> {
-        let step = self.number()?;
+        // The time between two streamed tokens has three bytes.
+        let step = match self.0 {
+            [low @ 0x80..=0xff, middle @ 0x80..=0xff, high @ ..0x80, rest @ ..] => {
+                self.0 = rest;
+                u64::from(low & 0x7f) | u64::from(middle & 0x7f) << 7 | u64::from(*high) << 14
+            }
+            _ => self.number()?,
+        };
         Some(from.wrapping_add((step >> 1) ^ (step & 1).wrapping_neg()))
+    }
+
+    /// The time after `count` steps.
+    pub(super) fn steps(&mut self, mut time: u64, count: u64) -> Option<u64> {
+        let mut input = *self;
+        for _ in 0..count / 8 {
+            // The events of a batch have the same time.
+            match input.0.strip_prefix(&[0_u8; 8]) {
+                Some(rest) => input.0 = rest,
+                None => time = (0..8).try_fold(time, |time, _| input.step(time))?,
+            }
+        }
+        *self = input;
+        (0..count % 8).try_fold(time, |time, _| self.step(time))
     }
 }

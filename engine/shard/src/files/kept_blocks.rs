@@ -9,11 +9,10 @@ use std::ops::RangeInclusive;
 
 use model::api::Event;
 use model::ids::Seq;
-use model::limits::BLOCKS_KEPT_PER_SHARD;
-use model::packed::{Block, Decompressor};
+use model::limits::{BLOCKS_KEPT_PER_SHARD, READ_SLICE_BYTES, READ_SLICE_EVENTS};
+use model::packed::Block;
 
 use crate::state::forks::Source;
-use crate::state::hot::at_once;
 use crate::state::session::{Extent, Session};
 
 /// The `born` of a block's session, and its first seq.
@@ -43,8 +42,6 @@ struct Entry {
     block: Block,
     extent: Extent,
     retention: Retention,
-    /// Only the shard's own unpacking needs [`Block::checked`], which visits every row.
-    is_checked: bool,
     used: u64,
 }
 
@@ -59,7 +56,8 @@ impl KeptBlocks {
         self.insert(session, block, Retention::UntilDisplaced);
     }
 
-    /// The events from `next` on that need no read: as many as fit the room, at least one.
+    /// The events from `next` on that need no read: as many as fit the room and a slice,
+    /// at least one.
     pub(crate) fn at_hand(
         &mut self,
         source: Source<'_>,
@@ -68,20 +66,14 @@ impl KeptBlocks {
         retention: Retention,
     ) -> Option<Vec<Event>> {
         if source.session.hot_first() <= next {
-            return Some(source.session.hot_events(next..=source.last, room));
+            let (seqs, room) = slice(next..=source.last, room);
+            return Some(source.session.hot_events(seqs, room));
         }
-        let entry = self.find(source.session, next, retention)?;
-        let key = (source.session.born, entry.block.first());
-        if !entry.is_checked && entry.block.clone().checked(&mut Decompressor::default()).is_err() {
-            // The read from the disk reports the damage, and starts the repair.
-            self.remove(key);
-            return None;
-        }
-        entry.is_checked = true;
-        Some(self.events(key, next..=source.last, room))
+        let first = self.find(source.session, next, retention)?.block.first();
+        self.events((source.session.born, first), next..=source.last, room)
     }
 
-    /// The same from a block that was read and checked.
+    /// The same from a block that was read and checked. A block of JSON needs no slices.
     pub(crate) fn take(
         &mut self,
         session: &Session,
@@ -93,9 +85,8 @@ impl KeptBlocks {
         let Some(entry) = self.insert(session, block, retention) else {
             return block.events(seqs, room);
         };
-        entry.is_checked = true;
         let key = (session.born, entry.block.first());
-        self.events(key, seqs, room)
+        self.events(key, seqs, room).expect("the pack was checked")
     }
 
     /// Sets the bytes beyond which only the [`BLOCKS_KEPT_PER_SHARD`] most recent blocks stay.
@@ -119,14 +110,19 @@ impl KeptBlocks {
         *self = KeptBlocks { bytes_max: self.bytes_max, ..KeptBlocks::default() };
     }
 
-    fn events(&mut self, key: Key, seqs: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
+    /// `None` for a malformed block. A read from the disk then reports it, and starts the repair.
+    fn events(&mut self, key: Key, seqs: RangeInclusive<Seq>, room: usize) -> Option<Vec<Event>> {
         let Entry { block, retention, .. } = &self.entries[&key];
-        let events = block.events(at_once(seqs), room);
+        let (seqs, room) = slice(seqs, room);
+        let Ok(events) = block.try_events(seqs, room) else {
+            self.remove(key);
+            return None;
+        };
         let is_passed = events.last().is_none_or(|event| event.seq == block.last());
         if is_passed && *retention == Retention::UntilPassed {
             self.remove(key);
         }
-        events
+        Some(events)
     }
 
     fn find(&mut self, session: &Session, seq: Seq, retention: Retention) -> Option<&mut Entry> {
@@ -157,7 +153,7 @@ impl KeptBlocks {
         // Blocks of earlier extents would hide this one from a search.
         self.remove_all(key..=(session.born, block.last()));
         self.uses += 1;
-        let entry = Entry { block, extent, retention, is_checked: false, used: self.uses };
+        let entry = Entry { block, extent, retention, used: self.uses };
         self.bytes += entry.bytes();
         self.by_use.insert(entry.used, key);
         self.entries.insert(key, entry);
@@ -175,6 +171,12 @@ impl KeptBlocks {
         self.by_use.remove(&entry.used);
         self.bytes -= entry.bytes();
     }
+}
+
+/// The part of a range and of a room that a reader gets in one turn.
+fn slice(seqs: RangeInclusive<Seq>, room: usize) -> (RangeInclusive<Seq>, usize) {
+    let (first, last) = seqs.into_inner();
+    (first..=last.min(Seq(first.0 + READ_SLICE_EVENTS as u64 - 1)), room.min(READ_SLICE_BYTES))
 }
 
 impl Entry {

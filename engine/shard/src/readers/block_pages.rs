@@ -21,13 +21,15 @@ use crate::state::session::{Extent, Session};
 use crate::state::sessions::Slot;
 
 /// Bytes that one turn decompresses, unless a single section has more.
-const SLICE_BYTES: usize = 32 * 1024;
+const SLICE_BYTES: usize = 24 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct BlockPages {
     pages: BTreeMap<Ticket, Page>,
     /// The parts that were read and wait for their decompression, with the first seq of each pack.
     compressed: VecDeque<((Ticket, usize), Seq, Expansion)>,
+    /// Bytes that this turn has read for the first of these pages. They count towards its slice.
+    arrived_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -127,6 +129,9 @@ impl BlockPages {
         let Ok(Block::Packed { pack, first, .. }) = block else {
             return self.complete(part, block.ok());
         };
+        if self.compressed.front().is_none_or(|((ticket, _), ..)| *ticket == part.0) {
+            self.arrived_bytes += pack.as_bytes().len();
+        }
         let Ok(expansion) = Expansion::new(pack) else { return self.complete(part, None) };
         self.compressed.push_back((part, first, expansion));
         None
@@ -143,7 +148,7 @@ impl BlockPages {
         reads: &mut Reads,
         replies: &mut Vec<(Ticket, Reply)>,
     ) {
-        let mut bytes = 0;
+        let mut bytes = std::mem::take(&mut self.arrived_bytes);
         while let Some((_, _, expansion)) = self.compressed.front_mut()
             && (bytes == 0 || bytes + expansion.next_bytes() <= SLICE_BYTES)
         {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use model::api::{Event, EventsPage, Reply};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
-use model::limits::{PAGE_BYTES_MAX, PAGES_PER_SHARD};
+use model::limits::{PAGE_BYTES_MAX, PAGES_PER_SHARD, READ_SLICE_BYTES, READ_SLICE_EVENTS};
 use model::packed::Block;
 
 use crate::effect::Ticket;
@@ -15,8 +15,8 @@ use crate::files::kept_blocks::Retention;
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 
-/// Bytes of JSON after which a page leaves its next block to a later turn.
-const SLICE_BYTES: usize = 128 * 1024;
+/// Bytes of JSON after which a page leaves its next slice to a later turn.
+const PAUSE_BYTES: usize = READ_SLICE_BYTES / 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
@@ -37,6 +37,8 @@ struct Page {
     limit: usize,
     bytes: usize,
     events: Vec<Event>,
+    /// The page pauses once it has these bytes.
+    pause_at: usize,
     retention: Retention,
 }
 
@@ -72,16 +74,18 @@ impl Pages {
         self.begin((ticket, ask), Retention::UntilDisplaced, machine, reads)
     }
 
-    /// Continues the page that has paused longest.
-    pub(crate) fn resume(
-        &mut self,
-        machine: &Machine,
-        reads: &mut Reads,
-    ) -> Option<(Ticket, Reply)> {
-        let ticket = self.paused.pop_front()?;
-        let page = self.pages.remove(&ticket).expect("a paused page waits");
-        let reply = page.loss(machine).or_else(|| self.go_on(ticket, page, machine, reads));
-        Some((ticket, reply?))
+    /// Continues the pages that have paused longest, and returns the replies of complete ones.
+    pub(crate) fn resume(&mut self, machine: &Machine, reads: &mut Reads) -> Vec<(Ticket, Reply)> {
+        let mut replies = Vec::new();
+        // With one slice in a turn, the archiver would fall behind on a busy shard.
+        for _ in 0..self.paused.len().div_ceil(4) {
+            let ticket = self.paused.pop_front().expect("it was counted");
+            let mut page = self.pages.remove(&ticket).expect("a paused page waits");
+            page.pause_at = page.bytes + PAUSE_BYTES;
+            let reply = page.loss(machine).or_else(|| self.go_on(ticket, page, machine, reads));
+            replies.extend(reply.map(|reply| (ticket, reply)));
+        }
+        replies
     }
 
     fn begin(
@@ -95,15 +99,19 @@ impl Pages {
             return Some(Reply::from(Refusal::from(Code::EventStoreBackpressure)));
         }
         let slot = machine.sessions.find(ask.session.as_str()).expect("the caller has found it");
+        let session = machine.sessions.get(slot);
+        let count = session.last_seq.0.saturating_sub(ask.cursor.0).min(ask.limit.into());
         let page = Page {
             session: ask.session,
             slot,
-            born: machine.sessions.get(slot).born,
+            born: session.born,
             source_born: 0,
             cursor: ask.cursor,
             limit: ask.limit as usize,
             bytes: 0,
             events: Vec::new(),
+            // This turn also resumes a page, so a long one would get two slices.
+            pause_at: if count <= READ_SLICE_EVENTS as u64 { READ_SLICE_BYTES / 2 } else { 0 },
             retention,
         };
         self.go_on(ticket, page, machine, reads)
@@ -150,10 +158,9 @@ impl Pages {
         reads: &mut Reads,
     ) -> Option<Reply> {
         let session = machine.sessions.get(page.slot);
-        let slice_end = page.bytes + SLICE_BYTES;
         while !page.is_full() && page.cursor < session.last_seq {
             // Pauses must leave room for the pages that need the disk.
-            if slice_end <= page.bytes && self.pages.len() < PAGES_PER_SHARD / 2 {
+            if page.pause_at <= page.bytes && self.pages.len() < PAGES_PER_SHARD / 2 {
                 self.paused.push_back(ticket);
                 self.pages.insert(ticket, page);
                 return None;

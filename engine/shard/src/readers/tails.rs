@@ -24,9 +24,6 @@ use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
 
-/// A replay goes on while its connection owes at most this many bytes.
-const REPLAY_OWED_BYTES: u64 = TAIL_WINDOW_BYTES / 2;
-
 #[derive(Debug)]
 struct Tail {
     slot: Slot,
@@ -244,13 +241,16 @@ impl Tails {
         while tail.fetching.is_none() && tail.cursor < session.last_seq {
             let next = tail.cursor.next();
             let Some(source) = machine.source(tail.slot, next) else { return Some(TailEnd::Lost) };
-            // Unpacking begins at the start of a block, so a replay waits for a larger part of its
-            // window.
-            let is_open = tail.room() != 0 && (tail.caught_up || tail.owed <= REPLAY_OWED_BYTES);
+            // A replay waits until its connection has written the previous slice, so neither the
+            // shard nor the connection works on a whole window at once.
+            let is_open = tail.room() != 0 && (tail.caught_up || tail.owed < TAIL_CREDIT_BYTES);
             let events = is_open.then(|| {
+                if !tail.caught_up || next < source.session.hot_first() {
+                    return reads.kept.at_hand(source, next, tail.room(), UntilPassed);
+                }
                 let live = || source.session.live_events(next..=source.last, tail.room());
-                let live = (tail.wants_payloads && tail.caught_up).then(live).flatten();
-                live.or_else(|| reads.kept.at_hand(source, next, tail.room(), UntilPassed))
+                let live = tail.wants_payloads.then(live).flatten();
+                live.or_else(|| Some(source.session.hot_events(next..=source.last, tail.room())))
             });
             match events {
                 Some(None) => {

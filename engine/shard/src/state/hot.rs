@@ -116,7 +116,7 @@ impl Session {
 }
 
 /// The first events of a range that one reader gets at once.
-pub(crate) fn at_once(seqs: RangeInclusive<Seq>) -> RangeInclusive<Seq> {
+fn at_once(seqs: RangeInclusive<Seq>) -> RangeInclusive<Seq> {
     let (first, last) = seqs.into_inner();
     first..=last.min(Seq(first.0 + TAIL_FETCH_EVENTS as u64 - 1))
 }

@@ -5,10 +5,10 @@ use model::api::{EventsPage, Gap, GapReason, Reply, TailEnd, TailMessage};
 use model::ask::Query;
 use model::error::Code;
 use model::ids::{ArchiveId, GroupId, Micros, Seq};
-use model::limits::{TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES};
+use model::limits::{READ_SLICE_BYTES, READ_SLICE_EVENTS, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES};
 
 use super::world::{World, append, id};
-use crate::effect::{Input, ToShard};
+use crate::effect::{Effect, Input, ToShard};
 use crate::state::session::{Extent, Session};
 
 fn filled(count: u64, bytes: usize, hot_bytes_max: u64) -> World {
@@ -136,8 +136,7 @@ fn a_full_window_waits_and_a_stalled_tail_is_closed() {
         .flatten()
         .map(|event| event.json.len() as u64)
         .sum();
-    assert!(sent <= TAIL_WINDOW_BYTES, "{sent}");
-    assert!(TAIL_WINDOW_BYTES / 2 < sent, "a replay fills half of its window: {sent}");
+    assert!((1..=READ_SLICE_BYTES as u64).contains(&sent), "a replay sends one slice: {sent}");
     world.pass((TAIL_STALL_SECONDS - 1) * 1_000_000);
     assert_eq!(seqs(&mut world, tail), (1..=20).collect::<Vec<_>>(), "credit moves it on");
 
@@ -169,6 +168,25 @@ fn page(world: &mut World, cursor: u64, limit: u32) -> (Vec<u64>, u64) {
         }
         other => panic!("{other:?}"),
     }
+}
+
+#[test]
+fn long_pages_and_replays_get_one_slice_in_a_turn() {
+    let count = 3 * READ_SLICE_EVENTS as u64;
+    let mut world = filled(count, 20, 1 << 30);
+    let tail = world.tail("s", 0);
+    match &world.clients.tails[&tail][..] {
+        [_, TailMessage::Events { events, .. }] => assert_eq!(events.len(), READ_SLICE_EVENTS),
+        other => panic!("{other:?}"),
+    }
+    assert_eq!(seqs(&mut world, tail), (1..=count).collect::<Vec<_>>());
+    world.ask(Query::Events(EventsPage { session: id("s"), cursor: Seq(0), limit: 1_000 }));
+    let replies = [(); 3].map(|()| {
+        let mut effects = Vec::new();
+        world.shard.settle(world.now, &mut effects);
+        effects.iter().any(|effect| matches!(effect, Effect::Client(_)))
+    });
+    assert_eq!(replies, [false, false, true]);
 }
 
 #[test]

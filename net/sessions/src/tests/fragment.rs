@@ -80,7 +80,7 @@ fn check(fields: &JsonFields<'_>, identity: &Identity, run: Option<RunId>) -> Ev
     });
     let runs = [Runs::All, Runs::One(RunId(7)), Runs::One(RunId(9))];
     for view in views.into_iter().chain(runs.map(|runs| View::default().of_runs(runs))) {
-        let shown = |event: &Event| view.shown(vec![event.clone()], false);
+        let shown = |event: &Event| view.shown(vec![event.clone()]);
         assert_eq!([shown(&live), shown(&expanded)], [shown(&stored), shown(&stored)], "{view:?}");
         if view.is_payload() {
             assert_eq!(shown(&short), shown(&stored), "{view:?}");

@@ -107,7 +107,7 @@ fn rows_are_not_joined_across_a_member_whose_sample_has_an_escape() {
     Packing::repack([&Block::Plain(events.clone())])
         .into_iter()
         .for_each(|it| block_on(scan.add(it)).unwrap());
-    assert_eq!(scan.selection.into_events(), events);
+    assert_eq!(block_on(scan.into_events()), events);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use model::api::Event;
 use model::error::Code;
 use model::ids::Seq;
 
-use crate::view::{End, Selection, View};
+use crate::view::{End, Replay, Selection, View};
 
 fn read(query: &str) -> Result<View, Code> {
     let params = params::decode(query).unwrap();
@@ -118,10 +118,19 @@ fn a_joined_event_stays_small_and_live_ones_stay_alone() {
     let member = format!(r#""type":"d","payload":{{"text":"{text}"}}"#);
     let all = events(&[member.as_str(); 7]);
     let bytes: u64 = all.iter().map(|event| event.json.len() as u64).sum();
-    let (shown, hidden) = view.shown(all.clone(), true);
+    let (shown, hidden) = Replay::new(all.clone()).step(&view).unwrap();
     assert_eq!(shown.iter().map(|event| event.seq.0).collect::<Vec<_>>(), [3, 6, 7]);
     assert_eq!(shown.iter().map(|event| event.json.len() as u64).sum::<u64>() + hidden, bytes);
-    assert_eq!(view.shown(all.clone(), false), (all, 0));
+    assert_eq!(view.shown(all.clone()), (all, 0));
+}
+
+#[test]
+fn a_replay_joins_across_its_steps() {
+    let view = read("join=text&view=payload").unwrap();
+    let mut replay = Replay::new(events(&[r#""type":"d","payload":{"text":"a"}"#; 120]));
+    let steps = [(); 3].map(|()| replay.step(&view).map(|(shown, _)| shown));
+    let joined = Event::new(Seq(120), format!(r#"{{"text":"{}"}}"#, "a".repeat(120)).into());
+    assert_eq!(steps, [None, None, Some(vec![joined])]);
 }
 
 #[test]
@@ -149,7 +158,7 @@ fn the_bound_of_a_joined_event_does_not_part_a_pair() {
     let first = format!(r#""type":"d","payload":{{"text":"{text}\ud83d"}}"#);
     let second = format!(r#""type":"d","payload":{{"text":"\ude00{text}"}}"#);
     let view = read("join=text&view=payload").unwrap();
-    let (shown, _) = view.shown(events(&[&first, &second]), true);
+    let (shown, _) = Replay::new(events(&[&first, &second])).step(&view).unwrap();
     let payload: serde_json::Value = serde_json::from_slice(&shown[0].json).unwrap();
     assert_eq!(payload["text"], format!("{text}\u{1f600}{text}"));
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use model::api::Event;
 use model::ids::Seq;
 use model::json::surrogates::begins_with_low;
-use model::limits::{BLOCK_BYTES, PACK_TEXT_BYTES_MAX, PAGE_BYTES_MAX};
+use model::limits::{BLOCK_BYTES, PACK_TEXT_BYTES_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::packed::{Block, Damage, Decompressor, Form, Piece, Rows, Stamps};
 
 use super::join::{Join, offset};
@@ -27,8 +27,8 @@ const BLOCK_WORK: usize = 15_000;
 const STEP_WORK: usize = 400;
 /// To pass a row, or to copy its text.
 const ROW_WORK: usize = 40;
-/// To build an event, or to find its outline.
 const BUILD_WORK: usize = 1_500;
+const OUTLINE_WORK: usize = 2_500;
 const PARSE_WORK: usize = 6_000;
 
 /// The size of a page.
@@ -122,14 +122,23 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         self.work += work;
         if SLICE_WORK < self.work {
             self.work = work;
+            // Growth would copy a long selection within one slice.
+            let events = self.wanted.events.min(PAGE_LIMIT_MAX as usize) + 1;
+            self.selection.shown.reserve(events.saturating_sub(self.selection.len()));
             (self.pause)().await;
         }
     }
 
-    /// The selection. A long one gets a new slice for its response.
-    pub(crate) async fn finish(mut self) -> Selection<'a> {
-        self.pace(self.selection.len() * STEP_WORK).await;
-        self.selection
+    /// The selected events, as they are written. Many get a new slice for their response.
+    pub(crate) async fn into_events(mut self) -> Vec<Event> {
+        let mut events = Vec::with_capacity(self.selection.len());
+        while let Some(shown) = self.selection.shown.pop_front() {
+            let copied = if shown.texts.is_empty() { 0 } else { shown.bytes / 4 };
+            self.pace((1 + shown.texts.len()) * STEP_WORK / 2 + copied).await;
+            events.push(self.selection.view.written(shown.into_event()));
+        }
+        self.pace(events.len() * STEP_WORK / 2 + self.selection.bytes / 8).await;
+        events
     }
 
     /// Looks at the block beside those before, until the scan is over.
@@ -161,13 +170,22 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         let open = pack.open_lanes(&mut self.decompressor, |_, kind| may_want(kind), wants)?;
         let spent = self.bytes;
         let mut pieces = Vec::with_capacity(pack.events().min(64));
-        for piece in open.pieces(first, seqs) {
-            let piece = piece?;
+        let mut steps = open.pieces(first, seqs);
+        while let Some(piece) = steps.next().transpose()? {
             let rows = if let Piece::Rows(rows) = &piece { rows.count_left() } else { 0 };
             self.pace(STEP_WORK + rows * ROW_WORK).await;
-            pieces.push(piece);
+            let mut stretch = None;
+            // The next step has to pass these rows, and joining them costs little more.
+            if PART_ROWS < rows
+                && let Piece::Rows(rows) = &piece
+                && let Some((joined, passed)) = self.join(lanes.get(rows.lane()), rows)?
+            {
+                steps.resume(passed);
+                stretch = Some(Box::new(joined));
+            }
+            pieces.push((piece, stretch));
         }
-        for piece in self.end.in_order(pieces) {
+        for (piece, stretch) in self.end.in_order(pieces) {
             match piece {
                 _ if self.is_over() => break,
                 Piece::Loose(loose) if may_want(loose.known_type()) => {
@@ -181,7 +199,14 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
                         self.reached = Some(hidden.seq);
                     }
                 }
-                Piece::Rows(rows) => self.add_rows(lanes.get(rows.lane()), rows).await?,
+                Piece::Rows(rows) => {
+                    if let Some(stretch) = stretch
+                        && self.add_stretch(*stretch).await
+                    {
+                        continue;
+                    }
+                    self.add_rows(lanes.get(rows.lane()), rows).await?;
+                }
             }
         }
         if !self.is_over() {
@@ -206,7 +231,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         let bytes = event.json.len();
         let work = match self.selection.view {
             View { join: Some(_), .. } => PARSE_WORK + 2 * bytes,
-            view if view.needs_outlines() => BUILD_WORK,
+            view if view.needs_outlines() => OUTLINE_WORK,
             _ => STEP_WORK,
         };
         self.pace(work).await;
@@ -216,50 +241,60 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         }
     }
 
-    /// Joins all rows at once if it can, or else part by part.
+    /// Joins or builds rows part by part.
     async fn add_rows(&mut self, lane: Option<&Lane>, mut rows: Rows<'_>) -> Result<(), Damage> {
-        if self.join_rows(lane, &rows).await? {
-            return Ok(());
-        }
         if rows.count_left() <= PART_ROWS {
-            return self.build_rows(rows).await;
+            return self.add_part(lane, rows).await;
         }
         self.pace(rows.count_left() * ROW_WORK).await;
         let mut parts = Vec::new();
         while PART_ROWS < rows.count_left() {
             parts.push(rows.limited(PART_ROWS as u64));
-            rows.pass(PART_ROWS, |_, _| {})?;
+            rows.pass(PART_ROWS, |_, _, _| {})?;
         }
         parts.push(rows);
         for part in self.end.in_order(parts) {
-            if !self.is_over() && !self.join_rows(lane, &part).await? {
-                self.build_rows(part).await?;
+            if !self.is_over() {
+                self.add_part(lane, part).await?;
             }
         }
         Ok(())
     }
 
-    /// Adds rows as one stretch. Returns whether that was possible.
-    async fn join_rows(&mut self, lane: Option<&Lane>, rows: &Rows<'_>) -> Result<bool, Damage> {
-        let Some(Lane::Joined { text, harmless }) = lane else { return Ok(false) };
+    /// Joins all rows, if that is possible. Also returns the rows at their end.
+    fn join<'p>(
+        &mut self,
+        lane: Option<&Lane>,
+        rows: &Rows<'p>,
+    ) -> Result<Option<(Stretch, Rows<'p>)>, Damage> {
+        let Some(Lane::Joined { text, harmless }) = lane else { return Ok(None) };
         if rows.changing() & !harmless != 0 || rows.count_left() < 2 {
-            return Ok(false);
+            return Ok(None);
         }
-        self.pace(PARSE_WORK + 2 * ROW_WORK * rows.count_left()).await;
-        let Some(stretch) = Stretch::of(rows.clone(), text, &mut self.stamps)? else {
-            return Ok(false);
-        };
+        self.work += BUILD_WORK;
+        let mut rows = rows.clone();
+        Ok(Stretch::of(&mut rows, text, &mut self.stamps)?.map(|stretch| (stretch, rows)))
+    }
+
+    /// Returns whether the stretch fits into the page and into one joined event.
+    async fn add_stretch(&mut self, stretch: Stretch) -> bool {
+        self.pace(PARSE_WORK).await;
         let farthest = self.end.of(stretch.first, stretch.last.seq);
         let bytes = self.bytes + stretch.texts.len() + stretch.last.json.len();
         if PAGE_BYTES_MAX < bytes || !self.selection.push_stretch(stretch, self.end) {
-            return Ok(false);
+            return false;
         }
         self.bytes = bytes;
         self.reached = Some(farthest);
-        Ok(true)
+        true
     }
 
-    async fn build_rows(&mut self, mut rows: Rows<'_>) -> Result<(), Damage> {
+    async fn add_part(&mut self, lane: Option<&Lane>, mut rows: Rows<'_>) -> Result<(), Damage> {
+        if let Some((stretch, _)) = self.join(lane, &rows)?
+            && self.add_stretch(stretch).await
+        {
+            return Ok(());
+        }
         self.pace(rows.count_left() * BUILD_WORK).await;
         let mut events = Vec::with_capacity(rows.count_left());
         let mut bytes = 0;
@@ -339,14 +374,18 @@ fn is_ignored(join: &Join, event: &str, joint: &Joint, hole: &Range<usize>) -> b
 
 impl Stretch {
     /// Joins at least two rows. `None` if they must be added in smaller parts.
-    fn of(mut rows: Rows<'_>, text: &Text, stamps: &mut Stamps) -> Result<Option<Stretch>, Damage> {
+    fn of(
+        rows: &mut Rows<'_>,
+        text: &Text,
+        stamps: &mut Stamps,
+    ) -> Result<Option<Stretch>, Damage> {
         /// Most tokens are shorter.
         const TOKEN_BYTES: usize = 8;
         rows.advance()?;
         let first = rows.seq();
         let first_bytes = rows.fragment_bytes();
         let inner = rows.count_left() - 1;
-        let mut texts = Vec::with_capacity((inner + 1) * TOKEN_BYTES);
+        let mut texts = Vec::with_capacity((inner + 3) * TOKEN_BYTES);
         let mut stored = None;
         match *text {
             Text::Hole(hole) => {
@@ -367,17 +406,11 @@ impl Stretch {
             }
             texts = texts.repeat(inner + 1);
         }
-        let mut widest = 0_usize;
-        rows.pass(inner, |hole, value| {
-            widest = widest.max(value.len());
-            if stored == Some(hole) {
-                texts.extend_from_slice(value);
-            }
-        })?;
+        let widest = rows.join(inner, stored, &mut texts)?;
         rows.advance()?;
         let inner_bytes = rows.fragment_bytes() + widest * rows.changing().count_ones() as usize;
         let longest = first_bytes.max(inner_bytes) + Stamps::BYTES_MAX;
-        Ok(Some(Stretch { first, texts, begins_with_low, last: event(&rows, stamps), longest }))
+        Ok(Some(Stretch { first, texts, begins_with_low, last: event(rows, stamps), longest }))
     }
 }
 
@@ -395,7 +428,8 @@ impl Selection<'_> {
             return false;
         }
         joint.begins_with_low = begins_with_low;
-        (new.first, new.bytes) = (first, new.bytes + texts.len());
+        new.first = first;
+        new.bytes += texts.len();
         new.texts.push_back(Bytes::from(texts));
         self.add(new, end);
         true
