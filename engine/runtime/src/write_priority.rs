@@ -22,9 +22,13 @@ impl WritePriority {
         self.0.store(is_needed_soon, Ordering::Relaxed);
     }
 
+    pub fn is_needed_soon(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Pauses for `times` as long as the last piece took, so that the log can use the device.
     pub fn pause(&self, took: Duration, times: u32) {
-        if !self.0.load(Ordering::Relaxed) {
+        if !self.is_needed_soon() {
             thread::sleep((took * times).min(PAUSE_MAX));
         }
     }

@@ -196,7 +196,8 @@ impl ShardDisk {
                 fatal(Fatal::LogWrite, &format!("cannot open {}: {error}", path.display()))
             }
         };
-        self.0.segment_priority.set(self.0.segment_bytes / 2 < end);
+        let has_spare = 1 < self.0.segments.borrow().len();
+        self.0.segment_priority.set(!has_spare && self.0.segment_bytes / 2 < end);
         let next = NextBatch { place: Place { batch, segment, offset }, file, buffer };
         let twin = self.0.next.replace(Some(next));
         assert!(twin.is_none(), "one batch at a time");
@@ -331,7 +332,9 @@ impl Disk for ShardDisk {
                 Work::SegmentPrepare { number, recycle, priority: self.0.segment_priority.clone() }
             }
             DiskOp::Reserve { bytes } => Work::Reserve { bytes },
-            DiskOp::SegmentRemove { number } => Work::SegmentRemove { number },
+            DiskOp::SegmentRemove { number } => {
+                Work::SegmentRemove { number, priority: self.0.segment_priority.clone() }
+            }
             DiskOp::FileWrite { file, offset, buffer } => {
                 Work::Write { file, offset, buffer, priority: self.0.flush_priority.clone() }
             }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,6 +38,8 @@ const JOBS: usize = 256;
 /// segment, and for any other file.
 const SEGMENT_PAUSES: u32 = 8;
 const FILE_PAUSES: u32 = 3;
+/// Bytes of a removed segment that are freed at a time.
+const FREE_STEP_BYTES: u64 = 2 * 1024 * 1024;
 
 /// A file operation of a shard.
 #[derive(Debug)]
@@ -67,6 +69,8 @@ pub(crate) enum Work {
     },
     SegmentRemove {
         number: SegmentNumber,
+        /// Whether the log needs its next segment soon, which the same thread prepares.
+        priority: WritePriority,
     },
     /// Write to a file that is not published yet.
     Write {
@@ -121,7 +125,7 @@ impl Work {
                 ("make", dir.segment(*number))
             }
             Work::Reserve { .. } => ("resize", dir.reserve()),
-            Work::SegmentRemove { number } => ("remove", dir.segment(*number)),
+            Work::SegmentRemove { number, .. } => ("remove", dir.segment(*number)),
             Work::Write { file, .. } => ("write", dir.file(*file)),
             Work::Publish { file } => ("finish", dir.file(*file)),
             Work::Remove { file } => ("remove", dir.file(*file)),
@@ -327,10 +331,9 @@ impl FileWorker {
                 }
                 Ok(Completion::BlocksErased { file: blocks.file, erased })
             }
-            Work::SegmentRemove { number } => {
+            Work::SegmentRemove { number, priority } => {
                 self.sparse.remove(&(shard, number));
-                let removed = remove(&dir.segment(number)).and_then(|()| sync_dir(dir.log()));
-                return removed.map(|()| None).map_err(failed);
+                return remove_segment(&dir, number, &priority).map(|()| None).map_err(failed);
             }
             Work::Remove { file } => {
                 let removed = self.remove((shard, file), &dir);
@@ -527,6 +530,29 @@ fn publish_segment(dir: &ShardDir, number: SegmentNumber, file: File) -> io::Res
     fs::rename(dir.segment_temporary(number), dir.segment(number))?;
     sync_dir(dir.log())?;
     Ok(file)
+}
+
+/// Removes a segment, and frees its space in steps. A file system with `discard` would otherwise
+/// occupy the device for tens of milliseconds, while the log waits for its sync.
+fn remove_segment(dir: &ShardDir, number: SegmentNumber, next: &WritePriority) -> io::Result<()> {
+    let file = File::options().write(true).open(dir.segment(number));
+    remove(&dir.segment(number))?;
+    // A start must never find a shortened segment.
+    sync_dir(dir.log())?;
+    // After an error, closing the file frees the rest.
+    let _ = file.and_then(|file| {
+        let metadata = file.metadata()?;
+        let mut bytes = metadata.len();
+        // Another link belongs to a copy of the directory.
+        while metadata.nlink() == 0 && FREE_STEP_BYTES < bytes && !next.is_needed_soon() {
+            bytes -= FREE_STEP_BYTES;
+            file.set_len(bytes)?;
+            // A journal would join the steps in its next commit.
+            file.sync_all()?;
+        }
+        Ok(())
+    });
+    Ok(())
 }
 
 /// Removes a file. A missing file is no error.

@@ -80,6 +80,30 @@ impl Bench {
     }
 }
 
+fn removal(number: u64, is_urgent: bool) -> Work {
+    let priority = WritePriority::default();
+    priority.set(is_urgent);
+    Work::SegmentRemove { number: SegmentNumber(number), priority }
+}
+
+#[test]
+fn a_removed_segment_shrinks_unless_it_has_another_link_or_the_log_waits() {
+    const MIB: u64 = 1024 * 1024;
+    for (is_linked, is_urgent, left) in [(false, false, 1), (true, false, 5), (false, true, 5)] {
+        let temp = TempDir::new();
+        let mut bench = Bench::new(temp.path(), 5 * MIB);
+        let path = bench.dir.segment(SegmentNumber(1));
+        let file = fs::File::create(&path).unwrap();
+        file.set_len(5 * MIB).unwrap();
+        if is_linked {
+            fs::hard_link(&path, temp.path().join("copy")).unwrap();
+        }
+        bench.run(removal(1, is_urgent));
+        assert!(bench.names().is_empty());
+        assert_eq!(file.metadata().unwrap().len(), left * MIB);
+    }
+}
+
 #[test]
 fn a_segment_is_whole_and_zero_and_comes_open() {
     let temp = TempDir::new();
@@ -119,8 +143,8 @@ fn a_recycled_segment_keeps_its_bytes_unless_it_is_not_whole() {
         assert_eq!(bytes.len() as u64, SEGMENT);
         assert!(bytes.iter().all(|byte| *byte == 0));
     }
-    assert!(bench.run(Work::SegmentRemove { number: SegmentNumber(3) }).is_none());
-    assert!(bench.run(Work::SegmentRemove { number: SegmentNumber(3) }).is_none());
+    assert!(bench.run(removal(3, false)).is_none());
+    assert!(bench.run(removal(3, false)).is_none());
     assert_eq!(bench.names(), ["0000000000000004.log"]);
 }
 
@@ -189,7 +213,7 @@ fn what_is_neither_room_nor_reading_is_a_failure() {
             buffer: AlignedBuffer::zeroed(BLOCK),
             priority: WritePriority::default(),
         },
-        Work::SegmentRemove { number: SegmentNumber(1) },
+        removal(1, false),
     ] {
         let job = Job { shard: ShardId(0), dir: Arc::clone(&bench.dir), work };
         assert!(bench.hands.run(job).is_err());
@@ -248,7 +272,7 @@ fn fill_a_small_file_system(dir: &Path) {
     assert!(no_room(bench.done(Work::Publish { file })));
     assert_eq!(bench.names().len(), 3, "nothing is left of the file");
 
-    bench.run(Work::SegmentRemove { number: SegmentNumber(5) });
+    bench.run(removal(5, false));
     for block in 0..full + 1 {
         assert!(matches!(bench.write(file, block, 2), Completion::FileWritten { .. }));
     }
