@@ -11,14 +11,10 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::{BlocksPage, EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived};
 use crate::cluster::{PROTOCOL_6, PROTOCOL_7};
-use crate::command::{Command, MarkArchived};
+use crate::command::Command;
 use crate::context::{Change, Kind, NewestPage};
-use crate::ending::{MarkErased, MarkLives};
 use crate::error::Code;
-use crate::expiry::{CreateExpiring, PatchExpiry};
 use crate::fence::Fence;
-use crate::fork::Fork;
-use crate::history::Import;
 use crate::ids::{ArchiveId, Micros, SessionId};
 use crate::life::Life;
 use crate::reconcile::Reconcile;
@@ -301,25 +297,14 @@ impl From<ContextQuery> for Ask {
     }
 }
 
-/// Payloads that have no row in [`call`].
-macro_rules! ask_from {
-    ($($payload:ident => $variant:ident)*) => {
-        $(impl From<$payload> for Ask {
-            fn from(command: $payload) -> Ask {
-                Command::$variant(Box::new(command.into())).into()
-            }
-        })*
-    };
+impl From<AppendWith> for Ask {
+    fn from(append: AppendWith) -> Ask {
+        Command::AppendWith(Box::new(append)).into()
+    }
 }
 
-ask_from! {
-    Import => Import
-    AppendWith => AppendWith
-    CreateExpiring => CreateSession
-    Fork => CreateSession
-    PatchExpiry => PatchExpiry
-    MarkErased => MarkErased
-    MarkLives => MarkLives
-    MarkArchived => MarkArchived
-    Change => Context
+impl From<Change> for Ask {
+    fn from(change: Change) -> Ask {
+        Command::Context(Box::new(change)).into()
+    }
 }

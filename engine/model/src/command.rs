@@ -1,21 +1,22 @@
 //! Replicated commands. A leader proposes a [`Command`]; every replica writes it to its log and
 //! applies it in the same order. `table` has one row for each command, with all its properties.
+//! [`legacy`] converts the older forms of commands.
 
 mod encoding;
+pub mod legacy;
 mod packed;
-mod removal;
 mod table;
 pub mod view;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use crate::expiry::Expiry;
 use crate::ids::SessionId;
 use crate::json::may_be_object;
-use crate::limits::BATCH_EVENTS_MAX;
+use crate::limits::{BATCH_EVENTS_MAX, REMOVED_KEYS_MAX};
 use crate::packed::Fragment;
 
 pub use encoding::{Decoded, Decoder, Encoder, decode, decode_owned, owned, unpack};
-pub use removal::{ArchivedPatchRemoving, PatchRemoving};
 pub use table::{ArchivedCommand, Command};
 
 /// The principal that acts: `"<kind>:<id>"` of a tenant.
@@ -170,6 +171,28 @@ impl Patch {
     }
 }
 
+/// A patch that can also remove top-level keys of metadata and change the expiry: all or none.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct PatchRemoving {
+    /// The other changes; there may be none.
+    pub patch: Patch,
+    /// The session need not have them.
+    pub keys: Vec<Box<str>>,
+    /// `None` keeps the expiry, and `Some(None)` removes it.
+    pub expiry: Option<Option<Expiry>>,
+}
+
+impl PatchRemoving {
+    fn chosen_bytes(&self) -> usize {
+        let keys = self.keys.iter().map(|key| size_of_val(key) + key.len());
+        self.patch.session.as_str().len() + self.patch.text_bytes() + keys.sum::<usize>()
+    }
+
+    fn is_sound(&self) -> bool {
+        self.patch.is_sound() && (1..=REMOVED_KEYS_MAX).contains(&self.keys.len())
+    }
+}
+
 /// A producer and its number for an append.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Producer {
@@ -241,23 +264,6 @@ pub struct BatchEvent {
     /// Digest of the event's content in canonical form. Zeros if no event of the batch has a
     /// producer or a key.
     pub fingerprint: [u8; 16],
-}
-
-/// Records how far sessions of one group are archived.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub struct MarkArchived {
-    /// The archive's random id. The marks do not apply to another archive.
-    pub archive: u64,
-    /// The sessions; at least one.
-    pub marks: Vec<ArchivedMark>,
-}
-
-/// How far one session is archived.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub struct ArchivedMark {
-    pub session: SessionId,
-    /// The archive has all events up to this seq.
-    pub seq: u64,
 }
 
 /// Moves a session to another tenant.

@@ -1,15 +1,14 @@
 //! The command that creates a session. Its optional fields have tags, so a new field needs no new
-//! command. Before format 4 each combination of fields had a command: `From` converts those to this
-//! one.
+//! command.
 
 mod tagged;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::command::Create;
-use crate::expiry::{CreateExpiring, Expiry};
-use crate::fork::{Fork, ForkOrigin};
-use crate::history::{Import, ImportWith, OptionalFields};
+use crate::expiry::Expiry;
+use crate::fork::ForkOrigin;
+use crate::history::{Import, OptionalFields};
 use crate::ids::{ArchivedSessionId, SessionId};
 use crate::json::may_be_object;
 
@@ -102,8 +101,15 @@ impl ArchivedCreateSession {
     }
 
     /// Whether it brings a part of the session's events.
-    pub fn has_events(&self) -> bool {
+    pub(crate) fn has_events(&self) -> bool {
         matches!(self.start, ArchivedStart::Part(..))
+    }
+
+    pub(crate) fn origin(&self) -> Option<&str> {
+        self.fields.iter().find_map(|field| match field {
+            ArchivedField::ForkedFrom(origin) => Some(origin.session.as_str()),
+            _ => None,
+        })
     }
 
     pub(crate) fn is_plain(&self) -> bool {
@@ -115,29 +121,5 @@ impl ArchivedCreateSession {
         use ArchivedField::{ForkedFrom, Stream};
         let ArchivedStart::Part(part, _) = &self.start else { return true };
         part.is_last && self.fields.iter().any(|field| matches!(field, ForkedFrom(_) | Stream(_)))
-    }
-}
-
-impl From<Create> for CreateSession {
-    fn from(create: Create) -> CreateSession {
-        CreateSession::empty(create, None, None)
-    }
-}
-
-impl From<CreateExpiring> for CreateSession {
-    fn from(CreateExpiring { create, expiry }: CreateExpiring) -> CreateSession {
-        CreateSession::empty(create, Some(expiry), None)
-    }
-}
-
-impl From<Fork> for CreateSession {
-    fn from(Fork { create, origin, expiry }: Fork) -> CreateSession {
-        CreateSession::empty(create, expiry, Some(origin))
-    }
-}
-
-impl From<ImportWith> for CreateSession {
-    fn from(ImportWith { part, extras, at }: ImportWith) -> CreateSession {
-        CreateSession { start: Start::Part(part, at), fields: extras }
     }
 }

@@ -1,4 +1,5 @@
 mod aligned;
+mod call;
 mod canonical;
 mod cluster;
 mod config;
@@ -8,5 +9,6 @@ mod history;
 mod ids;
 mod intent;
 mod json;
+mod legacy;
 mod packed;
 mod redaction;

@@ -306,9 +306,10 @@ impl Caller {
             {
                 Refusal::because(Code::Forbidden, "this agent's token creates no session").into()
             }
-            What::Do(ref change) if change.patched_expiry().is_some() && !self.may_expire_any() => {
+            What::Do(ref change) if expiry::is_set_by(change) && !self.may_expire_any() => {
                 // Boxed, so that an append keeps no room for it.
-                Box::pin(expiry::change(self, gateway, fence, change)).await
+                let row = Box::pin(expiry::change(self, gateway, fence, change)).await;
+                row.map_or_else(Reply::from, Reply::Session)
             }
             // The id of an existing session is refused with `session_exists`, also if another
             // client created the session.

@@ -9,11 +9,9 @@ mod run_end;
 
 use model::api::{Event, EventsPage};
 use model::call;
-use model::command::{ArchivedCommand, decode};
+use model::command::{ArchivedCommand, decode, owned};
 use model::error::{Code, Refusal};
-use model::history::{
-    Import, ImportWith, OptionalFields, Restore, RestoreStep, RunEvent, is_same_event,
-};
+use model::history::{Import, ImportWith, Restore, RestoreStep, RunEvent, is_same_event};
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
@@ -50,21 +48,14 @@ impl ImportRequest {
 /// # Errors
 /// `InvalidParameter`, with what is wrong.
 fn parse(body: &[u8]) -> Result<ImportRequest, Refusal> {
-    use rkyv::rancor::Error;
     let invalid = |why: String| Refusal::because(Code::InvalidParameter, why);
     let earlier = |with| ImportRequest::Earlier(Box::new(with));
     let request = match decode(body).map_err(invalid)? {
-        ArchivedCommand::Import(part) => rkyv::deserialize::<Import, Error>(&**part)
-            .map(|part| earlier(ImportWith { part, extras: OptionalFields::default(), at: 0 })),
-        ArchivedCommand::ImportWith(with) => {
-            rkyv::deserialize::<ImportWith, Error>(&**with).map(earlier)
-        }
-        ArchivedCommand::Restore(restore) => {
-            rkyv::deserialize::<Restore, Error>(&**restore).map(ImportRequest::Restore)
-        }
+        ArchivedCommand::Import(part) => earlier(ImportWith::from(owned::<Import>(&**part))),
+        ArchivedCommand::ImportWith(with) => earlier(owned::<ImportWith>(&**with)),
+        ArchivedCommand::Restore(restore) => ImportRequest::Restore(owned(&**restore)),
         _ => return Err(invalid("the command imports nothing".to_owned())),
     };
-    let request = request.map_err(|error| invalid(error.to_string()))?;
     let checked = match &request {
         ImportRequest::Earlier(with) => with.part.check(),
         ImportRequest::Restore(restore) => restore.check(),

@@ -8,6 +8,7 @@ use crate::api::{
     Appended, BlocksPage, Event, EventsBefore, EventsPage, List, Reply, SessionRow, Unarchived,
     UnarchivedPage, UnarchivedRow,
 };
+use crate::command::legacy::{CreateExpiring, Fork, PatchExpiry};
 use crate::command::view::With;
 use crate::command::{
     Append, AppendBatch, Command, Create, MoveTenant, Patch, PatchRemoving, SetHidden,
@@ -20,7 +21,7 @@ use crate::doubling::RangeSet;
 use crate::ending::{Close, Delete, Deletion};
 use crate::error::{Code, Refusal};
 use crate::fence::Fence;
-use crate::history::{ImportWith, Restore};
+use crate::history::{Import, ImportWith, Restore};
 use crate::ids::{ArchiveId, Micros, Seq, SessionId};
 use crate::life::Life;
 use crate::packed::Block;
@@ -108,9 +109,13 @@ payloads! { it;
     ChangeRun => Box<RunReply> = Command::ChangeRun(Box::new(it));
     CreateSession => Box<SessionRow> = Command::CreateSession(Box::new(it));
     Create => Box<SessionRow> = CreateSession::from(it);
+    CreateExpiring => Box<SessionRow> = CreateSession::from(it);
+    Fork => Box<SessionRow> = CreateSession::from(it);
     ImportWith => Box<SessionRow> = CreateSession::from(it);
+    Import => Box<SessionRow> = Command::Import(Box::new(it));
     Restore => Box<SessionRow> = Command::Restore(Box::new(it));
     Patch => Box<SessionRow> = Command::Patch(it);
+    PatchExpiry => Box<SessionRow> = Command::PatchExpiry(Box::new(it));
     PatchRemoving => Box<SessionRow> = it.into_command();
     SetHidden => Box<SessionRow> = Command::SetHidden(it);
     MoveTenant => Box<SessionRow> = Command::MoveTenant(Box::new(it));

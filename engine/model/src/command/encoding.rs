@@ -182,17 +182,7 @@ pub fn decode(bytes: &[u8]) -> Result<&ArchivedCommand, String> {
     if command.format() != format {
         return Err(format!("a command of another format says that it is of format {format}"));
     }
-    let is_empty = match command {
-        ArchivedCommand::MarkArchived(command) => command.marks.is_empty(),
-        ArchivedCommand::MarkErased(command) => command.sessions.is_empty(),
-        ArchivedCommand::MarkLives(command) => command.marks.is_empty(),
-        ArchivedCommand::MarkPacked(command) => command.marks.is_empty(),
-        ArchivedCommand::AddArchive(command) | ArchivedCommand::MarkEmptied(command) => {
-            command.lives.is_empty()
-        }
-        _ => false,
-    };
-    if is_empty {
+    if command.mark_count() == Some(0) {
         return Err("a command marks no session".to_owned());
     }
     Ok(command)

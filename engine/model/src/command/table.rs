@@ -7,20 +7,19 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::{
-    Append, AppendBatch, Create, MarkArchived, MoveTenant, Patch, PatchRemoving, SetHidden,
-};
+use super::legacy::{CreateExpiring, Fork, MarkArchived, PatchExpiry};
+use super::{Append, AppendBatch, Create, MoveTenant, Patch, PatchRemoving, SetHidden};
 use crate::api::SessionChange::{self, Created, Hidden, Updated};
 use crate::api::SessionRow;
 use crate::archived::{LivesInArchive, MarkPacked};
 use crate::ask::{FIXED_BYTES, Properties, RetrySafety};
 use crate::cluster::PROTOCOL_6;
-use crate::context::{ArchivedChange, Change, NumberedChange};
+use crate::context::{Change, NumberedChange};
 use crate::creation::CreateSession;
 use crate::doubling::Divide;
 use crate::ending::{Close, Delete, MarkErased, MarkLives};
-use crate::expiry::{CreateExpiring, Expire, PatchExpiry};
-use crate::fork::{Fork, KeepShared};
+use crate::expiry::Expire;
+use crate::fork::KeepShared;
 use crate::history::{Import, ImportWith, Restore};
 use crate::ids::SessionId;
 use crate::json::may_be_object;
@@ -43,9 +42,11 @@ macro_rules! or {
 macro_rules! commands {
     ($c:ident, $id:ident; $($(#[$doc:meta])* $name:ident($payload:ty) {
         format: $format:literal, $(since: $since:expr,)? $(session: $session:expr,)?
+        $(marks: $marks:expr, by: $by:tt,)? $(archives: $archives:expr,)?
         $(at: $at:expr,)? $(creates: $creates:expr,)? $(needs_session: $needs:expr,)?
         $(idempotent: $idempotent:expr,)? $(bytes: $bytes:expr,)? $(grows: $grows:expr,)?
-        $(watched: $watched:expr,)? sound: $sound:expr, shown: ($($shown:tt)*),
+        $(watched: $watched:expr,)? $(wakes: $wakes:expr,)?
+        sound: $sound:expr, shown: ($($shown:tt)*),
     })*) => {
         /// A change to the sessions of one group.
         #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -63,7 +64,7 @@ macro_rules! commands {
             pub fn properties(&self) -> Properties<'_> {
                 let (session, needs_session, is_idempotent, since) = match self {
                     $(Self::$name($c) => (
-                        or!($(Some(&$session))?, None),
+                        or!($(Some(&$session))? $(Some(&$marks[0].$by))?, None),
                         or!($($needs)?, !or!($($creates)?, false)),
                         or!($($idempotent)?, false),
                         or!($($since)?, PROTOCOLS[$format - 1]),
@@ -88,13 +89,21 @@ macro_rules! commands {
             /// chooses, by default only the session's id.
             pub fn bytes(&self) -> usize {
                 FIXED_BYTES + match self {
-                    $(Self::$name($c) => or!($($bytes)?, or!($($session.as_str().len())?, 0)),)*
+                    $(Self::$name($c) => or!(
+                        $($bytes)? $(list_bytes(&$marks, |mark| &mark.$by))?,
+                        or!($($session.as_str().len())?, 0)
+                    ),)*
                 }
             }
 
             /// `grows`: the most bytes of text that it adds to a session, beside events.
             pub fn growth(&self) -> usize {
                 match self { $(Self::$name($c) => or!($($grows)?, 0),)* }
+            }
+
+            /// `archives`: whether it records how far sessions are archived.
+            pub fn marks_archived(&self) -> bool {
+                match self { $(Self::$name(_) => or!($($archives)?, false),)* }
             }
 
             /// `sound`: whether a correct node could have sent it to another node.
@@ -121,7 +130,32 @@ macro_rules! commands {
 
             /// The session that it changes; the first one of several. Empty for a division.
             pub fn session(&self) -> &str {
-                match self { $(Self::$name($c) => or!($($session.as_str())?, ""),)* }
+                match self { $(Self::$name($c) => {
+                    or!($($session.as_str())? $($marks[0].$by.as_str())?, "")
+                })* }
+            }
+
+            /// `marks` and `by`: the sessions of a command that marks several; none for any other.
+            pub fn marked(&self) -> Vec<&str> {
+                match self {
+                    $($(Self::$name($c) => $marks.iter().map(|it| it.$by.as_str()).collect(),)?)*
+                    _ => Vec::new(),
+                }
+            }
+
+            /// The number of those, if it has `marks`.
+            pub(super) fn mark_count(&self) -> Option<usize> {
+                match self { $(Self::$name($c) => or!($(Some($marks.len()))?, None),)* }
+            }
+
+            /// See [`Command::marks_archived`].
+            pub fn marks_archived(&self) -> bool {
+                match self { $(Self::$name(_) => or!($($archives)?, false),)* }
+            }
+
+            /// `wakes`: whether tails have more to send once it has changed the session's row.
+            pub fn wakes_tails(&self) -> bool {
+                match self { $(Self::$name($c) => or!($($wakes)?, false),)* }
             }
 
             /// See [`Command::makes_session`].
@@ -167,14 +201,14 @@ commands! { c, id;
     }
     /// Records how far sessions are archived.
     MarkArchived(Box<MarkArchived>) {
-        format: 2, session: c.marks[0].session, needs_session: false,
-        bytes: list_bytes(&c.marks, |mark| &mark.session), sound: false,
+        format: 2, marks: c.marks, by: session, archives: true, needs_session: false, sound: false,
         shown: ("mark {} sessions archived", c.marks.len()),
     }
     /// Creates a session with an imported history, or appends the next part of that history.
     Import(Box<Import>) {
         format: 2, session: c.session, creates: c.made.is_some(), needs_session: false,
-        bytes: c.bytes(), grows: c.text_bytes(), sound: c.check().is_ok(), shown: ("import {id}"),
+        bytes: c.bytes(), grows: c.text_bytes(), wakes: true, sound: c.check().is_ok(),
+        shown: ("import {id}"),
     }
     /// Moves a session to another tenant.
     MoveTenant(Box<MoveTenant>) {
@@ -195,7 +229,7 @@ commands! { c, id;
     }
     /// Closes a session. A retry could reach the next session of that id.
     Close(Box<Close>) {
-        format: 3, session: c.session, at: c.at, sound: true, shown: ("close {id}"),
+        format: 3, session: c.session, at: c.at, wakes: true, sound: true, shown: ("close {id}"),
     }
     /// Appends events to a run, or the last events of a session.
     AppendWith(Box<AppendWith>) {
@@ -210,14 +244,12 @@ commands! { c, id;
     }
     /// Records that nothing is left of deleted sessions.
     MarkErased(Box<MarkErased>) {
-        format: 3, session: c.sessions[0].session, at: c.at, needs_session: false,
-        bytes: list_bytes(&c.sessions, |erased| &erased.session), sound: false,
+        format: 3, marks: c.sessions, by: session, at: c.at, needs_session: false, sound: false,
         shown: ("mark {} sessions erased", c.sessions.len()),
     }
     /// Records how far the lives of ids are archived.
     MarkLives(Box<MarkLives>) {
-        format: 3, session: c.marks[0].session, needs_session: false,
-        bytes: list_bytes(&c.marks, |mark| &mark.session), sound: false,
+        format: 3, marks: c.marks, by: session, archives: true, needs_session: false, sound: false,
         shown: ("mark {} sessions archived", c.marks.len()),
     }
     /// Begins, renews, stops or ends a run.
@@ -249,7 +281,7 @@ commands! { c, id;
         needs_session: false, bytes: c.bytes(), grows: c.part.text_bytes() + c.extras.text_bytes(),
         watched: (c.part.is_last && (c.extras.forked_from.is_some() || c.extras.stream.is_some()))
             .then_some(Created),
-        sound: c.part.check().is_ok() && c.extras.is_sound(),
+        wakes: true, sound: c.part.check().is_ok() && c.extras.is_sound(),
         shown: ("import {id}{}", c.extras.describe()),
     }
     /// The form of [`CreateSession`] with shared events before format 4.
@@ -273,33 +305,29 @@ commands! { c, id;
     /// Restores a session from an export or an archive.
     Restore(Box<Restore>) {
         format: 4, session: *c.session(), at: c.at, creates: c.makes_session(),
-        needs_session: false, bytes: c.bytes(),
-        grows: c.text_bytes(),
+        needs_session: false, bytes: c.bytes(), grows: c.text_bytes(), wakes: true,
         sound: c.check().is_ok(), shown: ("restore {id}"),
     }
     /// Creates a session.
     CreateSession(Box<CreateSession>) {
         format: 4, session: *c.session(), at: *c.at_mut(),
         creates: c.makes_session(), needs_session: false, bytes: c.chosen_bytes(),
-        grows: c.text_bytes(), watched: c.is_announced().then_some(Created), sound: c.is_sound(),
-        shown: ("{} {id}{}", c.verb(), c.fields.describe()),
+        grows: c.text_bytes(), watched: c.is_announced().then_some(Created), wakes: c.has_events(),
+        sound: c.is_sound(), shown: ("{} {id}{}", c.verb(), c.fields.describe()),
     }
     /// Records how far sessions are archived in the layout `packed`.
     MarkPacked(Box<MarkPacked>) {
-        format: 4, session: c.marks[0].session, needs_session: false,
-        bytes: list_bytes(&c.marks, |mark| &mark.session), sound: !c.marks.is_empty(),
-        shown: ("mark {} sessions packed", c.marks.len()),
+        format: 4, marks: c.marks, by: session, archives: true, needs_session: false,
+        sound: !c.marks.is_empty(), shown: ("mark {} sessions packed", c.marks.len()),
     }
     /// Records that a further archive gets a part of sessions.
     AddArchive(Box<LivesInArchive>) {
-        format: 4, session: c.lives[0].0, needs_session: false,
-        bytes: list_bytes(&c.lives, |life| &life.0), sound: false,
+        format: 4, marks: c.lives, by: 0, needs_session: false, sound: false,
         shown: ("add archive {} to {} sessions", c.archive, c.lives.len()),
     }
     /// Records that one of several archives has nothing left of deleted sessions.
     MarkEmptied(Box<LivesInArchive>) {
-        format: 4, session: c.lives[0].0, needs_session: false,
-        bytes: list_bytes(&c.lives, |life| &life.0), sound: false,
+        format: 4, marks: c.lives, by: 0, needs_session: false, sound: false,
         shown: ("mark {} sessions erased in archive {}", c.lives.len(), c.archive),
     }
     /// Removes keys of metadata, beside what the other patches change.
@@ -316,8 +344,7 @@ commands! { c, id;
     }
     /// Records that redacted text is erased.
     MarkRedacted(Box<MarkRedacted>) {
-        format: 4, session: c.marks[0].session, at: c.at, needs_session: false,
-        bytes: list_bytes(&c.marks, |mark| &mark.session), sound: false,
+        format: 4, marks: c.marks, by: session, at: c.at, needs_session: false, sound: false,
         shown: ("mark redactions of {} sessions erased", c.marks.len()),
     }
 }
@@ -334,24 +361,11 @@ impl Command {
     pub fn session(&self) -> &SessionId {
         self.properties().session.expect("a command is about a session")
     }
-
-    /// The change to a context or a conversation, if it is one.
-    pub fn context_change(&self) -> Option<&Change> {
-        match self {
-            Command::Context(change) => Some(change),
-            Command::NumberedContext(numbered) => Some(&numbered.change),
-            _ => None,
-        }
-    }
 }
 
 impl ArchivedCommand {
-    /// See [`Command::context_change`].
-    pub fn context_change(&self) -> Option<&ArchivedChange> {
-        match self {
-            ArchivedCommand::Context(change) => Some(change),
-            ArchivedCommand::NumberedContext(numbered) => Some(&numbered.change),
-            _ => None,
-        }
+    /// Whether it is a mark or a division, and so is not about one session.
+    pub fn names_several(&self) -> bool {
+        self.mark_count().is_some() || matches!(self, ArchivedCommand::Divide(_))
     }
 }

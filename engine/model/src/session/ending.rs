@@ -8,7 +8,8 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::SessionRow;
 use crate::cluster::MemberId;
-use crate::command::{ArchivedMark, Command, MarkArchived, Principal};
+use crate::command::Principal;
+pub use crate::command::legacy::mark_archived;
 use crate::ids::{ArchiveId, Micros, SessionId};
 use crate::life::Life;
 
@@ -122,15 +123,4 @@ pub enum Holder {
     Node(MemberId),
     /// An archive.
     Archive(ArchiveId),
-}
-
-/// The command that marks sessions of one group as archived. Nodes of 0.1.0 know marks of first
-/// lives alone.
-pub fn mark_archived(archive: ArchiveId, marks: Vec<LifeMark>) -> Command {
-    if marks.iter().any(|mark| mark.life != 0) {
-        return Command::MarkLives(Box::new(MarkLives { archive: archive.0, marks }));
-    }
-    let first = |LifeMark { session, seq, .. }| ArchivedMark { session, seq };
-    let marks = marks.into_iter().map(first).collect();
-    Command::MarkArchived(Box::new(MarkArchived { archive: archive.0, marks }))
 }

@@ -7,7 +7,6 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::command::{Create, Patch};
 use crate::ids::{Micros, SessionId};
 
 /// When a session expires.
@@ -17,24 +16,6 @@ pub enum Expiry {
     After(u32),
     /// At a time.
     At(Micros),
-}
-
-/// Creates a session that expires.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub struct CreateExpiring {
-    /// The session.
-    pub create: Create,
-    /// When it expires.
-    pub expiry: Expiry,
-}
-
-/// Changes when a session expires, beside title and metadata.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub struct PatchExpiry {
-    /// The other changes; there may be none.
-    pub patch: Patch,
-    /// When it expires; `None` for never.
-    pub expiry: Option<Expiry>,
 }
 
 /// Marks a session as expired, or ends that state. Does nothing if the session has changed since

@@ -3,7 +3,6 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::SessionRow;
-use crate::command::Create;
 use crate::expiry::Expiry;
 use crate::ids::{Micros, Seq, SessionId};
 use crate::limits::FORK_SECONDS;
@@ -29,14 +28,6 @@ pub struct ForkOrigin {
     pub created_at: Micros,
     /// The last of these events.
     pub seq: Seq,
-}
-
-/// Creates a fork that shares events; see [`Start::Empty`](crate::creation::Start::Empty).
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub struct Fork {
-    pub create: Create,
-    pub origin: ForkOrigin,
-    pub expiry: Option<Expiry>,
 }
 
 /// The next step in the deletion of a session that shares events: copies some of them to a keeper.

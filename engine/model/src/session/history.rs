@@ -9,7 +9,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::canonical::{canonicalize, fingerprint};
-use crate::command::{Command, Principal};
+use crate::command::Principal;
 use crate::context::{Compacted, Config, Kind, PartTypes, Replaced};
 use crate::expiry::Expiry;
 use crate::fork::{ForkOrigin, is_keeper};
@@ -88,15 +88,6 @@ impl From<Import> for ImportWith {
 }
 
 impl ImportWith {
-    /// The command for a part of an import. The session gets its extras with the last part. Nodes
-    /// of 0.1.0 know the others.
-    pub fn into_command(self) -> Command {
-        if self.part.is_last && self.extras != OptionalFields::default() {
-            return Command::ImportWith(Box::new(self));
-        }
-        Command::Import(Box::new(self.part))
-    }
-
     /// About how many bytes of memory it uses besides its fixed part.
     pub fn bytes(&self) -> usize {
         self.part.bytes() + self.extras.bytes()

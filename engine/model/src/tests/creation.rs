@@ -2,10 +2,11 @@
 
 use expect_test::expect;
 
+use crate::command::legacy::{CreateExpiring, Fork};
 use crate::command::{Command, Create, Decoded, Principal, decode, owned};
 use crate::creation::{CreateSession, Start};
-use crate::expiry::{CreateExpiring, Expiry};
-use crate::fork::{Fork, ForkOrigin};
+use crate::expiry::Expiry;
+use crate::fork::ForkOrigin;
 use crate::history::{ImportWith, ImportedDedupe, OptionalFields};
 use crate::ids::{Micros, Seq, SessionId};
 use crate::stream::StreamSettings;
@@ -137,6 +138,8 @@ fn each_older_command_keeps_its_properties_when_it_is_converted() {
         new.set_at(77);
         old.set_at(77);
         assert_eq!(new.format(), 4);
+        assert_eq!(command(decode(&old.to_bytes()).unwrap().creation().unwrap()), new);
+        assert_eq!(old.creator(), new.creator());
         assert_eq!((new.properties(), properties(&new)), (old.properties(), properties(&old)));
     }
 }

@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use model::api::Event;
-use model::command::{ArchivedCommand, Decoded, Decoder, owned};
-use model::creation::CreateSession;
+use model::command::{ArchivedCommand, Decoded, Decoder};
 use model::ending::Deletion;
-use model::fork::{Fork, is_keeper};
+use model::fork::is_keeper;
 use model::history::{Import, OptionalFields};
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::life::Life;
@@ -32,7 +31,7 @@ use crate::start::recovery::Files;
 use crate::state::divisions::Divided;
 use crate::state::ending::deletion;
 use crate::state::forks::{Role, Source};
-use crate::state::machine::{Applied, Machine, Place, names_several};
+use crate::state::machine::{Applied, Machine, Place};
 use crate::state::session::{Extent, Session};
 use crate::tables::keys::KeyRange;
 use crate::tables::{Loss, PageSource, TableDamage, Unread};
@@ -101,12 +100,8 @@ pub fn read<F: Files<Error: Display>>(
 
 /// The session of which a command makes a fork.
 fn origin_of(command: &Decoded<'_>) -> Option<SessionId> {
-    let new: CreateSession = match command {
-        Decoded::Other(ArchivedCommand::CreateSession(new)) => owned(&**new),
-        Decoded::Other(ArchivedCommand::Fork(old)) => owned::<Fork>(&**old).into(),
-        Decoded::Other(_) | Decoded::Append(_) => return None,
-    };
-    new.fields.forked_from.map(|origin| origin.session)
+    let Decoded::Other(command) = command else { return None };
+    SessionId::new(command.origin()?)
 }
 
 impl StoredSessions {
@@ -168,7 +163,7 @@ impl StoredSessions {
             (Ok(()) | Err(Unread::Pending), None) => return true,
         };
         // A mark only says what an archive has.
-        if !matches!(command, Decoded::Other(other) if names_several(other)) {
+        if !matches!(command, Decoded::Other(other) if other.names_several()) {
             self.note(Loss { session: SessionId::new(command.session()), damage });
         }
         false

@@ -1,8 +1,7 @@
 //! The replicated marks of how far a session is archived, and in which archives.
 
 use model::archived::{LivesInArchive, MarkPacked, PackedMark, PackedProgress, Point};
-use model::command::ArchivedMarkArchived;
-use model::ending::{ArchivedMarkLives, NumberedLife};
+use model::ending::{MarkLives, NumberedLife};
 use model::error::Code;
 use model::ids::{ArchiveId, GroupId, Seq, SessionId};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
@@ -121,35 +120,16 @@ fn distinct(archives: impl Iterator<Item = ArchiveId>) -> Vec<ArchiveId> {
 }
 
 impl Machine {
-    /// Applies marks that are older than the second life of any id.
-    pub(crate) fn mark_archived(
-        &mut self,
-        group: GroupId,
-        command: &ArchivedMarkArchived,
-    ) -> Applied {
-        let marks = command.marks.iter().map(|it| (it.session.as_str(), 0, it.seq.to_native()));
-        self.mark_seqs(group, ArchiveId(command.archive.to_native()), marks)
-    }
-
-    pub(crate) fn mark_lives(&mut self, group: GroupId, command: &ArchivedMarkLives) -> Applied {
-        let marks = command.marks.iter();
-        let marks = marks.map(|it| (it.session.as_str(), it.life.to_native(), it.seq.to_native()));
-        self.mark_seqs(group, ArchiveId(command.archive.to_native()), marks)
-    }
-
     /// Advances how far sessions are archived, by id, life and seq. Within one archive this never
     /// goes back; another archive begins anew.
-    fn mark_seqs<'a>(
-        &mut self,
-        group: GroupId,
-        archive: ArchiveId,
-        marks: impl Iterator<Item = (&'a str, u64, u64)>,
-    ) -> Applied {
+    pub(crate) fn mark_lives(&mut self, group: GroupId, command: &MarkLives) -> Applied {
+        let archive = ArchiveId(command.archive);
         let mut last = None;
-        for (id, life, seq) in marks {
-            let Some(slot) = self.find_life(group, id, life) else { continue };
+        for mark in &command.marks {
+            let id = mark.session.as_str();
+            let Some(slot) = self.find_life(group, id, mark.life) else { continue };
             let session = self.sessions.get(slot);
-            let seq = Seq(seq).min(session.last_seq);
+            let seq = Seq(mark.seq).min(session.last_seq);
             if !session.is_marked_in(archive) || session.archived_seq < seq {
                 let session = self.change(id, slot);
                 session.mark_in(archive);

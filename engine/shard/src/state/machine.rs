@@ -4,14 +4,10 @@
 use std::collections::BTreeMap;
 
 use model::api::Appended;
-use model::command::{ArchivedCommand, Create, Decoded, owned};
+use model::command::{ArchivedCommand, Decoded, owned};
 use model::context::{ContextReply, Kind, NumberedChange};
-use model::creation::CreateSession;
 use model::ending::Deletion;
 use model::error::{Code, Refusal};
-use model::expiry::CreateExpiring;
-use model::fork::Fork;
-use model::history::ImportWith;
 use model::ids::{GroupId, Micros, Placement, SessionId};
 use model::limits::shares::{Holder, Ledger};
 use model::run::{LinesReply, RunReply};
@@ -184,7 +180,8 @@ impl Machine {
     fn skip_foreign(&self, group: GroupId, command: &Decoded<'_>) -> Option<Applied> {
         let divisions = &self.divisions;
         // Marks skip foreign sessions one by one.
-        if divisions.most() == 0 || matches!(command, Decoded::Other(other) if names_several(other))
+        if divisions.most() == 0
+            || matches!(command, Decoded::Other(other) if other.names_several())
         {
             return None;
         }
@@ -203,14 +200,16 @@ impl Machine {
         if command.makes_session() && !self.free_id((group, at.index), command.session()) {
             return Applied::Refused(Box::new(id_is_not_free()));
         }
+        if let Some(new) = command.creation() {
+            return self.create(group, new);
+        } else if let Some(patch) = command.patch() {
+            return self.patch(&patch);
+        } else if let Some(marks) = command.life_marks() {
+            return self.mark_lives(group, &marks);
+        }
         match command {
-            C::CreateSession(new) => self.create(group, owned::<CreateSession>(&**new)),
-            C::Create(old) => self.create(group, owned::<Create>(old).into()),
-            C::CreateExpiring(old) => self.create(group, owned::<CreateExpiring>(&**old).into()),
-            C::Fork(old) => self.create(group, owned::<Fork>(&**old).into()),
-            C::ImportWith(old) => self.create(group, owned::<ImportWith>(&**old).into()),
             C::Append(_) | C::AppendBatch(_) | C::AppendWith(_) => unreachable!("it has a view"),
-            C::Patch(patch) => self.patch(patch, &[]),
+            model::converted_commands!() => unreachable!("it is converted"),
             C::Context(change) => self.apply_change(group, &owned(&**change)),
             C::NumberedContext(numbered) => {
                 let NumberedChange { number, change } = owned(&**numbered);
@@ -233,19 +232,15 @@ impl Machine {
                 }
                 Applied::Session(slot)
             }
-            C::MarkArchived(marks) => self.mark_archived(group, marks),
             C::Import(part) => self.import(group, &owned(&**part), 0),
             C::MoveTenant(to) => self.move_tenant(to),
             C::Close(close) => self.close(close),
             C::Delete(delete) => self.delete(group, at.index, delete),
             C::MarkErased(erased) => self.mark_erased(group, erased),
-            C::MarkLives(marks) => self.mark_lives(group, marks),
             C::MarkPacked(marks) => self.mark_packed(group, &owned(&**marks)),
             C::AddArchive(lives) => self.add_archive(group, &owned(&**lives)),
             C::MarkEmptied(lives) => self.mark_emptied(group, owned(&**lives)),
             C::ChangeRun(change) => self.change_run(&owned(&**change)),
-            C::PatchExpiry(change) => self.patch_expiry(&change.patch, &[], change.expiry.as_ref()),
-            C::PatchRemoving(change) => self.patch_removing(change),
             C::Restore(restore) => self.restore(group, owned(&**restore)),
             C::KeepShared(step) => self.keep_shared((group, at.index), step),
             C::Redact(redact) => self.redact(&owned(&**redact)),
@@ -354,22 +349,6 @@ impl Machine {
         self.note_times(slot);
         slot
     }
-}
-
-/// Whether a command is a mark or a division, and so is not about one session.
-pub(crate) fn names_several(command: &ArchivedCommand) -> bool {
-    use ArchivedCommand as C;
-    matches!(
-        command,
-        C::MarkArchived(_)
-            | C::MarkLives(_)
-            | C::MarkPacked(_)
-            | C::AddArchive(_)
-            | C::MarkEmptied(_)
-            | C::MarkErased(_)
-            | C::MarkRedacted(_)
-            | C::Divide(_)
-    )
 }
 
 /// The later of two times. A new leader's clock may be behind that of the previous leader, but the

@@ -1,8 +1,7 @@
-//! Changes of a session's title and metadata.
+//! Changes of a session's title, metadata and expiry.
 
-use model::command::{
-    ArchivedCommand, ArchivedPatch, ArchivedPatchRemoving, ArchivedTitleChange, owned,
-};
+use model::command::legacy::PatchView;
+use model::command::{ArchivedCommand, ArchivedPatch, ArchivedTitleChange};
 use model::error::{Code, Refusal};
 use model::ids::GroupId;
 use model::json;
@@ -33,12 +32,7 @@ impl Machine {
         entry: Index,
         command: &ArchivedCommand,
     ) -> bool {
-        let (patch, removed): (_, Vec<Box<str>>) = match command {
-            ArchivedCommand::Patch(patch) => (patch, Vec::new()),
-            ArchivedCommand::PatchExpiry(change) => (&change.patch, Vec::new()),
-            ArchivedCommand::PatchRemoving(change) => (&change.patch, owned(&change.keys)),
-            _ => return false,
-        };
+        let Some(PatchView { patch, keys: removed, .. }) = command.patch() else { return false };
         let session = self.find(patch.session.as_str(), None).map(|slot| self.sessions.get(slot));
         let old = session.filter(|it| it.group == group).map_or("", |it| it.metadata());
         if old.len() <= MERGED_BYTES_PER_TURN || (patch.metadata.is_none() && removed.is_empty()) {
@@ -52,20 +46,12 @@ impl Machine {
             return false;
         }
         let new = patch.metadata.as_ref().map_or("{}", |metadata| &**metadata);
-        pending.merged = pending.merge.step((old, new, &removed), MERGED_BYTES_PER_TURN);
+        pending.merged = pending.merge.step((old, new, &removed[..]), MERGED_BYTES_PER_TURN);
         true
     }
 
-    pub(crate) fn patch_removing(&mut self, change: &ArchivedPatchRemoving) -> Applied {
-        let removed: Vec<Box<str>> = owned(&change.keys);
-        match change.expiry.as_ref() {
-            Some(expiry) => self.patch_expiry(&change.patch, &removed, expiry.as_ref()),
-            None => self.patch(&change.patch, &removed),
-        }
-    }
-
-    /// Changes title and metadata. `removed` are keys that the metadata loses.
-    pub(crate) fn patch(&mut self, patch: &ArchivedPatch, removed: &[Box<str>]) -> Applied {
+    pub(crate) fn patch(&mut self, change: &PatchView<'_, ArchivedPatch>) -> Applied {
+        let patch = change.patch;
         let id = patch.session.as_str();
         let Some(slot) = self.find(id, None) else {
             return Code::SessionNotFound.into();
@@ -81,7 +67,7 @@ impl Machine {
         let old = self.sessions.get(slot);
         let prepared = self.merges.remove(&old.group).filter(|it| it.entry == self.entry);
         let merged = prepared.and_then(|it| it.merged);
-        let merged = merged.or_else(|| json::patched(old.metadata(), metadata, removed));
+        let merged = merged.or_else(|| json::patched(old.metadata(), metadata, &change.keys));
         // Without a bound, merging could let metadata grow with every patch.
         if merged.as_ref().is_some_and(|merged| BODY_BYTES_MAX < merged.len()) {
             return Code::InvalidMetadata.into();
@@ -98,6 +84,9 @@ impl Machine {
         session.version += 1;
         session.updated_at = later(session.updated_at, patch.at.to_native());
         self.note_row(id, slot);
+        if let Some(rule) = change.expiry {
+            self.set_expiry(id, slot, rule, patch.at.to_native());
+        }
         Applied::Session(slot)
     }
 }

@@ -8,6 +8,7 @@ use model::api::{
 use model::archived::{PackedMark, PackedProgress, Point, mark_packed};
 use model::ask::{Ask, Attempt, AttemptState, LeaderTerm, Query, What};
 use model::cluster::{MemberId, PROTOCOL_6, PROTOCOL_7};
+use model::command::legacy::Fork;
 use model::command::{
     Append, Command, Create, Dedupe, Patch, Principal, Producer, SetHidden, TitleChange,
 };
@@ -17,7 +18,7 @@ use model::doubling::RangeSet;
 use model::error::{Code, Refusal};
 use model::expiry::Expiry;
 use model::fence::{Creators, Fence};
-use model::fork::{Fork, ForkOrigin};
+use model::fork::ForkOrigin;
 use model::history::OptionalFields;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::{

@@ -5,9 +5,10 @@
 //! The decision needs the session's row. The shard then refuses the change unless the session still
 //! has the life, the creator and, for an extension, the version that the decision was based on.
 
-use model::api::{Reply, SessionRow};
+use model::api::SessionRow;
 use model::ask::Query;
-use model::command::Command;
+use model::command::legacy::PatchView;
+use model::command::{Command, PatchRemoving};
 use model::error::{Code, Refusal};
 use model::expiry::Expiry;
 use model::fence::Fence;
@@ -20,40 +21,43 @@ use crate::system;
 /// How often an extension is tried while other requests change the session.
 const ATTEMPTS_MAX: usize = 16;
 
+pub(super) fn is_set_by(command: &Command) -> bool {
+    command.patch().is_some_and(|change| change.expiry.flatten().is_some())
+}
+
 /// Sends a patch that names an expiry, if the caller may make it.
 pub(super) async fn change(
     caller: &Caller,
     gateway: &Gateway,
     fence: &Fence,
     change: &Command,
-) -> Reply {
-    let expected = change.patch().expect("it is a patch").expected_version;
+) -> Result<Box<SessionRow>, Refusal> {
+    let PatchView { patch, keys, expiry } = change.patch().expect("it is a patch");
+    let expected = patch.expected_version;
     for _ in 0..ATTEMPTS_MAX {
         let query = Query::Session(change.session().clone());
-        let row = match caller.reach(gateway, fence, query.into()).await {
-            Reply::Session(row) => row,
-            reply => return reply,
-        };
-        let mut checked = change.clone();
+        let row: Box<SessionRow> =
+            caller.reach(gateway, fence, query.into()).await.into_result()?;
+        let mut checked = PatchRemoving { patch: patch.clone(), keys: keys.to_vec(), expiry };
         if row.creator != caller.identity.principal {
-            if shortens(&row, change.patched_expiry(), system::now()) {
+            if shortens(&row, expiry.flatten(), system::now()) {
                 let cause = "setting or shortening the expiry of a session that another principal \
                              created needs session:delete";
-                return Refusal::because(Code::ForbiddenScope, cause).into();
+                return Err(Refusal::because(Code::ForbiddenScope, cause));
             }
             if let Some(expected) = expected.filter(|expected| *expected != row.version) {
-                return Refusal::expected_version(expected, row.version).into();
+                return Err(Refusal::expected_version(expected, row.version));
             }
-            checked.patch_mut().expect("it is a patch").expected_version = Some(row.version);
+            checked.patch.expected_version = Some(row.version);
         }
         let narrowed = created_by(&row.creator);
-        match caller.reach(gateway, &narrowed, row.life().ask(checked)).await {
-            Reply::Refused(refusal)
-                if refusal.code == Code::ExpectedVersionConflict && expected.is_none() => {}
+        match caller.reach(gateway, &narrowed, row.life().ask(checked)).await.into_result() {
+            Err(refusal) if refusal.code == Code::ExpectedVersionConflict && expected.is_none() => {
+            }
             reply => return reply,
         }
     }
-    Refusal::because(Code::RaftUnavailable, "other requests keep changing the session").into()
+    Err(Refusal::because(Code::RaftUnavailable, "other requests keep changing the session"))
 }
 
 /// Whether the session can end earlier with this expiry than with its present one.

@@ -5,10 +5,11 @@ use histories::dice::noise;
 use model::api::{Event, EventsPage, Reply, SessionRow};
 use model::ask::{Ask, Query};
 use model::cluster::MemberId;
+use model::command::legacy::PatchExpiry;
 use model::command::{Append, Command, Create, Dedupe, Patch, Principal, Producer, TitleChange};
 use model::ending::{Close, Delete};
 use model::error::{CarriedOut, Code, Refusal};
-use model::expiry::{Expiry, PatchExpiry};
+use model::expiry::Expiry;
 use model::ids::{Seq, SessionId};
 use model::run::{AppendWith, Appends};
 

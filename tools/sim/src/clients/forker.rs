@@ -4,10 +4,11 @@
 
 use model::api::{Event, EventsPage, Reply};
 use model::ask::{Ask, Query};
+use model::command::legacy::Fork;
 use model::command::{AppendBatch, BatchEvent, Create, Dedupe, Principal};
 use model::ending::Delete;
 use model::error::{CarriedOut, Code};
-use model::fork::{Fork, ForkOrigin};
+use model::fork::ForkOrigin;
 use model::ids::{Micros, Placement, Seq, SessionId};
 
 use crate::base::count::Reached;

@@ -3,8 +3,7 @@
 //! have different budgets, but must agree on what an entry does. Appends and runs continue. They
 //! may add a producer or a run, but a session remembers a bounded number of each.
 
-use model::command::{Command, Patch, Principal, TitleChange};
-use model::creation::Start;
+use model::command::{Command, Patch, TitleChange};
 use model::error::Code;
 use model::json;
 use model::limits::shares::{Bound, Holder};
@@ -24,9 +23,9 @@ impl Shard {
         let fits = |growth| growth == 0 || self.has_room_to_grow(command, growth);
         let mut growth = self.growth_at_most(command);
         if !fits(growth)
-            && let Some(patch) = command.patch()
+            && let Some(change) = command.patch()
         {
-            growth = self.growth_by_patch(patch, command.removed_keys());
+            growth = self.growth_by_patch(change.patch, &change.keys);
         }
         fits(growth).then_some(growth)
     }
@@ -51,7 +50,7 @@ impl Shard {
         let sessions = &self.machine.sessions;
         match sessions.find(command.session().as_str()) {
             Some(slot) => sessions.get(slot).holder,
-            None => creator(command).map(Holder::of).unwrap_or_default(),
+            None => command.creator().map(Holder::of).unwrap_or_default(),
         }
     }
 
@@ -91,22 +90,4 @@ impl Shard {
         self.facts.session_backpressure += 1;
         self.refuse(ticket, Code::SessionStoreBackpressure);
     }
-}
-
-/// The creator of a command's new session. A context has none.
-fn creator(command: &Command) -> Option<&Principal> {
-    let part = match command {
-        Command::Create(create) => return Some(&create.creator),
-        Command::CreateExpiring(expiring) => return Some(&expiring.create.creator),
-        Command::Fork(fork) => return Some(&fork.create.creator),
-        Command::CreateSession(creation) => match &creation.start {
-            Start::Empty(create) => return Some(&create.creator),
-            Start::Part(part, _) => part,
-        },
-        Command::Import(part) => part,
-        Command::ImportWith(with) => &with.part,
-        Command::Restore(restore) => &restore.part()?.part,
-        _ => return None,
-    };
-    part.made.as_ref().map(|made| &made.creator)
 }

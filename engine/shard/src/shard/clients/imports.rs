@@ -1,9 +1,8 @@
 //! What a leader does to a command of an import before it proposes it.
 
 use model::command::Command;
-use model::creation::{CreateSession, Start};
 use model::error::{Code, Refusal};
-use model::history::{Import, OptionalFields, Restore, RestoreStep};
+use model::history::{Import, Restore, RestoreStep};
 use model::ids::{Micros, Now, SessionId};
 
 use crate::shard::Shard;
@@ -27,49 +26,30 @@ impl Shard {
         let of_part = |part: &Import, wanted: u64| {
             part.made.as_ref().map_or(wanted, |made| free(&part.session, made.created_at, wanted))
         };
-        // The older commands have no place for a generation.
-        let with_generation = |part: Import, extras: OptionalFields| {
-            let fields = OptionalFields { generation: of_part(&part, extras.generation), ..extras };
-            Command::CreateSession(Box::new(CreateSession { start: Start::Part(part, 0), fields }))
+        let Command::Restore(mut restore) = command else {
+            return Ok(command.with_generation(of_part));
         };
-        Ok(match command {
-            Command::Import(part) if of_part(&part, 0) != 0 => {
-                with_generation(*part, OptionalFields::default())
+        let Restore { created_at, step, .. } = &mut *restore;
+        match step {
+            RestoreStep::Part(it) => {
+                let wanted = it.extras.generation;
+                it.extras.generation = free(&it.part.session, created_at.0, wanted);
             }
-            Command::ImportWith(with) if of_part(&with.part, with.extras.generation) != 0 => {
-                with_generation(with.part, with.extras)
-            }
-            Command::CreateSession(mut new) => {
-                if let Start::Part(part, _) = &new.start {
-                    new.fields.generation = of_part(part, new.fields.generation);
+            RestoreStep::Attach(attach) => {
+                let record = SessionRecord::of_command(attach, *created_at)?;
+                if record.kind().is_some() && self.are_contexts_full() {
+                    return Err(Code::EventStoreBackpressure.into());
                 }
-                Command::CreateSession(new)
-            }
-            Command::Restore(mut restore) => {
-                let Restore { created_at, step, .. } = &mut *restore;
-                match step {
-                    RestoreStep::Part(it) => {
-                        let wanted = it.extras.generation;
-                        it.extras.generation = free(&it.part.session, created_at.0, wanted);
-                    }
-                    RestoreStep::Attach(attach) => {
-                        let record = SessionRecord::of_command(attach, *created_at)?;
-                        if record.kind().is_some() && self.are_contexts_full() {
-                            return Err(Code::EventStoreBackpressure.into());
-                        }
-                        let generation = free(&attach.session, created_at.0, attach.generation);
-                        // The archived events of a deleted session are being erased.
-                        if attach.stored.is_some() && generation != attach.generation {
-                            return Err(Code::SessionNotFound.into());
-                        }
-                        attach.generation = generation;
-                    }
-                    RestoreStep::EndRun(_) => {}
+                let generation = free(&attach.session, created_at.0, attach.generation);
+                // The archived events of a deleted session are being erased.
+                if attach.stored.is_some() && generation != attach.generation {
+                    return Err(Code::SessionNotFound.into());
                 }
-                Command::Restore(restore)
+                attach.generation = generation;
             }
-            other => other,
-        })
+            RestoreStep::EndRun(_) => {}
+        }
+        Ok(Command::Restore(restore))
     }
 
     /// The wanted generation, unless a session that was created at the same time ended with it.

@@ -68,10 +68,9 @@ impl Shard {
             Command::Restore(_) | Command::Delete(_) => true,
             // A restore asks with this command whether a session is complete.
             Command::Import(part) => self.machine.is_complete(&part.session),
-            Command::MarkArchived(_) | Command::MarkLives(_) | Command::MarkPacked(_) => true,
             // The notice is an event.
             Command::Redact(redact) => redact.notice.is_none(),
-            _ => false,
+            _ => command.marks_archived(),
         };
         (!is_free && self.is_behind_archive(ask.session()?))
             .then(|| Refusal::because(Code::ArchiveReadUnavailable, BEHIND))

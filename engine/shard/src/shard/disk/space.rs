@@ -17,10 +17,9 @@ pub(crate) fn frees_space(command: &Command) -> bool {
     use Command as C;
     match command {
         C::Delete(_) | C::Expire(_) | C::MarkErased(_) | C::MarkEmptied(_) => true,
-        C::MarkArchived(_) | C::MarkLives(_) | C::MarkPacked(_) | C::AddArchive(_) => true,
-        C::MarkRedacted(_) => true,
+        C::AddArchive(_) | C::MarkRedacted(_) => true,
         C::KeepShared(step) => step.events.is_empty(),
-        _ => false,
+        _ => command.marks_archived(),
     }
 }
 

@@ -262,16 +262,7 @@ impl Shard {
         }
         match (&outcome, command) {
             (Applied::Context(slot, _), _) => self.tails.wake(*slot),
-            (
-                Applied::Session(slot),
-                ArchivedCommand::Import(_)
-                | ArchivedCommand::ImportWith(_)
-                | ArchivedCommand::Restore(_)
-                | ArchivedCommand::Close(_),
-            ) => self.tails.wake(*slot),
-            (Applied::Session(slot), ArchivedCommand::CreateSession(new)) if new.has_events() => {
-                self.tails.wake(*slot);
-            }
+            (Applied::Session(slot), _) if command.wakes_tails() => self.tails.wake(*slot),
             (Applied::Session(slot), ArchivedCommand::MoveTenant(_)) => {
                 self.tails.close_session(*slot, TailEnd::Lost, &mut self.machine);
                 // The feeds of its new tenant learn of it as activity.

@@ -12,7 +12,7 @@ use model::ids::{Micros, Seq, SessionId};
 use model::redaction::{Ranges, Redact};
 
 use crate::state::forks::Role;
-use crate::state::machine::{Machine, Place, names_several};
+use crate::state::machine::{Machine, Place};
 
 /// A group that has lost entries.
 #[derive(Debug, Clone, Default)]
@@ -41,7 +41,7 @@ impl AfterGap {
     ) {
         let other = if let Decoded::Other(other) = command { Some(*other) } else { None };
         // A mark may name events that its session lacks.
-        if other.is_some_and(names_several) {
+        if other.is_some_and(ArchivedCommand::names_several) {
             return;
         }
         let Some(id) = SessionId::new(command.session()) else { return };

@@ -1,10 +1,9 @@
 //! Expired sessions in the state machine. A session whose time is over keeps its place in the
 //! index, but no request finds it. It is deleted later, or as soon as its id is used again.
 
-use model::command::{ArchivedPatch, owned};
 use model::ending::Deletion;
 use model::error::Code;
-use model::expiry::{ArchivedExpiry, Expire, Expiry, ExpiryStep};
+use model::expiry::{Expire, Expiry, ExpiryStep};
 use model::ids::{GroupId, Micros, SessionId};
 use raft::Index;
 
@@ -68,20 +67,6 @@ impl Session {
 }
 
 impl Machine {
-    pub(crate) fn patch_expiry(
-        &mut self,
-        patch: &ArchivedPatch,
-        removed: &[Box<str>],
-        expiry: Option<&ArchivedExpiry>,
-    ) -> Applied {
-        let outcome = self.patch(patch, removed);
-        if let Applied::Session(slot) = &outcome {
-            let rule = expiry.map(owned::<Expiry>);
-            self.set_expiry(patch.session.as_str(), *slot, rule, patch.at.to_native());
-        }
-        outcome
-    }
-
     /// Sets when a session expires; `None` for never.
     pub(crate) fn set_expiry(&mut self, id: &str, slot: Slot, rule: Option<Expiry>, at: u64) {
         let session = self.change(id, slot);

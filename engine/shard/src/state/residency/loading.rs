@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use model::ask::{Ask, Query, What};
-use model::command::{ArchivedCommand, Command, Decoded, owned};
-use model::creation::CreateSession;
-use model::fork::Fork;
+use model::command::{ArchivedCommand, Command, Decoded};
 use model::ids::{Seq, SessionId};
 
 use super::stored_record::StoredRecord;
@@ -46,7 +44,7 @@ impl Reach {
         use ArchivedCommand as C;
         match command {
             C::ChangeRun(_) | C::Close(_) | C::Patch(_) | C::SetHidden(_) => Reach::Bases,
-            C::MarkArchived(_) | C::MarkLives(_) | C::MarkPacked(_) => Reach::Bases,
+            _ if command.marks_archived() => Reach::Bases,
             _ => Reach::Family,
         }
     }
@@ -179,39 +177,14 @@ impl Machine {
         };
         let others: Vec<&str> = match command {
             C::Divide(_) => return Ok(()),
-            C::MarkArchived(it) => it.marks.iter().map(|mark| mark.session.as_str()).collect(),
-            C::MarkLives(it) => it.marks.iter().map(|mark| mark.session.as_str()).collect(),
-            C::MarkPacked(it) => it.marks.iter().map(|mark| mark.session.as_str()).collect(),
-            C::MarkRedacted(it) => it.marks.iter().map(|mark| mark.session.as_str()).collect(),
-            C::MarkErased(it) => it.sessions.iter().map(|life| life.session.as_str()).collect(),
-            C::AddArchive(it) | C::MarkEmptied(it) => {
-                it.lives.iter().map(|life| life.0.as_str()).collect()
-            }
             C::KeepShared(step) => {
                 self.load_keepers_beside(source, command.session())?;
                 step.keeper.iter().map(|id| id.as_str()).collect()
             }
-            C::CreateSession(new) if !new.fields.is_empty() => {
-                return self.load_for_new(source, command, &owned(&**new));
-            }
-            C::Fork(old) => {
-                return self.load_for_new(source, command, &owned::<Fork>(&**old).into());
-            }
-            _ => Vec::new(),
+            _ => command.marked(),
         };
-        let ids = others.into_iter().chain([command.session()]);
+        let ids = others.into_iter().chain(command.origin()).chain([command.session()]);
         self.load_all(source, ids, Reach::of_entry(command))
-    }
-
-    /// Loads the id of a new session, and its source if it is a fork.
-    fn load_for_new(
-        &mut self,
-        source: &mut dyn PageSource,
-        command: &ArchivedCommand,
-        new: &CreateSession,
-    ) -> Result<(), Unread> {
-        let origin = new.fields.forked_from.iter().map(|origin| origin.session.as_str());
-        self.load_all(source, origin.chain([command.session()]), Reach::Family)
     }
 
     /// Loads an id's record with all sessions within reach, or nothing. Returns whether it has

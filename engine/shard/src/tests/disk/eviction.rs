@@ -2,7 +2,8 @@
 
 use model::api::{Event, EventsPage, Reply, TailEnd, TailMessage, Unarchived};
 use model::ask::Query;
-use model::command::{ArchivedMark, Command, MarkArchived};
+use model::command::Command;
+use model::command::legacy::{ArchivedMark, MarkArchived};
 use model::error::Code;
 use model::ids::{ArchiveId, Seq};
 use model::intent::INTENT_SESSION;

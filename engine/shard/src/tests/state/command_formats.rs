@@ -5,10 +5,8 @@ use histories::dice::noise;
 use model::api::{Appended, Reply, TailEnd, TailMessage};
 use model::ask::{Ask, Query};
 use model::cluster::{PROTOCOL_6, PROTOCOL_7};
-use model::command::{
-    AppendBatch, ArchivedMark, BatchEvent, Command, Dedupe, MarkArchived, MoveTenant, Principal,
-    Producer,
-};
+use model::command::legacy::{ArchivedMark, MarkArchived};
+use model::command::{AppendBatch, BatchEvent, Command, Dedupe, MoveTenant, Principal, Producer};
 use model::error::Code;
 use model::fence::{Creators, Fence};
 use model::history::{Import, ImportedDedupe, ImportedSession};

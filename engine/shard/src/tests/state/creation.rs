@@ -1,9 +1,10 @@
 //! The command that creates a session, and the older ones that peers and logs still have.
 
+use model::command::legacy::CreateExpiring;
 use model::command::{Command, Create};
 use model::creation::CreateSession;
 use model::error::{Code, Refusal};
-use model::expiry::{CreateExpiring, Expiry};
+use model::expiry::Expiry;
 
 use crate::tests::world::{self, World};
 

@@ -2,8 +2,9 @@
 
 use model::api::Reply;
 use model::command::Command;
+use model::command::legacy::CreateExpiring;
 use model::error::Code;
-use model::expiry::{CreateExpiring, Expiry};
+use model::expiry::Expiry;
 use model::ids::Seq;
 use model::run::{AppendWith, Appends};
 use model::stream::{StreamAppend, StreamOutcome, StreamReply, Turn};

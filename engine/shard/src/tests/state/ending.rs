@@ -3,9 +3,10 @@
 use model::api::{EventsPage, Reply, TailEnd, TailMessage};
 use model::ask::Query;
 use model::command::Command;
+use model::command::legacy::CreateExpiring;
 use model::ending::{Close, Delete, Holder};
 use model::error::Code;
-use model::expiry::{CreateExpiring, Expiry};
+use model::expiry::Expiry;
 use model::ids::Seq;
 
 use crate::tests::cluster::{Net, founders};

@@ -2,9 +2,10 @@
 
 use model::api::{Reply, TailEnd, TailMessage};
 use model::ask::Query;
+use model::command::legacy::{CreateExpiring, PatchExpiry};
 use model::command::{Command, Create, Patch, Principal, TitleChange};
 use model::error::Code;
-use model::expiry::{CreateExpiring, Expiry, PatchExpiry};
+use model::expiry::Expiry;
 use model::ids::Micros;
 
 use crate::tests::world::{World, append, id};

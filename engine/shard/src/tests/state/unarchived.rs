@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 
 use model::api::{Reply, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::ask::Query;
-use model::command::{ArchivedMark, Command, Create, Decoder, MarkArchived, Principal, SetHidden};
+use model::command::legacy::{ArchivedMark, CreateExpiring, MarkArchived};
+use model::command::{Command, Create, Decoder, Principal, SetHidden};
 use model::context::{Action, Change, Config, Kind, Policy, Put};
 use model::ending::{LifeMark, mark_archived};
-use model::expiry::{CreateExpiring, Expiry};
+use model::expiry::Expiry;
 use model::ids::{ArchiveId, GroupId, Micros};
 use model::run::{AppendWith, Appends};
 use raft::{Index, NodeId};

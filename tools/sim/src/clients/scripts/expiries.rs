@@ -3,8 +3,9 @@
 //! sessions stay to the end, and the audit of a restore compares them with the archive.
 
 use model::ask::Ask;
+use model::command::legacy::{CreateExpiring, PatchExpiry};
 use model::command::{Append, Command, Create, Dedupe, Patch, Principal, TitleChange};
-use model::expiry::{CreateExpiring, Expiry, PatchExpiry};
+use model::expiry::Expiry;
 use model::ids::SessionId;
 
 use crate::base::marks::EXPIRING;

@@ -7,9 +7,10 @@
 
 use model::api::{Event, Reply};
 use model::ask::{Ask, Query};
+use model::command::legacy::Fork;
 use model::command::{AppendBatch, BatchEvent, Create, Dedupe, Principal, Producer};
 use model::error::Code;
-use model::fork::{Fork, ForkOrigin};
+use model::fork::ForkOrigin;
 use model::ids::{Placement, Seq, SessionId};
 use model::life::Life;
 use model::redaction::{EVENTS_REDACTED, Ranges, Receipt, Redact, is_redacted};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use model::api::{Reply, Unarchived};
 use model::ask::Query;
-use model::command::{ArchivedMark, Command, MarkArchived};
+use model::command::Command;
+use model::command::legacy::{ArchivedMark, MarkArchived};
 use model::ids::{ArchiveId, GroupId};
 
 use super::{SECOND, chat, with_chats};

@@ -3,8 +3,9 @@
 use model::api::{ListOrder, Reply};
 use model::ask::Query;
 use model::command::Command;
+use model::command::legacy::CreateExpiring;
 use model::error::Code;
-use model::expiry::{CreateExpiring, Expiry};
+use model::expiry::Expiry;
 use model::ids::Micros;
 
 use super::{SECOND, chat, refused, titled};

@@ -3,9 +3,10 @@
 use model::api::{List, ListOrder, Reply};
 use model::ask::Query;
 use model::cluster::PROTOCOL_6;
+use model::command::legacy::CreateExpiring;
 use model::command::{Command, Principal};
 use model::error::Code;
-use model::expiry::{CreateExpiring, Expiry};
+use model::expiry::Expiry;
 use model::ids::GroupId;
 
 use super::{SECOND, chat, titled, with_chats};
