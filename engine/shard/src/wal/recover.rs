@@ -88,12 +88,12 @@ pub struct Corruption {
     /// The expected batch.
     pub batch: BatchNumber,
     /// The kind of damage.
-    pub what: Trouble,
+    pub what: CorruptionKind,
 }
 
 /// The kinds of damage to a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trouble {
+pub enum CorruptionKind {
     /// The segment's file is missing.
     Missing,
     /// The segment's file has this many bytes.
@@ -126,9 +126,11 @@ impl std::fmt::Display for Corruption {
         let (shard, segment, batch) = (shard.0, segment.0, batch.0);
         write!(f, "log of shard {shard}, segment {segment}: ")?;
         match what {
-            Trouble::Missing => write!(f, "its file is missing")?,
-            Trouble::Length(bytes) => write!(f, "its file has {bytes} bytes, not a segment's")?,
-            Trouble::Lost { found, proven, proof } => {
+            CorruptionKind::Missing => write!(f, "its file is missing")?,
+            CorruptionKind::Length(bytes) => {
+                write!(f, "its file has {bytes} bytes, not a segment's")?
+            }
+            CorruptionKind::Lost { found, proven, proof } => {
                 write!(f, "batch {batch} at byte {offset} cannot be read: {found}; ")?;
                 write!(f, "batch {} was durable, as ", proven.0)?;
                 match proof {
@@ -136,14 +138,14 @@ impl std::fmt::Display for Corruption {
                     Some((segment, at)) => write!(f, "segment {} says at byte {at}", segment.0)?,
                 }
             }
-            Trouble::Misdirected { segment, offset: home } => {
+            CorruptionKind::Misdirected { segment, offset: home } => {
                 write!(
                     f,
                     "the disk wrote to a wrong place: at byte {offset} lies batch {batch}, "
                 )?;
                 write!(f, "which belongs at byte {home} of segment {}", segment.0)?;
             }
-            Trouble::Unexplained(damage) => {
+            CorruptionKind::Unexplained(damage) => {
                 write!(f, "what is at byte {offset} cannot be batch {batch}: {damage}")?;
             }
         }
@@ -255,15 +257,15 @@ impl Recovery {
         }
         assert!(self.starts.contains_key(&number), "every segment is peeked at first");
         if number != self.segment {
-            return Err(self.corruption(self.segment, 0, Trouble::Missing));
+            return Err(self.corruption(self.segment, 0, CorruptionKind::Missing));
         }
         self.segment.0 = self.segment.0.saturating_add(1);
         if image.length() != self.segment_bytes {
-            return Err(self.corruption(number, 0, Trouble::Length(image.length())));
+            return Err(self.corruption(number, 0, CorruptionKind::Length(image.length())));
         }
         // The start of a file never has a client's bytes, so this file belongs to another node.
         if is_foreign(image.part(0, BLOCK_BYTES), self.identity) {
-            return Err(self.corruption(number, 0, Trouble::Unexplained(Damage::Foreign)));
+            return Err(self.corruption(number, 0, CorruptionKind::Unexplained(Damage::Foreign)));
         }
         let stopped_at = match self.end {
             None => self.read(number, image, sink)?,
@@ -278,7 +280,7 @@ impl Recovery {
             self.watch(number, offset, &header);
             if self.end.is_some() && self.is_stray(number, offset, &header) {
                 let Header { batch, segment, offset: home, .. } = header;
-                let what = Trouble::Misdirected { segment, offset: home };
+                let what = CorruptionKind::Misdirected { segment, offset: home };
                 let shard = self.identity.shard;
                 let stray = Corruption { shard, segment: number, offset, batch, what };
                 self.stray.get_or_insert(stray);
@@ -300,7 +302,7 @@ impl Recovery {
         loop {
             if let Some(bound) = bound.filter(|bound| bound.batch == self.batch) {
                 if bound.chain != self.chain {
-                    let what = Trouble::Unexplained(Damage::Chain);
+                    let what = CorruptionKind::Unexplained(Damage::Chain);
                     return Err(self.corruption(bound.segment, 0, what));
                 }
                 return Ok(offset);
@@ -315,12 +317,16 @@ impl Recovery {
             match Batch::read_at(self.identity, number, bytes, offset) {
                 Ok(batch) => {
                     self.take(&batch, offset, sink).map_err(|damage| {
-                        self.corruption(number, offset, Trouble::Unexplained(damage))
+                        self.corruption(number, offset, CorruptionKind::Unexplained(damage))
                     })?;
                     offset += batch.bytes;
                 }
                 Err(unknown @ Damage::Version(_)) => {
-                    return Err(self.corruption(number, offset, Trouble::Unexplained(unknown)));
+                    return Err(self.corruption(
+                        number,
+                        offset,
+                        CorruptionKind::Unexplained(unknown),
+                    ));
                 }
                 Err(found) => {
                     let found = without_name(bytes, found);
@@ -410,9 +416,9 @@ impl Recovery {
         let Witness { proven, proof } = self.witness;
         if self.batch <= proven {
             return Err(match self.blame() {
-                None => self.corruption(self.segment, 0, Trouble::Missing),
+                None => self.corruption(self.segment, 0, CorruptionKind::Missing),
                 Some(LogDamage { segment, offset, found }) => {
-                    self.corruption(segment, offset, Trouble::Lost { found, proven, proof })
+                    self.corruption(segment, offset, CorruptionKind::Lost { found, proven, proof })
                 }
             });
         }
@@ -447,7 +453,12 @@ impl Recovery {
         }
     }
 
-    fn corruption(&self, segment: SegmentNumber, offset: usize, what: Trouble) -> Corruption {
+    fn corruption(
+        &self,
+        segment: SegmentNumber,
+        offset: usize,
+        what: CorruptionKind,
+    ) -> Corruption {
         Corruption { shard: self.identity.shard, segment, offset, batch: self.batch, what }
     }
 }

@@ -18,7 +18,7 @@ use model::error::Fatal;
 use crate::base::failure::Failure;
 use crate::base::{duration, output};
 use crate::settings;
-pub(crate) use console::{Console, Imported, Trouble};
+pub(crate) use console::{Console, ConsoleError, Imported};
 #[cfg(test)]
 pub(crate) use elixir::inspect;
 #[cfg(test)]

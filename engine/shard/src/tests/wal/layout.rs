@@ -14,7 +14,7 @@ use super::files::{Files, Writer, payload};
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::wal::format::{Batch, Damage, HEADER_BYTES};
 use crate::wal::inspect::{batches, headers};
-use crate::wal::recover::{Trouble, recover};
+use crate::wal::recover::{CorruptionKind, recover};
 use crate::wal::{LogFloor, LogIdentity, Recovery};
 
 const SEGMENT: usize = 4 * BLOCK_BYTES;
@@ -131,15 +131,15 @@ fn reseal(image: &mut [u8], at: usize) {
 #[test]
 fn what_cannot_be_explained_is_named() {
     let at = BLOCK_BYTES;
-    let cases: [(usize, usize, u8, Trouble); 8] = [
-        (0, 16, 1, Trouble::Unexplained(Damage::Foreign)),
-        (0, 12, 1, Trouble::Unexplained(Damage::Foreign)),
-        (at, 8, 6, Trouble::Unexplained(Damage::Version(1 ^ 6))),
-        (at, 40, 0x10, Trouble::Unexplained(Damage::Number(BatchNumber(2 ^ 0x10)))),
-        (at, 56, 1, Trouble::Unexplained(Damage::Chain)),
-        (at, 68, 2, Trouble::Unexplained(Damage::Record(536))),
-        (at, HEADER_BYTES + 40, 1, Trouble::Unexplained(Damage::Record(0))),
-        (at, HEADER_BYTES + 8, 7, Trouble::Unexplained(Damage::Record(0))),
+    let cases: [(usize, usize, u8, CorruptionKind); 8] = [
+        (0, 16, 1, CorruptionKind::Unexplained(Damage::Foreign)),
+        (0, 12, 1, CorruptionKind::Unexplained(Damage::Foreign)),
+        (at, 8, 6, CorruptionKind::Unexplained(Damage::Version(1 ^ 6))),
+        (at, 40, 0x10, CorruptionKind::Unexplained(Damage::Number(BatchNumber(2 ^ 0x10)))),
+        (at, 56, 1, CorruptionKind::Unexplained(Damage::Chain)),
+        (at, 68, 2, CorruptionKind::Unexplained(Damage::Record(536))),
+        (at, HEADER_BYTES + 40, 1, CorruptionKind::Unexplained(Damage::Record(0))),
+        (at, HEADER_BYTES + 8, 7, CorruptionKind::Unexplained(Damage::Record(0))),
     ];
     for (batch, byte, flip, what) in cases {
         let writer = log();
@@ -166,7 +166,7 @@ fn a_torn_start_that_follows_another_batch_is_named() {
     image[BLOCK_BYTES - 1] ^= 1;
     let corruption = files.recover(None).unwrap_err();
     assert_eq!((corruption.segment, corruption.offset), (SegmentNumber(3), 0));
-    assert_eq!(corruption.what, Trouble::Unexplained(Damage::Chain));
+    assert_eq!(corruption.what, CorruptionKind::Unexplained(Damage::Chain));
 }
 
 /// A batch of a newer release is refused, not cut, even where nothing follows it.
@@ -177,7 +177,7 @@ fn a_newer_layout_at_the_end_is_not_cut() {
     image[8] = 2;
     reseal(image, 0);
     let corruption = files.recover(None).unwrap_err();
-    assert_eq!(corruption.what, Trouble::Unexplained(Damage::Version(2)));
+    assert_eq!(corruption.what, CorruptionKind::Unexplained(Damage::Version(2)));
     assert_eq!(corruption.batch, BatchNumber(9));
 }
 
@@ -237,7 +237,7 @@ fn a_forged_batch_in_the_place_of_the_next_is_noise() {
     assert_eq!(state, want_before);
     writer.files.write(SegmentNumber(3), 0, &forged);
     let corruption = writer.files.recover(None).unwrap_err();
-    assert_eq!(corruption.what, Trouble::Unexplained(Damage::Foreign));
+    assert_eq!(corruption.what, CorruptionKind::Unexplained(Damage::Foreign));
 }
 
 #[test]

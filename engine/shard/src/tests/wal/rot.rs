@@ -8,7 +8,7 @@ use model::limits::BLOCK_BYTES;
 use super::files::{Files, SECTOR, State, Submitted, Writer, payload};
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::wal::Corruption;
-use crate::wal::recover::Trouble;
+use crate::wal::recover::CorruptionKind;
 
 const SEGMENT: usize = 4 * BLOCK_BYTES;
 
@@ -93,7 +93,7 @@ impl TestLog {
                 let Corruption { segment, offset, batch: number, what, .. } = corruption;
                 assert_eq!((segment, offset as u64), (batch.segment, batch.offset));
                 assert_eq!(number, batch.batch);
-                assert!(matches!(what, Trouble::Lost { .. }), "{what:?}");
+                assert!(matches!(what, CorruptionKind::Lost { .. }), "{what:?}");
             }
         }
     }
@@ -198,7 +198,7 @@ fn a_file_of_another_length_is_named() {
         let check = |files: &Files, bytes: usize| {
             let corruption = files.check(None).unwrap_err();
             assert_eq!(corruption.segment, *number);
-            assert_eq!(corruption.what, Trouble::Length(bytes));
+            assert_eq!(corruption.what, CorruptionKind::Length(bytes));
         };
         files.images.get_mut(number).unwrap().push(0);
         check(&files, SEGMENT + 1);
@@ -222,7 +222,7 @@ fn a_missing_file_is_named() {
             continue;
         }
         let corruption = files.check(None).unwrap_err();
-        assert_eq!((corruption.segment, corruption.what), (*number, Trouble::Missing));
+        assert_eq!((corruption.segment, corruption.what), (*number, CorruptionKind::Missing));
     }
 }
 
@@ -240,7 +240,7 @@ fn a_log_without_its_floor_is_named() {
 
     files.images.clear();
     let corruption = files.check(Some(floor)).unwrap_err();
-    assert_eq!((corruption.segment, corruption.what), (floor.segment, Trouble::Missing));
+    assert_eq!((corruption.segment, corruption.what), (floor.segment, CorruptionKind::Missing));
 
     // Even a floor that is the newest batch of all is not cut.
     let newest = writer.wal.floor_after(|_| u64::MAX);
@@ -277,7 +277,7 @@ fn every_misdirected_copy_is_named_or_harmless() {
                 if hit.is_some() || end <= (number, at) {
                     let corruption = written.files.check(None).unwrap_err();
                     let place = (corruption.segment, corruption.offset as u64);
-                    if matches!(corruption.what, Trouble::Misdirected { .. }) {
+                    if matches!(corruption.what, CorruptionKind::Misdirected { .. }) {
                         assert_eq!(place, (number, at as u64));
                         counts[0] += 1;
                     } else {

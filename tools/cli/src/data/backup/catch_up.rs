@@ -10,7 +10,7 @@ use node::storage::dry_run::is_in_use;
 use serde::Deserialize;
 
 use crate::base::failure::Failure;
-use crate::operate::ops::{Console, Trouble};
+use crate::operate::ops::{Console, ConsoleError};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,7 +50,7 @@ pub(super) fn wait(data_dir: &Path) -> Freshness {
     let mut targets = BTreeMap::new();
     loop {
         let freshness = poll(&console, &mut targets)
-            .unwrap_or_else(|trouble| Freshness::Behind(Failure::from(trouble).to_string()));
+            .unwrap_or_else(|error| Freshness::Behind(Failure::from(error).to_string()));
         if !matches!(freshness, Freshness::Behind(_)) || TIMEOUT <= began.elapsed() {
             return freshness;
         }
@@ -59,9 +59,9 @@ pub(super) fn wait(data_dir: &Path) -> Freshness {
 }
 
 /// `targets` keeps each leader's first report. Under load, a follower may never reach the newest.
-fn poll(console: &Console, targets: &mut BTreeMap<u32, u64>) -> Result<Freshness, Trouble> {
+fn poll(console: &Console, targets: &mut BTreeMap<u32, u64>) -> Result<Freshness, ConsoleError> {
     let Replication { alone, groups, other_groups } = match console.replication() {
-        Err(Trouble::Refused { code, .. }) if code == Code::NotFound.name() => {
+        Err(ConsoleError::Refused { code, .. }) if code == Code::NotFound.name() => {
             let status = console.status()?;
             if status["local_ready"] == true || status["local_drained"] == true {
                 return Ok(Freshness::Ready);

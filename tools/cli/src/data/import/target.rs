@@ -20,7 +20,7 @@ use super::ServerArchive;
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::text::escaped;
-use crate::operate::ops::{Console, Imported, Trouble};
+use crate::operate::ops::{Console, ConsoleError, Imported};
 
 /// Concurrent requests. Operators' requests have 16 connections a core.
 pub(super) const REQUESTS_MAX: usize = 8;
@@ -79,21 +79,21 @@ impl Target {
         let ask = || match self.request(|console| console.positions(&[])) {
             Ok(_) => Ok(true),
             // A node of 0.2.0 lacks the route.
-            Err(trouble) if is(&trouble, &[Code::ClusterUpgrading, Code::NotFound]) => Ok(false),
-            Err(trouble) => Err(self.failed(trouble)),
+            Err(error) if is(&error, &[Code::ClusterUpgrading, Code::NotFound]) => Ok(false),
+            Err(error) => Err(self.failed(error)),
         };
         self.is_upgraded.get_or_init(ask).clone()
     }
 
     /// The state of the server's archive; `None` if it has none.
     pub(crate) fn archive(&self) -> Result<Option<ServerArchive>, Failure> {
-        let status = self.request(Console::status).map_err(|trouble| self.failed(trouble))?;
+        let status = self.request(Console::status).map_err(|error| self.failed(error))?;
         Ok(ServerArchive::of(&status["archive"]))
     }
 
     /// Restores suspensions and revocations, and reminds the operator of later ones.
     pub(crate) fn restrict(&self, all: &Restrictions) -> Result<(), Failure> {
-        if !self.request(Console::has_revocations).map_err(|trouble| self.failed(trouble))? {
+        if !self.request(Console::has_revocations).map_err(|error| self.failed(error))? {
             return self.only_suspend(all);
         }
         let (mut orders, began) = (all.orders().peekable(), Instant::now());
@@ -109,7 +109,7 @@ impl Target {
                 thread::sleep(PAUSE);
                 sent = send();
             }
-            let response = sent.map_err(|trouble| self.failed(trouble))?;
+            let response = sent.map_err(|error| self.failed(error))?;
             let resumed = response["resumed"].as_array().into_iter().flatten();
             for name in resumed.filter_map(CallerName::from_json) {
                 output::note(&format!(
@@ -137,7 +137,7 @@ impl Target {
             match action {
                 CallerAction::Suspend => {
                     let sent = self.request(|console| console.change_caller("suspend", &name));
-                    sent.map_err(|trouble| self.failed(trouble))?;
+                    sent.map_err(|error| self.failed(error))?;
                 }
                 CallerAction::Resume => {}
                 CallerAction::Revoke => output::note(&format!(
@@ -161,7 +161,7 @@ impl Target {
 
     /// For a cluster that [is upgraded](Target::is_upgraded).
     pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>, Failure> {
-        self.request(|console| console.positions(queries)).map_err(|trouble| self.failed(trouble))
+        self.request(|console| console.positions(queries)).map_err(|error| self.failed(error))
     }
 
     /// See [`Console::damaged`].
@@ -172,8 +172,8 @@ impl Target {
     ) -> Result<bool, Failure> {
         match self.request(|console| console.damaged(id, known)) {
             // Earlier releases lack the route.
-            Err(trouble) if is(&trouble, &[Code::NotFound]) => Ok(false),
-            outcome => outcome.map_err(|trouble| self.failed(trouble)),
+            Err(error) if is(&error, &[Code::NotFound]) => Ok(false),
+            outcome => outcome.map_err(|error| self.failed(error)),
         }
     }
 
@@ -202,7 +202,7 @@ impl Target {
         } else {
             match self.import(&command(created_at, RestoreStep::Part(Box::new(restored.clone())))) {
                 // A node of 0.2.0 cannot decode the command.
-                Err(trouble) if is(&trouble, &[Code::InvalidParameter]) => {
+                Err(error) if is(&error, &[Code::InvalidParameter]) => {
                     earlier().inspect(|_| self.is_earlier.store(true, Ordering::Relaxed))
                 }
                 outcome => outcome,
@@ -219,7 +219,7 @@ impl Target {
     ) -> Result<Outcome, Failure> {
         match self.import(&command(created_at, RestoreStep::Attach(Box::new(attach)))) {
             // The session is complete, and at least as new as the record.
-            Err(trouble) if is(&trouble, &[Code::SessionExists]) => Ok(Ok(Imported::Known)),
+            Err(error) if is(&error, &[Code::SessionExists]) => Ok(Ok(Imported::Known)),
             outcome => self.judge(outcome, &[Code::SessionImporting, Code::IdInUse]),
         }
     }
@@ -234,12 +234,10 @@ impl Target {
         while !left.is_empty() {
             let commands: Vec<&[u8]> = left.iter().map(|(_, bytes)| &bytes[..]).collect();
             let replies = self.request(|console| console.import_batch(&commands));
-            let replies = replies.map_err(|trouble| self.failed(trouble))?;
+            let replies = replies.map_err(|error| self.failed(error))?;
             for ((place, bytes), reply) in std::mem::take(&mut left).into_iter().zip(replies) {
                 match reply {
-                    Err(trouble) if self.is_retried(&trouble, accepted) => {
-                        left.push((place, bytes))
-                    }
+                    Err(error) if self.is_retried(&error, accepted) => left.push((place, bytes)),
                     reply => {
                         let taken = [Code::SessionExists, Code::SessionImporting, Code::IdInUse];
                         outcomes.push((place, self.judge(reply, &taken)?));
@@ -274,55 +272,56 @@ impl Target {
     ) -> Result<Option<Value>, Failure> {
         match self.request(|console| console.erase(verb, life, query)) {
             Ok(response) => Ok(Some(response)),
-            Err(trouble) if is(&trouble, &[Code::SessionNotFound, Code::ResumeInvalidated]) => {
-                Ok(None)
-            }
+            Err(error) if is(&error, &[Code::SessionNotFound, Code::ResumeInvalidated]) => Ok(None),
             // These concern only this session.
-            Err(trouble)
+            Err(error)
                 if is(
-                    &trouble,
+                    &error,
                     &[Code::SessionImporting, Code::InvalidParameter, Code::InvalidSessionId],
                 ) =>
             {
-                Err(trouble.into())
+                Err(error.into())
             }
-            Err(trouble) => Err(self.failed(trouble)),
+            Err(error) => Err(self.failed(error)),
         }
     }
 
-    fn import(&self, command: &Command) -> Result<Imported, Trouble> {
+    fn import(&self, command: &Command) -> Result<Imported, ConsoleError> {
         self.request(|console| console.import(command, self.takes_deleted))
     }
 
     /// Separates refusals that concern one session from failures that end the command.
     fn judge(
         &self,
-        outcome: Result<Imported, Trouble>,
+        outcome: Result<Imported, ConsoleError>,
         of_session: &[Code],
     ) -> Result<Outcome, Failure> {
         match outcome {
             Ok(imported) => Ok(Ok(imported)),
-            Err(trouble) if is(&trouble, of_session) => Ok(Err(Failure::from(trouble).to_string())),
-            Err(trouble) => Err(self.failed(trouble)),
+            Err(error) if is(&error, of_session) => Ok(Err(Failure::from(error).to_string())),
+            Err(error) => Err(self.failed(error)),
         }
     }
 
-    fn failed(&self, trouble: Trouble) -> Failure {
-        self.fail(Failure::failed(escaped(&Failure::from(trouble).to_string())))
+    fn failed(&self, error: ConsoleError) -> Failure {
+        self.fail(Failure::failed(escaped(&Failure::from(error).to_string())))
     }
 
-    fn request<T>(&self, send: impl Fn(&Console) -> Result<T, Trouble>) -> Result<T, Trouble> {
+    fn request<T>(
+        &self,
+        send: impl Fn(&Console) -> Result<T, ConsoleError>,
+    ) -> Result<T, ConsoleError> {
         let began = Instant::now();
         loop {
             match self.in_turn(&send) {
-                Err(trouble) if self.is_retried(&trouble, began) => thread::sleep(PAUSE),
+                Err(error) if self.is_retried(&error, began) => thread::sleep(PAUSE),
                 outcome => return outcome,
             }
         }
     }
 
-    fn is_retried(&self, trouble: &Trouble, since: Instant) -> bool {
-        let may_pass = !matches!(trouble, Trouble::Refused { .. }) || is(trouble, &PASSING);
+    fn is_retried(&self, error: &ConsoleError, since: Instant) -> bool {
+        let may_pass = !matches!(error, ConsoleError::Refused { .. }) || is(error, &PASSING);
         may_pass && since.elapsed() < TIMEOUT && self.failure().is_none()
     }
 
@@ -342,6 +341,6 @@ fn command(created_at: Micros, step: RestoreStep) -> Command {
     Command::Restore(Box::new(Restore { created_at, step, at: 0 }))
 }
 
-fn is(trouble: &Trouble, codes: &[Code]) -> bool {
-    matches!(trouble, Trouble::Refused { code, .. } if codes.iter().any(|it| it.name() == code))
+fn is(error: &ConsoleError, codes: &[Code]) -> bool {
+    matches!(error, ConsoleError::Refused { code, .. } if codes.iter().any(|it| it.name() == code))
 }

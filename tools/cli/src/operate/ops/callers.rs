@@ -4,7 +4,7 @@ use clap::Args;
 use model::intent::{CallerAction, CallerName, CallerOrder};
 use serde_json::Value;
 
-use super::{Console, Trouble};
+use super::{Console, ConsoleError};
 
 /// Each column's heading and field.
 const CALLER_COLUMNS: &[(&str, &str)] = &[
@@ -41,7 +41,7 @@ pub(super) struct Subject {
 
 impl Subject {
     /// Sends a command. Returns all suspensions, which reveals a misspelt name in `resume`.
-    pub(super) fn send(&self, console: &Console, command: &str) -> Result<String, Trouble> {
+    pub(super) fn send(&self, console: &Console, command: &str) -> Result<String, ConsoleError> {
         let principal = self.principal.as_deref().map(Box::from);
         let name = CallerName { tenant_id: self.tenant.as_str().into(), principal };
         Ok(suspensions(&console.change_caller(command, &name)?))

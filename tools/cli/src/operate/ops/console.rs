@@ -41,9 +41,11 @@ pub(crate) enum Imported {
     Deleted,
 }
 
+type Result<T> = std::result::Result<T, ConsoleError>;
+
 /// Why a request failed.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum ConsoleError {
     /// The server refused it.
     Refused {
         code: String,
@@ -58,11 +60,11 @@ pub(crate) enum Trouble {
     Failed(Failure),
 }
 
-impl From<Trouble> for Failure {
-    fn from(trouble: Trouble) -> Failure {
-        match trouble {
-            Trouble::Refused { text, .. } => Failure::failed(text),
-            Trouble::Silent(failure) | Trouble::Failed(failure) => failure,
+impl From<ConsoleError> for Failure {
+    fn from(error: ConsoleError) -> Failure {
+        match error {
+            ConsoleError::Refused { text, .. } => Failure::failed(text),
+            ConsoleError::Silent(failure) | ConsoleError::Failed(failure) => failure,
         }
     }
 }
@@ -108,51 +110,51 @@ impl Console {
     }
 
     /// The full status of the node.
-    pub(crate) fn status(&self) -> Result<Value, Trouble> {
+    pub(crate) fn status(&self) -> Result<Value> {
         self.ask("GET", "/ops/status")
     }
 
     /// The summary of the cluster.
-    pub(crate) fn overview(&self) -> Result<Value, Trouble> {
+    pub(crate) fn overview(&self) -> Result<Value> {
         self.ask("GET", "/ops/overview")
     }
 
     /// The nodes that accept requests.
-    pub(crate) fn ready_nodes(&self) -> Result<Vec<String>, Trouble> {
+    pub(crate) fn ready_nodes(&self) -> Result<Vec<String>> {
         Ok(words(&self.ask("GET", "/ops/ready-nodes")?["ready_nodes"]))
     }
 
     /// Returns a node to service, by default this one, which may still be starting. Returns its
     /// name.
-    pub(crate) fn undrain(&self, node: Option<&str>) -> Result<String, Trouble> {
+    pub(crate) fn undrain(&self, node: Option<&str>) -> Result<String> {
         patiently(|| self.command("undrain", node))
     }
 
     /// Drains a node, by default this one. Returns its name.
-    pub(crate) fn drain(&self, node: Option<&str>) -> Result<String, Trouble> {
+    pub(crate) fn drain(&self, node: Option<&str>) -> Result<String> {
         self.command("drain", node)
     }
 
     /// Requests that a node lead a group whenever it can. Returns the node's name.
-    pub(crate) fn transfer(&self, group: &str, node: &str) -> Result<String, Trouble> {
+    pub(crate) fn transfer(&self, group: &str, node: &str) -> Result<String> {
         self.command(&format!("transfer?group={}&node={}", escape(group), escape(node)), None)
     }
 
     /// Sends a command about a node, and returns the node's name.
-    pub(crate) fn command(&self, path: &str, node: Option<&str>) -> Result<String, Trouble> {
+    pub(crate) fn command(&self, path: &str, node: Option<&str>) -> Result<String> {
         let query = node.map(|node| format!("?node={}", escape(node))).unwrap_or_default();
         let response = self.ask("POST", &format!("/ops/{path}{query}"))?;
         Ok(response["node"].as_str().unwrap_or_default().to_owned())
     }
 
     /// Removes the preferred leader of a group.
-    pub(crate) fn release(&self, group: &str) -> Result<(), Trouble> {
+    pub(crate) fn release(&self, group: &str) -> Result<()> {
         self.ask("POST", &format!("/ops/release?group={}", escape(group))).map(drop)
     }
 
     /// Moves a session, or those of a tenant, to another tenant. `what` is a query parameter.
     /// Returns how many were moved. Steps that fail temporarily are repeated.
-    pub(crate) fn move_sessions(&self, what: (&str, &str), to: &str) -> Result<u64, Trouble> {
+    pub(crate) fn move_sessions(&self, what: (&str, &str), to: &str) -> Result<u64> {
         let ((name, value), mut moved, mut cursor) = (what, 0, String::new());
         loop {
             let query = format!("?to={}&{name}={}{cursor}", escape(to), escape(value));
@@ -164,7 +166,7 @@ impl Console {
     }
 
     /// Has the node issue a backend token. The node may still be starting.
-    pub(crate) fn backend_token(&self, request: BackendRequest<'_>) -> Result<Value, Trouble> {
+    pub(crate) fn backend_token(&self, request: BackendRequest<'_>) -> Result<Value> {
         let BackendRequest { tenant, name, scopes, ttl_seconds } = request;
         let [tenant, name, scopes] = [tenant, name, scopes].map(escape);
         let query =
@@ -173,19 +175,14 @@ impl Console {
     }
 
     /// Revokes a backend's tokens, and returns the revocation that is in force.
-    pub(crate) fn revoke(
-        &self,
-        tenant: &str,
-        name: &str,
-        before: Option<Micros>,
-    ) -> Result<Value, Trouble> {
+    pub(crate) fn revoke(&self, tenant: &str, name: &str, before: Option<Micros>) -> Result<Value> {
         let before = before.map(|at| format!("&before={at}")).unwrap_or_default();
         let query = format!("tenant={}&name={}{before}", escape(tenant), escape(name));
         self.ask("POST", &format!("/ops/tokens/revoke?{query}"))
     }
 
     /// Sends `suspend` or `resume`, and returns all suspensions.
-    pub(crate) fn change_caller(&self, command: &str, name: &CallerName) -> Result<Value, Trouble> {
+    pub(crate) fn change_caller(&self, command: &str, name: &CallerName) -> Result<Value> {
         let principal = name.principal.as_ref().map(|it| format!("&principal={}", escape(it)));
         let query = format!("tenant={}{}", escape(&name.tenant_id), principal.unwrap_or_default());
         self.ask("POST", &format!("/ops/{command}?{query}"))
@@ -193,51 +190,48 @@ impl Console {
 
     /// False for 0.4.0. Trying a new route would not tell: on the clients' port, an unknown route
     /// gets the same 401 as an outdated operator's token.
-    pub(crate) fn has_revocations(&self) -> Result<bool, Trouble> {
+    pub(crate) fn has_revocations(&self) -> Result<bool> {
         Ok(self.ask("GET", "/ops/callers?limit=1")?["revoked"].is_array())
     }
 
     /// The response has `takes_tokens`, and the callers that were `resumed` by this request.
-    pub(crate) fn import_restrictions(
-        &self,
-        restrictions: &Restrictions,
-    ) -> Result<Value, Trouble> {
+    pub(crate) fn import_restrictions(&self, restrictions: &Restrictions) -> Result<Value> {
         let body = restrictions.to_json().to_string();
         self.request("POST", "/ops/import/restrictions", Some(body.as_bytes()))
     }
 
     /// Overrules the node's comparison with its archive. Returns whether that changed anything.
-    pub(crate) fn overrule(&self, order: &str) -> Result<bool, Trouble> {
+    pub(crate) fn overrule(&self, order: &str) -> Result<bool> {
         Ok(self.ask("POST", &format!("/ops/archive/{order}"))?["changed"] == true)
     }
 
     /// The number of groups. A doubling counts once all groups have divided.
-    pub(crate) fn groups(&self) -> Result<u64, Trouble> {
+    pub(crate) fn groups(&self) -> Result<u64> {
         Ok(self.status()?["num_groups"].as_u64().unwrap_or_default())
     }
 
     /// Has so many groups divide. A repetition does not double them again.
-    pub(crate) fn double_groups(&self, from: u64) -> Result<(), Trouble> {
+    pub(crate) fn double_groups(&self, from: u64) -> Result<()> {
         self.ask("POST", &format!("/ops/groups/double?from={from}")).map(drop)
     }
 
     /// The nodes, and the groups they hold.
-    pub(crate) fn members(&self) -> Result<Value, Trouble> {
+    pub(crate) fn members(&self) -> Result<Value> {
         self.ask("GET", "/ops/members")
     }
 
     /// How much of each group's log the node has stored.
-    pub(crate) fn replication<T: DeserializeOwned>(&self) -> Result<T, Trouble> {
+    pub(crate) fn replication<T: DeserializeOwned>(&self) -> Result<T> {
         parsed(self.ask("GET", "/ops/replication")?)
     }
 
     /// The leader and the members of a group.
-    pub(crate) fn group(&self, group: &str) -> Result<Value, Trouble> {
+    pub(crate) fn group(&self, group: &str) -> Result<Value> {
         self.ask("GET", &format!("/ops/groups/{}", escape(group)))
     }
 
     /// The nodes that should hold a group.
-    pub(crate) fn replicas(&self, group: &str) -> Result<Vec<String>, Trouble> {
+    pub(crate) fn replicas(&self, group: &str) -> Result<Vec<String>> {
         Ok(words(&self.group(group)?["replicas"]))
     }
 
@@ -264,16 +258,13 @@ impl Console {
     }
 
     /// Sends a part of an imported session.
-    pub(crate) fn import(&self, part: &Command, takes_deleted: bool) -> Result<Imported, Trouble> {
+    pub(crate) fn import(&self, part: &Command, takes_deleted: bool) -> Result<Imported> {
         let target = if takes_deleted { "/ops/import?deleted=true" } else { "/ops/import" };
         Ok(imported(&self.request("POST", target, Some(&part.to_bytes()))?))
     }
 
     /// Sends encoded commands for different sessions. Returns an outcome for each.
-    pub(crate) fn import_batch(
-        &self,
-        commands: &[&[u8]],
-    ) -> Result<Vec<Result<Imported, Trouble>>, Trouble> {
+    pub(crate) fn import_batch(&self, commands: &[&[u8]]) -> Result<Vec<Result<Imported>>> {
         let mut body = Vec::new();
         for command in commands {
             let length = u32::try_from(command.len()).expect("a command is bounded");
@@ -289,24 +280,20 @@ impl Console {
     }
 
     /// How much the cluster has of some sessions.
-    pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>, Trouble> {
+    pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>> {
         let body = serde_json::to_vec(queries).expect("text and numbers can be written");
         list(self.request("POST", "/ops/import/positions", Some(&body))?)
     }
 
     /// Deletes or redacts a life of a session. `query` has further parameters.
-    pub(crate) fn erase(&self, verb: &str, life: &Life, query: &str) -> Result<Value, Trouble> {
+    pub(crate) fn erase(&self, verb: &str, life: &Life, query: &str) -> Result<Value> {
         let (id, at) = (escape(life.session.as_str()), escape(&life.created_at.to_string()));
         self.ask("POST", &format!("/ops/{verb}/{id}?created_at={at}{query}"))
     }
 
     /// Whether the server cannot read a session's record. With what the archive knows of the
     /// session, the server gives that record up.
-    pub(crate) fn damaged(
-        &self,
-        id: &SessionId,
-        known: Option<&KnownSession>,
-    ) -> Result<bool, Trouble> {
+    pub(crate) fn damaged(&self, id: &SessionId, known: Option<&KnownSession>) -> Result<bool> {
         let query = known.map_or_else(
             String::new,
             |KnownSession { created_at, generation, last_seq, .. }| {
@@ -319,19 +306,19 @@ impl Console {
     }
 
     /// The lives that have a deletion mark in the server's archive.
-    pub(crate) fn marked_lives(&self) -> Result<Vec<MarkedLife>, Trouble> {
+    pub(crate) fn marked_lives(&self) -> Result<Vec<MarkedLife>> {
         list(self.ask("GET", "/ops/import/marks")?)
     }
 
-    pub(crate) fn marked_ranges(&self) -> Result<Vec<MarkedRange>, Trouble> {
+    pub(crate) fn marked_ranges(&self) -> Result<Vec<MarkedRange>> {
         list(self.ask("GET", "/ops/import/redactions")?)
     }
 
-    pub(super) fn ask(&self, method: &str, target: &str) -> Result<Value, Trouble> {
+    pub(super) fn ask(&self, method: &str, target: &str) -> Result<Value> {
         self.request(method, target, None)
     }
 
-    fn request(&self, method: &str, target: &str, body: Option<&[u8]>) -> Result<Value, Trouble> {
+    fn request(&self, method: &str, target: &str, body: Option<&[u8]>) -> Result<Value> {
         let (token, address) = (self.left(TOKEN_FILE)?, self.left(ADDRESS_FILE)?);
         let url = format!("{address}{target}");
         let post = || self.agent.post(&url).header(TOKEN_HEADER, &token);
@@ -341,7 +328,7 @@ impl Console {
             _ => self.agent.get(&url).header(TOKEN_HEADER, &token).call(),
         };
         let unreachable = |error| {
-            Trouble::Silent(Failure::failed(format!("no response from {address}: {error}")))
+            ConsoleError::Silent(Failure::failed(format!("no response from {address}: {error}")))
         };
         let mut response = response.map_err(unreachable)?;
         let status = response.status().as_u16();
@@ -359,12 +346,12 @@ impl Console {
     }
 
     /// Reads a file that the server has written.
-    fn left(&self, name: &str) -> Result<String, Trouble> {
+    fn left(&self, name: &str) -> Result<String> {
         let place = self.data_dir.join(name);
         let read = fs::read_to_string(&place).map(|line| line.trim_end().to_owned());
         read.map_err(|error| {
             let why = format!("cannot read {}: {error}", place.display());
-            Trouble::Failed(Failure::failed(format!(
+            ConsoleError::Failed(Failure::failed(format!(
                 "{why}; is a server running on this directory? Use `--data-dir` to select another one"
             )))
         })
@@ -372,11 +359,11 @@ impl Console {
 }
 
 /// Retries a request while the server may be starting.
-fn patiently<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Trouble> {
+fn patiently<T>(request: impl Fn() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         match request() {
-            Err(Trouble::Silent(_) | Trouble::Refused { passes: true, .. })
+            Err(ConsoleError::Silent(_) | ConsoleError::Refused { passes: true, .. })
                 if began.elapsed() < STARTS =>
             {
                 thread::sleep(POLL)
@@ -386,7 +373,7 @@ fn patiently<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Trouble> 
     }
 }
 
-fn refusal(status: u64, body: &Value) -> Trouble {
+fn refusal(status: u64, body: &Value) -> ConsoleError {
     let part = |name: &str| body[name].as_str().unwrap_or("no reason given").to_owned();
     let (code, message) = if status == 404 && body["error"].is_null() {
         // The response for an unknown route has no code.
@@ -395,7 +382,7 @@ fn refusal(status: u64, body: &Value) -> Trouble {
         (part("error"), part("message"))
     };
     let text = format!("the server refused with status {status}, {code}: {message}");
-    Trouble::Refused { code, text, passes: status == 503 }
+    ConsoleError::Refused { code, text, passes: status == 503 }
 }
 
 fn imported(response: &Value) -> Imported {
@@ -407,13 +394,13 @@ fn imported(response: &Value) -> Imported {
     }
 }
 
-fn list<T: DeserializeOwned>(response: Value) -> Result<Vec<T>, Trouble> {
+fn list<T: DeserializeOwned>(response: Value) -> Result<Vec<T>> {
     parsed(response)
 }
 
-fn parsed<T: DeserializeOwned>(response: Value) -> Result<T, Trouble> {
+fn parsed<T: DeserializeOwned>(response: Value) -> Result<T> {
     serde_json::from_value(response).map_err(|error| {
-        Trouble::Failed(Failure::failed(format!("cannot read the server's response: {error}")))
+        ConsoleError::Failed(Failure::failed(format!("cannot read the server's response: {error}")))
     })
 }
 

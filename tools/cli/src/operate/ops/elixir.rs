@@ -3,7 +3,7 @@
 use model::error::Code;
 use serde_json::Value;
 
-use super::console::{Console, Trouble, Wait};
+use super::console::{Console, ConsoleError, Wait};
 use super::expression::Call;
 use crate::base::failure::Failure;
 
@@ -51,22 +51,22 @@ pub(crate) fn evaluate(console: &Console, call: Call) -> Result<String, Failure>
             Ok(_) => {
                 Ok(format!("{{:ok, {}}}", group.trim_start_matches('0').parse().unwrap_or(0_u64)))
             }
-            Err(trouble) => refused(trouble),
+            Err(error) => refused(error),
         },
     }
 }
 
-fn said(outcome: Result<String, Trouble>) -> Result<String, Failure> {
+fn said(outcome: Result<String, ConsoleError>) -> Result<String, Failure> {
     outcome.map(|_| ":ok".to_owned()).or_else(refused)
 }
 
 /// A refusal that the reference implementation returns as a value.
-fn refused(trouble: Trouble) -> Result<String, Failure> {
-    match trouble {
-        Trouble::Refused { code, .. } if code != Code::Unauthorized.name() => {
+fn refused(error: ConsoleError) -> Result<String, Failure> {
+    match error {
+        ConsoleError::Refused { code, .. } if code != Code::Unauthorized.name() => {
             Ok(format!("{{:error, :{code}}}"))
         }
-        trouble => Err(trouble.into()),
+        error => Err(error.into()),
     }
 }
 
