@@ -168,7 +168,9 @@ impl Shard {
         poll!(self, early_changes, now);
         poll!(self, erasure, now);
         poll!(self, receipts, now);
-        poll!(self, healing, now);
+        if self.jobs.healing.job.has_work(&self.machine, &self.files, &self.pages) {
+            poll!(self, healing, now);
+        }
         if self.jobs.table_merges.job.has_work(&self.files, &self.facts) {
             poll!(self, table_merges, now);
         }

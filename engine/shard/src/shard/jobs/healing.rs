@@ -18,17 +18,31 @@ use std::collections::BTreeSet;
 
 use model::doubling::HashRange;
 use model::ids::Now;
-use raft::Index;
+use raft::{Index, NodeId};
 
-use super::Job;
+use super::Next;
+use crate::cluster::peer::{PeerMessage, SnapshotStep};
+use crate::files::file_set::FileSet;
 use crate::files::file_set::locks::Lock;
-use crate::shard::Shard;
+use crate::shard::Options;
+use crate::shard::groups::group::Group;
+use crate::state::machine::Machine;
 use crate::state::residency::stored_record::StoredRecord;
+use crate::tables::cache::PageCache;
 use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::{DAMAGED_PAGES_MAX, PageSource, TableDamage, Unread};
 
 /// Monotonic microseconds between two examinations. The cache reads a damaged page again by then.
 const EXAMINE_MICROS: u64 = 2_500_000;
+
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) groups: &'a mut [Group],
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) sends: &'a mut Vec<(NodeId, PeerMessage)>,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Healing {
@@ -66,172 +80,178 @@ enum Remedy {
     Records,
 }
 
-impl Job for Healing {
+impl Healing {
+    pub(crate) fn has_work(&self, machine: &Machine, files: &FileSet, pages: &PageCache) -> bool {
+        pages.damage.is_some()
+            || !files.damage.pages.is_empty()
+            || !self.unsuperseded.is_empty()
+            || machine.lacks_pinned()
+    }
+
     /// Examines the next page.
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        if shard.machine.lacks_pinned() {
-            self.load_pinned(shard, now);
-        }
-        if !self.unsuperseded.is_empty() && try_supersede(shard) {
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let mut next = self.load_pinned(parts, now);
+        if !self.unsuperseded.is_empty() && try_supersede(parts) {
             let ranges = std::mem::take(&mut self.unsuperseded);
-            ranges.into_iter().for_each(|range| self.replace_records(shard, range));
+            ranges.into_iter().for_each(|range| self.replace_records(parts, range));
         }
-        self.assess_new_page(shard);
-        let Some(place) = self.unexamined.checked_sub(1) else { return };
-        let damage = shard.files.damage.pages[place];
-        let Ok(finding) = examine(shard, damage) else { return };
-        (self.unexamined, shard.turn.more_work) = (place, true);
-        self.note(shard, damage, finding.clone());
+        next |= self.assess_new_page(parts);
+        let Some(place) = self.unexamined.checked_sub(1) else { return next };
+        let damage = parts.files.damage.pages[place];
+        let Ok(finding) = examine(parts, damage) else { return next };
+        self.unexamined = place;
+        self.note(parts, damage, finding.clone());
         match finding.remedy {
             Remedy::Records => {
-                shard.pages.damage = Some(damage);
-                return finding
-                    .lost
-                    .into_iter()
-                    .for_each(|range| self.replace_records(shard, range));
+                parts.pages.damage = Some(damage);
+                finding.lost.into_iter().for_each(|range| self.replace_records(parts, range));
+                return Next::Again;
             }
-            Remedy::Rebuild => shard.files.damage.wants_rebuild = true,
+            Remedy::Rebuild => parts.files.damage.wants_rebuild = true,
             Remedy::Nothing => {
-                shard.pages.damage.take_if(|last| *last == damage);
+                parts.pages.damage.take_if(|last| *last == damage);
             }
         }
-        shard.files.damage.pages.remove(place);
+        parts.files.damage.pages.remove(place);
+        Next::Again
     }
 
     /// Begins an examination, if one is due.
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
         if !self.findings.is_empty() {
-            self.forget_healed(shard);
+            self.forget_healed(parts);
         }
-        let files = &mut shard.files;
+        let files = &mut parts.files;
         if files.locks.is_held(Lock::Rebuild) || 0 < self.unexamined {
-            return;
+            return Next::Idle;
         }
         if files.damage.pages.is_empty() {
             self.unsuperseded.clear();
             if std::mem::take(&mut self.has_requests) {
-                shard.groups.iter_mut().for_each(|group| group.needs_healing = false);
+                parts.groups.iter_mut().for_each(|group| group.needs_healing = false);
             }
             files.locks.cancel_supersede();
             self.examine_at = now.monotonic + EXAMINE_MICROS;
         }
-        let found = shard.pages.damage.into_iter().chain(shard.pages.found.drain(..));
+        let found = parts.pages.damage.into_iter().chain(parts.pages.found.drain(..));
         found.for_each(|damage| files.damage.add_page(damage));
         if self.examine_at <= now.monotonic {
             self.examine_at = now.monotonic + EXAMINE_MICROS;
             self.unexamined = files.damage.pages.len();
             files.locks.cancel_supersede();
         }
+        Next::Idle
     }
-}
 
-impl Healing {
     /// Finds out which leaderships a new damaged page costs.
-    fn assess_new_page(&mut self, shard: &mut Shard) {
-        let mut pages = shard.files.damage.pages.iter().copied().chain(shard.pages.damage);
+    fn assess_new_page(&mut self, parts: &mut Parts) -> Next {
+        let mut pages = parts.files.damage.pages.iter().copied().chain(parts.pages.damage);
         let is_new = |damage: &TableDamage| self.findings.iter().all(|(known, _)| known != damage);
-        let Some(damage) = pages.find(is_new) else { return };
-        let Ok(finding) = examine(shard, damage) else { return };
-        let before = shard.files.damage.groups.clone();
-        self.note(shard, damage, finding);
+        let Some(damage) = pages.find(is_new) else { return Next::Idle };
+        let Ok(finding) = examine(parts, damage) else { return Next::Idle };
+        let before = parts.files.damage.groups.clone();
+        self.note(parts, damage, finding);
         // The next leader would otherwise return the leadership before the first examination.
-        for group in &shard.files.damage.groups - &before {
-            let slot = shard.slot_of(group);
-            if shard.groups[slot].node.status().role.leads() {
-                request_snapshot_from_all(shard, slot);
+        for group in &parts.files.damage.groups - &before {
+            let slot = parts.options.slot_of(group);
+            if parts.groups[slot].node.status().role.leads() {
+                request_snapshot_from_all(parts, slot);
             }
         }
-        shard.turn.more_work = true;
+        Next::Again
     }
 
-    fn note(&mut self, shard: &mut Shard, damage: TableDamage, finding: Finding) {
+    fn note(&mut self, parts: &mut Parts, damage: TableDamage, finding: Finding) {
         self.findings.retain(|(known, _)| *known != damage);
         if 2 * DAMAGED_PAGES_MAX <= self.findings.len() {
             self.findings.remove(0);
         }
         self.findings.push((damage, finding));
-        self.publish(shard);
+        self.publish(parts);
     }
 
     /// A page that waits for a rebuild counts as damage until its table is replaced.
-    fn forget_healed(&mut self, shard: &mut Shard) {
-        let (tables, files) = (&shard.machine.residency.tables.files, &shard.files);
+    fn forget_healed(&mut self, parts: &mut Parts) {
+        let (tables, files) = (&parts.machine.residency.tables.files, &parts.files);
         let awaits_rebuild = |(damage, finding): &(TableDamage, Finding)| {
             finding.remedy == Remedy::Rebuild
                 && (files.damage.wants_rebuild || files.locks.is_held(Lock::Rebuild))
                 && tables.iter().any(|table| table.file() == damage.file)
         };
-        let last = shard.pages.damage;
+        let last = parts.pages.damage;
         self.findings.retain(|it| {
             last == Some(it.0) || files.damage.pages.contains(&it.0) || awaits_rebuild(it)
         });
         let waiting = self.findings.iter().find(|it| awaits_rebuild(it));
-        shard.pages.damage = last.or(waiting.map(|(damage, _)| *damage));
-        self.publish(shard);
+        parts.pages.damage = last.or(waiting.map(|(damage, _)| *damage));
+        self.publish(parts);
     }
 
-    fn publish(&self, shard: &mut Shard) {
-        let (divisions, damage) = (&shard.machine.divisions, &mut shard.files.damage);
+    fn publish(&self, parts: &mut Parts) {
+        let (divisions, damage) = (&parts.machine.divisions, &mut parts.files.damage);
         let lost = self.findings.iter().flat_map(|(_, finding)| &finding.lost);
         let homes = lost.map(|range| divisions.home_of_slot(range.group.0));
         damage.groups = homes.filter(|home| divisions.exists(*home)).collect();
         damage.lacks_keys = self.findings.iter().any(|(_, finding)| finding.has_shared_keys);
     }
 
-    fn load_pinned(&mut self, shard: &mut Shard, now: Now) {
-        let waits = shard.pages.damage.is_some() && now.monotonic < self.load_at;
-        if waits || shard.files.locks.is_group_locked() {
-            return;
+    fn load_pinned(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let waits = parts.pages.damage.is_some() && now.monotonic < self.load_at;
+        if !parts.machine.lacks_pinned() || waits || parts.files.locks.is_group_locked() {
+            return Next::Idle;
         }
-        match shard.machine.load_pinned(&mut shard.pages) {
-            Ok(()) => shard.turn.more_work = true,
-            Err(Unread::Pending) => {}
-            Err(Unread::Damaged(damage)) => {
-                (shard.pages.damage, self.load_at) = (Some(damage), now.monotonic + EXAMINE_MICROS);
-            }
+        let loaded = parts.machine.load_pinned(parts.pages);
+        if let Err(Unread::Damaged(damage)) = loaded {
+            parts.pages.damage = Some(damage);
+            self.load_at = now.monotonic + EXAMINE_MICROS;
         }
+        Next::again_if(loaded.is_ok())
     }
 
     /// Requests a snapshot for a range, unless this node has no state of it. A group that has left
     /// the node is dropped anyway.
-    fn replace_records(&mut self, shard: &mut Shard, range: HashRange) {
-        let home = shard.machine.divisions.home_of_slot(range.group.0);
-        let slot = shard.machine.divisions.exists(home).then(|| shard.slot_of(home));
+    fn replace_records(&mut self, parts: &mut Parts, range: HashRange) {
+        let home = parts.machine.divisions.home_of_slot(range.group.0);
+        let slot = parts.machine.divisions.exists(home).then(|| parts.options.slot_of(home));
         let has_state = |slot: &usize| {
-            !shard.groups[*slot].replica.is_dropped() && Index(0) < shard.groups[*slot].applied().1
+            !parts.groups[*slot].replica.is_dropped() && Index(0) < parts.groups[*slot].applied().1
         };
         let Some(slot) = slot.filter(has_state) else {
-            if try_supersede(shard) {
-                shard.machine.supersede(range);
+            if try_supersede(parts) {
+                let is_running = slot.is_none_or(|slot| parts.groups[slot].replica.is_running());
+                assert!(is_running, "no snapshot relies on superseded records");
+                parts.machine.supersede(range);
             } else {
                 self.unsuperseded.insert(range);
             }
             return;
         };
-        let leader = shard.groups[slot].node.status().leader;
-        if leader.is_some_and(|leader| leader != shard.options.cluster.own) {
-            (shard.groups[slot].needs_healing, self.has_requests) = (true, true);
+        let leader = parts.groups[slot].node.status().leader;
+        if leader.is_some_and(|leader| leader != parts.options.cluster.own) {
+            parts.groups[slot].needs_healing = true;
+            self.has_requests = true;
         }
-        request_snapshot_from_all(shard, slot);
+        request_snapshot_from_all(parts, slot);
     }
 }
 
 /// Only the leader responds. The others note that this node cannot lead the group.
-fn request_snapshot_from_all(shard: &mut Shard, slot: usize) {
-    let node = &shard.groups[slot].node;
+fn request_snapshot_from_all(parts: &mut Parts, slot: usize) {
+    let Group { id, node, .. } = &parts.groups[slot];
     let voters = node.membership().voters.iter().copied();
     let mut others: BTreeSet<_> = voters.chain(node.status().leader).collect();
-    others.remove(&shard.options.cluster.own);
-    others.into_iter().for_each(|other| shard.request_snapshot(slot, other));
+    others.remove(&parts.options.cluster.own);
+    let request = |to| (to, PeerMessage::Snapshot { group: *id, step: SnapshotStep::Request });
+    parts.sends.extend(others.into_iter().map(request));
 }
 
-fn try_supersede(shard: &mut Shard) -> bool {
-    !shard.files.locks.is_group_locked() && shard.files.locks.try_supersede()
+fn try_supersede(parts: &mut Parts) -> bool {
+    !parts.files.locks.is_group_locked() && parts.files.locks.try_supersede()
 }
 
 /// Fails only while pages are being read.
-fn examine(shard: &mut Shard, damage: TableDamage) -> Result<Finding, Unread> {
-    let (machine, placement) = (&shard.machine, shard.options.placement);
+fn examine(parts: &mut Parts, damage: TableDamage) -> Result<Finding, Unread> {
+    let (machine, placement) = (&parts.machine, parts.options.placement);
     let (tables, doublings) = (&machine.residency.tables, machine.divisions.most());
     let rebuild = Finding { remedy: Remedy::Rebuild, ..Finding::default() };
     let Some(age) = tables.files.iter().position(|table| table.file() == damage.file) else {
@@ -243,13 +263,13 @@ fn examine(shard: &mut Shard, damage: TableDamage) -> Result<Finding, Unread> {
     if place == table.pages() {
         return Ok(rebuild);
     }
-    let page = match shard.pages.page(table, place) {
+    let page = match parts.pages.page(table, place) {
         Err(Unread::Damaged(_)) => {
             let is_lost = |range: &HashRange| {
                 let range = KeyRange::records(placement, *range);
                 table.overlaps(place, &range) && !tables.is_superseded(age, &range)
             };
-            let groups = shard.options.groups_after(doublings);
+            let groups = parts.options.groups_after(doublings);
             let lost = groups.map(|group| HashRange { group, doublings }).filter(is_lost);
             let lost: BTreeSet<HashRange> = lost.collect();
             let remedy = if lost.is_empty() { Remedy::Rebuild } else { Remedy::Records };
@@ -267,7 +287,7 @@ fn examine(shard: &mut Shard, damage: TableDamage) -> Result<Finding, Unread> {
         if entry.value.is_none_or(|value| decode(value).is_some()) {
             continue;
         }
-        match tables.get(&mut shard.pages, entry.key, decode) {
+        match tables.get(parts.pages, entry.key, decode) {
             // Erasure overwrites earlier versions.
             Ok(_) => {}
             Err(Unread::Pending) => return Err(Unread::Pending),
@@ -278,9 +298,9 @@ fn examine(shard: &mut Shard, damage: TableDamage) -> Result<Finding, Unread> {
             }
         }
     }
-    resident.iter().for_each(|id| shard.machine.touch(id.as_str()));
+    resident.iter().for_each(|id| parts.machine.touch(id.as_str()));
     if !resident.is_empty() {
-        shard.files.request_checkpoint();
+        parts.files.request_checkpoint();
     }
     let is_intact = lost.is_empty() && resident.is_empty();
     let remedy = if is_intact { Remedy::Nothing } else { Remedy::Records };
