@@ -257,6 +257,13 @@ impl Reads {
 }
 
 impl PendingRead {
+    /// The read of a whole block on this disk, which is given with its last event.
+    pub(crate) fn whole(purpose: Purpose, life: NumberedLife, block: (Extent, Seq)) -> PendingRead {
+        let (extent, last) = block;
+        let cursor = Seq(extent.first.0 - 1);
+        PendingRead { purpose, life, stored: None, extent, cursor, last, nearby: None }
+    }
+
     /// The events after its cursor, from bytes of the chunk that begin at `start`.
     fn decode(
         &self,

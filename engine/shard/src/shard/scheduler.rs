@@ -213,8 +213,9 @@ impl Shard {
     fn deliver_notice(&mut self, now: Now) -> ControlFlow<Next, Notice> {
         let notice = self.turn.notices.pop_front().expect("a notice waits");
         let notice = offer!(self, imports, notice, now)?;
-        let notice = offer!(self, repairs, notice, now)?;
+        // A lost block must wake the scrub, which checks the ends of its chunk.
         let notice = offer!(self, scrub, notice, now)?;
+        let notice = offer!(self, repairs, notice, now)?;
         let notice = offer!(self, compaction, notice, now)?;
         let notice = offer!(self, keeper_copies, notice, now)?;
         let notice = offer!(self, early_changes, notice, now)?;

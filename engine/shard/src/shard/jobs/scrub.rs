@@ -13,23 +13,38 @@
 mod circle;
 mod file_check;
 
+use std::ops::ControlFlow::{self, Break, Continue};
+
 use model::aligned::AlignedBuffer;
 use model::doubling::HashRange;
 use model::ids::{GroupId, Now, Placement};
 
 use self::circle::{Circle, Step};
 use self::file_check::{FileCheck, Progress};
-use super::{Job, Notice};
+use super::{Next, Notice};
 use crate::effect::{BatchNumber, FileName};
-use crate::files::block_reads::Purpose;
-use crate::files::file_set::Barrier;
-use crate::shard::Shard;
+use crate::files::block_reads::{Purpose, Reads};
+use crate::files::file_set::{Barrier, FileSet};
+use crate::state::machine::Machine;
 use crate::state::residency::walk::Walk;
 use crate::tables::TableDamage;
+use crate::tables::cache::PageCache;
 use crate::tables::keys::{KeyRange, Section};
 
 /// Monotonic microseconds after which a verification is repeated for a node that still waits.
 const REPEAT_MICROS: u64 = 3_600_000_000;
+
+pub(crate) struct Parts<'a> {
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) reads: &'a mut Reads,
+    pub(crate) durable_batch: BatchNumber,
+    /// Whether the shard has read its log and serves its groups.
+    pub(crate) is_ready: bool,
+    pub(crate) is_damaged: bool,
+    pub(crate) slice_records: usize,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Scrub {
@@ -63,47 +78,122 @@ impl Scrub {
         }
     }
 
+    /// Takes the next step, if one is due.
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        if self.check.is_none()
+            && let Some((chunk, directory)) = parts.files.chunks.take_suspect()
+        {
+            self.check = Some(FileCheck::of_chunk(chunk, directory));
+        }
+        if self.check.is_some() {
+            return self.check_file(parts);
+        }
+        if !self.has_begun {
+            self.has_begun = parts.is_ready;
+            return Next::Idle;
+        }
+        // While repaired blocks are being written, a further one would not be stored.
+        if self.is_reading || !parts.machine.residency.holds.repaired.is_empty() {
+            return Next::Idle;
+        }
+        let Some(cost) = self.due_cost(parts) else {
+            return if self.verifying.is_some() { Next::Idle } else { Next::ASLEEP };
+        };
+        let mut next = Next::Idle;
+        match self.circle.work(parts) {
+            Step::Unfinished(next) => return next,
+            Step::Read(read) => {
+                self.is_reading = true;
+                parts.reads.request(read);
+                return Next::Idle;
+            }
+            Step::Check(check) => self.check = Some(check),
+            Step::Done(after) => next = after,
+            Step::Last => self.end_circle(parts, now),
+        }
+        self.credit -= cost;
+        next | Next::again_if(self.check.is_some() || self.due_cost(parts).is_some())
+    }
+
+    /// Lets time pass. A scrub that is behind catches up by one circle at most.
+    pub(crate) fn tick(&mut self, parts: &Parts, now: Now) -> Next {
+        let Some(interval) = self.interval else { return Next::Idle };
+        let steps = Circle::steps(parts);
+        let before = self.credited_at.replace(now.monotonic).unwrap_or(now.monotonic);
+        let earned = u128::from(now.monotonic.saturating_sub(before)) * steps;
+        self.credit = (self.credit + earned).min(u128::from(interval) * steps);
+        Next::Idle
+    }
+
+    pub(crate) fn receive(
+        &mut self,
+        parts: &mut Parts,
+        notice: Notice,
+        now: Now,
+    ) -> ControlFlow<Next, Notice> {
+        match notice {
+            // Its read ends after a repair, if the block was damaged.
+            Notice::BlockRead(Purpose::Scrub, block) => {
+                self.is_reading = false;
+                self.circle.has_omissions |= block.is_err();
+            }
+            Notice::FileRead(read, bytes) => {
+                let (owner, piece) =
+                    (parts.files.identity(), bytes.as_ref().map(AlignedBuffer::as_slice));
+                let is_own = self.check.as_mut().is_some_and(|it| it.done(owner, read, piece));
+                if !is_own {
+                    return Continue(Notice::FileRead(read, bytes));
+                }
+            }
+            Notice::Verify(number) => self.verify(parts, number, now),
+            _ => return Continue(notice),
+        }
+        Break(Next::Idle)
+    }
+
     /// The cost of the next step, if that is due.
-    fn due_cost(&self, shard: &Shard) -> Option<u128> {
+    fn due_cost(&self, parts: &Parts) -> Option<u128> {
         match self.verifying {
-            Some((_, checkpoint)) if shard.files.has_passed(checkpoint) => Some(0),
+            Some((_, checkpoint)) if parts.files.has_passed(checkpoint) => Some(0),
             Some(_) => None,
             None => self.interval.map(u128::from).filter(|cost| *cost <= self.credit),
         }
     }
 
     /// Known damage must heal first, since the verification would fail.
-    fn verify(&mut self, shard: &mut Shard, number: u64, now: Now) {
-        let is_due = shard.files.damage.verified < number || self.repeat_at <= now.monotonic;
-        if is_due && self.verifying.is_none() && !shard.is_damaged() {
+    fn verify(&mut self, parts: &mut Parts, number: u64, now: Now) {
+        let is_due = parts.files.damage.verified < number || self.repeat_at <= now.monotonic;
+        if is_due && self.verifying.is_none() && !parts.is_damaged {
             // The scrub reads neither the checkpoint nor the log, so their content is written anew.
-            let has_log = BatchNumber(0) < shard.wal.durable_batch();
+            let has_log = BatchNumber(0) < parts.durable_batch;
             let checkpoint =
-                if has_log { shard.files.request_checkpoint() } else { Barrier::default() };
-            (self.verifying, self.circle) = (Some((number, checkpoint)), Circle::new(Walk::all()));
+                if has_log { parts.files.request_checkpoint() } else { Barrier::default() };
+            self.verifying = Some((number, checkpoint));
+            self.circle = Circle::new(Walk::all());
         }
     }
 
-    fn end_circle(&mut self, shard: &mut Shard, now: Now) {
+    fn end_circle(&mut self, parts: &mut Parts, now: Now) {
         let circle = std::mem::replace(&mut self.circle, Circle::new(Walk::all()));
-        if let Some((number, _)) = self.verifying.take() {
-            shard.files.damage.verified = if circle.has_omissions { 0 } else { number };
+        if let Some((number, checkpoint)) = self.verifying.take() {
+            assert!(parts.files.has_passed(checkpoint), "another node will discard its copy");
+            parts.files.damage.verified = if circle.has_omissions { 0 } else { number };
             self.repeat_at = now.monotonic + REPEAT_MICROS;
         }
     }
 
     /// The check ends without a result if its file has been replaced.
-    fn check_file(&mut self, shard: &mut Shard) {
-        let Some(check) = &mut self.check else { return };
-        let (file, files) = (check.file, &mut shard.files);
-        let table = shard.machine.residency.tables.files.iter().find(|it| it.file() == file);
+    fn check_file(&mut self, parts: &mut Parts) -> Next {
+        let Some(check) = &mut self.check else { return Next::Idle };
+        let (file, files) = (check.file, &mut parts.files);
+        let table = parts.machine.residency.tables.files.iter().find(|it| it.file() == file);
         let is_chunk = matches!(file, FileName::Chunk(chunk) if files.chunks.get(chunk).is_some());
         let progress = (is_chunk || table.is_some()).then(|| check.work(files));
-        shard.turn.more_work |= progress != Some(Progress::Pending);
         match (progress, table) {
-            (Some(Progress::Pending | Progress::Again), _) => return,
+            (Some(Progress::Pending), _) => return Next::Idle,
+            (Some(Progress::Again), _) => return Next::Again,
             (Some(Progress::Damaged), Some(table)) => {
-                shard.pages.report(TableDamage { file, offset: table.mark.index.start });
+                parts.pages.report(TableDamage { file, offset: table.mark.index.start });
             }
             (Some(Progress::Damaged), None) => {
                 files.damage.chunks.insert(file.number());
@@ -114,68 +204,6 @@ impl Scrub {
             (Some(Progress::Intact), Some(_)) | (None, _) => {}
         }
         self.check = None;
-    }
-}
-
-impl Job for Scrub {
-    /// Takes the next step, if one is due.
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        if self.check.is_none()
-            && let Some((chunk, directory)) = shard.files.chunks.take_suspect()
-        {
-            self.check = Some(FileCheck::of_chunk(chunk, directory));
-        }
-        if self.check.is_some() {
-            return self.check_file(shard);
-        }
-        if !self.has_begun {
-            self.has_begun = shard.is_ready() && shard.log_reads.is_over();
-            return;
-        }
-        // While repaired blocks are being written, a further one would not be stored.
-        if self.is_reading || !shard.machine.residency.holds.repaired.is_empty() {
-            return;
-        }
-        let Some(cost) = self.due_cost(shard) else { return };
-        match self.circle.work(shard) {
-            Step::Unfinished => return,
-            Step::Read(read) => {
-                self.is_reading = true;
-                return shard.reads.request(read);
-            }
-            Step::Check(check) => self.check = Some(check),
-            Step::Done => {}
-            Step::Last => self.end_circle(shard, now),
-        }
-        self.credit -= cost;
-        shard.turn.more_work |= self.check.is_some() || self.due_cost(shard).is_some();
-    }
-
-    /// Lets time pass. A scrub that is behind catches up by one circle at most.
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
-        let Some(interval) = self.interval else { return };
-        let steps = Circle::steps(shard);
-        let before = self.credited_at.replace(now.monotonic).unwrap_or(now.monotonic);
-        let earned = u128::from(now.monotonic.saturating_sub(before)) * steps;
-        self.credit = (self.credit + earned).min(u128::from(interval) * steps);
-    }
-
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
-        match notice {
-            // Its read ends after a repair, if the block was damaged.
-            Notice::BlockRead(Purpose::Scrub, block) => {
-                self.is_reading = false;
-                self.circle.has_omissions |= block.is_err();
-            }
-            Notice::FileRead(read, bytes) => {
-                let (owner, piece) =
-                    (shard.files.identity(), bytes.as_ref().map(AlignedBuffer::as_slice));
-                let is_own = self.check.as_mut().is_some_and(|it| it.done(owner, read, piece));
-                return (!is_own).then_some(Notice::FileRead(read, bytes));
-            }
-            Notice::Verify(number) => self.verify(shard, number, now),
-            _ => return Some(notice),
-        }
-        None
+        Next::Again
     }
 }

@@ -7,14 +7,30 @@ use crate::shard::jobs::compaction::Compaction;
 use crate::shard::jobs::healing::{self, Healing};
 use crate::shard::jobs::imports::Imports;
 use crate::shard::jobs::repairs::Repairs;
-use crate::shard::jobs::scrub::Scrub;
+use crate::shard::jobs::scrub::{self, Scrub};
 
 impl Shard {
     old_job!(imports, Imports);
 
     old_job!(repairs, Repairs);
 
-    old_job!(scrub, Scrub);
+    pub(super) fn scrub<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut Scrub, &mut scrub::Parts) -> T,
+    ) -> T {
+        let mut parts = scrub::Parts {
+            durable_batch: self.wal.durable_batch(),
+            is_ready: self.is_ready() && self.log_reads.is_over(),
+            is_damaged: self.is_damaged(),
+            slice_records: self.slice_records(),
+            machine: &mut self.machine,
+            files: &mut self.files,
+            pages: &mut self.pages,
+            reads: &mut self.reads,
+        };
+        call(&mut self.jobs.scrub.job, &mut parts)
+    }
 
     old_job!(compaction, Compaction);
 

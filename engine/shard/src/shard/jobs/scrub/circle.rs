@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use model::ids::{Seq, SessionId};
 
 use super::file_check::FileCheck;
+use super::{Next, Parts};
 use crate::files::block_reads::{PendingRead, Purpose};
-use crate::shard::Shard;
 use crate::state::residency::stored_record::StoredRecord;
 use crate::state::residency::walk::Walk;
 use crate::state::sessions::{Sessions, Slot};
@@ -35,12 +35,12 @@ pub(super) struct Circle {
 
 #[derive(Debug)]
 pub(super) enum Step {
-    Unfinished,
+    Unfinished(Next),
     /// A block of the step's session is to be read.
     Read(PendingRead),
     /// The step consists of this check.
     Check(FileCheck),
-    Done,
+    Done(Next),
     /// The circle is complete.
     Last,
 }
@@ -51,44 +51,45 @@ impl Circle {
     }
 
     /// About how many steps a circle has.
-    pub(super) fn steps(shard: &Shard) -> u128 {
-        let tables = shard.machine.residency.tables.files.iter();
-        let parts = tables.map(|table| table.pages() + 1).sum::<usize>();
-        let chunks = shard.files.chunks.numbers().len();
-        u128::from(shard.machine.session_count()) + (parts + chunks) as u128 + 1
+    pub(super) fn steps(parts: &Parts) -> u128 {
+        let tables = parts.machine.residency.tables.files.iter();
+        let pages = tables.map(|table| table.pages() + 1).sum::<usize>();
+        let chunks = parts.files.chunks.numbers().len();
+        u128::from(parts.machine.session_count()) + (pages + chunks) as u128 + 1
     }
 
-    pub(super) fn work(&mut self, shard: &mut Shard) -> Step {
+    pub(super) fn work(&mut self, parts: &mut Parts) -> Step {
         if !self.walked.is_empty() {
-            return self.check_session(shard);
+            return self.check_session(parts);
         }
         if !self.walk.is_over() {
-            return self.find_sessions(shard);
+            return self.find_sessions(parts);
         }
         if !self.undecoded.is_empty() {
-            return self.check_value(shard);
+            return self.check_value(parts);
         }
-        let end = *self.files_end.get_or_insert(shard.files.next_number());
-        self.check_table(shard, end).or_else(|| self.check_chunk(shard, end)).unwrap_or(Step::Last)
+        let end = *self.files_end.get_or_insert(parts.files.next_number());
+        self.check_table(parts, end).or_else(|| self.check_chunk(parts, end)).unwrap_or(Step::Last)
     }
 
     /// Passing only receipts counts as a step.
-    fn find_sessions(&mut self, shard: &mut Shard) -> Step {
-        let (walk, machine) = (self.walk.in_steps_of(shard.slice_records()), &mut shard.machine);
-        let Ok(slots) = machine.walk(&mut shard.pages, walk) else { return Step::Unfinished };
+    fn find_sessions(&mut self, parts: &mut Parts) -> Step {
+        let (walk, machine) = (self.walk.in_steps_of(parts.slice_records), &mut parts.machine);
+        let Ok(slots) = machine.walk(parts.pages, walk) else {
+            return Step::Unfinished(Next::Idle);
+        };
         let ids = slots.into_iter().map(|slot| (machine.sessions.id(slot).clone(), Seq(0)));
         self.walked.extend(ids);
         self.has_omissions |= !std::mem::take(&mut self.walk.losses).is_empty();
-        shard.turn.more_work = true;
-        if self.walked.is_empty() { Step::Done } else { Step::Unfinished }
+        if self.walked.is_empty() { Step::Done(Next::Again) } else { Step::Unfinished(Next::Again) }
     }
 
-    fn check_session(&mut self, shard: &mut Shard) -> Step {
-        let machine = &mut shard.machine;
+    fn check_session(&mut self, parts: &mut Parts) -> Step {
+        let machine = &mut parts.machine;
         let (id, from) = self.walked.front_mut().expect("the walk has found a session");
-        match machine.load_in_passing(&mut shard.pages, id.as_str()) {
+        match machine.load_in_passing(parts.pages, id.as_str()) {
             Ok(()) => {}
-            Err(Unread::Pending) => return Step::Unfinished,
+            Err(Unread::Pending) => return Step::Unfinished(Next::Idle),
             Err(Unread::Damaged(_)) => self.has_omissions = true,
         }
         let slot = machine.sessions.resident(id.as_str());
@@ -97,17 +98,18 @@ impl Circle {
             return Step::Read(read);
         }
         self.walked.pop_front();
-        Step::Done
+        Step::Done(Next::Idle)
     }
 
     /// Reads the next page from the disk, with its values: the walk has taken some records from
     /// memory, which a start cannot do. `None` after the last table.
-    fn check_table(&mut self, shard: &mut Shard, end: u64) -> Option<Step> {
-        let tables = shard.machine.residency.tables.files.iter();
+    fn check_table(&mut self, parts: &mut Parts, end: u64) -> Option<Step> {
+        let tables = parts.machine.residency.tables.files.iter();
         let unchecked = tables.filter(|table| (self.page.0..end).contains(&table.mark.number));
         let table = unchecked.min_by_key(|table| table.mark.number)?;
         if table.mark.number != self.page.0 {
-            (self.page, self.is_page_requested) = ((table.mark.number, 0), false);
+            self.page = (table.mark.number, 0);
+            self.is_page_requested = false;
         }
         let (number, place) = self.page;
         if place == table.pages() {
@@ -115,9 +117,9 @@ impl Circle {
             return Some(Step::Check(FileCheck::of_table(table)));
         }
         if !std::mem::replace(&mut self.is_page_requested, true) {
-            shard.pages.drop_page(table, place);
+            parts.pages.drop_page(table, place);
         }
-        match shard.pages.page(table, place) {
+        match parts.pages.page(table, place) {
             Ok(page) => {
                 for entry in page.from(&[]).take_while(|it| it.key[0] == Section::Records as u8) {
                     if entry.value.is_some_and(|value| decode(entry.key, value).is_none()) {
@@ -125,32 +127,32 @@ impl Circle {
                     }
                 }
             }
-            Err(Unread::Pending) => return Some(Step::Unfinished),
+            Err(Unread::Pending) => return Some(Step::Unfinished(Next::Idle)),
             Err(Unread::Damaged(_)) => self.has_omissions = true,
         }
-        (self.page, self.is_page_requested) = ((number, place + 1), false);
-        Some(Step::Done)
+        self.page = (number, place + 1);
+        self.is_page_requested = false;
+        Some(Step::Done(Next::Idle))
     }
 
     /// Erasure overwrites earlier versions, so only the newest one counts. Its lookup reports the
     /// damage.
-    fn check_value(&mut self, shard: &mut Shard) -> Step {
+    fn check_value(&mut self, parts: &mut Parts) -> Step {
         let key = self.undecoded.last().expect("a value is left");
-        match shard.machine.residency.tables.get(&mut shard.pages, key, |it| decode(key, it)) {
+        match parts.machine.residency.tables.get(parts.pages, key, |it| decode(key, it)) {
             Ok(_) => {}
-            Err(Unread::Pending) => return Step::Unfinished,
+            Err(Unread::Pending) => return Step::Unfinished(Next::Idle),
             Err(Unread::Damaged(_)) => self.has_omissions = true,
         }
         self.undecoded.pop();
-        shard.turn.more_work = true;
-        Step::Unfinished
+        Step::Unfinished(Next::Again)
     }
 
     /// `None` after the last chunk.
-    fn check_chunk(&mut self, shard: &Shard, end: u64) -> Option<Step> {
-        let chunk = shard.files.chunks.first_from(self.chunk).filter(|chunk| *chunk < end)?;
+    fn check_chunk(&mut self, parts: &Parts, end: u64) -> Option<Step> {
+        let chunk = parts.files.chunks.first_from(self.chunk).filter(|chunk| *chunk < end)?;
         self.chunk = chunk + 1;
-        Some(Step::Check(FileCheck::of_chunk(chunk, shard.files.chunks.get(chunk)?.directory)))
+        Some(Step::Check(FileCheck::of_chunk(chunk, parts.files.chunks.get(chunk)?.directory)))
     }
 }
 
@@ -163,14 +165,6 @@ fn next_block(sessions: &Sessions, slot: Slot, from: Seq) -> Option<PendingRead>
     let session = sessions.living(slot)?;
     let checked = session.extents.partition_point(|extent| extent.first < from);
     let next = session.extents[checked..].iter().find(|extent| extent.archive().is_none())?;
-    let (extent, last) = session.block_of(next.first)?;
-    Some(PendingRead {
-        purpose: Purpose::Scrub,
-        life: session.numbered_life(sessions.id(slot).clone()),
-        stored: None,
-        extent,
-        cursor: Seq(extent.first.0 - 1),
-        last,
-        nearby: None,
-    })
+    let life = session.numbered_life(sessions.id(slot).clone());
+    Some(PendingRead::whole(Purpose::Scrub, life, session.block_of(next.first)?))
 }
