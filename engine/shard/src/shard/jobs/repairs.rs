@@ -13,6 +13,7 @@
 //! session and retries by itself. The member with the last copy keeps its files meanwhile.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use model::api::Event;
 use model::ids::{ArchiveId, Now, Seq, SessionId};
@@ -20,22 +21,41 @@ use model::limits::{REPAIR_TIMEOUT_MS, REPAIRS_PER_SHARD, SNAPSHOT_SILENCE_MS};
 use model::packed::Block;
 use raft::NodeId;
 
-use super::{Job, Notice};
+use super::{Next, Notice};
 use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
-use crate::files::block_reads::{PendingRead, Purpose};
+use crate::effect::Facts;
+use crate::files::block_reads::{PendingRead, Purpose, Reads};
 use crate::files::chunk::Damage;
 use crate::files::chunk_writer::ChunkWriter;
-use crate::files::file_set::Origin;
+use crate::files::file_set::{FileSet, Origin};
 use crate::files::file_writer::FileState;
-use crate::shard::Shard;
+use crate::shard::Options;
+use crate::shard::groups::group::Group;
+use crate::shard::peers::neighbours::Neighbours;
+use crate::state::machine::Machine;
 use crate::state::session::{Extent, Session};
 use crate::tables::Unread;
+use crate::tables::cache::PageCache;
 
 /// Blocks in one file.
 const BLOCKS_PER_PATCH: usize = 256;
 /// Monotonic microseconds between two attempts to repair a block that no reader needs.
 const RETRY_MICROS: u64 = 3 * SNAPSHOT_SILENCE_MS * 1_000;
 const NO_REPLICA: Damage = "block cannot be read, and no other replica has it";
+
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) groups: &'a [Group],
+    pub(crate) neighbours: &'a Neighbours,
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) reads: &'a mut Reads,
+    pub(crate) facts: &'a mut Facts,
+    pub(crate) sends: &'a mut Vec<(NodeId, PeerMessage)>,
+    /// The results that the scheduler gives to readers.
+    pub(crate) fetched: Vec<(Purpose, Result<Block, Damage>)>,
+}
 
 /// Blocks that are fetched from other replicas, one after the other, and the file for them.
 #[derive(Debug, Default)]
@@ -112,15 +132,9 @@ impl Lost {
 
     /// The read of the events that have yet to arrive.
     fn read(&self, session: &Session, number: u64) -> PendingRead {
-        PendingRead {
-            purpose: Purpose::Repair(number),
-            life: session.numbered_life(self.session.clone()),
-            stored: None,
-            extent: self.extent,
-            cursor: self.cursor(),
-            last: self.last,
-            nearby: None,
-        }
+        let life = session.numbered_life(self.session.clone());
+        let whole = PendingRead::whole(Purpose::Repair(number), life, (self.extent, self.last));
+        PendingRead { cursor: self.cursor(), ..whole }
     }
 
     fn want(&self) -> Want {
@@ -133,67 +147,71 @@ impl Lost {
     }
 }
 
-impl Job for Repairs {
+impl Repairs {
     /// Asks for the next block, and continues to write the file.
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        if !self.retries.is_empty() {
-            self.retry(shard, now);
-        }
-        let holds = &shard.machine.residency.holds;
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        self.retry(parts, now);
+        let holds = &parts.machine.residency.holds;
         if self.lost.is_empty() && self.restoring.is_empty() && holds.repaired.is_empty() {
-            return;
+            return if self.retries.is_empty() { Next::ASLEEP } else { Next::Idle };
         }
         while self.lost.front().is_some_and(|lost| lost.request.is_none()) {
-            self.ask_for_block(shard, now);
+            self.ask_for_block(parts, now);
         }
-        self.write_patch(shard);
+        let next = self.write_patch(parts);
         let patched = self.patch.iter().flat_map(|patch| &patch.replaced).map(|(id, ..)| id);
         let lost = self.lost.iter().chain(self.restoring.values()).map(|lost| &lost.session);
-        shard.machine.residency.holds.repaired = lost.chain(patched).cloned().collect();
+        parts.machine.residency.holds.repaired = lost.chain(patched).cloned().collect();
+        next
     }
 
     /// Asks the next member if one does not answer.
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
         self.unavailable.retain(|_, until| now.monotonic < *until);
-        shard.files.damage.lacks_blocks = !(self.lost.is_empty() && self.retries.is_empty());
+        parts.files.damage.lacks_blocks = !(self.lost.is_empty() && self.retries.is_empty());
         self.failed.retain(|failed| self.retries.iter().any(|(.., extent)| extent == failed));
         let failed = self.retries.iter().find(|(.., extent)| self.failed.first() == Some(extent));
-        shard.files.damage.unrepaired = failed.map(|(_, session, _)| session.clone());
+        parts.files.damage.unrepaired = failed.map(|(_, session, _)| session.clone());
         let timeout = REPAIR_TIMEOUT_MS * 1_000;
-        if let Some(lost) = self.lost.front_mut() {
-            let late = |(_, _, at): &(_, _, u64)| timeout <= now.monotonic.saturating_sub(*at);
-            shard.turn.more_work |= lost.request.take_if(|request| late(request)).is_some();
-        }
+        let late = |(_, _, at): &mut (_, _, u64)| timeout <= now.monotonic.saturating_sub(*at);
+        Next::again_if(self.lost.front_mut().and_then(|lost| lost.request.take_if(late)).is_some())
     }
 
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
+    pub(crate) fn receive(
+        &mut self,
+        parts: &mut Parts,
+        notice: Notice,
+        now: Now,
+    ) -> ControlFlow<Next, Notice> {
         match notice {
-            Notice::BlockLost(read, damage) => self.block_lost(shard, *read, damage, now),
+            Notice::BlockLost(read, damage) => {
+                return Break(self.block_lost(parts, *read, damage, now));
+            }
             Notice::Snapshot { from, step, .. } if self.awaits(from, &step) => {
-                let SnapshotStep::Events { runs, .. } = *step else { return None };
-                let runs = runs.into_iter().map_while(|run| shard.reads.checked(run));
+                let SnapshotStep::Events { runs, .. } = *step else { return Break(Next::Idle) };
+                let runs = runs.into_iter().map_while(|run| parts.reads.checked(run));
                 let runs: Vec<Run> = runs.collect();
-                self.block_came(shard, from, &runs);
+                self.block_came(parts, from, &runs);
+                return Break(Next::Again);
             }
             Notice::BlockRead(Purpose::Repair(number), events) => {
                 let mut lost = self.restoring.remove(&number).expect("a repair waits for it");
-                lost.events.extend(events.ok()?.to_events());
+                let Ok(events) = events else { return Break(Next::Idle) };
+                lost.events.extend(events.to_events());
                 if lost.is_here() {
-                    self.keep_block(shard, &lost);
+                    self.keep_block(parts, &lost);
                 } else {
-                    self.restore(shard, lost);
+                    self.restore(parts, lost);
                 }
             }
             Notice::ReaderGone(purpose) => {
                 self.lost.iter_mut().for_each(|it| it.waiting.retain(|it| it.purpose != purpose));
             }
-            _ => return Some(notice),
+            _ => return Continue(notice),
         }
-        None
+        Break(Next::Idle)
     }
-}
 
-impl Repairs {
     /// Whether a message is the response to the request in flight.
     fn awaits(&self, from: NodeId, step: &SnapshotStep) -> bool {
         let SnapshotStep::Events { number, .. } = step else { return false };
@@ -202,24 +220,33 @@ impl Repairs {
     }
 
     /// Begins to repair a block that a reader waits for.
-    fn block_lost(&mut self, shard: &mut Shard, read: PendingRead, damage: Damage, now: Now) {
-        if matches!(read.purpose, Purpose::Move(_)) {
+    fn block_lost(
+        &mut self,
+        parts: &mut Parts,
+        read: PendingRead,
+        damage: Damage,
+        now: Now,
+    ) -> Next {
+        let session = if matches!(read.purpose, Purpose::Move(_)) {
             self.retry_later(read.life.session(), read.extent, now);
-            return shard.fetched(read.purpose, Err(damage));
-        }
-        let Some(session) = session_of(shard, read.life.session(), read.life.number) else {
-            return shard.fetched(read.purpose, Err(damage));
+            None
+        } else {
+            session_of(parts, read.life.session(), read.life.number)
         };
-        let block = session.block_of(read.cursor.next());
-        let Some((extent, last)) = block else { return shard.fetched(read.purpose, Err(damage)) };
+        let block = session.and_then(|session| session.block_of(read.cursor.next()));
+        let Some((session, (extent, last))) = session.zip(block) else {
+            parts.fetched.push((read.purpose, Err(damage)));
+            return Next::Idle;
+        };
         if extent != read.extent {
             // The block was replaced since the read began.
             let stored = extent.archive().and_then(|archive| session.stored_in(archive));
             let last = last.min(read.last);
-            return shard.reads.request(PendingRead { extent, stored, last, ..read });
+            parts.reads.request(PendingRead { extent, stored, last, ..read });
+            return Next::Idle;
         }
         self.retry_later(read.life.session(), extent, now);
-        shard.files.damage.lacks_blocks = true;
+        parts.files.damage.lacks_blocks = true;
         // A request of another replica does not wait: that replica can ask other members, and this
         // node may be waiting for it.
         let waits = !matches!(read.purpose, Purpose::EventRequest(..));
@@ -236,12 +263,15 @@ impl Repairs {
                     Lost::new(read.life.life.session, read.life.number, (extent, last), damage);
                 self.lost.push_back(Lost { waiting, ..lost });
             }
-            None => return read_from_archive(shard, read, damage),
+            None => {
+                read_from_archive(parts, read, damage);
+                return Next::Idle;
+            }
         }
-        shard.turn.more_work = true;
         if !waits {
-            shard.fetched(purpose, Err(damage));
+            parts.fetched.push((purpose, Err(damage)));
         }
+        Next::Again
     }
 
     fn retry_later(&mut self, session: &SessionId, extent: Extent, now: Now) {
@@ -252,11 +282,11 @@ impl Repairs {
     }
 
     /// Begins the next attempt that is due, unless its block was replaced, evicted or deleted.
-    fn retry(&mut self, shard: &mut Shard, now: Now) {
-        let (machine, is_idle) = (&mut shard.machine, self.lost.is_empty() && self.patch.is_none());
+    fn retry(&mut self, parts: &mut Parts, now: Now) {
+        let (machine, is_idle) = (&mut parts.machine, self.lost.is_empty() && self.patch.is_none());
         let next = self.retries.front().filter(|(due, ..)| is_idle && *due <= now.monotonic);
         let Some((_, id, extent)) = next.cloned() else { return };
-        let loaded = machine.load_in_passing(&mut shard.pages, id.as_str());
+        let loaded = machine.load_in_passing(parts.pages, id.as_str());
         if loaded == Err(Unread::Pending) {
             return;
         }
@@ -266,12 +296,12 @@ impl Repairs {
             && let Some(block) = session.block_of(extent.first).filter(|it| it.0 == extent)
         {
             let lost = Lost::new(id.clone(), session.life, block, NO_REPLICA);
-            if !shard.options.cluster.is_alone() {
+            if !parts.options.cluster.is_alone() {
                 self.lost.push_back(lost);
             } else if self.may_restore(&lost) {
                 // Its disk may have failed only for a while. If not, the archive serves the read.
-                let number = shard.reads.take_number();
-                shard.reads.request(lost.read(session, number));
+                let number = parts.reads.take_number();
+                parts.reads.request(lost.read(session, number));
                 self.restoring.insert(number, lost);
             }
         } else if loaded.is_ok() {
@@ -281,30 +311,30 @@ impl Repairs {
     }
 
     /// Asks the next member for the first block. If none is left, ends its repair.
-    fn ask_for_block(&mut self, shard: &mut Shard, now: Now) {
+    fn ask_for_block(&mut self, parts: &mut Parts, now: Now) {
         let Some(mut lost) = self.lost.pop_front() else { return };
-        let slot = shard.home(lost.session.as_str());
-        let group = &shard.groups[slot];
-        let own = shard.options.cluster.own;
-        let fit = |id: &NodeId| *id != own && !lost.asked.contains(id) && shard.is_alive(*id, slot);
+        let group = &parts.groups[parts.options.home(parts.machine, lost.session.as_str())];
+        let own = parts.options.cluster.own;
+        let is_alive = |id: NodeId| id != own && parts.neighbours.is_alive(id, group.id);
+        let fit = |id: &NodeId| !lost.asked.contains(id) && is_alive(*id);
         let Some(member) = group.node.membership().members().find(fit) else {
             let place = (lost.extent.chunk, lost.extent.offset);
             self.unavailable.insert(place, now.monotonic + SNAPSHOT_SILENCE_MS * 1_000);
             if !self.failed.contains(&lost.extent) {
                 self.failed.push(lost.extent);
             }
-            if !shard.options.cluster.is_alone() {
+            if !parts.options.cluster.is_alone() {
                 lost.damage = NO_REPLICA;
             }
             for read in std::mem::take(&mut lost.waiting) {
-                read_from_archive(shard, read, lost.damage);
+                read_from_archive(parts, read, lost.damage);
             }
-            return self.restore(shard, lost);
+            return self.restore(parts, lost);
         };
         self.newest += 1;
         let number = self.newest;
         let step = SnapshotStep::PullEvents { number, wants: vec![lost.want()] };
-        shard.turn.sends.push((member, PeerMessage::Snapshot { group: group.id, step }));
+        parts.sends.push((member, PeerMessage::Snapshot { group: group.id, step }));
         lost.asked.push(member);
         lost.request = Some((member, number, now.monotonic));
         self.lost.push_front(lost);
@@ -316,21 +346,21 @@ impl Repairs {
     }
 
     /// Reads the next events of a block from the archive, if that has all of them.
-    fn restore(&mut self, shard: &mut Shard, lost: Lost) {
+    fn restore(&mut self, parts: &mut Parts, lost: Lost) {
         if !self.may_restore(&lost) {
             return;
         }
-        let number = shard.reads.take_number();
-        let Some(session) = session_of(shard, &lost.session, lost.life) else { return };
+        let number = parts.reads.take_number();
+        let Some(session) = session_of(parts, &lost.session, lost.life) else { return };
         let read = lost.read(session, number);
         if let Some(read) = in_archive(session, read).filter(|read| read.last == lost.last) {
-            shard.reads.request(read);
+            parts.reads.request(read);
             self.restoring.insert(number, lost);
         }
     }
 
     /// Takes the events that the first block waits for.
-    fn block_came(&mut self, shard: &mut Shard, from: NodeId, runs: &[Run]) {
+    fn block_came(&mut self, parts: &mut Parts, from: NodeId, runs: &[Run]) {
         let lost = self.lost.front_mut().expect("a repair awaits the response");
         let had = lost.events.len();
         lost.take(runs);
@@ -339,26 +369,25 @@ impl Repairs {
             // The member has more events than fit into one answer.
             lost.asked.retain(|id| *id != from);
         }
-        shard.turn.more_work = true;
         if lost.is_here()
             && let Some(lost) = self.lost.pop_front()
         {
-            self.keep_block(shard, &lost);
+            self.keep_block(parts, &lost);
             for read in lost.waiting {
                 let known = usize::try_from(read.cursor.next().0 - lost.extent.first.0);
                 let behind = lost.events[known.expect("within a block")..].to_vec();
-                shard.fetched(read.purpose, Ok(Block::Plain(behind)));
+                parts.fetched.push((read.purpose, Ok(Block::Plain(behind))));
             }
         }
     }
 
     /// Adds a repaired block to the new chunk.
-    fn keep_block(&mut self, shard: &mut Shard, lost: &Lost) {
+    fn keep_block(&mut self, parts: &mut Parts, lost: &Lost) {
         // The pass that erases a session which was deleted meanwhile would miss a later chunk.
-        if session_of(shard, &lost.session, lost.life).is_none() {
+        if session_of(parts, &lost.session, lost.life).is_none() {
             return;
         }
-        let (format, files) = (shard.files.chunk_format, &mut shard.files);
+        let (format, files) = (parts.files.chunk_format, &mut parts.files);
         let Patch { chunk, replaced } = self.patch.get_or_insert_with(|| {
             let number = files.take_number();
             let chunk = ChunkWriter::create(files, number, format, Origin::Remote);
@@ -366,24 +395,24 @@ impl Repairs {
         });
         if chunk.is_open() && !files.is_full(chunk.file()) && replaced.len() < BLOCKS_PER_PATCH {
             let block = Block::Plain(lost.events.clone());
-            let block = shard.machine.without_text((&lost.session, lost.life), block);
+            let block = parts.machine.without_text((&lost.session, lost.life), block);
             let entries = chunk.put(files, lost.session.as_str(), &[block]);
             let extents = entries.iter().map(|entry| entry.extent).collect();
             replaced.push((lost.session.clone(), lost.extent, extents));
-            shard.machine.residency.holds.repaired.insert(lost.session.clone());
+            parts.machine.residency.holds.repaired.insert(lost.session.clone());
         }
     }
 
-    fn write_patch(&mut self, shard: &mut Shard) {
-        let Some(Patch { chunk, replaced }) = &mut self.patch else { return };
-        let files = &mut shard.files;
+    fn write_patch(&mut self, parts: &mut Parts) -> Next {
+        let Some(Patch { chunk, replaced }) = &mut self.patch else { return Next::Idle };
+        let files = &mut parts.files;
         let is_last = self.lost.is_empty() && self.restoring.is_empty();
         let is_full = files.is_full(chunk.file()) || BLOCKS_PER_PATCH <= replaced.len();
         match files.state(chunk.file()) {
             FileState::Open if is_last || is_full || !chunk.is_open() => {
-                shard.turn.more_work |= chunk.finish(files);
+                return Next::again_if(chunk.finish(files));
             }
-            FileState::Durable if files.locks.may_change_extents() => self.put_patch(shard),
+            FileState::Durable if files.locks.may_change_extents() => self.put_patch(parts),
             // The readers have got their events all the same.
             FileState::NoSpace => {
                 files.discard(chunk.file());
@@ -391,17 +420,21 @@ impl Repairs {
             }
             FileState::Open | FileState::Ending | FileState::Durable => {}
         }
+        Next::Idle
     }
 
     /// Replaces the damaged blocks with those of the new chunk.
-    fn put_patch(&mut self, shard: &mut Shard) {
+    fn put_patch(&mut self, parts: &mut Parts) {
         let Some(Patch { chunk, replaced }) = self.patch.take() else { return };
-        let (machine, files, mut used) = (&mut shard.machine, &mut shard.files, 0);
+        let (machine, files, mut used) = (&mut parts.machine, &mut parts.files, 0);
+        assert_eq!(files.state(chunk.file()), FileState::Durable, "the new blocks exist");
+        assert!(files.locks.may_change_extents(), "no job brings the old extents back");
         for (id, before, extents) in replaced {
             let Some(slot) = machine.sessions.find(id.as_str()) else { continue };
             machine.touch(id.as_str());
             let known = &mut machine.sessions.get_mut(slot).extents;
             if let Some(place) = known.iter().position(|extent| *extent == before) {
+                assert_eq!(extents[0].first, before.first, "a repair keeps the seqs");
                 known.splice(place..=place, extents);
                 machine.recount(slot);
                 files.chunks.unreadable.remove(&before.chunk);
@@ -410,7 +443,7 @@ impl Repairs {
                 used += 1;
             }
         }
-        shard.facts.chunk_blocks_repaired += used;
+        parts.facts.chunk_blocks_repaired += used;
         if used == 0 {
             return files.discard(chunk.file());
         }
@@ -420,8 +453,8 @@ impl Repairs {
     }
 }
 
-fn session_of<'a>(shard: &'a Shard, id: &SessionId, life: u64) -> Option<&'a Session> {
-    let sessions = &shard.machine.sessions;
+fn session_of<'a>(parts: &'a Parts, id: &SessionId, life: u64) -> Option<&'a Session> {
+    let sessions = &parts.machine.sessions;
     sessions.find(id.as_str()).map(|slot| sessions.get(slot)).filter(|it| it.life == life)
 }
 
@@ -435,11 +468,11 @@ fn in_archive(session: &Session, read: PendingRead) -> Option<PendingRead> {
 }
 
 /// Gives a reader its events from the archive if no node can read their block.
-fn read_from_archive(shard: &mut Shard, read: PendingRead, damage: Damage) {
+fn read_from_archive(parts: &mut Parts, read: PendingRead, damage: Damage) {
     let (purpose, session) =
-        (read.purpose, session_of(shard, read.life.session(), read.life.number));
+        (read.purpose, session_of(parts, read.life.session(), read.life.number));
     match session.filter(|_| purpose != Purpose::Scrub).and_then(|it| in_archive(it, read)) {
-        Some(read) => shard.reads.request(read),
-        None => shard.fetched(purpose, Err(damage)),
+        Some(read) => parts.reads.request(read),
+        None => parts.fetched.push((purpose, Err(damage))),
     }
 }

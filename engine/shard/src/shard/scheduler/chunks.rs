@@ -6,13 +6,35 @@ use crate::shard::Shard;
 use crate::shard::jobs::compaction::Compaction;
 use crate::shard::jobs::healing::{self, Healing};
 use crate::shard::jobs::imports::Imports;
-use crate::shard::jobs::repairs::Repairs;
+use crate::shard::jobs::repairs::{self, Repairs};
 use crate::shard::jobs::scrub::{self, Scrub};
 
 impl Shard {
     old_job!(imports, Imports);
 
-    old_job!(repairs, Repairs);
+    pub(super) fn repairs<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut Repairs, &mut repairs::Parts) -> T,
+    ) -> T {
+        let mut parts = repairs::Parts {
+            fetched: Vec::new(),
+            options: &self.options,
+            groups: &self.groups,
+            neighbours: &self.neighbours,
+            machine: &mut self.machine,
+            files: &mut self.files,
+            pages: &mut self.pages,
+            reads: &mut self.reads,
+            facts: &mut self.facts,
+            sends: &mut self.turn.sends,
+        };
+        let result = call(&mut self.jobs.repairs.job, &mut parts);
+        for (purpose, events) in parts.fetched {
+            self.fetched(purpose, events);
+        }
+        result
+    }
 
     pub(super) fn scrub<T>(
         &mut self,
