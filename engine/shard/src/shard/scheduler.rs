@@ -162,7 +162,9 @@ impl Shard {
         poll!(self, indexing, now);
         poll!(self, repairs, now);
         poll!(self, scrub, now);
-        poll!(self, compaction, now);
+        if self.jobs.compaction.job.has_work(&self.files, now) {
+            poll!(self, compaction, now);
+        }
         poll!(self, keeper_copies, now);
         poll!(self, cleanup, now);
         poll!(self, early_changes, now);

@@ -19,6 +19,7 @@ mod sweep;
 mod visit;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use model::aligned::AlignedBuffer;
 use model::ids::{GroupId, Now};
@@ -30,13 +31,18 @@ use self::rule::{Mismatched, Rule};
 use self::survey::{Shares, Survey};
 use self::sweep::{Progress, Sweep};
 use self::visit::Visit;
-use super::{Job, Notice};
-use crate::effect::{EvictionOrder, FileName};
-use crate::files::block_reads::Purpose;
+use super::{Next, Notice};
+use crate::effect::{DiskOp, EvictionOrder, Facts, FileName};
+use crate::files::block_reads::{Purpose, Reads};
 use crate::files::chunk::Format;
+use crate::files::file_set::FileSet;
 use crate::files::file_set::chunks::ChunkMeta;
 use crate::files::file_set::locks::{Lock, Token};
-use crate::shard::Shard;
+use crate::shard::Options;
+use crate::shard::groups::group::Group;
+use crate::state::machine::Machine;
+use crate::tables::cache::PageCache;
+use crate::wal::Wal;
 
 const PAUSE_MICROS: u64 = EVICTION_PAUSE_MS * 1_000;
 /// How long a chunk stays for a damaged record, while the tables have damage, until the next check.
@@ -65,6 +71,21 @@ enum Reason {
     Redact,
     /// A chunk is damaged outside its blocks, so that a start or an erasure may fail.
     Salvage,
+}
+
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) groups: &'a [Group],
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) reads: &'a mut Reads,
+    pub(crate) wal: &'a mut Wal,
+    pub(crate) facts: &'a mut Facts,
+    pub(crate) ops: &'a mut Vec<DiskOp>,
+    /// Whether the start has read the whole log.
+    pub(crate) is_log_read: bool,
+    pub(crate) slice_records: usize,
 }
 
 #[derive(Debug, Default)]
@@ -104,81 +125,6 @@ enum Stage {
     Check(Box<Check>),
 }
 
-impl Job for Compaction {
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        let next = match &mut self.stage {
-            Stage::Idle => self.begin(shard, now),
-            Stage::Survey(survey) => {
-                let choice = survey.work(shard, &mut self.shares, &self.mismatched, now);
-                let (rule, has_unflushed) = (survey.rule, survey.has_unflushed);
-                self.surveyed += std::mem::take(&mut survey.records);
-                choice.map(|choice| self.evict(shard, rule, choice, has_unflushed, now))
-            }
-            Stage::Sweep(sweep) => match sweep.work(shard, &self.mismatched, now) {
-                Progress::Running => None,
-                Progress::Aborted => Some(Stage::Idle),
-                Progress::Complete => {
-                    (self.repack_at, self.repack_attempts) = (0, 0);
-                    if matches!(sweep.reason, Reason::Evict(_)) {
-                        shard.facts.eviction_records +=
-                            std::mem::take(&mut self.surveyed) + sweep.records;
-                    }
-                    let merges = matches!(sweep.reason, Reason::Merge);
-                    Some(Stage::Check(Check::new(std::mem::take(&mut sweep.chunks), merges)))
-                }
-            },
-            Stage::Check(check) => check.work(shard).map(|damaged| {
-                self.with_damaged_records.extend(damaged.into_iter().map(|it| (it, now.monotonic)));
-                Stage::Idle
-            }),
-        };
-        if let Some(stage) = next {
-            self.enter(shard, stage);
-        }
-    }
-
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
-        // The record may have healed, or only a read may have failed.
-        let pause = shard.pages.damage.map_or(PAUSE_MICROS, |_| RECHECK_MICROS);
-        let due = self.with_damaged_records.extract_if(.., |_, at| *at + pause <= now.monotonic);
-        due.for_each(|(chunk, _)| shard.files.chunks.suspect_unused(chunk));
-        self.request_count(shard, now);
-        self.request_salvage(shard, now);
-    }
-
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, _: Now) -> Option<Notice> {
-        match (notice, &mut self.stage) {
-            // During a compaction, the measured size does not show how much will be left.
-            (Notice::Evict(order), Stage::Idle) if !shard.files.has_obsolete_chunks() => {
-                self.order = Some(order);
-            }
-            (Notice::Evict(_), Stage::Sweep(sweep)) if matches!(sweep.reason, Reason::Merge) => {
-                sweep.cut_short();
-            }
-            (Notice::ChunksNeeded, Stage::Sweep(sweep)) => sweep.cut_short(),
-            (Notice::RewriteBlocks(blocks), stage) => {
-                assert!(matches!(stage, Stage::Idle), "the chunks are not locked");
-                let sweep = Sweep::of_blocks(shard, &blocks);
-                self.enter(shard, Stage::Sweep(sweep));
-            }
-            (
-                Notice::BlockRead(Purpose::Move(number) | Purpose::Erasure(number), events),
-                Stage::Sweep(sweep),
-            ) => sweep.block_read(shard, number, events),
-            (Notice::Compared(number, outcome), Stage::Sweep(sweep)) => {
-                sweep.compared(shard, number, outcome, &mut self.mismatched);
-            }
-            (Notice::FileRead(read, bytes), stage) => {
-                let piece = bytes.as_ref().map(AlignedBuffer::as_slice);
-                let is_own = stage.visit().is_some_and(|visit| visit.read_done(read, piece));
-                return (!is_own).then_some(Notice::FileRead(read, bytes));
-            }
-            (notice, _) => return Some(notice),
-        }
-        None
-    }
-}
-
 impl Stage {
     fn visit(&mut self) -> Option<&mut Visit> {
         match self {
@@ -191,112 +137,205 @@ impl Stage {
 }
 
 impl Compaction {
-    fn enter(&mut self, shard: &mut Shard, stage: Stage) {
-        shard.files.locks.set(&mut self.lock, Lock::Chunks, !matches!(stage, Stage::Idle));
-        shard.turn.more_work = true;
+    pub(crate) fn has_work(&self, files: &FileSet, now: Now) -> bool {
+        self.lock.is_some()
+            || self.order.is_some()
+            || self.merge_at.is_none_or(|at| at <= now.monotonic)
+            || files.chunks.has_unused()
+            || !files.chunks.to_salvage.is_empty()
+            || 0 < files.chunks.plain()
+    }
+
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let outcome = match &mut self.stage {
+            Stage::Idle => self.begin(parts, now).map_or(Continue(Next::Idle), Break),
+            Stage::Survey(survey) => {
+                let choice = survey.work(parts, &mut self.shares, &self.mismatched, now);
+                let (rule, has_unflushed) = (survey.rule, survey.has_unflushed);
+                self.surveyed += std::mem::take(&mut survey.records);
+                choice.map_break(|choice| self.evict(parts, rule, choice, has_unflushed, now))
+            }
+            Stage::Sweep(sweep) => match sweep.work(parts, &self.mismatched, now) {
+                Progress::Running(next) => Continue(next),
+                Progress::Aborted => Break(Stage::Idle),
+                Progress::Complete => {
+                    self.repack_at = 0;
+                    self.repack_attempts = 0;
+                    if matches!(sweep.reason, Reason::Evict(_)) {
+                        parts.facts.eviction_records +=
+                            std::mem::take(&mut self.surveyed) + sweep.records;
+                    }
+                    let merges = matches!(sweep.reason, Reason::Merge);
+                    Break(Stage::Check(Check::new(std::mem::take(&mut sweep.chunks), merges)))
+                }
+            },
+            Stage::Check(check) => check.work(parts).map_break(|damaged| {
+                self.with_damaged_records.extend(damaged.into_iter().map(|it| (it, now.monotonic)));
+                Stage::Idle
+            }),
+        };
+        match outcome {
+            Continue(next) => next,
+            Break(stage) => self.enter(parts, stage),
+        }
+    }
+
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
+        // The record may have healed, or only a read may have failed.
+        let pause = parts.pages.damage.map_or(PAUSE_MICROS, |_| RECHECK_MICROS);
+        let due = self.with_damaged_records.extract_if(.., |_, at| *at + pause <= now.monotonic);
+        due.for_each(|(chunk, _)| parts.files.chunks.suspect_unused(chunk));
+        self.request_count(parts, now);
+        self.request_salvage(parts, now);
+        Next::Idle
+    }
+
+    pub(crate) fn receive(
+        &mut self,
+        parts: &mut Parts,
+        notice: Notice,
+        _: Now,
+    ) -> ControlFlow<Next, Notice> {
+        match (notice, &mut self.stage) {
+            // During a compaction, the measured size does not show how much will be left.
+            (Notice::Evict(order), Stage::Idle) if !parts.files.has_obsolete_chunks() => {
+                self.order = Some(order);
+            }
+            (Notice::Evict(_), Stage::Sweep(sweep)) if matches!(sweep.reason, Reason::Merge) => {
+                sweep.cut_short();
+            }
+            (Notice::ChunksNeeded, Stage::Sweep(sweep)) => sweep.cut_short(),
+            (Notice::RewriteBlocks(blocks), stage) => {
+                assert!(matches!(stage, Stage::Idle), "the chunks are not locked");
+                let sweep = Sweep::of_blocks(parts, &blocks);
+                return Break(self.enter(parts, Stage::Sweep(sweep)));
+            }
+            (
+                Notice::BlockRead(Purpose::Move(number) | Purpose::Erasure(number), events),
+                Stage::Sweep(sweep),
+            ) => sweep.block_read(parts, number, events),
+            (Notice::Compared(number, outcome), Stage::Sweep(sweep)) => {
+                sweep.compared(parts, number, outcome, &mut self.mismatched);
+            }
+            (Notice::FileRead(read, bytes), stage) => {
+                let piece = bytes.as_ref().map(AlignedBuffer::as_slice);
+                let is_own = stage.visit().is_some_and(|visit| visit.read_done(read, piece));
+                if !is_own {
+                    return Continue(Notice::FileRead(read, bytes));
+                }
+            }
+            (notice, _) => return Continue(notice),
+        }
+        Break(Next::Idle)
+    }
+
+    fn enter(&mut self, parts: &mut Parts, stage: Stage) -> Next {
+        parts.files.locks.set(&mut self.lock, Lock::Chunks, !matches!(stage, Stage::Idle));
         self.stage = stage;
+        Next::Again
     }
 
     /// A count reads all sessions of its chunk. Without pauses, the shard would read all of its
     /// records at once after an upgrade.
-    fn request_count(&mut self, shard: &mut Shard, now: Now) {
+    fn request_count(&mut self, parts: &mut Parts, now: Now) {
         let began = self.count_pause_began.take().unwrap_or(now.monotonic);
-        let Some((chunk, blocks)) = shard.files.chunks.next_to_count() else { return };
-        let is_counting = matches!(self.stage, Stage::Check(_)) || shard.files.chunks.has_unused();
-        if is_counting && shard.files.space.no_space() {
+        let Some((chunk, blocks)) = parts.files.chunks.next_to_count() else { return };
+        let is_counting = matches!(self.stage, Stage::Check(_)) || parts.files.chunks.has_unused();
+        if is_counting && parts.files.space.no_space() {
             return;
         }
-        let longest = if shard.files.space.no_space() { FULL_COUNT_PAUSE_MICROS } else { u64::MAX };
+        let longest = if parts.files.space.no_space() { FULL_COUNT_PAUSE_MICROS } else { u64::MAX };
         if began + longest.min(blocks * COUNT_PAUSE_MICROS) <= now.monotonic {
-            shard.files.chunks.suspect_unused(chunk);
+            parts.files.chunks.suspect_unused(chunk);
         } else {
             self.count_pause_began = Some(began);
         }
     }
 
     /// A chunk stays while one of its blocks has no intact copy. An attempt may visit all records.
-    fn request_salvage(&mut self, shard: &mut Shard, now: Now) {
-        if shard.files.damage.chunks.is_empty() {
+    fn request_salvage(&mut self, parts: &mut Parts, now: Now) {
+        if parts.files.damage.chunks.is_empty() {
             self.salvage_at = 0;
         } else if self.salvage_at <= now.monotonic && matches!(self.stage, Stage::Idle) {
-            self.salvage_at = now.monotonic + survey_pause(shard);
-            shard.files.chunks.to_salvage.extend(&shard.files.damage.chunks);
+            self.salvage_at = now.monotonic + survey_pause(parts);
+            parts.files.chunks.to_salvage.extend(&parts.files.damage.chunks);
         }
     }
 
-    fn begin(&mut self, shard: &mut Shard, now: Now) -> Option<Stage> {
+    fn begin(&mut self, parts: &mut Parts, now: Now) -> Option<Stage> {
         // A running flush changes what is in chunks, and obsolete ones how much must leave.
-        if shard.files.locks.is_held(Lock::Checkpoint) || shard.files.has_obsolete_chunks() {
+        if parts.files.locks.is_held(Lock::Checkpoint) || parts.files.has_obsolete_chunks() {
             return None;
         }
-        if shard.files.chunks.has_unused() && !shard.files.locks.are_sessions_mixed() {
-            return Some(Stage::Check(Check::new(shard.files.chunks.take_unused(), false)));
+        if parts.files.chunks.has_unused() && !parts.files.locks.are_sessions_mixed() {
+            return Some(Stage::Check(Check::new(parts.files.chunks.take_unused(), false)));
         }
         if let Some(order) = self.order.take().filter(|_| self.backoff_until <= now.monotonic) {
-            let chunks = self.chunks(shard).map(|(chunk, _)| chunk).collect();
-            let survey =
-                Survey::new(shard, Rule::new(shard, order, now), chunks, &mut self.shares, now);
-            return Some(Stage::Survey(survey));
+            let chunks = self.chunks(parts.files).map(|(chunk, _)| chunk).collect();
+            let rule = Rule::new(parts.options, order, now);
+            return Some(Stage::Survey(Survey::new(parts, rule, chunks, &mut self.shares, now)));
         }
-        if !shard.files.chunks.to_salvage.is_empty() && self.may_rewrite(shard, now) {
-            return begin_salvage(shard);
+        if !parts.files.chunks.to_salvage.is_empty() && self.may_rewrite(parts, now) {
+            return begin_salvage(parts);
         }
-        if 0 < shard.files.chunks.plain() && self.repack_at <= now.monotonic {
-            return self.begin_repacking(shard, now);
+        if 0 < parts.files.chunks.plain() && self.repack_at <= now.monotonic {
+            return self.begin_repacking(parts, now);
         }
-        self.begin_merge(shard, now)
+        self.begin_merge(parts, now)
     }
 
     /// The chunks that a sweep may be able to empty, the oldest first.
-    fn chunks<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = (u64, &'a ChunkMeta)> {
-        shard.files.chunks.iter().filter(|(chunk, _)| {
-            !shard.files.chunks.unreadable.contains(chunk)
+    fn chunks<'a>(&'a self, files: &'a FileSet) -> impl Iterator<Item = (u64, &'a ChunkMeta)> {
+        files.chunks.iter().filter(|(chunk, _)| {
+            !files.chunks.unreadable.contains(chunk)
                 && !self.with_damaged_records.contains_key(chunk)
-                && !shard.files.is_open(FileName::Chunk(*chunk))
+                && !files.is_open(FileName::Chunk(*chunk))
         })
     }
 
-    fn begin_repacking(&mut self, shard: &mut Shard, now: Now) -> Option<Stage> {
-        if !self.may_rewrite(shard, now) {
+    fn begin_repacking(&mut self, parts: &mut Parts, now: Now) -> Option<Stage> {
+        if !self.may_rewrite(parts, now) {
             return None;
         }
         let doublings = self.repack_attempts.min(REPACK_PAUSE_DOUBLINGS_MAX);
-        (self.repack_at, self.repack_attempts) =
-            (now.monotonic + (PAUSE_MICROS << doublings), doublings + 1);
-        let chunks = first_for_sweep(self.chunks(shard).filter(|it| it.1.format == Format::Plain));
-        (!chunks.is_empty()).then(|| Stage::Sweep(Sweep::of_chunks(shard, Reason::Repack, chunks)))
+        self.repack_at = now.monotonic + (PAUSE_MICROS << doublings);
+        self.repack_attempts = doublings + 1;
+        let chunks =
+            first_for_sweep(self.chunks(parts.files).filter(|it| it.1.format == Format::Plain));
+        (!chunks.is_empty()).then(|| Stage::Sweep(Sweep::of_chunks(parts, Reason::Repack, chunks)))
     }
 
-    fn begin_merge(&mut self, shard: &mut Shard, now: Now) -> Option<Stage> {
-        let next_at = now.monotonic + shard.options.merge_pause_micros?;
+    fn begin_merge(&mut self, parts: &mut Parts, now: Now) -> Option<Stage> {
+        let next_at = now.monotonic + parts.options.merge_pause_micros?;
         if now.monotonic < *self.merge_at.get_or_insert(next_at) {
             return None;
         }
         self.merge_at = Some(next_at);
-        let small = || self.chunks(shard).filter(|(_, meta)| meta.live_bytes() < SMALL_CHUNK_BYTES);
+        let small =
+            || self.chunks(parts.files).filter(|(_, meta)| meta.live_bytes() < SMALL_CHUNK_BYTES);
         // Each snapshot adds a chunk, so a node that joins would merge again and again.
-        let may_begin = shard.files.locks.may_change_extents() && self.may_rewrite(shard, now);
+        let may_begin = parts.files.locks.may_change_extents() && self.may_rewrite(parts, now);
         if !may_begin || small().count() < MERGED_CHUNKS_MIN {
             return None;
         }
         let chunks = first_for_sweep(small());
-        Some(Stage::Sweep(Sweep::of_chunks(shard, Reason::Merge, chunks)))
+        Some(Stage::Sweep(Sweep::of_chunks(parts, Reason::Merge, chunks)))
     }
 
     /// Whether work that can wait may rewrite chunks. A start comes first: it needs the disk for
     /// the log. So does an eviction, since orders that come during a sweep are dropped.
-    fn may_rewrite(&self, shard: &Shard, now: Now) -> bool {
-        shard.files.chunk_format == Format::Packed
-            && shard.wal.has_begun()
-            && shard.log_reads.is_over()
-            && (!shard.files.space.is_above_bound(now) || now.monotonic < self.backoff_until)
-            && has_room_to_rewrite(shard)
+    fn may_rewrite(&self, parts: &Parts, now: Now) -> bool {
+        parts.files.chunk_format == Format::Packed
+            && parts.wal.has_begun()
+            && parts.is_log_read
+            && (!parts.files.space.is_above_bound(now) || now.monotonic < self.backoff_until)
+            && has_room_to_rewrite(parts)
     }
 
     /// Begins to evict what a survey has chosen.
     fn evict(
         &mut self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         rule: Rule,
         choice: Choice,
         has_unflushed: bool,
@@ -308,55 +347,56 @@ impl Compaction {
         if !choice.chunks.is_empty() {
             self.shares.forget(&choice.chunks);
             let reason = Reason::Evict(Rule { idle_min: choice.idle_min, ..rule });
-            return Stage::Sweep(Sweep::of_chunks(shard, reason, choice.chunks));
+            return Stage::Sweep(Sweep::of_chunks(parts, reason, choice.chunks));
         }
         self.shares = Shares::default();
         // On a full disk, the log continues only in those segments.
-        if !shard.files.space.no_space_to_write() {
-            shard.turn.ops.extend(shard.wal.shrink());
+        if !parts.files.space.no_space_to_write() {
+            parts.ops.extend(parts.wal.shrink());
         }
         // A flush brings events to a chunk, and lets segments of the log go.
-        let applied = |group: GroupId| shard.groups[shard.slot_of(group)].applied().1.0;
-        if self.flush_at <= now.monotonic && (has_unflushed || shard.wal.would_release(applied)) {
+        let applied = |group: GroupId| parts.groups[parts.options.slot_of(group)].applied().1.0;
+        if self.flush_at <= now.monotonic && (has_unflushed || parts.wal.would_release(applied)) {
             self.flush_at =
-                now.monotonic + PAUSE_MICROS.max(shard.machine.session_bytes / REWRITE_PACE);
-            shard.files.request_checkpoint();
+                now.monotonic + PAUSE_MICROS.max(parts.machine.session_bytes / REWRITE_PACE);
+            parts.files.request_checkpoint();
         } else {
-            self.backoff_until = now.monotonic + survey_pause(shard);
+            self.backoff_until = now.monotonic + survey_pause(parts);
         }
         Stage::Idle
     }
 }
 
 /// Also takes chunks that an earlier sweep could not read: another replica may be back.
-fn begin_salvage(shard: &mut Shard) -> Option<Stage> {
-    let files = &mut shard.files;
+fn begin_salvage(parts: &mut Parts) -> Option<Stage> {
+    let files = &mut parts.files;
     let failed = std::mem::take(&mut files.chunks.to_salvage);
     let is_due = |chunk| failed.contains(&chunk) && !files.is_open(FileName::Chunk(chunk));
     let chunks = first_for_sweep(files.chunks.iter().filter(|it| is_due(it.0)));
     let later = failed.iter().filter(|it| chunks.last().is_some_and(|last| last < *it));
     files.chunks.to_salvage.extend(later);
-    (!chunks.is_empty()).then(|| Stage::Sweep(Sweep::of_chunks(shard, Reason::Salvage, chunks)))
+    (!chunks.is_empty()).then(|| Stage::Sweep(Sweep::of_chunks(parts, Reason::Salvage, chunks)))
 }
 
 /// Monotonic microseconds between two surveys of a chunk that has little to evict. Surveys of all
 /// chunks then take about a sixth of the time.
-fn survey_pause(shard: &Shard) -> u64 {
-    PAUSE_MICROS.max(shard.machine.residency.unloaded * 64)
+fn survey_pause(parts: &Parts) -> u64 {
+    PAUSE_MICROS.max(parts.machine.residency.unloaded * 64)
 }
 
 /// Whether the disk has room for the log's next segments, and for the checkpoint after which the
 /// old chunks can go. How much the new chunk takes is not known before it is written.
-fn has_room_to_rewrite(shard: &Shard) -> bool {
-    let reserve = 3 * shard.options.segment_bytes + shard.machine.session_bytes;
-    !shard.files.space.no_space_to_write() && shard.files.space.has_free(reserve)
+fn has_room_to_rewrite(parts: &Parts) -> bool {
+    let reserve = 3 * parts.options.segment_bytes + parts.machine.session_bytes;
+    !parts.files.space.no_space_to_write() && parts.files.space.has_free(reserve)
 }
 
 /// As many chunks as one sweep takes, and at least one.
 fn first_for_sweep<'a>(chunks: impl Iterator<Item = (u64, &'a ChunkMeta)>) -> BTreeSet<u64> {
     let (mut first, mut bytes, mut blocks) = (BTreeSet::new(), 0, 0);
     for (chunk, meta) in chunks {
-        (bytes, blocks) = (bytes + meta.live_bytes(), blocks + meta.directory.entries);
+        bytes += meta.live_bytes();
+        blocks += meta.directory.entries;
         if !first.is_empty() && (EVICTION_BYTES_MAX < bytes || SWEPT_BLOCKS_MAX < blocks) {
             break;
         }

@@ -3,7 +3,7 @@
 use model::ids::Now;
 
 use crate::shard::Shard;
-use crate::shard::jobs::compaction::Compaction;
+use crate::shard::jobs::compaction::{self, Compaction};
 use crate::shard::jobs::healing::{self, Healing};
 use crate::shard::jobs::imports::Imports;
 use crate::shard::jobs::repairs::{self, Repairs};
@@ -54,7 +54,26 @@ impl Shard {
         call(&mut self.jobs.scrub.job, &mut parts)
     }
 
-    old_job!(compaction, Compaction);
+    pub(super) fn compaction<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut Compaction, &mut compaction::Parts) -> T,
+    ) -> T {
+        let mut parts = compaction::Parts {
+            is_log_read: self.log_reads.is_over(),
+            slice_records: self.slice_records(),
+            options: &self.options,
+            groups: &self.groups,
+            machine: &mut self.machine,
+            files: &mut self.files,
+            pages: &mut self.pages,
+            reads: &mut self.reads,
+            wal: &mut self.wal,
+            facts: &mut self.facts,
+            ops: &mut self.turn.ops,
+        };
+        call(&mut self.jobs.compaction.job, &mut parts)
+    }
 
     pub(super) fn healing<T>(
         &mut self,

@@ -1,10 +1,12 @@
 //! Counts the live bytes of some chunks, and retires those that no session refers to.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use super::visit::Visit;
+use super::{Next, Parts};
+use crate::effect::FileName;
 use crate::files::chunk::Format;
-use crate::shard::Shard;
 use crate::state::residency::loading::Reach;
 
 #[derive(Debug, Default)]
@@ -25,39 +27,45 @@ impl Check {
     }
 
     /// Does a slice of work. At its end, returns the chunks that stay for a damaged record.
-    pub(super) fn work(&mut self, shard: &mut Shard) -> Option<Vec<u64>> {
+    pub(super) fn work(&mut self, parts: &mut Parts) -> ControlFlow<Vec<u64>, Next> {
         // A snapshot file then has extents that no session shows.
-        if shard.files.locks.are_sessions_mixed() {
-            return None;
+        if parts.files.locks.are_sessions_mixed() {
+            return Continue(Next::Idle);
         }
         if self.present.is_none() {
-            let Some(chunk) = self.unchecked.pop_first() else { return Some(self.retire(shard)) };
-            (self.present, self.visit) =
-                (Some((chunk, 0)), Visit::new([chunk].into_iter(), Reach::Bases));
+            let Some(chunk) = self.unchecked.pop_first() else { return Break(self.retire(parts)) };
+            self.present = Some((chunk, 0));
+            self.visit = Visit::new([chunk].into_iter(), Reach::Bases);
         }
-        let (chunk, live) = self.present.as_mut()?;
-        for slot in self.visit.next(shard) {
-            let extents = shard.machine.sessions.get(slot).extents.iter();
+        let (chunk, live) = self.present.as_mut().expect("a visit has begun");
+        let (slots, next) = self.visit.next(parts);
+        for slot in slots {
+            let extents = parts.machine.sessions.get(slot).extents.iter();
             *live +=
                 extents.filter(|it| it.chunk == *chunk).map(|it| u64::from(it.bytes)).sum::<u64>();
         }
-        match self.present.take_if(|_| self.visit.is_over())? {
-            (chunk, _) if self.visit.has_losses() => self.with_damaged_records.push(chunk),
-            (chunk, 0) => self.unused.push(chunk),
-            (chunk, live) => shard.files.chunks.set_live(chunk, live),
+        match self.present.take_if(|_| self.visit.is_over()) {
+            Some((chunk, _)) if self.visit.has_losses() => self.with_damaged_records.push(chunk),
+            Some((chunk, 0)) => self.unused.push(chunk),
+            Some((chunk, live)) => parts.files.chunks.set_live(chunk, live),
+            None => {}
         }
-        None
+        Continue(next)
     }
 
     /// All go together, so that one checkpoint serves them.
-    fn retire(&mut self, shard: &mut Shard) -> Vec<u64> {
-        let plain = shard.files.chunks.plain();
-        self.unused.iter().for_each(|chunk| shard.files.retire_chunk(*chunk));
-        if shard.files.chunk_format == Format::Packed {
-            shard.facts.chunks_repacked += (plain - shard.files.chunks.plain()) as u64;
+    fn retire(&mut self, parts: &mut Parts) -> Vec<u64> {
+        let plain = parts.files.chunks.plain();
+        assert!(!parts.files.locks.are_sessions_mixed(), "the sessions show all extents");
+        for &chunk in &self.unused {
+            assert!(!parts.files.is_open(FileName::Chunk(chunk)), "no session awaits its blocks");
+            parts.files.retire_chunk(chunk);
+        }
+        if parts.files.chunk_format == Format::Packed {
+            parts.facts.chunks_repacked += (plain - parts.files.chunks.plain()) as u64;
         }
         if self.are_merged {
-            shard.facts.chunks_merged += self.unused.len() as u64;
+            parts.facts.chunks_merged += self.unused.len() as u64;
         }
         std::mem::take(&mut self.with_damaged_records)
     }

@@ -13,7 +13,7 @@ use model::ids::{Micros, Now, Seq};
 use model::limits::IN_USE_KEPT_EVENTS;
 
 use crate::effect::EvictionOrder;
-use crate::shard::Shard;
+use crate::shard::Options;
 use crate::state::forks::Life;
 use crate::state::machine::Machine;
 use crate::state::session::{Extent, Session};
@@ -60,8 +60,8 @@ pub(super) struct Evictable {
 }
 
 impl Rule {
-    pub(super) fn new(shard: &Shard, order: EvictionOrder, now: Now) -> Rule {
-        let (kept, in_use_micros) = (shard.options.kept_events, shard.options.in_use_micros);
+    pub(super) fn new(options: &Options, order: EvictionOrder, now: Now) -> Rule {
+        let (kept, in_use_micros) = (options.kept_events, options.in_use_micros);
         Rule { order, kept, now: now.wall, in_use_micros, idle_min: RECENT }
     }
 }

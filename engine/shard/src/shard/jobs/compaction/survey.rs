@@ -10,16 +10,16 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use model::ids::{ArchiveId, Now, Seq};
 use model::intent::is_reserved;
 
 use super::choice::{Choice, Share, choose};
 use super::rule::{Evictable, Mismatched, RECENT, Rule};
-use super::survey_pause;
 use super::visit::Visit;
+use super::{Next, Parts, survey_pause};
 use crate::effect::ChunkBytes;
-use crate::shard::Shard;
 use crate::state::residency::loading::Reach;
 use crate::state::sessions::Slot;
 
@@ -77,11 +77,11 @@ impl Shares {
     }
 
     /// On a full disk, chunks come first whose remaining events fit into the room that is left.
-    fn choose(&self, shard: &Shard, wanted: u64) -> Choice {
+    fn choose(&self, parts: &Parts, wanted: u64) -> Choice {
         let shares = || self.by_chunk.iter().map(|(chunk, it)| (*chunk, &it.share));
-        let space = &shard.files.space;
+        let space = &parts.files.space;
         let room = space.reserve.room_to_rewrite().saturating_add(space.free_bytes.unwrap_or(0));
-        let fitting = shard.files.space.no_space().then(|| choose(shares(), wanted, room));
+        let fitting = parts.files.space.no_space().then(|| choose(shares(), wanted, room));
         fitting
             .filter(|it| !it.chunks.is_empty())
             .unwrap_or_else(|| choose(shares(), wanted, u64::MAX))
@@ -91,7 +91,7 @@ impl Shares {
 impl Survey {
     /// `chunks` are those that a sweep may take, ascending.
     pub(super) fn new(
-        shard: &Shard,
+        parts: &Parts,
         rule: Rule,
         chunks: Vec<u64>,
         shares: &mut Shares,
@@ -108,7 +108,7 @@ impl Survey {
             rule,
             unvisited: unvisited.into(),
             is_by_size: false,
-            first_new: shard.files.next_number(),
+            first_new: parts.files.next_number(),
             batch: BTreeMap::new(),
             visit: Visit::default(),
             visited: 0,
@@ -122,22 +122,26 @@ impl Survey {
     /// Does a slice of work. Returns the choice at its end.
     pub(super) fn work(
         &mut self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         shares: &mut Shares,
         mismatched: &Mismatched,
         now: Now,
-    ) -> Option<Choice> {
+    ) -> ControlFlow<Choice, Next> {
         if let Some(first) = self.next_slot {
-            let is_over = self.look_at_memory(shard, first, mismatched);
-            return is_over.then(|| self.end(shard, shares, Choice::default()));
+            if !self.look_at_memory(parts, first, mismatched) {
+                return Continue(Next::Again);
+            }
+            return Break(self.end(parts, shares, Choice::default()));
         }
         if self.batch.is_empty() {
-            self.begin_batch(shard);
+            self.begin_batch(parts);
         }
         let was_sampled = SAMPLE_SESSIONS <= self.visited;
-        for slot in self.visit.next(shard) {
-            self.add(shard, slot, mismatched);
-            (self.visited, self.records) = (self.visited + 1, self.records + 1);
+        let (slots, next) = self.visit.next(parts);
+        for slot in slots {
+            self.add(parts, slot, mismatched);
+            self.visited += 1;
+            self.records += 1;
         }
         let has_sample = !was_sampled && SAMPLE_SESSIONS <= self.visited && !self.visit.is_over();
         // A sample may have the first events of a chat that has since become long.
@@ -145,17 +149,17 @@ impl Survey {
             if has_sample { !share.is_worth_rewriting() } else { share.leaving.is_empty() }
         });
         if self.visit.is_over() {
-            let expires_at = now.monotonic + survey_pause(shard);
+            let expires_at = now.monotonic + survey_pause(parts);
             for (chunk, surveyed) in std::mem::take(&mut self.batch) {
                 shares.by_chunk.insert(chunk, Surveyed { expires_at, ..surveyed });
             }
-        } else if has_sample && is_fruitless && self.may_postpone(shard, shares) {
+        } else if has_sample && is_fruitless && self.may_postpone(parts, shares) {
             let batch = std::mem::take(&mut self.batch).into_keys();
             batch.rev().for_each(|chunk| self.unvisited.push_front(chunk));
         } else {
-            return None;
+            return Continue(next);
         }
-        let choice = shares.choose(shard, self.rule.order.bytes);
+        let choice = shares.choose(parts, self.rule.order.bytes);
         let has_unknown =
             self.unvisited.front().is_some_and(|it| !shares.by_chunk.contains_key(it));
         let may_end = match choice.idle_min {
@@ -165,42 +169,42 @@ impl Survey {
         };
         let is_enough = may_end && !choice.is_wasteful;
         // On a full disk, a later chunk may be the only one that fits.
-        if has_unknown && (!is_enough || shard.files.space.no_space()) {
+        if has_unknown && (!is_enough || parts.files.space.no_space()) {
             if is_fruitless && !std::mem::replace(&mut self.is_by_size, true) {
-                self.order_by_size(shard, shares);
+                self.order_by_size(parts, shares);
             }
-            return None;
+            return Continue(next);
         }
         if choice.chunks.is_empty() {
             self.next_slot = Some(0);
-            return None;
+            return Continue(next);
         }
-        Some(self.end(shard, shares, choice))
+        Break(self.end(parts, shares, choice))
     }
 
     /// Whether other chunks may be better than those of the batch, or are known to be good enough.
-    fn may_postpone(&self, shard: &Shard, shares: &Shares) -> bool {
-        !shard.files.space.no_space()
+    fn may_postpone(&self, parts: &Parts, shares: &Shares) -> bool {
+        !parts.files.space.no_space()
             && self.batch.keys().all(|chunk| !shares.by_chunk.contains_key(chunk))
-            && !(self.is_by_size && shares.choose(shard, self.rule.order.bytes).is_wasteful)
+            && !(self.is_by_size && shares.choose(parts, self.rule.order.bytes).is_wasteful)
     }
 
     /// Among chunks with blocks of a similar size, the oldest still come first.
-    fn order_by_size(&mut self, shard: &Shard, shares: &Shares) {
+    fn order_by_size(&mut self, parts: &Parts, shares: &Shares) {
         self.unvisited.make_contiguous().sort_by_cached_key(|chunk| {
-            (shares.by_chunk.contains_key(chunk), Reverse(block_class(shard, *chunk)))
+            (shares.by_chunk.contains_key(chunk), Reverse(block_class(parts, *chunk)))
         });
     }
 
-    fn begin_batch(&mut self, shard: &Shard) {
-        let share = shard.options.cache_bytes() / shard.machine.record_bytes();
+    fn begin_batch(&mut self, parts: &Parts) {
+        let share = parts.options.cache_bytes() / parts.machine.record_bytes();
         let (mut entries, most) = (0, share.clamp(BATCH_ENTRIES_MIN, BATCH_ENTRIES_MAX));
-        let class = self.unvisited.front().and_then(|chunk| block_class(shard, *chunk));
+        let class = self.unvisited.front().and_then(|chunk| block_class(parts, *chunk));
         while let Some(&chunk) = self.unvisited.front() {
-            entries += shard.files.chunks.get(chunk).map_or(0, |meta| meta.directory.entries);
+            entries += parts.files.chunks.get(chunk).map_or(0, |meta| meta.directory.entries);
             // One long chat in the batch would keep a sample from postponing many short ones.
             let needs_sample =
-                (SAMPLE_SESSIONS as u64) < entries && block_class(shard, chunk) != class;
+                (SAMPLE_SESSIONS as u64) < entries && block_class(parts, chunk) != class;
             if (most < entries || needs_sample) && !self.batch.is_empty() {
                 break;
             }
@@ -212,8 +216,8 @@ impl Survey {
         self.visit = Visit::new(self.batch.keys().copied(), Reach::Family);
     }
 
-    fn add(&mut self, shard: &Shard, slot: Slot, mismatched: &Mismatched) {
-        let (machine, session) = (&shard.machine, shard.machine.sessions.get(slot));
+    fn add(&mut self, parts: &Parts, slot: Slot, mismatched: &Mismatched) {
+        let (machine, session) = (&parts.machine, parts.machine.sessions.get(slot));
         let evictable = Evictable::new(machine, slot, self.rule, mismatched);
         // The server's own sessions are never archived, and count as its state.
         let is_own = is_reserved(machine.sessions.id(slot).as_str());
@@ -226,7 +230,8 @@ impl Survey {
             let up_to = |last: Seq| {
                 all * (last.0 + 1).saturating_sub(extent.first.0).min(events) / events.max(1)
             };
-            (share.blocks, share.bytes) = (share.blocks + 1, share.bytes + all);
+            share.blocks += 1;
+            share.bytes += all;
             held.sessions += u64::from(!std::mem::replace(&mut is_counted, true));
             if evictable.differs || extent.first <= evictable.after || has_damaged_fork {
                 held.blocked += all;
@@ -248,8 +253,8 @@ impl Survey {
     }
 
     /// Looks at some sessions for events in memory. Returns whether those were the last.
-    fn look_at_memory(&mut self, shard: &mut Shard, first: usize, mismatched: &Mismatched) -> bool {
-        let (machine, sessions) = (&shard.machine, &shard.machine.sessions);
+    fn look_at_memory(&mut self, parts: &Parts, first: usize, mismatched: &Mismatched) -> bool {
+        let (machine, sessions) = (&parts.machine, &parts.machine.sessions);
         let end = sessions.slots().min(first + SLOTS_PER_TURN);
         for slot in (first..end).map(Slot::at) {
             let Some(session) = sessions.living(slot).filter(|it| it.hot_first() <= it.last_seq)
@@ -263,15 +268,15 @@ impl Survey {
             self.only_in_memory +=
                 u64::from(!has_blocks && !is_reserved(sessions.id(slot).as_str()));
         }
-        (self.next_slot, shard.turn.more_work) = (Some(end), true);
+        self.next_slot = Some(end);
         end == sessions.slots()
     }
 
     /// Reports why the bytes of the chunks are on the disk.
-    fn end(&self, shard: &mut Shard, shares: &Shares, choice: Choice) -> Choice {
+    fn end(&self, parts: &mut Parts, shares: &Shares, choice: Choice) -> Choice {
         let mut all = ChunkBytes { sessions: self.only_in_memory, ..ChunkBytes::default() };
         let unvisited: BTreeSet<&u64> = self.unvisited.iter().collect();
-        for (chunk, meta) in shard.files.chunks.iter() {
+        for (chunk, meta) in parts.files.chunks.iter() {
             let (bytes, none) =
                 (meta.live_bytes(), ChunkBytes { sessions: 1, ..Default::default() });
             let held = match shares.by_chunk.get(&chunk) {
@@ -287,13 +292,13 @@ impl Survey {
             all.blocked += held.blocked;
             all.sessions += held.sessions;
         }
-        shard.files.chunks.held = all;
+        parts.files.chunks.held = all;
         choice
     }
 }
 
 /// Grows by one each time that the mean size of a chunk's blocks doubles.
-fn block_class(shard: &Shard, chunk: u64) -> Option<u32> {
-    let meta = shard.files.chunks.get(chunk)?;
+fn block_class(parts: &Parts, chunk: u64) -> Option<u32> {
+    let meta = parts.files.chunks.get(chunk)?;
     meta.live_bytes().checked_div(meta.directory.entries)?.checked_ilog2()
 }

@@ -19,7 +19,7 @@ use model::packed::Block;
 
 use super::rule::{Evictable, Mismatched};
 use super::visit::Visit;
-use super::{Reason, has_room_to_rewrite};
+use super::{Next, Parts, Reason, has_room_to_rewrite};
 use crate::base::sort_key::SortKey;
 use crate::effect::{ArchiveCompare, Compared, DiskOp};
 use crate::files::block_reads::{PendingRead, Purpose};
@@ -27,7 +27,6 @@ use crate::files::chunk::Damage;
 use crate::files::chunk_writer::ChunkWriter;
 use crate::files::file_set::Origin;
 use crate::files::file_writer::FileState;
-use crate::shard::Shard;
 use crate::shard::jobs::RECORD_COST_BYTES;
 use crate::state::residency::loading::Reach;
 use crate::state::session::Extent;
@@ -80,7 +79,7 @@ enum Step {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Progress {
-    Running,
+    Running(Next),
     /// All blocks stay as they are.
     Aborted,
     Complete,
@@ -120,11 +119,11 @@ struct Move {
 
 impl Sweep {
     pub(super) fn of_chunks(
-        shard: &mut Shard,
+        parts: &mut Parts,
         reason: Reason,
         chunks: BTreeSet<u64>,
     ) -> Box<Sweep> {
-        let (number, format) = (shard.files.take_number(), shard.files.chunk_format);
+        let (number, format) = (parts.files.take_number(), parts.files.chunk_format);
         let reach = if matches!(reason, Reason::Evict(_)) { Reach::Family } else { Reach::Bases };
         Box::new(Sweep {
             reason,
@@ -137,16 +136,16 @@ impl Sweep {
             read: BTreeMap::new(),
             comparing: BTreeMap::new(),
             evicted_bytes: 0,
-            writer: ChunkWriter::create(&mut shard.files, number, format, Origin::Local),
+            writer: ChunkWriter::create(parts.files, number, format, Origin::Local),
             moves: BTreeMap::new(),
             step: Step::Moving,
         })
     }
 
     /// Copies some blocks, each given with its last event, without their redacted text.
-    pub(super) fn of_blocks(shard: &mut Shard, blocks: &[(Slot, Extent, Seq)]) -> Box<Sweep> {
-        let mut sweep = Sweep::of_chunks(shard, Reason::Redact, BTreeSet::new());
-        let sessions = &shard.machine.sessions;
+    pub(super) fn of_blocks(parts: &mut Parts, blocks: &[(Slot, Extent, Seq)]) -> Box<Sweep> {
+        let mut sweep = Sweep::of_chunks(parts, Reason::Redact, BTreeSet::new());
+        let sessions = &parts.machine.sessions;
         sweep.waiting.extend(blocks.iter().map(|&(slot, extent, last)| {
             let owner = sessions.get(slot).numbered_life(sessions.id(slot).clone());
             OldBlock { owner, stored: None, extent, last, evictable: Seq(0), events: None }
@@ -158,7 +157,8 @@ impl Sweep {
     /// places, and a later sweep takes the others.
     pub(super) fn cut_short(&mut self) {
         if matches!(self.reason, Reason::Evict(_) | Reason::Merge) {
-            (self.waiting, self.visit) = Default::default();
+            self.waiting = VecDeque::new();
+            self.visit = Visit::default();
         }
     }
 
@@ -168,75 +168,78 @@ impl Sweep {
 
     pub(super) fn work(
         &mut self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         mismatched: &Mismatched,
         now: Now,
     ) -> Progress {
-        let (file, can_wait) = (
-            self.writer.file(),
-            matches!(self.reason, Reason::Repack | Reason::Merge | Reason::Salvage),
-        );
-        let state = shard.files.state(file);
+        let file = self.writer.file();
+        let can_wait = matches!(self.reason, Reason::Repack | Reason::Merge | Reason::Salvage);
+        let state = parts.files.state(file);
         let lacks_room = match self.step {
-            Step::Moving => !has_room_to_rewrite(shard),
+            Step::Moving => !has_room_to_rewrite(parts),
             // The new chunk may have taken the room for the checkpoint that frees the old ones.
-            Step::Writing => shard.files.space.no_space_to_write(),
+            Step::Writing => parts.files.space.no_space_to_write(),
             Step::Failed | Step::Placing => false,
         };
         if self.step == Step::Failed || state == FileState::NoSpace || (can_wait && lacks_room) {
-            shard.files.discard(file);
+            assert!(parts.files.chunks.get(file.number()).is_none(), "no session refers to it");
+            parts.files.discard(file);
             return Progress::Aborted;
         }
-        match self.step {
-            Step::Moving => self.move_blocks(shard, mismatched, now),
+        let next = match self.step {
+            Step::Moving => self.move_blocks(parts, mismatched, now),
             Step::Writing if state != FileState::Durable => {
-                shard.turn.more_work |= self.writer.finish(&mut shard.files);
+                Next::again_if(self.writer.finish(parts.files))
             }
-            Step::Writing if can_wait && !shard.files.space.reserve.is_measured() => {}
-            _ if !shard.files.locks.may_change_extents() => {}
+            Step::Writing if can_wait && !parts.files.space.reserve.is_measured() => Next::Idle,
+            _ if !parts.files.locks.may_change_extents() => Next::Idle,
             Step::Writing | Step::Failed => {
                 // From the next checkpoint on, the chunk must exist.
-                self.writer.adopt(&mut shard.files);
-                (self.step, shard.turn.more_work) = (Step::Placing, true);
+                self.writer.adopt(parts.files);
+                self.step = Step::Placing;
+                Next::Again
             }
             Step::Placing if self.moves.is_empty() => {
-                shard.facts.evicted_bytes += self.evicted_bytes;
-                match state {
-                    FileState::Durable => shard.files.close(file),
-                    _ => shard.files.discard(file),
+                parts.facts.evicted_bytes += self.evicted_bytes;
+                if self.writer.entries.is_empty() {
+                    parts.files.discard(file);
+                } else {
+                    parts.files.close(file);
                 }
                 return Progress::Complete;
             }
-            Step::Placing => self.place_blocks(shard),
-        }
-        Progress::Running
+            Step::Placing => self.place_blocks(parts),
+        };
+        Progress::Running(next)
     }
 
     /// Finds and reads the next blocks.
-    fn move_blocks(&mut self, shard: &mut Shard, mismatched: &Mismatched, now: Now) {
+    fn move_blocks(&mut self, parts: &mut Parts, mismatched: &Mismatched, now: Now) -> Next {
         if self.reading.is_empty() && !self.read.is_empty() {
-            shard.turn.more_work = true;
-            return self.compare_blocks(shard);
+            self.compare_blocks(parts);
+            return Next::Again;
         }
         let blocks_max = self.archive().map_or(COPIED_BLOCKS_MAX, |_| EVICTION_BLOCKS_MAX);
         // A step of the visit may find only a few blocks. The visit therefore continues during a
         // pause or a comparison, which costs as much for one block as for many.
-        if self.waiting.len() < blocks_max && !self.visit.is_over() {
-            self.visit.next(shard).into_iter().for_each(|slot| self.add(shard, slot, mismatched));
-        }
+        let visits = self.waiting.len() < blocks_max && !self.visit.is_over();
+        let (slots, next) = if visits { self.visit.next(parts) } else { (Vec::new(), Next::Idle) };
+        slots.into_iter().for_each(|slot| self.add(parts, slot, mismatched));
         if !(self.reading.is_empty() && self.comparing.is_empty()) {
-            return;
+            return next;
         }
         if self.visit.is_over() && self.waiting.is_empty() {
             self.step = if self.writer.entries.is_empty() { Step::Placing } else { Step::Writing };
-            shard.turn.more_work = true;
-        } else if self.read_at <= now.monotonic && !shard.files.is_full(self.writer.file()) {
-            self.read_blocks(shard, blocks_max, now);
+            return Next::Again;
         }
+        if self.read_at <= now.monotonic && !parts.files.is_full(self.writer.file()) {
+            self.read_blocks(parts, blocks_max, now);
+        }
+        next
     }
 
-    fn add(&mut self, shard: &Shard, slot: Slot, mismatched: &Mismatched) {
-        let (machine, session) = (&shard.machine, shard.machine.sessions.get(slot));
+    fn add(&mut self, parts: &Parts, slot: Slot, mismatched: &Mismatched) {
+        let (machine, session) = (&parts.machine, parts.machine.sessions.get(slot));
         self.records += 1;
         let evictable = match self.reason {
             // A fork that cannot be read may be in use.
@@ -259,7 +262,7 @@ impl Sweep {
         }
     }
 
-    fn read_blocks(&mut self, shard: &mut Shard, blocks_max: usize, now: Now) {
+    fn read_blocks(&mut self, parts: &mut Parts, blocks_max: usize, now: Now) {
         let purpose = if matches!(self.reason, Reason::Redact | Reason::Salvage) {
             Purpose::Erasure
         } else {
@@ -274,26 +277,18 @@ impl Sweep {
         {
             // A repair needs the session, which stays in memory while its block is read.
             if matches!(self.reason, Reason::Salvage) {
-                match shard
-                    .machine
-                    .load_in_passing(&mut shard.pages, block.owner.session().as_str())
-                {
+                match parts.machine.load_in_passing(parts.pages, block.owner.session().as_str()) {
                     Ok(()) => {}
                     Err(Unread::Pending) => return self.waiting.push_front(block),
                     Err(Unread::Damaged(_)) => continue,
                 }
             }
-            let number = shard.reads.take_number();
-            shard.reads.request(PendingRead {
-                purpose: purpose(number),
-                life: block.owner.clone(),
-                stored: None,
-                extent: block.extent,
-                cursor: Seq(block.extent.first.0 - 1),
-                last: block.last,
-                nearby: None,
-            });
-            (events, bytes) = (events + block.count(), bytes + block.extent.bytes);
+            let number = parts.reads.take_number();
+            let life = block.owner.clone();
+            let read = PendingRead::whole(purpose(number), life, (block.extent, block.last));
+            parts.reads.request(read);
+            events += block.count();
+            bytes += block.extent.bytes;
             self.reading.insert(number, block);
             if self.archive().is_none() {
                 self.read_at = now.monotonic + COPY_PAUSE_MICROS;
@@ -304,7 +299,7 @@ impl Sweep {
     /// Takes a block that was read, or cannot be read.
     pub(super) fn block_read(
         &mut self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         number: u64,
         events: Result<Block, Damage>,
     ) {
@@ -312,22 +307,22 @@ impl Sweep {
         match events.ok().filter(|events| events.last() == block.last) {
             Some(events) => {
                 let owner = (block.owner.session(), block.owner.number);
-                let events = Some(shard.machine.without_text(owner, events));
+                let events = Some(parts.machine.without_text(owner, events));
                 self.read
-                    .entry(key_of(shard, &block))
+                    .entry(key_of(parts, &block))
                     .or_default()
                     .push(OldBlock { events, ..block });
             }
             // The next reader of the block starts its repair. The chunk stays until then, or until
             // the next start.
-            None => drop(shard.files.chunks.unreadable.insert(block.extent.chunk)),
+            None => drop(parts.files.chunks.unreadable.insert(block.extent.chunk)),
         }
     }
 
     /// Takes a slice of the blocks that were read. The archive compares the events that may leave.
-    fn compare_blocks(&mut self, shard: &mut Shard) {
+    fn compare_blocks(&mut self, parts: &mut Parts) {
         let mut cost = 0;
-        while cost < shard.files.slice_bytes
+        while cost < parts.files.slice_bytes
             && let Some((_, mut blocks)) = self.read.pop_first()
         {
             cost += RECORD_COST_BYTES;
@@ -335,14 +330,14 @@ impl Sweep {
             blocks.sort_unstable_by_key(|block| block.extent.first);
             let events: Vec<Event> = blocks.iter().flat_map(OldBlock::leaving).collect();
             let Some(archive) = self.archive().filter(|_| !events.is_empty()) else {
-                self.write_blocks(shard, &blocks, None);
+                self.write_blocks(parts, &blocks, None);
                 continue;
             };
             let bytes = events.iter().map(|event| event.json.len() as u64).sum();
-            let (number, life) = (shard.reads.take_number(), blocks[0].owner.clone());
+            let (number, life) = (parts.reads.take_number(), blocks[0].owner.clone());
             let compare =
                 ArchiveCompare { number, archive, life, stored: blocks[0].stored, events };
-            shard.turn.ops.push(DiskOp::ArchiveCompare(compare));
+            parts.ops.push(DiskOp::ArchiveCompare(compare));
             self.comparing.insert(number, (blocks, bytes));
         }
     }
@@ -350,7 +345,7 @@ impl Sweep {
     /// Takes the archive's response for some blocks.
     pub(super) fn compared(
         &mut self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         number: u64,
         outcome: Compared,
         mismatched: &mut Mismatched,
@@ -359,12 +354,12 @@ impl Sweep {
         match outcome {
             Compared::Same => {
                 self.evicted_bytes += bytes;
-                self.write_blocks(shard, &blocks, self.archive());
+                self.write_blocks(parts, &blocks, self.archive());
             }
             Compared::Different => {
-                shard.facts.evictions_refused += blocks.len() as u64;
+                parts.facts.evictions_refused += blocks.len() as u64;
                 mismatched.insert((blocks[0].owner.session().clone(), blocks[0].owner.number));
-                self.write_blocks(shard, &blocks, None);
+                self.write_blocks(parts, &blocks, None);
             }
             Compared::Unavailable => self.step = Step::Failed,
         }
@@ -372,7 +367,7 @@ impl Sweep {
 
     /// Writes blocks of one session to the new chunk, in seq order. With an archive, the events
     /// that may leave are evicted instead.
-    fn write_blocks(&mut self, shard: &mut Shard, blocks: &[OldBlock], archive: Option<ArchiveId>) {
+    fn write_blocks(&mut self, parts: &mut Parts, blocks: &[OldBlock], archive: Option<ArchiveId>) {
         let leaves = |old: &OldBlock| archive.filter(|_| old.extent.first <= old.evictable);
         // The repair of one block would void the move of all that were joined with it.
         let may_join = !matches!(self.reason, Reason::Salvage);
@@ -381,14 +376,16 @@ impl Sweep {
                 && old.last.next() == next.extent.first
                 && leaves(old).or(leaves(next)).is_none()
         };
-        let moves = self.moves.entry(key_of(shard, &blocks[0])).or_default();
+        let moves = self.moves.entry(key_of(parts, &blocks[0])).or_default();
         for adjacent in blocks.chunk_by(joins) {
             let (old, last) = (&adjacent[0], adjacent[adjacent.len() - 1].last);
             let left = leaves(old).map(|archive| Extent::in_archive(old.extent.first, archive));
             let first = if left.is_some() { old.evictable.next() } else { old.extent.first };
             let staying = |old: &OldBlock| old.events.clone()?.within(first..=last);
             let staying: Vec<Block> = adjacent.iter().filter_map(staying).collect();
-            let written = self.writer.put(&mut shard.files, old.owner.session().as_str(), &staying);
+            let written = self.writer.put(parts.files, old.owner.session().as_str(), &staying);
+            let count: u64 = written.iter().map(|entry| u64::from(entry.count)).sum();
+            assert_eq!(count, last.next().0.saturating_sub(first.0), "no staying event is lost");
             let after = left.into_iter().chain(written.iter().map(|entry| entry.extent)).collect();
             moves.reserve_exact(usize::from(moves.is_empty()));
             moves.push(Move { before: adjacent.iter().map(|old| old.extent).collect(), after });
@@ -396,13 +393,16 @@ impl Sweep {
     }
 
     /// Gives some sessions the new extents of their blocks.
-    fn place_blocks(&mut self, shard: &mut Shard) {
-        let next = self.moves.keys().take(shard.slice_records());
-        let (machine, pages) = (&mut shard.machine, &mut shard.pages);
+    fn place_blocks(&mut self, parts: &mut Parts) -> Next {
+        let is_adopted = parts.files.chunks.get(self.writer.file().number()).is_some();
+        assert!(is_adopted || self.writer.entries.is_empty(), "the new blocks are durable");
+        assert!(parts.files.locks.may_change_extents(), "no job brings the old extents back");
+        let next = self.moves.keys().take(parts.slice_records);
+        let machine = &mut parts.machine;
         let ids: Vec<_> = next.map(|key| keys::id_of(&key.to_bytes())).collect();
-        let loads = ids.iter().map(|id| machine.load_in_passing(pages, id.as_str()));
+        let loads = ids.iter().map(|id| machine.load_in_passing(parts.pages, id.as_str()));
         if 0 < loads.filter(|load| *load == Err(Unread::Pending)).count() {
-            return;
+            return Next::Idle;
         }
         for id in &ids {
             let (_, moves) = self.moves.pop_first().expect("each id has some");
@@ -414,13 +414,13 @@ impl Sweep {
                 machine.recount(slot);
             }
         }
-        shard.files.note_moves();
-        shard.turn.more_work = true;
+        parts.files.note_moves();
+        Next::Again
     }
 }
 
-fn key_of(shard: &Shard, block: &OldBlock) -> SortKey {
-    SortKey::new(keys::record(shard.options.placement, block.owner.session().as_str()))
+fn key_of(parts: &Parts, block: &OldBlock) -> SortKey {
+    SortKey::new(keys::record(parts.options.placement, block.owner.session().as_str()))
 }
 
 /// Replaces the extents of moved blocks. Both lists are in seq order. Blocks that are not found

@@ -1,10 +1,10 @@
 //! Visits the sessions that the directories of some chunks name, each once and some in each turn.
 //! If a directory is damaged, it visits all sessions instead.
 
+use super::{Next, Parts};
 use crate::effect::{FileName, ReadId};
 use crate::files::chunk::take_entries;
 use crate::files::frame_reader::{FrameReader, NextFrame};
-use crate::shard::Shard;
 use crate::state::residency::loading::Reach;
 use crate::state::residency::walk::Walk;
 use crate::state::sessions::Slot;
@@ -43,30 +43,28 @@ impl Visit {
 
     /// The next sessions. They stay in memory until the turn ends. There are none while directories
     /// or pages are read.
-    pub(super) fn next(&mut self, shard: &mut Shard) -> Vec<Slot> {
+    pub(super) fn next(&mut self, parts: &mut Parts) -> (Vec<Slot>, Next) {
         if self.reading.is_none() {
             self.reading = self.unread.pop().map(|chunk| {
-                let directory = shard.files.chunks.get(chunk).expect("it was chosen").directory;
+                let directory = parts.files.chunks.get(chunk).expect("it was chosen").directory;
                 let part = directory.offset..directory.offset + directory.bytes;
                 let frames = FrameReader::new(FileName::Chunk(chunk), part);
                 Directory { chunk, frames, entries_left: directory.entries }
             });
         }
         if self.reading.is_some() {
-            shard.turn.more_work |= self.read_directory(shard);
-            return Vec::new();
+            return (Vec::new(), Next::again_if(self.read_directory(parts)));
         }
-        let walk = self.walk.in_steps_of(shard.slice_records());
-        let slots = shard.machine.walk(&mut shard.pages, walk);
-        shard.turn.more_work |= slots.is_ok();
-        slots.unwrap_or_default()
+        let walk = self.walk.in_steps_of(parts.slice_records);
+        let slots = parts.machine.walk(parts.pages, walk);
+        slots.map_or((Vec::new(), Next::Idle), |slots| (slots, Next::Again))
     }
 
     /// Takes the next frame of a directory. Returns whether more can be done at once.
-    fn read_directory(&mut self, shard: &mut Shard) -> bool {
+    fn read_directory(&mut self, parts: &mut Parts) -> bool {
         let Some(directory) = &mut self.reading else { return true };
         let mut entries = Vec::new();
-        let left = match directory.frames.next(&mut shard.files) {
+        let left = match directory.frames.next(parts.files) {
             NextFrame::Pending => return false,
             NextFrame::Frame(frame) => take_entries(frame, directory.chunk, &mut entries)
                 .and_then(|()| directory.entries_left.checked_sub(entries.len() as u64)),
@@ -82,7 +80,7 @@ impl Visit {
         };
         directory.entries_left = left;
         entries.dedup_by(|entry, before| entry.session == before.session);
-        entries.iter().for_each(|entry| self.walk.add(shard.options.placement, &entry.session));
+        entries.iter().for_each(|entry| self.walk.add(parts.options.placement, &entry.session));
         true
     }
 
