@@ -47,7 +47,7 @@ pub(crate) struct Dividing {
     /// lost.
     asked: BTreeSet<usize>,
     /// When a group last began here by an entry.
-    last_begun: Barrier,
+    pub(crate) last_begun: Barrier,
 }
 
 #[derive(Debug)]
@@ -353,21 +353,6 @@ impl Shard {
         divisions.home_of_slot(group.0) == nearest
             && ancestor.is_hosted(self.options.cluster.own)
             && ancestor.node.status().leader.is_some()
-    }
-
-    /// Whether a group's snapshot with this lineage must wait. It replaces the group's log. So
-    /// divisions in that log are applied first, and the groups that they have made are put into a
-    /// checkpoint.
-    pub(crate) fn divides_first(&mut self, slot: usize, lineage: &[(Term, Index)]) -> bool {
-        let group = &mut self.groups[slot];
-        let applied = group.applied().1;
-        let mut ahead = lineage.iter().rev().filter(|(_, index)| applied < *index);
-        if ahead.any(|entry| group.commit_known(*entry)) {
-            self.turn.more_work |= group.node.has_ready();
-            self.wake(slot);
-            return true;
-        }
-        !self.files.require(self.dividing.last_begun)
     }
 
     /// Gives a group the lineage of a snapshot, or of entries that it skips. If the group begins by

@@ -24,6 +24,7 @@ mod replacement;
 mod spill;
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use model::aligned::AlignedBuffer;
 use model::doubling::HashRange;
@@ -34,16 +35,25 @@ use raft::{Index, NodeId, Snapshot, Term};
 use self::download::Download;
 use self::fetch::Fetch;
 use self::replacement::Replacement;
-use super::{Job, Notice};
+use super::{Next, Notice};
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
-use crate::effect::FileName;
+use crate::effect::{Facts, FileName};
+use crate::files::block_reads::Reads;
 use crate::files::chunk_writer::ChunkWriter;
-use crate::files::file_set::Origin;
-use crate::files::file_set::locks::{Lock, Token};
+use crate::files::file_set::locks::{Lock, Locks, Token};
+use crate::files::file_set::{FileSet, Origin};
 use crate::files::file_writer::FileState;
-use crate::shard::Shard;
+use crate::readers::tails::Tails;
+use crate::shard::Options;
+use crate::shard::groups::active_groups::ActiveGroups;
+use crate::shard::groups::dividing::Dividing;
+use crate::shard::groups::group::Group;
 use crate::shard::groups::replica::Replica;
+use crate::shard::peers::neighbours::Neighbours;
+use crate::state::divisions::Lineage;
+use crate::state::machine::Machine;
 use crate::state::residency::holds::Hold;
+use crate::tables::cache::PageCache;
 
 /// Monotonic microseconds after a snapshot without room in which no such group is tried again. An
 /// attempt takes the room and the locks that an eviction or an erasure needs.
@@ -59,6 +69,32 @@ struct Offer {
     number: u64,
     last: (Term, Index),
     at: u64,
+}
+
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) neighbours: &'a Neighbours,
+    pub(crate) dividing: &'a Dividing,
+    pub(crate) groups: &'a mut [Group],
+    pub(crate) active_groups: &'a mut ActiveGroups,
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) reads: &'a mut Reads,
+    pub(crate) tails: &'a mut Tails,
+    pub(crate) facts: &'a mut Facts,
+    pub(crate) sends: &'a mut Vec<(NodeId, PeerMessage)>,
+    pub(crate) has_table_damage: bool,
+    pub(crate) room_to_apply: usize,
+    pub(crate) restarted: Option<Restarted>,
+}
+
+/// A group whose Raft node has restarted after a snapshot. The scheduler ends the work that relies
+/// on its former state, and then calls [`Imports::begin_replacement`].
+pub(crate) struct Restarted {
+    pub(crate) slot: usize,
+    pub(crate) lineage: Lineage,
+    pub(crate) skips_entries: bool,
 }
 
 /// The snapshot that is being installed, and those that wait for it.
@@ -138,27 +174,35 @@ enum End {
     Withdrawn,
 }
 
-impl Job for Imports {
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
+impl Imports {
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
         if self.running.is_none() && !self.offers.is_empty() {
-            self.begin(shard, now);
+            self.begin(parts, now);
         }
-        let end = self.running.as_mut().and_then(|import| import.work(shard, now).err());
-        self.end(shard, end, now);
+        let Some(import) = &mut self.running else {
+            return if self.offers.is_empty() { Next::ASLEEP } else { Next::Idle };
+        };
+        import.work(parts, now).unwrap_or_else(|end| self.end(parts, Some(end), now))
     }
 
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
-        let end = self.running.as_mut().and_then(|import| import.check(shard, now).err());
-        self.end(shard, end, now);
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let end = self.running.as_mut().and_then(|import| import.check(parts, now).err());
+        let next = self.end(parts, end, now);
         let running = self.running.as_ref().map(|import| (import.slot, import.stage));
         self.without_room.retain(|slot, at| match running {
             Some((running, stage)) if running == *slot => stage < Stage::Install,
             _ => now.monotonic < *at + NO_OFFER_MICROS,
         });
-        shard.files.space.lacks_snapshot_room = !self.without_room.is_empty();
+        parts.files.space.lacks_snapshot_room = !self.without_room.is_empty();
+        next
     }
 
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
+    pub(crate) fn receive(
+        &mut self,
+        parts: &mut Parts,
+        notice: Notice,
+        now: Now,
+    ) -> ControlFlow<Next, Notice> {
         let end = match (notice, &mut self.running) {
             (Notice::Snapshot { from, slot, step }, running) => match (*step, running) {
                 (SnapshotStep::Offer { number, last }, _) => {
@@ -171,10 +215,10 @@ impl Job for Imports {
                     None
                 }
                 (step @ SnapshotStep::Events { .. }, _) => {
-                    return Some(Notice::Snapshot { from, slot, step: Box::new(step) });
+                    return Continue(Notice::Snapshot { from, slot, step: Box::new(step) });
                 }
                 (step, Some(it)) if (it.slot, it.from, it.stage) == (slot, from, Stage::Frames) => {
-                    it.frames_came(shard, step, now).err()
+                    it.frames_came(parts, step, now).err()
                 }
                 _ => None,
             },
@@ -188,16 +232,30 @@ impl Job for Imports {
                 let piece = bytes.as_ref().map(AlignedBuffer::as_slice);
                 let readers = [import.fetch.frames.as_mut(), import.replacement.frames.as_mut()];
                 let is_own = readers.into_iter().flatten().any(|reader| reader.done(read, piece));
-                return (!is_own).then_some(Notice::FileRead(read, bytes));
+                if !is_own {
+                    return Continue(Notice::FileRead(read, bytes));
+                }
+                None
             }
-            (notice, _) => return Some(notice),
+            (notice, _) => return Continue(notice),
         };
-        self.end(shard, end, now);
-        None
+        Break(self.end(parts, end, now))
     }
-}
 
-impl Imports {
+    /// Continues once the [restarted](Restarted) group has the lineage of its snapshot.
+    pub(crate) fn begin_replacement(&mut self, machine: &mut Machine, locks: &mut Locks) {
+        let import = self.running.as_mut().expect("it has restarted its group");
+        machine.erase_pending(import.group);
+        let has_state =
+            0 < machine.by_group.len(import.group) || machine.deletions.has_group(import.group);
+        if let Some(hold) = import.hold.take_if(|hold| !has_state && !hold.has_losses()) {
+            machine.release(hold);
+        }
+        machine.residency.holds.replaced = Some(import.group);
+        locks.exchange(&mut import.lock, Lock::Replacing);
+        import.rewind(machine);
+    }
+
     /// Takes an offer. The snapshot is installed when its turn comes.
     fn offered(&mut self, slot: usize, offer: Offer) -> Option<End> {
         self.without_room.entry(slot).and_modify(|at| *at = offer.at);
@@ -224,11 +282,11 @@ impl Imports {
     }
 
     /// Begins with the next snapshot that was offered.
-    fn begin(&mut self, shard: &mut Shard, now: Now) {
-        while shard.files.locks.is_available(Lock::Copying)
+    fn begin(&mut self, parts: &mut Parts, now: Now) {
+        while parts.files.locks.is_available(Lock::Copying)
             && let Some((slot, offer)) = self.take_offer()
         {
-            let group = &shard.groups[slot];
+            let group = &parts.groups[slot];
             if 2 * SNAPSHOT_RETRY_MS * 1_000 < now.monotonic.saturating_sub(offer.at)
                 || (now.monotonic < self.retry_at && self.without_room.contains_key(&slot))
             {
@@ -236,13 +294,10 @@ impl Imports {
             }
             if offer.last.1 <= group.applied().1 && !group.needs_healing {
                 let step = SnapshotStep::End { number: offer.number, installed: true };
-                shard
-                    .turn
-                    .sends
-                    .push((offer.from, PeerMessage::Snapshot { group: group.id, step }));
+                parts.sends.push((offer.from, PeerMessage::Snapshot { group: group.id, step }));
                 continue;
             }
-            self.running = Some(Import::new(shard, slot, offer, now));
+            self.running = Some(Import::new(parts, slot, offer, now));
         }
     }
 
@@ -253,12 +308,12 @@ impl Imports {
     }
 
     /// Ends the running import, if there is an outcome.
-    fn end(&mut self, shard: &mut Shard, end: Option<End>, now: Now) {
-        let Some(end) = end else { return };
+    fn end(&mut self, parts: &mut Parts, end: Option<End>, now: Now) -> Next {
+        let Some(end) = end else { return Next::Idle };
         let mut import = self.running.take().expect("it has just ended");
         let installed = matches!(end, End::Installed | End::Needless);
         if end != End::Withdrawn {
-            import.send(shard, import.from, SnapshotStep::End { number: import.number, installed });
+            import.send(parts, import.from, SnapshotStep::End { number: import.number, installed });
         }
         if end == End::NoRoom {
             self.without_room.insert(import.slot, now.monotonic);
@@ -267,32 +322,33 @@ impl Imports {
             self.without_room.remove(&import.slot);
         }
         if end != End::Installed {
-            import.files().for_each(|file| shard.files.discard(file));
+            assert!(import.stage < Stage::Replace, "no session or log record refers to its files");
+            import.files().for_each(|file| parts.files.discard(file));
         }
         if import.heals.is_some() || end == End::Installed {
-            let group = &mut shard.groups[import.slot];
+            let group = &mut parts.groups[import.slot];
             group.replica = Replica::Running(group.replica.contents());
-            shard.wake(import.slot);
+            parts.active_groups.wake(parts.groups, import.slot);
         }
-        import.hold.take().into_iter().for_each(|hold| shard.machine.release(hold));
-        shard.files.locks.release(import.lock);
-        shard.turn.more_work = true;
+        import.hold.take().into_iter().for_each(|hold| parts.machine.release(hold));
+        parts.files.locks.release(import.lock);
+        Next::Again
     }
 }
 
 impl Import {
-    fn new(shard: &mut Shard, slot: usize, offer: Offer, now: Now) -> Box<Import> {
-        let (group, format) = (shard.groups[slot].id, shard.files.chunk_format);
-        let made_by = shard.options.placement.made_by(group);
+    fn new(parts: &mut Parts, slot: usize, offer: Offer, now: Now) -> Box<Import> {
+        let (group, format) = (parts.groups[slot].id, parts.files.chunk_format);
+        let made_by = parts.options.placement.made_by(group);
         let range = HashRange {
             group,
-            doublings: shard.machine.divisions.range(group).doublings.max(made_by),
+            doublings: parts.machine.divisions.range(group).doublings.max(made_by),
         };
         // A healing must know of damage from the beginning.
-        let has_damage = shard.has_table_damage() || shard.groups[slot].needs_healing;
-        let hold = has_damage.then(|| shard.machine.hold(range));
-        let file = shard.files.take_number();
-        shard.files.create(FileName::Snapshot(file), Origin::Remote);
+        let has_damage = parts.has_table_damage || parts.groups[slot].needs_healing;
+        let hold = has_damage.then(|| parts.machine.hold(range));
+        let file = parts.files.take_number();
+        parts.files.create(FileName::Snapshot(file), Origin::Remote);
         Box::new(Import {
             slot,
             group,
@@ -304,10 +360,10 @@ impl Import {
             file,
             head: None,
             stage: Stage::Loading,
-            lock: shard.files.locks.acquire(Lock::Copying),
+            lock: parts.files.locks.acquire(Lock::Copying),
             download: Download::default(),
             fetch: Fetch::new(offer.from),
-            chunk: Some(ChunkWriter::create(&mut shard.files, file, format, Origin::Remote)),
+            chunk: Some(ChunkWriter::create(parts.files, file, format, Origin::Remote)),
             replacement: Replacement::default(),
             heard_at: now.monotonic,
             told_at: now.monotonic,
@@ -328,59 +384,58 @@ impl Import {
         [self.download.frames.file(), chunk, Some(self.snapshot_file())].into_iter().flatten()
     }
 
-    fn send(&self, shard: &mut Shard, to: NodeId, step: SnapshotStep) {
-        shard.turn.sends.push((to, PeerMessage::Snapshot { group: self.group, step }));
+    fn send(&self, parts: &mut Parts, to: NodeId, step: SnapshotStep) {
+        parts.sends.push((to, PeerMessage::Snapshot { group: self.group, step }));
     }
 
     /// Does a slice of work.
-    fn work(&mut self, shard: &mut Shard, now: Now) -> Result<(), End> {
+    fn work(&mut self, parts: &mut Parts, now: Now) -> Result<Next, End> {
         if self.stage == Stage::Replace {
-            return self.replace(shard, now);
+            return self.replace(parts, now);
         }
-        if self.files().any(|it| shard.files.state(it) == FileState::NoSpace) {
+        if self.files().any(|it| parts.files.state(it) == FileState::NoSpace) {
             return Err(End::NoRoom);
         }
-        if self.must_apply(shard) {
+        if self.must_apply(parts) {
             return Err(End::Failed);
         }
-        if let Some(hold) = &mut self.hold {
-            shard.turn.more_work |= shard.machine.load_held(&mut shard.pages, hold);
-        }
+        let loads = self.hold.as_mut().is_some_and(|it| parts.machine.load_held(parts.pages, it));
+        let mut next = Next::again_if(loads);
         let before = self.stage;
         match self.stage {
-            Stage::Loading => self.begin_frames(shard, now),
-            Stage::Frames => self.continue_frames(shard, now),
-            Stage::PublishFrames => self.publish_frames(shard),
-            Stage::Events => self.fetch_events(shard, now)?,
-            Stage::Publish => self.publish(shard),
-            Stage::Install | Stage::Replace => self.install(shard, now)?,
+            Stage::Loading => self.begin_frames(parts, now),
+            Stage::Frames => self.continue_frames(parts, now),
+            Stage::PublishFrames => self.publish_frames(parts),
+            Stage::Events => next |= self.fetch_events(parts, now)?,
+            Stage::Publish => next |= self.publish(parts),
+            Stage::Install | Stage::Replace => next |= self.install(parts)?,
         }
-        shard.turn.more_work |= self.stage != before;
-        Ok(())
+        Ok(next | Next::again_if(self.stage != before))
     }
 
     /// Asks for the first frames once the held sessions are in memory.
-    fn begin_frames(&mut self, shard: &mut Shard, now: Now) {
+    fn begin_frames(&mut self, parts: &mut Parts, now: Now) {
         if self.hold.as_ref().is_some_and(|hold| !hold.is_loaded()) {
             return;
         }
-        let group = &mut shard.groups[self.slot];
+        let group = &mut parts.groups[self.slot];
         if self.hold.as_ref().is_some_and(Hold::has_losses) {
             group.replica = Replica::Healing(group.replica.contents());
             self.heals = Some(if group.is_loading() { Heals::Stalled } else { Heals::Running });
         }
-        (self.stage, self.heard_at) = (Stage::Frames, now.monotonic);
-        self.request_frames(shard, now);
+        self.stage = Stage::Frames;
+        self.heard_at = now.monotonic;
+        self.request_frames(parts, now);
     }
 
     /// Repeats requests without a response, and gives up when nothing arrives.
-    fn check(&mut self, shard: &mut Shard, now: Now) -> Result<(), End> {
+    fn check(&mut self, parts: &mut Parts, now: Now) -> Result<(), End> {
         let since = |at: u64| now.monotonic.saturating_sub(at);
         let is_loading = self.hold.as_ref().is_some_and(|hold| !hold.is_loaded());
-        let is_stalled = self.stage == Stage::Install && shard.groups[self.slot].is_loading();
+        let is_stalled = self.stage == Stage::Install && parts.groups[self.slot].is_loading();
         // The next import begins with the damage known.
         let is_stuck =
-            shard.pages.damage.is_some() && (is_loading || (is_stalled && self.heals.is_none()));
+            parts.pages.damage.is_some() && (is_loading || (is_stalled && self.heals.is_none()));
         let waits = self.stage == Stage::Frames || self.fetch.is_waiting() || is_stuck;
         if waits
             && self.stage != Stage::Replace
@@ -388,11 +443,11 @@ impl Import {
         {
             return Err(End::Failed);
         }
-        self.repeat_request(shard, now);
+        self.repeat_request(parts, now);
         // Also after the last frame: the sender's log keeps entries only for a receiver that shows
         // progress.
         if self.stage != Stage::Loading && SNAPSHOT_RETRY_MS * 1_000 <= since(self.told_at) {
-            self.request_frames(shard, now);
+            self.request_frames(parts, now);
         }
         Ok(())
     }

@@ -5,12 +5,44 @@ use model::ids::Now;
 use crate::shard::Shard;
 use crate::shard::jobs::compaction::{self, Compaction};
 use crate::shard::jobs::healing::{self, Healing};
-use crate::shard::jobs::imports::Imports;
+use crate::shard::jobs::imports::{self, Imports, Restarted};
 use crate::shard::jobs::repairs::{self, Repairs};
 use crate::shard::jobs::scrub::{self, Scrub};
 
 impl Shard {
-    old_job!(imports, Imports);
+    pub(super) fn imports<T>(
+        &mut self,
+        now: Now,
+        call: impl FnOnce(&mut Imports, &mut imports::Parts) -> T,
+    ) -> T {
+        let mut parts = imports::Parts {
+            has_table_damage: self.has_table_damage(),
+            room_to_apply: self.room_to_apply(),
+            restarted: None,
+            options: &self.options,
+            neighbours: &self.neighbours,
+            dividing: &self.dividing,
+            groups: &mut self.groups,
+            active_groups: &mut self.active_groups,
+            machine: &mut self.machine,
+            files: &mut self.files,
+            pages: &mut self.pages,
+            reads: &mut self.reads,
+            tails: &mut self.tails,
+            facts: &mut self.facts,
+            sends: &mut self.turn.sends,
+        };
+        let result = call(&mut self.jobs.imports.job, &mut parts);
+        if let Some(Restarted { slot, lineage, skips_entries }) = parts.restarted {
+            self.drop_exports(slot, now);
+            self.tails.end_watches(self.groups[slot].id);
+            self.give_up_waiting(slot, true);
+            self.take_lineage(slot, lineage, skips_entries, now);
+            self.wake(slot);
+            self.jobs.imports.job.begin_replacement(&mut self.machine, &mut self.files.locks);
+        }
+        result
+    }
 
     pub(super) fn repairs<T>(
         &mut self,

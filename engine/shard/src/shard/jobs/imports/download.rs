@@ -7,12 +7,11 @@ use model::limits::SNAPSHOT_FRAMES_BYTES_MAX;
 use raft::Snapshot;
 
 use super::spill::Spill;
-use super::{End, Import, Stage};
+use super::{End, Import, Parts, Stage};
 use crate::cluster::peer::SnapshotStep;
 use crate::effect::FileName;
 use crate::files::file_set::Origin;
 use crate::files::file_writer::FileState;
-use crate::shard::Shard;
 use crate::state::divisions::{Lineage, doublings};
 use crate::state::encoding::{Contents, take_contents};
 use crate::state::session::Session;
@@ -36,15 +35,16 @@ impl Import {
         HashRange { group: self.group, doublings: doublings(&self.download.lineage) }
     }
 
-    pub(super) fn request_frames(&mut self, shard: &mut Shard, now: Now) {
-        (self.told_at, self.download.is_due) = (now.monotonic, false);
+    pub(super) fn request_frames(&mut self, parts: &mut Parts, now: Now) {
+        self.told_at = now.monotonic;
+        self.download.is_due = false;
         let step = SnapshotStep::PullFrames { number: self.number, offset: self.download.offset };
-        self.send(shard, self.from, step);
+        self.send(parts, self.from, step);
     }
 
-    pub(super) fn continue_frames(&mut self, shard: &mut Shard, now: Now) {
-        if self.download.is_due && !self.download.frames.is_full(&shard.files) {
-            self.request_frames(shard, now);
+    pub(super) fn continue_frames(&mut self, parts: &mut Parts, now: Now) {
+        if self.download.is_due && !self.download.frames.is_full(parts.files) {
+            self.request_frames(parts, now);
         }
     }
 
@@ -52,7 +52,7 @@ impl Import {
     /// caller must have checked the group.
     pub(super) fn frames_came(
         &mut self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         step: SnapshotStep,
         now: Now,
     ) -> Result<(), End> {
@@ -61,14 +61,14 @@ impl Import {
             SnapshotStep::Frames { number, offset, bytes } if (number, offset) == expected => {
                 self.heard_at = now.monotonic;
                 // A repeated request has brought them. The next one brings them again.
-                if self.download.frames.is_full(&shard.files) {
+                if self.download.frames.is_full(parts.files) {
                     return Ok(());
                 }
-                self.take_frames(shard, &bytes).ok_or(End::Failed)
+                self.take_frames(parts, &bytes).ok_or(End::Failed)
             }
             SnapshotStep::FramesEnd { number, offset, head } if (number, offset) == expected => {
                 self.heard_at = now.monotonic;
-                self.end_frames(shard, head)
+                self.end_frames(parts, head)
             }
             SnapshotStep::Gone { number } if number == self.number => Err(End::Withdrawn),
             _ => Ok(()),
@@ -76,18 +76,19 @@ impl Import {
     }
 
     /// `None` if the frames are invalid.
-    fn take_frames(&mut self, shard: &mut Shard, bytes: &[u8]) -> Option<()> {
+    fn take_frames(&mut self, parts: &mut Parts, bytes: &[u8]) -> Option<()> {
         let download = &mut self.download;
-        (download.offset, download.is_due) = (download.offset + bytes.len() as u64, true);
+        download.offset += bytes.len() as u64;
+        download.is_due = true;
         download.partial.extend_from_slice(bytes);
         let mut contents = Contents::default();
         let taken = take_contents(&download.partial, &mut contents)?;
-        download.frames.put(&mut shard.files, download.partial.drain(..taken).as_slice());
-        if download.frames.is_large(shard) {
+        download.frames.put(parts.files, download.partial.drain(..taken).as_slice());
+        if download.frames.is_large(parts.options) {
             // It is removed before anything could refer to it.
-            let file = FileName::Snapshot(shard.files.take_number());
-            shard.files.create(file, Origin::Remote);
-            download.frames.move_to(&mut shard.files, file);
+            let file = FileName::Snapshot(parts.files.take_number());
+            parts.files.create(file, Origin::Remote);
+            download.frames.move_to(parts.files, file);
         }
         // It is the first frame, if there is one.
         if let Some(lineage) = contents.lineage {
@@ -95,7 +96,7 @@ impl Import {
         }
         download.numbers_lives |= contents.numbers_lives;
         download.has_later_commands |= contents.sessions.iter().any(|it| it.1.extras.is_some());
-        let placement = shard.options.placement;
+        let placement = parts.options.placement;
         let range = Some(self.snapshot_range()).filter(|range| placement.can_have_range(*range))?;
         let is_own = |(id, session): &(SessionId, Session)| {
             session.group == self.group
@@ -107,25 +108,27 @@ impl Import {
         is_valid.then_some(())
     }
 
-    fn end_frames(&mut self, shard: &Shard, head: Snapshot) -> Result<(), End> {
-        let applied = shard.groups[self.slot].applied().1;
+    fn end_frames(&mut self, parts: &Parts, head: Snapshot) -> Result<(), End> {
+        let applied = parts.groups[self.slot].applied().1;
         if !(applied < head.last.1 || (applied == head.last.1 && self.heals.is_some())) {
             return Err(End::Needless);
         }
         if !std::mem::take(&mut self.download.partial).is_empty() {
             return Err(End::Failed);
         }
-        (self.head, self.stage) = (Some(head), Stage::PublishFrames);
+        self.head = Some(head);
+        self.stage = Stage::PublishFrames;
         Ok(())
     }
 
     /// Only a published file can be read.
-    pub(super) fn publish_frames(&mut self, shard: &mut Shard) {
+    pub(super) fn publish_frames(&mut self, parts: &mut Parts) {
         if let Some(file) = self.download.frames.file()
-            && shard.files.state(file) != FileState::Durable
+            && parts.files.state(file) != FileState::Durable
         {
-            return shard.files.writer(file).finish();
+            return parts.files.writer(file).finish();
         }
-        (self.fetch.frames, self.stage) = (Some(self.download.frames.reader()), Stage::Events);
+        self.fetch.frames = Some(self.download.frames.reader());
+        self.stage = Stage::Events;
     }
 }

@@ -13,7 +13,7 @@ use model::limits::{SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_MS, SNAPSHOT_WANTS_MAX};
 use raft::{NodeId, Snapshot};
 
 use super::spill::Spill;
-use super::{End, Import, Stage};
+use super::{End, Import, Next, Parts, Stage};
 use crate::base::codec::Take;
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
@@ -21,7 +21,6 @@ use crate::cluster::peer::{Run, SnapshotStep, Want};
 use crate::files::checkpoint::{GroupMark, Head, put_end, put_head};
 use crate::files::file_writer::FileState;
 use crate::files::frame_reader::{FrameReader, NextFrame};
-use crate::shard::Shard;
 use crate::state::encoding::{Frame, put_deletion, put_session, take_frame};
 use crate::state::session::{Extent, Session};
 use crate::tables::Unread;
@@ -116,35 +115,34 @@ fn archive_of(places: &[Extent], seq: Seq) -> Option<(ArchiveId, Seq)> {
 }
 
 impl Import {
-    pub(super) fn fetch_events(&mut self, shard: &mut Shard, now: Now) -> Result<(), End> {
-        if self.files().any(|file| shard.files.is_full(file)) {
-            return Ok(());
+    pub(super) fn fetch_events(&mut self, parts: &mut Parts, now: Now) -> Result<Next, End> {
+        if self.files().any(|file| parts.files.is_full(file)) {
+            return Ok(Next::Idle);
         }
         if !self.fetch.received.is_empty() {
-            self.take_received(shard, now);
-            return Ok(());
+            self.take_received(parts, now);
+            return Ok(Next::Again);
         }
-        let has_more = self.decode_frames(shard)?;
-        shard.turn.more_work |= has_more;
+        let has_more = self.decode_frames(parts)?;
         if self.fetch.incomplete.is_empty() {
             if self.fetch.frames.is_none() {
-                self.end_fetch(shard);
+                self.end_fetch(parts);
             }
         } else if !has_more && !self.fetch.is_waiting() {
             self.heard_at = now.monotonic;
-            self.request_events(shard, now);
+            self.request_events(parts, now);
         }
-        Ok(())
+        Ok(Next::again_if(has_more))
     }
 
     /// Takes some of the downloaded frames. Returns whether further ones can be taken at once.
-    fn decode_frames(&mut self, shard: &mut Shard) -> Result<bool, End> {
+    fn decode_frames(&mut self, parts: &mut Parts) -> Result<bool, End> {
         for _ in 0..FRAMES_PER_TURN {
-            if !self.compare_with_own(shard)? || !self.fetch.has_room() {
+            if !self.compare_with_own(parts)? || !self.fetch.has_room() {
                 return Ok(false);
             }
             let Some(frames) = &mut self.fetch.frames else { return Ok(false) };
-            let (frame, bytes) = match frames.next(&mut shard.files) {
+            let (frame, bytes) = match frames.next(parts.files) {
                 NextFrame::Frame(frame) => (take_frame(&mut Take(frame)), frame.len()),
                 NextFrame::Pending => return Ok(false),
                 NextFrame::Damaged => return Err(End::Failed),
@@ -156,7 +154,7 @@ impl Import {
             match frame.ok_or(End::Failed)? {
                 Frame::Session(loaded) => self.fetch.next = Some((loaded.0, loaded.1, bytes)),
                 Frame::Deletion(key, record) => {
-                    self.write(shard, |out| put_deletion(out, &key, &record))
+                    self.write(parts, |out| put_deletion(out, &key, &record))
                 }
                 Frame::NumbersLives | Frame::Lineage(_) | Frame::Unerased(_) => {}
             }
@@ -165,19 +163,19 @@ impl Import {
     }
 
     /// Gives the decoded session the blocks that this node has. Returns whether that is done.
-    fn compare_with_own(&mut self, shard: &mut Shard) -> Result<bool, End> {
+    fn compare_with_own(&mut self, parts: &mut Parts) -> Result<bool, End> {
         let Some((id, session, _)) = &self.fetch.next else { return Ok(true) };
         let blocks = |own: &Session| {
             let last = Seq(own.hot_first().0 - 1);
             #[cfg(feature = "sabotage")]
-            let last = if shard.options.sabotage == Some(Sabotage::TrustMemory) {
+            let last = if parts.options.sabotage == Some(Sabotage::TrustMemory) {
                 own.last_seq
             } else {
                 last
             };
             (own.life == session.life).then(|| (own.extents.clone(), last))
         };
-        let own = match shard.machine.inspect(&mut shard.pages, id, blocks) {
+        let own = match parts.machine.inspect(parts.pages, id, blocks) {
             Ok(own) => own.flatten(),
             Err(Unread::Pending) => return Ok(false),
             Err(Unread::Damaged(_)) if self.heals.is_some() => None,
@@ -189,33 +187,33 @@ impl Import {
         let archived = std::mem::replace(&mut session.extents, extents);
         let mut new = Incomplete { id, session, have, archived, frame_bytes };
         if new.pass_archived() {
-            self.write_session(shard, &new);
+            self.write_session(parts, &new);
         } else {
             self.fetch.incomplete.push_back(new);
         }
         Ok(true)
     }
 
-    fn request_events(&mut self, shard: &mut Shard, now: Now) {
+    fn request_events(&mut self, parts: &mut Parts, now: Now) {
         let wants = self.fetch.incomplete.iter().take(SNAPSHOT_WANTS_MAX).map(Incomplete::want);
         let step = SnapshotStep::PullEvents { number: self.number, wants: wants.collect() };
-        self.send(shard, self.fetch.source, step);
+        self.send(parts, self.fetch.source, step);
         self.fetch.asked_at = Some(now.monotonic);
     }
 
     /// Asks the next member if one does not respond.
-    pub(super) fn repeat_request(&mut self, shard: &mut Shard, now: Now) {
+    pub(super) fn repeat_request(&mut self, parts: &mut Parts, now: Now) {
         let is_late = |at: u64| SNAPSHOT_RETRY_MS * 1_000 <= now.monotonic.saturating_sub(at);
         if !self.fetch.asked_at.is_some_and(is_late) {
             return;
         }
-        let own = shard.options.cluster.own;
-        let reached = |id: &NodeId| *id != own && shard.is_alive(*id, self.slot);
+        let own = parts.options.cluster.own;
+        let reached = |id: &NodeId| *id != own && parts.neighbours.is_alive(*id, self.group);
         let mut members: Vec<NodeId> = self.head().membership.members().filter(reached).collect();
         members.sort_unstable();
         let next = members.iter().find(|id| self.fetch.source < **id).or(members.first());
         self.fetch.source = next.copied().unwrap_or(self.from);
-        self.request_events(shard, now);
+        self.request_events(parts, now);
     }
 
     /// Whether a response has the next events. A slow sender may respond after another member was
@@ -228,22 +226,22 @@ impl Import {
     }
 
     /// Writes some of the received events, as long as they are the next ones.
-    fn take_received(&mut self, shard: &mut Shard, now: Now) {
-        shard.turn.more_work = true;
+    fn take_received(&mut self, parts: &mut Parts, now: Now) {
         for _ in 0..BLOCKS_PER_TURN {
             let Some(run) = self.fetch.received.pop_front() else { return };
-            if shard.reads.checked(run).and_then(|run| self.take_run(shard, run)).is_none() {
+            if parts.reads.checked(run).and_then(|run| self.take_run(parts, run)).is_none() {
                 return self.fetch.received.clear();
             }
-            (self.heard_at, self.fetch.asked_at) = (now.monotonic, None);
+            self.heard_at = now.monotonic;
+            self.fetch.asked_at = None;
             if let Some(complete) = self.fetch.incomplete.pop_front_if(Incomplete::pass_archived) {
-                self.write_session(shard, &complete);
+                self.write_session(parts, &complete);
             }
         }
     }
 
     /// Writes events as blocks of the chunk. `None` if they are not the next ones.
-    fn take_run(&mut self, shard: &mut Shard, run: Run) -> Option<()> {
+    fn take_run(&mut self, parts: &mut Parts, run: Run) -> Option<()> {
         let is_next = |it: &&mut Incomplete| it.id == run.session && run.first == it.have.next();
         let Incomplete { id, session, have, .. } =
             self.fetch.incomplete.front_mut().filter(is_next)?;
@@ -256,34 +254,36 @@ impl Import {
         let is_within = block.first() == run.first && block.last() <= session.last_seq;
         let chunk = self.chunk.as_mut().filter(|_| is_within)?;
         *have = block.last();
-        let entries = chunk.put(&mut shard.files, id.as_str(), &[session.without_text(block)]);
+        let entries = chunk.put(parts.files, id.as_str(), &[session.without_text(block)]);
         session.extents.extend(entries.iter().map(|entry| entry.extent));
         Some(())
     }
 
-    fn write_session(&mut self, shard: &mut Shard, Incomplete { id, session, .. }: &Incomplete) {
+    fn write_session(&mut self, parts: &mut Parts, fetched: &Incomplete) {
+        let Incomplete { id, session, have, .. } = fetched;
+        assert!(session.last_seq <= *have, "the session that replaces ours has all its events");
         let on_disk = session.extents.iter().filter(|extent| extent.archive().is_none());
         self.fetch.chunks.extend(on_disk.map(|extent| extent.chunk));
-        self.write(shard, |out| put_session(out, id.as_str(), session, &session.extents));
+        self.write(parts, |out| put_session(out, id.as_str(), session, &session.extents));
     }
 
     /// Adds a frame to the snapshot file.
-    fn write(&mut self, shard: &mut Shard, put: impl FnOnce(&mut Vec<u8>)) {
+    fn write(&mut self, parts: &mut Parts, put: impl FnOnce(&mut Vec<u8>)) {
         let fetch = &mut self.fetch;
         fetch.scratch.clear();
         put(&mut fetch.scratch);
-        fetch.body.put(&mut shard.files, &fetch.scratch);
+        fetch.body.put(parts.files, &fetch.scratch);
         fetch.count += 1;
-        if fetch.body.is_large(shard) {
+        if fetch.body.is_large(parts.options) {
             // The head comes first, so it names each chunk that a later session may refer to.
-            fetch.chunks.extend(shard.files.chunks.numbers().chain([self.file]));
-            self.write_head(shard);
+            fetch.chunks.extend(parts.files.chunks.numbers().chain([self.file]));
+            self.write_head(parts);
             let file = self.snapshot_file();
-            self.fetch.body.move_to(&mut shard.files, file);
+            self.fetch.body.move_to(parts.files, file);
         }
     }
 
-    fn write_head(&self, shard: &mut Shard) {
+    fn write_head(&self, parts: &mut Parts) {
         let Snapshot { last: (term, index), membership } = self.head();
         let mark = GroupMark {
             group: self.group,
@@ -302,7 +302,7 @@ impl Import {
         // Including chunks of earlier snapshots: no checkpoint may have named them yet.
         let chunks = self.fetch.chunks.iter().copied().collect();
         #[cfg(feature = "sabotage")]
-        let chunks = match shard.options.sabotage {
+        let chunks = match parts.options.sabotage {
             Some(Sabotage::NameOwnChunkOnly) => vec![self.file],
             _ => chunks,
         };
@@ -316,34 +316,37 @@ impl Import {
             stored: None,
         };
         let mut frame = Vec::new();
-        put_head(&mut frame, shard.options.identity(), &head);
-        shard.files.writer(self.snapshot_file()).put(&frame);
+        put_head(&mut frame, parts.options.identity(), &head);
+        parts.files.writer(self.snapshot_file()).put(&frame);
     }
 
-    fn end_fetch(&mut self, shard: &mut Shard) {
+    fn end_fetch(&mut self, parts: &mut Parts) {
         if self.fetch.body.file().is_none() {
-            self.write_head(shard);
+            self.write_head(parts);
         }
-        let (files, mut end) = (&mut shard.files, Vec::new());
+        let (files, mut end) = (&mut parts.files, Vec::new());
         put_end(&mut end, self.fetch.count);
         files.writer(self.snapshot_file()).put(&[self.fetch.body.in_memory(), &end].concat());
         let frames = std::mem::take(&mut self.download.frames).file();
         let chunk = self.chunk.take_if(|_| !self.fetch.chunks.contains(&self.file));
+        assert!(chunk.iter().all(|it| it.entries.is_empty()), "no fetched block is discarded");
         frames.into_iter().chain(chunk.map(|it| it.file())).for_each(|file| files.discard(file));
         self.stage = Stage::Publish;
     }
 
     /// Publishes the chunk, and then the snapshot file.
-    pub(super) fn publish(&mut self, shard: &mut Shard) {
-        let (files, file) = (&mut shard.files, self.snapshot_file());
+    pub(super) fn publish(&mut self, parts: &mut Parts) -> Next {
+        let (files, file) = (&mut parts.files, self.snapshot_file());
         if let Some(chunk) =
             self.chunk.as_mut().filter(|it| files.state(it.file()) != FileState::Durable)
         {
-            shard.turn.more_work |= chunk.finish(files);
-        } else if files.state(file) == FileState::Durable {
+            return Next::again_if(chunk.finish(files));
+        }
+        if files.state(file) == FileState::Durable {
             self.stage = Stage::Install;
         } else {
             files.writer(file).finish();
         }
+        Next::Idle
     }
 }

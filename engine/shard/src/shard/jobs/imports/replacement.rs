@@ -13,16 +13,17 @@ use model::api::TailEnd;
 use model::ids::{Now, SessionId};
 use model::limits::APPLIED_TEXT_WEIGHT;
 
-use super::{End, Import};
+use super::{End, Import, Next, Parts};
 use crate::base::codec::Take;
 use crate::base::sort_key::SortKey;
 use crate::files::file_set::Barrier;
 use crate::files::file_set::locks::{Lock, Unreplaced};
 use crate::files::frame_reader::{FrameReader, NextFrame};
-use crate::shard::Shard;
+use crate::shard::groups::replica::Replica;
 use crate::state::encoding::{Frame, take_frame};
 use crate::state::ending::Doubts;
 use crate::state::ending::deletions::Key;
+use crate::state::machine::Machine;
 use crate::state::residency::loading::Reach;
 use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
@@ -72,106 +73,100 @@ impl Replacement {
 
 impl Import {
     /// Begins with the first record.
-    pub(super) fn begin_replacing(&mut self, shard: &Shard) {
+    pub(super) fn rewind(&mut self, machine: &Machine) {
         let Replacement { is_in_log, doubts, .. } = self.replacement;
         let frames = Some(self.fetch.body.reader());
         self.replacement = Replacement { frames, ..Replacement::new(is_in_log, doubts) };
-        let (machine, placement) = (&shard.machine, shard.options.placement);
         if self.hold.is_none() {
-            let range = KeyRange::records(placement, self.range);
+            let range = KeyRange::records(machine.divisions.placement, self.range);
             self.replacement.listing = Walk::over(range).with(Reach::Family);
             return;
         }
         let slots = machine.of_group(self.group).filter(|slot| !machine.sessions.is_gone(*slot));
         self.replacement.stale =
-            slots.map(|slot| key_of(shard, machine.sessions.id(slot))).collect();
+            slots.map(|slot| key_of(machine, machine.sessions.id(slot))).collect();
         let receipts = machine.deletions.of_group(self.group, None);
         self.replacement.stale_receipts = receipts.map(|(key, _)| key.clone()).collect();
     }
 
     /// Does a slice of work.
-    pub(super) fn replace(&mut self, shard: &mut Shard, now: Now) -> Result<(), End> {
-        if self.is_paused(shard, now) || now.monotonic < self.replacement.retry_at {
-            return Ok(());
+    pub(super) fn replace(&mut self, parts: &mut Parts, now: Now) -> Result<Next, End> {
+        if self.is_paused(parts, now) || now.monotonic < self.replacement.retry_at {
+            return Ok(Next::Idle);
         }
-        match self.replace_some(shard, now) {
-            Ok(true) => return Err(self.complete(shard)),
-            Ok(false) => shard.turn.more_work = true,
-            Err(Unread::Pending) => {}
-            Err(Unread::Damaged(_)) => {
-                self.pause(shard, Pause::Damage);
-                return Ok(());
-            }
-        }
+        let mut next = match self.replace_some(parts, now) {
+            Ok(true) => return Err(self.complete(parts)),
+            Ok(false) => Next::Again,
+            Err(Unread::Pending) => Next::Idle,
+            Err(Unread::Damaged(_)) => return Ok(self.pause(parts, Pause::Damage)),
+        };
         let changed = self.replacement.changed;
         let fills_cache = RECORDS_PER_PAUSE_MIN <= changed
-            && shard.options.cache_bytes() / 3 < changed * shard.machine.record_bytes();
+            && parts.options.cache_bytes() / 3 < changed * parts.machine.record_bytes();
         if now.monotonic < self.replacement.retry_at && self.hold.is_none() {
-            self.pause(shard, Pause::Retry);
+            next = self.pause(parts, Pause::Retry);
         } else if fills_cache
             && self.hold.is_none()
-            && shard.files.writes_tables(&shard.machine, now)
-            && !shard.files.space.no_space_to_write()
+            && parts.files.writes_tables(parts.machine, now)
+            && !parts.files.space.no_space_to_write()
         {
-            let barrier = shard.files.request_checkpoint();
-            self.pause(shard, Pause::Checkpoint(barrier));
+            let barrier = parts.files.request_checkpoint();
+            next = self.pause(parts, Pause::Checkpoint(barrier));
         }
-        Ok(())
+        Ok(next)
     }
 
-    fn pause(&mut self, shard: &mut Shard, pause: Pause) {
+    fn pause(&mut self, parts: &mut Parts, pause: Pause) -> Next {
         let unreplaced = Unreplaced { group: self.group, file: self.file, last: self.head().last };
-        (self.replacement.pause, self.replacement.changed) = (Some(pause), 0);
-        shard.files.locks.pause(&mut self.lock, unreplaced);
-        shard.turn.more_work = true;
+        self.replacement.pause = Some(pause);
+        self.replacement.changed = 0;
+        parts.files.locks.pause(&mut self.lock, unreplaced);
+        Next::Again
     }
 
     /// Ends a pause if it can.
-    fn is_paused(&mut self, shard: &mut Shard, now: Now) -> bool {
+    fn is_paused(&mut self, parts: &mut Parts, now: Now) -> bool {
+        let is_flushing = parts.files.locks.is_held(Lock::Checkpoint);
         match self.replacement.pause {
             None => return false,
+            Some(Pause::Checkpoint(_) | Pause::Retry) if is_flushing => return true,
             Some(Pause::Checkpoint(barrier)) => {
-                let has_failed = shard.files.space.checkpoint_retry_at.is_some()
-                    || !shard.files.writes_tables(&shard.machine, now);
-                if shard.files.locks.is_held(Lock::Checkpoint)
-                    || !(shard.files.has_passed(barrier) || has_failed)
-                {
+                let has_failed = parts.files.space.checkpoint_retry_at.is_some()
+                    || !parts.files.writes_tables(parts.machine, now);
+                if !(parts.files.has_passed(barrier) || has_failed) {
                     return true;
                 }
             }
-            Some(Pause::Retry) => {
-                if shard.files.locks.is_held(Lock::Checkpoint)
-                    || now.monotonic < self.replacement.retry_at
-                {
-                    return true;
-                }
-            }
-            Some(Pause::Damage) if !shard.files.locks.try_supersede() => return true,
+            Some(Pause::Retry) if now.monotonic < self.replacement.retry_at => return true,
+            Some(Pause::Retry) => {}
+            Some(Pause::Damage) if !parts.files.locks.try_supersede() => return true,
             Some(Pause::Damage) => {
-                self.hold = Some(shard.machine.hold_resident(self.range));
-                shard.machine.supersede(self.range);
+                self.hold = Some(parts.machine.hold_resident(self.range));
+                parts.machine.supersede(self.range);
                 self.replacement.doubts.has_lost_records = true;
-                self.begin_replacing(shard);
+                self.rewind(parts.machine);
             }
         }
         self.replacement.pause = None;
-        shard.files.locks.exchange(&mut self.lock, Lock::Replacing);
+        parts.files.locks.exchange(&mut self.lock, Lock::Replacing);
         false
     }
 
     /// Returns whether all records are replaced.
-    fn replace_some(&mut self, shard: &mut Shard, now: Now) -> Result<bool, Unread> {
+    fn replace_some(&mut self, parts: &mut Parts, now: Now) -> Result<bool, Unread> {
+        assert!(parts.files.locks.is_held(Lock::Replacing), "no checkpoint sees mixed sessions");
+        assert_eq!(parts.groups[self.slot].replica, Replica::Replacing, "no entry changes them");
         if !self.replacement.listing.is_over() {
-            self.list_some(shard)?;
+            self.list_some(parts)?;
         }
-        let mut room = if self.replacement.listing.is_over() { shard.room_to_apply() } else { 0 };
+        let mut room = if self.replacement.listing.is_over() { parts.room_to_apply } else { 0 };
         for _ in 0..RECORDS_PER_TURN {
             if room == 0 {
                 break;
             }
-            if let Some(frame) = self.next_frame(shard, now)? {
-                room = room.saturating_sub(self.install_frame(shard, frame));
-            } else if !self.remove_stale(shard)? {
+            if let Some(frame) = self.next_frame(parts, now)? {
+                room = room.saturating_sub(self.install_frame(parts, frame));
+            } else if !self.remove_stale(parts)? {
                 return Ok(true);
             }
             self.replacement.changed += 1;
@@ -179,13 +174,13 @@ impl Import {
         Ok(false)
     }
 
-    fn list_some(&mut self, shard: &mut Shard) -> Result<(), Unread> {
-        let ids = shard.machine.walk_ids(&mut shard.pages, &mut self.replacement.listing)?;
-        let machine = &shard.machine;
+    fn list_some(&mut self, parts: &mut Parts) -> Result<(), Unread> {
+        let ids = parts.machine.walk_ids(parts.pages, &mut self.replacement.listing)?;
+        let machine = &parts.machine;
         // A later group may have taken a part of the range.
         for id in ids.iter().filter(|id| machine.group_of_receipts(id) == self.group) {
             let session = machine.sessions.resident(id.as_str());
-            self.replacement.stale.extend(session.map(|_| key_of(shard, id)));
+            self.replacement.stale.extend(session.map(|_| key_of(machine, id)));
             self.replacement
                 .stale_receipts
                 .extend(machine.receipts(id).map(|(key, _)| key.clone()));
@@ -195,18 +190,18 @@ impl Import {
 
     fn load<'a>(
         &self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         ids: impl Iterator<Item = &'a SessionId>,
     ) -> Result<(), Unread> {
         let ids = ids.filter(|_| self.hold.is_none()).map(SessionId::as_str);
-        shard.machine.load_all(&mut shard.pages, ids, Reach::Family)
+        parts.machine.load_all(parts.pages, ids, Reach::Family)
     }
 
     /// The next frame of the file, with all loaded that it changes.
-    fn next_frame(&mut self, shard: &mut Shard, now: Now) -> Result<Option<Frame>, Unread> {
+    fn next_frame(&mut self, parts: &mut Parts, now: Now) -> Result<Option<Frame>, Unread> {
         let replacement = &mut self.replacement;
         if let Some(frames) = replacement.frames.as_mut().filter(|_| replacement.next.is_none()) {
-            match frames.next(&mut shard.files) {
+            match frames.next(parts.files) {
                 NextFrame::Frame(frame) => {
                     let frame = take_frame(&mut Take(frame));
                     replacement.next = Some(frame.expect("this process has encoded it"));
@@ -214,7 +209,7 @@ impl Import {
                 NextFrame::End => replacement.frames = None,
                 NextFrame::Pending => return Err(Unread::Pending),
                 NextFrame::Damaged => {
-                    shard.facts.chunk_read_failures += 1;
+                    parts.facts.chunk_read_failures += 1;
                     replacement.retry_at = now.monotonic + RETRY_MICROS;
                     return Err(Unread::Pending);
                 }
@@ -228,22 +223,22 @@ impl Import {
             Some(Frame::Deletion((_, id, _), _)) => [Some(id), None, None],
             _ => [None; 3],
         };
-        self.load(shard, ids.into_iter().flatten())?;
+        self.load(parts, ids.into_iter().flatten())?;
         Ok(self.replacement.next.take())
     }
 
     /// Returns the work that took, in bytes of entries.
-    fn install_frame(&mut self, shard: &mut Shard, frame: Frame) -> usize {
+    fn install_frame(&mut self, parts: &mut Parts, frame: Frame) -> usize {
         let replacement = &mut self.replacement;
         match frame {
             Frame::Session(loaded) => {
                 let (id, session) = *loaded;
-                replacement.stale.remove(&key_of(shard, &id));
-                return install_session(shard, id, session);
+                replacement.stale.remove(&key_of(parts.machine, &id));
+                return install_session(parts, id, session);
             }
             Frame::Deletion(key, record) => {
                 replacement.stale_receipts.remove(&key);
-                shard.machine.install_receipt(key, record, &mut replacement.doubts);
+                parts.machine.install_receipt(key, record, &mut replacement.doubts);
             }
             Frame::NumbersLives | Frame::Lineage(_) | Frame::Unerased(_) => {}
         }
@@ -251,15 +246,16 @@ impl Import {
     }
 
     /// Removes a session or a receipt that the snapshot lacks. Returns whether there was one.
-    fn remove_stale(&mut self, shard: &mut Shard) -> Result<bool, Unread> {
+    fn remove_stale(&mut self, parts: &mut Parts) -> Result<bool, Unread> {
+        assert!(self.replacement.frames.is_none(), "no later frame has the record");
         if let Some(id) = self.replacement.stale.first().map(|key| keys::id_of(&key.to_bytes())) {
-            self.load(shard, [&id].into_iter())?;
+            self.load(parts, [&id].into_iter())?;
             self.replacement.stale.pop_first();
-            remove_session(shard, &id);
+            remove_session(parts, &id);
         } else if let Some(key) = self.replacement.stale_receipts.first().cloned() {
-            self.load(shard, [&key.1].into_iter())?;
+            self.load(parts, [&key.1].into_iter())?;
             self.replacement.stale_receipts.pop_first();
-            shard.machine.forget_receipt(&key);
+            parts.machine.forget_receipt(&key);
         } else {
             return Ok(false);
         }
@@ -267,38 +263,40 @@ impl Import {
     }
 
     /// Lets the group continue.
-    fn complete(&self, shard: &mut Shard) -> End {
-        self.chunk.iter().for_each(|chunk| shard.files.close(chunk.file()));
+    fn complete(&self, parts: &mut Parts) -> End {
+        self.chunk.iter().for_each(|chunk| parts.files.close(chunk.file()));
         if self.replacement.is_in_log {
-            shard.files.close(self.snapshot_file());
+            parts.files.close(self.snapshot_file());
         } else {
-            shard.files.discard(self.snapshot_file());
+            assert!(self.heals.is_some(), "only a healing keeps the entries of the log");
+            parts.files.discard(self.snapshot_file());
         }
-        let group = &mut shard.groups[self.slot];
+        let group = &mut parts.groups[self.slot];
         if self.heals.is_none() || group.applied() != self.head().last {
             group.note_installed(self.head());
         }
-        (shard.machine.residency.holds.replaced, shard.files.has_changes) = (None, true);
-        shard.facts.snapshots_installed += 1;
+        parts.machine.residency.holds.replaced = None;
+        parts.files.has_changes = true;
+        parts.facts.snapshots_installed += 1;
         End::Installed
     }
 }
 
-fn key_of(shard: &Shard, id: &SessionId) -> SortKey {
-    SortKey::new(keys::record(shard.options.placement, id.as_str()))
+fn key_of(machine: &Machine, id: &SessionId) -> SortKey {
+    SortKey::new(keys::record(machine.divisions.placement, id.as_str()))
 }
 
 /// Returns the work that took, in bytes of entries.
-fn install_session(shard: &mut Shard, id: SessionId, session: Session) -> usize {
-    let (sessions, tenant) = (&shard.machine.sessions, session.creator().tenant_id);
+fn install_session(parts: &mut Parts, id: SessionId, session: Session) -> usize {
+    let (sessions, tenant) = (&parts.machine.sessions, session.creator().tenant_id);
     let known = sessions.find(id.as_str()).map(|slot| sessions.get(slot));
     let is_other = known.is_some_and(|known| known.life != session.life);
     let is_moved = known.is_some_and(|known| known.creator().tenant_id != tenant);
     let is_same_row = known.is_some_and(|known| known.has_row_of(&session));
     if is_other {
-        remove_session(shard, &id);
+        remove_session(parts, &id);
     }
-    let (machine, tails) = (&mut shard.machine, &mut shard.tails);
+    let (machine, tails) = (&mut parts.machine, &mut parts.tails);
     let slot = machine.install(id, session);
     if !is_same_row {
         machine.note_installed_row(slot);
@@ -317,8 +315,8 @@ fn install_session(shard: &mut Shard, id: SessionId, session: Session) -> usize 
 }
 
 /// Removes a session that was deleted elsewhere, or that belongs to a group which this node lacks.
-fn remove_session(shard: &mut Shard, id: &SessionId) {
-    let (slot, is_deleted) = shard.machine.remove_missing(id);
+fn remove_session(parts: &mut Parts, id: &SessionId) {
+    let (slot, is_deleted) = parts.machine.remove_missing(id);
     let end = if is_deleted { TailEnd::SessionDeleted } else { TailEnd::Lost };
-    shard.tails.close_session(slot, end, &mut shard.machine);
+    parts.tails.close_session(slot, end, parts.machine);
 }

@@ -7,7 +7,7 @@ use model::limits::SNAPSHOT_PART_BYTES;
 use crate::effect::FileName;
 use crate::files::file_set::FileSet;
 use crate::files::frame_reader::FrameReader;
-use crate::shard::Shard;
+use crate::shard::Options;
 
 #[derive(Debug, Default)]
 pub(super) struct Spill {
@@ -41,9 +41,8 @@ impl Spill {
     }
 
     /// Whether they should move to a file.
-    pub(super) fn is_large(&self, shard: &Shard) -> bool {
-        (shard.options.cache_bytes() / 16).min(SNAPSHOT_PART_BYTES as u64)
-            < self.memory.len() as u64
+    pub(super) fn is_large(&self, options: &Options) -> bool {
+        (options.cache_bytes() / 16).min(SNAPSHOT_PART_BYTES as u64) < self.memory.len() as u64
     }
 
     /// Appends them to an open file, which takes the further ones too.
