@@ -8,12 +8,12 @@ pub(super) mod early_changes;
 pub(super) mod erasure;
 pub(super) mod flushing;
 pub(super) mod healing;
-pub(super) mod imports;
 pub(super) mod indexing;
 pub(super) mod keeper_copies;
 pub(super) mod receipts;
 pub(super) mod repairs;
 pub(super) mod scrub;
+pub(super) mod snapshot_install;
 pub(super) mod table_merges;
 pub(super) mod unloading;
 

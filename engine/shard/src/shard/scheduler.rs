@@ -40,7 +40,7 @@ const SKIPPED_TURNS: usize = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
-    imports: Scheduled<jobs::imports::Imports>,
+    snapshot_install: Scheduled<jobs::snapshot_install::SnapshotInstall>,
     indexing: Scheduled<jobs::indexing::Indexing>,
     repairs: Scheduled<jobs::repairs::Repairs>,
     scrub: Scheduled<jobs::scrub::Scrub>,
@@ -158,7 +158,7 @@ impl Shard {
     /// Polls the jobs that run before the log is written. A lock that one releases is free for
     /// the later ones in the same turn, and for the earlier ones before it can take it again.
     pub(crate) fn poll_jobs(&mut self, now: Now) {
-        poll!(self, imports, now);
+        poll!(self, snapshot_install, now);
         poll!(self, indexing, now);
         poll!(self, repairs, now);
         poll!(self, scrub, now);
@@ -191,7 +191,7 @@ impl Shard {
     }
 
     pub(crate) fn tick_jobs(&mut self, now: Now) {
-        tick!(self, imports, now);
+        tick!(self, snapshot_install, now);
         tick!(self, repairs, now);
         tick!(self, scrub, now);
         tick!(self, compaction, now);
@@ -214,7 +214,7 @@ impl Shard {
     #[inline(never)]
     fn deliver_notice(&mut self, now: Now) -> ControlFlow<Next, Notice> {
         let notice = self.turn.notices.pop_front().expect("a notice waits");
-        let notice = offer!(self, imports, notice, now)?;
+        let notice = offer!(self, snapshot_install, notice, now)?;
         // A lost block must wake the scrub, which checks the ends of its chunk.
         let notice = offer!(self, scrub, notice, now)?;
         let notice = offer!(self, repairs, notice, now)?;

@@ -5,17 +5,17 @@ use model::ids::Now;
 use crate::shard::Shard;
 use crate::shard::jobs::compaction::{self, Compaction};
 use crate::shard::jobs::healing::{self, Healing};
-use crate::shard::jobs::imports::{self, Imports, Restarted};
 use crate::shard::jobs::repairs::{self, Repairs};
 use crate::shard::jobs::scrub::{self, Scrub};
+use crate::shard::jobs::snapshot_install::{self, Restarted, SnapshotInstall};
 
 impl Shard {
-    pub(super) fn imports<T>(
+    pub(super) fn snapshot_install<T>(
         &mut self,
         now: Now,
-        call: impl FnOnce(&mut Imports, &mut imports::Parts) -> T,
+        call: impl FnOnce(&mut SnapshotInstall, &mut snapshot_install::Parts) -> T,
     ) -> T {
-        let mut parts = imports::Parts {
+        let mut parts = snapshot_install::Parts {
             has_table_damage: self.has_table_damage(),
             room_to_apply: self.room_to_apply(),
             restarted: None,
@@ -32,14 +32,17 @@ impl Shard {
             facts: &mut self.facts,
             sends: &mut self.turn.sends,
         };
-        let result = call(&mut self.jobs.imports.job, &mut parts);
+        let result = call(&mut self.jobs.snapshot_install.job, &mut parts);
         if let Some(Restarted { slot, lineage, skips_entries }) = parts.restarted {
             self.drop_exports(slot, now);
             self.tails.end_watches(self.groups[slot].id);
             self.give_up_waiting(slot, true);
             self.take_lineage(slot, lineage, skips_entries, now);
             self.wake(slot);
-            self.jobs.imports.job.begin_replacement(&mut self.machine, &mut self.files.locks);
+            self.jobs
+                .snapshot_install
+                .job
+                .begin_replacement(&mut self.machine, &mut self.files.locks);
         }
         result
     }

@@ -13,9 +13,10 @@
 //!    after the snapshot is applied, and no node is sent a snapshot of the group.
 //!
 //! If this node cannot read some of its records of the group, the snapshot *heals*: it supersedes
-//! them all. It then need not be ahead of the log, so the group applies no entry during the import.
-//! If the log has committed the snapshot's last entry, step 4 only skips the entries up to it.
-//! Term, vote and log stay, and a crash before the next checkpoint leads back to the damaged state.
+//! them all. It then need not be ahead of the log, so the group applies no entry during the
+//! installation. If the log has committed the snapshot's last entry, step 4 only skips the entries
+//! up to it. Term, vote and log stay, and a crash before the next checkpoint leads back to the
+//! damaged state.
 
 mod download;
 mod fetch;
@@ -90,7 +91,7 @@ pub(crate) struct Parts<'a> {
 }
 
 /// A group whose Raft node has restarted after a snapshot. The scheduler ends the work that relies
-/// on its former state, and then calls [`Imports::begin_replacement`].
+/// on its former state, and then calls [`SnapshotInstall::begin_replacement`].
 pub(crate) struct Restarted {
     pub(crate) slot: usize,
     pub(crate) lineage: Lineage,
@@ -99,12 +100,13 @@ pub(crate) struct Restarted {
 
 /// The snapshot that is being installed, and those that wait for it.
 #[derive(Debug, Default)]
-pub(crate) struct Imports {
-    running: Option<Box<Import>>,
+pub(crate) struct SnapshotInstall {
+    running: Option<Box<Incoming>>,
     /// The newest offer for each group, by slot. Senders repeat their offers, so an offer that is
     /// not repeated can be dropped.
     offers: BTreeMap<usize, Offer>,
-    /// The slot after that of the last import. A busy group may need one snapshot after the other.
+    /// The slot after that of the last installation. A busy group may need one snapshot after the
+    /// other.
     next_slot: usize,
     /// The groups whose last snapshot did not fit, by slot, and their last offer or attempt.
     without_room: BTreeMap<usize, u64>,
@@ -114,7 +116,7 @@ pub(crate) struct Imports {
 
 /// A snapshot that is being installed.
 #[derive(Debug)]
-struct Import {
+struct Incoming {
     slot: usize,
     group: GroupId,
     /// The sessions here that the snapshot may replace.
@@ -141,7 +143,7 @@ struct Import {
     told_at: u64,
 }
 
-/// The state in which a healing import has found its group.
+/// The state in which a healing installation has found its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Heals {
     Running,
@@ -162,7 +164,7 @@ enum Stage {
     Replace,
 }
 
-/// How an import ends.
+/// How an installation ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     Installed,
@@ -174,21 +176,21 @@ enum End {
     Withdrawn,
 }
 
-impl Imports {
+impl SnapshotInstall {
     pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
         if self.running.is_none() && !self.offers.is_empty() {
             self.begin(parts, now);
         }
-        let Some(import) = &mut self.running else {
+        let Some(incoming) = &mut self.running else {
             return if self.offers.is_empty() { Next::ASLEEP } else { Next::Idle };
         };
-        import.work(parts, now).unwrap_or_else(|end| self.end(parts, Some(end), now))
+        incoming.work(parts, now).unwrap_or_else(|end| self.end(parts, Some(end), now))
     }
 
     pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
-        let end = self.running.as_mut().and_then(|import| import.check(parts, now).err());
+        let end = self.running.as_mut().and_then(|incoming| incoming.check(parts, now).err());
         let next = self.end(parts, end, now);
-        let running = self.running.as_ref().map(|import| (import.slot, import.stage));
+        let running = self.running.as_ref().map(|incoming| (incoming.slot, incoming.stage));
         self.without_room.retain(|slot, at| match running {
             Some((running, stage)) if running == *slot => stage < Stage::Install,
             _ => now.monotonic < *at + NO_OFFER_MICROS,
@@ -228,9 +230,10 @@ impl Imports {
                     running.as_ref().is_some_and(|it| (it.from, it.stage) == (node, Stage::Frames));
                 pulls.then_some(End::Withdrawn)
             }
-            (Notice::FileRead(read, bytes), Some(import)) => {
+            (Notice::FileRead(read, bytes), Some(incoming)) => {
                 let piece = bytes.as_ref().map(AlignedBuffer::as_slice);
-                let readers = [import.fetch.frames.as_mut(), import.replacement.frames.as_mut()];
+                let readers =
+                    [incoming.fetch.frames.as_mut(), incoming.replacement.frames.as_mut()];
                 let is_own = readers.into_iter().flatten().any(|reader| reader.done(read, piece));
                 if !is_own {
                     return Continue(Notice::FileRead(read, bytes));
@@ -244,31 +247,31 @@ impl Imports {
 
     /// Continues once the [restarted](Restarted) group has the lineage of its snapshot.
     pub(crate) fn begin_replacement(&mut self, machine: &mut Machine, locks: &mut Locks) {
-        let import = self.running.as_mut().expect("it has restarted its group");
-        machine.erase_pending(import.group);
+        let incoming = self.running.as_mut().expect("it has restarted its group");
+        machine.erase_pending(incoming.group);
         let has_state =
-            0 < machine.by_group.len(import.group) || machine.deletions.has_group(import.group);
-        if let Some(hold) = import.hold.take_if(|hold| !has_state && !hold.has_losses()) {
+            0 < machine.by_group.len(incoming.group) || machine.deletions.has_group(incoming.group);
+        if let Some(hold) = incoming.hold.take_if(|hold| !has_state && !hold.has_losses()) {
             machine.release(hold);
         }
-        machine.residency.holds.replaced = Some(import.group);
-        locks.exchange(&mut import.lock, Lock::Replacing);
-        import.rewind(machine);
+        machine.residency.holds.replaced = Some(incoming.group);
+        locks.exchange(&mut incoming.lock, Lock::Replacing);
+        incoming.rewind(machine);
     }
 
     /// Takes an offer. The snapshot is installed when its turn comes.
     fn offered(&mut self, slot: usize, offer: Offer) -> Option<End> {
         self.without_room.entry(slot).and_modify(|at| *at = offer.at);
         let mut end = None;
-        if let Some(import) = &mut self.running
-            && (import.slot, import.from) == (slot, offer.from)
+        if let Some(incoming) = &mut self.running
+            && (incoming.slot, incoming.from) == (slot, offer.from)
         {
             // An earlier release repeats its offer while it loads the group from its tables.
-            if offer.number == import.number && import.stage == Stage::Frames {
-                import.heard_at = offer.at;
+            if offer.number == incoming.number && incoming.stage == Stage::Frames {
+                incoming.heard_at = offer.at;
             }
             // A sender's numbers rise, so an offer with a lower number is out of date.
-            if offer.number <= import.number || Stage::Events < import.stage {
+            if offer.number <= incoming.number || Stage::Events < incoming.stage {
                 return None;
             }
             end = Some(End::Withdrawn);
@@ -297,7 +300,7 @@ impl Imports {
                 parts.sends.push((offer.from, PeerMessage::Snapshot { group: group.id, step }));
                 continue;
             }
-            self.running = Some(Import::new(parts, slot, offer, now));
+            self.running = Some(Incoming::new(parts, slot, offer, now));
         }
     }
 
@@ -307,37 +310,44 @@ impl Imports {
         self.offers.remove_entry(&slot)
     }
 
-    /// Ends the running import, if there is an outcome.
+    /// Ends the running installation, if there is an outcome.
     fn end(&mut self, parts: &mut Parts, end: Option<End>, now: Now) -> Next {
         let Some(end) = end else { return Next::Idle };
-        let mut import = self.running.take().expect("it has just ended");
+        let mut incoming = self.running.take().expect("it has just ended");
         let installed = matches!(end, End::Installed | End::Needless);
         if end != End::Withdrawn {
-            import.send(parts, import.from, SnapshotStep::End { number: import.number, installed });
+            incoming.send(
+                parts,
+                incoming.from,
+                SnapshotStep::End { number: incoming.number, installed },
+            );
         }
         if end == End::NoRoom {
-            self.without_room.insert(import.slot, now.monotonic);
+            self.without_room.insert(incoming.slot, now.monotonic);
             self.retry_at = now.monotonic + NO_ROOM_PAUSE_MICROS;
         } else if installed {
-            self.without_room.remove(&import.slot);
+            self.without_room.remove(&incoming.slot);
         }
         if end != End::Installed {
-            assert!(import.stage < Stage::Replace, "no session or log record refers to its files");
-            import.files().for_each(|file| parts.files.discard(file));
+            assert!(
+                incoming.stage < Stage::Replace,
+                "no session or log record refers to its files"
+            );
+            incoming.files().for_each(|file| parts.files.discard(file));
         }
-        if import.heals.is_some() || end == End::Installed {
-            let group = &mut parts.groups[import.slot];
+        if incoming.heals.is_some() || end == End::Installed {
+            let group = &mut parts.groups[incoming.slot];
             group.replica = Replica::Running(group.replica.contents());
-            parts.active_groups.wake(parts.groups, import.slot);
+            parts.active_groups.wake(parts.groups, incoming.slot);
         }
-        import.hold.take().into_iter().for_each(|hold| parts.machine.release(hold));
-        parts.files.locks.release(import.lock);
+        incoming.hold.take().into_iter().for_each(|hold| parts.machine.release(hold));
+        parts.files.locks.release(incoming.lock);
         Next::Again
     }
 }
 
-impl Import {
-    fn new(parts: &mut Parts, slot: usize, offer: Offer, now: Now) -> Box<Import> {
+impl Incoming {
+    fn new(parts: &mut Parts, slot: usize, offer: Offer, now: Now) -> Box<Incoming> {
         let (group, format) = (parts.groups[slot].id, parts.files.chunk_format);
         let made_by = parts.options.placement.made_by(group);
         let range = HashRange {
@@ -349,7 +359,7 @@ impl Import {
         let hold = has_damage.then(|| parts.machine.hold(range));
         let file = parts.files.take_number();
         parts.files.create(FileName::Snapshot(file), Origin::Remote);
-        Box::new(Import {
+        Box::new(Incoming {
             slot,
             group,
             range,
@@ -433,7 +443,7 @@ impl Import {
         let since = |at: u64| now.monotonic.saturating_sub(at);
         let is_loading = self.hold.as_ref().is_some_and(|hold| !hold.is_loaded());
         let is_stalled = self.stage == Stage::Install && parts.groups[self.slot].is_loading();
-        // The next import begins with the damage known.
+        // The next installation begins with the damage known.
         let is_stuck =
             parts.pages.damage.is_some() && (is_loading || (is_stalled && self.heals.is_none()));
         let waits = self.stage == Stage::Frames || self.fetch.is_waiting() || is_stuck;

@@ -1,18 +1,18 @@
-//! The step of an import at which the group's Raft node restarts after the snapshot.
+//! The step of an installation at which the group's Raft node restarts after the snapshot.
 
 use raft::Index;
 
 use super::replacement::Replacement;
-use super::{End, Heals, Import, Next, Parts, Restarted, Stage};
+use super::{End, Heals, Incoming, Next, Parts, Restarted, Stage};
 use crate::files::file_set::locks::Lock;
 use crate::files::file_writer::FileState;
 use crate::shard::groups::replica::Replica;
 use crate::state::ending::Doubts;
 use crate::state::residency::holds::Hold;
 
-impl Import {
-    /// Whether a group must not wait for the import that heals it: this node leads it, or its log
-    /// has a division. Only a stalled group skips that, and loses the child's sessions.
+impl Incoming {
+    /// Whether a group must not wait for the installation that heals it: this node leads it, or its
+    /// log has a division. Only a stalled group skips that, and loses the child's sessions.
     pub(super) fn must_apply(&self, parts: &mut Parts) -> bool {
         let Some(heals) = self.heals else { return false };
         let group = &mut parts.groups[self.slot];

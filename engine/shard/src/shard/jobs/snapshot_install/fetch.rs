@@ -1,4 +1,4 @@
-//! The second step of an import: completes the extents of each session, and writes it to the
+//! The second step of an installation: completes the extents of each session, and writes it to the
 //! snapshot file.
 //!
 //! A session keeps the blocks that this node has. Its other events come from the sender or, if that
@@ -13,7 +13,7 @@ use model::limits::{SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_MS, SNAPSHOT_WANTS_MAX};
 use raft::{NodeId, Snapshot};
 
 use super::spill::Spill;
-use super::{End, Import, Next, Parts, Stage};
+use super::{End, Incoming, Next, Parts, Stage};
 use crate::base::codec::Take;
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
@@ -114,7 +114,7 @@ fn archive_of(places: &[Extent], seq: Seq) -> Option<(ArchiveId, Seq)> {
     Some((archive, Seq(last)))
 }
 
-impl Import {
+impl Incoming {
     pub(super) fn fetch_events(&mut self, parts: &mut Parts, now: Now) -> Result<Next, End> {
         if self.files().any(|file| parts.files.is_full(file)) {
             return Ok(Next::Idle);
@@ -179,7 +179,7 @@ impl Import {
             Ok(own) => own.flatten(),
             Err(Unread::Pending) => return Ok(false),
             Err(Unread::Damaged(_)) if self.heals.is_some() => None,
-            // The next import begins with the damage known.
+            // The next installation begins with the damage known.
             Err(Unread::Damaged(_)) => return Err(End::Failed),
         };
         let Some((id, mut session, frame_bytes)) = self.fetch.next.take() else { return Ok(true) };

@@ -1,5 +1,5 @@
-//! The first step of an import: fetches and checks the frames of all sessions. The sender keeps
-//! the state of their moment until then, so this step does not wait for events.
+//! The first step of an installation: fetches and checks the frames of all sessions. The sender
+//! keeps the state of their moment until then, so this step does not wait for events.
 
 use model::doubling::HashRange;
 use model::ids::{Now, SessionId};
@@ -7,7 +7,7 @@ use model::limits::SNAPSHOT_FRAMES_BYTES_MAX;
 use raft::Snapshot;
 
 use super::spill::Spill;
-use super::{End, Import, Parts, Stage};
+use super::{End, Incoming, Parts, Stage};
 use crate::cluster::peer::SnapshotStep;
 use crate::effect::FileName;
 use crate::files::file_set::Origin;
@@ -29,7 +29,7 @@ pub(super) struct Download {
     pub(super) has_later_commands: bool,
 }
 
-impl Import {
+impl Incoming {
     /// The sessions that the snapshot stands for.
     pub(super) fn snapshot_range(&self) -> HashRange {
         HashRange { group: self.group, doublings: doublings(&self.download.lineage) }

@@ -1,11 +1,11 @@
-//! The last step of an import: replaces the group's records with those of the snapshot file.
+//! The last step of an installation: replaces the group's records with those of the snapshot file.
 //!
 //! It lists the records that the group has here, installs each session and receipt of the file, and
 //! removes the listed ones that the file lacks. Records are loaded as it reaches them. Once the new
 //! ones fill a share of the cache, it pauses for a checkpoint, after which they can leave memory.
 //! That checkpoint names the snapshot file, so a start replaces the whole group again.
 //!
-//! If the import holds the group's records in memory, it neither loads any nor pauses.
+//! If the installation holds the group's records in memory, it neither loads any nor pauses.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use model::api::TailEnd;
 use model::ids::{Now, SessionId};
 use model::limits::APPLIED_TEXT_WEIGHT;
 
-use super::{End, Import, Next, Parts};
+use super::{End, Incoming, Next, Parts};
 use crate::base::codec::Take;
 use crate::base::sort_key::SortKey;
 use crate::files::file_set::Barrier;
@@ -71,7 +71,7 @@ impl Replacement {
     }
 }
 
-impl Import {
+impl Incoming {
     /// Begins with the first record.
     pub(super) fn rewind(&mut self, machine: &Machine) {
         let Replacement { is_in_log, doubts, .. } = self.replacement;
