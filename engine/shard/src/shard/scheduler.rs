@@ -195,7 +195,7 @@ impl Shard {
         tick!(self, repairs, now);
         tick!(self, scrub, now);
         tick!(self, compaction, now);
-        tick!(self, cleanup, now);
+        self.tick_cleanup(now);
         tick!(self, early_changes, now);
         tick!(self, erasure, now);
         tick!(self, receipts, now);

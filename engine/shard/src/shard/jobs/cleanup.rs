@@ -6,7 +6,7 @@
 //! a state. So if the group comes back, the node takes no entries, and asks the leader for a
 //! snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use model::api::TailEnd;
 use model::command::{ArchivedCommand, Decoded, Decoder};
@@ -14,13 +14,18 @@ use model::ids::{Now, SessionId};
 use model::limits::CLEANUP_SECONDS;
 use raft::{Content, Entry, Index, Life, Restored, Snapshot, Term};
 
-use super::{Job, Notice};
+use super::{Next, Notice};
+use crate::base::slot_set::SlotSet;
 use crate::cluster::tag;
-use crate::files::file_set::locks::{Lock, Token};
-use crate::shard::Shard;
+use crate::files::file_set::locks::{Lock, Locks, Token};
+use crate::readers::tails::Tails;
+use crate::shard::Options;
+use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::groups::group::{Group, open_node};
 use crate::state::divisions::Lineage;
+use crate::state::machine::Machine;
 use crate::state::residency::holds::Hold;
+use crate::tables::cache::PageCache;
 
 const SESSIONS_PER_TURN: usize = 256;
 
@@ -37,113 +42,122 @@ pub(crate) struct Cleanup {
     held: Option<(usize, Index, Hold)>,
 }
 
-impl Job for Cleanup {
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) groups: &'a mut [Group],
+    pub(crate) former: &'a SlotSet,
+    pub(crate) log_writes: &'a LogWrites,
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) tails: &'a mut Tails,
+    pub(crate) locks: &'a mut Locks,
+    pub(crate) notices: &'a mut VecDeque<Notice>,
+    pub(crate) has_parked_entries: bool,
+    pub(crate) are_targets_complete: bool,
+}
+
+impl Cleanup {
     /// Drops some sessions.
-    fn poll(&mut self, shard: &mut Shard, _: Now) {
-        if let Some((.., hold)) = &mut self.held {
-            shard.turn.more_work |= shard.machine.load_held(&mut shard.pages, hold);
-        }
-        let Some(slot) = self.dropping.last() else { return };
-        let sessions = &shard.machine.sessions;
-        let slots = shard.machine.by_group.newest_first(shard.groups[*slot].id);
+    pub(crate) fn poll(&mut self, parts: &mut Parts, _: Now) -> Next {
+        let load = |(.., hold): &mut (_, _, Hold)| parts.machine.load_held(parts.pages, hold);
+        let next = self.held.as_mut().map(load).map_or(Next::ASLEEP, Next::again_if);
+        let Some(slot) = self.dropping.last() else { return next };
+        assert!(parts.groups[*slot].replica.is_dropped(), "no entry will need the sessions");
+        let sessions = &parts.machine.sessions;
+        let slots = parts.machine.by_group.newest_first(parts.groups[*slot].id);
         let present = slots.filter(|slot| !sessions.is_gone(*slot)).take(SESSIONS_PER_TURN);
         let ids: Vec<SessionId> = present.map(|slot| sessions.id(slot).clone()).collect();
         if ids.len() < SESSIONS_PER_TURN {
             self.dropping.pop();
         }
         for id in ids {
-            let place = shard.machine.remove(id.as_str());
-            shard.tails.close_session(place, TailEnd::Lost, &mut shard.machine);
+            let place = parts.machine.remove(id.as_str());
+            parts.tails.close_session(place, TailEnd::Lost, parts.machine);
         }
         if self.dropping.is_empty() {
-            shard.files.locks.set(&mut self.lock, Lock::Dropping, false);
-            self.held.take().into_iter().for_each(|(.., hold)| shard.machine.release(hold));
+            parts.locks.set(&mut self.lock, Lock::Dropping, false);
+            self.held.take().into_iter().for_each(|(.., hold)| parts.machine.release(hold));
         }
-        shard.turn.more_work = true;
+        Next::Again
     }
 
-    /// Begins to drop the groups that had left at the last check too. One that comes back sooner
-    /// needs no snapshot.
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
-        let (locks, machine) = (&shard.files.locks, &shard.machine);
+    /// Returns the groups to [drop](Self::begin_drop) now. They had left at the last check too,
+    /// since one that comes back sooner needs no snapshot.
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Vec<usize> {
         // That pass waits for parked entries, which may wait for the drop of their parent.
-        let erases_leftovers = machine.residency.holds.erased.is_some()
-            && machine.leftovers.are_in_pass()
-            && !shard.dividing.has_parked();
-        let is_locked = !locks.is_available(Lock::Dropping) || erases_leftovers;
+        let erases_leftovers = parts.machine.residency.holds.erased.is_some()
+            && parts.machine.leftovers.are_in_pass()
+            && !parts.has_parked_entries;
+        let is_locked = !parts.locks.is_available(Lock::Dropping) || erases_leftovers;
         if now.monotonic < self.check_at || is_locked {
-            return;
+            return Vec::new();
         }
-        let pause = shard.options.erase_pause_micros.min(CLEANUP_SECONDS * 1_000_000);
+        let pause = parts.options.erase_pause_micros.min(CLEANUP_SECONDS * 1_000_000);
         self.check_at = now.monotonic + pause;
-        let former = shard.active_groups.former.to_vec().into_iter();
-        let left = former.filter(|slot| has_left(shard, *slot));
-        let left = left.map(|slot| (slot, shard.groups[slot].applied().1)).collect();
+        let former = parts.former.to_vec().into_iter();
+        let left = former.filter(|slot| has_left(parts, *slot));
+        let left = left.map(|slot| (slot, parts.groups[slot].applied().1)).collect();
         let mut due = std::mem::replace(&mut self.left, left);
         due.retain(|slot, applied| self.left.get(slot) == Some(applied));
         let stale = self.held.take_if(|(slot, applied, _)| due.get(slot) != Some(applied));
-        stale.into_iter().for_each(|(.., hold)| shard.machine.release(hold));
-        for (slot, applied) in due {
-            if self.prepare_drop(shard, slot, applied) {
-                self.left.remove(&slot);
-                self.begin_drop(shard, slot, now);
-            } else {
-                self.check_at = now.monotonic;
-            }
+        stale.into_iter().for_each(|(.., hold)| parts.machine.release(hold));
+        let count = due.len();
+        due.retain(|slot, applied| self.prepare_drop(parts, *slot, *applied));
+        if due.len() < count {
+            self.check_at = now.monotonic;
         }
+        due.into_keys().collect()
     }
-}
 
-impl Cleanup {
     /// Loads the records of one group at a time. Returns whether memory answers for all of them.
-    fn prepare_drop(&mut self, shard: &mut Shard, slot: usize, applied: Index) -> bool {
-        if shard.machine.residency.tables.files.is_empty() {
+    fn prepare_drop(&mut self, parts: &mut Parts, slot: usize, applied: Index) -> bool {
+        if parts.machine.residency.tables.files.is_empty() {
             return true;
         }
-        let range = shard.machine.divisions.range(shard.groups[slot].id);
-        let new = || (slot, applied, shard.machine.hold(range));
+        let range = parts.machine.divisions.range(parts.groups[slot].id);
+        let new = || (slot, applied, parts.machine.hold(range));
         let (held, _, hold) = self.held.get_or_insert_with(new);
         if *held != slot || !hold.is_loaded() {
             return false;
         }
-        let supersedes = hold.has_losses() && shard.files.locks.try_supersede();
+        let supersedes = hold.has_losses() && parts.locks.try_supersede();
         if supersedes {
-            shard.machine.supersede(range);
+            parts.machine.supersede(range);
         }
         // A group that only waits for a read must not skip a division.
-        supersedes || !(hold.has_losses() || shard.groups[slot].is_loading())
+        supersedes || !(hold.has_losses() || parts.groups[slot].is_loading())
     }
 
-    fn begin_drop(&mut self, shard: &mut Shard, slot: usize, now: Now) {
-        shard.drop_exports(slot, now);
-        let lineage = committed_lineage(shard, slot);
-        let group = &mut shard.groups[slot];
+    /// Drops the entries of a group that sends no snapshot. Returns the lineage that it must take.
+    pub(crate) fn begin_drop(&mut self, parts: &mut Parts, slot: usize) -> Lineage {
+        parts.locks.set(&mut self.lock, Lock::Dropping, true);
+        let lineage = committed_lineage(parts, slot);
+        let group = &mut parts.groups[slot];
         let last = last_committed(group);
+        let is_member = group.is_member_since(parts.options.cluster.own, last.1);
+        assert!(!is_member, "only a node whose removal is committed drops a group");
         let snapshot = Snapshot { last, membership: group.node.membership_at(last.1) };
         if group.applied() != last {
             group.skip_committed(last.1);
             group.note_installed(&snapshot);
-            shard.machine.merges.remove(&group.id);
+            parts.machine.merges.remove(&group.id);
         }
         // Entries behind the removal hold events too. No quorum has counted this node for them.
         let restored = Restored {
             hard_state: group.node.hard_state(),
             snapshot,
             entries: Vec::new(),
-            tail_uncertain: group.node.is_rejoining().then_some(Life(shard.options.life)),
+            tail_uncertain: group.node.is_rejoining().then_some(Life(parts.options.life)),
         };
-        group.node = open_node(&shard.options, group.id, restored);
+        group.node = open_node(parts.options, group.id, restored);
         group.note_dropped();
-        shard.machine.leftovers.add(shard.machine.divisions.range(group.id));
-        shard.machine.forget_deletions(group.id);
-        shard.machine.recent.forget(group.id);
-        shard.turn.notices.push_back(Notice::GroupChanged(group.id));
-        shard.take_lineage(slot, lineage, true, now);
+        parts.machine.leftovers.add(parts.machine.divisions.range(group.id));
+        parts.machine.forget_deletions(group.id);
+        parts.machine.recent.forget(group.id);
+        parts.notices.push_back(Notice::GroupChanged(group.id));
+        self.left.remove(&slot);
         self.dropping.push(slot);
-        shard.files.locks.set(&mut self.lock, Lock::Dropping, true);
-        shard.facts.groups_dropped += 1;
-        shard.turn.more_work = true;
-        shard.wake(slot);
+        lineage
     }
 }
 
@@ -154,9 +168,9 @@ fn last_committed(group: &Group) -> (Term, Index) {
 }
 
 /// A group's lineage, with the divisions that it waits to apply.
-fn committed_lineage(shard: &Shard, slot: usize) -> Lineage {
-    let (group, mut decoder) = (&shard.groups[slot], Decoder::default());
-    let mut lineage = shard.machine.divisions.lineage(group.id).to_vec();
+fn committed_lineage(parts: &Parts, slot: usize) -> Lineage {
+    let (group, mut decoder) = (&parts.groups[slot], Decoder::default());
+    let mut lineage = parts.machine.divisions.lineage(group.id).to_vec();
     for entry in group.committed() {
         if let Content::Command(payload) = &entry.content
             && let Ok(Decoded::Other(ArchivedCommand::Divide(divide))) = decoder.decode(payload)
@@ -170,14 +184,14 @@ fn committed_lineage(shard: &Shard, slot: usize) -> Lineage {
 
 /// Whether this node has state of a group, knows that its removal is committed, and has nothing
 /// more to do in it.
-fn has_left(shard: &Shard, slot: usize) -> bool {
-    let (group, own) = (&shard.groups[slot], shard.options.cluster.own);
+fn has_left(parts: &Parts, slot: usize) -> bool {
+    let (group, own) = (&parts.groups[slot], parts.options.cluster.own);
     let (applied, status) = (group.applied().1, group.node.status());
     let has_state = || {
         applied < status.last
-            || 0 < shard.machine.by_group.len(group.id)
-            || shard.machine.deletions.has_group(group.id)
-            || (shard.machine.residency.is_converted
+            || 0 < parts.machine.by_group.len(group.id)
+            || parts.machine.deletions.has_group(group.id)
+            || (parts.machine.residency.is_converted
                 && !group.replica.is_dropped()
                 && Index(0) < applied)
     };
@@ -185,10 +199,10 @@ fn has_left(shard: &Shard, slot: usize) -> bool {
         !(group.awake || group.has_waiting() || group.has_reads())
             && (applied == status.committed || group.is_loading())
             && last_committed(group).1 == status.committed
-            && shard.log_writes.waiting.iter().all(|write| write.slot != slot)
+            && parts.log_writes.waiting.iter().all(|write| write.slot != slot)
     };
     !group.wanted.contains(&tag(own))
-        && shard.targets.complete
+        && parts.are_targets_complete
         && group.node.is_outside()
         && has_state()
         && is_idle()
