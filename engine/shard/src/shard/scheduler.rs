@@ -165,7 +165,9 @@ impl Shard {
         if self.jobs.compaction.job.has_work(&self.files, now) {
             poll!(self, compaction, now);
         }
-        poll!(self, keeper_copies, now);
+        if self.jobs.keeper_copies.job.has_work(&self.machine) {
+            poll!(self, keeper_copies, now);
+        }
         poll!(self, cleanup, now);
         poll!(self, early_changes, now);
         poll!(self, erasure, now);
@@ -219,7 +221,7 @@ impl Shard {
         let notice = offer!(self, scrub, notice, now)?;
         let notice = offer!(self, repairs, notice, now)?;
         let notice = offer!(self, compaction, notice, now)?;
-        let notice = offer!(self, keeper_copies, notice, now)?;
+        let notice = self.jobs.keeper_copies.job.receive(notice)?;
         let notice = offer!(self, early_changes, notice, now)?;
         let notice = offer!(self, erasure, notice, now)?;
         let notice = offer!(self, receipts, notice, now)?;

@@ -3,21 +3,23 @@
 //! replicated state, so the next leader goes on where this one ends.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 
 use model::api::Event;
-use model::command::Command;
 use model::fork::KeepShared;
 use model::ids::{Now, Seq};
-use model::limits::{KEEPER_COPIES_PER_SHARD, RECORD_BYTES_MAX, SNAPSHOT_PART_BYTES};
+use model::limits::{KEEPER_COPIES_PER_SHARD, SNAPSHOT_PART_BYTES};
 use model::packed::Block;
 use raft::Index;
 
-use super::{Job, Notice};
-use crate::files::block_reads::Purpose;
-use crate::shard::Shard;
+use super::{Next, Notice};
+use crate::effect::Facts;
+use crate::files::block_reads::{Purpose, Reads};
+use crate::shard::Options;
+use crate::shard::groups::group::Group;
 use crate::state::forks::Source;
 use crate::state::forks::keepers::NextStep;
+use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 
 /// Monotonic microseconds before a step is tried again that found no room, or could not read its
@@ -46,25 +48,37 @@ enum Stage {
     PausedUntil(u64),
 }
 
-impl Job for KeeperCopies {
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        if self.running.is_empty() && shard.machine.forks.leaving.is_empty() {
-            return;
-        }
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) groups: &'a [Group],
+    pub(crate) machine: &'a Machine,
+    pub(crate) reads: &'a mut Reads,
+    pub(crate) facts: &'a mut Facts,
+    /// The steps that the scheduler should propose, each with its session.
+    pub(crate) steps: Vec<(Slot, KeepShared)>,
+}
+
+impl KeeperCopies {
+    pub(crate) fn has_work(&self, machine: &Machine) -> bool {
+        !(self.running.is_empty() && machine.forks.leaving.is_empty())
+    }
+
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let Parts { options, groups, machine, .. } = *parts;
+        let leads = |slot| leads_leaving(options, groups, machine, slot);
         for (born, (slot, stage)) in std::mem::take(&mut self.running) {
             let stage = match stage {
                 Stage::Read(events) if events.is_empty() => {
-                    shard.facts.erasures_failed += 1;
+                    parts.facts.erasures_failed += 1;
                     self.unreadable = Some((born, slot));
                     Stage::PausedUntil(now.monotonic + RETRY_MICROS)
                 }
-                Stage::Read(events) if leads_leaving(shard, slot) == Some(born) => {
+                Stage::Read(events) if leads(slot) == Some(born) => {
                     self.unreadable.take_if(|it| it.0 == born);
-                    propose_step(shard, slot, &events, now)
+                    propose_step(parts, slot, &events, now)
                 }
                 Stage::Proposed(group, index)
-                    if shard.groups[group].is_serving()
-                        && shard.groups[group].applied().1 < index =>
+                    if groups[group].is_serving() && groups[group].applied().1 < index =>
                 {
                     stage
                 }
@@ -74,96 +88,97 @@ impl Job for KeeperCopies {
             };
             self.running.insert(born, (slot, stage));
         }
-        for _ in 0..shard.machine.forks.leaving.len().min(LOOKED_AT_PER_TURN) {
+        for _ in 0..machine.forks.leaving.len().min(LOOKED_AT_PER_TURN) {
             if self.running.len() == KEEPER_COPIES_PER_SHARD {
                 break;
             }
-            let leaving = &shard.machine.forks.leaving;
+            let leaving = &machine.forks.leaving;
             let behind = self.cursor.map_or(Bound::Unbounded, Bound::Excluded);
             let next = leaving.range((behind, Bound::Unbounded)).next().or(leaving.first());
             let slot = *next.expect("there are some");
             self.cursor = Some(slot);
-            if let Some(born) = leads_leaving(shard, slot)
+            if let Some(born) = leads(slot)
                 && !self.running.contains_key(&born)
-                && let Some(stage) = begin_step(shard, slot, now)
+                && let Some(stage) = begin_step(parts, slot, now)
             {
                 self.running.insert(born, (slot, stage));
             }
         }
+        Next::Idle
     }
 
-    fn receive(&mut self, _: &mut Shard, notice: Notice, _: Now) -> Option<Notice> {
-        let Notice::BlockRead(Purpose::Keeper(born), block) = notice else { return Some(notice) };
+    /// Notes that a session's step has become an entry of the group in a slot.
+    pub(crate) fn proposed(&mut self, born: u64, group: usize, index: Index) {
+        self.running.get_mut(&born).expect("its copy runs").1 = Stage::Proposed(group, index);
+    }
+
+    pub(crate) fn receive(&mut self, notice: Notice) -> ControlFlow<Next, Notice> {
+        let Notice::BlockRead(Purpose::Keeper(born), block) = notice else {
+            return ControlFlow::Continue(notice);
+        };
         let (_, stage) = self.running.get_mut(&born).expect("a copy waits for its read");
         let events = block.map(|block| match block {
             Block::Plain(events) => events,
             Block::Packed { .. } => block.events(block.seqs(), SNAPSHOT_PART_BYTES),
         });
         *stage = Stage::Read(events.unwrap_or_default());
-        None
+        ControlFlow::Break(Next::Idle)
     }
 
-    fn obstacle(&self, shard: &Shard) -> Option<String> {
-        let (_, slot) = self.unreadable.filter(|it| leads_leaving(shard, it.1) == Some(it.0))?;
-        let id = shard.machine.sessions.id(slot).as_str();
+    pub(crate) fn obstacle(
+        &self,
+        options: &Options,
+        groups: &[Group],
+        machine: &Machine,
+    ) -> Option<String> {
+        let leads = |slot| leads_leaving(options, groups, machine, slot);
+        let (_, slot) = self.unreadable.filter(|(born, slot)| leads(*slot) == Some(*born))?;
+        let id = machine.sessions.id(slot).as_str();
         Some(format!("the events that forks share with {id:?} cannot be read"))
     }
 }
 
 /// The `born` of a session that must go, if this node leads its group.
-fn leads_leaving(shard: &Shard, slot: Slot) -> Option<u64> {
-    let session = shard.machine.sessions.get(*shard.machine.forks.leaving.get(&slot)?);
-    shard.groups[shard.slot_of(session.group)].is_serving().then_some(session.born)
+fn leads_leaving(
+    options: &Options,
+    groups: &[Group],
+    machine: &Machine,
+    slot: Slot,
+) -> Option<u64> {
+    let session = machine.sessions.get(*machine.forks.leaving.get(&slot)?);
+    groups[options.slot_of(session.group)].is_serving().then_some(session.born)
 }
 
-fn begin_step(shard: &mut Shard, slot: Slot, now: Now) -> Option<Stage> {
-    let (cursor, last) = match shard.machine.next_step(slot) {
+fn begin_step(parts: &mut Parts, slot: Slot, now: Now) -> Option<Stage> {
+    let (cursor, last) = match parts.machine.next_step(slot) {
         NextStep::Copy { cursor, last } => (cursor, last),
-        NextStep::Finish => return Some(propose_step(shard, slot, &[], now)),
+        NextStep::Finish => return Some(propose_step(parts, slot, &[], now)),
         NextStep::Wait => return None,
     };
-    let (id, session) = (shard.machine.sessions.id(slot), shard.machine.sessions.get(slot));
+    let (id, session) = (parts.machine.sessions.id(slot), parts.machine.sessions.get(slot));
     if session.hot_first() <= cursor.next() {
         let events = session.hot_events(cursor.next()..=last, SNAPSHOT_PART_BYTES);
-        return Some(propose_step(shard, slot, &events, now));
+        return Some(propose_step(parts, slot, &events, now));
     }
     let read = Source { id, session, last }.read(Purpose::Keeper(session.born), cursor)?;
-    shard.reads.request(read);
+    parts.reads.request(read);
     Some(Stage::Reading)
 }
 
-fn propose_step(shard: &mut Shard, slot: Slot, events: &[Event], now: Now) -> Stage {
-    let (session, life) = shard.machine.life_of(slot);
-    let group = shard.home(session.as_str());
-    let index = shard.groups[group].node.status().last.next();
+/// The step is retried after a pause, unless it is [proposed](KeeperCopies::proposed).
+fn propose_step(parts: &mut Parts, slot: Slot, events: &[Event], now: Now) -> Stage {
+    let (session, life) = parts.machine.life_of(slot);
     let first = events.first().map_or(Seq(0), |event| event.seq);
-    let needed = shard.machine.needed_seq(slot);
-    let mut room = shard.options.segment_bytes.min(shard.options.hot_bytes_max) / 4;
+    let needed = parts.machine.needed_seq(slot);
+    let mut room = parts.options.segment_bytes.min(parts.options.hot_bytes_max) / 4;
     let fits = |event: &&Event| {
         room = room.saturating_sub(event.json.len() as u64);
         Some(event.seq) <= needed && (0 < room || event.seq == first)
     };
     let mut events: Vec<Event> = events.iter().take_while(fits).cloned().collect();
     let last = events.last().map_or(first, |event| event.seq);
-    shard.machine.sessions.get(slot).released(first, last).mask(&mut events);
+    parts.machine.sessions.get(slot).released(first, last).mask(&mut events);
     let events: Vec<Box<[u8]>> = events.iter().map(|event| event.json[..].into()).collect();
-    let copies = !events.is_empty();
-    let keeper = (copies && shard.machine.keeper_of(slot).is_none()).then(|| {
-        let prefix = format!("{}{}-{}-", shard.machine.keeper_mark(slot), now.wall.0, index.0);
-        shard.options.placement.id_beside(session.as_str(), &prefix)
-    });
-    let step = KeepShared { session, life, keeper, first, events, at: 0 };
-    let command = Command::KeepShared(Box::new(step));
-    let bytes = command.bytes();
-    let has_room = bytes <= RECORD_BYTES_MAX
-        && shard.has_room_to_keep(bytes)
-        && !shard.waits_for_learner(group);
-    if has_room || !copies {
-        shard.propose_own(group, command, now);
-    }
-    if shard.groups[group].node.status().last < index {
-        return Stage::PausedUntil(now.monotonic + RETRY_MICROS);
-    }
-    shard.turn.more_work = true;
-    Stage::Proposed(group, index)
+    parts.steps.push((slot, KeepShared { session, life, keeper: None, first, events, at: 0 }));
+    Stage::PausedUntil(now.monotonic + RETRY_MICROS)
 }

@@ -1,17 +1,58 @@
 //! Lends their parts to the jobs that complete deletions and redactions.
 
+use model::command::Command;
+use model::fork::KeepShared;
 use model::ids::Now;
+use model::limits::RECORD_BYTES_MAX;
 
 use crate::shard::Shard;
 use crate::shard::jobs::Job;
 use crate::shard::jobs::cleanup::{self, Cleanup};
 use crate::shard::jobs::early_changes::EarlyChanges;
 use crate::shard::jobs::erasure::Erasure;
-use crate::shard::jobs::keeper_copies::KeeperCopies;
+use crate::shard::jobs::keeper_copies::{self, KeeperCopies};
 use crate::shard::jobs::receipts::Receipts;
+use crate::state::sessions::Slot;
 
 impl Shard {
-    old_job!(keeper_copies, KeeperCopies);
+    pub(super) fn keeper_copies<T>(
+        &mut self,
+        now: Now,
+        call: impl FnOnce(&mut KeeperCopies, &mut keeper_copies::Parts) -> T,
+    ) -> T {
+        let Shard { options, groups, machine, reads, facts, .. } = self;
+        let steps = Vec::new();
+        let mut parts = keeper_copies::Parts { options, groups, machine, reads, facts, steps };
+        let result = call(&mut self.jobs.keeper_copies.job, &mut parts);
+        for (slot, step) in parts.steps {
+            self.propose_keeper_step(slot, step, now);
+        }
+        result
+    }
+
+    /// Proposes a step if there is room. A new keeper is named after the step's entry.
+    fn propose_keeper_step(&mut self, slot: Slot, mut step: KeepShared, now: Now) {
+        let group = self.options.home(&self.machine, step.session.as_str());
+        let index = self.groups[group].node.status().last.next();
+        let copies = !step.events.is_empty();
+        if copies && self.machine.keeper_of(slot).is_none() {
+            let prefix = format!("{}{}-{}-", self.machine.keeper_mark(slot), now.wall.0, index.0);
+            step.keeper = Some(self.options.placement.id_beside(step.session.as_str(), &prefix));
+        }
+        let command = Command::KeepShared(Box::new(step));
+        let bytes = command.bytes();
+        let has_room = bytes <= RECORD_BYTES_MAX
+            && self.has_room_to_keep(bytes)
+            && !self.waits_for_learner(group);
+        if has_room || !copies {
+            self.propose_own(group, command, now);
+        }
+        if index <= self.groups[group].node.status().last {
+            let born = self.machine.sessions.get(slot).born;
+            self.jobs.keeper_copies.job.proposed(born, group, index);
+            self.turn.more_work = true;
+        }
+    }
 
     pub(super) fn cleanup<T>(
         &mut self,
@@ -54,8 +95,11 @@ impl Shard {
 
     /// What keeps this shard from completing deletions until an operator acts.
     pub fn erasure_obstacle(&self) -> Option<String> {
+        let Shard { jobs, options, groups, machine, .. } = self;
         let erasure = self.jobs.erasure.job.obstacle(self);
         let receipts = || self.jobs.receipts.job.obstacle(self);
-        erasure.or_else(receipts).or_else(|| self.jobs.keeper_copies.job.obstacle(self))
+        erasure
+            .or_else(receipts)
+            .or_else(|| jobs.keeper_copies.job.obstacle(options, groups, machine))
     }
 }
