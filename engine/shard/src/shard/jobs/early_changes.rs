@@ -11,15 +11,21 @@ mod deletions;
 mod marks;
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use model::ids::Now;
 use raft::{Index, NodeId};
 
 use self::deletions::Deletions;
 use self::marks::Marks;
-use super::{Job, Notice};
+use super::{Next, Notice};
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
-use crate::shard::Shard;
+use crate::files::file_set::FileSet;
+use crate::readers::tails::Tails;
+use crate::shard::Options;
+use crate::shard::groups::group::Group;
+use crate::state::machine::Machine;
+use crate::tables::cache::PageCache;
 
 /// Monotonic microseconds between two checks. A group that has applied nothing since the last one
 /// is stuck.
@@ -42,34 +48,53 @@ struct Behind {
     done: Index,
 }
 
-impl Job for EarlyChanges {
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        self.deletions.work(shard, &mut self.behind);
-        self.marks.work(shard, &self.behind, now);
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) groups: &'a mut [Group],
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) tails: &'a mut Tails,
+    /// The leaders that have continued without this full shard since the last check, by slot.
+    pub(crate) ahead: &'a mut BTreeMap<usize, NodeId>,
+    pub(crate) sends: &'a mut Vec<(NodeId, PeerMessage)>,
+}
+
+impl EarlyChanges {
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        self.deletions.work(parts, &mut self.behind) | self.marks.work(parts, &self.behind, now)
     }
 
     /// Finds the groups that are stuck.
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
         if now.monotonic < self.check_at {
-            return;
+            return Next::Idle;
         }
         self.check_at = now.monotonic + CHECK_MICROS;
         let (before, mut stuck) = (std::mem::take(&mut self.behind), Vec::new());
-        for (slot, leader) in shard.take_leaders_ahead() {
-            let applied = shard.groups[slot].applied().1;
+        for (slot, leader) in std::mem::take(parts.ahead) {
+            let applied = parts.groups[slot].applied().1;
             let known = before.get(&slot).filter(|it| it.applied == applied);
             stuck.extend(known.map(|_| slot));
             let done = known.map_or(applied, |it| it.done);
             self.behind.insert(slot, Behind { leader, applied, done });
         }
-        self.marks.begin_round(shard, &stuck, now);
-        self.deletions.begin_round(shard, &self.behind, stuck);
+        self.marks.begin_round(parts, &stuck, now);
+        self.deletions.begin_round(parts, &self.behind, stuck);
+        Next::Idle
     }
 
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, _: Now) -> Option<Notice> {
-        let Notice::EarlyChange { from, slot, step } = notice else { return Some(notice) };
+    pub(crate) fn receive(
+        &mut self,
+        parts: &mut Parts,
+        notice: Notice,
+        _: Now,
+    ) -> ControlFlow<Next, Notice> {
+        let Notice::EarlyChange { from, slot, step } = notice else {
+            return ControlFlow::Continue(notice);
+        };
         match *step {
-            SnapshotStep::PullDeletions { after } => deletions::respond(shard, from, slot, after),
+            SnapshotStep::PullDeletions { after } => deletions::respond(parts, from, slot, after),
             SnapshotStep::Deletions { applied, deleted } => {
                 self.deletions.received(slot, applied, deleted);
             }
@@ -79,17 +104,16 @@ impl Job for EarlyChanges {
             SnapshotStep::Marks { applied, marks } => self.marks.received(slot, applied, marks),
             _ => unreachable!("the other steps belong to snapshots"),
         }
-        shard.turn.more_work = true;
-        None
+        ControlFlow::Break(Next::Again)
     }
 }
 
 impl Behind {
     /// Whether the group is still at its entry and would stay there, and its log lacks an entry
     /// that the leader has applied.
-    fn may_change(&self, shard: &Shard, slot: usize, leader_applied: Index) -> bool {
-        let (group, status) = (&shard.groups[slot], shard.groups[slot].node.status());
-        shard.files.space.no_space()
+    fn may_change(&self, parts: &Parts, slot: usize, leader_applied: Index) -> bool {
+        let (group, status) = (&parts.groups[slot], parts.groups[slot].node.status());
+        parts.files.space.no_space()
             && group.applied().1 == self.applied
             && status.committed == self.applied
             && status.last < leader_applied
@@ -100,10 +124,18 @@ impl Behind {
 
 /// Whether a group has divided after an entry. A member whose log has the division must apply it,
 /// or the new group would lack its copy.
-fn has_divided(shard: &Shard, slot: usize, after: Index) -> bool {
-    shard.machine.divisions.lineage(shard.groups[slot].id).iter().any(|it| after < it.1)
+fn has_divided(parts: &Parts, slot: usize, after: Index) -> bool {
+    parts.machine.divisions.lineage(parts.groups[slot].id).iter().any(|it| after < it.1)
 }
 
-fn send(shard: &mut Shard, to: NodeId, slot: usize, step: SnapshotStep) {
-    shard.turn.sends.push((to, PeerMessage::Snapshot { group: shard.groups[slot].id, step }));
+/// Notes that a group's state is ahead of its log.
+fn note_change(parts: &mut Parts, slot: usize) {
+    let group = &mut parts.groups[slot];
+    assert_eq!(group.node.status().committed, group.applied().1, "no entry needs the old state");
+    group.replica.note_early_change();
+    parts.files.has_changes = true;
+}
+
+fn send(parts: &mut Parts, to: NodeId, slot: usize, step: SnapshotStep) {
+    parts.sends.push((to, PeerMessage::Snapshot { group: parts.groups[slot].id, step }));
 }

@@ -17,7 +17,7 @@ pub(crate) struct FullMembers {
     /// The slots of the groups whose leaders this shard has told since its last pulse.
     pub(super) told: BTreeSet<usize>,
     /// The leaders that have committed entries for which this shard has had no room, by slot.
-    ahead: BTreeMap<usize, NodeId>,
+    pub(crate) ahead: BTreeMap<usize, NodeId>,
 }
 
 impl Shard {
@@ -56,11 +56,6 @@ impl Shard {
             && self.targets.doublings.ordered <= self.machine.divisions.range(group.id).doublings
             && !members.is_joint()
             && members.voters.len() < 2 * members.voters.iter().filter(continues).count()
-    }
-
-    /// The groups that have continued without this full shard since the last call.
-    pub(crate) fn take_leaders_ahead(&mut self) -> BTreeMap<usize, NodeId> {
-        std::mem::take(&mut self.neighbours.full.ahead)
     }
 
     /// Whether a group's entries could commit only with a member whose disk is full.

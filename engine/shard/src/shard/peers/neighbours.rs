@@ -48,7 +48,7 @@ pub(crate) struct Neighbours {
     /// What the last pulse of this shard said.
     said: Option<Pulse>,
     pub(crate) partitions: Partitions,
-    pub(super) full: FullMembers,
+    pub(crate) full: FullMembers,
 }
 
 #[derive(Debug)]

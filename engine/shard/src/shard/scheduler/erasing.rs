@@ -8,7 +8,7 @@ use model::limits::RECORD_BYTES_MAX;
 use crate::shard::Shard;
 use crate::shard::jobs::Job;
 use crate::shard::jobs::cleanup::{self, Cleanup};
-use crate::shard::jobs::early_changes::EarlyChanges;
+use crate::shard::jobs::early_changes::{self, EarlyChanges};
 use crate::shard::jobs::erasure::Erasure;
 use crate::shard::jobs::keeper_copies::{self, KeeperCopies};
 use crate::shard::jobs::receipts::Receipts;
@@ -87,7 +87,17 @@ impl Shard {
         }
     }
 
-    old_job!(early_changes, EarlyChanges);
+    pub(super) fn early_changes<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut EarlyChanges, &mut early_changes::Parts) -> T,
+    ) -> T {
+        let Shard { options, groups, machine, pages, files, tails, neighbours, turn, .. } = self;
+        let (ahead, sends) = (&mut neighbours.full.ahead, &mut turn.sends);
+        let mut parts =
+            early_changes::Parts { options, groups, machine, pages, files, tails, ahead, sends };
+        call(&mut self.jobs.early_changes.job, &mut parts)
+    }
 
     old_job!(erasure, Erasure);
 

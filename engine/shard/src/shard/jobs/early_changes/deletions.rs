@@ -7,9 +7,8 @@ use model::ids::SessionId;
 use model::limits::EARLY_CHANGES_PER_MESSAGE;
 use raft::{Index, NodeId};
 
-use super::{Behind, has_divided, send};
+use super::{Behind, Next, Parts, has_divided, note_change, send};
 use crate::cluster::peer::{DeletedLife, SnapshotStep};
-use crate::shard::Shard;
 use crate::state::residency::loading::Reach;
 use crate::tables::Unread;
 
@@ -37,7 +36,7 @@ impl Deletions {
     /// Begins to ask for the stuck groups, or continues after a lost response.
     pub(super) fn begin_round(
         &mut self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         behind: &BTreeMap<usize, Behind>,
         stuck: Vec<usize>,
     ) {
@@ -45,7 +44,7 @@ impl Deletions {
             self.unasked = stuck;
         }
         if self.running.is_none() {
-            self.ask_next(shard, behind);
+            self.ask_next(parts, behind);
         }
     }
 
@@ -55,43 +54,45 @@ impl Deletions {
     }
 
     /// Removes some sessions.
-    #[inline]
-    pub(super) fn work(&mut self, shard: &mut Shard, behind: &mut BTreeMap<usize, Behind>) {
-        let Some(Response { slot, applied, deleted }) = &mut self.running else { return };
-        let group = behind.get_mut(slot).filter(|it| it.may_change(shard, *slot, *applied));
+    pub(super) fn work(&mut self, parts: &mut Parts, behind: &mut BTreeMap<usize, Behind>) -> Next {
+        let Some(Response { slot, applied, deleted }) = &mut self.running else {
+            return Next::ASLEEP;
+        };
+        let group = behind.get_mut(slot).filter(|it| it.may_change(parts, *slot, *applied));
         let Some(group) = group.filter(|_| !deleted.is_empty()) else {
             self.running = None;
-            return self.ask_next(shard, behind);
+            self.ask_next(parts, behind);
+            return Next::ASLEEP;
         };
         // An import relies on the blocks that it has found here.
-        if shard.files.locks.is_group_locked() {
-            return;
+        if parts.files.locks.is_group_locked() {
+            return Next::Idle;
         }
         for _ in 0..SESSIONS_PER_TURN {
             let Some(next) = deleted.last() else { break };
-            if remove(shard, *slot, &next.session, next.life) == Err(Unread::Pending) {
-                return;
+            if remove(parts, *slot, &next.session, next.life) == Err(Unread::Pending) {
+                return Next::Idle;
             }
             group.done = next.index;
             deleted.pop();
         }
-        shard.turn.more_work = true;
+        Next::Again
     }
 
-    fn ask_next(&mut self, shard: &mut Shard, behind: &BTreeMap<usize, Behind>) {
+    fn ask_next(&mut self, parts: &mut Parts, behind: &BTreeMap<usize, Behind>) {
         while let Some(slot) = self.unasked.pop() {
             if let Some(&Behind { leader, done, .. }) = behind.get(&slot) {
-                return send(shard, leader, slot, SnapshotStep::PullDeletions { after: done });
+                return send(parts, leader, slot, SnapshotStep::PullDeletions { after: done });
             }
         }
     }
 }
 
 /// Responds with the pending deletions after an entry. They all wait for the requester.
-pub(super) fn respond(shard: &mut Shard, to: NodeId, slot: usize, after: Index) {
-    let (group, applied) = (shard.groups[slot].id, shard.groups[slot].applied().1);
-    let pending = shard.machine.deletions.pending_of(group, Index(after.0.saturating_add(1)));
-    let has_gaps = has_divided(shard, slot, after) || shard.machine.lacks_pinned();
+pub(super) fn respond(parts: &mut Parts, to: NodeId, slot: usize, after: Index) {
+    let (group, applied) = (parts.groups[slot].id, parts.groups[slot].applied().1);
+    let pending = parts.machine.deletions.pending_of(group, Index(after.0.saturating_add(1)));
+    let has_gaps = has_divided(parts, slot, after) || parts.machine.lacks_pinned();
     let count = if has_gaps { 0 } else { EARLY_CHANGES_PER_MESSAGE };
     let deleted = pending.take(count).map(|(index, (_, session, life))| DeletedLife {
         index,
@@ -99,22 +100,22 @@ pub(super) fn respond(shard: &mut Shard, to: NodeId, slot: usize, after: Index) 
         life: *life,
     });
     let step = SnapshotStep::Deletions { applied, deleted: deleted.collect() };
-    send(shard, to, slot, step);
+    send(parts, to, slot, step);
 }
 
 /// Removes a session, unless forks still show its events.
-fn remove(shard: &mut Shard, slot: usize, id: &SessionId, life: u64) -> Result<(), Unread> {
-    let (machine, group) = (&mut shard.machine, &mut shard.groups[slot]);
-    machine.load(&mut shard.pages, id.as_str(), Reach::Family)?;
+fn remove(parts: &mut Parts, slot: usize, id: &SessionId, life: u64) -> Result<(), Unread> {
+    parts.machine.load(parts.pages, id.as_str(), Reach::Family)?;
+    let (machine, group) = (&*parts.machine, parts.groups[slot].id);
     let found = machine.sessions.find(id.as_str()).filter(|place| {
         let session = machine.sessions.get(*place);
-        (session.group, session.life) == (group.id, life) && machine.forks_of(*place).is_none()
+        (session.group, session.life) == (group, life) && machine.forks_of(*place).is_none()
     });
     if found.is_some() {
-        let (place, _) = machine.remove_missing(id);
-        shard.tails.close_session(place, TailEnd::SessionDeleted, machine);
-        group.replica.note_early_change();
-        shard.files.has_changes = true;
+        assert!(!parts.files.locks.is_group_locked(), "no snapshot relies on the session's blocks");
+        note_change(parts, slot);
+        let (place, _) = parts.machine.remove_missing(id);
+        parts.tails.close_session(place, TailEnd::SessionDeleted, parts.machine);
     }
     Ok(())
 }

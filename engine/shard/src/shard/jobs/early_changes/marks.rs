@@ -7,9 +7,8 @@ use model::ids::{Now, SessionId};
 use model::limits::EARLY_CHANGES_PER_MESSAGE;
 use raft::{Index, NodeId};
 
-use super::{Behind, CHECK_MICROS, has_divided, send};
+use super::{Behind, CHECK_MICROS, Next, Parts, has_divided, note_change, send};
 use crate::cluster::peer::{EarlyMark, SnapshotStep};
-use crate::shard::Shard;
 use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
 use crate::tables::Unread;
@@ -51,10 +50,11 @@ struct Request {
 
 impl Marks {
     /// Begins to visit the stuck groups, if the node wants to evict.
-    pub(super) fn begin_round(&mut self, shard: &Shard, stuck: &[usize], now: Now) {
-        let is_due = self.next_round_at <= now.monotonic && shard.files.space.is_above_bound(now);
+    pub(super) fn begin_round(&mut self, parts: &Parts, stuck: &[usize], now: Now) {
+        let is_due = self.next_round_at <= now.monotonic && parts.files.space.is_above_bound(now);
         if is_due && self.unvisited.is_empty() {
-            (self.unvisited, self.round_began_at) = (stuck.to_vec(), now.monotonic);
+            self.unvisited = stuck.to_vec();
+            self.round_began_at = now.monotonic;
         }
     }
 
@@ -75,74 +75,82 @@ impl Marks {
         }
     }
 
-    #[inline]
-    pub(super) fn work(&mut self, shard: &mut Shard, behind: &BTreeMap<usize, Behind>, now: Now) {
-        if !self.requests.is_empty() {
-            self.requests.retain(|from, request| !request.respond(shard, *from));
+    pub(super) fn work(
+        &mut self,
+        parts: &mut Parts,
+        behind: &BTreeMap<usize, Behind>,
+        now: Now,
+    ) -> Next {
+        self.requests.retain(|from, request| !request.respond(parts, *from));
+        let Some(&slot) = self.unvisited.last() else {
+            return if self.requests.is_empty() { Next::ASLEEP } else { Next::Idle };
+        };
+        if let Some(next) = behind.get(&slot).and_then(|it| self.visit(parts, slot, it, now)) {
+            return next;
         }
-        let Some(&slot) = self.unvisited.last() else { return };
-        if !behind.get(&slot).is_some_and(|behind| self.visit(shard, slot, behind, now)) {
-            self.unvisited.pop();
-            (self.walk, self.stage, shard.turn.more_work) = (None, Stage::Listing, true);
-            self.next_round_at =
-                now.monotonic + ROUND_PAUSES * now.monotonic.saturating_sub(self.round_began_at);
-        }
+        self.unvisited.pop();
+        self.walk = None;
+        self.stage = Stage::Listing;
+        self.next_round_at =
+            now.monotonic + ROUND_PAUSES * now.monotonic.saturating_sub(self.round_began_at);
+        Next::Again
     }
 
-    /// Does a slice of work in a group. Returns whether there is more.
-    fn visit(&mut self, shard: &mut Shard, slot: usize, behind: &Behind, now: Now) -> bool {
+    /// Does a slice of work in a group. Returns `None` if there is no more.
+    fn visit(&mut self, parts: &mut Parts, slot: usize, behind: &Behind, now: Now) -> Option<Next> {
         match &mut self.stage {
-            Stage::Listing => self.request_next(shard, slot, behind, now),
+            Stage::Listing => self.list(parts, slot, behind, now),
             // A lost message must not cost the pause of a long round.
             Stage::Waiting(until) if *until <= now.monotonic => {
                 self.round_began_at += CHECK_MICROS;
-                false
+                None
             }
-            Stage::Waiting(_) => true,
-            Stage::Marking(applied, _) if !behind.may_change(shard, slot, *applied) => false,
+            Stage::Waiting(_) => Some(Next::Idle),
+            Stage::Marking(applied, _) if !behind.may_change(parts, slot, *applied) => None,
             Stage::Marking(_, marks) => {
-                marks.retain(|mark| apply(shard, slot, mark) == Err(Unread::Pending));
-                if marks.is_empty() {
-                    (self.stage, shard.turn.more_work) = (Stage::Listing, true);
+                marks.retain(|mark| apply(parts, slot, mark) == Err(Unread::Pending));
+                if !marks.is_empty() {
+                    return Some(Next::Idle);
                 }
-                true
+                self.stage = Stage::Listing;
+                Some(Next::Again)
             }
         }
     }
 
-    fn request_next(&mut self, shard: &mut Shard, slot: usize, behind: &Behind, now: Now) -> bool {
-        let range = shard.machine.divisions.range(shard.groups[slot].id);
-        let all = || Walk::over(KeyRange::records(shard.options.placement, range)).past_damage();
+    /// Requests the marks of the next sessions.
+    fn list(&mut self, parts: &mut Parts, slot: usize, behind: &Behind, now: Now) -> Option<Next> {
+        let range = parts.machine.divisions.range(parts.groups[slot].id);
+        let all = || Walk::over(KeyRange::records(parts.options.placement, range)).past_damage();
         let walk = self.walk.get_or_insert_with(all);
         // The reserve must have room to flush the marked sessions.
-        let dirty = shard.machine.residency.changes.dirty() as u64 * shard.machine.record_bytes();
+        let dirty = parts.machine.residency.changes.dirty() as u64 * parts.machine.record_bytes();
         if walk.is_over()
-            || shard.options.is_crowded(&shard.machine)
-            || shard.files.space.reserve.shrinks_after(dirty)
+            || parts.options.is_crowded(parts.machine)
+            || parts.files.space.reserve.shrinks_after(dirty)
         {
-            return false;
+            return None;
         }
-        let Ok(slots) = shard.machine.walk(&mut shard.pages, walk) else { return true };
-        let present = &shard.machine.sessions;
+        let Ok(slots) = parts.machine.walk(parts.pages, walk) else { return Some(Next::Idle) };
+        let present = &parts.machine.sessions;
         let slots =
             slots.into_iter().filter(|it| SESSION_BYTES_MIN <= present.get(*it).chunk_bytes());
         let sessions: Vec<SessionId> = slots.map(|it| present.id(it).clone()).collect();
         if sessions.is_empty() {
-            shard.turn.more_work = true;
-        } else {
-            let step = SnapshotStep::PullMarks { after: behind.applied, sessions };
-            send(shard, behind.leader, slot, step);
-            self.stage = Stage::Waiting(now.monotonic + CHECK_MICROS);
+            return Some(Next::Again);
         }
-        true
+        let step = SnapshotStep::PullMarks { after: behind.applied, sessions };
+        send(parts, behind.leader, slot, step);
+        self.stage = Stage::Waiting(now.monotonic + CHECK_MICROS);
+        Some(Next::Idle)
     }
 }
 
 impl Request {
     /// Returns whether it has responded, or else waits for pages.
-    fn respond(&self, shard: &mut Shard, to: NodeId) -> bool {
+    fn respond(&self, parts: &mut Parts, to: NodeId) -> bool {
         let (mut marks, mut is_pending) = (Vec::new(), false);
-        let is_refused = has_divided(shard, self.slot, self.after);
+        let is_refused = has_divided(parts, self.slot, self.after);
         for id in self.sessions.iter().filter(|_| !is_refused) {
             let mark = |session: &Session| {
                 let archive = session.marked_in().filter(|_| !session.has_ended())?;
@@ -151,27 +159,26 @@ impl Request {
                 let is_redacting = session.redactions().is_some_and(|it| it.erased_at.is_none());
                 (!is_redacting).then(|| EarlyMark { session: id.clone(), life, archive, seq })
             };
-            match shard.machine.inspect(&mut shard.pages, id, mark) {
+            match parts.machine.inspect(parts.pages, id, mark) {
                 Ok(mark) => marks.extend(mark.flatten()),
                 Err(Unread::Pending) => is_pending = true,
                 Err(Unread::Damaged(_)) => {}
             }
         }
         if !is_pending {
-            let applied = shard.groups[self.slot].applied().1;
-            send(shard, to, self.slot, SnapshotStep::Marks { applied, marks });
+            let applied = parts.groups[self.slot].applied().1;
+            send(parts, to, self.slot, SnapshotStep::Marks { applied, marks });
         }
         !is_pending
     }
 }
 
-fn apply(shard: &mut Shard, slot: usize, mark: &EarlyMark) -> Result<(), Unread> {
-    let (machine, group, id) = (&mut shard.machine, &mut shard.groups[slot], mark.session.as_str());
-    machine.load_in_passing(&mut shard.pages, id)?;
-    let found = machine.find_life(group.id, id, mark.life);
-    if found.is_some_and(|place| machine.mark_early(id, place, mark.archive, mark.seq)) {
-        group.replica.note_early_change();
-        shard.files.has_changes = true;
+fn apply(parts: &mut Parts, slot: usize, mark: &EarlyMark) -> Result<(), Unread> {
+    let id = mark.session.as_str();
+    parts.machine.load_in_passing(parts.pages, id)?;
+    let found = parts.machine.find_life(parts.groups[slot].id, id, mark.life);
+    if found.is_some_and(|place| parts.machine.mark_early(id, place, mark.archive, mark.seq)) {
+        note_change(parts, slot);
     }
     Ok(())
 }
