@@ -171,7 +171,9 @@ impl Shard {
         poll!(self, cleanup, now);
         poll!(self, early_changes, now);
         poll!(self, erasure, now);
-        poll!(self, receipts, now);
+        if self.jobs.receipts.job.has_work(&self.machine) {
+            poll!(self, receipts, now);
+        }
         if self.jobs.healing.job.has_work(&self.machine, &self.files, &self.pages) {
             poll!(self, healing, now);
         }

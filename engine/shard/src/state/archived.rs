@@ -120,6 +120,15 @@ fn distinct(archives: impl Iterator<Item = ArchiveId>) -> Vec<ArchiveId> {
 }
 
 impl Machine {
+    pub(crate) fn present_archive(&self) -> Option<ArchiveId> {
+        self.archiving.as_ref().map(|archiving| archiving.archive())
+    }
+
+    /// Whether deletions wait for an archive that this node does not use.
+    pub(crate) fn is_absent(&self, archive: ArchiveId, lost: &[ArchiveId]) -> bool {
+        Some(archive) != self.present_archive() && !lost.contains(&archive)
+    }
+
     /// Advances how far sessions are archived, by id, life and seq. Within one archive this never
     /// goes back; another archive begins anew.
     pub(crate) fn mark_lives(&mut self, group: GroupId, command: &MarkLives) -> Applied {

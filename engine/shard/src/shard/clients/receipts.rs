@@ -4,28 +4,16 @@ use std::collections::BTreeSet;
 
 use model::cluster::MemberId;
 use model::ending::Holder;
-use model::ids::{ArchiveId, GroupId, SessionId};
+use model::ids::{ArchiveId, SessionId};
 use model::redaction::Receipt;
 use raft::{Index, NodeId};
 
 use crate::shard::Shard;
 use crate::state::ending::deletions::Record;
-use crate::state::forks::Role;
 use crate::state::machine::Machine;
-use crate::state::session::Session;
 use crate::state::sessions::Slot;
 
 impl Shard {
-    /// The entry up to which nothing is left of deleted sessions at a member.
-    pub(crate) fn erased_at_member(&self, group: GroupId, member: NodeId) -> Index {
-        let known = if member == self.options.cluster.own {
-            self.machine.unerased.erased_up_to(group)
-        } else {
-            self.machine.unerased.reported_by(member, group)
-        };
-        known.unwrap_or(Index(0))
-    }
-
     /// Deletions and redactions that are not complete. Those of groups that have left this node do
     /// not count: it never learns their end.
     pub(crate) fn deletions_pending(&self) -> usize {
@@ -40,20 +28,11 @@ impl Shard {
         deletions.pending_count() + pending_texts.len() - left - texts_left + begun.count()
     }
 
-    /// The archives that a deletion waits for, and that this node does not use.
-    pub(crate) fn absent_archives(&self, record: &Record) -> impl Iterator<Item = ArchiveId> {
-        record.archives.iter().copied().filter(|it| self.is_absent(*it))
-    }
-
     /// What holds a session that has ended, and whose erasure has not begun.
     pub(crate) fn holders_of_ended(&self, slot: usize, id: &SessionId) -> Vec<Holder> {
-        let members = self.groups[slot].node.membership().members();
         let sessions = &self.machine.sessions;
         let archives = sessions.find(id.as_str()).map(|it| sessions.get(it).archives());
-        let absent = archives.into_iter().flatten().filter(|it| self.is_absent(*it));
-        let archives: BTreeSet<ArchiveId> = absent.chain(self.present_archive()).collect();
-        let nodes = members.map(|member| Holder::Node(MemberId(member.0)));
-        nodes.chain(archives.into_iter().map(Holder::Archive)).collect()
+        self.holders_of_entry(slot, Index(u64::MAX), &archives.unwrap_or_default(), None)
     }
 
     /// What may still hold a part of a deleted session, as the leader of its group knows it.
@@ -61,39 +40,7 @@ impl Shard {
         if record.erased_at.is_some() {
             return Vec::new();
         }
-        let group = self.groups[slot].id;
-        let members = self.groups[slot].node.membership().members();
-        let holds = |member: &NodeId| self.erased_at_member(group, *member) < record.index;
-        let nodes = members.filter(holds).map(|member| Holder::Node(MemberId(member.0)));
-        let mut archives: BTreeSet<ArchiveId> = self.absent_archives(record).collect();
-        let is_named =
-            |it: &ArchiveId| archives.is_empty() || record.in_archive.emptied != Some(*it);
-        let present = self.present_archive().filter(is_named);
-        archives.extend(present);
-        nodes.chain(archives.into_iter().map(Holder::Archive)).collect()
-    }
-
-    /// Whether a session reads from one that may hold its text and is about to lose it.
-    pub(crate) fn bases_are_erasing(&self, slot: Slot) -> bool {
-        self.machine.sessions.chain(slot).skip(1).any(|base| {
-            let session = self.machine.sessions.get(base);
-            self.machine.forks.leaving.contains(&base)
-                || (session.role() == Role::Keeper && !session.pending_texts().is_empty())
-        })
-    }
-
-    /// The archives that this node does not use, and that may have text up to an entry.
-    pub(crate) fn absent_with_text(
-        &self,
-        session: &Session,
-        index: Index,
-    ) -> impl Iterator<Item = ArchiveId> {
-        let mut archives = session.archives();
-        archives.retain(|archive| {
-            self.is_absent(*archive)
-                && !session.redactions().is_some_and(|it| it.is_clean(*archive, index))
-        });
-        archives.into_iter()
+        self.holders_of_entry(slot, record.index, &record.archives, record.in_archive.emptied)
     }
 
     /// The receipt for all redactions of a session, as the leader of its group knows it.
@@ -115,16 +62,30 @@ impl Shard {
 
     fn holders_of_text(&self, slot: Slot) -> Vec<Holder> {
         let session = self.machine.sessions.get(slot);
-        let is_begun = !session.holds_text() && !self.bases_are_erasing(slot);
+        let is_begun = !session.holds_text() && !self.machine.bases_are_erasing(slot);
         let newest = session.pending_texts().last().filter(|_| is_begun);
         let index = newest.map_or(Index(u64::MAX), |it| it.index);
-        let members = self.groups[self.slot_of(session.group)].node.membership().members();
-        let holds = |member: &NodeId| self.erased_at_member(session.group, *member) < index;
-        let nodes = members.filter(holds).map(|member| Holder::Node(MemberId(member.0)));
-        let mut archives: BTreeSet<ArchiveId> = self.absent_with_text(session, index).collect();
         let emptied = newest.and_then(|it| it.in_archive.emptied);
+        let archives = session.archives_with_text(index);
+        self.holders_of_entry(self.slot_of(session.group), index, &archives, emptied)
+    }
+
+    /// The members and archives that may still hold what an entry has deleted or redacted.
+    fn holders_of_entry(
+        &self,
+        slot: usize,
+        index: Index,
+        archives: &[ArchiveId],
+        emptied: Option<ArchiveId>,
+    ) -> Vec<Holder> {
+        let (group, machine, own) = (&self.groups[slot], &self.machine, self.options.cluster.own);
+        let holds = |it: &NodeId| machine.unerased.erased_at_member(group.id, *it, own) < index;
+        let members = group.node.membership().members();
+        let nodes = members.filter(holds).map(|member| Holder::Node(MemberId(member.0)));
+        let is_absent = |it: &ArchiveId| machine.is_absent(*it, &self.options.lost_archives);
+        let mut archives: BTreeSet<_> = archives.iter().copied().filter(is_absent).collect();
         let present =
-            self.present_archive().filter(|it| archives.is_empty() || emptied != Some(*it));
+            machine.present_archive().filter(|it| archives.is_empty() || emptied != Some(*it));
         archives.extend(present);
         nodes.chain(archives.into_iter().map(Holder::Archive)).collect()
     }

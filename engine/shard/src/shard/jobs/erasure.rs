@@ -44,7 +44,7 @@ use crate::effect::{BatchNumber, EraseBlocks, EraseError, FileName, Forget, Segm
 use crate::files::file_set::Barrier;
 use crate::files::file_set::locks::{Lock, Token};
 use crate::shard::Shard;
-use crate::shard::disk::archiver::ARCHIVER_REQUESTS;
+use crate::shard::disk::archiver::{ARCHIVER_REQUESTS, request_forget};
 use crate::state::machine::Machine;
 use crate::state::session::Extent;
 use crate::state::sessions::Slot;
@@ -520,7 +520,7 @@ impl Pass {
         while self.asked.len() < ARCHIVER_REQUESTS
             && let Some((life, what)) = self.to_forget.pop()
         {
-            self.asked.insert(shard.request_forget(life, what));
+            self.asked.insert(request_forget(&mut shard.reads, life, what, &mut shard.turn.ops));
         }
         self.asked.is_empty()
     }

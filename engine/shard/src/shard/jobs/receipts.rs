@@ -4,20 +4,33 @@
 mod deletions;
 mod redactions;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
 
-use model::ids::{GroupId, Now};
+use model::command::Command;
+use model::ending::NumberedLife;
+use model::ids::{ArchiveId, GroupId, Now};
+use model::redaction::{Redaction, TextStep};
+use raft::{Index, NodeId};
 
-use self::deletions::DeletionSteps;
-use self::redactions::RedactionSteps;
-use super::{Job, Notice};
+use self::deletions::Cursors;
+use super::{Next, Notice, SOON_MICROS};
+#[cfg(feature = "sabotage")]
+use crate::base::sabotage::Sabotage;
 use crate::cluster::peer::PeerMessage;
-use crate::shard::Shard;
-use crate::shard::jobs::SOON_MICROS;
-use crate::state::ending::deletions::Key;
+use crate::effect::{DiskOp, Forget};
+use crate::files::block_reads::Reads;
+use crate::shard::Options;
+use crate::shard::disk::archiver::request_forget;
+use crate::shard::groups::group::Group;
+use crate::state::ending::deletions::{InArchive, Key};
+use crate::state::machine::Machine;
+use crate::state::sessions::Slot;
 
 /// Monotonic microseconds between checks of what receipts wait for.
 const CHECK_MICROS: u64 = 1_000_000;
+/// The pause before removals that have failed are requested again.
+const RETRY_MICROS: u64 = 1_000_000;
 /// Groups that a check visits in one turn. Each may propose to complete some deletions.
 const GROUPS_PER_TURN: usize = 2;
 /// Receipts of one group that a check visits, and old ones that it forgets.
@@ -25,68 +38,244 @@ const VISITED_PER_CHECK: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
-    deletions: DeletionSteps,
-    redactions: RedactionSteps,
     check_at: u64,
     /// The groups that the present check has yet to visit.
     unchecked: BTreeSet<GroupId>,
     /// The last deletion that was checked for its age.
     checked: Option<Key>,
+    /// Requests to the archiver, by their numbers.
+    requests: BTreeMap<u64, (Subject, Step, ArchiveId)>,
+
+    /// How many requests belong to the first step of a deletion.
+    removing: usize,
+    /// The deletions whose second step is requested.
+    emptying: BTreeSet<Key>,
+    /// Deletions whose second step is done, until the next check records that.
+    emptied: BTreeSet<Key>,
+    deletion_cursors: BTreeMap<GroupId, Cursors>,
+    /// Deleted sessions that wait for keepers and have their mark, by their `born`.
+    marked: BTreeMap<Slot, (u64, ArchiveId)>,
+    search_at: u64,
+
+    /// The `born` of the sessions with a request for their text. Each has one at a time.
+    redacting: BTreeSet<u64>,
+    /// Where the next check continues among the pending redactions of a group.
+    text_cursors: BTreeMap<GroupId, Index>,
+    /// For each group an archive that is not configured, and that its last check has waited for.
+    absent_with_text: BTreeMap<GroupId, ArchiveId>,
 }
 
-impl Job for Receipts {
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        self.deletions.request_removals(shard, now);
-        for _ in 0..GROUPS_PER_TURN {
-            let Some(group) = self.unchecked.pop_first() else { return };
-            self.check_group(shard, group, now);
-            shard.turn.more_work = true;
-        }
+/// What a request to the archiver concerns.
+#[derive(Debug)]
+enum Subject {
+    Leaving(Slot),
+    Deletion(Key),
+    Texts { slot: Slot, born: u64, texts: BTreeSet<(Index, Redaction)> },
+}
+
+/// The first or the second of the [steps](deletions) in an archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Remove,
+    Empty,
+}
+
+/// What a leader knows when it checks the receipts of a group.
+#[derive(Debug, Clone, Copy)]
+struct Check {
+    group: GroupId,
+    archive: Option<ArchiveId>,
+    /// The entry up to which all members have erased sessions and text.
+    erased: Index,
+    /// See [`Machine::first_keeper_text_in`].
+    keeper_text: Option<Index>,
+}
+
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) groups: &'a [Group],
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) reads: &'a mut Reads,
+    pub(crate) ops: &'a mut Vec<DiskOp>,
+    pub(crate) sends: &'a mut Vec<(NodeId, PeerMessage)>,
+    pub(crate) notices: &'a mut VecDeque<Notice>,
+    /// What the scheduler should propose.
+    pub(crate) commands: Vec<(GroupId, Command)>,
+}
+
+impl Parts<'_> {
+    fn group(&self, id: GroupId) -> &Group {
+        &self.groups[self.options.slot_of(id)]
     }
 
-    /// Begins a check, if one is due.
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
-        if now.monotonic < self.check_at || !self.unchecked.is_empty() {
-            return;
-        }
-        self.check_at = now.monotonic + CHECK_MICROS;
-        self.deletions.mark_leaving(shard);
-        self.checked = shard.machine.forget_old(self.checked.as_ref(), now.wall, VISITED_PER_CHECK);
-        self.unchecked = shard.machine.erasing_groups();
-        shard.turn.more_work |= !self.unchecked.is_empty();
-    }
-
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
-        match notice {
-            Notice::ArchiveForgot { number, is_done } => {
-                self.deletions.take_response(shard, number, is_done, now);
-                self.redactions.take_response(shard, number, is_done, now);
-            }
-            Notice::GroupChanged(group) => self.deletions.forget_requests(group),
-            Notice::ReceiptsDue(at) => self.check_at = self.check_at.min(at),
-            _ => return Some(notice),
-        }
-        None
-    }
-
-    fn obstacle(&self, shard: &Shard) -> Option<String> {
-        let absent = self.deletions.absent_archive(shard);
-        let archive = absent.or_else(|| self.redactions.absent_archive(shard))?;
-        Some(format!("archive {archive} has events of them and is not configured"))
+    fn first_absent(&self, archives: &[ArchiveId]) -> Option<ArchiveId> {
+        archives.iter().copied().find(|it| self.machine.is_absent(*it, &self.options.lost_archives))
     }
 }
 
 impl Receipts {
-    fn check_group(&mut self, shard: &mut Shard, group: GroupId, now: Now) {
-        let slot = shard.slot_of(group);
-        if shard.groups[slot].is_serving() {
-            self.deletions.complete_deletions(shard, slot, now);
-            self.redactions.complete_redactions(shard, slot, now);
-        } else if let Some(leader) = shard.groups[slot].node.status().leader
-            && let Some(index) = shard.machine.unerased.erased_up_to(group)
-            && leader != shard.options.cluster.own
-        {
-            shard.turn.sends.push((leader, PeerMessage::Erased { group, index }));
+    pub(crate) fn has_work(&self, machine: &Machine) -> bool {
+        machine.deletions.has_pending() || !self.unchecked.is_empty()
+    }
+
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        self.request_removals(parts, now);
+        let next = Next::again_if(!self.unchecked.is_empty());
+        for _ in 0..GROUPS_PER_TURN {
+            let Some(group) = self.unchecked.pop_first() else { break };
+            self.check_group(parts, group, now);
         }
+        next
+    }
+
+    /// Begins a check, if one is due.
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
+        if now.monotonic < self.check_at || !self.unchecked.is_empty() {
+            return Next::Idle;
+        }
+        self.check_at = now.monotonic + CHECK_MICROS;
+        self.mark_leaving(parts);
+        self.checked = parts.machine.forget_old(self.checked.as_ref(), now.wall, VISITED_PER_CHECK);
+        self.unchecked = parts.machine.erasing_groups();
+        Next::again_if(!self.unchecked.is_empty())
+    }
+
+    pub(crate) fn receive(
+        &mut self,
+        parts: &mut Parts,
+        notice: Notice,
+        now: Now,
+    ) -> ControlFlow<Next, Notice> {
+        match notice {
+            Notice::ArchiveForgot { number, is_done } => self.end_step(parts, number, is_done, now),
+            // Some of its deletions go to another group. The leaders begin again.
+            Notice::GroupChanged(group) => {
+                self.emptied.retain(|key| key.0 != group);
+                self.deletion_cursors.remove(&group);
+            }
+            Notice::ReceiptsDue(at) => self.check_at = self.check_at.min(at),
+            _ => return ControlFlow::Continue(notice),
+        }
+        ControlFlow::Break(Next::Idle)
+    }
+
+    /// Names an archive that is not configured, and that a receipt of a group led here waits for.
+    pub(crate) fn obstacle(
+        &self,
+        options: &Options,
+        groups: &[Group],
+        machine: &Machine,
+    ) -> Option<String> {
+        let deletions = self.deletion_cursors.iter().filter_map(|(group, cursors)| {
+            let (archive, key) = cursors.absent.as_ref()?;
+            let is_pending = machine.deletions.get(key)?.erased_at.is_none();
+            let waits = is_pending && machine.is_absent(*archive, &options.lost_archives);
+            waits.then_some((group, archive))
+        });
+        let has_texts = |group| machine.pending_texts.of(group, Index(0)).next().is_some();
+        let texts = self.absent_with_text.iter().filter(|(group, _)| has_texts(**group));
+        let leads = |group| groups[options.slot_of(group)].is_serving();
+        let (_, archive) = deletions.chain(texts).find(|(group, _)| leads(**group))?;
+        Some(format!("archive {archive} has events of them and is not configured"))
+    }
+
+    fn check_group(&mut self, parts: &mut Parts, group: GroupId, now: Now) {
+        let (machine, own) = (&*parts.machine, parts.options.cluster.own);
+        if parts.group(group).is_serving() {
+            let members = parts.group(group).node.membership().members();
+            let erased = members.map(|it| machine.unerased.erased_at_member(group, it, own)).min();
+            let archive = machine.present_archive();
+            let keeper_text = archive.and_then(|it| machine.first_keeper_text_in(group, it));
+            let check = Check { group, archive, erased: erased.unwrap_or(Index(0)), keeper_text };
+            self.complete_deletions(parts, check, now);
+            self.complete_redactions(parts, check, now);
+        } else if let Some(leader) = parts.group(group).node.status().leader
+            && let Some(index) = machine.unerased.erased_up_to(group)
+            && leader != own
+        {
+            parts.sends.push((leader, PeerMessage::Erased { group, index }));
+        }
+    }
+
+    /// Has the archiver begin a step.
+    fn request(
+        &mut self,
+        parts: &mut Parts,
+        group: GroupId,
+        subject: Subject,
+        life: NumberedLife,
+        what: Forget,
+    ) {
+        assert!(parts.group(group).is_serving(), "only a leader erases in the archive");
+        let archive = what.archive().expect("a leader's step changes an archive");
+        let step = match what {
+            Forget::All { .. } | Forget::Text { step: TextStep::All { .. }, .. } => Step::Empty,
+            _ => Step::Remove,
+        };
+        #[cfg(feature = "sabotage")]
+        let what = match (&subject, parts.options.sabotage) {
+            (Subject::Deletion(_), Some(Sabotage::KeepDeletedObjects)) => Forget::Writes,
+            _ => what,
+        };
+        let number = request_forget(parts.reads, life, what, parts.ops);
+        self.requests.insert(number, (subject, step, archive));
+    }
+
+    /// Takes the archiver's response, if it is for one of the leader's steps.
+    fn end_step(&mut self, parts: &mut Parts, number: u64, is_done: bool, now: Now) {
+        let Some((subject, step, archive)) = self.requests.remove(&number) else { return };
+        let has_advanced = is_done && subject.note_done(parts.machine, step, archive);
+        let is_check_due = step == Step::Empty || matches!(subject, Subject::Texts { .. });
+        match subject {
+            Subject::Leaving(slot) => {
+                self.removing -= 1;
+                if !is_done {
+                    self.marked.remove(&slot);
+                }
+            }
+            Subject::Deletion(key) if step == Step::Remove => {
+                self.removing -= 1;
+                if is_done {
+                    self.search_at = 0;
+                } else if let Some(cursors) = self.deletion_cursors.get_mut(&key.0) {
+                    cursors.retry_at.get_or_insert(now.monotonic + RETRY_MICROS);
+                }
+            }
+            Subject::Deletion(key) => {
+                self.emptying.remove(&key);
+                self.emptied.extend(has_advanced.then_some(key));
+            }
+            Subject::Texts { born, .. } => drop(self.redacting.remove(&born)),
+        }
+        // A group may have far more receipts than one check advances.
+        if has_advanced && is_check_due {
+            parts.notices.push_back(Notice::ReceiptsDue(now.monotonic + SOON_MICROS));
+        }
+    }
+}
+
+impl Subject {
+    /// Notes that a step is done. Returns whether the subject still has a receipt here.
+    fn note_done(&self, machine: &mut Machine, step: Step, archive: ArchiveId) -> bool {
+        let note = |in_archive: &mut InArchive| match step {
+            Step::Remove => in_archive.removed = Some(archive),
+            Step::Empty => in_archive.emptied = Some(archive),
+        };
+        match self {
+            Subject::Leaving(_) => return false,
+            Subject::Deletion(key) => {
+                let Some(record) = machine.deletions.get_mut(key) else { return false };
+                note(&mut record.in_archive);
+            }
+            Subject::Texts { slot, born, texts } => {
+                let session = machine.sessions.get_mut_if(*slot).filter(|it| it.born == *born);
+                let Some(session) = session else { return false };
+                let pending = session.pending_texts_mut().iter_mut();
+                for text in pending.filter(|it| texts.contains(&(it.index, it.redaction))) {
+                    note(&mut text.in_archive);
+                }
+            }
+        }
+        true
     }
 }

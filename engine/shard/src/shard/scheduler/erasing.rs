@@ -11,7 +11,8 @@ use crate::shard::jobs::cleanup::{self, Cleanup};
 use crate::shard::jobs::early_changes::{self, EarlyChanges};
 use crate::shard::jobs::erasure::Erasure;
 use crate::shard::jobs::keeper_copies::{self, KeeperCopies};
-use crate::shard::jobs::receipts::Receipts;
+use crate::shard::jobs::receipts::{self, Receipts};
+use crate::shard::turn::Turn;
 use crate::state::sessions::Slot;
 
 impl Shard {
@@ -101,13 +102,28 @@ impl Shard {
 
     old_job!(erasure, Erasure);
 
-    old_job!(receipts, Receipts);
+    pub(super) fn receipts<T>(
+        &mut self,
+        now: Now,
+        call: impl FnOnce(&mut Receipts, &mut receipts::Parts) -> T,
+    ) -> T {
+        let Shard { options, groups, machine, reads, turn, .. } = self;
+        let Turn { ops, sends, notices, .. } = turn;
+        let commands = Vec::new();
+        let mut parts =
+            receipts::Parts { options, groups, machine, reads, ops, sends, notices, commands };
+        let result = call(&mut self.jobs.receipts.job, &mut parts);
+        for (group, command) in parts.commands {
+            self.propose_own(self.slot_of(group), command, now);
+        }
+        result
+    }
 
     /// What keeps this shard from completing deletions until an operator acts.
     pub fn erasure_obstacle(&self) -> Option<String> {
         let Shard { jobs, options, groups, machine, .. } = self;
         let erasure = self.jobs.erasure.job.obstacle(self);
-        let receipts = || self.jobs.receipts.job.obstacle(self);
+        let receipts = || jobs.receipts.job.obstacle(options, groups, machine);
         erasure
             .or_else(receipts)
             .or_else(|| jobs.keeper_copies.job.obstacle(options, groups, machine))

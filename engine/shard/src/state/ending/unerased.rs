@@ -33,8 +33,14 @@ impl Unerased {
         self.erased.get(&group).copied()
     }
 
-    pub(crate) fn reported_by(&self, member: NodeId, group: GroupId) -> Option<Index> {
-        self.reports.get(&(group, member)).copied()
+    /// The same at any member, as far as the node `own` knows.
+    pub(crate) fn erased_at_member(&self, group: GroupId, member: NodeId, own: NodeId) -> Index {
+        let known = if member == own {
+            self.erased.get(&group)
+        } else {
+            self.reports.get(&(group, member))
+        };
+        known.copied().unwrap_or(Index(0))
     }
 
     pub(crate) fn note_report(&mut self, from: NodeId, group: GroupId, index: Index) {

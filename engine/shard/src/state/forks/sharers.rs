@@ -68,6 +68,15 @@ impl Machine {
             })
     }
 
+    /// Whether a session reads from one that may hold its text and is about to lose it.
+    pub(crate) fn bases_are_erasing(&self, slot: Slot) -> bool {
+        self.sessions.chain(slot).skip(1).any(|base| {
+            let session = self.sessions.get(base);
+            self.forks.leaving.contains(&base)
+                || (session.role() == Role::Keeper && !session.pending_texts().is_empty())
+        })
+    }
+
     /// The beginning of the id for a session's keeper. The keeper of a keeper inherits its mark.
     pub(crate) fn keeper_mark(&self, slot: Slot) -> String {
         let id = self.sessions.id(slot);

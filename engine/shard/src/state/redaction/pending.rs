@@ -70,6 +70,16 @@ fn of_group(
     range.map(|((_, index), slots)| (*index, slots))
 }
 
+impl Session {
+    /// The archives that may have text which was released up to an entry.
+    pub(crate) fn archives_with_text(&self, index: Index) -> Vec<ArchiveId> {
+        let mut archives = self.archives();
+        archives
+            .retain(|archive| !self.redactions().is_some_and(|it| it.is_clean(*archive, index)));
+        archives
+    }
+}
+
 impl Machine {
     /// The first entry of a group that released text of a keeper which an archive may still hold.
     pub(crate) fn first_keeper_text_in(&self, group: GroupId, archive: ArchiveId) -> Option<Index> {
