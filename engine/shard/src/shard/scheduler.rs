@@ -170,7 +170,10 @@ impl Shard {
         }
         poll!(self, cleanup, now);
         poll!(self, early_changes, now);
-        poll!(self, erasure, now);
+        self.free_deleted();
+        if self.jobs.erasure.job.has_work(&self.machine) {
+            poll!(self, erasure, now);
+        }
         if self.jobs.receipts.job.has_work(&self.machine) {
             poll!(self, receipts, now);
         }

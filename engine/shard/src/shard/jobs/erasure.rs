@@ -28,8 +28,9 @@ mod records;
 mod rewriting;
 mod selection;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::successors;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use model::ending::NumberedLife;
@@ -39,16 +40,22 @@ use raft::{Index, Role};
 use self::records::RecordErasure;
 use self::rewriting::Redacted;
 use self::selection::{IDS_PER_RECORD, Selection};
-use super::{Job, Notice};
-use crate::effect::{BatchNumber, EraseBlocks, EraseError, FileName, Forget, SegmentNumber};
-use crate::files::file_set::Barrier;
+use super::{Next, Notice};
+use crate::effect::{
+    BatchNumber, DiskOp, EraseBlocks, EraseError, Facts, FileName, Forget, SegmentNumber,
+};
+use crate::files::block_reads::Reads;
 use crate::files::file_set::locks::{Lock, Token};
-use crate::shard::Shard;
+use crate::files::file_set::{Barrier, FileSet};
+use crate::shard::Options;
 use crate::shard::disk::archiver::{ARCHIVER_REQUESTS, request_forget};
+use crate::shard::groups::group::Group;
+use crate::shard::peers::snapshot_export::Exports;
 use crate::state::machine::Machine;
 use crate::state::session::Extent;
 use crate::state::sessions::Slot;
-use crate::wal::RecordKind;
+use crate::tables::cache::PageCache;
+use crate::wal::{RecordKind, Wal};
 
 /// Monotonic microseconds between checks of a pass that waits for room.
 const CHECK_MICROS: u64 = 1_000_000;
@@ -59,17 +66,23 @@ const EVICTION_WAIT_MICROS: u64 = 3_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Erasure {
-    pass: Option<Pass>,
-    /// What the next pass covers, until it begins.
-    selection: Option<Selection>,
+    state: State,
     /// When the next pass may begin, and when the running one is checked next.
     rests_until: u64,
     check_at: u64,
-    /// Whether a pass has found nothing to cover since the last tick. That search visits all groups
-    /// with pending deletions.
-    has_none_due: bool,
     /// Why a chunk could not be erased, until a pass succeeds.
     chunk_error: Option<String>,
+}
+
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Resting,
+    /// A selection has found nothing since the last tick. That search visits all groups with
+    /// pending deletions.
+    NoneDue,
+    Selecting(Selection),
+    Passing(Box<Pass>),
 }
 
 /// A pass over the files of this shard.
@@ -108,7 +121,7 @@ struct Pass {
     error: Option<String>,
     records: RecordErasure,
     step: Step,
-    /// Held during [`Step::Records`].
+    /// Held during [`Step::Records`] and [`Step::Table`].
     lock: Option<Token>,
 }
 
@@ -129,42 +142,83 @@ enum Step {
     Log(SegmentNumber),
     /// Earlier versions of the [records] in tables are overwritten.
     Records,
+    /// A table is being overwritten.
+    Table,
     Memory,
     /// The removal of an old file may still wait for the disk, behind a new segment.
     Removals,
     /// The archiver forgets the sessions.
     Archiver,
+    Done,
 }
 
-impl Job for Erasure {
-    /// Continues the pass, or begins one.
-    fn poll(&mut self, shard: &mut Shard, now: Now) {
-        free_deleted(shard);
-        let Some(pass) = &mut self.pass else {
-            if self.selection.is_some() || self.is_due(shard, now) {
-                self.select(shard, now);
-            }
-            return;
-        };
-        let is_over = pass.work(shard, now);
-        self.chunk_error = pass.error.take().or(self.chunk_error.take());
-        if is_over {
-            self.end_pass(shard, now);
+pub(crate) struct Parts<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) groups: &'a mut [Group],
+    pub(crate) exports: &'a Exports,
+    pub(crate) machine: &'a mut Machine,
+    pub(crate) wal: &'a mut Wal,
+    /// The last segment that the log must remove.
+    pub(crate) must_go: &'a mut Option<SegmentNumber>,
+    pub(crate) files: &'a mut FileSet,
+    pub(crate) reads: &'a mut Reads,
+    pub(crate) pages: &'a mut PageCache,
+    pub(crate) facts: &'a mut Facts,
+    pub(crate) ops: &'a mut Vec<DiskOp>,
+    pub(crate) notices: &'a mut VecDeque<Notice>,
+    pub(crate) has_awake_groups: bool,
+    pub(crate) slice_records: usize,
+}
+
+impl Parts<'_> {
+    fn group(&self, id: GroupId) -> &Group {
+        &self.groups[self.options.slot_of(id)]
+    }
+}
+
+impl Erasure {
+    #[inline]
+    pub(crate) fn has_work(&self, machine: &Machine) -> bool {
+        let Machine { deletions, pending_texts, leftovers, unerased, .. } = machine;
+        let has_pending = deletions.has_pending() || !pending_texts.is_empty();
+        match self.state {
+            State::Resting => has_pending || leftovers.are_due() || !unerased.is_empty(),
+            State::NoneDue => false,
+            State::Selecting(_) | State::Passing(_) => true,
         }
     }
 
-    fn tick(&mut self, shard: &mut Shard, now: Now) {
-        self.has_none_due = false;
+    /// Continues the pass, or begins one.
+    pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
+        let State::Passing(pass) = &mut self.state else { return self.select(parts, now) };
+        let next = pass.work(parts, now);
+        self.chunk_error = pass.error.take().or(self.chunk_error.take());
+        if pass.step == Step::Done {
+            self.end_pass(parts, now);
+        }
+        next
+    }
+
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
+        if matches!(self.state, State::NoneDue) {
+            self.state = State::Resting;
+        }
         if self.check_at <= now.monotonic {
             self.check_at = now.monotonic + CHECK_MICROS;
-            self.restart_pass_without_room(shard);
+            self.restart_pass_without_room(parts);
         }
+        Next::Idle
     }
 
-    fn receive(&mut self, shard: &mut Shard, notice: Notice, now: Now) -> Option<Notice> {
-        let Some(pass) = &mut self.pass else { return Some(notice) };
+    pub(crate) fn receive(
+        &mut self,
+        parts: &mut Parts,
+        notice: Notice,
+        now: Now,
+    ) -> ControlFlow<Next, Notice> {
+        let State::Passing(pass) = &mut self.state else { return ControlFlow::Continue(notice) };
         match notice {
-            Notice::BlocksErased(file, erased) => pass.blocks_erased(shard, file, erased),
+            Notice::BlocksErased(file, erased) => pass.blocks_erased(parts, file, erased),
             Notice::RemovalsDone => {
                 assert_eq!(pass.step, Step::Removals, "the pass waits for them");
                 pass.step = Step::Archiver;
@@ -172,56 +226,50 @@ impl Job for Erasure {
             Notice::ArchiveForgot { number, is_done } if pass.asked.remove(&number) => {
                 if !is_done {
                     // The next pass asks again.
-                    self.take_pass(shard);
-                    self.rests_until = now.monotonic + shard.options.erase_pause_micros;
+                    self.take_pass(parts);
+                    self.rests_until = now.monotonic + parts.options.erase_pause_micros;
                 }
             }
-            _ => return Some(notice),
+            _ => return ControlFlow::Continue(notice),
         }
-        shard.turn.more_work = true;
-        None
+        ControlFlow::Break(Next::Again)
     }
 
-    fn obstacle(&self, shard: &Shard) -> Option<String> {
-        let damage = shard.pages.damage.filter(|_| shard.machine.lacks_pinned());
+    pub(crate) fn obstacle(&self, machine: &Machine, pages: &PageCache) -> Option<String> {
+        let damage = pages.damage.filter(|_| machine.lacks_pinned());
         damage.map(|it| it.to_string()).or_else(|| self.chunk_error.clone())
     }
-}
 
-impl Erasure {
-    fn is_due(&self, shard: &Shard, now: Now) -> bool {
-        let Machine { deletions, pending_texts, leftovers, unerased, .. } = &shard.machine;
-        let has_pending = deletions.has_pending() || !pending_texts.is_empty();
-        if !(has_pending || leftovers.are_due() || !unerased.is_empty()) || self.has_none_due {
-            return false;
-        }
-        let pause = shard.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
+    fn is_due(&self, parts: &Parts, now: Now) -> bool {
+        let pause = parts.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
         let is_urgent =
-            shard.files.space.no_space() && self.rests_until < now.monotonic.saturating_add(pause);
-        (self.rests_until <= now.monotonic || is_urgent) && is_state_logged(shard)
+            parts.files.space.no_space() && self.rests_until < now.monotonic.saturating_add(pause);
+        (self.rests_until <= now.monotonic || is_urgent) && is_state_logged(parts)
     }
 
-    fn select(&mut self, shard: &mut Shard, now: Now) {
-        self.selection.get_or_insert_with(|| Selection::new(&mut shard.machine)).work(shard);
-        if let Some(selection) =
-            self.selection.take_if(|it| it.is_complete() && is_state_logged(shard))
-        {
-            self.begin_pass(shard, selection, now);
+    fn select(&mut self, parts: &mut Parts, now: Now) -> Next {
+        if matches!(self.state, State::Resting) && self.is_due(parts, now) {
+            self.state = State::Selecting(Selection::new(parts.machine));
         }
+        let State::Selecting(selection) = &mut self.state else { return Next::Idle };
+        let next = selection.work(parts);
+        if !(selection.is_complete() && is_state_logged(parts)) {
+            return next;
+        }
+        let selection = std::mem::take(selection);
+        self.begin_pass(parts, selection, now)
     }
 
-    fn begin_pass(&mut self, shard: &mut Shard, mut selection: Selection, now: Now) {
+    fn begin_pass(&mut self, parts: &mut Parts, mut selection: Selection, now: Now) -> Next {
         // A group dropped since its slice has lost the texts that the archiver must forget.
-        selection
-            .up_to
-            .retain(|group, _| !shard.groups[shard.slot_of(*group)].replica.is_dropped());
-        let (mut texts, room) = (selection.collect_texts(&shard.machine), selection.room);
-        let mut completed = shard.machine.unerased.begin_pass(room);
+        selection.up_to.retain(|group, _| !parts.group(*group).replica.is_dropped());
+        let (mut texts, room) = (selection.collect_texts(parts.machine), selection.room);
+        let mut completed = parts.machine.unerased.begin_pass(room);
         let is_capped = completed.len() == room;
         // An id that memory lacks may have a session, whose blocks must stay.
-        completed.retain(|id| !shard.machine.residency.unread_unerased.contains(id));
-        for slot in completed.iter().filter_map(|id| shard.machine.sessions.find(id.as_str())) {
-            let session = shard.machine.sessions.get(slot);
+        completed.retain(|id| !parts.machine.residency.unread_unerased.contains(id));
+        for slot in completed.iter().filter_map(|id| parts.machine.sessions.find(id.as_str())) {
+            let session = parts.machine.sessions.get(slot);
             let released = session.released(Seq(1), session.last_seq);
             texts.extend((!released.is_empty()).then_some((slot, released)));
         }
@@ -229,34 +277,29 @@ impl Erasure {
             texts.clear();
         }
         let redacted = texts.into_iter().map(|(slot, ranges)| {
-            let (id, born) =
-                (shard.machine.sessions.id(slot), shard.machine.sessions.get(slot).born);
-            Redacted {
-                id: id.clone(),
-                slot,
-                born,
-                ranges,
-                shares_id: selection.sessions.contains(id),
-            }
+            let id = parts.machine.sessions.id(slot).clone();
+            let born = parts.machine.sessions.get(slot).born;
+            Redacted { shares_id: selection.sessions.contains(&id), id, slot, born, ranges }
         });
         let redacted: Vec<Redacted> = redacted.collect();
         // The group that a session would belong to now may not exist here.
-        let hash_slots = completed.iter().map(|id| shard.options.placement.hash_slot(id.as_str()));
-        let homes: BTreeSet<_> = hash_slots.map(|it| shard.machine.divisions.nearest(it)).collect();
-        selection.add(shard, redacted.iter().map(|it| it.id.clone()).chain(completed));
+        let hash_slots = completed.iter().map(|id| parts.options.placement.hash_slot(id.as_str()));
+        let homes: BTreeSet<_> = hash_slots.map(|it| parts.machine.divisions.nearest(it)).collect();
+        selection.add(parts, redacted.iter().map(|it| it.id.clone()).chain(completed));
         let Selection { up_to, sessions, to_forget, is_partial, .. } = selection;
-        if sessions.is_empty() && !shard.machine.leftovers.are_due() {
-            (self.has_none_due, shard.machine.residency.holds.erased) = (true, None);
-            return;
+        if sessions.is_empty() && !parts.machine.leftovers.are_due() {
+            self.state = State::NoneDue;
+            parts.machine.residency.holds.erased = None;
+            return Next::Idle;
         }
-        shard.machine.leftovers.begin_pass();
+        parts.machine.leftovers.begin_pass();
         // The entries of a parent hold events of its children.
         let applied =
-            shard.groups.iter().filter(|it| it.replica.is_dropped() || homes.contains(&it.id));
+            parts.groups.iter().filter(|it| it.replica.is_dropped() || homes.contains(&it.id));
         let applied = applied.map(|group| (group.id, group.applied().1));
         let in_memory: Vec<_> = applied.chain(up_to.clone()).collect();
-        let wait = shard.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
-        self.pass = Some(Pass {
+        let wait = parts.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
+        self.state = State::Passing(Box::new(Pass {
             up_to,
             in_memory,
             sessions,
@@ -264,10 +307,10 @@ impl Erasure {
             redacted,
             to_forget,
             asked: BTreeSet::new(),
-            batch: shard.wal.newest_batch(),
-            files: shard.files.next_number(),
+            batch: parts.wal.newest_batch(),
+            files: parts.files.next_number(),
             living: None,
-            checkpoint: shard.files.barrier(),
+            checkpoint: parts.files.barrier(),
             commits: None,
             waits_until: now.monotonic.saturating_add(wait),
             is_capped,
@@ -275,179 +318,196 @@ impl Erasure {
             error: None,
             records: RecordErasure::default(),
             lock: None,
-        });
-        shard.turn.more_work = true;
+        }));
+        Next::Again
     }
 
     /// Takes the pass, and releases what it holds.
-    fn take_pass(&mut self, shard: &mut Shard) -> Pass {
-        (shard.machine.residency.holds.erased, shard.recycling.must_go) = (None, None);
-        self.pass.take().expect("a pass is running")
+    fn take_pass(&mut self, parts: &mut Parts) -> Pass {
+        parts.machine.residency.holds.erased = None;
+        *parts.must_go = None;
+        let State::Passing(pass) = std::mem::take(&mut self.state) else {
+            unreachable!("a pass is running")
+        };
+        *pass
     }
 
-    fn end_pass(&mut self, shard: &mut Shard, now: Now) {
-        let pass = self.take_pass(shard);
+    fn end_pass(&mut self, parts: &mut Parts, now: Now) {
+        let pass = self.take_pass(parts);
         // Deletions that found no room in this pass have waited already.
         if pass.is_incomplete || !pass.is_capped {
-            self.rests_until = now.monotonic + shard.options.erase_pause_micros;
+            self.rests_until = now.monotonic + parts.options.erase_pause_micros;
         }
         if pass.is_incomplete {
             return;
         }
         self.chunk_error = None;
-        if shard.machine.unerased.end_pass(pass.up_to) {
+        if parts.machine.unerased.end_pass(pass.up_to) {
             // A checkpoint without them spares the next start another pass.
-            shard.files.request_checkpoint();
+            parts.files.request_checkpoint();
         }
-        shard.machine.leftovers.end_pass();
-        shard.turn.more_work = true;
+        parts.machine.leftovers.end_pass();
         // Leaders are told at once.
-        shard.turn.notices.push_back(Notice::ReceiptsDue(0));
+        parts.notices.push_back(Notice::ReceiptsDue(0));
     }
 
     /// Abandons a pass that waits for room, if later deletions could free some. The next pass
     /// covers them all.
-    fn restart_pass_without_room(&mut self, shard: &mut Shard) {
-        let Some(pass) = &self.pass else { return };
+    fn restart_pass_without_room(&mut self, parts: &mut Parts) {
+        let State::Passing(pass) = &self.state else { return };
         let has_later = |group: GroupId| {
             let covered = pass.up_to.get(&group).copied();
-            let covered = covered.or(shard.machine.unerased.erased_up_to(group));
+            let covered = covered.or(parts.machine.unerased.erased_up_to(group));
             let from = covered.unwrap_or(Index(0)).next();
-            shard.machine.deletions.pending_of(group, from).next().is_some()
+            parts.machine.deletions.pending_of(group, from).next().is_some()
         };
         let waits_for_log = matches!(pass.step, Step::Log(_))
-            || (matches!(pass.step, Step::Chunks(_)) && shard.files.space.is_log_full());
+            || (matches!(pass.step, Step::Chunks(_)) && parts.files.space.is_log_full());
         if waits_for_log
-            && shard.files.space.is_disk_full()
+            && parts.files.space.is_disk_full()
             && !pass.is_capped
-            && (shard.machine.erasing_groups().into_iter().any(has_later)
-                || shard.machine.unerased.has_uncovered())
+            && (parts.machine.erasing_groups().into_iter().any(has_later)
+                || parts.machine.unerased.has_uncovered())
         {
-            self.take_pass(shard);
+            self.take_pass(parts);
             self.rests_until = 0;
         }
     }
 }
 
 impl Pass {
-    /// Does a slice of work. Returns whether the pass is over.
-    fn work(&mut self, shard: &mut Shard, now: Now) -> bool {
+    /// Does a slice of work.
+    fn work(&mut self, parts: &mut Parts, now: Now) -> Next {
         let before = self.step;
+        let mut next = Next::Idle;
         match self.step {
-            Step::Flush(next) => self.flush_text(shard, next),
-            Step::Rewrite { next, tried } => self.rewrite_text(shard, next, tried),
-            Step::Chunks(next) => self.erase_next_chunk(shard, next),
-            Step::Chunk(_) | Step::Removals => {}
+            Step::Flush(place) => self.flush_text(parts, place),
+            Step::Rewrite { next: place, tried } => self.rewrite_text(parts, place, tried),
+            Step::Chunks(first) => next = self.erase_next_chunk(parts, first),
+            Step::Chunk(_) | Step::Table | Step::Removals | Step::Done => {}
             Step::Log(last) => {
-                let is_gone = shard.wal.oldest_segment().is_some_and(|oldest| last < oldest);
-                if is_gone && !shard.files.has_snapshot_before(self.files) {
-                    (self.step, shard.recycling.must_go) = (self.step_after_log(shard), None);
+                let is_gone = parts.wal.oldest_segment().is_some_and(|oldest| last < oldest);
+                if is_gone && !parts.files.has_snapshot_before(self.files) {
+                    self.step = self.step_after_log(parts);
+                    *parts.must_go = None;
                 }
             }
-            Step::Records => self.erase_records(shard),
+            Step::Records => next = self.erase_records(parts),
             Step::Memory => {
-                while self.in_memory.pop_if(|it| forget_entries(shard, it.0, it.1)).is_some() {}
+                while self.in_memory.pop_if(|it| forget_entries(parts, it.0, it.1)).is_some() {}
                 if self.in_memory.is_empty() {
-                    shard.reads.kept.clear();
-                    shard.reads.ahead.clear();
-                    shard.pages.clear();
-                    shard.files.await_removals();
+                    parts.reads.kept.clear();
+                    parts.reads.ahead.clear();
+                    parts.pages.clear();
+                    parts.files.await_removals();
                     self.step = Step::Removals;
                 }
             }
-            Step::Archiver => return self.archiver_has_forgotten(shard) && self.free_ids(shard),
+            Step::Archiver => next = self.finish(parts),
         }
-        shard.files.locks.set(&mut self.lock, Lock::Values, self.step == Step::Records);
+        let erases_values = matches!(self.step, Step::Records | Step::Table);
+        parts.files.locks.set(&mut self.lock, Lock::Values, erases_values);
         let waits = matches!(self.step, Step::Rewrite { .. })
-            || (matches!(self.step, Step::Chunks(_)) && shard.files.has_open_before(self.files));
-        if waits && shard.files.locks.is_held(Lock::Chunks) && self.waits_until <= now.monotonic {
-            shard.turn.notices.push_back(Notice::ChunksNeeded);
+            || (matches!(self.step, Step::Chunks(_)) && parts.files.has_open_before(self.files));
+        if waits && parts.files.locks.is_held(Lock::Chunks) && self.waits_until <= now.monotonic {
+            parts.notices.push_back(Notice::ChunksNeeded);
         }
-        shard.turn.more_work |= self.step != before;
-        false
+        next | Next::again_if(self.step != before && self.step != Step::Table)
     }
 
     /// Overwrites blocks in the next chunk, if everything that was begun before the pass is
     /// complete.
-    fn erase_next_chunk(&mut self, shard: &mut Shard, next: u64) {
+    fn erase_next_chunk(&mut self, parts: &mut Parts, next: u64) -> Next {
         // A full log may need the space that this pass frees. A deletion that it lacks is durable
         // on a quorum of other nodes.
-        let is_logged = self.batch <= shard.wal.durable_batch() || shard.files.space.is_log_full();
-        if !is_logged || shard.files.has_open_before(self.files) {
-            return;
+        let is_logged = self.batch <= parts.wal.durable_batch() || parts.files.space.is_log_full();
+        if !is_logged || parts.files.has_open_before(self.files) {
+            return Next::Idle;
         }
         // On a full disk, the checkpoint that lets retired chunks go may need their room.
-        let from = |next| shard.files.first_chunk_from(next).filter(|chunk| *chunk < self.files);
+        let from = |next| parts.files.first_chunk_from(next).filter(|chunk| *chunk < self.files);
         let chunk = from(next);
         #[cfg(feature = "sabotage")]
         let chunk = chunk.filter(|chunk| {
             let skips = Some(crate::base::sabotage::Sabotage::SkipNewestChunk);
-            shard.options.sabotage != skips || from(chunk + 1).is_some()
+            parts.options.sabotage != skips || from(chunk + 1).is_some()
         });
         let Some(chunk) = chunk else {
-            if shard.wal.durable_batch() < self.batch {
-                return;
+            if parts.wal.durable_batch() < self.batch {
+                return Next::Idle;
             }
-            shard.machine.unerased.end_watch();
+            parts.machine.unerased.end_watch();
             // All batches that may have the events are durable by now. Before, a slow disk could
             // still bring them to a segment that did not exist yet.
-            let (last, ops) = shard.wal.renew();
-            shard.turn.ops.extend(ops);
-            (self.step, shard.recycling.must_go) = (Step::Log(last), Some(last));
-            return;
+            let (last, ops) = parts.wal.renew();
+            parts.ops.extend(ops);
+            self.step = Step::Log(last);
+            *parts.must_go = Some(last);
+            return Next::Idle;
         };
         // After a restart, a deletion that only the log has needs a quorum again. A member of that
         // quorum may first need a snapshot, and with it these blocks.
         // Blocks are found by their ids, so the same holds for a life that has ended since.
         let has_ended = |(id, life): &(SessionId, u64)| {
-            self.sessions.contains(id) && life_of(shard, id) != Some(*life)
+            self.sessions.contains(id) && life_of(parts, id) != Some(*life)
         };
-        let living = self.living.get_or_insert_with(|| lives_since_pass_began(shard));
+        let living = self.living.get_or_insert_with(|| lives_since_pass_began(parts));
         if living.iter().any(has_ended) {
             // A follower may apply a deletion or a snapshot before its own log has it.
-            if is_state_logged(shard) {
+            if is_state_logged(parts) {
                 living.retain(|life| !has_ended(life));
-                (self.checkpoint, self.commits) = (shard.files.barrier(), None);
-                self.batch = shard.wal.newest_batch();
-                shard.turn.more_work = true;
+                self.checkpoint = parts.files.barrier();
+                self.commits = None;
+                self.batch = parts.wal.newest_batch();
+                return Next::Again;
             }
-            return;
+            return Next::Idle;
         }
-        let is_final = shard.options.cluster.is_alone() || shard.files.has_passed(self.checkpoint);
-        if !is_final && !shard.files.space.is_disk_full() {
-            shard.files.require(self.checkpoint);
-            return;
+        let is_final = parts.options.cluster.is_alone() || parts.files.has_passed(self.checkpoint);
+        if !is_final && !parts.files.space.is_disk_full() {
+            parts.files.require(self.checkpoint);
+            return Next::Idle;
         }
         if !is_final {
-            let Some(commits) = self.commits else { return self.record_commits(shard) };
+            let Some(commits) = self.commits else { return self.record_commits(parts) };
             // Only this pass may be able to free the space that a full log needs.
-            if shard.wal.durable_batch() < commits && !shard.files.space.is_log_full() {
-                return;
+            if parts.wal.durable_batch() < commits && !parts.files.space.is_log_full() {
+                return Next::Idle;
             }
         }
-        let moved = shard.files.last_moves();
-        if shard.files.space.is_disk_full() && !shard.files.has_passed(moved) {
+        self.erase_chunk(parts, chunk);
+        Next::Idle
+    }
+
+    /// Overwrites the blocks of the pass's ids in a chunk, except those that sessions refer to.
+    fn erase_chunk(&mut self, parts: &mut Parts, chunk: u64) {
+        let is_recorded = parts.files.has_passed(self.checkpoint) || self.commits.is_some();
+        assert!(is_recorded || parts.options.cluster.is_alone(), "the deletions need no quorum");
+        let held = parts.machine.residency.holds.erased.as_ref().map(|ids| ids.len());
+        assert!(Some(self.sessions.len()) <= held, "memory has each session whose blocks stay");
+        let moved = parts.files.last_moves();
+        if parts.files.space.is_disk_full() && !parts.files.has_passed(moved) {
             self.postpone_redactions();
-            self.postpone_reused_ids(&shard.machine);
+            self.postpone_reused_ids(parts.machine);
         }
-        self.leave_removed(&shard.machine);
-        let find = |id: &SessionId| shard.machine.sessions.find(id.as_str());
-        let in_use = shard.machine.unerased.in_use().map(|(id, _)| id);
+        self.leave_removed(parts.machine);
+        let find = |id: &SessionId| parts.machine.sessions.find(id.as_str());
+        let in_use = parts.machine.unerased.in_use().map(|(id, _)| id);
         let found: Vec<Slot> =
             in_use.filter(|id| self.sessions.contains(*id)).filter_map(find).collect();
         debug_assert_eq!(found, Vec::from_iter(self.sessions.iter().filter_map(find)));
         // The durable checkpoint may still refer to blocks that were moved since.
-        if !found.is_empty() && !shard.files.require(moved) {
+        if !found.is_empty() && !parts.files.require(moved) {
             return;
         }
-        let extents = found.iter().flat_map(|slot| &shard.machine.sessions.get(*slot).extents);
+        let extents = found.iter().flat_map(|slot| &parts.machine.sessions.get(*slot).extents);
         let kept = extents.filter(|extent| extent.chunk == chunk).map(|extent| extent.offset);
-        shard.files.erase(EraseBlocks {
+        parts.files.erase(EraseBlocks {
             file: FileName::Chunk(chunk),
             sessions: Arc::clone(&self.sessions),
             kept: kept.collect(),
-            ranges: shard.machine.leftovers.in_chunk(chunk),
-            placement: shard.options.placement,
+            ranges: parts.machine.leftovers.in_chunk(chunk),
+            placement: parts.options.placement,
             values: Vec::new(),
         });
         self.step = Step::Chunk(chunk);
@@ -464,106 +524,92 @@ impl Pass {
     }
 
     /// Has a start apply the pass's deletions without a quorum. This takes no new file.
-    fn record_commits(&mut self, shard: &mut Shard) {
-        if !is_state_logged(shard) {
-            return;
+    fn record_commits(&mut self, parts: &mut Parts) -> Next {
+        if !is_state_logged(parts) {
+            return Next::Idle;
         }
-        let (placement, divisions) = (shard.options.placement, &shard.machine.divisions);
+        let (placement, divisions) = (parts.options.placement, &parts.machine.divisions);
         let hash_slots = self.sessions.iter().map(|id| placement.hash_slot(id.as_str()));
         // A deletion may precede a division.
         let lineage = |it| successors(Some(divisions.nearest(it)), |it| placement.parent(*it));
         for group in hash_slots.flat_map(lineage).collect::<BTreeSet<_>>() {
-            let (term, index) = shard.groups[shard.slot_of(group)].applied();
+            let (term, index) = parts.group(group).applied();
             if index != Index(0) {
-                shard.wal.accept(group, RecordKind::Commit { term: term.0, index: index.0 });
+                parts.wal.accept(group, RecordKind::Commit { term: term.0, index: index.0 });
             }
         }
-        self.commits = Some(shard.wal.newest_batch());
-        shard.turn.more_work = true;
+        self.commits = Some(parts.wal.newest_batch());
+        Next::Again
     }
 
     /// Notes that a file holds nothing more of the sessions, or cannot be written.
     fn blocks_erased(
         &mut self,
-        shard: &mut Shard,
+        parts: &mut Parts,
         file: FileName,
         erased: Result<u64, EraseError>,
     ) {
-        shard.files.erased();
-        if self.step == Step::Records {
-            self.records.is_writing = false;
+        parts.files.erased();
+        if self.step == Step::Table {
+            self.step = Step::Records;
         } else {
             assert_eq!(self.step, Step::Chunk(file.number()), "one chunk at a time");
             self.step = Step::Chunks(file.number() + 1);
-            shard.files.chunks.release(file.number(), *erased.as_ref().unwrap_or(&0));
+            parts.files.chunks.release(file.number(), *erased.as_ref().unwrap_or(&0));
             let is_damaged = erased.as_ref().is_err_and(|error| error.is_damage);
-            shard.files.chunks.to_salvage.extend(is_damaged.then_some(file.number()));
+            parts.files.chunks.to_salvage.extend(is_damaged.then_some(file.number()));
         }
         match erased {
-            Ok(bytes) => shard.facts.erased_bytes += bytes,
-            Err(error) => self.fail(shard, error.text),
+            Ok(bytes) => parts.facts.erased_bytes += bytes,
+            Err(error) => self.fail(parts, error.text),
         }
     }
 
     /// The next pass tries again. Until then the receipts of these deletions name this node.
-    fn fail(&mut self, shard: &mut Shard, error: String) {
-        shard.facts.erasures_failed += 1;
-        (self.error, self.is_incomplete) = (Some(error), true);
+    fn fail(&mut self, parts: &mut Parts, error: String) {
+        parts.facts.erasures_failed += 1;
+        self.error = Some(error);
+        self.is_incomplete = true;
     }
 
     /// Has this node's archiver write nothing more of the sessions, a limited number at a time.
-    /// Returns whether that is done for all.
-    fn archiver_has_forgotten(&mut self, shard: &mut Shard) -> bool {
-        if !shard.options.has_archive {
-            return true;
-        }
-        while self.asked.len() < ARCHIVER_REQUESTS
+    /// Then frees the pass's ids, a slice at a time.
+    fn finish(&mut self, parts: &mut Parts) -> Next {
+        while parts.options.has_archive
+            && self.asked.len() < ARCHIVER_REQUESTS
             && let Some((life, what)) = self.to_forget.pop()
         {
-            self.asked.insert(request_forget(&mut shard.reads, life, what, &mut shard.turn.ops));
+            self.asked.insert(request_forget(parts.reads, life, what, parts.ops));
         }
-        self.asked.is_empty()
-    }
-
-    /// Frees a slice of its ids. Returns whether those were the last.
-    fn free_ids(&mut self, shard: &mut Shard) -> bool {
-        (shard.machine.residency.holds.erased, shard.turn.more_work) = (Some(Arc::default()), true);
+        if !self.asked.is_empty() {
+            return Next::Idle;
+        }
+        parts.machine.residency.holds.erased = Some(Arc::default());
         let ids = Arc::make_mut(&mut self.sessions);
-        (0..shard.slice_records() * IDS_PER_RECORD).any(|_| ids.pop_first().is_none())
-    }
-}
-
-/// Frees the memory of deleted sessions, once no flush needs their former state.
-fn free_deleted(shard: &mut Shard) {
-    if shard.files.locks.is_held(Lock::Checkpoint) {
-        return;
-    }
-    for (slot, born) in shard.machine.free_deleted() {
-        shard.reads.kept.forget(born);
-        shard.tails.forget(slot);
-        shard.turn.more_work = true;
+        if (0..parts.slice_records * IDS_PER_RECORD).any(|_| ids.pop_first().is_none()) {
+            self.step = Step::Done;
+        }
+        Next::Again
     }
 }
 
 /// Whether the log has accepted all that the sessions show.
-fn is_state_logged(shard: &Shard) -> bool {
+fn is_state_logged(parts: &Parts) -> bool {
     // A group that has just installed a snapshot has yet to give that to the log. While a
     // snapshot replaces sessions, earlier redactions may follow later ones.
-    shard.wal.has_begun()
-        && shard.active_groups.awake.is_empty()
-        && !shard.files.locks.are_sessions_mixed()
+    parts.wal.has_begun() && !parts.has_awake_groups && !parts.files.locks.are_sessions_mixed()
 }
 
-fn life_of(shard: &Shard, id: &SessionId) -> Option<u64> {
-    let sessions = &shard.machine.sessions;
+fn life_of(parts: &Parts, id: &SessionId) -> Option<u64> {
+    let sessions = &parts.machine.sessions;
     sessions.find(id.as_str()).map(|slot| sessions.get(slot).life)
 }
 
 /// The first and the present life of each id of the pass. A checkpoint that follows the end of
 /// the first also has the ends of the lives in between.
-fn lives_since_pass_began(shard: &Shard) -> Vec<(SessionId, u64)> {
-    let lives = shard.machine.unerased.in_use().flat_map(|(id, first)| {
-        let present = life_of(shard, id).filter(|life| *life != first);
+fn lives_since_pass_began(parts: &Parts) -> Vec<(SessionId, u64)> {
+    let lives = parts.machine.unerased.in_use().flat_map(|(id, first)| {
+        let present = life_of(parts, id).filter(|life| *life != first);
         [first].into_iter().chain(present).map(|life| (id.clone(), life))
     });
     lives.collect()
@@ -571,20 +617,20 @@ fn lives_since_pass_began(shard: &Shard) -> Vec<(SessionId, u64)> {
 
 /// Drops entries of a group from memory. Returns whether that is done: a follower that answers
 /// may still need them. One that is down gets a snapshot.
-fn forget_entries(shard: &mut Shard, group: GroupId, up_to: Index) -> bool {
+fn forget_entries(parts: &mut Parts, group: GroupId, up_to: Index) -> bool {
     // The entries before a division are those of the parent.
-    let placement = shard.options.placement;
-    if let Some(parent) = placement.parent(group).filter(|it| shard.machine.divisions.exists(*it)) {
+    let placement = parts.options.placement;
+    if let Some(parent) = placement.parent(group).filter(|it| parts.machine.divisions.exists(*it)) {
         let made_by =
-            shard.machine.divisions.lineage(group)[usize::from(placement.made_by(group)) - 1];
-        let applied = shard.groups[shard.slot_of(parent)].applied().1;
-        if !forget_entries(shard, parent, up_to.min(made_by.1).min(applied)) {
+            parts.machine.divisions.lineage(group)[usize::from(placement.made_by(group)) - 1];
+        let applied = parts.group(parent).applied().1;
+        if !forget_entries(parts, parent, up_to.min(made_by.1).min(applied)) {
             return false;
         }
     }
-    let slot = shard.slot_of(group);
-    let is_passed = shard.exports.passed(slot).is_none_or(|passed| up_to <= passed);
-    let group = &mut shard.groups[slot];
+    let slot = parts.options.slot_of(group);
+    let is_passed = parts.exports.passed(slot).is_none_or(|passed| up_to <= passed);
+    let group = &mut parts.groups[slot];
     let leads = group.node.status().role == Role::Leader;
     let is_needed = leads && group.node.progress().any(|peer| peer.active && peer.matched < up_to);
     if !is_passed || is_needed {

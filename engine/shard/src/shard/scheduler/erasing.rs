@@ -5,11 +5,11 @@ use model::fork::KeepShared;
 use model::ids::Now;
 use model::limits::RECORD_BYTES_MAX;
 
+use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
-use crate::shard::jobs::Job;
 use crate::shard::jobs::cleanup::{self, Cleanup};
 use crate::shard::jobs::early_changes::{self, EarlyChanges};
-use crate::shard::jobs::erasure::Erasure;
+use crate::shard::jobs::erasure::{self, Erasure};
 use crate::shard::jobs::keeper_copies::{self, KeeperCopies};
 use crate::shard::jobs::receipts::{self, Receipts};
 use crate::shard::turn::Turn;
@@ -100,7 +100,41 @@ impl Shard {
         call(&mut self.jobs.early_changes.job, &mut parts)
     }
 
-    old_job!(erasure, Erasure);
+    pub(super) fn erasure<T>(
+        &mut self,
+        _: Now,
+        call: impl FnOnce(&mut Erasure, &mut erasure::Parts) -> T,
+    ) -> T {
+        let mut parts = erasure::Parts {
+            slice_records: self.slice_records(),
+            has_awake_groups: !self.active_groups.awake.is_empty(),
+            options: &self.options,
+            groups: &mut self.groups,
+            exports: &self.exports,
+            machine: &mut self.machine,
+            wal: &mut self.wal,
+            must_go: &mut self.recycling.must_go,
+            files: &mut self.files,
+            reads: &mut self.reads,
+            pages: &mut self.pages,
+            facts: &mut self.facts,
+            ops: &mut self.turn.ops,
+            notices: &mut self.turn.notices,
+        };
+        call(&mut self.jobs.erasure.job, &mut parts)
+    }
+
+    /// Frees the memory of deleted sessions, once no flush needs their former state.
+    pub(super) fn free_deleted(&mut self) {
+        if self.files.locks.is_held(Lock::Checkpoint) {
+            return;
+        }
+        for (slot, born) in self.machine.free_deleted() {
+            self.reads.kept.forget(born);
+            self.tails.forget(slot);
+            self.turn.more_work = true;
+        }
+    }
 
     pub(super) fn receipts<T>(
         &mut self,
@@ -122,7 +156,7 @@ impl Shard {
     /// What keeps this shard from completing deletions until an operator acts.
     pub fn erasure_obstacle(&self) -> Option<String> {
         let Shard { jobs, options, groups, machine, .. } = self;
-        let erasure = self.jobs.erasure.job.obstacle(self);
+        let erasure = jobs.erasure.job.obstacle(machine, &self.pages);
         let receipts = || jobs.receipts.job.obstacle(options, groups, machine);
         erasure
             .or_else(receipts)

@@ -9,11 +9,10 @@ use std::ops::{Bound, Range};
 
 use model::ids::{Placement, SessionId};
 
-use super::{Pass, Step};
+use super::{Next, Parts, Pass, Step};
 use crate::base::sort_key::SortKey;
 use crate::base::sorter::Sorter;
 use crate::effect::{EraseBlocks, FileName};
-use crate::shard::Shard;
 use crate::tables::Unread;
 use crate::tables::keys::{self, KeyRange};
 
@@ -33,7 +32,6 @@ pub(super) struct RecordErasure {
     /// The ranges that come before those, the next ones last.
     ranges: Vec<KeyRange>,
     values: BTreeMap<FileName, Vec<Range<u64>>>,
-    pub(super) is_writing: bool,
 }
 
 impl RecordErasure {
@@ -51,29 +49,28 @@ impl RecordErasure {
 
 impl Pass {
     /// The step after the log has moved on.
-    pub(super) fn step_after_log(&mut self, shard: &Shard) -> Step {
-        if !shard.machine.residency.is_converted {
+    pub(super) fn step_after_log(&mut self, parts: &Parts) -> Step {
+        if !parts.machine.residency.is_converted {
             return Step::Memory;
         }
         #[cfg(feature = "sabotage")]
-        if shard.options.sabotage == Some(crate::base::sabotage::Sabotage::KeepEarlierRecords) {
+        if parts.options.sabotage == Some(crate::base::sabotage::Sabotage::KeepEarlierRecords) {
             return Step::Memory;
         }
-        let placement = shard.options.placement;
-        let left = shard.machine.leftovers.in_chunk(0).into_iter();
+        let placement = parts.options.placement;
+        let left = parts.machine.leftovers.in_chunk(0).into_iter();
         self.records.ranges = left.map(|range| KeyRange::records(placement, range)).collect();
         self.records.unsorted = Some(Bound::Unbounded);
         Step::Records
     }
 
-    pub(super) fn erase_records(&mut self, shard: &mut Shard) {
-        if self.records.sort_some(&self.sessions, shard.options.placement) {
-            shard.turn.more_work = true;
-            return;
+    pub(super) fn erase_records(&mut self, parts: &mut Parts) -> Next {
+        if self.records.sort_some(&self.sessions, parts.options.placement) {
+            return Next::Again;
         }
-        let RecordErasure { keys, ranges, values, is_writing, .. } = &mut self.records;
-        if *is_writing || shard.files.locks.is_rewriting_tables() {
-            return;
+        let RecordErasure { keys, ranges, values, .. } = &mut self.records;
+        if parts.files.locks.is_rewriting_tables() {
+            return Next::Idle;
         }
         while ranges.len() < RANGES_PER_TURN
             && let Some(key) = keys.pop_first()
@@ -81,19 +78,20 @@ impl Pass {
             ranges.push(KeyRange::only(key.to_bytes()));
         }
         if ranges.is_empty() || VALUES_AT_ONCE <= values.values().map(Vec::len).sum() {
-            match values.pop_first() {
-                Some((file, parts)) => {
-                    let blocks = EraseBlocks::of_table(file, parts, shard.options.placement);
-                    shard.files.erase(blocks);
-                    *is_writing = true;
-                }
-                None => self.step = Step::Memory,
-            }
-            return;
+            let Some((file, values)) = values.pop_first() else {
+                self.step = Step::Memory;
+                return Next::Again;
+            };
+            let mut older = parts.machine.residency.tables.files.iter().rev().skip(1);
+            assert!(older.any(|it| it.file() == file), "a newer table overrides the values");
+            parts.files.erase(EraseBlocks::of_table(file, values, parts.options.placement));
+            self.step = Step::Table;
+            return Next::Idle;
         }
+        let mut next = Next::Idle;
         let mut damaged = Vec::new();
         for range in ranges.split_off(ranges.len().saturating_sub(RANGES_PER_TURN)) {
-            match shard.machine.residency.tables.overridden(&mut shard.pages, &range) {
+            match parts.machine.residency.tables.overridden(parts.pages, &range) {
                 Ok(part) => {
                     for (file, value) in part.items {
                         values.entry(file).or_default().push(value);
@@ -106,8 +104,9 @@ impl Pass {
                 }
                 Err(Unread::Damaged(damage)) => damaged.push(damage),
             }
-            shard.turn.more_work = true;
+            next = Next::Again;
         }
-        damaged.into_iter().for_each(|damage| self.fail(shard, damage.to_string()));
+        damaged.into_iter().for_each(|damage| self.fail(parts, damage.to_string()));
+        next
     }
 }

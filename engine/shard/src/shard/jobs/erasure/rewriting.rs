@@ -10,10 +10,8 @@ use model::ids::{Seq, SessionId};
 use model::limits::EVICTION_BYTES_MAX;
 use model::redaction::Ranges;
 
-use super::{Pass, Step};
+use super::{Notice, Parts, Pass, Step};
 use crate::files::file_set::locks::Lock;
-use crate::shard::Shard;
-use crate::shard::jobs::Notice;
 use crate::state::machine::Machine;
 use crate::state::session::{Extent, Session};
 use crate::state::sessions::Slot;
@@ -72,24 +70,23 @@ impl Pass {
     }
 
     /// Waits until no text is in memory. The sessions before `next` have none.
-    pub(super) fn flush_text(&mut self, shard: &mut Shard, next: usize) {
+    pub(super) fn flush_text(&mut self, parts: &mut Parts, next: usize) {
         let is_hot = |it: &Redacted| {
-            it.session(&shard.machine)
-                .is_some_and(|session| session.hot_first() <= it.ranges.last())
+            it.session(parts.machine).is_some_and(|session| session.hot_first() <= it.ranges.last())
         };
         match self.redacted[next..].iter().position(is_hot) {
-            Some(_) if shard.files.space.is_disk_full() => {
+            Some(_) if parts.files.space.is_disk_full() => {
                 self.postpone_redactions();
                 self.step = Step::Chunks(0);
             }
             Some(place) => {
-                if !shard.files.locks.is_held(Lock::Checkpoint) {
-                    shard.files.request_checkpoint();
+                if !parts.files.locks.is_held(Lock::Checkpoint) {
+                    parts.files.request_checkpoint();
                 }
                 self.step = Step::Flush(next + place);
             }
             None => {
-                self.files = shard.files.next_number();
+                self.files = parts.files.next_number();
                 self.step = Step::Rewrite { next: 0, tried: None };
             }
         }
@@ -97,13 +94,13 @@ impl Pass {
 
     /// Has the next blocks with text rewritten. The sessions before `next` are done, and `tried` is
     /// the first block of the previous attempt.
-    pub(super) fn rewrite_text(&mut self, shard: &mut Shard, next: usize, tried: Option<Extent>) {
-        if shard.files.locks.is_held(Lock::Chunks) || shard.files.has_open_before(self.files) {
+    pub(super) fn rewrite_text(&mut self, parts: &mut Parts, next: usize, tried: Option<Extent>) {
+        if parts.files.locks.is_held(Lock::Chunks) || parts.files.has_open_before(self.files) {
             return;
         }
         let rest = self.redacted.iter().enumerate().skip(next);
         let mut blocks = rest.flat_map(|(place, redacted)| {
-            redacted.blocks(&shard.machine, self.files).map(move |block| (place, block))
+            redacted.blocks(parts.machine, self.files).map(move |block| (place, block))
         });
         let Some((next, first)) = blocks.next() else {
             self.step = Step::Chunks(0);
@@ -116,7 +113,7 @@ impl Pass {
                  is damaged, or the disk is full"
             );
             drop(blocks);
-            self.fail(shard, error);
+            self.fail(parts, error);
             self.step = Step::Rewrite { next: next + 1, tried: None };
             return;
         }
@@ -127,7 +124,7 @@ impl Pass {
         };
         let others = blocks.map(|(_, block)| block).take_while(fits);
         let blocks: Vec<_> = std::iter::once(first).chain(others).collect();
-        shard.turn.notices.push_back(Notice::RewriteBlocks(blocks));
+        parts.notices.push_back(Notice::RewriteBlocks(blocks));
         self.step = Step::Rewrite { next, tried: Some(first.1) };
     }
 }

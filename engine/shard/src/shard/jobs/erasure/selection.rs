@@ -12,9 +12,8 @@ use model::limits::ERASED_PER_PASS;
 use model::redaction::{Ranges, TextStep};
 use raft::Index;
 
-use super::life_of;
+use super::{Next, Parts, life_of};
 use crate::effect::Forget;
-use crate::shard::Shard;
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 
@@ -53,14 +52,14 @@ impl Selection {
     }
 
     /// Selects a slice of entries, and adds the ids that they have deleted.
-    pub(super) fn work(&mut self, shard: &mut Shard) {
+    pub(super) fn work(&mut self, parts: &mut Parts) -> Next {
         // While a snapshot replaces sessions, earlier entries may follow later ones.
-        if self.is_complete() || shard.files.locks.are_sessions_mixed() {
-            return;
+        if self.is_complete() || parts.files.locks.are_sessions_mixed() {
+            return Next::Idle;
         }
-        let Machine { deletions, pending_texts, unerased, .. } = &shard.machine;
-        let (mut left, mut ids) =
-            (self.room.min(shard.slice_records() * IDS_PER_RECORD), Vec::new());
+        let Machine { deletions, pending_texts, unerased, .. } = &*parts.machine;
+        let mut left = self.room.min(parts.slice_records * IDS_PER_RECORD);
+        let mut ids = Vec::new();
         while 0 < left
             && let Some(&group) = self.groups.first()
         {
@@ -74,34 +73,35 @@ impl Selection {
                 self.groups.pop_first();
             }
             let Some(last) = indexes.into_iter().take(count).next_back() else { continue };
-            (left, self.room) = (left - count, self.room - count);
+            left -= count;
+            self.room -= count;
             self.up_to.insert(group, last);
             for (_, key) in deletions.pending_of(group, from).take_while(|it| it.0 <= last) {
-                if shard.options.has_archive {
+                if parts.options.has_archive {
                     let record = deletions.get(key).expect("what is pending is there");
                     self.to_forget.push((record.life(key), Forget::Writes));
                 }
                 ids.push(key.1.clone());
             }
         }
-        self.add(shard, ids);
-        shard.turn.more_work |= !self.is_complete();
+        self.add(parts, ids);
+        Next::again_if(!self.is_complete())
     }
 
     /// Adds ids whose records are in memory.
-    pub(super) fn add(&mut self, shard: &mut Shard, ids: impl IntoIterator<Item = SessionId>) {
+    pub(super) fn add(&mut self, parts: &mut Parts, ids: impl IntoIterator<Item = SessionId>) {
         // Without its other owners, the set grows in place.
-        shard.machine.residency.holds.erased = None;
-        let mut in_use = shard.machine.unerased.end_watch();
+        parts.machine.residency.holds.erased = None;
+        let mut in_use = parts.machine.unerased.end_watch();
         let sessions = Arc::make_mut(&mut self.sessions);
         for id in ids {
-            if let Some(life) = life_of(shard, &id) {
+            if let Some(life) = life_of(parts, &id) {
                 in_use.entry(id.clone()).or_insert(life);
             }
             sessions.insert(id);
         }
-        shard.machine.unerased.watch(Arc::clone(&self.sessions), in_use);
-        shard.machine.residency.holds.erased = Some(Arc::clone(&self.sessions));
+        parts.machine.unerased.watch(Arc::clone(&self.sessions), in_use);
+        parts.machine.residency.holds.erased = Some(Arc::clone(&self.sessions));
     }
 
     /// The ranges that the selected entries have released. The archiver must forget them too.
