@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 
+use raft::Sabotage as Rule;
 use shard::Sabotage;
 
 use crate::base::output::say;
@@ -40,7 +41,8 @@ pub(crate) fn run(plan: &Plan, name: &str) -> bool {
     missed == 0 && 0 < found
 }
 
-/// Only the features that a bug needs, since runs without the others are shorter.
+/// Only the features that a bug needs, since runs without the others are shorter. A rare bug
+/// gets the theme whose faults reveal it.
 fn options_for(sabotage: Sabotage) -> &'static str {
     match sabotage {
         Sabotage::SkipNewestChunk | Sabotage::KeepEarlierRecords => "extras=none deletions=on",
@@ -50,6 +52,26 @@ fn options_for(sabotage: Sabotage) -> &'static str {
         Sabotage::SkipLastUnarchived => "extras=none archive=on",
         Sabotage::KeepDeletedObjects => "extras=none archive=on deletions=on",
         Sabotage::ResendBeforeTermEnds => "extras=none resends=on",
+        Sabotage::Raft(Rule::CountStaleReceipt) => "theme=trickle",
+        Sabotage::Raft(Rule::VoteForShorterLog) | Sabotage::AnswerReplaced => "theme=churn",
+        Sabotage::Raft(Rule::VoteInDoubt) => "theme=doubt",
+        Sabotage::Raft(
+            Rule::ElectByIncoming | Rule::ChangeWithoutJoint | Rule::KeepTruncatedMembers,
+        ) => "theme=sundered",
+        Sabotage::Raft(Rule::RemovedNeverStands) => "theme=exchange",
+        Sabotage::Raft(Rule::CountOlderTerms) => "theme=slow-disks",
+        Sabotage::Raft(Rule::CountLearners | Rule::ChangeBeforeOwnCommit) => "theme=members",
+        Sabotage::Raft(
+            Rule::CommitBeyondMatched | Rule::KeepBehindSnapshot | Rule::AgreeAtFloor,
+        ) => "theme=diverged",
+        Sabotage::Raft(Rule::ReadWithoutRound) | Sabotage::RefuseWithoutRound => {
+            "theme=stale-leader"
+        }
+        Sabotage::Raft(Rule::HandOverToLagging) => "theme=handover",
+        Sabotage::ReleaseBeforeCheckpoint | Sabotage::ForgetPromises => "theme=power-loss",
+        Sabotage::NameOwnChunkOnly | Sabotage::RepeatSnapshotNumbers | Sabotage::TrustMemory => {
+            "theme=short-memory"
+        }
         _ => "features=none",
     }
 }

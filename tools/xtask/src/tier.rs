@@ -82,9 +82,9 @@ impl<'a> Plan<'a> {
     fn test_ignored(&self, root: &Path) -> Result<(), String> {
         let mut command = nextest::command(root, self.may_install)?;
         let mut all = selection::list(root, &["test", "--tests"])?;
-        all.extend(sabotage::names());
+        all.push(sabotage::NAME.to_owned());
         let named = selection::named(all, &self.names)?.into_iter();
-        let (searches, tests): (Vec<_>, Vec<_>) = named.partition(|it| sabotage::is_search(it));
+        let (searches, tests): (Vec<_>, Vec<_>) = named.partition(|it| it == sabotage::NAME);
 
         let files = tree::read(root)?;
         let is_run = |function: &&str| tests.iter().any(|test| test.ends_with(function));
@@ -102,7 +102,7 @@ impl<'a> Plan<'a> {
         // Tests wait much of their time, so the further builds run beside them.
         let results = thread::scope(|scope| {
             let tests = scope.spawn(|| if tests.is_empty() { Ok(()) } else { self.start(command) });
-            let searches = sabotage::search(root, &searches);
+            let searches = if searches.is_empty() { Ok(()) } else { sabotage::search(root) };
             let documentation = if self.names.is_empty() { document(root) } else { Ok(()) };
             [tests.join().expect("the thread only runs a command"), searches, documentation]
         });
