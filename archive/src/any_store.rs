@@ -1,8 +1,8 @@
 //! The available kinds of archives.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use bytes::Bytes;
 use model::api::SessionRow;
 use model::archived::Point;
 use model::config::Adapter;
@@ -11,13 +11,11 @@ use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
 use objects::archiver::Backend;
-use objects::archiver::inventory::{self, Cursor, Page};
+use objects::bucket::{Bucket, Listing, Object, Only, Place, Put};
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
 use objects::event::Line;
 use objects::ownership::OwnerNote;
-use objects::packed::jobs::{PackedJob, PackedOutcome};
-use objects::packed::packs::PackWatch;
 use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
@@ -25,146 +23,111 @@ use objects::store::evidence::{Counted, Counter, Holding, Remains};
 use objects::store::{Identity, Listed, Store, Stored, Trouble};
 
 use crate::directory::Directory;
-use crate::keys;
 use crate::postgres::Postgres;
-use crate::retry::User;
+use crate::retry::{self, User};
 use crate::s3::{Credentials, S3Bucket};
 
 /// One of the archives that can be configured.
 #[derive(Debug)]
-pub(crate) enum AnyStore {
-    Local(Box<Objects<Directory>>),
-    S3(Box<Objects<S3Bucket>>, Credentials),
+pub enum AnyStore {
+    Objects(Box<Objects<AnyBucket>>),
     Postgres(Box<Postgres>),
 }
 
-impl AnyStore {
-    /// The store of a server.
-    ///
-    /// # Errors
-    /// If the settings are invalid.
-    pub(crate) fn new(adapter: &Adapter) -> Result<AnyStore, String> {
-        AnyStore::for_user(adapter, User::Server)
-    }
-
-    pub(crate) fn for_user(adapter: &Adapter, user: User) -> Result<AnyStore, String> {
-        match adapter {
-            Adapter::Local { dir } => {
-                Ok(AnyStore::Local(Box::new(Objects::new(Directory::new(dir), 4))))
-            }
-            Adapter::None => Err("no archive is configured".to_owned()),
-            Adapter::S3(settings) => {
-                let bucket = S3Bucket::new(settings, user)?;
-                let credentials = bucket.credentials().clone();
-                let objects = Objects::new(bucket, settings.write_retries);
-                Ok(AnyStore::S3(Box::new(objects), credentials))
-            }
-            Adapter::Postgres(settings) => {
-                Ok(AnyStore::Postgres(Box::new(Postgres::new(settings, user)?)))
-            }
-        }
-    }
+#[derive(Debug)]
+pub enum AnyBucket {
+    Local(Directory),
+    S3(Box<S3Bucket>),
 }
 
-/// Calls a method of the configured store.
-macro_rules! dispatch {
-    ($any:expr, $store:ident => $call:expr) => {
-        match $any {
-            AnyStore::Local($store) => $call,
-            AnyStore::S3($store, _) => $call,
-            AnyStore::Postgres($store) => $call,
-        }
-    };
+impl AnyStore {
+    /// # Errors
+    /// If the settings are invalid.
+    pub(crate) fn new(adapter: &Adapter, user: User) -> Result<AnyStore, String> {
+        let objects = |bucket, tries| AnyStore::Objects(Box::new(Objects::new(bucket, tries)));
+        Ok(match adapter {
+            Adapter::None => return Err("no archive is configured".to_owned()),
+            Adapter::Local { dir } => objects(AnyBucket::Local(Directory::new(dir)), 4),
+            Adapter::S3(s3) => {
+                objects(AnyBucket::S3(Box::new(S3Bucket::new(s3, user)?)), s3.write_retries)
+            }
+            Adapter::Postgres(it) => AnyStore::Postgres(Box::new(Postgres::new(it, user)?)),
+        })
+    }
+
+    /// The credentials of an S3 archive.
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
+        let AnyBucket::S3(bucket) = self.objects()?.bucket() else { return None };
+        Some(bucket.credentials().clone())
+    }
 }
 
 /// Evaluates the first expression for a bucket or a directory, and the second for a database.
 macro_rules! with_objects {
     ($any:expr, $objects:ident => $call:expr, else $database:expr) => {
-        match $any {
-            AnyStore::Local($objects) => $call,
-            AnyStore::S3($objects, _) => $call,
-            AnyStore::Postgres(_) => $database,
+        match objects::archiver::Backend::objects(&*$any) {
+            Some($objects) => $call,
+            None => $database,
         }
     };
 }
 pub(crate) use with_objects;
 
 impl Backend for AnyStore {
-    async fn run_packed(
-        &self,
-        job: &PackedJob,
-        is_forgotten: impl Fn(&NumberedLife) -> bool,
-        redacted: impl Fn(&NumberedLife) -> Redactions,
-    ) -> Result<PackedOutcome, Trouble> {
-        let no_layout = || Err(Trouble::Broken("a database has no packs".to_owned()));
-        with_objects!(self, it => it.run_packed(job, is_forgotten, redacted).await, else no_layout())
-    }
+    type Bucket = AnyBucket;
 
-    async fn are_packs_gone(
-        &self,
-        packs: &mut PackWatch,
-        moment: Duration,
-        pause: Duration,
-    ) -> Result<bool, Trouble> {
-        with_objects!(self, it => it.are_packs_gone(packs, moment, pause).await, else Ok(true))
-    }
-
-    async fn switch_layout(&self) -> Result<(), Trouble> {
-        with_objects!(self, it => it.switch_layout().await, else Ok(()))
-    }
-
-    async fn inventory(&self, after: &Cursor) -> Result<Page, Trouble> {
-        with_objects!(self, it => it.inventory(after).await, else inventory::of_rows(self, after).await)
-    }
-
-    async fn split_read(
-        &self,
-        life: &NumberedLife,
-        stored: Option<Point>,
-        seqs: RangeInclusive<Seq>,
-    ) -> Result<Vec<RangeInclusive<Seq>>, Trouble> {
-        let of_rows = |seqs| Ok(keys::split_read(seqs, keys::object_end));
-        with_objects!(self, it => it.split_read(life, stored, seqs).await, else of_rows(seqs))
+    fn objects(&self) -> Option<&Objects<AnyBucket>> {
+        let AnyStore::Objects(objects) = self else { return None };
+        Some(objects)
     }
 
     fn advice(&self) -> Option<String> {
-        match self {
-            AnyStore::Local(_) | AnyStore::S3(..) => None,
-            AnyStore::Postgres(store) => store.advice(),
-        }
+        let AnyStore::Postgres(store) = self else { return None };
+        store.advice()
     }
 }
 
-impl AnyStore {
-    /// The credentials of an S3 archive.
-    pub(crate) fn credentials(&self) -> Option<Credentials> {
-        match self {
-            AnyStore::Local(_) | AnyStore::Postgres(_) => None,
-            AnyStore::S3(_, credentials) => Some(credentials.clone()),
-        }
-    }
-
-    /// How long the archive's identity is trusted before it is checked again. A check costs a
-    /// request where requests cost money.
-    pub(crate) fn recheck(&self) -> Duration {
-        match self {
-            AnyStore::Local(_) | AnyStore::Postgres(_) => Duration::ZERO,
-            AnyStore::S3(..) => Duration::from_secs(10),
-        }
-    }
-}
-
-/// Implements methods by those of the store that is configured.
+/// Implements methods by those of two variants.
 macro_rules! delegate {
-    ($($method:ident($($name:ident: $kind:ty),*) -> $value:ty;)*) => {$(
+    ($one:ident | $other:ident: $($method:ident($($name:ident: $kind:ty),*) -> $value:ty;)*) => {$(
         async fn $method(&self, $($name: $kind),*) -> Result<$value, Trouble> {
-            dispatch!(self, store => store.$method($($name),*).await)
+            match self {
+                Self::$one(it) => Box::pin(it.$method($($name),*)).await,
+                Self::$other(it) => Box::pin(it.$method($($name),*)).await,
+            }
         }
     )*};
 }
 
+impl Bucket for AnyBucket {
+    delegate! { Local | S3:
+        get(key: &str) -> Option<Object>;
+        put(key: &str, body: Bytes, only: &Only) -> Put;
+        delete(key: &str) -> ();
+        list(prefix: &str, after: Option<&str>) -> Listing;
+        remove_unfinished() -> ();
+    }
+
+    fn place(&self) -> Option<&Place> {
+        let AnyBucket::S3(bucket) = self else { return None };
+        bucket.place()
+    }
+
+    async fn pause(&self, failed: u32) {
+        retry::pause(failed).await;
+    }
+
+    fn clock(&self) -> Duration {
+        retry::clock()
+    }
+
+    fn random(&self) -> u64 {
+        retry::random()
+    }
+}
+
 impl Store for AnyStore {
-    delegate! {
+    delegate! { Objects | Postgres:
         identify(known: Option<Identity>) -> Identity;
         remains() -> Remains;
         create_identity(proven: Option<ArchiveId>) -> ();

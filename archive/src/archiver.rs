@@ -1,51 +1,50 @@
 //! The archive's thread, and its queue.
 
+use std::fmt;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, thread};
 
+use futures_util::future::BoxFuture;
 use model::config::{Adapter, ArchiveLayout, ArchiveSettings};
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use model::metric::Metric;
-use objects::archiver::{Done, Job, Rejected, Status, StatusBoard, Worker, WorkerSettings};
+use objects::archiver::{Status, StatusBoard, WorkerSettings};
 use objects::ownership::{CHECK_MAX, NodeDirectory};
+use objects::store::Trouble;
 use rustix::process::nice;
-use tokio::runtime::{Builder, Runtime};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::task::{JoinSet, LocalSet};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::any_store::AnyStore;
+use crate::browse::Reader;
+use crate::calls::{self, Call};
 use crate::clock::SystemClock;
+use crate::retry::User;
 use crate::s3::Credentials;
 
 /// How much lower the priority of the archiver's threads is. When the server's threads use the
 /// whole CPU, the archiver still gets a tenth of it, so that a busy server is archived too.
 const NICENESS: i32 = 10;
+/// How long the identity of an S3 archive is trusted without a new check, which costs money.
+const S3_IDENTITY_AGE_MAX: Duration = Duration::from_secs(10);
+/// How long a lookup may take. The command waits ten seconds for this node.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
+/// Each call counts with at least these bytes, which also bounds the number of calls.
+const CALL_BYTES_MIN: usize = ARCHIVE_JOBS_BYTES_MAX / ARCHIVE_JOBS_MAX;
 
-/// Runs archive jobs on an ordinary thread, so that neither a slow archive nor signing and
-/// compression delays a shard's core. The thread ends when the last handle is dropped and all jobs
-/// are done.
+pub type Worker = objects::archiver::Worker<AnyStore, SystemClock>;
+
+/// Runs a node's worker and tasks on an unpinned thread, so that neither a slow archive nor signing
+/// and compression delays a core. The thread ends after the last handle and the last task.
 #[derive(Clone)]
 pub struct Archiver {
-    /// Bounded by `load`.
-    queue: UnboundedSender<Work>,
-    load: Arc<Mutex<Load>>,
+    queue: UnboundedSender<Call<Worker>>,
+    /// The bytes of the calls that are queued or running.
+    room: Arc<Semaphore>,
     board: Arc<StatusBoard>,
     /// Those of an S3 archive.
     credentials: Option<Credentials>,
-}
-
-struct Work {
-    job: Job,
-    done: Done,
-}
-
-/// Jobs that are queued or running.
-#[derive(Debug, Default)]
-struct Load {
-    jobs: usize,
-    bytes: usize,
 }
 
 impl Archiver {
@@ -58,67 +57,84 @@ impl Archiver {
         cluster: u64,
         directory: NodeDirectory,
     ) -> Result<Archiver, String> {
-        let store = AnyStore::new(&settings.adapter)?;
+        let store = AnyStore::new(&settings.adapter, User::Server)?;
+        let credentials = store.credentials();
+        let mut identity_age_max = Duration::ZERO;
         if let Adapter::S3(s3) = &settings.adapter {
             let (source, reason) = (&s3.credentials, &s3.credentials_reason);
             tracing::info!(%source, %reason, "source of S3 credentials chosen");
+            identity_age_max = S3_IDENTITY_AGE_MAX;
         }
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("cannot start the archiver: {error}"))?;
         let place = settings.adapter.to_string();
         let board = Arc::new(StatusBoard::new(settings.adapter.name(), place, cluster, directory));
-        let (queue, received) = unbounded_channel();
-        let load = Arc::new(Mutex::new(Load::default()));
-        let archiver = Archiver {
-            queue,
-            load: Arc::clone(&load),
-            board: Arc::clone(&board),
-            credentials: store.credentials(),
-        };
         let interval = Duration::from_millis(settings.flush_interval_ms);
         let settings = WorkerSettings {
             wants_packed: settings.layout == ArchiveLayout::Packed
                 && !matches!(store, AnyStore::Postgres(_)),
             check_pause: interval.clamp(Duration::from_secs(1), CHECK_MAX),
-            identity_age_max: store.recheck(),
+            identity_age_max,
             read_cache: settings.read_cache,
         };
-        let work = move || {
+        let shared = Arc::clone(&board);
+        let create = move || {
             // Appends have priority, also over the threads that this one starts.
             if let Err(error) = nice(NICENESS) {
                 tracing::warn!(%error, "cannot lower the archiver's priority");
             }
             if let Some(credentials) = store.credentials() {
-                runtime.spawn(measure_renewal(credentials, settings.check_pause));
+                tokio::spawn(measure_renewal(credentials, settings.check_pause));
             }
-            let worker = Rc::new(Worker::new(store, SystemClock, settings, board));
-            run(&runtime, received, &load, worker);
+            let worker = Rc::new(Worker::new(store, SystemClock, settings, shared));
+            let maintained = Rc::clone(&worker);
+            tokio::task::spawn_local(async move { maintained.maintain().await });
+            worker
         };
-        let thread = thread::Builder::new().name("archiver".to_owned()).spawn(work);
-        thread.map_err(|error| format!("cannot start the archiver's thread: {error}"))?;
-        Ok(archiver)
+        let queue = calls::serve("archiver", create)
+            .map_err(|error| format!("cannot start the archiver's thread: {error}"))?;
+        let room = Arc::new(Semaphore::new(ARCHIVE_JOBS_BYTES_MAX));
+        Ok(Archiver { queue, room, board, credentials })
     }
 
-    /// Submits a job. `done` is called once, on the archiver's thread, and must not block.
-    ///
-    /// # Errors
-    /// The job, if the queue is full. A job larger than the whole queue is accepted when the queue
-    /// is empty.
-    pub fn submit(&self, job: Job, done: Done) -> Result<(), Rejected> {
-        let bytes = job.bytes();
-        {
-            let mut load = self.load.lock().expect("a panic would have ended the process");
-            let full = load.jobs == ARCHIVE_JOBS_MAX
-                || 0 < load.jobs && ARCHIVE_JOBS_BYTES_MAX < load.bytes + bytes;
-            if full {
-                return Err(Rejected { job: Box::new(job), done });
-            }
-            load.jobs += 1;
-            load.bytes += bytes;
-        }
-        let sent = self.queue.send(Work { job, done });
-        assert!(sent.is_ok(), "the thread lives as long as a handle");
-        Ok(())
+    /// Starts a task outside the queue's bound.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        task: impl AsyncFnOnce(&Worker) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (call, result) = calls::new(task);
+        assert!(self.queue.send(call).is_ok(), "the thread lives as long as a handle");
+        result
+    }
+
+    /// Queues work that holds so many bytes. It runs even if nobody awaits the result, and fails if
+    /// the queue is full. Work that exceeds the whole bound is accepted when the queue is empty.
+    pub fn call<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl AsyncFnOnce(&Worker) -> Result<T, Trouble> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, Trouble>> {
+        let bytes = bytes.clamp(CALL_BYTES_MIN, ARCHIVE_JOBS_BYTES_MAX);
+        let bytes = u32::try_from(bytes).expect("it is some megabytes");
+        let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
+            return Box::pin(async { Err(Trouble::queue_full()) });
+        };
+        let result = self.spawn(async move |worker| {
+            let _room = room;
+            work(worker).await
+        });
+        Box::pin(async { result.await.expect("a panic would have ended the process") })
+    }
+
+    /// Reads the archive as a command would, through the worker's client.
+    pub fn look_up<T: Send + 'static>(
+        &self,
+        read: impl AsyncFnOnce(&Reader) -> Result<T, Trouble> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, String>> {
+        let found = self.call(0, async move |worker| {
+            let reader = Reader::new(worker.store());
+            let found = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(read(&reader))).await;
+            found.map_err(|_| Trouble::Passing("it did not respond in time".to_owned()))?
+        });
+        Box::pin(async { found.await.map_err(|error| error.to_string()) })
     }
 
     pub fn status(&self) -> Status {
@@ -137,33 +153,6 @@ impl fmt::Debug for Archiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Archiver").field("status", &self.status()).finish_non_exhaustive()
     }
-}
-
-fn run(
-    runtime: &Runtime,
-    mut received: UnboundedReceiver<Work>,
-    load: &Arc<Mutex<Load>>,
-    worker: Rc<Worker<AnyStore, SystemClock>>,
-) {
-    LocalSet::new().block_on(runtime, async {
-        let watcher = Rc::clone(&worker);
-        tokio::task::spawn_local(async move { watcher.maintain().await });
-        let mut under_way = JoinSet::new();
-        while let Some(Work { job, done }) = received.recv().await {
-            while under_way.try_join_next().is_some() {}
-            let (worker, load) = (Rc::clone(&worker), Arc::clone(load));
-            under_way.spawn_local(async move {
-                let bytes = job.bytes();
-                let outcome = worker.perform(job).await;
-                let mut load = load.lock().expect("a panic would have ended the process");
-                load.jobs -= 1;
-                load.bytes -= bytes;
-                drop(load);
-                done(outcome);
-            });
-        }
-        while under_way.join_next().await.is_some() {}
-    });
 }
 
 /// Updates the metric that says whether S3 credentials can be renewed.

@@ -4,10 +4,8 @@
 mod reader;
 mod upkeep;
 
-use std::pin::Pin;
+use std::fmt;
 use std::rc::Rc;
-use std::sync::mpsc::sync_channel;
-use std::{fmt, thread};
 
 use model::api::{Event, SessionRow};
 use model::archived::Point;
@@ -15,28 +13,27 @@ use model::config::ArchiveSettings;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::life::Life;
+use model::reconcile::KnownSession;
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
 use objects::ownership::{self, Holder};
 use objects::redaction::RedactionMark;
 use objects::store::{Layout, Store, Trouble};
-use reader::Reader;
-use tokio::runtime::Builder;
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use tokio::task::LocalSet;
+pub use reader::Reader;
+use tokio::sync::mpsc::UnboundedSender;
 
 use crate::any_store::AnyStore;
+use crate::calls::{self, Call};
 use crate::retry::User;
 
 /// A client of an archive of any layout. Its methods block, and fail if the archive cannot be read
 /// or its data is damaged. The requests of several threads are in flight together. Sessions with a
 /// deletion mark do not exist for it, and it applies redaction marks to all that it reads.
+#[derive(Debug)]
 pub struct Browser {
     /// Holds at most one call for each thread.
-    calls: UnboundedSender<Call>,
+    calls: UnboundedSender<Call<Reader>>,
 }
-
-type Call = Box<dyn FnOnce(Rc<Reader>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
 /// A session's last event in a record, and the record.
 type Record = (Seq, Box<[u8]>);
@@ -107,31 +104,13 @@ impl fmt::Display for Refused {
     }
 }
 
-impl fmt::Debug for Browser {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Browser").finish_non_exhaustive()
-    }
-}
-
 impl Browser {
     /// # Errors
     /// If no archive is configured, or its settings are invalid.
     pub fn new(settings: &ArchiveSettings) -> Result<Browser, String> {
-        let store = AnyStore::for_user(&settings.adapter, User::Command)?;
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
-        let (calls, mut received) = unbounded_channel::<Call>();
-        let serve = move || {
-            LocalSet::new().block_on(&runtime, async {
-                let reader = Rc::new(Reader::new(store));
-                while let Some(call) = received.recv().await {
-                    tokio::task::spawn_local(call(Rc::clone(&reader)));
-                }
-            });
-        };
-        let thread = thread::Builder::new().name("archive".to_owned()).spawn(serve);
-        thread.map_err(|error| format!("cannot start a thread: {error}"))?;
-        Ok(Browser { calls })
+        let store = AnyStore::new(&settings.adapter, User::Command)?;
+        let calls = calls::serve("archive", move || Rc::new(Reader::new(Rc::new(store))));
+        Ok(Browser { calls: calls.map_err(|error| format!("cannot start a thread: {error}"))? })
     }
 
     /// The archive's id; `None` if no server of this version has written to it.
@@ -163,6 +142,16 @@ impl Browser {
 
     pub fn attachment(&self, session: &SessionId) -> Result<Option<Attachment>, String> {
         self.about(session, async |reader, id| reader.attachment(id).await)
+    }
+
+    pub fn known_session(&self, session: &SessionId) -> Result<Option<KnownSession>, String> {
+        self.about(session, async |reader, id| reader.known_session(id).await)
+    }
+
+    /// The last event of one incarnation; 0 if the archive has none.
+    pub fn last_seq(&self, life: &Life) -> Result<Seq, String> {
+        let found = self.known_session(&life.session)?;
+        Ok(found.filter(|it| it.created_at == life.created_at).map_or(Seq(0), |it| it.last_seq))
     }
 
     /// The state of a context or a conversation without its messages. `None` for other sessions,
@@ -239,7 +228,7 @@ impl Browser {
     /// Removes a session from [`Browser::refused`]. It writes.
     pub fn dismiss_refused(&self, life: Life) -> Result<(), String> {
         self.wait(async move |reader| {
-            ownership::amend(&reader.store, |note| note.set_refused(&life, false)).await
+            ownership::amend(&*reader.store, |note| note.set_refused(&life, false)).await
         })
     }
 
@@ -273,10 +262,11 @@ impl Browser {
         &self,
         work: impl AsyncFnOnce(&Reader) -> Result<T, Trouble> + Send + 'static,
     ) -> Result<T, String> {
-        let (done, result) = sync_channel(1);
-        let call: Call =
-            Box::new(move |reader| Box::pin(async move { drop(done.send(work(&reader).await)) }));
+        let (call, result) = calls::new(work);
         assert!(self.calls.send(call).is_ok(), "the thread lives as long as the browser");
-        result.recv().expect("a panic ends the process").map_err(|trouble| trouble.to_string())
+        result
+            .blocking_recv()
+            .expect("a panic ends the process")
+            .map_err(|trouble| trouble.to_string())
     }
 }

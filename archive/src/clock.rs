@@ -26,6 +26,10 @@ impl Clock for SystemClock {
         tokio::time::sleep(time).await;
     }
 
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        tokio::task::spawn_blocking(work).await.expect("a panic would have ended the process")
+    }
+
     fn random(&self) -> u64 {
         retry::random()
     }

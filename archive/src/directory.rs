@@ -31,7 +31,7 @@ const TRIES: u32 = 64;
 
 /// A directory whose files are objects.
 #[derive(Debug, Clone)]
-pub(crate) struct Directory {
+pub struct Directory {
     root: PathBuf,
     cleaned_at: Arc<Mutex<Option<Instant>>>,
     listings: Arc<Listings>,

@@ -1,14 +1,15 @@
 //! Long-term storage of committed events: in a directory, a bucket or a database.
 //!
-//! In reading order: [`Job`] is a request of the engine, [`JobOutcome`] its result. [`Archiver`]
-//! passes jobs to its thread, where the worker of the crate `objects` runs them. `any_store` is the
-//! configured archive: `objects` stores events in a `directory` or in `s3`, and `postgres` stores
-//! them in tables. [`Browser`] reads an archive without a server.
+//! In reading order: [`Archiver`] passes [`calls`] to its thread, where the [`Worker`] and the
+//! [`tasks`] of the crate `objects` run. [`AnyStore`] is the configured archive: `objects` stores
+//! events in a `directory` or in `s3`, and `postgres` stores them in tables. [`Browser`] reads an
+//! archive without a server.
 #![forbid(unsafe_code)]
 
 mod any_store;
 mod archiver;
 mod browse;
+pub mod calls;
 mod clock;
 mod directory;
 mod postgres;
@@ -16,22 +17,21 @@ mod retry;
 mod s3;
 mod tls;
 
-pub use archiver::Archiver;
-pub use browse::{Attachment, Attachments, Browser, Packed, Refused, Repacked, Sessions};
+pub use any_store::AnyStore;
+pub use archiver::{Archiver, Worker};
+pub use browse::{Attachment, Attachments, Browser, Packed, Reader, Refused, Repacked, Sessions};
 pub use clock::SystemClock;
-pub use objects::archiver::{
-    Clock, Done, Job, JobOutcome, Node, Rejected, Status, StatusBoard, reconcile, tasks,
-};
+pub use objects::archiver::{Clock, Node, Status, StatusBoard, Writer, reconcile, tasks};
 pub use objects::context::{ContextDocument, StateDocument};
 pub use objects::deletion::DeletionMark;
-pub use objects::event::{Members, Recognized};
+pub use objects::event::{Line, Members, Recognized};
 pub use objects::keys::object_start;
 pub use objects::ownership::{Holder, NodeDirectory, Ownership, Rejections};
 pub use objects::packed;
 pub use objects::record::RecordDocument;
 pub use objects::redaction::{RedactionMark, Redactions};
 pub use objects::session::Origin;
-pub use objects::store::Layout;
+pub use objects::store::{Layout, Trouble};
 pub use s3::check_s3_addresses;
 
 use objects::{bucket, event, keys};

@@ -55,7 +55,7 @@ const OTHER_LIFE: Trouble = Trouble::Conflict(Seq(0));
 
 /// An archive in a database.
 #[derive(Debug)]
-pub(crate) struct Postgres {
+pub struct Postgres {
     pool: Pool,
     batches: Batches,
     migrate: bool,

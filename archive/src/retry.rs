@@ -14,7 +14,7 @@ const COMMAND_TIME: Duration = Duration::from_secs(60);
 /// Who uses a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum User {
-    /// It repeats whole jobs, and must notice an outage soon.
+    /// It repeats whole operations, and must notice an outage soon.
     Server,
     Command,
 }

@@ -30,7 +30,7 @@ use crate::keys;
 use crate::retry::{self, Retries, User};
 
 /// A bucket, and the common prefix of all its object names.
-pub(crate) struct S3Bucket {
+pub struct S3Bucket {
     wire: Wire,
     retries: Retries,
     credentials: Credentials,

@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
-use ::archive::{Archiver, Holder, Job, JobOutcome, NodeDirectory, object_start};
+use ::archive::{Archiver, Holder, Line, NodeDirectory, Writer, object_start};
 use model::api::SessionRow;
 use model::command::Principal;
 use model::config::{ArchiveLayout, ArchiveSettings, Environment};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
+use model::limits::ARCHIVE_JOBS_MAX;
 
 use crate::scenario::until;
 
@@ -111,23 +112,23 @@ fn fill(
                 continue;
             }
             let first = object_start(Seq(before + 1));
-            let events = (first.0..=last).map(|seq| event(seq, &stream.payload).into()).collect();
-            let row = Box::new(row(format!("{name}-{session}")));
+            let line = |seq| Line::of_event(Seq(seq), event(seq, &stream.payload).into());
+            let lines: Vec<Line> = (first.0..=last).map(line).collect();
+            let row = row(format!("{name}-{session}"));
+            if tally.lock().expect(UNPOISONED).under_way == ARCHIVE_JOBS_MAX {
+                return Err("the archive takes less than is appended".to_owned());
+            }
             tally.lock().expect(UNPOISONED).under_way += 1;
             let tally = Arc::clone(tally);
-            let done = Box::new(move |outcome| {
+            archiver.spawn(async move |worker| {
+                let written = worker.write_events(&NumberedLife::of(&row, 0), &row, &lines).await;
                 let mut tally = tally.lock().expect(UNPOISONED);
                 tally.under_way -= 1;
-                match outcome {
-                    JobOutcome::Written { last, .. } => {
-                        tally.written += last.0.saturating_sub(before);
-                    }
-                    other => _ = tally.failure.get_or_insert(format!("not archived: {other:?}")),
+                match written {
+                    Ok((_, last)) => tally.written += last.0.saturating_sub(before),
+                    Err(error) => _ = tally.failure.get_or_insert(format!("not archived: {error}")),
                 }
             });
-            let life = NumberedLife::of(&row, 0);
-            let taken = archiver.submit(Job::Write { row, life, first, events }, done);
-            taken.map_err(|_| "the archive takes less than is appended".to_owned())?;
         }
         before = last;
     }

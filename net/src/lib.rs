@@ -51,8 +51,8 @@ pub use http::meters::exposition::{Exposition, ExpositionError};
 pub use operator::startup_listener::{StartingNode, StartupListener};
 pub use operator::{
     ArchiveBacklog, ArchiveLookup, ArchiveOwnership, ArchiveState, ArchiveWatch, Bounds,
-    FoundSession, IMPORT_BATCH_SESSIONS_MAX, MarkedLife, MarkedRange, Operator, OperatorConfig,
-    Position, PositionQuery, Reconciliation, Startup,
+    FoundSession, IMPORT_BATCH_SESSIONS_MAX, Lookup, MarkedLife, MarkedRange, Operator,
+    OperatorConfig, Position, PositionQuery, Reconciliation, Startup,
 };
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
 pub use sessions::Notices;

@@ -54,8 +54,8 @@ pub use archive::{ArchiveBacklog, ArchiveOwnership, ArchiveState, ArchiveWatch};
 pub(crate) use follow::follow;
 pub(crate) use gauges::{follow_other_archive, measure};
 pub use import::{
-    ArchiveLookup, FoundSession, IMPORT_BATCH_SESSIONS_MAX, MarkedLife, MarkedRange, Position,
-    PositionQuery,
+    ArchiveLookup, FoundSession, IMPORT_BATCH_SESSIONS_MAX, Lookup, MarkedLife, MarkedRange,
+    Position, PositionQuery,
 };
 #[cfg(test)]
 pub(crate) use members::shares;

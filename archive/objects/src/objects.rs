@@ -117,7 +117,7 @@ impl<B: Bucket> Objects<B> {
         }
     }
 
-    /// See [`Backend::split_read`](crate::archiver::Backend::split_read).
+    /// The ranges for [`Store::read`] that get each object with some of these events once.
     pub(crate) async fn reads_of_objects(
         &self,
         life: &NumberedLife,

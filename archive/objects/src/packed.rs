@@ -9,16 +9,15 @@
 //! In reading order: a [`part`] holds events and the state of one life. [`name`] is what the key of
 //! a session's object says, and a [`folder`] is the chain of those objects. [`packs`] are many
 //! parts in one object. A [`history`] joins both, and the [`catalog`] finds all histories.
-//! [`copier`] decides what a node writes and when, and has it done by [`jobs`]. `orphans` are packs
-//! that their writer has not removed. `replacing` rewrites objects after a redaction.
+//! [`copier`] decides what a node writes and when. [`orphans`] are packs that their writer has not
+//! removed. `replacing` rewrites objects after a redaction.
 
 pub mod catalog;
 pub mod copier;
 pub mod folder;
 pub mod history;
-pub mod jobs;
 pub mod name;
-mod orphans;
+pub mod orphans;
 pub mod packs;
 pub mod part;
 pub(crate) mod replacing;

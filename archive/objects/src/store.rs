@@ -252,6 +252,10 @@ pub struct Listed {
 }
 
 impl Trouble {
+    pub fn queue_full() -> Trouble {
+        Trouble::Passing("the archiver's queue is full".to_owned())
+    }
+
     pub(crate) fn damaged(key: &str, why: &str) -> Trouble {
         Trouble::Broken(format!("object {key} is damaged: {why}"))
     }

@@ -9,6 +9,7 @@ use futures_util::stream::{self, StreamExt};
 use model::api::{Event, SessionRow};
 use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
+use model::reconcile::KnownSession;
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
 use objects::event::Line;
@@ -32,8 +33,9 @@ const SESSIONS_KEPT: usize = 64;
 const IN_PACKED: &str = "packed:";
 const IN_V1: &str = "v1:";
 
-pub(super) struct Reader {
-    pub(super) store: AnyStore,
+#[expect(missing_debug_implementations, reason = "it holds users' events")]
+pub struct Reader {
+    pub(super) store: Rc<AnyStore>,
     layout: Cell<Option<Layout>>,
     pub(super) catalog: Catalog,
     /// When the catalog was last refreshed.
@@ -56,13 +58,13 @@ enum Place {
 }
 
 impl Reader {
-    pub(super) fn new(store: AnyStore) -> Reader {
+    pub(crate) fn new(store: Rc<AnyStore>) -> Reader {
         let (layout, catalog, refreshed, marked, shown, places) = Default::default();
         Reader { store, layout, catalog, refreshed, marked, shown, places }
     }
 
     pub(super) async fn present_layout(&self) -> Result<Layout, Trouble> {
-        let layout = with_objects!(&self.store, it => it.layout().await?, else Layout::V1);
+        let layout = with_objects!(self.store, it => it.layout().await?, else Layout::V1);
         self.layout.set(Some(layout));
         Ok(layout)
     }
@@ -74,7 +76,7 @@ impl Reader {
         if refreshed.is_none_or(|at| FRESH <= at.elapsed()) && self.marked.borrow().is_none() {
             let is_packed = self.layout.get().is_some_and(|layout| layout != Layout::V1);
             if is_packed || self.present_layout().await? != Layout::V1 {
-                with_objects!(&self.store, it => self.catalog.refresh(it.bucket()).await?, else ());
+                with_objects!(self.store, it => self.catalog.refresh(it.bucket()).await?, else ());
             }
             *refreshed = Some(Instant::now());
         }
@@ -82,7 +84,7 @@ impl Reader {
     }
 
     async fn marks(&self, of: Option<&SessionId>) -> Result<Marked, Trouble> {
-        with_objects!(&self.store, it => Marked::read(it.bucket(), of).await, else match of {
+        with_objects!(self.store, it => Marked::read(it.bucket(), of).await, else match of {
             Some(session) => {
                 let deletions = self.store.deletions(session).await?;
                 Ok(Marked::of(&deletions, &self.store.redactions(session).await?))
@@ -92,7 +94,7 @@ impl Reader {
         })
     }
 
-    pub(super) async fn all_deletions(&self) -> Result<Vec<DeletionMark>, Trouble> {
+    pub async fn all_deletions(&self) -> Result<Vec<DeletionMark>, Trouble> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
             let (marks, next) = self.store.all_deletions(after.as_deref()).await?;
@@ -104,7 +106,7 @@ impl Reader {
         }
     }
 
-    pub(super) async fn all_redactions(&self) -> Result<Vec<RedactionMark>, Trouble> {
+    pub async fn all_redactions(&self) -> Result<Vec<RedactionMark>, Trouble> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
             let (marks, next) = self.store.all_redactions(after.as_deref()).await?;
@@ -149,7 +151,7 @@ impl Reader {
         session: &SessionId,
     ) -> Result<Option<History>, Trouble> {
         let catalog = &self.catalog;
-        let found = with_objects!(&self.store, it => catalog.session(it.bucket(), marked, session).await?, else None);
+        let found = with_objects!(self.store, it => catalog.session(it.bucket(), marked, session).await?, else None);
         match found {
             Some(history) if self.is_longer_in_v1(&history).await? => Ok(None),
             found => Ok(found),
@@ -287,7 +289,7 @@ impl Reader {
         after: Option<&str>,
     ) -> Result<Attachments, Trouble> {
         let catalog = &self.catalog;
-        let Histories { mut sessions, mut damaged, next } = with_objects!(&self.store, it => catalog.page(it.bucket(), marked, after).await?, else Histories::default());
+        let Histories { mut sessions, mut damaged, next } = with_objects!(self.store, it => catalog.page(it.bucket(), marked, after).await?, else Histories::default());
         if after.is_none() {
             damaged.extend(catalog.damage());
         }
@@ -320,6 +322,14 @@ impl Reader {
         }
         let row = self.row(session).await?;
         Ok(row.map(|(row, generation)| Attachment { row, generation, packed: None }))
+    }
+
+    /// The newest session with an id.
+    pub async fn known_session(&self, id: &SessionId) -> Result<Option<KnownSession>, Trouble> {
+        let Some((row, generation)) = self.row(id).await? else { return Ok(None) };
+        let SessionRow { created_at, creator, .. } = row;
+        let last_seq = self.bounds(id).await?.map_or(Seq(0), |(_, last)| last);
+        Ok(Some(KnownSession { created_at, generation, creator, last_seq }))
     }
 
     pub(super) async fn context(
@@ -379,7 +389,7 @@ impl Reader {
             Place::Packed(history, lines) => {
                 let first = first.max(history.first());
                 if !lines.borrow().iter().any(|line| line.seq == first) {
-                    let read = with_objects!(&self.store, it => history.events(it.bucket(), first).await?, else Vec::new());
+                    let read = with_objects!(self.store, it => history.events(it.bucket(), first).await?, else Vec::new());
                     lines.replace(read);
                 }
                 Ok(wanted(&lines.borrow()))
@@ -396,9 +406,9 @@ impl Reader {
     pub(super) async fn verify(&self, session: &SessionId) -> Result<Vec<String>, Trouble> {
         match &*self.place(session).await? {
             Place::Packed(history, _) => {
-                with_objects!(&self.store, it => history.verify(it.bucket()).await, else Ok(Vec::new()))
+                with_objects!(self.store, it => history.verify(it.bucket()).await, else Ok(Vec::new()))
             }
-            Place::V1(..) => with_objects!(&self.store, it => it.verify(session).await, else {
+            Place::V1(..) => with_objects!(self.store, it => it.verify(session).await, else {
                 self.store.record(session).await.map(|_| Vec::new())
             }),
             Place::Deleted => Ok(Vec::new()),

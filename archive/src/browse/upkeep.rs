@@ -8,7 +8,7 @@ use objects::store::{Layout, Listed, Store, Trouble};
 
 use super::Repacked;
 use super::reader::{Reader, life};
-use crate::any_store::{AnyStore, with_objects};
+use crate::any_store::with_objects;
 
 /// Sessions that are converted together. Each holds a few megabytes.
 const SESSIONS_AT_ONCE: usize = 32;
@@ -19,7 +19,7 @@ pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> Result<Repac
              STARCITE_ARCHIVE_LAYOUT=packed first, which works for buckets and directories";
         return Err(Trouble::Lasting(text.to_owned()));
     }
-    let store = &reader.store;
+    let store = &*reader.store;
     let Listed { rows, damaged, next } = store.sessions(after).await?;
     let conversions = rows.into_iter().map(async |row| {
         let life = life(&row);
@@ -27,7 +27,7 @@ pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> Result<Repac
             if store.is_deleted(&life).await? {
                 return store.erase(&life).await.map(|()| None);
             }
-            with_objects!(store, it => it.repack(life.session()).await.map(Some), else Ok(None))
+            with_objects!(reader.store, it => it.repack(life.session()).await.map(Some), else Ok(None))
         };
         (converted.await, row.0.id)
     });
@@ -47,7 +47,7 @@ pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> Result<Repac
 }
 
 pub(super) async fn finish_repacking(reader: &Reader) -> Result<bool, Trouble> {
-    with_objects!(&reader.store, it => it.finish_repacking().await, else Ok(false))
+    with_objects!(reader.store, it => it.finish_repacking().await, else Ok(false))
 }
 
 pub(super) async fn give_to(
@@ -56,7 +56,7 @@ pub(super) async fn give_to(
     holder: Option<Holder>,
 ) -> Result<(), Trouble> {
     for failed in 1..=8 {
-        if ownership::give_to(&reader.store, cluster, holder).await? {
+        if ownership::give_to(&*reader.store, cluster, holder).await? {
             return Ok(());
         }
         crate::retry::pause(failed).await;

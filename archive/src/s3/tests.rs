@@ -1,8 +1,6 @@
 //! Stores whose rules differ from Amazon's. Archiving must work with all of them.
 
-use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -17,7 +15,7 @@ use services::{Conditions, Fault, FaultyGateway, Lists, MemoryStore, Rate, Rules
 use super::S3Bucket;
 use crate::bucket::{Bucket, Only, Put};
 use crate::retry::User;
-use crate::{Archiver, Browser, Holder, Job, JobOutcome, NodeDirectory};
+use crate::{Archiver, Browser, Holder, Line, NodeDirectory, Trouble, Worker, Writer};
 
 /// An archiver that has just started.
 fn open(store: &MemoryStore, bucket: &str) -> Archiver {
@@ -39,10 +37,11 @@ fn settings(store: &MemoryStore, bucket: &str) -> ArchiveSettings {
     ArchiveSettings::read(&environment).unwrap()
 }
 
-fn perform(archiver: &Archiver, job: Job) -> JobOutcome {
-    let (sender, receiver) = mpsc::channel();
-    archiver.submit(job, Box::new(move |outcome| sender.send(outcome).unwrap())).unwrap();
-    receiver.recv_timeout(Duration::from_secs(60)).expect("a job has an outcome")
+fn perform<T: Send + 'static>(
+    archiver: &Archiver,
+    work: impl AsyncFnOnce(&Worker) -> T + Send + 'static,
+) -> T {
+    archiver.spawn(work).blocking_recv().unwrap()
 }
 
 fn row(session: &str) -> SessionRow {
@@ -55,15 +54,24 @@ fn write(archiver: &Archiver, session: &str, last: u64) -> Result<u64, String> {
     let row = SessionRow { last_seq: Seq(last), ..row(session) };
     let event = |seq| {
         let json = format!(r#"{{"seq":{seq},"type":"t","payload":{{}},"inserted_at":"2026"}}"#);
-        Bytes::from(json)
+        Line::of_event(Seq(seq), Bytes::from(json))
     };
-    let events = (1..=last).map(event).collect();
+    let lines: Vec<Line> = (1..=last).map(event).collect();
     let life = NumberedLife::of(&row, 0);
-    match perform(archiver, Job::Write { row: Box::new(row), life, first: Seq(1), events }) {
-        JobOutcome::Written { last, .. } => Ok(last.0),
-        JobOutcome::Unavailable(why) => Err(why),
-        other => panic!("{other:?}"),
-    }
+    let written = perform(archiver, async move |it| it.write_events(&life, &row, &lines).await);
+    written.map(|(_, last)| last.0).map_err(|error| error.to_string())
+}
+
+#[tokio::test]
+async fn a_full_queue_refuses_calls_until_one_ends() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    let archiver = open(&store, "events");
+    let (release, released) = tokio::sync::oneshot::channel::<()>();
+    let large = archiver.call(usize::MAX, async move |_| Ok(released.await.is_ok()));
+    assert_eq!(archiver.call(0, async |_| Ok(())).await, Err(Trouble::queue_full()));
+    release.send(()).unwrap();
+    assert_eq!(large.await, Ok(true));
+    assert_eq!(archiver.call(0, async |_| Ok(())).await, Ok(()));
 }
 
 #[test]
@@ -182,15 +190,15 @@ fn a_throttled_object_delays_no_other() {
     }
 }
 
-fn put_session(archiver: &Archiver, row: SessionRow) -> JobOutcome {
+fn put_session(archiver: &Archiver, row: SessionRow) -> Result<(), Trouble> {
     let life = NumberedLife::of(&row, 0);
-    perform(archiver, Job::Session { row: Box::new(row), life, context: None })
+    perform(archiver, async move |it| it.write_session(&life, &row, None).await)
 }
 
 fn erase(archiver: &Archiver, row: &SessionRow) {
     let (life, archive) = (NumberedLife::of(row, 0), archiver.status().id.unwrap());
     let what = Forget::All { archive, deleted_at: None, waited_micros: 0 };
-    assert_eq!(perform(archiver, Job::Forget { life, what }), JobOutcome::Forgotten);
+    assert_eq!(perform(archiver, async move |it| it.forget(&life, &what).await), Ok(()));
 }
 
 #[test]
@@ -200,7 +208,7 @@ fn every_list_continues_after_an_empty_page() {
     let renamed = |id| SessionRow { title: Some("new".into()), version: 2, ..row(id) };
     for id in ["a", "b", "c"] {
         assert_eq!(write(&archiver, id, 600), Ok(600));
-        assert_eq!(put_session(&archiver, renamed(id)), JobOutcome::SessionWritten);
+        assert_eq!(put_session(&archiver, renamed(id)), Ok(()));
     }
     let browser = Browser::new(&settings(&store, "events")).unwrap();
     let first = browser.sessions(None).unwrap();
@@ -223,9 +231,9 @@ fn a_list_that_cannot_continue_fails() {
 fn another_life_is_not_overwritten_where_conditions_are_ignored() {
     let store = MemoryStore::start(Rules { conditions: Conditions::Ignored, ..Rules::PLAIN });
     let archiver = open(&store, "events");
-    assert_eq!(put_session(&archiver, row("a")), JobOutcome::SessionWritten);
+    assert_eq!(put_session(&archiver, row("a")), Ok(()));
     let other = SessionRow { created_at: Micros(6), updated_at: Micros(6), ..row("a") };
-    assert_eq!(put_session(&archiver, other), JobOutcome::Conflict { seq: Seq(0) });
+    assert_eq!(put_session(&archiver, other), Err(Trouble::Conflict(Seq(0))));
     let browser = Browser::new(&settings(&store, "events")).unwrap();
     assert_eq!(browser.session(&row("a").id), Ok(Some(row("a"))));
 }

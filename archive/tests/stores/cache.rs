@@ -1,7 +1,5 @@
 //! Events that were read are cached, and only missing ones are requested.
 
-use archive::JobOutcome;
-
 use crate::place::{TestArchive, check, events, read, row};
 
 crate::everywhere! {
@@ -18,8 +16,11 @@ fn b24_cached_events_are_not_requested_again(place: &TestArchive) {
     // The other events were never read, and another client has its own cache.
     for (client, first) in [(&client, 513), (&place.open(), 1)] {
         let outcome = client.perform_read(&read(&row, first, 600));
-        let JobOutcome::Unavailable(why) = outcome else { panic!("{first}: {outcome:?}") };
-        assert!(why.contains(&format!("lacks event {first} of session ses_cached")), "{why}");
+        let Err(why) = outcome else { panic!("{first}: {outcome:?}") };
+        assert!(
+            why.to_string().contains(&format!("lacks event {first} of session ses_cached")),
+            "{why}"
+        );
         assert_eq!(client.status().error, None, "the archive itself works");
     }
 }

@@ -1,11 +1,13 @@
 //! Deletion marks: a deleted life does not return, whichever node writes it late.
 
-use archive::{Job, JobOutcome, RecordDocument};
+use archive::{RecordDocument, Trouble};
 use model::api::SessionRow;
 use model::archived::Forget;
 use model::ids::{Micros, Seq};
 
-use crate::place::{Client, DELETED_AT, TestArchive, check, event, events, life, put, row, write};
+use crate::place::{
+    Client, DELETED_AT, TestArchive, check, end_turn, event, events, life, put, row, write,
+};
 
 crate::everywhere! {
     a_late_writer_undoes_its_turn
@@ -16,16 +18,16 @@ crate::everywhere! {
     an_erasure_without_a_mark_lets_the_life_return
 }
 
-const OTHER_LIFE: JobOutcome = JobOutcome::Conflict { seq: Seq(0) };
+const OTHER_LIFE: Trouble = Trouble::Conflict(Seq(0));
 const DAY_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 
 /// The writes of a session's turn, by a node that has missed its deletion.
 fn write_late(client: &Client, row: &SessionRow) {
     let changed = SessionRow { version: 2, title: Some("late".into()), ..row.clone() };
-    client.perform(write(&changed, 1, &events(1, 300)));
-    client.perform(put(&changed));
-    let record = Some(Box::new(RecordDocument::new(life(row), &changed, [1].into())));
-    assert_eq!(client.perform(Job::EndTurn { life: life(row), record }), OTHER_LIFE);
+    let _ = client.perform(write(&changed, 1, &events(1, 300)));
+    let _ = client.perform(put(&changed));
+    let record = RecordDocument::new(life(row), &changed, [1].into());
+    assert_eq!(client.perform(end_turn(life(row), record)), Err(OTHER_LIFE));
 }
 
 /// Whether the archive has no object or row of an id. Only then can an earlier life be written.
@@ -40,7 +42,7 @@ fn check_vacant(place: &TestArchive, deleted: &SessionRow) {
 }
 
 fn sweep(client: &Client, now: Micros) {
-    assert_eq!(client.perform(Job::Sweep { now, after: None }), JobOutcome::Swept(None));
+    assert_eq!(client.sweep(now, None), Ok(None));
 }
 
 fn a_late_writer_undoes_its_turn(place: &TestArchive) {
@@ -61,7 +63,7 @@ fn a_late_writer_leaves_the_next_life_alone(place: &TestArchive) {
     let later = SessionRow { created_at: at, updated_at: at, ..deleted.clone() };
     let written = [format!(r#"{{"seq":1,"type":"t","payload":{{}},"inserted_at":"{at}"}}"#).into()];
     leader.write(&later, 1, &written);
-    hung.perform(write(&deleted, 257, &events(257, 260)));
+    let _ = hung.perform(write(&deleted, 257, &events(257, 260)));
     write_late(&hung, &deleted);
     check(&leader.read(&later, 1, 1), 1, &written);
     let browser = place.browse();
@@ -88,7 +90,7 @@ fn events_that_forks_need_are_hidden_and_kept(place: &TestArchive) {
     let archive = leader.write(&row, 1, &events(1, 3)).0;
     let mark = || {
         let what = Forget::Mark { archive, deleted_at: DELETED_AT };
-        assert_eq!(leader.perform(Job::Forget { life: life(&row), what }), JobOutcome::Forgotten);
+        assert_eq!(leader.forget(life(&row), what), Ok(()));
     };
     mark();
     sweep(&leader, Micros(DELETED_AT.0 + 99 * DAY_MICROS));
@@ -114,7 +116,7 @@ fn an_erasure_without_a_mark_lets_the_life_return(place: &TestArchive) {
     let (leader, row) = (place.open(), row("chat"));
     let archive = leader.write(&row, 1, &events(1, 300)).0;
     let what = Forget::All { archive, deleted_at: None, waited_micros: 0 };
-    assert_eq!(leader.perform(Job::Forget { life: life(&row), what }), JobOutcome::Forgotten);
+    assert_eq!(leader.forget(life(&row), what), Ok(()));
     assert_eq!(place.browse().all_deletions(), Ok(Vec::new()));
     assert_eq!(place.browse().bounds(&row.id), Ok(None));
     place.open().write(&row, 1, &events(1, 3));

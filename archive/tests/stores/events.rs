@@ -2,7 +2,6 @@
 
 use std::thread;
 
-use archive::JobOutcome;
 use model::ids::Seq;
 
 use crate::place::{CLUSTER, Client, TestArchive, check, event, events, read, row, write};
@@ -121,10 +120,8 @@ fn two_writers_of_one_session(place: &TestArchive) {
             scope.spawn(move || {
                 for end in (*step..written.len()).step_by(step * 5).chain([written.len()]) {
                     // A write that always conflicts reports it, and is retried.
-                    while let JobOutcome::Unavailable(why) =
-                        client.perform(write(row, 1, &written[..end]))
-                    {
-                        assert!(why.contains("other writers"), "{why}");
+                    while let Err(why) = client.perform(write(row, 1, &written[..end])) {
+                        assert!(why.to_string().contains("other writers"), "{why}");
                     }
                 }
             });
@@ -135,19 +132,9 @@ fn two_writers_of_one_session(place: &TestArchive) {
 
 fn many_sessions_at_once(place: &TestArchive) {
     let client = place.open();
-    let (sender, receiver) = std::sync::mpsc::channel();
-    for number in 0..200 {
-        let sender = sender.clone();
-        let job = write(&row(&format!("ses_{number}")), 1, &events(1, 1 + number % 7));
-        client
-            .0
-            .submit(job, Box::new(move |outcome| sender.send((number, outcome)).unwrap()))
-            .unwrap();
-    }
-    for _ in 0..200 {
-        let (number, outcome) = receiver.recv().unwrap();
-        let JobOutcome::Written { last, .. } = outcome else { panic!("{number}: {outcome:?}") };
-        assert_eq!(last, Seq(1 + number % 7));
+    let writes = (0..200).map(|it| write(&row(&format!("ses_{it}")), 1, &events(1, 1 + it % 7)));
+    for (number, written) in (0..).zip(client.perform_together(writes)) {
+        assert_eq!(written.unwrap().1, Seq(1 + number % 7));
     }
 }
 
@@ -157,10 +144,11 @@ fn missing_events_end_a_read(place: &TestArchive) {
     client.write(&row, 8, &events(8, 9));
     assert_eq!(client.perform_read(&read(&row, 1, 9)), client.perform_read(&read(&row, 1, 5)));
     for first in [6, 10, 300] {
-        let JobOutcome::Unavailable(why) = client.perform_read(&read(&row, first, 400)) else {
-            panic!()
-        };
-        assert!(why.contains(&format!("lacks event {first} of session ses_hole")), "{why}");
+        let Err(why) = client.perform_read(&read(&row, first, 400)) else { panic!() };
+        assert!(
+            why.to_string().contains(&format!("lacks event {first} of session ses_hole")),
+            "{why}"
+        );
     }
     assert_eq!(client.status().error, None, "the archive itself works");
 }

@@ -1,6 +1,6 @@
-//! Ids that are used again: no job takes one life for another.
+//! Ids that are used again: no operation takes one life for another.
 
-use archive::{Job, JobOutcome};
+use archive::Trouble;
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
 use model::ending::NumberedLife;
@@ -16,7 +16,7 @@ crate::everywhere! {
     sessions_with_long_ids_are_erased
 }
 
-const OTHER_LIFE: JobOutcome = JobOutcome::Conflict { seq: Seq(0) };
+const OTHER_LIFE: Trouble = Trouble::Conflict(Seq(0));
 
 /// The next life of a session's id, and its events.
 fn next_life(earlier: &SessionRow) -> (SessionRow, Vec<Bytes>) {
@@ -33,11 +33,10 @@ fn an_earlier_life_gets_no_events_of_a_later_one(place: &TestArchive) {
     let (leader, restored, earlier) = (place.open(), place.open(), row("chat"));
     let (later, written) = next_life(&earlier);
     let archive = leader.write(&later, 1, &written).0;
-    assert_eq!(restored.perform_read(&read(&earlier, 1, 3)), OTHER_LIFE);
-    let life = NumberedLife::of(&earlier, 0);
+    assert_eq!(restored.perform_read(&read(&earlier, 1, 3)), Err(OTHER_LIFE));
     let events = vec![Event::new(Seq(1), written[0].clone())];
-    let compared = restored.perform(Job::Compare { archive, life, stored: None, events });
-    assert_eq!(compared, JobOutcome::Conflict { seq: Seq(1) }, "they could not be read again");
+    let compared = restored.compare(archive, &earlier, events);
+    assert_eq!(compared, Err(Trouble::Conflict(Seq(1))), "they could not be read again");
     assert_eq!(restored.status().conflicts, std::slice::from_ref(&earlier.id));
     erase(&restored, &earlier);
     assert_eq!(restored.status().conflicts, []);
@@ -61,10 +60,10 @@ fn a_deleted_session_is_archived_again_after_an_import(place: &TestArchive) {
         let archive = writer.write(&row, 1, &events(1, 3)).0;
         erase(&leader, &row);
         let late = leader.perform(write(&row, 1, &events(1, 3)));
-        assert!(matches!(late, JobOutcome::Unavailable(_)), "{late:?}");
+        assert!(matches!(late, Err(Trouble::Broken(_))), "{late:?}");
         let imported = NumberedLife::of(&row, 9).with_generation(7);
         let job = write_as(imported, &row, 1, &events(1, 3));
-        assert_eq!(writer.perform(job), JobOutcome::Written { archive, last: Seq(3) });
+        assert_eq!(writer.perform(job), Ok((archive, Seq(3))));
         check(&place.browse().events(&row.id, Seq(1)).unwrap(), 1, &events(1, 3));
         assert_eq!(place.browse().attachment(&row.id).unwrap().unwrap().generation, 7);
         // A repeated erasure of the deleted life leaves the import alone.
@@ -77,7 +76,7 @@ fn a_changed_earlier_life_writes_nothing(place: &TestArchive) {
     let (client, earlier) = (place.open(), SessionRow { version: 2, ..row("chat") });
     let (later, written) = next_life(&row("chat"));
     client.write(&later, 1, &written);
-    assert_eq!(client.perform(write(&earlier, 257, &events(257, 260))), OTHER_LIFE);
+    assert_eq!(client.perform(write(&earlier, 257, &events(257, 260))), Err(OTHER_LIFE));
     assert_eq!(place.browse().bounds(&later.id), Ok(Some((Seq(1), Seq(3)))));
     assert_eq!(place.browse().session(&later.id), Ok(Some(later)));
 }

@@ -1,17 +1,16 @@
 //! The layout `packed`, in a directory and in a bucket.
 
-use archive::packed::jobs::{PackedJob, PackedOutcome};
 use archive::packed::part::{Part, State};
-use archive::{Job, JobOutcome, Layout};
+use archive::{Layout, Trouble, Writer};
 use bytes::Bytes;
-use model::api::SessionRow;
+use model::api::{Event, SessionRow};
 use model::archived::{Forget, Point};
 use model::ids::{Micros, Seq};
 use objects::event::Line;
 use objects::session::SessionDocument;
 
 use crate::place::{
-    CLUSTER, Client, DELETED_AT, TestArchive, check, event, events, life, row, until,
+    CLUSTER, Client, DELETED_AT, Read, TestArchive, check, event, events, life, row, until,
 };
 
 macro_rules! in_objects {
@@ -39,13 +38,6 @@ fn open(place: &TestArchive) -> Client {
     client
 }
 
-fn run(client: &Client, job: PackedJob) -> PackedOutcome {
-    match client.perform(Job::Packed { archive: client.archive(), job }) {
-        JobOutcome::Packed(outcome) => outcome,
-        other => panic!("{other:?}"),
-    }
-}
-
 /// The events after `base`. The record holds the number of the last one.
 fn part(row: &SessionRow, base: Point, events: &[Bytes]) -> Part {
     let seqs = (base.seq.0 + 1..).map(Seq);
@@ -57,30 +49,25 @@ fn part(row: &SessionRow, base: Point, events: &[Bytes]) -> Part {
 }
 
 fn store(client: &Client, row: &SessionRow, base: Point, events: &[Bytes]) -> Point {
-    match run(client, PackedJob::PutObject(Box::new(part(row, base, events)))) {
-        PackedOutcome::Stored(name) => name.end,
-        other => panic!("{other:?}"),
-    }
+    let archive = client.archive();
+    let part = part(row, base, events);
+    client.perform(async move |worker| worker.put_object(archive, part).await).unwrap().unwrap()
 }
 
-fn pack(client: &Client, parts: &[Part]) -> String {
-    let frames = parts.iter().map(Part::encode).collect();
-    match run(client, PackedJob::PutPack { frames, now: DELETED_AT }) {
-        PackedOutcome::PackWritten(Some(key)) => key,
-        other => panic!("{other:?}"),
-    }
+fn pack(client: &Client, parts: &[Part]) -> Option<String> {
+    let archive = client.archive();
+    let frames = Vec::from_iter(parts.iter().map(Part::encode));
+    client.perform(async move |worker| worker.put_pack(archive, &frames, DELETED_AT).await).unwrap()
 }
 
-fn read(client: &Client, row: &SessionRow, stored: Point, first: u64) -> JobOutcome {
-    let (life, first, last) = (life(row), Seq(first), stored.seq);
-    client.perform_read(&Job::Read {
-        archive: None,
-        life,
-        stored: Some(stored),
-        first,
-        last,
-        nearby: None,
-    })
+fn read(
+    client: &Client,
+    row: &SessionRow,
+    stored: Point,
+    first: u64,
+) -> Result<Vec<Event>, Trouble> {
+    let seqs = Seq(first)..=stored.seq;
+    client.perform_read(&Read { archive: None, life: life(row), stored: Some(stored), seqs })
 }
 
 /// Reads a history from `first` to its end.
@@ -89,7 +76,7 @@ fn check_history(client: &Client, row: &SessionRow, stored: Point, first: u64, w
     let mut found = Vec::new();
     while found.len() < written.len() {
         let outcome = read(client, row, stored, first + found.len() as u64);
-        let JobOutcome::Events(some) = outcome else { panic!("{outcome:?}") };
+        let Ok(some) = outcome else { panic!("{outcome:?}") };
         found.extend(some);
     }
     check(&found, first, written);
@@ -108,7 +95,7 @@ fn events_and_ids_of_every_kind_come_back(place: &TestArchive) {
         check_history(&client, &row, stored, 500, &written[499..]);
         assert_eq!(place.browse().verify(&row.id), Ok(Vec::new()));
         client.erase(life(&row));
-        assert!(!matches!(read(&client, &row, stored, 1), JobOutcome::Events(_)), "{id}");
+        assert!(read(&client, &row, stored, 1).is_err(), "{id}");
     }
 }
 
@@ -126,7 +113,8 @@ fn a_restore_joins_objects_and_packs(place: &TestArchive) {
 
     // The writer is gone, so another node covers its packs.
     let other = open(place);
-    run(&other, PackedJob::Adopt { now: Micros(DELETED_AT.0 + 2), age: 1 });
+    let archive = other.archive();
+    other.perform(async move |it| it.adopt(archive, Micros(DELETED_AT.0 + 2), 1).await).unwrap();
     for (row, last) in [(&long, 312), (&short, 2)] {
         let adopted = restored(&row.id);
         assert!(adopted.tail.is_empty());
@@ -137,27 +125,26 @@ fn a_restore_joins_objects_and_packs(place: &TestArchive) {
 fn an_erasure_waits_for_the_packs(place: &TestArchive) {
     let (client, deleted, living) = (open(place), row("deleted"), row("living"));
     let parts = [&deleted, &living].map(|row| part(row, Point::default(), &events(1, 3)));
-    let key = pack(&client, &parts);
+    let key = pack(&client, &parts).unwrap();
     client.erase(life(&deleted));
     assert_eq!(place.browse().sessions(None).unwrap().rows, std::slice::from_ref(&living));
     let finish = || {
         let (archive, deleted_at) = (client.archive(), Some(DELETED_AT));
         let what = Forget::All { archive, deleted_at, waited_micros: 0 };
-        client.perform(Job::Forget { life: life(&deleted), what })
+        client.forget(life(&deleted), what)
     };
-    assert!(matches!(finish(), JobOutcome::Unavailable(_)));
+    assert!(matches!(finish(), Err(Trouble::Passing(_))));
     store(&client, &living, Point::default(), &events(1, 3));
-    run(&client, PackedJob::RemovePack(key));
-    until("the erasure is complete", || finish() == JobOutcome::Forgotten);
+    let archive = client.archive();
+    client.perform(async move |worker| worker.remove_pack(archive, &key).await).unwrap();
+    until("the erasure is complete", || finish() == Ok(()));
     check(&place.browse().events(&living.id, Seq(1)).unwrap(), 1, &events(1, 3));
 }
 
 fn erased_sessions_make_no_pack(place: &TestArchive) {
     let (client, deleted) = (open(place), row("deleted"));
-    let frames = vec![part(&deleted, Point::default(), &events(1, 3)).encode()];
     client.erase(life(&deleted));
-    let put = run(&client, PackedJob::PutPack { frames, now: DELETED_AT });
-    assert_eq!(put, PackedOutcome::PackWritten(None));
+    assert_eq!(pack(&client, &[part(&deleted, Point::default(), &events(1, 3))]), None);
 }
 
 /// After the restore of a backup, one life goes on with other events.

@@ -2,15 +2,19 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{Archiver, Browser, Holder, Job, JobOutcome, NodeDirectory, Status};
+use archive::{
+    Archiver, Browser, Holder, Line, NodeDirectory, RecordDocument, Status, Trouble, Worker, Writer,
+};
 use bytes::Bytes;
+use futures_util::future::join_all;
 use model::api::{Event, SessionRow};
-use model::archived::Forget;
+use model::archived::{Forget, Point};
 use model::command::Principal;
 use model::config::{ArchiveSettings, Environment};
 use model::ending::NumberedLife;
@@ -180,6 +184,23 @@ impl TestArchive {
     }
 }
 
+/// A call of the worker that has not begun.
+pub(crate) trait Operation<T>:
+    AsyncFnOnce(&Worker) -> Result<T, Trouble> + Send + 'static
+{
+}
+
+impl<T, F: AsyncFnOnce(&Worker) -> Result<T, Trouble> + Send + 'static> Operation<T> for F {}
+
+/// The arguments of a read.
+#[derive(Clone)]
+pub(crate) struct Read {
+    pub(crate) archive: Option<ArchiveId>,
+    pub(crate) life: NumberedLife,
+    pub(crate) stored: Option<Point>,
+    pub(crate) seqs: RangeInclusive<Seq>,
+}
+
 /// A blocking client.
 #[derive(Debug)]
 pub(crate) struct Client(pub(crate) Archiver);
@@ -191,20 +212,60 @@ impl Client {
         Client(Archiver::start(settings, cluster, directory).expect("the settings can be used"))
     }
 
-    pub(crate) fn perform(&self, job: Job) -> JobOutcome {
+    pub(crate) fn perform<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&Worker) -> T + Send + 'static,
+    ) -> T {
         let (sender, receiver) = mpsc::channel();
-        let done = Box::new(move |outcome| sender.send(outcome).expect("the test waits"));
-        self.0.submit(job, done).expect("there is room for a job");
-        receiver.recv_timeout(TIMEOUT).expect("a job has an outcome")
+        self.0.spawn(async move |worker| sender.send(work(worker).await).is_ok());
+        receiver.recv_timeout(TIMEOUT).expect("an operation has a result")
+    }
+
+    /// Begins all operations at once. Returns their results in order.
+    pub(crate) fn perform_together<T: Send + 'static>(
+        &self,
+        operations: impl IntoIterator<Item = impl Operation<T>>,
+    ) -> Vec<Result<T, Trouble>> {
+        let operations = Vec::from_iter(operations);
+        self.perform(async move |worker| {
+            join_all(operations.into_iter().map(|it| it(worker))).await
+        })
+    }
+
+    pub(crate) fn forget(&self, life: NumberedLife, what: Forget) -> Result<(), Trouble> {
+        self.perform(async move |worker| worker.forget(&life, &what).await)
+    }
+
+    pub(crate) fn sweep(
+        &self,
+        now: Micros,
+        after: Option<String>,
+    ) -> Result<Option<String>, Trouble> {
+        self.perform(async move |worker| worker.sweep(now, after.as_deref()).await)
+    }
+
+    pub(crate) fn compare(
+        &self,
+        archive: ArchiveId,
+        row: &SessionRow,
+        events: Vec<Event>,
+    ) -> Result<(), Trouble> {
+        let life = life(row);
+        self.perform(async move |worker| worker.compare(archive, &life, None, events).await)
+    }
+
+    pub(crate) fn read_once(&self, read: Read) -> Result<Vec<Event>, Trouble> {
+        let Read { archive, life, stored, seqs } = read;
+        self.perform(async move |worker| worker.read(archive, (&life, stored), seqs, None).await)
     }
 
     /// Repeats a read that has timed out: the archiver allows it four seconds, which include a new
     /// client's first check of the store.
-    pub(crate) fn perform_read(&self, job: &Job) -> JobOutcome {
+    pub(crate) fn perform_read(&self, read: &Read) -> Result<Vec<Event>, Trouble> {
         let start = Instant::now();
         loop {
-            match self.perform(job.clone()) {
-                JobOutcome::Unavailable(why) if why.contains("timeout while reading") => {
+            match self.read_once(read.clone()) {
+                Err(why) if why.to_string().contains("timeout while reading") => {
                     assert!(start.elapsed() < TIMEOUT, "{why}");
                 }
                 outcome => return outcome,
@@ -215,19 +276,19 @@ impl Client {
     /// Writes events and returns the archive and the last stored event.
     pub(crate) fn write(&self, row: &SessionRow, first: u64, events: &[Bytes]) -> (ArchiveId, u64) {
         match self.perform(write(row, first, events)) {
-            JobOutcome::Written { archive, last } => (archive, last.0),
-            other => panic!("{} {first}: {other:?}", row.id),
+            Ok((archive, last)) => (archive, last.0),
+            Err(other) => panic!("{} {first}: {other:?}", row.id),
         }
     }
 
-    /// Reads events, with as many jobs as needed.
+    /// Reads events, with as many calls as needed.
     pub(crate) fn read(&self, row: &SessionRow, first: u64, last: u64) -> Vec<Event> {
         let mut events: Vec<Event> = Vec::new();
         let mut next = first;
         while next <= last {
             match self.perform_read(&read(row, next, last)) {
-                JobOutcome::Events(some) => events.extend(some),
-                other => panic!("{} {next}..{last}: {other:?}", row.id),
+                Ok(some) => events.extend(some),
+                Err(other) => panic!("{} {next}..{last}: {other:?}", row.id),
             }
             next = events.last().expect("an answer has events").seq.0 + 1;
         }
@@ -237,7 +298,7 @@ impl Client {
     /// Marks a life as deleted, and erases it.
     pub(crate) fn erase(&self, life: NumberedLife) {
         let what = Forget::Objects { archive: self.archive(), deleted_at: DELETED_AT };
-        assert_eq!(self.perform(Job::Forget { life, what }), JobOutcome::Forgotten);
+        assert_eq!(self.forget(life, what), Ok(()));
     }
 
     pub(crate) fn archive(&self) -> ArchiveId {
@@ -250,16 +311,33 @@ impl Client {
     }
 }
 
-pub(crate) fn write(row: &SessionRow, first: u64, events: &[Bytes]) -> Job {
+pub(crate) fn write(
+    row: &SessionRow,
+    first: u64,
+    events: &[Bytes],
+) -> impl Operation<(ArchiveId, Seq)> + use<> {
     write_as(life(row), row, first, events)
 }
 
-pub(crate) fn write_as(life: NumberedLife, row: &SessionRow, first: u64, events: &[Bytes]) -> Job {
-    Job::Write { row: Box::new(row.clone()), life, first: Seq(first), events: events.to_vec() }
+pub(crate) fn write_as(
+    life: NumberedLife,
+    row: &SessionRow,
+    first: u64,
+    events: &[Bytes],
+) -> impl Operation<(ArchiveId, Seq)> + use<> {
+    let row = row.clone();
+    let line = |(seq, json): (u64, &Bytes)| Line::of_event(Seq(seq), json.clone());
+    let lines: Vec<Line> = (first..).zip(events).map(line).collect();
+    async move |worker: &Worker| worker.write_events(&life, &row, &lines).await
 }
 
-pub(crate) fn put(row: &SessionRow) -> Job {
-    Job::Session { row: Box::new(row.clone()), life: life(row), context: None }
+pub(crate) fn put(row: &SessionRow) -> impl Operation<()> + use<> {
+    let row = row.clone();
+    async move |worker: &Worker| worker.write_session(&life(&row), &row, None).await
+}
+
+pub(crate) fn end_turn(life: NumberedLife, record: RecordDocument) -> impl Operation<()> {
+    async move |worker: &Worker| worker.end_turn(&life, Some(&record)).await
 }
 
 pub(crate) fn life(row: &SessionRow) -> NumberedLife {
@@ -275,9 +353,8 @@ pub(crate) fn until(what: &str, is_so: impl Fn() -> bool) {
     }
 }
 
-pub(crate) fn read(row: &SessionRow, first: u64, last: u64) -> Job {
-    let (life, last) = (NumberedLife::of(row, 0), Seq(last));
-    Job::Read { archive: None, life, stored: None, first: Seq(first), last, nearby: None }
+pub(crate) fn read(row: &SessionRow, first: u64, last: u64) -> Read {
+    Read { archive: None, life: life(row), stored: None, seqs: Seq(first)..=Seq(last) }
 }
 
 /// 2026-01-01T00:00:00Z.

@@ -1,16 +1,15 @@
 //! Cases of databases only: other clients use them too, and there may be a pooler in between.
 
-use std::sync::mpsc;
 use std::thread;
 
-use archive::{Job, JobOutcome, Ownership, RecordDocument};
+use archive::{Ownership, RecordDocument, Trouble};
 use model::api::SessionRow;
 use model::ids::{Micros, Seq};
 use services::{PgBouncer, Postgres};
 
 use crate::place::{
-    CLUSTER, Client, DELETED_AT, Kind, TestArchive, check, event, events, life, put, read, row,
-    until, write,
+    CLUSTER, Client, DELETED_AT, Kind, TestArchive, check, end_turn, event, events, life, put,
+    read, row, until, write,
 };
 
 fn start(place: &TestArchive) -> Client {
@@ -42,7 +41,7 @@ fn a_start_during_a_dump_blocks_no_other_client() {
     until("the column is waited for", || place.query(waiting) != "0");
     check(&client.read(&row("ses_a"), 1, 6), 1, &events(1, 6));
     until("it says so", || {
-        started.status().error.is_some_and(|why| why.contains("cannot be updated"))
+        started.status().error.is_some_and(|why| why.to_string().contains("cannot be updated"))
     });
     drop(dump);
     until("it works then", || started.status().error.is_none());
@@ -86,12 +85,12 @@ fn connections_keep_their_permit_until_they_are_closed() {
         for number in 1..=3 {
             let client = &client;
             scope.spawn(move || {
-                let outcome = client.perform(read(&self::row(&format!("ses_{number}")), 1, 3));
-                assert!(matches!(outcome, JobOutcome::Unavailable(_)), "{outcome:?}");
+                let outcome = client.read_once(read(&self::row(&format!("ses_{number}")), 1, 3));
+                assert!(matches!(outcome, Err(Trouble::Passing(_))), "{outcome:?}");
             });
         }
     });
-    assert_eq!(client.perform(put(&row)), JobOutcome::SessionWritten);
+    assert_eq!(client.perform(put(&row)), Ok(()));
     assert!(connections() <= 3, "{}", connections());
     drop(lock);
     check(&client.read(&row, 1, 3), 1, &events(1, 3));
@@ -178,9 +177,11 @@ fn a_changed_row_is_refused_and_one_without_a_checksum_is_read() {
     ] {
         place.query(&format!("update events set {change} where seq = {seq}"));
         let outcome = start(&place).perform_read(&read(&row, 1, 6));
-        let JobOutcome::Unavailable(why) = outcome else { panic!("{change}: {outcome:?}") };
-        assert!(why.contains(&format!("event {seq} of chat is damaged")), "{why}");
-        assert!(place.browse().events(&row.id, Seq(1)).is_err_and(|error| error == why));
+        let Err(why) = outcome else { panic!("{change}: {outcome:?}") };
+        assert!(why.to_string().contains(&format!("event {seq} of chat is damaged")), "{why}");
+        assert!(
+            place.browse().events(&row.id, Seq(1)).is_err_and(|error| error == why.to_string())
+        );
     }
 }
 
@@ -233,46 +234,35 @@ fn an_erasure_waits_for_an_insert_that_has_begun() {
     assert_eq!(place.query("select count(*), (select count(*) from sessions) from events"), "0|0");
 }
 
-/// Queues all jobs before the first one begins. Returns their outcomes in order.
-fn perform_together(client: &Client, jobs: Vec<Job>) -> Vec<JobOutcome> {
-    let (senders, outcomes): (Vec<_>, Vec<_>) = jobs.iter().map(|_| mpsc::channel()).unzip();
-    let archiver = client.0.clone();
-    // This callback occupies the archiver's thread.
-    let submit = move |_| {
-        for (job, sender) in jobs.into_iter().zip(senders) {
-            archiver.submit(job, Box::new(move |it| sender.send(it).unwrap())).unwrap();
-        }
-    };
-    client.0.submit(Job::Redactions { after: None }, Box::new(submit)).unwrap();
-    outcomes.iter().map(|outcome| outcome.recv().unwrap()).collect()
-}
-
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn many_sessions_share_a_transaction() {
     let place = TestArchive::new(Kind::Postgres);
     let client = start(&place);
     let rows: Vec<_> = (0..300).map(|number| row(&format!("chat {number}"))).collect();
-    let check = |jobs: Vec<Job>, written: &str| {
-        perform_together(&client, jobs);
+    let check = |written: &str| {
         assert_eq!(place.query(&format!("select count(*) from {written}")), "300");
         let transactions =
             place.query(&format!("select count(distinct xmin::text) from {written}"));
         assert!(transactions.parse::<u32>().unwrap() <= 100, "{transactions} for {written}");
     };
-    check(rows.iter().map(put).collect(), "sessions");
+    client.perform_together(rows.iter().map(put));
+    check("sessions");
     let append =
         |row: &SessionRow| write(row, 1, &[event(1, &format!(r#"{{"of":"{}"}}"#, row.id))]);
-    check(rows.iter().map(append).collect(), "events where payload->>'of' = session_id");
+    client.perform_together(rows.iter().map(append));
+    check("events where payload->>'of' = session_id");
     let rename = |row: &SessionRow| {
         put(&SessionRow { title: Some(row.id.as_str().into()), version: 2, ..row.clone() })
     };
-    check(rows.iter().map(rename).collect(), "sessions where title = id");
-    let end_turn = |row| {
-        let record = Some(Box::new(RecordDocument::new(life(row), row, [1].into())));
-        Job::EndTurn { life: life(row), record }
+    client.perform_together(rows.iter().map(rename));
+    check("sessions where title = id");
+    let end = |row| {
+        let record = RecordDocument::new(life(row), row, [1].into());
+        end_turn(life(row), record)
     };
-    check(rows.iter().map(end_turn).collect(), "sessions where 0 < strpos(record_json, id)");
+    client.perform_together(rows.iter().map(end));
+    check("sessions where 0 < strpos(record_json, id)");
 }
 
 #[test]
@@ -289,12 +279,12 @@ fn a_refused_session_does_not_affect_its_batch() {
         "invalid" => write(&row(id), 2, &[invalid.into()]),
         _ => write(&row(id), 1, &events(1, 3)),
     });
-    for (id, outcome) in ids.into_iter().zip(perform_together(&start(&place), jobs.into())) {
+    for (id, outcome) in ids.into_iter().zip(start(&place).perform_together(jobs)) {
         match id {
-            "deleted" => assert_eq!(outcome, JobOutcome::Conflict { seq: Seq(0) }),
-            "differs" => assert_eq!(outcome, JobOutcome::Conflict { seq: Seq(1) }),
-            "invalid" => assert!(matches!(outcome, JobOutcome::Unavailable(_)), "{outcome:?}"),
-            _ => assert_eq!(outcome, JobOutcome::Written { archive, last: Seq(3) }),
+            "deleted" => assert_eq!(outcome, Err(Trouble::Conflict(Seq(0)))),
+            "differs" => assert_eq!(outcome, Err(Trouble::Conflict(Seq(1)))),
+            "invalid" => assert!(matches!(outcome, Err(Trouble::Broken(_))), "{outcome:?}"),
+            _ => assert_eq!(outcome, Ok((archive, Seq(3)))),
         }
     }
     assert_eq!(place.query("select count(*) from events"), "11");
@@ -330,10 +320,10 @@ fn a_sweep_passes_all_pages_of_marks() {
     // 0.2.0 checked no row when it inserted events, and may have left such orphans.
     place.write_past_marks(&last, &events(1, 3));
     place.query("delete from sessions");
-    let sweep = |after| client.perform(Job::Sweep { now: Micros(0), after });
-    let JobOutcome::Swept(after @ Some(_)) = sweep(None) else { panic!("there are two pages") };
+    let sweep = |after| client.sweep(Micros(0), after);
+    let Ok(after @ Some(_)) = sweep(None) else { panic!("there are two pages") };
     assert_eq!(place.query("select count(*) from events"), "3");
-    assert_eq!(sweep(after), JobOutcome::Swept(None));
+    assert_eq!(sweep(after), Ok(None));
     assert_eq!(place.query("select count(*) from events"), "0");
 }
 
@@ -358,9 +348,9 @@ fn tables_of_the_last_release_work_without_a_migration() {
     let place = place.with("MIGRATE_ON_BOOT", "false");
     let client = start(&place);
     let end_turn = || {
-        let record = Some(Box::new(RecordDocument::new(life(&kept), &kept, [1].into())));
-        let outcome = client.perform(Job::EndTurn { life: life(&kept), record });
-        assert_eq!(outcome, JobOutcome::SessionWritten);
+        let record = RecordDocument::new(life(&kept), &kept, [1].into());
+        let outcome = client.perform(end_turn(life(&kept), record));
+        assert_eq!(outcome, Ok(()));
         place.browse().record(&kept.id).unwrap()
     };
     client.write(&kept, 1, &events(1, 6));

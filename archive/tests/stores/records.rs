@@ -1,10 +1,10 @@
 //! An archive keeps the newest record of a session.
 
-use archive::{Job, JobOutcome, RecordDocument};
+use archive::RecordDocument;
 use model::api::SessionRow;
 use model::ids::Seq;
 
-use crate::place::{TestArchive, events, life, row};
+use crate::place::{TestArchive, end_turn, events, life, row};
 
 crate::everywhere! {
     the_newest_record_stays
@@ -21,9 +21,9 @@ fn the_newest_record_stays(place: &TestArchive) {
         (&leader, 5, b"change", (5, b"change")),
     ] {
         let state = SessionRow { last_seq: Seq(last), ..row.clone() };
-        let record = Some(Box::new(RecordDocument::new(life(&row), &state, bytes[..].into())));
-        let outcome = client.perform(Job::EndTurn { life: life(&row), record });
-        assert_eq!(outcome, JobOutcome::SessionWritten);
+        let record = RecordDocument::new(life(&row), &state, bytes[..].into());
+        let outcome = client.perform(end_turn(life(&row), record));
+        assert_eq!(outcome, Ok(()));
         assert_eq!(place.browse().record(&row.id), Ok(Some((Seq(kept.0), kept.1[..].into()))));
     }
 }

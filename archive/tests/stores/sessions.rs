@@ -1,6 +1,6 @@
 //! Sessions are archived apart from their events, and updated after each change.
 
-use archive::{Job, JobOutcome};
+use archive::{Trouble, Writer};
 use model::api::SessionRow;
 use model::context::{Compacted, Config, Kind, PartTypes, Policy, Replaced, SkipParts};
 use model::history::{ContextState, ImportedContext, WindowEntry};
@@ -14,7 +14,7 @@ crate::everywhere! {
     a_context_is_there_with_its_settings
 }
 
-fn put(client: &Client, row: &SessionRow) -> JobOutcome {
+fn put(client: &Client, row: &SessionRow) -> Result<(), Trouble> {
     client.perform(crate::place::put(row))
 }
 
@@ -26,7 +26,7 @@ fn found(place: &TestArchive) -> Vec<SessionRow> {
 
 fn b22_b23_a_session_follows_its_changes(place: &TestArchive) {
     let (client, made) = (place.open(), row("ses_demo"));
-    assert_eq!(put(&client, &made), JobOutcome::SessionWritten);
+    assert_eq!(put(&client, &made), Ok(()));
     assert_eq!(found(place), std::slice::from_ref(&made));
     let mut changed = made.clone();
     changed.title = None;
@@ -34,14 +34,14 @@ fn b22_b23_a_session_follows_its_changes(place: &TestArchive) {
     changed.updated_at.0 += 5;
     changed.version = 2;
     changed.hidden = true;
-    assert_eq!(put(&client, &changed), JobOutcome::SessionWritten);
-    assert_eq!(put(&client, &made), JobOutcome::SessionWritten, "what is older is there already");
+    assert_eq!(put(&client, &changed), Ok(()));
+    assert_eq!(put(&client, &made), Ok(()), "what is older is there already");
     assert_eq!(found(place), std::slice::from_ref(&changed));
     changed.hidden = false;
     changed.creator.tenant_id = "other".into();
     changed.updated_at.0 += 1;
     client.write(&changed, 1, &events(1, 2));
-    assert_eq!(put(&place.open(), &changed), JobOutcome::SessionWritten);
+    assert_eq!(put(&place.open(), &changed), Ok(()));
     assert_eq!(found(place), [changed]);
     if place.kind == crate::place::Kind::Postgres {
         assert_eq!(place.query("select tenant_id from sessions"), "other");
@@ -50,11 +50,11 @@ fn b22_b23_a_session_follows_its_changes(place: &TestArchive) {
 
 fn another_session_of_the_same_id(place: &TestArchive) {
     let (client, theirs) = (place.open(), row("ses_demo"));
-    put(&client, &theirs);
+    put(&client, &theirs).unwrap();
     let mut ours = theirs.clone();
     ours.created_at.0 += 60_000_000;
     ours.updated_at = ours.created_at;
-    assert_eq!(put(&client, &ours), JobOutcome::Conflict { seq: Seq(0) });
+    assert_eq!(put(&client, &ours), Err(Trouble::Conflict(Seq(0))));
     assert_eq!(found(place), [theirs]);
 }
 
@@ -89,10 +89,11 @@ fn context(last: u64) -> ContextState {
 fn a_context_is_there_with_its_settings(place: &TestArchive) {
     let (client, mut row) = (place.open(), row("ctx"));
     let put = |row: &SessionRow, context: &ContextState| {
-        let context = Some(Box::new(context.clone()));
-        let outcome =
-            client.perform(Job::Session { row: Box::new(row.clone()), life: life(row), context });
-        assert_eq!(outcome, JobOutcome::SessionWritten);
+        let row = row.clone();
+        let context = context.clone();
+        let outcome = client
+            .perform(async move |it| it.write_session(&life(&row), &row, Some(&context)).await);
+        assert_eq!(outcome, Ok(()));
     };
     let there = || place.browse().context(&self::row("ctx").id).unwrap().unwrap().into_state();
     assert!(place.browse().context(&row.id).unwrap().is_none());

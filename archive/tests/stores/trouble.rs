@@ -1,11 +1,10 @@
 //! Archives that hold other data, or were deleted.
 
-use archive::{Job, JobOutcome};
+use archive::Trouble;
 use model::api::Event;
-use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
 
-use crate::place::{Kind, TestArchive, check, event, events, read, row, write};
+use crate::place::{Kind, Read, TestArchive, check, event, events, read, row, write};
 
 crate::everywhere! {
     another_event_in_the_same_place
@@ -21,7 +20,7 @@ fn another_event_in_the_same_place(place: &TestArchive) {
     let mut others = written.clone();
     others[258] = event(259, "{}");
     for client in [&client, &place.open()] {
-        let conflict = JobOutcome::Conflict { seq: Seq(259) };
+        let conflict = Err(Trouble::Conflict(Seq(259)));
         assert_eq!(client.perform(write(&row, 257, &others[256..])), conflict);
         assert_eq!(client.perform(write(&row, 259, &others[258..])), conflict);
         assert_eq!(client.status().conflicts, [SessionId::new("ses_conflict").unwrap()]);
@@ -41,8 +40,8 @@ fn an_emptied_archive_is_another_one(place: &TestArchive) {
     let (after, last) = client.write(&row, 257, &written[256..]);
     assert_ne!(after, before);
     assert_eq!((last, client.status().id), (300, Some(after)));
-    let JobOutcome::Unavailable(why) = client.perform_read(&read(&row, 1, 300)) else { panic!() };
-    assert!(why.contains("lacks event 1 "), "{why}");
+    let Err(why) = client.perform_read(&read(&row, 1, 300)) else { panic!() };
+    assert!(why.to_string().contains("lacks event 1 "), "{why}");
     assert_eq!(client.write(&row, 1, &written), (after, 300));
     check(&client.read(&row, 1, 300), 1, &written);
 }
@@ -57,7 +56,7 @@ fn an_archive_of_others(place: &TestArchive) {
     let mine = [event(1, r#"{"text":"mine"}"#)];
     let client = place.open();
     let outcome = client.perform(write(&ours, 1, &mine));
-    assert!(matches!(outcome, JobOutcome::Conflict { .. }), "{outcome:?}");
+    assert!(matches!(outcome, Err(Trouble::Conflict(_))), "{outcome:?}");
     check(&client.read(&theirs, 1, 3), 1, &events(1, 3));
 }
 
@@ -71,31 +70,22 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     assert_ne!(after, before);
     let given = (1..).map(Seq).zip(written.iter().cloned());
     let given: Vec<Event> = given.map(|(seq, json)| Event::new(seq, json)).collect();
-    let compare = |archive| Job::Compare {
-        archive,
-        life: NumberedLife::of(&row, 0),
-        stored: None,
-        events: given.clone(),
-    };
-    let outcome = client.perform(compare(before));
-    assert!(matches!(outcome, JobOutcome::Unavailable(_)), "{outcome:?}");
+    let outcome = client.compare(before, &row, given.clone());
+    assert!(matches!(outcome, Err(Trouble::Broken(_) | Trouble::Passing(_))), "{outcome:?}");
     for client in [&client, &other] {
-        assert_eq!(client.perform(compare(after)), JobOutcome::Same);
+        assert_eq!(client.compare(after, &row, given.clone()), Ok(()));
     }
-    let (first, last) = (Seq(1), Seq(256));
-    let read = |archive| {
-        let (archive, life) = (Some(archive), NumberedLife::of(&row, 0));
-        Job::Read { archive, life, stored: None, first, last, nearby: None }
-    };
-    assert!(matches!(client.perform_read(&read(before)), JobOutcome::Unavailable(_)));
-    assert!(matches!(client.perform_read(&read(after)), JobOutcome::Events(_)));
+    let read =
+        |archive| client.perform_read(&Read { archive: Some(archive), ..read(&row, 1, 256) });
+    assert!(matches!(read(before), Err(Trouble::Broken(_))));
+    assert!(read(after).is_ok());
 }
 
 fn an_unsupported_value_affects_only_its_session(place: &TestArchive) {
     let client = place.open();
     let strange = [r#"{"seq":1,"type":"t","payload":{},"inserted_at":"then"}"#.into()];
     let outcome = client.perform(write(&row("ses_strange"), 1, &strange));
-    let is_rejected = matches!(outcome, JobOutcome::Unavailable(_));
+    let is_rejected = matches!(outcome, Err(Trouble::Broken(_)));
     assert_eq!(is_rejected, place.kind == Kind::Postgres, "{outcome:?}");
     assert_eq!(client.status().error, None, "the archive itself works");
     client.write(&row("ses_other"), 1, &events(1, 3));

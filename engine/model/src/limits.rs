@@ -685,9 +685,11 @@ pub const ARCHIVE_PACK_BYTES: usize = 16 * 1024 * 1024;
 pub const ARCHIVE_ORPHAN_BYTES: usize = 32 * 1024 * 1024;
 /// Sessions that wait for their own objects on one node.
 pub const ARCHIVE_WAITING_SESSIONS_MAX: usize = 128 * 1024;
-/// Jobs for the archive that wait or are in progress.
+/// Requests of the archiver's tasks in the channel to one core: one for each writer of a round.
+pub const ARCHIVE_CALLS_PER_CORE: usize = 64;
+/// Reads, comparisons, erasures and lookups that wait for the archive or are in progress.
 pub const ARCHIVE_JOBS_MAX: usize = 4 * 1024;
-/// Bytes of those. A single job may exceed it.
+/// Bytes of those, and separately of the archiver's writes. A single one may exceed it.
 pub const ARCHIVE_JOBS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Sessions that are written to the archive at a time.
 pub const ARCHIVE_WRITES_AT_ONCE: usize = 16;

@@ -21,7 +21,7 @@ use crate::routing::peers::Heard;
 use crate::settings::{ListenerTask, Settings};
 use crate::status::meters::CoreMeters;
 use crate::status::stop::Stopper;
-use crate::storage::archive::ArchiveClient;
+use crate::storage::archive::NoArchive;
 use crate::storage::disk::{FileClient, ShardDisk};
 use crate::storage::files::FileThreads;
 use crate::storage::layout::ShardDir;
@@ -86,10 +86,7 @@ impl Plan {
             home.expect("jobs come from the disks of this core").1.job_done(done);
         });
         let files = files.map_err(|error| format!("file threads cannot be heard: {error}"))?;
-        let home = Rc::clone(&hub);
-        let deliver = move |shard, completion| home.inbox(shard).completion(completion);
-        let archive = ArchiveClient::start(settings.archive.clone(), deliver)
-            .map_err(|error| format!("cannot make a socket: {error}"))?;
+        let archive = settings.archive.clone().unwrap_or_else(|| Arc::new(NoArchive));
         let (tick_idle, beat_idle) = if settings.cluster.is_alone() {
             (TICK_IDLE, BEAT_IDLE)
         } else {
@@ -107,7 +104,7 @@ impl Plan {
                 log,
                 Rc::clone(&inbox),
                 Rc::clone(&files),
-                Rc::clone(&archive),
+                Arc::clone(&archive),
             );
             disks.borrow_mut().push((id, disk.clone()));
             watched.push(WatchedShard {

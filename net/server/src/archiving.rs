@@ -1,30 +1,29 @@
-//! Connects the archiver's tasks on a core to the shards and to the archive's thread.
+//! Connects the archiver's tasks, which run on the archive's thread, to the cores.
 
 pub(crate) mod access;
 pub(crate) mod directory;
 pub(crate) mod reconciling;
 
-use std::sync::mpsc::{TryRecvError, sync_channel};
+use std::future::pending;
+use std::rc::Rc;
 use std::time::Duration;
 
-use archive::tasks::{self, STOP_POLL, Schedule};
-use archive::{Archiver, Clock, Job, JobOutcome, Node, StatusBoard, SystemClock, reconcile};
+use archive::calls::{self, Call};
+use archive::tasks::{self, Schedule};
+use archive::{AnyStore, Archiver, Clock, Node, SystemClock, Worker, reconcile};
 use model::api::{Reply, Unarchived, UnarchivedPage};
 use model::archived::PackedMark;
 use model::ask::Ask;
 use model::ending::LifeMark;
 use model::ids::{ArchiveId, Micros};
-use model::limits::SEGMENT_BYTES;
-use node::Gateway;
+use model::limits::{ARCHIVE_CALLS_PER_CORE, SEGMENT_BYTES};
+use node::{Gateway, Stopper};
 use runtime::rt;
 use shard::effect::EvictionOrder;
+use tokio::sync::mpsc;
 
 use crate::disk_budget::DiskBudget;
 use reconciling::Reconciling;
-
-/// The first and the longest pause between checks for the result of a job.
-const POLL: Duration = Duration::from_millis(2);
-const POLL_MAX: Duration = Duration::from_millis(50);
 
 /// The archiver of one core.
 #[derive(Debug, Clone)]
@@ -36,39 +35,67 @@ pub(crate) struct Archiving {
     pub(crate) reconciling: Reconciling,
 }
 
-#[derive(Clone)]
-struct Core {
-    gateway: Gateway,
-    archiver: Archiver,
+/// A core, as the archive's thread sees it.
+struct Core<'a> {
+    number: usize,
+    /// The shards of the whole node.
+    shards: u32,
+    calls: mpsc::Sender<Call<Gateway>>,
+    stopper: Stopper,
+    worker: &'a Worker,
     budget: DiskBudget,
     reconciling: Reconciling,
 }
 
 impl Archiving {
-    /// Archives events until the server stops.
+    /// Starts the tasks for the calling core, and serves their requests until the server stops.
     pub(crate) async fn run(self, gateway: Gateway) {
         let Archiving { archiver, schedule, budget, reconciling } = self;
-        let core = Core { gateway, archiver, budget, reconciling };
-        if core.core() == 0 {
-            core.gateway.stopper().status().set_held_back(core.reconciling.start.memory.is_copy);
-            let (host, start) = (core.clone(), core.reconciling.start.clone());
-            rt::spawn_local(async move { reconcile::run(&host, start).await });
+        let (calls, mut received) = mpsc::channel::<Call<Gateway>>(ARCHIVE_CALLS_PER_CORE);
+        let number = gateway.core();
+        let shards = gateway.placement().shards();
+        let stopper = gateway.stopper();
+        if number == 0 {
+            stopper.status().set_held_back(reconciling.start.memory.is_copy);
         }
-        tasks::run(&core, schedule).await;
+        archiver.spawn(async move |worker| {
+            let core = Core { number, shards, calls, stopper, worker, budget, reconciling };
+            let reconcile = async {
+                if number == 0 {
+                    Box::pin(reconcile::run(&core, core.reconciling.start.clone())).await;
+                }
+            };
+            tokio::join!(reconcile, tasks::run(&core, schedule));
+        });
+        let gateway = Rc::new(gateway);
+        while let Some(call) = received.recv().await.filter(|_| !gateway.stopping()) {
+            rt::spawn_local(call(Rc::clone(&gateway)));
+        }
     }
 }
 
-impl Core {
+impl Core<'_> {
+    /// Runs work on the core. A stopping core drops the call, which halts the task: see [`Node`].
+    async fn on_core<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&Gateway) -> T + Send + 'static,
+    ) -> T {
+        let (call, result) = calls::new(work);
+        drop(self.calls.send(call).await);
+        let Ok(result) = result.await else { return pending().await };
+        result
+    }
+
     /// Bytes to evict because the disk is full. Other programs can fill it before the data
     /// directory reaches its limit.
     fn missing_bytes(&self) -> u64 {
-        let shards = Vec::from_iter(self.gateway.stopper().status().shards().flatten());
+        let shards = Vec::from_iter(self.stopper.status().shards().flatten());
         let is_full = shards.iter().any(|shard| shard.gauges.no_space);
         if is_full { shards.len() as u64 * SEGMENT_BYTES } else { 0 }
     }
 }
 
-impl Clock for Core {
+impl Clock for Core<'_> {
     fn now(&self) -> Duration {
         SystemClock.now()
     }
@@ -78,7 +105,10 @@ impl Clock for Core {
     }
 
     async fn sleep(&self, time: Duration) {
-        rt::sleep(time).await;
+        SystemClock.sleep(time).await;
+        if self.stopper.stopping() {
+            pending::<()>().await;
+        }
     }
 
     fn random(&self) -> u64 {
@@ -86,50 +116,36 @@ impl Clock for Core {
     }
 }
 
-impl Node for Core {
+impl Node for Core<'_> {
+    type Store = AnyStore;
+    type Time = SystemClock;
+
     fn core(&self) -> usize {
-        self.gateway.core()
+        self.number
     }
 
-    fn is_stopping(&self) -> bool {
-        self.gateway.stopping()
-    }
-
-    fn board(&self) -> &StatusBoard {
-        self.archiver.board()
-    }
-
-    async fn perform(&self, job: Job) -> Option<JobOutcome> {
-        let (sender, outcome) = sync_channel(1);
-        self.archiver.submit(job, Box::new(move |outcome| drop(sender.send(outcome)))).ok()?;
-        let mut wait = POLL;
-        loop {
-            rt::sleep(wait).await;
-            match outcome.try_recv() {
-                Err(TryRecvError::Empty) => wait = (wait * 2).min(POLL_MAX),
-                received => return received.ok(),
-            }
-        }
+    fn worker(&self) -> &Worker {
+        self.worker
     }
 
     async fn call(&self, ask: Ask) -> Reply {
-        self.gateway.call(ask).await
+        self.on_core(async move |gateway| gateway.call(ask).await).await
     }
 
     async fn unarchived(&self, ask: Unarchived) -> UnarchivedPage {
-        self.gateway.unarchived(ask).await
+        self.on_core(async move |gateway| gateway.unarchived(ask).await).await
     }
 
     async fn unarchived_of_node(&self, ask: Unarchived) -> UnarchivedPage {
-        self.gateway.unarchived_of_node(ask).await
+        self.on_core(async move |gateway| gateway.unarchived_of_node(ask).await).await
     }
 
     async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {
-        self.gateway.mark_archived(archive, marks).await
+        self.on_core(async move |gateway| gateway.mark_archived(archive, marks).await).await
     }
 
     async fn mark_packed(&self, archive: ArchiveId, marks: Vec<PackedMark>) -> bool {
-        self.gateway.mark_packed(archive, marks).await
+        self.on_core(async move |gateway| gateway.mark_packed(archive, marks).await).await
     }
 
     async fn needs_room(&self) -> bool {
@@ -137,18 +153,11 @@ impl Node for Core {
     }
 
     async fn next_excess(&self) -> u64 {
-        let known = self.budget.measured().number;
-        while !self.is_stopping() {
-            let measured = self.budget.measured();
-            if measured.number != known {
-                return measured.excess.max(self.missing_bytes());
-            }
-            rt::sleep(STOP_POLL).await;
-        }
-        0
+        self.budget.next().await.excess.max(self.missing_bytes())
     }
 
-    fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool) {
-        self.gateway.evict(EvictionOrder { archive, bytes, has_tails });
+    async fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool) {
+        let order = EvictionOrder { archive, bytes, has_tails };
+        self.on_core(async move |gateway| gateway.evict(order)).await;
     }
 }

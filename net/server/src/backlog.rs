@@ -2,7 +2,7 @@
 //! sessions that they lead.
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use archive::{Archiver, Clock, Ownership, SystemClock};
 use model::api::Unarchived;
@@ -12,8 +12,6 @@ use runtime::rt;
 
 /// The time between two counts, each of which visits all sessions with unarchived events.
 const COUNT: Duration = Duration::from_secs(2);
-/// How often the server's stop signal is checked.
-const STOP_POLL: Duration = Duration::from_millis(200);
 
 /// The unarchived events of the sessions that this node leads. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -80,17 +78,13 @@ impl Backlog {
     }
 
     async fn count(self, gateway: Gateway) {
-        let mut next = Instant::now();
+        let board = self.archiver.board();
         while !gateway.stopping() {
-            let archive = self.archiver.status().id.filter(|_| next <= Instant::now());
-            if let Some(archive) = archive {
-                let page = gateway.unarchived(Unarchived { archive, limit: 0 }).await;
-                let counted = ArchiveBacklog { sessions: page.sessions, events: page.events };
-                let mut cores = self.cores.lock().unwrap_or_else(PoisonError::into_inner);
-                cores[gateway.core()] = Some(counted);
-                next = Instant::now() + COUNT;
-            }
-            rt::sleep(STOP_POLL).await;
+            let archive = board.wait_for(|| board.status().id).await;
+            let page = gateway.unarchived(Unarchived { archive, limit: 0 }).await;
+            let counted = Some(ArchiveBacklog { sessions: page.sessions, events: page.events });
+            self.cores.lock().unwrap_or_else(PoisonError::into_inner)[gateway.core()] = counted;
+            rt::sleep(COUNT).await;
         }
     }
 }

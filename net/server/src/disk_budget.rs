@@ -2,13 +2,13 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use std::{fs, io, thread};
 
 use model::metric::Metric;
 use node::Resources;
 use node::storage::layout;
+use tokio::sync::watch;
 
 /// The time between two measurements.
 const POLL: Duration = Duration::from_secs(1);
@@ -20,12 +20,11 @@ const RESERVE: u64 = 16;
 
 /// Measures the data directory periodically, on a thread that ends with the last handle.
 #[derive(Debug, Clone)]
-pub(crate) struct DiskBudget(Arc<Mutex<Measured>>);
+pub(crate) struct DiskBudget(watch::Receiver<Measured>);
 
 /// The result of the last measurement.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Measured {
-    pub(crate) number: u64,
     /// The number of bytes to free.
     pub(crate) excess: u64,
     /// The bytes above the limit, and those of the whole directory.
@@ -39,20 +38,28 @@ impl DiskBudget {
     /// # Errors
     /// If a thread cannot be started.
     pub(crate) fn start(dir: &Path, max: Option<u64>) -> io::Result<DiskBudget> {
-        let budget = DiskBudget(Arc::default());
-        let (shared, dir) = (Arc::downgrade(&budget.0), dir.to_owned());
-        let watch = move || watch(&shared, &dir, max);
-        thread::Builder::new().name("disk-budget".to_owned()).spawn(watch)?;
-        Ok(budget)
+        let (sender, measured) = watch::channel(Measured::default());
+        let dir = dir.to_owned();
+        let work = move || measure(&sender, &dir, max);
+        thread::Builder::new().name("disk-budget".to_owned()).spawn(work)?;
+        Ok(DiskBudget(measured))
     }
 
     pub(crate) fn measured(&self) -> Measured {
-        *self.0.lock().expect("a panic would have ended the process")
+        *self.0.borrow()
+    }
+
+    /// Waits for the next measurement.
+    pub(crate) async fn next(&self) -> Measured {
+        let mut measured = self.0.clone();
+        measured.mark_unchanged();
+        measured.changed().await.expect("the thread lives as long as a handle");
+        self.measured()
     }
 }
 
-fn watch(shared: &Weak<Mutex<Measured>>, dir: &Path, max: Option<u64>) {
-    while let Some(measured) = shared.upgrade() {
+fn measure(sender: &watch::Sender<Measured>, dir: &Path, max: Option<u64>) {
+    while !sender.is_closed() {
         let of_disk = Resources::look(dir).disk_bytes / 100 * SHARE_PERCENT;
         let max = max.or(Some(of_disk).filter(|bytes| *bytes != 0)).unwrap_or(u64::MAX);
         let bytes = bytes_in(dir);
@@ -60,11 +67,7 @@ fn watch(shared: &Weak<Mutex<Measured>>, dir: &Path, max: Option<u64>) {
         // Exact up to 2^53.
         metrics::gauge!(Metric::DiskExcessBytes.name()).set(over as f64);
         let excess = if over == 0 { 0 } else { over + max / RESERVE };
-        {
-            let mut measured = measured.lock().expect("a panic would have ended the process");
-            *measured = Measured { number: measured.number + 1, excess, over, bytes };
-        }
-        drop(measured);
+        sender.send_replace(Measured { excess, over, bytes });
         thread::sleep(POLL);
     }
 }

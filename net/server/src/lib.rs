@@ -7,14 +7,13 @@
 //! | check the settings | [`preflight`], [`setting_warnings`], [`machine`], `ports` |
 //! | set up the process | `logging`, `notify` for systemd, `signals`, [`ops_files`] |
 //! | join the cluster, open the data | `cluster`, `copied`, `shards` |
-//! | start the archiver | `archiving`, [`archive_lookup`], `disk_budget` |
+//! | start the archiver | `archiving`, `disk_budget` |
 //! | watch for problems | `backlog`, `certificates`, `disk_watch` |
 //! | serve | `listeners` |
 //!
 //! The commands share [`failure`], [`second_signal`], [`secret`] and [`terminal`] with the server.
 #![forbid(unsafe_code)]
 
-pub mod archive_lookup;
 mod archiving;
 mod backlog;
 mod certificates;

@@ -16,8 +16,8 @@ use model::intent::Intent;
 use model::limits::SEGMENT_BYTES;
 use model::metric::Metric;
 use net::{
-    Auth, Bounds, Exposition, Operator, OperatorConfig, ServerTls, StartingNode, StartupListener,
-    Webhooks,
+    ArchiveLookup, Auth, Bounds, Exposition, Operator, OperatorConfig, ServerTls, StartingNode,
+    StartupListener, Webhooks,
 };
 use node::storage::data_dir::provenance::Provenance;
 use node::{Archive, Cores, DataDir, Settings, SettingsFile, StartProgress, Wanted, kept_intent};
@@ -34,7 +34,7 @@ use crate::notify::Notifier;
 use crate::setting_warnings::in_memory;
 use crate::shards::{Opener, replacement_notices};
 use crate::signals::Guard;
-use crate::{archive_lookup, certificates, cluster, logging, machine, ops_files, ports, preflight};
+use crate::{certificates, cluster, logging, machine, ops_files, ports, preflight};
 
 /// The clients whose requests are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,6 +144,7 @@ fn serve(
     let archiving =
         start_archiver(&config, data_dir.path(), membership.cluster(), is_copy, &reconciling)?;
     let archive = archiving.as_ref().map(|archiving| archiving.archiver.clone());
+    let access = archive.clone().map(|archiver| Arc::new(ArchiveAccess(archiver)));
     let settings = Settings {
         data_dir: data_dir.path().to_owned(),
         cores: core_count,
@@ -152,9 +153,7 @@ fn serve(
         segment_bytes: SEGMENT_BYTES,
         cluster,
         intent,
-        archive: archive
-            .clone()
-            .map(|archiver| Arc::new(ArchiveAccess(archiver)) as Arc<dyn Archive>),
+        archive: access.clone().map(|it| it as Arc<dyn Archive>),
     };
     let (startup, provenance) = (membership.startup(), membership.provenance());
     let links = membership.links(&config);
@@ -178,7 +177,7 @@ fn serve(
     let disk_notices = disk_watch.as_ref().map(|watch| watch.notices.clone()).unwrap_or_default();
     let operator = operator
         .with_archive(backlog.as_ref().map(Backlog::watch))
-        .with_archive_lookup(archive_lookup::of(&config.archive))
+        .with_archive_lookup(access.map(|it| it as Arc<dyn ArchiveLookup>))
         .with_reconciliation(reconciling.operator)
         .with_bounds(Bounds {
             session_store_bytes: config.session_store_bytes,

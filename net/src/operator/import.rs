@@ -18,7 +18,7 @@ use node::Gateway;
 
 use super::Operator;
 pub use position::{FoundSession, Position, PositionQuery};
-pub use sessions::shared::archive_lookup::{ArchiveLookup, MarkedLife, MarkedRange};
+pub use sessions::shared::archive_lookup::{ArchiveLookup, Lookup, MarkedLife, MarkedRange};
 
 /// The most sessions in one request for their positions, or in one batch of parts.
 pub const IMPORT_BATCH_SESSIONS_MAX: usize = 256;

@@ -20,7 +20,6 @@ use runtime::rt;
 use serde_json::Value;
 use sessions::auth::callers::Callers;
 use sessions::creation::{empty_part, plain_session};
-use sessions::shared::archive_lookup::look_up;
 
 use super::import::ArchiveLookup;
 
@@ -104,8 +103,7 @@ async fn update(
 
 async fn unused_id(archive: &Arc<dyn ArchiveLookup>) -> Result<SessionId, String> {
     for session in restriction_copies() {
-        let id = session.clone();
-        if look_up(archive, move |archive| archive.session(&id)).await?.is_none() {
+        if archive.session(session.clone()).await?.is_none() {
             return Ok(session);
         }
     }

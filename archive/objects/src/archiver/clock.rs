@@ -20,6 +20,11 @@ pub trait Clock {
 
     fn random(&self) -> u64;
 
+    /// Runs a long computation, if possible without blocking the caller's thread.
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        work()
+    }
+
     /// Cancels the work if it takes longer than `time`.
     async fn timeout<T>(&self, time: Duration, work: impl Future<Output = T>) -> Option<T> {
         match select(pin!(work), pin!(self.sleep(time))).await {

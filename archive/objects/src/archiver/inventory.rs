@@ -9,7 +9,7 @@ use model::ending::NumberedLife;
 use model::ids::Micros;
 use model::reconcile::Tip;
 
-use crate::Objects;
+use super::Backend;
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE};
 use crate::event::Members;
 use crate::keys;
@@ -37,7 +37,7 @@ pub struct Page {
 }
 
 /// A page of the layout `v1` or of PostgreSQL.
-pub async fn of_rows(store: &impl Store, cursor: &Cursor) -> Result<Page, Trouble> {
+async fn of_rows(store: &impl Store, cursor: &Cursor) -> Result<Page, Trouble> {
     let Cursor::V1(after) = cursor else { unreachable!("rows have only their own cursors") };
     let listed = store.sessions(after.as_deref()).await?;
     let next = listed.next.map(|next| Cursor::V1(Some(next)));
@@ -54,13 +54,11 @@ pub async fn of_rows(store: &impl Store, cursor: &Cursor) -> Result<Page, Troubl
     Ok(page)
 }
 
-pub(super) async fn of_objects(
-    objects: &Objects<impl Bucket>,
-    cursor: &Cursor,
-) -> Result<Page, Trouble> {
+pub(super) async fn page(store: &impl Backend, cursor: &Cursor) -> Result<Page, Trouble> {
+    let Some(objects) = store.objects() else { return of_rows(store, cursor).await };
     match cursor {
         Cursor::V1(_) => {
-            let page = of_rows(objects, cursor).await?;
+            let page = of_rows(store, cursor).await?;
             Ok(Page { next: page.next.or(Some(Cursor::Packs(None))), ..page })
         }
         Cursor::Packs(after) => of_pack(objects.bucket(), after.as_deref()).await,

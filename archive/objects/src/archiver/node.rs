@@ -1,5 +1,7 @@
 //! What the archiver's tasks need of their node.
 
+use std::time::Duration;
+
 use model::api::{Event, EventsPage, Reply, Unarchived, UnarchivedPage};
 use model::archived::PackedMark;
 use model::ask::{Ask, ContextQuery, Query};
@@ -8,19 +10,20 @@ use model::ending::LifeMark;
 use model::ids::ArchiveId;
 use model::life::Life;
 
-use super::{Clock, Job, JobOutcome, Status, StatusBoard};
+use super::{Backend, Clock, Status, StatusBoard, Worker, Writer};
 
-/// The transport from one core of a node to the shards and to the worker.
-#[expect(async_fn_in_trait, reason = "a task stays on its core")]
+/// The worker, and the transport to one core of a node.
+///
+/// Once the server stops, requests and sleeps no longer return. So each task halts between two
+/// operations of the worker, and none is cancelled while its write may still reach the store.
+#[expect(async_fn_in_trait, reason = "all tasks run on the archive's thread")]
 pub trait Node: Clock {
+    type Store: Backend;
+    type Time: Clock;
+
     fn core(&self) -> usize;
 
-    fn is_stopping(&self) -> bool;
-
-    fn board(&self) -> &StatusBoard;
-
-    /// Has the worker run a job; `None` if its queue is full.
-    async fn perform(&self, job: Job) -> Option<JobOutcome>;
+    fn worker(&self) -> &Worker<Self::Store, Self::Time>;
 
     /// Sends a request to the group of its session.
     async fn call(&self, ask: Ask) -> Reply;
@@ -44,10 +47,24 @@ pub trait Node: Clock {
     async fn next_excess(&self) -> u64;
 
     /// Has this core's shards free their share of `bytes`. See [`Status::has_tails`].
-    fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool);
+    async fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool);
+
+    /// The simulator puts its checks around the worker here.
+    fn writer(&self) -> &impl Writer {
+        self.worker()
+    }
+
+    fn board(&self) -> &StatusBoard {
+        self.worker().board()
+    }
 
     fn status(&self) -> Status {
         self.board().status()
+    }
+
+    /// Sleeps for a time, or until the status needs the caller.
+    async fn pause(&self, time: Duration, is_needed: impl Fn() -> bool) {
+        self.timeout(time, self.board().wait_until(is_needed)).await;
     }
 
     /// `None` if the events are unavailable, or if another life has the id.

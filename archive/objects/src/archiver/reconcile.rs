@@ -21,10 +21,10 @@ mod findings;
 mod identity;
 mod memory;
 mod repair;
-pub(super) mod requests;
+mod requests;
 pub(crate) mod trust;
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::time::Duration;
 
 use futures_util::future::{join, join5};
@@ -35,14 +35,16 @@ use model::reconcile::{Hold, Order, Reconcile};
 use tokio::sync::Mutex;
 
 use super::status::Permit;
-use super::tasks::STOP_POLL;
 use super::{Node, StatusBoard};
 use findings::Findings;
 pub use memory::Memory;
 pub use trust::{Peer, Place};
 
+/// The first pause before a retry, and the time between two reports.
+const STEP: Duration = Duration::from_millis(200);
+
 /// What reconciliation needs of a node beyond [`Node`].
-#[expect(async_fn_in_trait, reason = "a task stays on its core")]
+#[expect(async_fn_in_trait, reason = "all tasks run on the archive's thread")]
 pub trait Host: Node {
     fn shards(&self) -> u32;
 
@@ -93,7 +95,7 @@ pub struct Start {
 }
 
 impl Start {
-    /// Keeps the node from writing until [`run`] permits it. Must precede the node's first job.
+    /// Keeps the node from writing until [`run`] permits it. Must precede the first write.
     pub fn restrict(&self, board: &StatusBoard) {
         board.set_permit(Permit { trusted: self.trusted(), writable: None });
     }
@@ -122,7 +124,7 @@ struct Reconciler<'a, H> {
     saved: Mutex<Memory>,
 }
 
-/// Reconciles until the server stops. One core does that for the whole node.
+/// Reconciles the whole node, and never returns.
 pub async fn run(host: &impl Host, start: Start) {
     let mut memory = Memory { stopped_on: 0, ..start.memory };
     memory.trust(start.trusted());
@@ -137,10 +139,14 @@ impl<H: Host> Reconciler<'_, H> {
     async fn enforce(&self) {
         let mut held = Some(self.findings.borrow().hold());
         let mut logged = Vec::new();
-        while !self.host.is_stopping() {
+        loop {
+            let has_caught_up = self.host.has_caught_up();
+            if self.findings.borrow().has_caught_up != has_caught_up {
+                self.findings_mut().has_caught_up = has_caught_up;
+            }
             if let Some(order) = self.host.take_order() {
                 tracing::warn!(?order, "an operator has overruled the comparison with the archive");
-                self.findings.borrow_mut().obey(order, self.host.status().id, self.host.wall());
+                self.findings_mut().obey(order, self.host.status().id, self.host.wall());
                 self.update_permit();
             }
             let (hold, problems) = {
@@ -161,7 +167,7 @@ impl<H: Host> Reconciler<'_, H> {
             if let Some(held) = &held {
                 self.host.publish(Report { problems, is_held_back: *held == Hold::All });
             }
-            self.host.sleep(STOP_POLL).await;
+            self.host.sleep(STEP).await;
         }
     }
 
@@ -192,22 +198,14 @@ impl<H: Host> Reconciler<'_, H> {
         self.findings.borrow().counted_in.filter(|it| self.host.status().id == Some(*it))
     }
 
-    /// Sleeps for a time, or until the findings need the caller.
-    async fn pause(&self, time: Duration, is_needed: impl Fn(&Findings) -> bool) {
-        let end = self.host.now() + time;
-        loop {
-            self.host.sleep(STOP_POLL).await;
-            if end <= self.host.now()
-                || self.host.is_stopping()
-                || is_needed(&self.findings.borrow())
-            {
-                return;
-            }
-        }
+    /// The other loops see the change when the caller next waits.
+    fn findings_mut(&self) -> RefMut<'_, Findings> {
+        self.host.board().wake();
+        self.findings.borrow_mut()
     }
 
     /// The pause before a comparison is repeated that has failed so often.
     fn retry_pause(&self, failures: u32) -> Duration {
-        STOP_POLL.saturating_mul(2_u32.saturating_pow(failures)).min(60 * self.start.pause)
+        STEP.saturating_mul(2_u32.saturating_pow(failures)).min(60 * self.start.pause)
     }
 }

@@ -1,7 +1,7 @@
 //! The archive's status, for status pages and the log. Each change is logged once.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use model::ending::NumberedLife;
@@ -11,6 +11,7 @@ use model::limits::{
     ARCHIVE_CONFLICTS_SHOWN_MAX, ARCHIVE_DATABASE_WRITES_AT_ONCE, ARCHIVE_WRITES_AT_ONCE,
 };
 use model::metric::Metric;
+use tokio::sync::Notify;
 
 use crate::ownership::{Claim, Holder, NodeDirectory, Ownership};
 use crate::store::{Identity, Layout};
@@ -106,7 +107,11 @@ impl Status {
 
 /// The status, updated by the archiver's thread.
 #[derive(Debug)]
-pub struct StatusBoard(Mutex<Inner>);
+pub struct StatusBoard {
+    inner: Mutex<Inner>,
+    /// Unlike a `watch`, it wakes in a fixed order, which the simulator needs.
+    changed: Notify,
+}
 
 #[derive(Debug)]
 struct Inner {
@@ -129,7 +134,7 @@ struct Inner {
     lacks_identity: bool,
     /// An operator has accepted the losses of sessions that were created before this time.
     loss_accepted_at: Micros,
-    /// Counts the jobs that have changed the archive.
+    /// Counts the operations that have changed the archive.
     changes: u64,
 }
 
@@ -184,7 +189,7 @@ impl StatusBoard {
         };
         let (errors, conflicts) = (BTreeMap::new(), BTreeSet::new());
         let (differing, rejected) = (BTreeSet::new(), BTreeSet::new());
-        StatusBoard(Mutex::new(Inner {
+        let inner = Mutex::new(Inner {
             status,
             directory,
             errors,
@@ -198,7 +203,29 @@ impl StatusBoard {
             lacks_identity: false,
             loss_accepted_at: Micros(0),
             changes: 0,
-        }))
+        });
+        StatusBoard { inner, changed: Notify::new() }
+    }
+
+    /// Waits until `find` returns a value. It runs again after each failure or conflict, and after
+    /// each update of the archive's identity, owner or permit.
+    pub async fn wait_for<T>(&self, find: impl Fn() -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.notified();
+            match find() {
+                Some(found) => return found,
+                None => changed.await,
+            }
+        }
+    }
+
+    pub(crate) async fn wait_until(&self, is_so: impl Fn() -> bool) {
+        self.wait_for(|| is_so().then_some(())).await;
+    }
+
+    /// Has all waiting tasks check their conditions.
+    pub(crate) fn wake(&self) {
+        self.changed.notify_waiters();
     }
 
     pub fn status(&self) -> Status {
@@ -254,7 +281,7 @@ impl StatusBoard {
 
     /// An operation failed, for another reason than a conflicting event.
     pub(crate) fn fails(&self, operation: ArchiveOperation, error: &str, now: Duration) {
-        let mut inner = self.inner();
+        let mut inner = self.change();
         let worked = inner.errors.is_empty();
         inner.errors.insert(operation, error.to_owned());
         if operation == ArchiveOperation::Write {
@@ -293,7 +320,7 @@ impl StatusBoard {
 
     /// Records the archive's identity.
     pub(crate) fn is(&self, identity: Identity) {
-        let mut inner = self.inner();
+        let mut inner = self.change();
         let known = inner.status.id.replace(identity.id);
         inner.status.conditional = Some(identity.conditional);
         let layout = inner.status.layout.replace(identity.layout);
@@ -315,7 +342,7 @@ impl StatusBoard {
     }
 
     pub(crate) fn set_permit(&self, permit: Permit) {
-        self.inner().status.permit = Some(permit);
+        self.change().status.permit = Some(permit);
     }
 
     /// Whether the node may write to an archive; by default to the present one, if that is known.
@@ -329,7 +356,9 @@ impl StatusBoard {
     }
 
     pub(crate) fn set_lacks_identity(&self, lacks_identity: bool) {
-        self.inner().lacks_identity = lacks_identity;
+        if std::mem::replace(&mut self.inner().lacks_identity, lacks_identity) != lacks_identity {
+            self.wake();
+        }
     }
 
     /// Records advice to the operator.
@@ -360,7 +389,7 @@ impl StatusBoard {
     }
 
     pub(crate) fn set_ownership(&self, claim: &Claim) {
-        let (mut inner, ownership) = (self.inner(), claim.ownership());
+        let (mut inner, ownership) = (self.change(), claim.ownership());
         inner.status.is_inherited = claim.is_inherited();
         let own = inner.status.cluster;
         let before = std::mem::replace(&mut inner.status.ownership, ownership);
@@ -411,6 +440,7 @@ impl StatusBoard {
             );
         }
         if changed {
+            self.wake();
             inner.count_conflicts();
         }
     }
@@ -422,7 +452,7 @@ impl StatusBoard {
 
     /// The archive works, but cannot store this session.
     pub(crate) fn rejects(&self, life: &NumberedLife, error: &str) {
-        let mut inner = self.inner();
+        let mut inner = self.change();
         if inner.rejected.len() < ARCHIVE_CONFLICTS_SHOWN_MAX && inner.rejected.insert(life.clone())
         {
             tracing::error!(
@@ -435,7 +465,7 @@ impl StatusBoard {
 
     /// Archived events of a session are missing or differ.
     pub(crate) fn differs(&self, life: &NumberedLife) {
-        let mut inner = self.inner();
+        let mut inner = self.change();
         if inner.differing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX
             && inner.differing.insert(life.clone())
         {
@@ -501,8 +531,15 @@ impl StatusBoard {
         }
     }
 
-    fn inner(&self) -> std::sync::MutexGuard<'_, Inner> {
-        self.0.lock().expect("a panic would have ended the process")
+    /// The woken tasks need the lock, so they see what the caller changes.
+    fn change(&self) -> MutexGuard<'_, Inner> {
+        let inner = self.inner();
+        self.wake();
+        inner
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().expect("a panic would have ended the process")
     }
 }
 

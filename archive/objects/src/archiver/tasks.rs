@@ -22,9 +22,6 @@ use model::metric::Metric;
 use super::Node;
 use crate::packed::copier::Pace;
 
-/// How often a task checks whether the server stops.
-pub const STOP_POLL: Duration = Duration::from_millis(200);
-
 #[derive(Debug, Clone, Copy)]
 pub struct Schedule {
     /// Its `interval` is also the time between two rounds.
@@ -36,7 +33,7 @@ pub struct Schedule {
     pub wants_packed: bool,
 }
 
-/// Runs the tasks of one core until the server stops. The first core also runs those of the node.
+/// Runs the tasks for one core, and never returns. Those of the whole node use the first core.
 pub async fn run(node: &impl Node, schedule: Schedule) {
     let mut tasks = vec![rounds::run(node, schedule).boxed_local(), evict(node).boxed_local()];
     if node.core() == 0 {
@@ -53,17 +50,17 @@ pub async fn run(node: &impl Node, schedule: Schedule) {
 
 /// Evicts archived events when the disk usage exceeds its limit, while the archive is readable.
 async fn evict(node: &impl Node) {
-    while !node.is_stopping() {
+    loop {
         let (bytes, status) = (node.next_excess().await, node.status());
         let is_usable = !status.refuses_reads && status.is_owner() && status.is_trusted();
         if let Some(archive) = status.id.filter(|_| 0 < bytes && is_usable) {
-            node.evict(archive, bytes, status.has_tails());
+            node.evict(archive, bytes, status.has_tails()).await;
         }
     }
 }
 
 /// Updates the metrics of what waits for the archive.
-fn show_backlog(node: &impl Node, page: &UnarchivedPage) {
+pub(crate) fn show_backlog(node: &impl Node, page: &UnarchivedPage) {
     let gauges = [
         (Metric::ArchivePendingSessions, page.sessions),
         (Metric::ArchivePendingRows, page.events),

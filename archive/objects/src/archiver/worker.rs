@@ -1,47 +1,44 @@
-//! Runs jobs with locks and retries, and updates the archive's status.
+//! Runs operations with locks and retries, and updates the archive's status.
 
 mod checks;
+mod erasing;
 mod reading;
-mod redacting;
+mod writing;
 
 use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join3;
-use model::api::{Event, SessionRow};
-use model::archived::{Forget, Point};
+use model::api::Event;
+use model::archived::Point;
 use model::config::ReadCacheSettings;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Seq, SessionId};
 use model::limits::{
-    ARCHIVE_COMPARES_AT_ONCE, ARCHIVE_READ_SECONDS, ARCHIVE_READS_AT_ONCE, ARCHIVE_WINDOW_OBJECTS,
+    ARCHIVE_COMPARES_AT_ONCE, ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_READS_AT_ONCE, ARCHIVE_WINDOW_OBJECTS,
 };
 use tokio::sync::{Mutex, RwLock, Semaphore};
 
 use crate::archiver::backend::Backend;
 use crate::archiver::cache::ReadCache;
 use crate::archiver::clock::{Clock, backoff};
-use crate::archiver::counting::count_write;
 use crate::archiver::deleted::DeletedSessions;
-use crate::archiver::job::{Job, JobOutcome};
-use crate::archiver::reconcile::requests::Request;
 use crate::archiver::status::{ArchiveOperation, StatusBoard};
+use crate::comparing;
 use crate::event::Line;
-use crate::packed::jobs::{PackedJob, PackedOutcome};
 use crate::packed::packs::PackWatch;
 use crate::redaction::RecentRedactions;
 use crate::store::Trouble;
-use crate::{comparing, forgetting};
+use crate::store::evidence::Counter;
 use checks::{Known, KnownOwner};
 
-/// Attempts of one job, while the archive is considered available.
+/// Attempts of one operation, while the archive is considered available.
 const TRIES: u32 = 5;
-/// The number of locks that sessions share by hash. Jobs of one session run one after another.
+/// The number of locks that sessions share by hash. Writes of one session run in series.
 const TURNS: usize = 256;
-/// Why nothing more of a session is written.
-const DELETED: &str = "the session was deleted";
 
 #[derive(Debug, Clone, Copy)]
 pub struct WorkerSettings {
@@ -56,7 +53,7 @@ pub struct WorkerSettings {
 
 #[derive(Debug)]
 pub struct Worker<S, C> {
-    store: S,
+    store: Rc<S>,
     clock: C,
     settings: WorkerSettings,
     board: Arc<StatusBoard>,
@@ -77,6 +74,10 @@ pub struct Worker<S, C> {
     /// Reads that miss the cache share these in the same way.
     reading: Vec<Mutex<()>>,
     writes: Semaphore,
+    /// The bytes of the writes that wait or run.
+    write_bytes: Semaphore,
+    /// Held while a large part is compressed, so that this takes at most one more CPU.
+    compressing: Mutex<()>,
     reads: Semaphore,
     /// The objects of all windows that are in flight.
     window_reads: Semaphore,
@@ -87,7 +88,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     pub fn new(store: S, clock: C, settings: WorkerSettings, board: Arc<StatusBoard>) -> Self {
         Worker {
             writes: Semaphore::new(board.status().writes_at_once()),
-            store,
+            store: Rc::new(store),
             clock,
             settings,
             board,
@@ -102,6 +103,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             packing: RwLock::default(),
             turns: (0..TURNS).map(|_| RwLock::new(())).collect(),
             reading: (0..TURNS).map(|_| Mutex::new(())).collect(),
+            write_bytes: Semaphore::new(ARCHIVE_JOBS_BYTES_MAX),
+            compressing: Mutex::new(()),
             reads: Semaphore::new(ARCHIVE_READS_AT_ONCE),
             window_reads: Semaphore::new(2 * ARCHIVE_WINDOW_OBJECTS),
             compares: Semaphore::new(ARCHIVE_COMPARES_AT_ONCE),
@@ -113,153 +116,76 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         join3(self.watch(), self.repeat_failed_reads(), self.clean_cache()).await;
     }
 
-    pub async fn perform(&self, job: Job) -> JobOutcome {
-        let mut is_relied_on = job.is_relied_on();
-        let done = match job {
-            Job::Write { row, life, first, events } => {
-                let seqs = (first.0..).map(Seq);
-                let lines: Vec<Line> =
-                    seqs.zip(events).map(|(seq, json)| Line::of_event(seq, json)).collect();
-                assert!(!lines.is_empty(), "a write has events");
-                let written = self.write(&life, &row, &lines).await;
-                // A store without conditional writes declines an incomplete object in every round.
-                is_relied_on =
-                    matches!(written, Ok(JobOutcome::Written { last, .. }) if first <= last);
-                written
-            }
-            Job::Session { row, life, context } => {
-                let write = async |_| match context.clone() {
-                    Some(mut context) => {
-                        let later =
-                            self.redactions(&life).after_state(row.last_seq, row.updated_at);
-                        later.mask_window(&mut context.window);
-                        self.store.write_context(&life, &row, &context).await
-                    }
-                    None => self.store.write_session(&life, &row).await,
-                };
-                self.in_turn(&life, write).await.map(|()| JobOutcome::SessionWritten)
-            }
-            Job::EndTurn { life, record } => {
-                let end = async |_| {
-                    let redactions = self.redactions(&life);
-                    let record = record.as_deref().filter(|it| !it.is_before(&redactions));
-                    forgetting::end_turn(&self.store, &life, record).await
-                };
-                self.in_turn(&life, end).await.map(|()| JobOutcome::SessionWritten)
-            }
-            Job::Packed { archive, job } => {
-                self.packed(archive, &job).await.map(JobOutcome::Packed)
-            }
-            Job::Sweep { now, after } => {
-                let sweep =
-                    async |_| crate::redacting::sweep(&self.store, now, after.as_deref()).await;
-                self.as_writer(ArchiveOperation::Cleanup, sweep).await.map(JobOutcome::Swept)
-            }
-            Job::Redactions { after } => {
-                let list = async |_| self.store.all_redactions(after.as_deref()).await;
-                let page = self.attempts(ArchiveOperation::Read, list).await;
-                page.map(|(marks, next)| JobOutcome::Redactions(marks, next))
-            }
-            Job::RestoreIdentity { evicted, is_last_attempt } => {
-                let restore = Box::pin(self.restore_identity(&evicted, is_last_attempt));
-                restore.await.map(|()| JobOutcome::Done)
-            }
-            Job::Inventory { after } => {
-                let list = async |_| self.store.inventory(&after).await;
-                self.attempts(ArchiveOperation::Read, list).await.map(JobOutcome::Inventory)
-            }
-            Job::IsDeleted(life) => {
-                let read = async |_| self.store.is_deleted(&life).await;
-                self.attempts(ArchiveOperation::Read, read).await.map(JobOutcome::IsDeleted)
-            }
-            Job::EndInheritance => {
-                self.amend_note(|note| note.inherited = false).await.map(|()| JobOutcome::Done)
-            }
-            Job::Read { archive, life, stored, first, last, nearby } => {
-                let timeout = Duration::from_secs(ARCHIVE_READ_SECONDS);
-                let read = async {
-                    let _permit = self.reads.acquire().await;
-                    self.check_archive(archive).await?;
-                    let events = self.read((&life, stored), (first, last), nearby).await;
-                    if matches!(events, Err(Trouble::Conflict(_) | Trouble::Broken(_))) {
-                        self.board.is_unreadable(&life);
-                    }
-                    let events = events?;
-                    // The archive may have been replaced in the meantime.
-                    self.check_archive(archive).await.map(|()| JobOutcome::Events(events))
-                };
-                self.clock.timeout(timeout, read).await.unwrap_or_else(|| {
-                    Err(Trouble::Passing("timeout while reading from the archive".to_owned()))
-                })
-            }
-            Job::Compare { archive, life, stored, events } => {
-                let _permit = self.compares.acquire().await;
-                self.compare(archive, &life, stored, events).await
-            }
-            Job::Forget { life, what: Forget::Text { redactions, step } } => {
-                self.redact(&life, &redactions, step).await
-            }
-            Job::Forget { life, what } => self.forget(&life, what).await,
-            Job::Reconcile { archive, request } => self.reconcile(archive, &request).await,
-        };
-        if is_relied_on && !matches!(done, Err(_) | Ok(JobOutcome::Unavailable(_))) {
-            self.board.count_change();
+    pub fn board(&self) -> &StatusBoard {
+        &self.board
+    }
+
+    /// The store without locks and retries, for reads that must not change the status.
+    pub fn store(&self) -> Rc<S> {
+        Rc::clone(&self.store)
+    }
+
+    /// Succeeds if the archive, not the cache, holds these events, except for line breaks between
+    /// tokens. There must be at least one, in order, without a gap.
+    pub async fn compare(
+        &self,
+        archive: ArchiveId,
+        life: &NumberedLife,
+        stored: Option<Point>,
+        events: Vec<Event>,
+    ) -> Result<(), Trouble> {
+        let _permit = self.compares.acquire().await;
+        self.check_archive(Some(archive)).await?;
+        let lines: Vec<Line> =
+            events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect();
+        let compare = async |_| comparing::first_to_keep(&*self.store, life, stored, &lines).await;
+        if let Some(seq) = self.attempt_read((life, stored), lines[0].seq, compare).await? {
+            self.board.is_unreadable(life);
+            return Err(Trouble::Conflict(seq));
         }
-        done.unwrap_or_else(|trouble| match trouble {
-            Trouble::Conflict(seq) => JobOutcome::Conflict { seq },
-            other => JobOutcome::Unavailable(other.to_string()),
-        })
+        // The disk copies will be deleted for good, so the events must be in this archive.
+        self.confirm_archive(archive).await?;
+        self.must_own().await
     }
 
-    async fn write(
+    /// Reads marks or lists from whichever archive is in place.
+    pub(super) async fn look_up<T>(
         &self,
-        life: &NumberedLife,
-        row: &SessionRow,
-        lines: &[Line],
-    ) -> Result<JobOutcome, Trouble> {
-        let start = self.clock.now();
-        let write = async |archive| {
-            let mut lines = lines.to_vec();
-            self.redactions(life).mask(&mut lines);
-            Ok((archive, self.store.write(life, row, &lines).await?))
-        };
-        let written = self.in_turn(life, write).await;
-        let sizes: Vec<usize> = lines.iter().map(|line| line.json.len()).collect();
-        let inserted = written.as_ref().ok().map(|(_, stored)| stored.inserted);
-        count_write(&row.creator.tenant_id, &sizes, inserted, self.clock.now() - start);
-        let (archive, stored) = written?;
-        Ok(JobOutcome::Written { archive, last: stored.last })
-    }
-
-    /// Runs a write of the layout `v1` or of PostgreSQL, after the session's earlier jobs.
-    async fn in_turn<T>(
-        &self,
-        life: &NumberedLife,
-        write: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+        read: impl AsyncFn(&S) -> Result<T, Trouble>,
     ) -> Result<T, Trouble> {
-        let _turn = self.turn(life.session()).write().await;
-        if self.deleted.borrow().has(life) {
-            return Err(Trouble::Broken(DELETED.to_owned()));
-        }
-        let mut written = self.change(&write).await;
-        if matches!(written, Err(Trouble::Conflict(_))) {
-            self.change(async |_| forgetting::erase_marked(&self.store, life.session()).await)
-                .await?;
-            written = self.change(&write).await;
-        }
-        if matches!(written, Err(Trouble::Conflict(Seq(0)))) {
-            Box::pin(self.note_refusal(life)).await?;
-        }
-        self.report_conflict(life, written.as_ref().err());
-        written
+        self.attempts(ArchiveOperation::Read, async |_| read(&*self.store).await).await
     }
 
-    /// Leaves a trace of a session whose id another one has, so that a restore can name both.
-    async fn note_refusal(&self, life: &NumberedLife) -> Result<(), Trouble> {
-        if self.board.is_new_conflict(life) && !self.store.is_deleted(life).await? {
-            self.amend_note(|note| note.set_refused(&life.life, true)).await?;
-        }
-        Ok(())
+    /// Reads one archive for a comparison with the node.
+    pub(super) async fn inspect<T>(
+        &self,
+        archive: ArchiveId,
+        read: impl AsyncFn(&S) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        let read = async |found| match found == archive {
+            true => read(&*self.store).await.map(Some),
+            false => Ok(None),
+        };
+        self.attempts(ArchiveOperation::Reconcile, read).await?.ok_or_else(replaced)
+    }
+
+    /// Sets a node's counter if its count is still `known`, and returns whether it was.
+    pub(super) async fn raise_counter(
+        &self,
+        archive: ArchiveId,
+        name: &str,
+        known: u64,
+        count: u64,
+    ) -> Result<bool, Trouble> {
+        let raise = async |found| {
+            if found != archive {
+                return Ok(None);
+            }
+            let owner = self.store.owner().await?;
+            let new = Counter { count, archive: archive.0, owner, written_at: self.clock.wall().0 };
+            self.store.replace_counter(name, known, &new).await.map(Some)
+        };
+        self.as_owner(ArchiveOperation::Write, raise).await?.ok_or_else(replaced)
     }
 
     /// Runs an operation that changes the archive.
@@ -284,7 +210,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             true => work(archive).await.map(Some),
             false => Ok(None),
         };
-        self.as_owner(operation, permitted).await?.ok_or_else(refusal)
+        Box::pin(self.as_owner(operation, permitted)).await?.ok_or_else(refusal)
     }
 
     async fn as_owner<T>(
@@ -300,117 +226,6 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             Err(trouble) => Ok(Err(trouble)),
         };
         self.attempts(operation, fenced).await?
-    }
-
-    async fn packed(&self, archive: ArchiveId, job: &PackedJob) -> Result<PackedOutcome, Trouble> {
-        let run = async |_| {
-            let is_forgotten = |life: &NumberedLife| self.deleted.borrow().has(life);
-            let redacted = |life: &NumberedLife| self.redactions(life);
-            self.store.run_packed(job, is_forgotten, redacted).await
-        };
-        let operation = match job {
-            PackedJob::PutPack { .. } | PackedJob::PutObject(_) => ArchiveOperation::Write,
-            PackedJob::Adopt { .. } => ArchiveOperation::Adopt,
-            _ => ArchiveOperation::Cleanup,
-        };
-        let write = async || {
-            self.check_archive(Some(archive)).await?;
-            self.as_writer(operation, &run).await
-        };
-        match job {
-            PackedJob::Encode(_) => run(archive).await,
-            PackedJob::Confirm => self.confirm_archive(archive).await.map(|()| PackedOutcome::Done),
-            PackedJob::PutPack { .. } => {
-                let _turns = self.packing.read().await;
-                write().await
-            }
-            PackedJob::PutObject(part) => {
-                let _turn = self.turn(part.life.session()).write().await;
-                write().await
-            }
-            PackedJob::CheckLiving(life) => {
-                let checked = write().await;
-                self.report_conflict(life, checked.as_ref().err());
-                checked
-            }
-            PackedJob::RemovePack(_) | PackedJob::EraseIfDeleted(_) | PackedJob::Adopt { .. } => {
-                let outcome = write().await?;
-                if let PackedOutcome::Adopted(adopted) = &outcome {
-                    for damage in &adopted.damage {
-                        tracing::error!(damage, "a pack was damaged; its intact parts were kept");
-                    }
-                }
-                Ok(outcome)
-            }
-        }
-    }
-
-    /// Refuses all later writes of a deleted session, after those that have begun, and then takes a
-    /// step of its deletion.
-    async fn forget(&self, life: &NumberedLife, what: Forget) -> Result<JobOutcome, Trouble> {
-        let asked = self.clock.now();
-        let _turn = self.turn(life.session()).read().await;
-        if self.deleted.borrow_mut().add(life.clone(), self.clock.now()) || what == Forget::Writes {
-            drop(self.packing.write().await);
-            self.cache.borrow_mut().forget(life);
-            self.board.dismiss(life);
-        }
-        let Some(archive) = what.archive() else { return Ok(JobOutcome::Forgotten) };
-        self.check_archive(Some(archive)).await?;
-        if let Forget::All { waited_micros, deleted_at: Some(_), .. } = what {
-            // This node may not know yet that another one writes packs.
-            let moment = asked.saturating_sub(Duration::from_micros(waited_micros));
-            if !self.are_packs_gone(moment).await? {
-                return Ok(JobOutcome::Unavailable("packs may still hold the session".to_owned()));
-            }
-        }
-        self.change(async |_| forgetting::forget(&self.store, life, what.clone()).await).await?;
-        Ok(JobOutcome::Forgotten)
-    }
-
-    async fn are_packs_gone(&self, moment: Duration) -> Result<bool, Trouble> {
-        let are_gone = async |_| {
-            let (mut packs, pause) = (self.packs.lock().await, self.settings.check_pause);
-            self.store.are_packs_gone(&mut packs, moment, pause).await
-        };
-        self.attempts(ArchiveOperation::Read, are_gone).await
-    }
-
-    /// Whether the archive, not the cache, holds exactly these events.
-    async fn compare(
-        &self,
-        archive: ArchiveId,
-        life: &NumberedLife,
-        stored: Option<Point>,
-        events: Vec<Event>,
-    ) -> Result<JobOutcome, Trouble> {
-        self.check_archive(Some(archive)).await?;
-        let lines: Vec<Line> =
-            events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect();
-        let compare = async |_| comparing::first_to_keep(&self.store, life, stored, &lines).await;
-        if let Some(seq) = self.attempt_read((life, stored), lines[0].seq, compare).await? {
-            self.board.is_unreadable(life);
-            return Err(Trouble::Conflict(seq));
-        }
-        // The disk copies will be deleted for good, so the events must be in this archive.
-        self.confirm_archive(archive).await?;
-        self.must_own().await.map(|()| JobOutcome::Same)
-    }
-
-    async fn reconcile(
-        &self,
-        archive: ArchiveId,
-        request: &Request,
-    ) -> Result<JobOutcome, Trouble> {
-        let run = async |found| match found == archive {
-            true => request.run(&self.store, archive, self.clock.wall()).await,
-            false => Err(Trouble::Broken("the archive was replaced meanwhile".to_owned())),
-        };
-        let response = match request {
-            Request::Raise { .. } => self.as_owner(ArchiveOperation::Write, run).await,
-            _ => self.attempts(ArchiveOperation::Reconcile, run).await,
-        };
-        response.map(JobOutcome::Reconciled)
     }
 
     fn report_conflict(&self, life: &NumberedLife, trouble: Option<&Trouble>) {
@@ -481,4 +296,8 @@ fn place_of(name: &impl Hash) -> usize {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     usize::try_from(hasher.finish() % TURNS as u64).expect("it is small")
+}
+
+fn replaced() -> Trouble {
+    Trouble::Passing("the archive was replaced meanwhile".to_owned())
 }

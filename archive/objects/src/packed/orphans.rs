@@ -14,7 +14,6 @@ use model::redaction::Ranges;
 
 use super::folder::{self, Folder};
 use super::history::History;
-use super::jobs::Adopted;
 use super::name::Name;
 use super::part::{Frame, Part};
 use super::{packs, replacing};
@@ -24,6 +23,16 @@ use crate::{chunk, digest, marks};
 
 type Parts = BTreeMap<NumberedLife, Vec<Frame>>;
 type Gaps = BTreeMap<NumberedLife, Ranges>;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Adopted {
+    /// The lives that the removed packs held.
+    pub lives: Vec<NumberedLife>,
+    /// Descriptions of damaged packs among them.
+    pub damage: Vec<String>,
+    /// Whether more packs are old enough.
+    pub has_more: bool,
+}
 
 /// What to do with parts that do not follow their life's objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +45,7 @@ enum AtGap {
 
 /// Covers and removes the oldest packs that were written more than `age` microseconds from `now`.
 /// Adopting a pack early is safe, so a wrong clock costs only requests.
-pub(super) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Result<Adopted, Trouble> {
+pub(crate) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Result<Adopted, Trouble> {
     let is_old =
         |key: &String| packs::parse_key(key).is_some_and(|(at, _)| age < at.0.abs_diff(now.0));
     let mut old = packs::list(bucket).await?.into_iter().filter(is_old).peekable();

@@ -66,7 +66,7 @@ fn count_up_to(marks: &Redactions, last: Seq) -> u64 {
 
 impl Part {
     /// Replaces redacted events, and drops what an earlier state knows of them.
-    pub(super) fn mask(&mut self, redactions: &Redactions) {
+    pub(crate) fn mask(&mut self, redactions: &Redactions) {
         redactions.mask(&mut self.lines);
         self.state.mask(self.lines.last().map_or(self.base.seq, |line| line.seq), redactions);
     }
@@ -74,7 +74,7 @@ impl Part {
 
 impl State {
     /// Drops what the state after event `last` knows of events that were redacted later.
-    pub(super) fn mask(&mut self, last: Seq, redactions: &Redactions) {
+    pub(crate) fn mask(&mut self, last: Seq, redactions: &Redactions) {
         if !redactions.after_state(last, self.updated_at).is_empty() {
             self.record = None;
         }

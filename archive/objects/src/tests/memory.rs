@@ -5,24 +5,29 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::api::SessionRow;
 use model::command::Principal;
+use model::config::ReadCacheSettings;
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 
 use crate::Objects;
-use crate::archiver::Clock;
+use crate::archiver::{Clock, StatusBoard, Worker, WorkerSettings};
 use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use crate::digest;
 use crate::event::Line;
+use crate::ownership::NodeDirectory;
 use crate::store::{Store, Trouble};
 
 /// Few, so that lists have several pages.
 const PAGE_NAMES: usize = 3;
+
+pub(super) type MemoryWorker = Worker<Objects<Memory>, Memory>;
 
 /// Clones share the objects.
 #[derive(Debug, Clone, Default)]
@@ -45,6 +50,26 @@ impl Memory {
         let objects = Objects::new(self.clone(), 4);
         done(objects.identify(None)).unwrap();
         objects
+    }
+
+    /// A worker without a cache.
+    pub(super) fn worker(
+        &self,
+        directory: NodeDirectory,
+        check_pause: Duration,
+        identity_age_max: Duration,
+    ) -> MemoryWorker {
+        let board = Arc::new(StatusBoard::new("s3", String::new(), 1, directory));
+        let read_cache = ReadCacheSettings {
+            bytes_max: 0,
+            reclaim_permille: 250,
+            compressed: false,
+            ttl_ms: 100,
+            cleanup_interval_ms: 100,
+        };
+        let settings =
+            WorkerSettings { wants_packed: false, check_pause, identity_age_max, read_cache };
+        Worker::new(Objects::new(self.clone(), 4), self.clone(), settings, board)
     }
 
     pub(super) fn keys(&self, prefix: &str) -> Vec<String> {

@@ -4,30 +4,33 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
+use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::archived::{Forget, PackedMark, PackedProgress, Point};
+use model::ask::{Ask, Query, What};
 use model::context::Kind;
-use model::ending::NumberedLife;
+use model::ending::{LifeMark, NumberedLife};
+use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::life::Life;
-use model::redaction::Redaction;
+use model::redaction::{Redaction, TextStep};
 
-use super::memory::{Memory, done, lines, session};
-use crate::archiver::Job;
+use super::memory::{Memory, MemoryWorker, done, lines, session};
+use crate::archiver::{self, Clock, Writer};
 use crate::comparing::first_to_keep;
 use crate::event::Line;
 use crate::forgetting::forget;
+use crate::ownership::{Holder, NodeDirectory};
 use crate::packed::catalog::{Catalog, Marked};
-use crate::packed::copier::{Copier, Pace, PackedEnds};
+use crate::packed::copier::{Copier, Pace};
 use crate::packed::folder::Folder;
 use crate::packed::history::History;
-use crate::packed::jobs::{PackedJob, PackedOutcome};
 use crate::packed::name::Name;
 use crate::packed::packs::PackWatch;
-use crate::redaction::{RecentRedactions, Redactions};
+use crate::redaction::Redactions;
 use crate::store::{Layout, Store, Trouble};
 use crate::{Objects, keys, redacting};
 
+const ARCHIVE: ArchiveId = ArchiveId(7);
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
 
@@ -45,13 +48,13 @@ struct Node {
     objects: Objects<Memory>,
     copier: Copier,
     sessions: RefCell<BTreeMap<SessionId, Session>>,
-    /// Seconds for which the node hangs before its next put.
+    /// Seconds for which the node hangs after its next read.
     hang: Cell<u64>,
     /// The number of further pauses in which all known sessions get their objects.
     slow_pauses: Cell<u32>,
     /// Microseconds by which its new events are later than those of other nodes.
     delay: u64,
-    recent: RefCell<RecentRedactions>,
+    worker: MemoryWorker,
 }
 
 impl Node {
@@ -59,8 +62,10 @@ impl Node {
         let objects = bucket.node();
         done(objects.switch_to_packed()).unwrap();
         done(objects.identify(None)).unwrap();
-        let copier = Copier::new(Pace::new(Duration::from_secs(5), Duration::from_secs(24 * HOUR)));
-        let (sessions, hang, slow_pauses, recent) = Default::default();
+        let day = Duration::from_secs(24 * HOUR);
+        let copier = Copier::new(ARCHIVE, Pace::new(Duration::from_secs(5), day));
+        let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
+        let (sessions, hang, slow_pauses) = Default::default();
         Node {
             bucket: bucket.clone(),
             objects,
@@ -69,7 +74,7 @@ impl Node {
             hang,
             slow_pauses,
             delay: 0,
-            recent,
+            worker: bucket.worker(directory, day, day),
         }
     }
 
@@ -100,13 +105,13 @@ impl Node {
 
     fn delete(&self, id: &str) {
         self.sessions.borrow_mut().remove(life(id).session());
-        let what = Forget::Objects { archive: ArchiveId(7), deleted_at: self.now().1 };
+        let what = Forget::Objects { archive: ARCHIVE, deleted_at: self.wall() };
         done(forget(&self.objects, &life(id), what)).unwrap();
     }
 
     /// Redacts events in the node's state alone.
     fn redact(&self, id: &str, from: u64, to: u64) -> Redaction {
-        let redaction = Redaction { from: Seq(from), to: Seq(to), at: self.now().1 };
+        let redaction = Redaction { from: Seq(from), to: Seq(to), at: self.wall() };
         let mut sessions = self.sessions.borrow_mut();
         let Session { row, events, .. } = sessions.get_mut(life(id).session()).unwrap();
         Redactions(vec![redaction]).mask(events);
@@ -152,25 +157,44 @@ fn unarchived(session: &Session) -> UnarchivedRow {
     }
 }
 
-impl PackedEnds for Node {
-    async fn unarchived(&self) -> UnarchivedPage {
+impl archiver::Node for Node {
+    type Store = Objects<Memory>;
+    type Time = Memory;
+
+    fn worker(&self) -> &MemoryWorker {
+        &self.worker
+    }
+
+    async fn unarchived_of_node(&self, _: Unarchived) -> UnarchivedPage {
         let mut rows: Vec<_> = self.sessions.borrow().values().map(unarchived).collect();
         rows.retain(|row| row.archived_seq < row.row.last_seq);
         UnarchivedPage { sessions: rows.len() as u64, events: 0, rows }
     }
 
-    async fn session(&self, session: &SessionId) -> Option<UnarchivedRow> {
-        self.sessions.borrow().get(session).map(unarchived)
+    async fn call(&self, ask: Ask) -> Reply {
+        let What::See(Query::Record(_, id)) = &ask.what else { unreachable!("{ask:?}") };
+        let Some(row) = self.sessions.borrow().get(id).map(unarchived) else {
+            return Refusal::from(Code::SessionNotFound).into();
+        };
+        Reply::Unarchived(Box::new(UnarchivedPage { sessions: 1, events: 0, rows: vec![row] }))
     }
 
-    async fn read(&self, life: &Life, _: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
-        let sessions = self.sessions.borrow();
-        let later = sessions.get(&life.session)?.events.iter().filter(|it| page.cursor < it.seq);
-        let event = |line: &Line| Event::new(line.seq, line.json.clone());
-        Some(later.take(page.limit as usize).map(event).collect())
+    async fn read_events(
+        &self,
+        life: &Life,
+        _: Option<Kind>,
+        page: EventsPage,
+    ) -> Option<Vec<Event>> {
+        let lines = self.sessions.borrow().get(&life.session)?.events.clone();
+        if 0 < self.hang.get() {
+            self.bucket.now.update(|now| now + Duration::from_secs(self.hang.take()));
+            self.delete("a");
+        }
+        let later = lines.into_iter().filter(|it| page.cursor < it.seq);
+        Some(later.take(page.limit as usize).map(|it| Event::new(it.seq, it.json)).collect())
     }
 
-    async fn mark(&self, marks: Vec<PackedMark>) -> bool {
+    async fn mark_packed(&self, _: ArchiveId, marks: Vec<PackedMark>) -> bool {
         for PackedMark { session, point, is_stored, .. } in marks {
             if let Some(Session { progress, .. }) = self.sessions.borrow_mut().get_mut(&session) {
                 *progress = Some(progress.unwrap_or_default().after(point, is_stored));
@@ -179,18 +203,31 @@ impl PackedEnds for Node {
         true
     }
 
-    async fn run(&self, job: PackedJob) -> Option<PackedOutcome> {
-        let is_put = matches!(job, PackedJob::PutPack { .. } | PackedJob::PutObject(_));
-        if is_put && 0 < self.hang.get() {
-            self.bucket.now.update(|now| now + Duration::from_secs(self.hang.take()));
-            self.delete("a");
-        }
-        job.run(&self.objects, |_| false, |life| self.recent.borrow().of(life)).await.ok()
+    fn core(&self) -> usize {
+        0
     }
 
-    fn count(&self, _: &str, _: &[usize], _: bool, _: Duration) {}
+    async fn unarchived(&self, _: Unarchived) -> UnarchivedPage {
+        unreachable!("the copier serves all cores")
+    }
 
-    async fn pause(&self) {
+    async fn mark_archived(&self, _: ArchiveId, _: Vec<LifeMark>) -> bool {
+        unreachable!("the archive is packed")
+    }
+
+    async fn needs_room(&self) -> bool {
+        false
+    }
+
+    async fn next_excess(&self) -> u64 {
+        0
+    }
+
+    async fn evict(&self, _: ArchiveId, _: u64, _: bool) {}
+}
+
+impl Clock for Node {
+    async fn sleep(&self, _: Duration) {
         if 0 < self.slow_pauses.get() {
             self.slow_pauses.update(|left| left - 1);
             self.bucket.now.update(|now| now + Duration::from_secs(2 * MINUTE));
@@ -198,9 +235,16 @@ impl PackedEnds for Node {
         }
     }
 
-    fn now(&self) -> (Duration, Micros) {
-        let now = self.bucket.now.get();
-        (now, Micros(100_000_000 + u64::try_from(now.as_micros()).unwrap()))
+    fn now(&self) -> Duration {
+        self.bucket.now.get()
+    }
+
+    fn wall(&self) -> Micros {
+        Micros(100_000_000 + u64::try_from(self.now().as_micros()).unwrap())
+    }
+
+    fn random(&self) -> u64 {
+        self.bucket.random()
     }
 }
 
@@ -252,7 +296,8 @@ fn a_chat_costs_one_put_and_is_whole_after_each_flush() {
         assert_whole(&node);
     }
     // These sessions are older than the copier, so each costs a look for a deletion mark.
-    assert_eq!(requests, (20, 4 + 20));
+    // Each flush also confirms the archive's identity.
+    assert_eq!(requests, (20 + 4, 4 + 20));
     assert_eq!((bucket.keys(keys::PACKS).len(), bucket.keys(keys::PACKED).len()), (0, 20));
     assert!(node.may_evict("chat \"0\""));
 }
@@ -348,12 +393,12 @@ fn an_adoption_with_a_wrong_clock_hides_no_pack_from_a_restore() {
     lost.append("a", 7, "token");
     lost.flush(2 * MINUTE);
     for _ in 0..3 {
-        times.push(lost.now().1);
+        times.push(lost.wall());
         ["a", "b"].into_iter().for_each(|id| lost.append(id, 7, "token"));
         lost.flush(5);
     }
     // The oldest and the newest pack are due, and the one between them is not.
-    done(lost.run(PackedJob::Adopt { now: times[1], age: 1_000_000 })).unwrap();
+    done(lost.worker.adopt(ARCHIVE, times[1], 1_000_000)).unwrap();
     assert_eq!(lost.bucket.keys(keys::PACKS).len(), 1);
     assert_whole(&lost);
     Node::on(&lost.bucket).flush(3 * HOUR);
@@ -389,7 +434,7 @@ fn assert_returned_packs_fill_the_gap(first: u64, second: u64) {
     };
     assert_whole(&node);
     assert!(!is_attachable());
-    done(node.run(PackedJob::Adopt { now: node.now().1, age: 0 })).unwrap();
+    done(node.worker.adopt(ARCHIVE, node.wall(), 0)).unwrap();
     assert_eq!(node.bucket.keys(keys::PACKS), [""; 0]);
     assert_whole(&node);
     assert!(is_attachable());
@@ -418,7 +463,7 @@ fn a_part_that_begins_within_the_newest_object_does_not_take_its_place() {
 
     // An adoption can fail after any of its writes.
     let before = node.bucket.objects.borrow().clone();
-    done(node.run(PackedJob::Adopt { now: Micros(0), age: 0 })).unwrap();
+    done(node.worker.adopt(ARCHIVE, Micros(0), 0)).unwrap();
     assert_whole(&node);
     for written in node.bucket.objects.take() {
         node.bucket.objects.replace(before.clone().into_iter().chain([written]).collect());
@@ -446,7 +491,7 @@ fn assert_later_part_fills_the_gap(counts: [u64; 3]) {
     node.flush(5);
     node.bucket.objects.borrow_mut().remove(&lost);
     assert_whole(&node);
-    done(node.run(PackedJob::Adopt { now: Micros(0), age: 0 })).unwrap();
+    done(node.worker.adopt(ARCHIVE, Micros(0), 0)).unwrap();
     assert_whole(&node);
 }
 
@@ -455,17 +500,16 @@ fn a_failed_adoption_does_not_let_a_check_hide_refused_writes() {
     let lost = Node::on(&Memory::default());
     lost.append("a", 7, "token");
     lost.flush(5);
-    let run = super::checks::start(&lost.bucket, 1);
-    let archive = run(1, super::checks::CHECK).id.unwrap();
-    let is_refused = |job| run(1, Some(Job::Packed { archive, job })).refuses_writes;
-    let adopt = || PackedJob::Adopt { now: lost.now().1, age: 0 };
+    let node = super::checks::Process::start(&lost.bucket, 1);
+    let archive = node.check(1).id.unwrap();
+    let adopt = || node.run(1, node.worker.adopt(archive, Micros(0), 0));
     lost.bucket.is_full.set(true);
-    assert!(is_refused(adopt()));
-    run(1, Some(Job::Session { row: Box::new(lost.get("a").row), life: life("a"), context: None }));
-    assert!(is_refused(PackedJob::CheckLiving(life("a"))));
-    assert!(is_refused(adopt()));
+    assert!(adopt().refuses_writes);
+    node.run(1, node.worker.write_session(&life("a"), &lost.get("a").row, None));
+    assert!(node.run(1, node.worker.check_living(archive, &life("a"))).refuses_writes);
+    assert!(adopt().refuses_writes);
     lost.bucket.is_full.set(false);
-    assert!(!is_refused(adopt()));
+    assert!(!adopt().refuses_writes);
 }
 
 #[test]
@@ -650,7 +694,7 @@ fn a_redaction_replaces_objects_under_their_readers_and_keeps_the_chain() {
     node.append("a", 1, "later");
     node.flush(2 * MINUTE);
     node.bucket.requests.take();
-    done(redacting::sweep(&node.objects, node.now().1, None)).unwrap();
+    done(redacting::sweep(&node.objects, node.wall(), None)).unwrap();
     assert_eq!(node.bucket.requests.get().1, 0, "nothing is replaced twice");
     assert_whole(&node);
 }
@@ -700,7 +744,7 @@ fn a_repeated_adoption_erases_the_text_that_a_failed_one_has_copied() {
     lost.append("a", 5, "secret");
     lost.flush(5);
     let uncovered = lost.bucket.objects.borrow().clone();
-    let adopt = || done(lost.run(PackedJob::Adopt { now: Micros(0), age: 0 })).unwrap();
+    let adopt = || done(lost.worker.adopt(ARCHIVE, Micros(0), 0)).unwrap();
     adopt();
     // The redaction is complete before the first attempt writes its object and fails.
     let written = lost.bucket.objects.replace(uncovered);
@@ -719,14 +763,15 @@ fn a_late_writer_leaves_no_redacted_text() {
         let redaction = node.redact("a", 1, 5);
         done(redacting::redact(&node.objects, &life("a"), &[redaction])).unwrap();
         if is_member {
-            late.recent.borrow_mut().add(&life("a"), redaction, Duration::ZERO);
+            let what = Forget::Text { redactions: vec![redaction], step: TextStep::Writes };
+            done(late.worker.forget(&life("a"), &what)).unwrap();
         }
         for seconds in [5, 2 * MINUTE] {
             late.flush(seconds);
             assert_eq!(node.bucket.with_text("secret").is_empty(), is_member);
             assert_whole(&node);
         }
-        done(redacting::sweep(&node.objects, node.now().1, None)).unwrap();
+        done(redacting::sweep(&node.objects, node.wall(), None)).unwrap();
         assert_eq!(node.bucket.with_text("secret"), [""; 0]);
     }
 }

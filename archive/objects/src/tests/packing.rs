@@ -11,9 +11,10 @@ use model::ending::LifeMark;
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, Micros};
 
-use super::memory::Memory;
+use super::memory::{Memory, MemoryWorker};
+use crate::Objects;
 use crate::archiver::tasks::packing;
-use crate::archiver::{Clock, Job, JobOutcome, Node, StatusBoard};
+use crate::archiver::{Clock, Node};
 use crate::ownership::{Holder, NodeDirectory};
 use crate::packed::copier::Pace;
 use crate::store::{Identity, Layout};
@@ -22,7 +23,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 struct EmptyNode {
     clock: Memory,
-    board: StatusBoard,
+    worker: MemoryWorker,
     /// Keeps the loop for objects in its work.
     is_busy: Cell<bool>,
     /// Whether the loop for packs has asked for news.
@@ -31,18 +32,20 @@ struct EmptyNode {
 
 #[test]
 fn packs_resume_after_a_loss_that_only_their_loop_has_seen() {
-    let (clock, is_busy, was_asked) = Default::default();
+    let clock = Memory::default();
+    // The worker then finds no identity, and leaves the status to the test.
+    clock.is_full.set(true);
     let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
-    let board = StatusBoard::new("s3", String::new(), 1, directory);
-    let node = EmptyNode { clock, board, is_busy, was_asked };
+    let worker = clock.worker(directory, INTERVAL, INTERVAL);
+    let node = EmptyNode { clock, worker, is_busy: Cell::default(), was_asked: Cell::default() };
     let mut task = Box::pin(packing::run(&node, Pace::new(INTERVAL, 600 * INTERVAL)));
     let mut writes_packs = |archive, is_busy| {
-        node.board.is(Identity {
+        node.board().is(Identity {
             id: ArchiveId(archive),
             conditional: true,
             layout: Layout::Packed,
         });
-        node.board.set_ownership(&super::ownership::claim_of_owner());
+        node.board().set_ownership(&super::ownership::claim_of_owner());
         node.is_busy.set(is_busy);
         (0..10).for_each(|_| assert!(task.as_mut().now_or_never().is_none()));
         node.was_asked.take()
@@ -71,6 +74,13 @@ impl Clock for EmptyNode {
 }
 
 impl Node for EmptyNode {
+    type Store = Objects<Memory>;
+    type Time = Memory;
+
+    fn worker(&self) -> &MemoryWorker {
+        &self.worker
+    }
+
     async fn unarchived_of_node(&self, ask: Unarchived) -> UnarchivedPage {
         self.was_asked.set(true);
         self.unarchived(ask).await
@@ -85,18 +95,6 @@ impl Node for EmptyNode {
 
     fn core(&self) -> usize {
         0
-    }
-
-    fn is_stopping(&self) -> bool {
-        false
-    }
-
-    fn board(&self) -> &StatusBoard {
-        &self.board
-    }
-
-    async fn perform(&self, _: Job) -> Option<JobOutcome> {
-        None
     }
 
     async fn call(&self, _: Ask) -> Reply {
@@ -119,5 +117,5 @@ impl Node for EmptyNode {
         0
     }
 
-    fn evict(&self, _: ArchiveId, _: u64, _: bool) {}
+    async fn evict(&self, _: ArchiveId, _: u64, _: bool) {}
 }

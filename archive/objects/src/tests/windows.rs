@@ -17,7 +17,7 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 
 use super::memory::{Memory, done, lines, session};
-use crate::archiver::{Clock, Job, StatusBoard, Worker, WorkerSettings};
+use crate::archiver::{Clock, StatusBoard, Worker, WorkerSettings, Writer};
 use crate::bucket::{Bucket, Listing, Object, Only, Put};
 use crate::event::Line;
 use crate::ownership::{Holder, NodeDirectory};
@@ -125,7 +125,7 @@ fn a_slow_store_gets_no_window() {
 #[test]
 fn a_deletion_during_a_read_leaves_nothing_in_the_cache() {
     let chat = Chat::in_v1(2, "token");
-    let deletion = chat.worker.perform(Job::Forget { life: life(), what: Forget::Writes });
+    let deletion = async { chat.worker.forget(&life(), &Forget::Writes).await };
     chat.round_trips(join(chat.read(1, 256), deletion));
     assert_eq!(chat.round_trips(chat.read(1, 1)), 2);
 }
@@ -173,15 +173,10 @@ impl Chat {
     }
 
     async fn read_some(&self, first: u64, last: u64) -> Result<Vec<Line>, String> {
-        let job = Job::Read {
-            archive: None,
-            life: life(),
-            stored: self.stored,
-            first: Seq(first),
-            last: Seq(last),
-            nearby: Some(Seq(1)..=Seq(self.events)),
-        };
-        let events = Box::pin(self.worker.perform(job)).await.into_events()?;
+        let source = (&life(), self.stored);
+        let nearby = Some(Seq(1)..=Seq(self.events));
+        let events = self.worker.read(None, source, Seq(first)..=Seq(last), nearby).await;
+        let events = events.map_err(|error| error.to_string())?;
         Ok(events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect())
     }
 

@@ -43,7 +43,7 @@ use shard::wal::end;
 use crate::inbox::Inbox;
 use crate::settings::Settings;
 use crate::status::meters::LogMeters;
-use crate::storage::archive::ArchiveClient;
+use crate::storage::archive::{Archive, PendingCompletion};
 use crate::storage::files::{Done, FileThreads, Job, Queue, Work, no_space, remove};
 use crate::storage::inline_sync::InlineSyncPolicy;
 use crate::storage::layout::ShardDir;
@@ -87,7 +87,7 @@ struct State {
     segment_priority: WritePriority,
     flush_priority: WritePriority,
     files: Rc<FileClient>,
-    archive: Rc<ArchiveClient>,
+    archive: Arc<dyn Archive>,
     /// Number of this shard's jobs that are not done yet.
     jobs: Cell<usize>,
     meters: LogMeters,
@@ -118,7 +118,7 @@ impl ShardDisk {
         log: LogWriter,
         inbox: Rc<Inbox>,
         files: Rc<FileClient>,
-        archive: Rc<ArchiveClient>,
+        archive: Arc<dyn Archive>,
     ) -> ShardDisk {
         let end_file = log_end::open(&dir).unwrap_or_else(|error| {
             fatal(Fatal::LogWrite, &format!("cannot open {}: {error}", dir.log_end().display()))
@@ -314,6 +314,11 @@ impl ShardDisk {
             batch,
         }));
     }
+
+    fn deliver(&self, completion: PendingCompletion) {
+        let inbox = Rc::clone(&self.0.inbox);
+        rt::spawn_local(async move { inbox.completion(completion.await) });
+    }
 }
 
 impl Disk for ShardDisk {
@@ -344,18 +349,9 @@ impl Disk for ShardDisk {
                 Work::Read { read, file, offset, bytes }
             }
             // Not counted as jobs: a stopping node need not wait for them.
-            DiskOp::ArchiveRead(ask) => {
-                let known = self.0.archive.read(self.0.shard, ask);
-                return known.into_iter().for_each(|it| self.0.inbox.completion(it));
-            }
-            DiskOp::ArchiveCompare(ask) => {
-                let known = self.0.archive.compare(self.0.shard, ask);
-                return known.into_iter().for_each(|it| self.0.inbox.completion(it));
-            }
-            DiskOp::ArchiveForget(ask) => {
-                let known = self.0.archive.forget(self.0.shard, ask);
-                return known.into_iter().for_each(|it| self.0.inbox.completion(it));
-            }
+            DiskOp::ArchiveRead(ask) => return self.deliver(self.0.archive.read(ask)),
+            DiskOp::ArchiveCompare(ask) => return self.deliver(self.0.archive.compare(ask)),
+            DiskOp::ArchiveForget(ask) => return self.deliver(self.0.archive.forget(ask)),
             DiskOp::EraseBlocks(blocks) => Work::Erase(Box::new(blocks)),
             DiskOp::AwaitRemovals => Work::Barrier(Arc::default()),
         };

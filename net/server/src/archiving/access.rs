@@ -1,43 +1,69 @@
-//! Reads events from the archive for shards that no longer have them.
+//! Passes the requests of shards and APIs to the archive's thread.
 
-use archive::{Archiver, Job, JobOutcome, Rejected};
-use model::api::Event;
-use node::storage::archive::{Archive, OnAnswer};
-use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared};
+use archive::{Archiver, RedactionMark, Trouble, Writer};
+use model::ids::SessionId;
+use model::reconcile::KnownSession;
+use net::{ArchiveLookup, Lookup, MarkedLife, MarkedRange};
+use node::storage::archive::{Archive, PendingCompletion};
+use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion};
 
 #[derive(Debug)]
 pub(crate) struct ArchiveAccess(pub(crate) Archiver);
 
 impl Archive for ArchiveAccess {
-    fn read(&self, ask: ArchiveRead, answer: OnAnswer<Result<Vec<Event>, String>>) {
-        let ArchiveRead { archive, life, stored, first, last, nearby, .. } = ask;
-        let job = Job::Read { archive: Some(archive), life, stored, first, last, nearby };
-        self.ask(job, |outcome| answer(outcome.into_events()));
+    fn read(&self, ask: ArchiveRead) -> PendingCompletion {
+        let ArchiveRead { read, archive, life, stored, first, last, nearby } = ask;
+        let events = self.0.call(0, async move |worker| {
+            worker.read(Some(archive), (&life, stored), first..=last, nearby).await
+        });
+        Box::pin(async move {
+            Completion::ArchiveRead { read, result: events.await.map_err(|it| it.to_string()) }
+        })
     }
 
-    fn compare(&self, ask: ArchiveCompare, answer: OnAnswer<Compared>) {
-        let ArchiveCompare { archive, life, stored, events, .. } = ask;
-        self.ask(Job::Compare { archive, life, stored, events }, |outcome| {
-            answer(match outcome {
-                JobOutcome::Same => Compared::Same,
-                JobOutcome::Conflict { .. } => Compared::Different,
-                _ => Compared::Unavailable,
-            });
-        });
+    fn compare(&self, ask: ArchiveCompare) -> PendingCompletion {
+        let ArchiveCompare { number, archive, life, stored, events } = ask;
+        let bytes = events.iter().map(|event| size_of_val(event) + event.json.len()).sum();
+        let compared =
+            self.0.call(bytes, async move |it| it.compare(archive, &life, stored, events).await);
+        Box::pin(async move {
+            let outcome = match compared.await {
+                Ok(()) => Compared::Same,
+                Err(Trouble::Conflict(_)) => Compared::Different,
+                Err(_) => Compared::Unavailable,
+            };
+            Completion::ArchiveCompared { number, outcome }
+        })
     }
 
-    fn forget(&self, ask: ArchiveForget, answer: OnAnswer<bool>) {
-        let ArchiveForget { life, what, .. } = ask;
-        self.ask(Job::Forget { life, what }, |outcome| {
-            answer(outcome == JobOutcome::Forgotten);
-        });
+    fn forget(&self, ask: ArchiveForget) -> PendingCompletion {
+        let ArchiveForget { number, life, what } = ask;
+        let step = self.0.call(0, async move |worker| worker.forget(&life, &what).await);
+        Box::pin(async move { Completion::ArchiveForgot { number, is_done: step.await.is_ok() } })
     }
 }
 
-impl ArchiveAccess {
-    fn ask(&self, job: Job, done: impl FnOnce(JobOutcome) + Send + 'static) {
-        if let Err(Rejected { done, .. }) = self.0.submit(job, Box::new(done)) {
-            done(JobOutcome::Unavailable("the archiver's queue is full".to_owned()));
-        }
+impl ArchiveLookup for ArchiveAccess {
+    fn session(&self, id: SessionId) -> Lookup<Option<KnownSession>> {
+        self.0.look_up(async move |reader| reader.known_session(&id).await)
+    }
+
+    fn marked_lives(&self) -> Lookup<Vec<MarkedLife>> {
+        self.0.look_up(async |reader| {
+            let marks = reader.all_deletions().await?;
+            Ok(Vec::from_iter(marks.iter().map(|mark| MarkedLife::of(&mark.life))))
+        })
+    }
+
+    fn marked_ranges(&self) -> Lookup<Vec<MarkedRange>> {
+        self.0.look_up(async |reader| {
+            let range = |RedactionMark { life, redaction }| MarkedRange {
+                life: MarkedLife::of(&life),
+                from: redaction.from.0,
+                to: redaction.to.0,
+                redacted_at: redaction.at.0,
+            };
+            Ok(Vec::from_iter(reader.all_redactions().await?.into_iter().map(range)))
+        })
     }
 }

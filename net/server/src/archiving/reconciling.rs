@@ -1,9 +1,9 @@
 //! Connects the comparison of node and archive to the data directory, the shards and the operator.
 
 use std::collections::BTreeSet;
+use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use std::thread;
 use std::time::Duration;
 
 use archive::Archiver;
@@ -18,18 +18,17 @@ use net::Reconciliation;
 use node::storage::archive_memory;
 use node::storage::data_dir::provenance::Provenance;
 use node::{DataDir, NodeStatus, ShardStatus};
-use runtime::rt;
 use serde_json::Value;
 use shard::effect::Lack;
 use shard::shard::Shard;
 
-use super::{Core, POLL};
+use super::Core;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Held while the memory is written. A thread that saves it can outlast the cores.
-static SAVING: Mutex<()> = Mutex::new(());
+/// Whether the server has stopped. Held while the memory is written: the tasks outlast the cores.
+static HAS_STOPPED: Mutex<bool> = Mutex::new(false);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Reconciling {
@@ -63,12 +62,12 @@ pub(crate) fn recall(data_dir: &DataDir, config: &ServeConfig) -> Memory {
 
 /// Records the clean stop of a single node, which spares a moved directory the comparison.
 pub(crate) fn record_stop(config: &ServeConfig, node: &NodeStatus, archiver: &Archiver) {
+    *HAS_STOPPED.lock().unwrap_or_else(PoisonError::into_inner) = true;
     let is_alone = node.intent().write(&config.cluster.write) == [config.cluster.own.clone()];
     // 0.4.0 writes before it raises the counter.
     if !is_alone || node.protocol() < PROTOCOL_7 {
         return;
     }
-    let _saving = SAVING.lock().unwrap_or_else(PoisonError::into_inner);
     if let Ok(memory) = load(&config.data_dir) {
         save(&config.data_dir, memory.stopped(archiver.status().holder.directory));
     }
@@ -154,44 +153,41 @@ fn save(data_dir: &Path, memory: Memory) -> bool {
         .is_ok()
 }
 
-impl Host for Core {
+impl Host for Core<'_> {
     fn shards(&self) -> u32 {
-        self.gateway.placement().shards()
+        self.shards
     }
 
     fn has_caught_up(&self) -> bool {
-        let stopper = self.gateway.stopper();
         // A node whose disk is full needs the archive most.
         let is_current = |it: ShardStatus| it.failing.is_none_or(|(_, lack)| lack == Lack::Room);
-        stopper.status().shards().all(|shard| shard.is_some_and(is_current))
+        self.stopper.status().shards().all(|shard| shard.is_some_and(is_current))
     }
 
     async fn ask_shard(&self, shard: ShardId, step: Reconcile) -> Reply {
-        self.gateway.reconcile(shard, step).await
+        self.on_core(async move |gateway| gateway.reconcile(shard, step).await).await
     }
 
     async fn peers(&self) -> Vec<Peer> {
-        let (stopper, mut peers) = (self.gateway.stopper(), Vec::new());
-        let nodes = stopper.status().intent().write(&self.reconciling.configured);
-        for node in nodes.iter().map(NodeName::tag).filter(|it| *it != stopper.status().own()) {
-            peers.push(peer(&self.gateway.report_of(node).await.unwrap_or_default()));
+        let status = self.stopper.status();
+        let mut peers = Vec::new();
+        let nodes = status.intent().write(&self.reconciling.configured);
+        for node in nodes.iter().map(NodeName::tag).filter(|it| *it != status.own()) {
+            let report = self.on_core(async move |gateway| gateway.report_of(node).await).await;
+            peers.push(peer(&report.unwrap_or_default()));
         }
         peers
     }
 
-    /// A core must not wait for a disk.
     async fn save(&self, memory: Memory) -> bool {
         let data_dir = self.reconciling.data_dir.clone();
-        let builder = thread::Builder::new().name("archive-counter".to_owned());
-        let write = move || {
-            let _saving = SAVING.lock().unwrap_or_else(PoisonError::into_inner);
-            save(&data_dir, memory)
-        };
-        let Ok(saving) = builder.spawn(write) else { return false };
-        while !saving.is_finished() {
-            rt::sleep(POLL).await;
-        }
-        saving.join().unwrap_or(false)
+        let saved = tokio::task::spawn_blocking(move || {
+            let has_stopped = HAS_STOPPED.lock().unwrap_or_else(PoisonError::into_inner);
+            (!*has_stopped).then(|| save(&data_dir, memory))
+        });
+        // After a stop, the task must not go on to raise the counter.
+        let Ok(Some(is_saved)) = saved.await else { return pending().await };
+        is_saved
     }
 
     fn take_order(&self) -> Option<Order> {
@@ -200,9 +196,9 @@ impl Host for Core {
 
     fn publish(&self, report: Report) {
         self.reconciling.operator.publish(&report.problems);
-        self.gateway.stopper().status().set_held_back(report.is_held_back);
+        self.stopper.status().set_held_back(report.is_held_back);
         let losses = [Cause::ArchiveChanged, Cause::ArchiveIncomplete, Cause::ArchiveEventsLost];
         let doubts = report.problems.iter().any(|(cause, _)| losses.contains(cause));
-        self.gateway.stopper().status().set_doubts_archive(doubts);
+        self.stopper.status().set_doubts_archive(doubts);
     }
 }

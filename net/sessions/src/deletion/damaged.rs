@@ -12,7 +12,6 @@ use node::Gateway;
 
 use crate::audit::{self, Action, Actor, Entry};
 use crate::client::Client;
-use crate::shared::archive_lookup::look_up;
 
 /// Whether a single node cannot read a session's record. A remedy takes the record's place then.
 ///
@@ -39,10 +38,10 @@ pub(super) async fn mark_deleted(
     if !discard(gateway, session, None).await? {
         return Ok(false);
     }
-    let (id, mut known) = (session.clone(), None);
+    let mut known = None;
     if let Some(archive) = &client.shared.archive {
         let unavailable = |why| Problem::because(Code::ArchiveReadUnavailable, why);
-        known = look_up(archive, move |archive| archive.session(&id)).await.map_err(unavailable)?;
+        known = archive.session(session.clone()).await.map_err(unavailable)?;
     }
     if created_at.is_some_and(|at| known.as_ref().is_none_or(|known| known.created_at != at)) {
         return Ok(false);

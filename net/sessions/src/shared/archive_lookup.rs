@@ -1,36 +1,25 @@
-//! Reads the node's archive for an import or a damaged session, on a thread of its own.
+//! Reads the node's archive for an import or a damaged session.
 
 use std::fmt;
-use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::pin::Pin;
 
 use model::ending::NumberedLife;
-use model::ids::{Seq, SessionId};
-use model::life::Life;
+use model::ids::SessionId;
 use model::reconcile::KnownSession;
-use runtime::rt;
 use serde::{Deserialize, Serialize};
 
-/// How long the archive may take to respond. The command waits ten seconds for this node.
-const TIMEOUT: Duration = Duration::from_secs(6);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Fails if the archive cannot be read in time.
+pub type Lookup<T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send>>;
 
-/// What requests need from the node's archive. The methods may block.
+/// What requests need from the node's archive.
 pub trait ArchiveLookup: fmt::Debug + Send + Sync {
-    /// The last event of a session; 0 if the archive lacks the session.
-    ///
-    /// # Errors
-    /// If the archive cannot be read, here and below.
-    fn last_seq(&self, life: &Life) -> Result<Seq, String>;
-
     /// The newest session with an id.
-    fn session(&self, id: &SessionId) -> Result<Option<KnownSession>, String>;
+    fn session(&self, id: SessionId) -> Lookup<Option<KnownSession>>;
 
     /// The lives that have a deletion mark.
-    fn marked_lives(&self) -> Result<Vec<MarkedLife>, String>;
+    fn marked_lives(&self) -> Lookup<Vec<MarkedLife>>;
 
-    fn marked_ranges(&self) -> Result<Vec<MarkedRange>, String>;
+    fn marked_ranges(&self) -> Lookup<Vec<MarkedRange>>;
 }
 
 /// Events that have a redaction mark in an archive.
@@ -57,25 +46,4 @@ impl MarkedLife {
         let session = life.session().as_str().to_owned();
         MarkedLife { session, created_at: life.life.created_at.0, generation: life.generation }
     }
-}
-
-/// Runs a lookup without blocking the core.
-pub async fn look_up<T: Send + 'static>(
-    archive: &Arc<dyn ArchiveLookup>,
-    lookup: impl FnOnce(&dyn ArchiveLookup) -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    let (archive, began) = (Arc::clone(archive), Instant::now());
-    let thread = thread::Builder::new().name("archive-lookup".to_owned());
-    let work = move || {
-        runtime::pinning::unpin();
-        lookup(&*archive)
-    };
-    let thread = thread.spawn(work).map_err(|error| error.to_string())?;
-    while !thread.is_finished() {
-        if TIMEOUT < began.elapsed() {
-            return Err("it did not respond in time".to_owned());
-        }
-        rt::sleep(POLL_INTERVAL).await;
-    }
-    thread.join().map_err(|_| "its reader panicked".to_owned())?
 }

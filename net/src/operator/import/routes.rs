@@ -15,7 +15,6 @@ use model::ids::{Seq, SessionId};
 use model::reconcile::{KnownSession, Remedy};
 use sessions::deletion::damaged::discard;
 use sessions::session;
-use sessions::shared::archive_lookup::look_up;
 
 /// Each command of a batch follows its length.
 const LENGTH_BYTES: usize = size_of::<u32>();
@@ -60,14 +59,14 @@ pub(crate) async fn positions(connection: &Connection, request: Request) -> Resu
 /// The lives that have a deletion mark in the node's archive.
 pub(crate) async fn marks(operator: &Operator) -> Result<Value, Problem> {
     let Some(archive) = &operator.archive_lookup else { return Ok(json!([])) };
-    let marks = look_up(archive, |archive| archive.marked_lives()).await;
+    let marks = archive.marked_lives().await;
     Ok(json!(marks.map_err(|why| Problem::because(Code::ArchiveReadUnavailable, why))?))
 }
 
 /// The redaction marks in the node's archive.
 pub(crate) async fn redactions(operator: &Operator) -> Result<Value, Problem> {
     let Some(archive) = &operator.archive_lookup else { return Ok(json!([])) };
-    let marks = look_up(archive, |archive| archive.marked_ranges()).await;
+    let marks = archive.marked_ranges().await;
     Ok(json!(marks.map_err(|why| Problem::because(Code::ArchiveReadUnavailable, why))?))
 }
 

@@ -12,7 +12,6 @@ use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
 
 use super::{ArchiveLookup, Imported, TRIES};
-use sessions::shared::archive_lookup::look_up;
 
 /// Returns `Known` if the run needs no end: it has one, it is active here, or its session is gone.
 ///
@@ -38,9 +37,9 @@ pub(super) async fn end_run(
         }
         cut.last_seq = row.last_seq;
         if let Some(archive) = archive {
-            let life = row.life();
-            match look_up(archive, move |archive| archive.last_seq(&life)).await {
-                Ok(last) if last <= row.last_seq => {}
+            match archive.session(row.id.clone()).await {
+                Ok(None) => {}
+                Ok(Some(it)) if it.created_at != row.created_at || it.last_seq <= row.last_seq => {}
                 Ok(_) => return Err(stays("the archive has later events: run `archive restore`")),
                 Err(why) => return Err(stays(format_args!("the archive cannot be read: {why}"))),
             }

@@ -1,5 +1,5 @@
 //! Runs the shipped archiver in a simulated process. [`Way`] is its bucket and its clock, and
-//! `transport` reaches the shards. `checks` watches its jobs.
+//! `transport` reaches the shards. `checks` watches its operations.
 
 mod checks;
 mod host;
@@ -16,10 +16,10 @@ use model::ids::{Micros, Placement};
 use objects::Objects;
 use objects::archiver::reconcile::{self, Peer, Place, Start};
 use objects::archiver::tasks::{self, Schedule};
-use objects::archiver::{Job, JobOutcome, StatusBoard, Worker, WorkerSettings};
+use objects::archiver::{StatusBoard, Worker, WorkerSettings, Writer};
 use objects::ownership::{Holder, NodeDirectory};
 use objects::packed::copier::Pace;
-use objects::store::Layout;
+use objects::store::{Layout, Trouble};
 use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion};
 
 use crate::base::queue::MILLI;
@@ -157,24 +157,25 @@ impl Archiver {
 
     pub(crate) async fn read(self: Rc<Archiver>, shard: u32, ask: ArchiveRead) {
         let ArchiveRead { read, archive, life, stored, first, last, nearby } = ask;
-        let job = Job::Read { archive: Some(archive), life, stored, first, last, nearby };
-        let result = self.worker.perform(job).await.into_events();
+        let result = self.worker.read(Some(archive), (&life, stored), first..=last, nearby).await;
+        let result = result.map_err(|error| error.to_string());
         self.complete(shard, Completion::ArchiveRead { read, result });
     }
 
     pub(crate) async fn compare(self: Rc<Archiver>, shard: u32, ask: ArchiveCompare) {
         let ArchiveCompare { number, archive, life, stored, events } = ask;
-        let outcome = match self.perform(Job::Compare { archive, life, stored, events }).await {
-            JobOutcome::Same => Compared::Same,
-            JobOutcome::Conflict { .. } => Compared::Different,
-            _ => Compared::Unavailable,
+        let compare = self.worker.compare(archive, &life, stored, events);
+        let outcome = match self.as_owner(compare, Result::is_ok).await {
+            Ok(()) => Compared::Same,
+            Err(Trouble::Conflict(_)) => Compared::Different,
+            Err(_) => Compared::Unavailable,
         };
         self.complete(shard, Completion::ArchiveCompared { number, outcome });
     }
 
     pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveForget) {
         let ArchiveForget { number, life, what } = ask;
-        let is_done = self.perform(Job::Forget { life, what }).await == JobOutcome::Forgotten;
+        let is_done = Writer::forget(&*self, &life, &what).await.is_ok();
         self.complete(shard, Completion::ArchiveForgot { number, is_done });
     }
 

@@ -14,10 +14,8 @@ use super::findings::{Losses, describe};
 use super::memory::Doubt;
 use super::repair::Depth;
 use super::{Host, Reconciler};
-use crate::archiver::job::{Job, JobOutcome};
-use crate::archiver::tasks::STOP_POLL;
+use crate::archiver::Writer;
 use crate::bucket::REQUESTS_AT_ONCE;
-use crate::packed::jobs::{PackedJob, PackedOutcome};
 use crate::store::Layout;
 
 /// Checks of the counter between two samples.
@@ -38,14 +36,11 @@ impl<H: Host> Reconciler<'_, H> {
         let sample_pause = CHECKS_PER_SAMPLE * self.start.pause;
         let (mut failures, mut sample_at) = (0, self.host.now() + sample_pause);
         let mut places = FIRST_PAGES.map(|cursor| (ShardId(0), cursor));
-        while !self.host.is_stopping() {
-            let Some(archive) = self.writable_archive() else {
-                self.host.sleep(STOP_POLL).await;
-                continue;
-            };
+        loop {
+            let archive = self.host.board().wait_for(|| self.writable_archive()).await;
             if self.findings.borrow().audit.is_due() {
                 // Marks of writes from before the rollback may still be on their way.
-                self.pause(self.start.pause.max(self.retry_pause(failures)), |_| false).await;
+                self.host.sleep(self.start.pause.max(self.retry_pause(failures))).await;
                 failures = if self.compare_archive(archive).await { 0 } else { failures + 1 };
                 continue;
             }
@@ -54,12 +49,13 @@ impl<H: Host> Reconciler<'_, H> {
                 self.sample(archive, &mut places).await;
                 sample_at = self.host.now() + sample_pause;
             }
-            self.pause(self.start.pause, |findings| findings.audit.is_due()).await;
+            self.host.pause(self.start.pause, || self.findings.borrow().audit.is_due()).await;
         }
     }
 
     fn writable_archive(&self) -> Option<ArchiveId> {
-        let can_read = self.host.has_caught_up() && !self.findings.borrow().is_uncompared;
+        let findings = self.findings.borrow();
+        let can_read = findings.has_caught_up && !findings.is_uncompared;
         self.archive().filter(|_| can_read && self.host.status().may_write())
     }
 
@@ -74,7 +70,7 @@ impl<H: Host> Reconciler<'_, H> {
             self.walk(archive, sessions, &mut tally).await
         };
         let walked = walked.await;
-        let mut findings = self.findings.borrow_mut();
+        let mut findings = self.findings_mut();
         if walked.is_ok() {
             tally.losses.sessions.retain(|(session, _)| !findings.is_accepted(session));
             let lost: BTreeSet<&Life> = tally.losses.sessions.iter().map(|it| &it.0.life).collect();
@@ -105,7 +101,7 @@ impl<H: Host> Reconciler<'_, H> {
                 let page = self.inventory(archive, shard, cursor).await?;
                 let failures = self.compare_page(archive, &page, Depth::Full, tally).await;
                 if 0 < tally.repaired || !tally.losses.sessions.is_empty() {
-                    self.findings.borrow_mut().memory.doubt = Doubt::Certain;
+                    self.findings_mut().memory.doubt = Doubt::Certain;
                 }
                 // Single sessions must not keep the others from the archive, but an outage does.
                 if let Some(why) = tally.failure.take_if(|_| ARCHIVE_INVENTORY_PAGE / 2 < failures)
@@ -121,10 +117,10 @@ impl<H: Host> Reconciler<'_, H> {
     /// Packs that have returned may hold erased text, and the only copy of evicted events.
     async fn adopt_packs(&self, archive: ArchiveId) -> Result<(), String> {
         while self.host.status().layout != Some(Layout::V1) {
-            let job = PackedJob::Adopt { now: self.host.wall(), age: 0 };
-            match self.perform(Job::Packed { archive, job }).await? {
-                JobOutcome::Packed(PackedOutcome::Adopted(adopted)) if adopted.has_more => {}
-                _ => break,
+            let now = self.host.wall();
+            let adopted = self.change(async || self.host.writer().adopt(archive, now, 0).await);
+            if !adopted.await?.is_some_and(|it| it.has_more) {
+                break;
             }
         }
         Ok(())
@@ -197,7 +193,7 @@ impl<H: Host> Reconciler<'_, H> {
             shard.0 = (shard.0 + u32::from(page.next.is_none())) % self.host.shards();
             *cursor = page.next.unwrap_or(first);
         }
-        let mut findings = self.findings.borrow_mut();
+        let mut findings = self.findings_mut();
         if !tally.losses.sessions.is_empty() && findings.losses.sessions.is_empty() {
             findings.doubt_archive(Doubt::Certain);
         } else if self.host.board().take_new_difference() || 0 < tally.repaired {
@@ -212,14 +208,14 @@ impl<H: Host> Reconciler<'_, H> {
             let first = self.findings.borrow().losses.sessions.front().cloned();
             let Some((session, _)) = first else { break };
             let repair = self.repair(archive, &session, Depth::Sample).await;
-            let sessions = &mut self.findings.borrow_mut().losses.sessions;
+            let sessions = &mut self.findings_mut().losses.sessions;
             let first = sessions.pop_front();
             if !repair.is_ok_and(|it| it.lost.is_none()) {
                 return sessions.extend(first);
             }
             self.host.board().agrees(|life| *life == session.life);
         }
-        let mut findings = self.findings.borrow_mut();
+        let mut findings = self.findings_mut();
         if 0 < findings.losses.more {
             findings.doubt_archive(Doubt::Certain);
         } else if !findings.audit.is_due() {

@@ -12,27 +12,29 @@ use model::limits::{ARCHIVE_FINDINGS_MAX, ARCHIVE_INVENTORY_PAGE};
 use model::reconcile::Tip;
 
 use super::findings::Behind;
-use super::requests::{Request, Response, UNEXPECTED};
-use super::{Host, Reconciler};
-use crate::archiver::inventory::Cursor;
-use crate::archiver::job::{Job, JobOutcome};
-use crate::archiver::tasks::{STOP_POLL, redactions};
+use super::{Host, Reconciler, STEP};
+use crate::archiver::inventory::{self, Cursor};
+use crate::archiver::tasks::redactions;
 use crate::bucket::REQUESTS_AT_ONCE;
+use crate::store::Store;
 
 impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn catch_up(&self) {
         let (mut failures, mut retry_at) = (0, self.host.now());
-        while !self.host.is_stopping() {
-            let is_due = self.findings.borrow().catch_up.is_due() && retry_at <= self.host.now();
-            match self.archive().filter(|_| self.host.has_caught_up()) {
-                Some(archive) if is_due => {
-                    failures = if self.compare_node(archive).await { 0 } else { failures + 1 };
-                    retry_at = self.host.now() + self.retry_pause(failures);
-                }
-                Some(archive) => self.drop_resolved(archive).await,
-                None => {}
+        let has_work = || {
+            let findings = self.findings.borrow();
+            findings.has_caught_up && (findings.memory.is_copy || findings.memory.may_be_behind)
+        };
+        loop {
+            let archive =
+                self.host.board().wait_for(|| self.archive().filter(|_| has_work())).await;
+            if self.findings.borrow().catch_up.is_due() && retry_at <= self.host.now() {
+                failures = if self.compare_node(archive).await { 0 } else { failures + 1 };
+                retry_at = self.host.now() + self.retry_pause(failures);
+            } else {
+                self.drop_resolved(archive).await;
             }
-            self.host.sleep(STOP_POLL).await;
+            self.host.sleep(STEP).await;
         }
     }
 
@@ -47,14 +49,15 @@ impl<H: Host> Reconciler<'_, H> {
             are_repeated.then_some(damage).ok_or("some redactions could not be repeated".to_owned())
         };
         let compared = compared.await;
-        let mut findings = self.findings.borrow_mut();
+        let mut findings = self.findings_mut();
         // An operator has waived it meanwhile.
         if requested <= findings.catch_up.settled {
             return true;
         }
         // One damaged session must not keep all others from clients.
         if compared.is_ok() {
-            (findings.behind, findings.is_uncompared) = (behind, false);
+            findings.behind = behind;
+            findings.is_uncompared = false;
         }
         findings.catch_up.failure = compared.unwrap_or_else(Some);
         if findings.catch_up.failure.is_none() {
@@ -66,10 +69,10 @@ impl<H: Host> Reconciler<'_, H> {
     /// Only a known copy repeats deletions. Any other node may be an original whose archive a copy
     /// has used, and then has the last events of those sessions.
     async fn find_deleted(&self, archive: ArchiveId, behind: &mut Behind) -> Result<(), String> {
-        let mut after = None;
+        let mut after = None::<String>;
         loop {
-            let page = self.request(archive, Request::AllDeletions(after)).await?;
-            let Response::Deletions(marks, next) = page else { return Err(UNEXPECTED.to_owned()) };
+            let page = self.inspect(archive, async |it| it.all_deletions(after.as_deref()).await);
+            let (marks, next) = page.await?;
             for life in marks.into_iter().map(|mark| mark.life) {
                 let session = life.session().clone();
                 // A keeper goes with its last fork.
@@ -100,8 +103,8 @@ impl<H: Host> Reconciler<'_, H> {
         let (mut after, mut damage) = (Cursor::V1(None), None);
         let mut newest: BTreeMap<SessionId, Tip> = BTreeMap::new();
         loop {
-            let page = self.perform(Job::Inventory { after }).await?;
-            let JobOutcome::Inventory(page) = page else { return Err(UNEXPECTED.to_owned()) };
+            let list = async |store: &H::Store| inventory::page(store, &after).await;
+            let page = self.with_retries(async || self.host.worker().look_up(&list).await).await?;
             damage = damage.or(page.damaged.into_iter().next());
             for some in page.lives.chunks(REQUESTS_AT_ONCE) {
                 let are_newer = some.iter().map(async |(life, tip)| {
@@ -157,7 +160,7 @@ impl<H: Host> Reconciler<'_, H> {
         while kept < ARCHIVE_INVENTORY_PAGE {
             let Some(tip) = self.findings.borrow().behind.tips.get(kept).cloned() else { break };
             if self.has_expired(&tip) || self.lacks(archive, &tip).await == Ok(false) {
-                let tips = &mut self.findings.borrow_mut().behind.tips;
+                let tips = &mut self.findings_mut().behind.tips;
                 // A waiver may have emptied the list meanwhile.
                 if kept < tips.len() {
                     tips.remove(kept);
@@ -171,20 +174,21 @@ impl<H: Host> Reconciler<'_, H> {
             if self.serves(archive, &life).await != Ok(false) {
                 return;
             }
-            let mut findings = self.findings.borrow_mut();
+            let mut findings = self.findings_mut();
             // These sessions may have hidden later ones with the same ids.
             if findings.behind.undeleted.pop().is_some() && findings.behind.undeleted.is_empty() {
                 findings.catch_up.requested += 1;
             }
         }
-        let mut findings = self.findings.borrow_mut();
+        let mut findings = self.findings_mut();
         if findings.catch_up.is_due() || !findings.behind.tips.is_empty() {
             return;
         }
         if findings.behind.has_more {
             findings.catch_up.requested += 1;
         } else {
-            (findings.memory.is_copy, findings.memory.may_be_behind) = (false, false);
+            findings.memory.is_copy = false;
+            findings.memory.may_be_behind = false;
         }
     }
 }

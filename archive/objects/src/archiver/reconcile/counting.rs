@@ -2,28 +2,26 @@
 
 use model::ids::ArchiveId;
 
-use super::memory::Doubt;
-use super::requests::{Request, Response};
+use super::memory::{Doubt, Memory};
 use super::{Host, Reconciler};
 use crate::archiver::status::ArchiveOperation;
-use crate::archiver::tasks::STOP_POLL;
 use crate::store::evidence::Counted;
+use crate::store::{Store, Trouble};
 
 impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn count(&self) {
         // The last process may have stopped between a write and its count.
         let mut covered = None;
-        while !self.host.is_stopping() {
+        let wanted = || {
             let status = self.host.status();
-            let may_write = status.is_owner();
             // Such an error stops evictions, and only another request of its kind ends it.
             let has_failed = self.host.board().has_failed(ArchiveOperation::Reconcile);
             // The counter of a copy moves for as long as the original runs.
-            let is_wanted = may_write || has_failed || self.archive().is_none();
-            let Some(archive) = status.id.filter(|_| is_wanted) else {
-                self.host.sleep(STOP_POLL).await;
-                continue;
-            };
+            status.id.filter(|_| status.is_owner() || has_failed || self.archive().is_none())
+        };
+        loop {
+            let archive = self.host.board().wait_for(wanted).await;
+            let may_write = self.host.status().is_owner();
             let changes = Some(self.host.board().changes());
             let has_counter = self.check(archive).await;
             if has_counter && !may_write {
@@ -36,33 +34,31 @@ impl<H: Host> Reconciler<'_, H> {
                 covered = changes;
                 self.begin_writes(archive);
             }
-            self.pause(self.start.pause, |_| self.host.status().id != Some(archive)).await;
+            self.host.pause(self.start.pause, || self.host.status().id != Some(archive)).await;
         }
     }
 
     fn begin_writes(&self, archive: ArchiveId) {
-        self.findings.borrow_mut().raised_in = Some(archive);
+        self.findings_mut().raised_in = Some(archive);
         self.update_permit();
     }
 
     /// Returns whether the counter was read.
     async fn check(&self, archive: ArchiveId) -> bool {
-        let request = Request::Counter(self.start.name.clone());
-        let Ok(Response::Counter(found)) = self.request(archive, request).await else {
-            return false;
-        };
+        let counter = self.inspect(archive, async |store| store.counter(&self.start.name).await);
+        let Ok(found) = counter.await else { return false };
         match found {
             Some(found) => match self.is_moved(archive, found).await {
                 Ok(true) => {
                     tracing::info!("the archive is unchanged since this node's clean stop");
-                    self.findings.borrow_mut().skip_comparison();
+                    self.findings_mut().skip_comparison();
                 }
                 Ok(false) => {}
                 Err(_) => return false,
             },
             None => self.begin_writes(archive),
         }
-        let mut findings = self.findings.borrow_mut();
+        let mut findings = self.findings_mut();
         let lacks_archive = self.start.needed.iter().any(|needed| *needed != archive);
         if findings.counted_in.is_none() && lacks_archive && findings.memory.loss_accepted_at == 0 {
             findings.doubt_archive(Doubt::Certain);
@@ -85,9 +81,12 @@ impl<H: Host> Reconciler<'_, H> {
             return Ok(false);
         }
         let own = board.directory().holder;
-        let Response::Owner(Some(note)) = self.request(archive, Request::Owner).await? else {
-            return Ok(false);
-        };
+        let note = self.inspect(archive, async |store| match store.owner().await {
+            // A damaged note must not stop the comparison.
+            Err(Trouble::Lasting(_)) => Ok(None),
+            note => note,
+        });
+        let Some(note) = note.await? else { return Ok(false) };
         let seat = note.seat(own.node).filter(|_| note.cluster == board.cluster());
         Ok(seat.is_some_and(|it| {
             it.holder.directory == stopped.stopped_on
@@ -98,13 +97,15 @@ impl<H: Host> Reconciler<'_, H> {
     /// The memory allows for the new count before the archive can have it, so that no crash looks
     /// like a rollback.
     async fn raise(&self, archive: ArchiveId) -> bool {
-        self.findings.borrow_mut().memory.attempted += 1;
+        self.findings_mut().memory.attempted += 1;
         self.save().await;
-        let (name, memory) = (self.start.name.clone(), self.memory());
-        let request = Request::Raise { name, found: memory.confirmed, count: memory.attempted };
-        let is_raised = self.request(archive, request).await == Ok(Response::Raised(true));
+        let Memory { confirmed, attempted, .. } = self.memory();
+        let raise = self.with_retries(async || {
+            self.host.worker().raise_counter(archive, &self.start.name, confirmed, attempted).await
+        });
+        let is_raised = raise.await == Ok(true);
         if is_raised {
-            self.findings.borrow_mut().memory.confirmed = memory.attempted;
+            self.findings_mut().memory.confirmed = attempted;
             self.save().await;
         }
         is_raised

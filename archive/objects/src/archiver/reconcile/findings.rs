@@ -27,6 +27,8 @@ pub(super) struct Findings {
     pub(super) unconfirmed: Option<ArchiveId>,
     /// An archive that most nodes have, while no node is known to have another one.
     pub(super) common: Option<ArchiveId>,
+    /// The last result of [`Host::has_caught_up`](super::Host::has_caught_up).
+    pub(super) has_caught_up: bool,
     /// Whether a copy still waits for its first comparison.
     pub(super) is_uncompared: bool,
     pub(super) catch_up: Pass,

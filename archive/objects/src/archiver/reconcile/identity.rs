@@ -15,17 +15,17 @@ use model::reconcile::{Cursor, Reliance};
 use model::redaction::Ranges;
 
 use super::memory::Doubt;
-use super::{Host, Reconciler};
-use crate::archiver::job::{Job, JobOutcome};
-use crate::archiver::tasks::STOP_POLL;
+use super::{Host, Reconciler, STEP};
 
 impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn restore_identity(&self) {
         let patience = 2 * self.start.pause + Duration::from_secs(1);
         let (board, mut since) = (self.host.board(), self.host.now());
-        while !self.host.is_stopping() {
-            self.host.sleep(STOP_POLL).await;
-            if !board.lacks_identity() || board.is_rejected() {
+        let is_wanted = || board.lacks_identity() && !board.is_rejected();
+        loop {
+            self.host.sleep(STEP).await;
+            if !is_wanted() {
+                board.wait_until(is_wanted).await;
                 since = self.host.now();
                 continue;
             }
@@ -42,13 +42,16 @@ impl<H: Host> Reconciler<'_, H> {
                 let proofs = replicas.into_iter().flatten().map(|it| self.proof(archive, it));
                 evicted.extend(join_all(proofs).await);
             }
-            let job = Job::RestoreIdentity { evicted, is_last_attempt };
-            if let Some(JobOutcome::Unavailable(error)) = self.host.perform(job).await {
-                tracing::warn!(error, "cannot write the archive's identity again");
+            let restore = self.host.worker().restore_identity(&evicted, is_last_attempt);
+            if let Err(error) = Box::pin(restore).await {
+                tracing::warn!(
+                    error = error.to_string(),
+                    "cannot write the archive's identity again"
+                );
             }
             // Other objects may have gone too, and there may have been no counter to show that.
-            self.findings.borrow_mut().doubt_archive(Doubt::Possible);
-            self.pause(self.start.pause, |_| false).await;
+            self.findings_mut().doubt_archive(Doubt::Possible);
+            self.host.sleep(self.start.pause).await;
         }
     }
 

@@ -11,18 +11,16 @@ use model::limits::ARCHIVE_PART_BYTES;
 use model::reconcile::Reliance;
 use model::redaction::{Ranges, Redaction, TextStep};
 
-use super::requests::{Request, Response, UNEXPECTED};
 use super::{Host, Reconciler};
-use crate::archiver::job::{Job, JobOutcome};
+use crate::archiver::Writer;
 use crate::archiver::losses::find_losses;
 use crate::deletion::DeletionMark;
 use crate::event::Line;
 use crate::packed::copier::progress;
-use crate::packed::jobs::PackedJob;
 use crate::packed::part::{Part, State};
 use crate::record::RecordDocument;
-use crate::store::Layout;
 use crate::store::evidence::Holding;
+use crate::store::{Layout, Store, Trouble};
 use crate::{digest, keys};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +45,7 @@ struct Pair {
     session: UnarchivedRow,
     /// When the node's state was read.
     captured_at: Micros,
-    holding: Box<Holding>,
+    holding: Holding,
     lost: Ranges,
 }
 
@@ -68,7 +66,7 @@ impl<H: Host> Reconciler<'_, H> {
             return Ok(false);
         }
         let what = Forget::Objects { archive, deleted_at };
-        self.perform(Job::Forget { life: mark.life, what }).await.map(|_| is_needed)
+        self.change(async || self.host.writer().forget(life, &what).await).await.map(|_| is_needed)
     }
 
     /// A session may end during the first attempt, which must not cost a whole pass.
@@ -107,12 +105,14 @@ impl<H: Host> Reconciler<'_, H> {
         if session.progress.is_some() && self.host.status().layout == Some(Layout::V1) {
             return Err("the archive has the layout v1; set STARCITE_ARCHIVE_LAYOUT=packed".into());
         }
-        let holding = match self.request(archive, Request::Holding(life.clone())).await? {
-            Response::Holding(Ok(holding)) => holding,
-            Response::Holding(Err(error)) => {
-                return self.report_conflict(archive, &life, &error).await.map(|()| repair);
-            }
-            _ => return Err(UNEXPECTED.to_owned()),
+        let holding = self.inspect(archive, async |store| match store.holding(&life).await {
+            // The life's objects are damaged, or have two histories.
+            Err(Trouble::Broken(why)) => Ok(Err(why)),
+            holding => holding.map(Ok),
+        });
+        let holding = match holding.await? {
+            Ok(holding) => holding,
+            Err(why) => return self.report_conflict(archive, &life, &why).await.map(|()| repair),
         };
         let lost = replica.evicted.without(&holding.events);
         let mut pair = Pair { archive, session, captured_at, holding, lost };
@@ -152,8 +152,8 @@ impl<H: Host> Reconciler<'_, H> {
             return Ok(false);
         }
         let life = session.numbered_life();
-        let marks = self.request(archive, Request::Redactions(session.row.id.clone())).await?;
-        let Response::Redactions(mut marks) = marks else { return Err(UNEXPECTED.to_owned()) };
+        let mut marks =
+            self.inspect(archive, async |it| it.redactions(life.session()).await).await?;
         marks.retain(|it| it.life.life == life.life && it.life.generation == life.generation);
         let mut redactions: Vec<Redaction> = marks.iter().map(|mark| mark.redaction).collect();
         let unmarked =
@@ -163,7 +163,7 @@ impl<H: Host> Reconciler<'_, H> {
         redactions.extend(unmarked.iter().map(|(from, to)| Redaction { from, to, at }));
         if !unmarked.is_empty() || depth == Depth::Full {
             let what = Forget::Text { redactions, step: TextStep::Objects { archive } };
-            self.perform(Job::Forget { life, what }).await?;
+            self.change(async || self.host.writer().forget(&life, &what).await).await?;
         }
         Ok(!unmarked.is_empty())
     }
@@ -225,8 +225,7 @@ impl<H: Host> Reconciler<'_, H> {
         }
         let written = self.write_objects(pair, is_needed).await;
         // A deletion or a redaction may have missed the new objects.
-        let job = PackedJob::EraseIfDeleted(life);
-        self.perform(Job::Packed { archive: pair.archive, job }).await?;
+        self.change(async || self.host.writer().apply_marks(pair.archive, &life).await).await?;
         written.map(|()| is_needed)
     }
 
@@ -244,27 +243,28 @@ impl<H: Host> Reconciler<'_, H> {
     /// has reported.
     async fn write_rows(&self, pair: &Pair, missing: &Ranges) -> Result<bool, String> {
         let session = &pair.session;
-        let (life, row) = (|| session.numbered_life(), || Box::new(session.row.clone()));
-        let job = Job::Session { row: row(), life: life(), context: session.context.clone() };
-        if self.perform(job).await? != JobOutcome::SessionWritten {
+        let UnarchivedRow { row, context, .. } = session;
+        let life = session.numbered_life();
+        let writer = self.host.writer();
+        let write = async || writer.write_session(&life, row, context.as_deref()).await;
+        if self.change(write).await?.is_none() {
             return Ok(false);
         }
         for (mut first, to) in missing.iter() {
             while first <= to {
                 let lines = self.read(session, first, to.min(keys::object_end(first))).await?;
-                let events = lines.into_iter().map(|line| line.json).collect();
-                match self.perform(Job::Write { row: row(), life: life(), first, events }).await? {
-                    JobOutcome::Written { last, .. } if first <= last => first = last.next(),
-                    JobOutcome::Conflict { .. } => return Ok(false),
-                    _ => return Err(format!("the archive has not stored event {first}")),
+                match self.change(async || writer.write_events(&life, row, &lines).await).await? {
+                    Some((_, last)) if first <= last => first = last.next(),
+                    None => return Ok(false),
+                    Some(_) => return Err(format!("the archive has not stored event {first}")),
                 }
             }
         }
         // The leader writes the record of a session with new events after those.
         let record =
             session.record.clone().filter(|_| session.archived_seq == session.row.last_seq);
-        let record = record.map(|it| Box::new(RecordDocument::new(life(), &session.row, it)));
-        Ok(self.perform(Job::EndTurn { life: life(), record }).await? == JobOutcome::SessionWritten)
+        let record = record.map(|it| RecordDocument::new(life.clone(), row, it));
+        Ok(self.change(async || writer.end_turn(&life, record.as_ref()).await).await?.is_some())
     }
 
     /// Writes objects up to the session's last event, so that no lost pack matters. One of them
@@ -297,8 +297,8 @@ impl<H: Host> Reconciler<'_, H> {
                 if end.seq == session.row.last_seq { state } else { state.without_record() };
             let (life, captured_at) = (session.numbered_life(), *captured_at);
             let part = Part { life, state, captured_at, base, lines, marks: None };
-            let job = PackedJob::PutObject(Box::new(part));
-            self.perform(Job::Packed { archive: *archive, job }).await?;
+            let put = async || self.host.writer().put_object(*archive, part.clone()).await;
+            self.change(put).await?;
             if last <= end.seq {
                 return Ok(());
             }

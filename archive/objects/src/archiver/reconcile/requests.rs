@@ -4,92 +4,32 @@ use model::api::{Reply, UnarchivedRow};
 use model::ask::{Ask, Query};
 use model::ending::NumberedLife;
 use model::error::Code;
-use model::ids::{ArchiveId, Micros, SessionId};
+use model::ids::{ArchiveId, SessionId};
 
 use super::{Host, Reconciler};
-use crate::archiver::job::{Job, JobOutcome};
 use crate::deletion::DeletionMark;
-use crate::ownership::OwnerNote;
-use crate::redaction::RedactionMark;
-use crate::store::evidence::{Counted, Counter, Holding};
 use crate::store::{Store, Trouble};
 
 /// Attempts of one request. An election or a full queue must not cost a whole pass.
 const TRIES: u32 = 4;
-pub(super) const UNEXPECTED: &str = "the archive gave an unexpected response";
-
-#[derive(Debug, Clone)]
-pub enum Request {
-    Counter(String),
-    Raise { name: String, found: u64, count: u64 },
-    Owner,
-    Holding(NumberedLife),
-    AllDeletions(Option<String>),
-    Deletions(SessionId),
-    Redactions(SessionId),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Response {
-    Counter(Option<Counted>),
-    Raised(bool),
-    Owner(Option<OwnerNote>),
-    /// An error if the life's objects are damaged, or have two histories.
-    Holding(Result<Box<Holding>, String>),
-    /// The marks, and where the next page begins.
-    Deletions(Vec<DeletionMark>, Option<String>),
-    Redactions(Vec<RedactionMark>),
-}
-
-impl Request {
-    pub(crate) async fn run(
-        &self,
-        store: &impl Store,
-        archive: ArchiveId,
-        now: Micros,
-    ) -> Result<Response, Trouble> {
-        Ok(match self {
-            Request::Counter(name) => Response::Counter(store.counter(name).await?),
-            Request::Raise { name, found, count } => {
-                let owner = store.owner().await?;
-                let new = Counter { count: *count, archive: archive.0, owner, written_at: now.0 };
-                Response::Raised(store.replace_counter(name, *found, &new).await?)
-            }
-            Request::Owner => Response::Owner(match store.owner().await {
-                // A damaged note must not stop the comparison.
-                Err(Trouble::Lasting(_)) => None,
-                note => note?,
-            }),
-            Request::Holding(life) => Response::Holding(match store.holding(life).await {
-                Err(Trouble::Broken(why)) => Err(why),
-                holding => Ok(Box::new(holding?)),
-            }),
-            Request::AllDeletions(after) => {
-                let (marks, next) = store.all_deletions(after.as_deref()).await?;
-                Response::Deletions(marks, next)
-            }
-            Request::Deletions(id) => Response::Deletions(store.deletions(id).await?, None),
-            Request::Redactions(id) => Response::Redactions(store.redactions(id).await?),
-        })
-    }
-}
 
 impl<H: Host> Reconciler<'_, H> {
-    pub(super) async fn request(
+    pub(super) async fn inspect<T>(
         &self,
         archive: ArchiveId,
-        request: Request,
-    ) -> Result<Response, String> {
-        match self.perform(Job::Reconcile { archive, request }).await? {
-            JobOutcome::Reconciled(response) => Ok(response),
-            _ => Err(UNEXPECTED.to_owned()),
-        }
+        read: impl AsyncFn(&H::Store) -> Result<T, Trouble>,
+    ) -> Result<T, String> {
+        self.with_retries(async || self.host.worker().inspect(archive, &read).await).await
     }
 
-    pub(super) async fn perform(&self, job: Job) -> Result<JobOutcome, String> {
-        self.with_retries(async || match self.host.perform(job.clone()).await {
-            Some(JobOutcome::Unavailable(why)) => Err(why),
-            outcome => outcome.ok_or_else(|| "the archiver's queue is full".to_owned()),
+    /// Changes the archive; `None` after a conflict, which no retry resolves.
+    pub(super) async fn change<T>(
+        &self,
+        write: impl AsyncFn() -> Result<T, Trouble>,
+    ) -> Result<Option<T>, String> {
+        self.with_retries(async || match write().await {
+            Err(Trouble::Conflict(_)) => Ok(None),
+            written => written.map(Some),
         })
         .await
     }
@@ -133,26 +73,21 @@ impl<H: Host> Reconciler<'_, H> {
         archive: ArchiveId,
         life: &NumberedLife,
     ) -> Result<Vec<DeletionMark>, String> {
-        match self.request(archive, Request::Deletions(life.session().clone())).await? {
-            Response::Deletions(marks, _) => {
-                Ok(marks.into_iter().filter(|mark| mark.is_of(life)).collect())
-            }
-            _ => Err(UNEXPECTED.to_owned()),
-        }
+        let marks = self.inspect(archive, async |store| store.deletions(life.session()).await);
+        Ok(marks.await?.into_iter().filter(|mark| mark.is_of(life)).collect())
     }
 
-    pub(super) async fn with_retries<T>(
+    pub(super) async fn with_retries<T, E: ToString>(
         &self,
-        work: impl AsyncFn() -> Result<T, String>,
+        work: impl AsyncFn() -> Result<T, E>,
     ) -> Result<T, String> {
         let mut failures = 0;
-        while !self.host.is_stopping() {
-            match work().await {
+        loop {
+            match Box::pin(work()).await {
                 Err(_) if failures + 1 < TRIES => self.host.sleep(self.retry_pause(failures)).await,
-                result => return result,
+                result => return result.map_err(|error| error.to_string()),
             }
             failures += 1;
         }
-        Err("the server stops".to_owned())
     }
 }

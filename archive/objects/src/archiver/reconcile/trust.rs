@@ -8,7 +8,6 @@ use model::ids::ArchiveId;
 
 use super::{Host, Reconciler};
 use crate::archiver::status::Permit;
-use crate::archiver::tasks::STOP_POLL;
 
 /// What another data node reports.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -80,29 +79,28 @@ impl Census<'_> {
 impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn decide_trust(&self) {
         let mut attempts = 0;
-        while !self.host.is_stopping() {
+        loop {
             let found = self.host.status().id;
             let untrusted = found.filter(|it| self.memory().trusted() != Some(*it));
             let Some(present) = untrusted else {
                 attempts = 0;
                 if let Some(trusted) = found {
-                    self.findings.borrow_mut().memory.is_found_again =
-                        self.start.lost.contains(&trusted);
+                    self.findings_mut().memory.is_found_again = self.start.lost.contains(&trusted);
                 }
-                self.findings.borrow_mut().unconfirmed = None;
-                self.host.sleep(STOP_POLL).await;
+                self.findings_mut().unconfirmed = None;
+                self.host.board().wait_until(|| self.host.status().id != found).await;
                 continue;
             };
             let peers = self.host.peers().await;
             self.note_census(&Census { present, peers: &peers });
             let pause = self.retry_pause(attempts / 8).min(self.start.pause);
             attempts = attempts.saturating_add(1);
-            self.pause(pause, |_| self.host.status().id != Some(present)).await;
+            self.host.pause(pause, || self.host.status().id != Some(present)).await;
         }
     }
 
     fn note_census(&self, census: &Census<'_>) {
-        let (mut findings, present) = (self.findings.borrow_mut(), census.present);
+        let (mut findings, present) = (self.findings_mut(), census.present);
         let traces = match &self.start.needed[..] {
             [] => self.start.checkpointed.as_slice(),
             needed => needed,

@@ -9,25 +9,21 @@ use model::context::Kind;
 use model::error::Code;
 use model::life::Life;
 
-use super::STOP_POLL;
 use crate::archiver::node::Node;
 
 /// The time between two checks of the sessions with conflicts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Checks the sessions with conflicts until the server stops.
 pub(super) async fn dismiss_ended(node: &impl Node) {
-    let mut next = node.now();
-    while !node.is_stopping() {
-        if next <= node.now() {
-            for troubled in node.board().troubled() {
-                if !node.is_stopping() && has_ended(node, &troubled.life).await {
-                    node.board().dismiss(&troubled);
-                }
+    let board = node.board();
+    loop {
+        board.wait_until(|| !board.troubled().is_empty()).await;
+        node.sleep(CHECK_INTERVAL).await;
+        for troubled in board.troubled() {
+            if has_ended(node, &troubled.life).await {
+                board.dismiss(&troubled);
             }
-            next = node.now() + CHECK_INTERVAL;
         }
-        node.sleep(STOP_POLL).await;
     }
 }
 

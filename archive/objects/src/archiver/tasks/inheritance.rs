@@ -11,9 +11,9 @@ use model::ids::{ArchiveId, Micros, SessionId};
 use model::intent::is_private;
 use model::reconcile::Tip;
 
-use super::STOP_POLL;
-use crate::archiver::inventory::{Cursor, Page};
-use crate::archiver::{Job, JobOutcome, Node};
+use crate::archiver::Node;
+use crate::archiver::inventory::{self, Cursor, Page};
+use crate::store::Store;
 
 /// The most sessions that the status names.
 const NAMED_MAX: usize = 3;
@@ -32,25 +32,18 @@ struct Search {
 }
 
 pub(super) async fn run(node: &impl Node, interval: Duration) {
-    let (mut search, mut next) = (None::<Search>, node.now());
-    while !node.is_stopping() {
-        let status = node.status();
-        let archive = status.id.filter(|_| status.is_inherited);
-        if archive != search.as_ref().map(|search| search.archive) {
-            node.board().set_unrestored(Vec::new());
-            search = archive.map(|archive| Search {
-                archive,
-                cursor: Some(Cursor::V1(None)),
-                page: None,
-            });
+    let inherited = || Some(node.status()).filter(|status| status.is_inherited)?.id;
+    let pause = interval.clamp(PAUSE_MIN, PAUSE_MAX);
+    loop {
+        let archive = node.board().wait_for(inherited).await;
+        let has_ended = || inherited() != Some(archive);
+        let mut search = Search { archive, cursor: Some(Cursor::V1(None)), page: None };
+        while !has_ended() {
+            if search.advance(node).await.is_none() {
+                node.pause(pause, has_ended).await;
+            }
         }
-        let Some(search) = search.as_mut().filter(|_| next <= node.now()) else {
-            node.sleep(STOP_POLL).await;
-            continue;
-        };
-        if search.advance(node).await.is_none() {
-            next = node.now() + interval.clamp(PAUSE_MIN, PAUSE_MAX);
-        }
+        node.board().set_unrestored(Vec::new());
     }
 }
 
@@ -58,14 +51,12 @@ impl Search {
     /// Checks one page. Returns `None` unless the next one can follow at once.
     async fn advance(&mut self, node: &impl Node) -> Option<()> {
         let Some(after) = self.cursor.clone() else {
-            node.perform(Job::EndInheritance).await;
+            node.worker().amend_note(|note| note.inherited = false).await.ok()?;
             return None;
         };
         if self.page.as_ref().is_none_or(|(_, listed)| *listed + PAGE_AGE_MAX <= node.now()) {
-            let JobOutcome::Inventory(page) = node.perform(Job::Inventory { after }).await? else {
-                return None;
-            };
-            self.page = Some((page, node.now()));
+            let page = node.worker().look_up(async |store| inventory::page(store, &after).await);
+            self.page = Some((page.await.ok()?, node.now()));
         }
         let (page, mut named) = (&mut self.page.as_mut()?.0, Vec::<SessionId>::new());
         while let Some((life, Tip { expires_at, .. })) =
@@ -101,8 +92,6 @@ async fn is_missing(
         Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => {}
         _ => return None,
     }
-    match node.perform(Job::IsDeleted(life.clone())).await? {
-        JobOutcome::IsDeleted(is_deleted) => Some(!is_deleted),
-        _ => None,
-    }
+    let is_deleted = node.worker().look_up(async |store| store.is_deleted(life).await);
+    Some(!is_deleted.await.ok()?)
 }

@@ -12,11 +12,10 @@ use model::life::Life;
 use model::limits::PAGE_LIMIT_MAX;
 use model::redaction::{Ranges, Redact, Redaction};
 
-use super::STOP_POLL;
-use crate::archiver::job::{Job, JobOutcome};
 use crate::archiver::node::Node;
 use crate::event::Members;
 use crate::redaction::Redactions;
+use crate::store::Store;
 
 /// The pause after a first failure. It doubles with each further one.
 const FIRST_RETRY: Duration = Duration::from_millis(250);
@@ -24,33 +23,24 @@ const FIRST_RETRY: Duration = Duration::from_millis(250);
 /// Compares when the node starts or finds another archive, and then twice within `erase_within`.
 pub(super) async fn run(node: &impl Node, erase_within: Duration) {
     let period = erase_within / 2;
-    let (mut known, mut next, mut retry) = (None, node.now(), FIRST_RETRY);
-    while !node.is_stopping() {
-        let status = node.status();
-        let is_due = |archive: &ArchiveId| known != Some(*archive) || next <= node.now();
-        let Some(archive) = status.id.filter(is_due) else {
-            node.sleep(STOP_POLL).await;
-            continue;
-        };
+    let mut retry = FIRST_RETRY;
+    loop {
+        let archive = node.board().wait_for(|| node.status().id).await;
         let is_done = repeat_all(node, archive).await;
-        (known, next) = (Some(archive), node.now() + if is_done { period } else { retry });
+        let pause = if is_done { period } else { retry };
+        node.pause(pause, || node.status().id != Some(archive)).await;
         retry = if is_done { FIRST_RETRY } else { period.min(2 * retry) };
     }
 }
 
 /// Returns whether all sessions could be compared.
 pub(crate) async fn repeat_all(node: &impl Node, archive: ArchiveId) -> bool {
-    let (mut after, mut is_done) = (None, true);
+    let mut after = None::<String>;
+    let mut is_done = true;
     loop {
-        let Some(JobOutcome::Redactions(marks, next)) =
-            node.perform(Job::Redactions { after }).await
-        else {
-            return false;
-        };
+        let page = node.worker().look_up(async |it| it.all_redactions(after.as_deref()).await);
+        let Ok((marks, next)) = page.await else { return false };
         for (life, redactions) in Redactions::by_life(marks) {
-            if node.is_stopping() {
-                return false;
-            }
             // The redactions of its forks decide what a keeper holds.
             if !is_keeper(life.session.as_str()) {
                 is_done &= repeat(node, archive, &life, &redactions).await.is_some();

@@ -1,5 +1,5 @@
-//! Copies sessions in the layout `v1` and to PostgreSQL. Each core copies the sessions that its
-//! shards lead.
+//! Copies sessions in the layout `v1` and to PostgreSQL. Each core has its own rounds, for the
+//! sessions that its shards lead.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -16,9 +16,10 @@ use model::life::Life;
 use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_SESSIONS_PER_SCAN};
 use tokio::sync::Notify;
 
-use super::{STOP_POLL, Schedule, show_backlog};
-use crate::archiver::{Job, JobOutcome, Node};
+use super::{Schedule, show_backlog};
+use crate::archiver::{Node, Writer};
 use crate::copying::{Ends, Lingering, Round, copy, in_turns};
+use crate::event::Line;
 use crate::record::RecordDocument;
 use crate::store::Layout;
 
@@ -56,35 +57,32 @@ struct Turn<'a, N> {
     is_over: Cell<bool>,
 }
 
-/// Runs rounds until the server stops.
 pub(super) async fn run(node: &impl Node, schedule: Schedule) {
     let mut rounds = Rounds { node, schedule, lingering: Lingering::default() };
     let interval = schedule.pace.interval;
-    let (mut next, mut is_behind, mut was_copying) = (node.now() + interval, false, false);
-    while !node.is_stopping() {
+    let mut next = node.now() + interval;
+    let mut is_behind = false;
+    node.sleep(interval).await;
+    loop {
+        let archive = node.board().wait_for(|| rounds.archive()).await;
         let now = node.now();
-        // Without rounds in between, a session that receives more events than one round copies
-        // would never be complete.
-        if now < next && !is_behind {
-            node.sleep(STOP_POLL.min(next - now)).await;
-            continue;
-        }
-        let Some(archive) = rounds.archive() else {
-            (next, is_behind) = (now + interval.min(STOP_POLL), false);
-            // The first core shows the backlog of a packed archive for all.
-            if std::mem::take(&mut was_copying) {
-                show_backlog(node, &UnarchivedPage::default());
-            }
-            continue;
-        };
+        let is_between = is_behind && now < next;
         // Rounds in between write only whole objects. Others would cost a request each time.
-        let linger = if now < next { schedule.linger.max(interval) } else { schedule.linger };
+        let linger = if is_between { schedule.linger.max(interval) } else { schedule.linger };
         let time = if is_behind { Duration::ZERO } else { ROUND_PACE.min(interval / 2) };
-        if next <= now {
+        if !is_between {
             next = now + interval;
         }
-        was_copying = true;
         is_behind = rounds.run_one(archive, linger, time).await;
+        // Without rounds in between, a session that receives more events than one round copies
+        // would never be complete.
+        if !is_behind {
+            node.sleep(next.saturating_sub(node.now())).await;
+        }
+        // The first core shows the backlog of a packed archive for all.
+        if rounds.archive().is_none() {
+            show_backlog(node, &UnarchivedPage::default());
+        }
     }
 }
 
@@ -105,7 +103,7 @@ impl<N: Node> Rounds<'_, N> {
                 Copied::Cut => is_behind = true,
                 Copied::Interrupted => return false,
             }
-            if round.is_over() || self.node.is_stopping() {
+            if round.is_over() {
                 return is_behind;
             }
         }
@@ -129,9 +127,6 @@ impl<N: Node> Rounds<'_, N> {
             while copied != Copied::Interrupted {
                 let Some((due, row)) = queue.borrow_mut().next() else { break };
                 node.sleep(due.saturating_sub(node.now())).await;
-                if node.is_stopping() {
-                    break;
-                }
                 copied = copied.max(self.copy_session(archive, row, &marks).await);
             }
             copied
@@ -203,8 +198,7 @@ impl<N: Node> Ends for Turn<'_, N> {
         row: &SessionRow,
         context: Option<Box<ContextState>>,
     ) -> bool {
-        let job = Job::Session { row: Box::new(row.clone()), life: life.clone(), context };
-        self.node.perform(job).await == Some(JobOutcome::SessionWritten)
+        self.node.writer().write_session(life, row, context.as_deref()).await.is_ok()
     }
 
     async fn write(
@@ -213,19 +207,13 @@ impl<N: Node> Ends for Turn<'_, N> {
         row: &SessionRow,
         events: Vec<Event>,
     ) -> Option<(ArchiveId, Seq)> {
-        let first = events.first()?.seq;
-        let events = events.into_iter().map(|event| event.json).collect();
-        let job = Job::Write { row: Box::new(row.clone()), life: life.clone(), first, events };
-        let outcome = self.node.perform(job).await;
+        let lines = Vec::from_iter(events.into_iter().map(|it| Line::of_event(it.seq, it.json)));
+        let written = self.node.writer().write_events(life, row, &lines).await;
         self.is_over.set(self.deadline <= self.node.now());
-        match outcome {
-            Some(JobOutcome::Written { archive, last }) => Some((archive, last)),
-            _ => None,
-        }
+        written.ok()
     }
 
     async fn end_turn(&self, life: &NumberedLife, record: Option<RecordDocument>) -> bool {
-        let job = Job::EndTurn { life: life.clone(), record: record.map(Box::new) };
-        self.node.perform(job).await == Some(JobOutcome::SessionWritten)
+        self.node.writer().end_turn(life, record.as_ref()).await.is_ok()
     }
 }

@@ -3,27 +3,26 @@
 
 use std::time::Duration;
 
-use super::STOP_POLL;
-use crate::archiver::job::{Job, JobOutcome};
-use crate::archiver::node::Node;
+use crate::archiver::{Node, Writer};
 
 /// The time until the first sweep, and until the next one after a failure. A node that is restarted
 /// every day must sweep too.
 const FIRST_PAUSE: Duration = Duration::from_secs(10 * 60);
 
-/// Sweeps twice within `erase_within`, until the server stops.
+/// Sweeps twice within `erase_within`.
 pub(super) async fn run(node: &impl Node, erase_within: Duration) {
     let period = erase_within / 2;
-    let (mut next, mut after) = (node.now() + period.min(FIRST_PAUSE), None);
-    while !node.is_stopping() {
-        if node.now() < next || !node.status().may_write() {
-            node.sleep(STOP_POLL).await;
+    let mut after = None::<String>;
+    node.sleep(period.min(FIRST_PAUSE)).await;
+    loop {
+        node.board().wait_until(|| node.status().may_write()).await;
+        let Ok(next) = node.writer().sweep(node.wall(), after.as_deref()).await else {
+            node.sleep(period.min(FIRST_PAUSE)).await;
             continue;
-        }
-        match node.perform(Job::Sweep { now: node.wall(), after: after.clone() }).await {
-            Some(JobOutcome::Swept(None)) => (next, after) = (node.now() + period, None),
-            Some(JobOutcome::Swept(page)) => after = page,
-            _ => next = node.now() + period.min(FIRST_PAUSE),
+        };
+        after = next;
+        if after.is_none() {
+            node.sleep(period).await;
         }
     }
 }

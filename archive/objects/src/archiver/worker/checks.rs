@@ -34,7 +34,7 @@ pub(super) type KnownOwner = Option<(ArchiveId, Claim, Duration)>;
 
 impl<S: Backend, C: Clock> Worker<S, C> {
     /// Checks the archive at once and then periodically, so that the status is current even without
-    /// jobs, and so that this cluster rejects the claims of others.
+    /// work, and so that this cluster rejects the claims of others.
     pub(super) async fn watch(&self) {
         loop {
             // The attempts themselves log failures.
@@ -63,7 +63,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         if !self.settings.wants_packed || self.layout() != Some(Layout::V1) {
             return Ok(());
         }
-        let switch = async |_| self.store.switch_layout().await;
+        let Some(objects) = self.store.objects() else { return Ok(()) };
+        let switch = async |_| objects.switch_to_packed().await;
         self.attempts(ArchiveOperation::Write, switch).await?;
         self.identity_since(self.clock.now()).await.map(drop)
     }
@@ -107,7 +108,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             let known = first_attempt.take().or(*known);
             let claim = known.filter(|known| known.0 == archive).map(|known| known.1);
             let claim = claim.unwrap_or_else(|| Claim::new(own, archive));
-            Ok((archive, claim.check((&self.store, archive), own, || self.clock.now()).await?))
+            Ok((archive, claim.check((&*self.store, archive), own, || self.clock.now()).await?))
         };
         let (archive, claim) = Box::pin(self.attempts(ArchiveOperation::Owner, check)).await?;
         *known = Some((archive, claim, began));
@@ -115,9 +116,9 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         Ok(claim.ownership())
     }
 
-    pub(super) async fn amend_note(&self, change: impl Fn(&mut OwnerNote)) -> Result<(), Trouble> {
+    pub(crate) async fn amend_note(&self, change: impl Fn(&mut OwnerNote)) -> Result<(), Trouble> {
         self.must_own().await?;
-        let amend = async |_| ownership::amend(&self.store, &change).await;
+        let amend = async |_| ownership::amend(&*self.store, &change).await;
         self.attempts(ArchiveOperation::Owner, amend).await?;
         self.ownership(Duration::ZERO).await.map(drop)
     }
@@ -190,7 +191,9 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         self.store.identify(None).await
     }
 
-    pub(super) async fn restore_identity(
+    /// Writes a lost identity again, if a counter or evicted events prove it. Without a proof, the
+    /// last attempt gives the archive a new id.
+    pub(crate) async fn restore_identity(
         &self,
         evicted: &[(ArchiveId, NumberedLife, Ranges)],
         is_last_attempt: bool,
@@ -238,7 +241,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     /// Confirms that the data was read from this archive, which may have been replaced since the
     /// last check.
-    pub(super) async fn confirm_archive(&self, archive: ArchiveId) -> Result<(), Trouble> {
+    pub(crate) async fn confirm_archive(&self, archive: ArchiveId) -> Result<(), Trouble> {
         if self.identity_since(self.clock.now()).await?.id == archive {
             return Ok(());
         }

@@ -13,7 +13,8 @@ use model::archived::Point;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Seq};
 use model::limits::{
-    ARCHIVE_OBJECT_EVENTS, ARCHIVE_WINDOW_BYTES, ARCHIVE_WINDOW_OBJECTS, PAGE_BYTES_MAX,
+    ARCHIVE_OBJECT_EVENTS, ARCHIVE_READ_SECONDS, ARCHIVE_WINDOW_BYTES, ARCHIVE_WINDOW_OBJECTS,
+    PAGE_BYTES_MAX,
 };
 use model::metric::Metric;
 
@@ -41,8 +42,32 @@ struct Window {
 }
 
 impl<S: Backend, C: Clock> Worker<S, C> {
-    /// The first of the wanted events, all of the same 256; at least one.
-    pub(super) async fn read(
+    /// The first of the wanted events, all of the same 256; at least one. Line breaks between
+    /// tokens may have become spaces. `nearby` are the evicted events around them, if the reader
+    /// may continue in either direction.
+    pub async fn read(
+        &self,
+        archive: Option<ArchiveId>,
+        source: Source<'_>,
+        wanted: RangeInclusive<Seq>,
+        nearby: Option<RangeInclusive<Seq>>,
+    ) -> Result<Vec<Event>, Trouble> {
+        let read = Box::pin(async {
+            let _permit = self.reads.acquire().await;
+            self.check_archive(archive).await?;
+            let events = self.read_cached(source, wanted.into_inner(), nearby).await;
+            if matches!(events, Err(Trouble::Conflict(_) | Trouble::Broken(_))) {
+                self.board.is_unreadable(source.0);
+            }
+            let events = events?;
+            // The archive may have been replaced in the meantime.
+            self.check_archive(archive).await.map(|()| events)
+        });
+        let read = self.clock.timeout(Duration::from_secs(ARCHIVE_READ_SECONDS), read).await;
+        read.ok_or_else(|| Trouble::Passing("timeout while reading from the archive".to_owned()))?
+    }
+
+    async fn read_cached(
         &self,
         source: Source<'_>,
         (first, last): (Seq, Seq),
@@ -206,9 +231,12 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         window: Window,
         lines: &mut Vec<Line>,
     ) {
-        let split = async |seqs| self.store.split_read(life, stored, seqs).await;
-        let later = split(window.later).await.unwrap_or_default();
-        let earlier = split(window.earlier).await.unwrap_or_default();
+        let split = async |seqs| match self.store.objects() {
+            Some(objects) => objects.reads_of_objects(life, stored, seqs).await.unwrap_or_default(),
+            None => keys::split_read(seqs, keys::object_end),
+        };
+        let later = split(window.later).await;
+        let earlier = split(window.earlier).await;
         let mut reads = FuturesUnordered::new();
         for seqs in later.iter().chain(earlier.iter().rev()).take(ARCHIVE_WINDOW_OBJECTS) {
             let Ok(permit) = self.window_reads.try_acquire() else { break };

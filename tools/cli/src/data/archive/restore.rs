@@ -23,7 +23,6 @@ use model::error::Fatal;
 use model::ids::{ArchiveId, Micros, SessionId};
 use model::limits::RUN_TTL_SECONDS_MAX;
 use net::PositionQuery;
-use server::archive_lookup::known_session;
 
 use crate::base::duration;
 use crate::base::failure::Failure;
@@ -188,7 +187,7 @@ impl Restoring<'_> {
         if !self.target.damaged(session, None)? {
             return Ok(());
         }
-        let known = known_session(&self.source.browser, session);
+        let known = self.source.browser.known_session(session);
         let unrestorable = |why| {
             let text = format!("session {session} is damaged on the server, and {why}");
             Failure::new(Fatal::Corruption, escaped(&text))

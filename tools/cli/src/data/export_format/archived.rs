@@ -6,7 +6,6 @@ use model::expiry::Expiry;
 use model::history::{ContextState, Import, ImportedSession, OptionalFields};
 use model::ids::Seq;
 use model::life::Life;
-use server::archive_lookup::last_event;
 
 use super::{PIECE_BYTES, Recorded, Replay, SessionState};
 use crate::data::archive::messages::Messages;
@@ -28,7 +27,10 @@ impl<'a> ArchivedSession<'a> {
     /// # Errors
     /// If the archive cannot be read, here and below.
     pub(crate) fn open(browser: &'a Browser, session: Attachment) -> Result<Self, String> {
-        let last = last_event(browser, &session)?;
+        let last = match session.packed {
+            Some(_) => session.row.last_seq,
+            None => browser.bounds(&session.row.id)?.map_or(Seq(0), |(_, last)| last),
+        };
         let Attachment { row, generation, packed } = session;
         let record = packed.map(|packed| packed.record);
         Ok(ArchivedSession { browser, row, generation, last, record, ahead: Vec::new() })

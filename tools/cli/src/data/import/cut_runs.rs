@@ -7,7 +7,6 @@ use archive::Browser;
 use model::history::{CutRun, RestoreStep};
 use model::ids::Micros;
 use model::life::Life;
-use server::archive_lookup::archived_end;
 
 use super::Target;
 use crate::base::failure::Failure;
@@ -45,7 +44,7 @@ impl CutRuns {
     ) -> Result<u64, Failure> {
         let mut ended = 0;
         for (life, cut) in self.0 {
-            let outcome = match archive.map(|browser| archived_end(browser, &life)) {
+            let outcome = match archive.map(|browser| browser.last_seq(&life)) {
                 Some(Err(why)) => Err(format!("the archive cannot be read: {why}")),
                 Some(Ok(last)) if cut.last_seq < last => {
                     Err("the archive has later events: run `archive restore`".to_owned())

@@ -1,17 +1,21 @@
-//! Checks the results of an archiver's jobs while the run goes on.
+//! Checks the results of an archiver's operations while the run goes on.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use model::archived::Forget;
+use model::api::SessionRow;
+use model::archived::{Forget, Point};
 use model::ending::NumberedLife;
-use model::ids::{ArchiveId, Seq};
-use objects::archiver::{Job, JobOutcome};
+use model::history::ContextState;
+use model::ids::{ArchiveId, Micros, Seq};
+use objects::archiver::Writer;
 use objects::chunk;
 use objects::event::Line;
 use objects::packed::catalog::{Catalog, Marked};
-use objects::packed::jobs::{PackedJob, PackedOutcome};
+use objects::packed::orphans::Adopted;
+use objects::packed::part::{Frame, Part};
+use objects::record::RecordDocument;
 use objects::store::Trouble;
 
 use super::Archiver;
@@ -28,15 +32,15 @@ const RESTORE_INTERVAL: u64 = 500 * MILLI;
 pub(super) struct Checks {
     /// The lives whose deletion has reached the worker, and whether it has confirmed a step.
     deleted: RefCell<BTreeMap<NumberedLife, bool>>,
-    /// The lives that are being written, each with the number of its job.
+    /// The lives that are being written, each with the number of its operation.
     writing: RefCell<BTreeSet<(NumberedLife, u64)>>,
-    jobs: Cell<u64>,
+    operations: Cell<u64>,
     races: Cell<u64>,
     /// The last lives of reused ids that were written, each with its archive and its first event.
     written: RefCell<VecDeque<(ArchiveId, NumberedLife, Line)>>,
     /// The last sessions that were written to packs, each with its last event.
     promised: RefCell<VecDeque<(NumberedLife, Seq)>>,
-    /// The number of the first job after the store went back in time.
+    /// The number of the first operation after the store went back in time.
     rollback: Cell<Option<u64>>,
 }
 
@@ -49,20 +53,39 @@ impl Archiver {
     /// The store has gone back in time, and breaks the promises of earlier packs.
     pub(crate) fn forget_promises(&self) {
         self.checks.promised.take();
-        self.checks.rollback.set(Some(self.checks.jobs.get()));
+        self.checks.rollback.set(Some(self.checks.operations.get()));
     }
 
-    /// Runs a job, and checks its result.
-    pub(super) async fn perform(&self, job: Job) -> JobOutcome {
+    /// Runs an operation. `has_acted` says whether it has changed the archive, or has permitted an
+    /// eviction, which only the owner may do.
+    pub(super) async fn as_owner<T>(
+        &self,
+        work: impl Future<Output = T>,
+        has_acted: impl Fn(&T) -> bool,
+    ) -> T {
         let contest = self.setup.contest.as_ref().map(|contest| (contest, contest.now.get()));
-        let number = self.checks.begin(&job);
-        let outcome = Box::pin(self.worker.perform(job.clone())).await;
-        if let Some((contest, began)) = contest.filter(|_| has_acted_as_owner(&job, &outcome)) {
+        let result = Box::pin(work).await;
+        if let Some((contest, began)) = contest.filter(|_| has_acted(&result)) {
             let is_shared = contest.has_rival_owned_since(self.setup.holder, began);
             assert!(!is_shared, "two servers own the archive");
         }
-        self.checks.end(number, job, &outcome);
-        outcome
+        result
+    }
+
+    /// The same for a write of one life.
+    async fn write<T>(
+        &self,
+        life: &NumberedLife,
+        work: impl Future<Output = T>,
+        has_acted: impl Fn(&T) -> bool,
+    ) -> T {
+        let entry = (life.clone(), self.checks.begin());
+        self.checks.writing.borrow_mut().insert(entry.clone());
+        let result = self.as_owner(work, &has_acted).await;
+        self.checks.writing.borrow_mut().remove(&entry);
+        let is_late = self.checks.deleted.borrow().get(life) == Some(&true) && has_acted(&result);
+        assert!(!is_late, "{life:?} was written after the worker had confirmed its deletion");
+        result
     }
 
     /// Reads lives while their ids are erased and used again, as a node does that was restored from
@@ -74,15 +97,8 @@ impl Archiver {
             self.way.desk.rest(LIFE_READ_INTERVAL).await;
             let next = self.checks.written.borrow().get(turn % LIVES_READ).cloned();
             let Some((archive, life, line)) = next else { continue };
-            let read = Job::Read {
-                archive: Some(archive),
-                life: life.clone(),
-                stored: None,
-                first: line.seq,
-                last: line.seq,
-                nearby: None,
-            };
-            if let JobOutcome::Events(events) = reader.perform(read).await {
+            let read = reader.read(Some(archive), (&life, None), line.seq..=line.seq, None).await;
+            if let Ok(events) = read {
                 let found = Line::of_event(events[0].seq, events[0].json.clone());
                 let is_same = chunk::first_missing(&[found], &[line]).is_none();
                 assert!(is_same, "{life:?} has the event of another life");
@@ -116,62 +132,116 @@ impl Archiver {
     }
 }
 
-impl Checks {
-    /// Returns the job's number.
-    fn begin(&self, job: &Job) -> u64 {
-        let number = self.jobs.replace(self.jobs.get() + 1);
-        self.writing.borrow_mut().extend(written_life(job).map(|life| (life.clone(), number)));
-        if let Some(life) = deleted_life(job) {
-            self.deleted.borrow_mut().entry(life.clone()).or_default();
+impl Writer for Archiver {
+    async fn write_events(
+        &self,
+        life: &NumberedLife,
+        row: &SessionRow,
+        lines: &[Line],
+    ) -> Result<(ArchiveId, Seq), Trouble> {
+        let write = self.worker.write_events(life, row, lines);
+        let (archive, last) = self.write(life, write, Result::is_ok).await?;
+        if lines[0].seq <= last {
+            self.checks.note_written(archive, life.clone(), &lines[0]);
+        }
+        Ok((archive, last))
+    }
+
+    async fn write_session(
+        &self,
+        life: &NumberedLife,
+        row: &SessionRow,
+        context: Option<&ContextState>,
+    ) -> Result<(), Trouble> {
+        self.write(life, self.worker.write_session(life, row, context), Result::is_ok).await
+    }
+
+    async fn end_turn(
+        &self,
+        life: &NumberedLife,
+        record: Option<&RecordDocument>,
+    ) -> Result<(), Trouble> {
+        self.write(life, self.worker.end_turn(life, record), Result::is_ok).await
+    }
+
+    async fn put_pack(
+        &self,
+        archive: ArchiveId,
+        frames: &[Frame],
+        now: Micros,
+    ) -> Result<Option<String>, Trouble> {
+        let number = self.checks.begin();
+        let key = self.as_owner(self.worker.put_pack(archive, frames, now), Result::is_ok).await?;
+        if self.checks.rollback.get() <= Some(number) {
+            let deleted = self.checks.deleted.borrow();
+            let mut promised = self.checks.promised.borrow_mut();
+            let written = frames.iter().filter(|it| !deleted.contains_key(&it.life));
+            written.for_each(|it| promised.push_front((it.life.clone(), it.name.end.seq)));
+            promised.truncate(LIVES_READ);
+        }
+        Ok(key)
+    }
+
+    async fn put_object(&self, archive: ArchiveId, part: Part) -> Result<Option<Point>, Trouble> {
+        let life = part.life.clone();
+        let first = part.lines.first().cloned();
+        let put = self.worker.put_object(archive, part);
+        let end = self.write(&life, put, |it| matches!(it, Ok(Some(_)))).await?;
+        if let Some(first) = first {
+            self.checks.note_written(archive, life, &first);
+        }
+        Ok(end)
+    }
+
+    async fn remove_pack(&self, archive: ArchiveId, key: &str) -> Result<(), Trouble> {
+        self.as_owner(self.worker.remove_pack(archive, key), Result::is_ok).await
+    }
+
+    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble> {
+        self.as_owner(self.worker.apply_marks(archive, life), Result::is_ok).await
+    }
+
+    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble> {
+        self.as_owner(self.worker.check_living(archive, life), Result::is_ok).await
+    }
+
+    async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> Result<Adopted, Trouble> {
+        self.as_owner(self.worker.adopt(archive, now, age), Result::is_ok).await
+    }
+
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
+        self.as_owner(self.worker.sweep(now, after), Result::is_ok).await
+    }
+
+    async fn forget(&self, life: &NumberedLife, what: &Forget) -> Result<(), Trouble> {
+        let checks = &self.checks;
+        let number = checks.begin();
+        let is_deletion = !matches!(what, Forget::Text { .. });
+        if is_deletion {
+            checks.deleted.borrow_mut().entry(life.clone()).or_default();
         }
         // This step sends no request, so only the lock can make it wait.
-        if let Job::Forget { life, what: Forget::Writes } = job {
-            self.races.set(self.races.get() + u64::from(self.has_write_before(life, number)));
+        if *what == Forget::Writes && checks.has_write_before(life, number) {
+            checks.races.set(checks.races.get() + 1);
         }
-        number
+        let forget = self.worker.forget(life, what);
+        let result = self.as_owner(forget, |it| it.is_ok() && what.archive().is_some()).await;
+        assert!(!checks.has_write_before(life, number), "an erasure of {life:?} overtook a write");
+        if is_deletion && result.is_ok() {
+            checks.deleted.borrow_mut().insert(life.clone(), true);
+        }
+        result
+    }
+}
+
+impl Checks {
+    /// Returns the operation's number.
+    fn begin(&self) -> u64 {
+        self.operations.replace(self.operations.get() + 1)
     }
 
     fn has_write_before(&self, life: &NumberedLife, number: u64) -> bool {
         self.writing.borrow().iter().any(|write| write.0 == *life && write.1 < number)
-    }
-
-    fn end(&self, number: u64, job: Job, outcome: &JobOutcome) {
-        if let Job::Forget { life, .. } = &job {
-            assert!(
-                !self.has_write_before(life, number),
-                "an erasure of {life:?} overtook a write"
-            );
-        }
-        let mut deleted = self.deleted.borrow_mut();
-        if let Some(life) = deleted_life(&job).filter(|_| *outcome == JobOutcome::Forgotten) {
-            deleted.insert(life.clone(), true);
-        }
-        if let Some(life) = written_life(&job) {
-            self.writing.borrow_mut().remove(&(life.clone(), number));
-            let is_late = deleted.get(life) == Some(&true) && has_acted_as_owner(&job, outcome);
-            assert!(!is_late, "{life:?} was written after the worker had confirmed its deletion");
-        }
-        match (job, outcome) {
-            (Job::Write { life, first, events, .. }, JobOutcome::Written { archive, last })
-                if first <= *last =>
-            {
-                self.note_written(*archive, life, &Line::of_event(first, events[0].clone()));
-            }
-            (Job::Packed { archive, job: PackedJob::PutObject(part) }, JobOutcome::Packed(_)) => {
-                if let Some(first) = part.lines.first() {
-                    self.note_written(archive, part.life.clone(), first);
-                }
-            }
-            (Job::Packed { job: PackedJob::PutPack { frames, .. }, .. }, JobOutcome::Packed(_))
-                if self.rollback.get() <= Some(number) =>
-            {
-                let mut promised = self.promised.borrow_mut();
-                let written = frames.iter().filter(|it| !deleted.contains_key(&it.life));
-                written.for_each(|it| promised.push_front((it.life.clone(), it.name.end.seq)));
-                promised.truncate(LIVES_READ);
-            }
-            _ => {}
-        }
     }
 
     fn note_written(&self, archive: ArchiveId, life: NumberedLife, first: &Line) {
@@ -181,41 +251,5 @@ impl Checks {
             written.push_front((archive, life, first.clone()));
             written.truncate(LIVES_READ);
         }
-    }
-}
-
-fn written_life(job: &Job) -> Option<&NumberedLife> {
-    match job {
-        Job::Write { life, .. } | Job::Session { life, .. } | Job::EndTurn { life, .. } => {
-            Some(life)
-        }
-        Job::Packed { job: PackedJob::PutObject(part), .. } => Some(&part.life),
-        _ => None,
-    }
-}
-
-fn deleted_life(job: &Job) -> Option<&NumberedLife> {
-    match job {
-        Job::Forget { life, what } if !matches!(what, Forget::Text { .. }) => Some(life),
-        _ => None,
-    }
-}
-
-/// Whether a job has changed the archive, or has permitted an eviction.
-fn has_acted_as_owner(job: &Job, outcome: &JobOutcome) -> bool {
-    match (job, outcome) {
-        (Job::Forget { what, .. }, JobOutcome::Forgotten) => what.archive().is_some(),
-        (Job::Packed { job: PackedJob::Encode(_) | PackedJob::Confirm, .. }, _) => false,
-        (Job::Packed { job: PackedJob::PutObject(_), .. }, JobOutcome::Packed(outcome)) => {
-            matches!(outcome, PackedOutcome::Stored(_))
-        }
-        _ => matches!(
-            outcome,
-            JobOutcome::Written { .. }
-                | JobOutcome::SessionWritten
-                | JobOutcome::Packed(_)
-                | JobOutcome::Swept(_)
-                | JobOutcome::Same
-        ),
     }
 }

@@ -12,10 +12,11 @@ use model::ask::{Ask, Query};
 use model::ending::{LifeMark, mark_archived};
 use model::error::Code;
 use model::ids::{ArchiveId, GroupId, Micros, SessionId};
-use objects::archiver::{Clock, Job, JobOutcome, Node, StatusBoard};
+use objects::Objects;
+use objects::archiver::{Clock, Node, Worker, Writer};
 use shard::effect::EvictionOrder;
 
-use super::{Archiver, Setup};
+use super::{Archiver, Setup, Way};
 use crate::base::queue::SECOND;
 use crate::machines::tasks::{Desk, Word};
 
@@ -95,20 +96,19 @@ impl Clock for Core {
 }
 
 impl Node for Core {
+    type Store = Objects<Way>;
+    type Time = Way;
+
     fn core(&self) -> usize {
         self.shard as usize
     }
 
-    fn is_stopping(&self) -> bool {
-        false
+    fn worker(&self) -> &Worker<Objects<Way>, Way> {
+        &self.archiver.worker
     }
 
-    fn board(&self) -> &StatusBoard {
-        &self.archiver.board
-    }
-
-    async fn perform(&self, job: Job) -> Option<JobOutcome> {
-        Some(self.archiver.perform(job).await)
+    fn writer(&self) -> &impl Writer {
+        &*self.archiver
     }
 
     async fn call(&self, ask: Ask) -> Reply {
@@ -141,7 +141,7 @@ impl Node for Core {
         self.desk().excess().await
     }
 
-    fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool) {
+    async fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool) {
         let bytes = bytes.div_ceil(u64::from(self.archiver.setup.placement.shards()));
         self.desk().tell(self.shard, Word::Evict(EvictionOrder { archive, bytes, has_tails }));
     }

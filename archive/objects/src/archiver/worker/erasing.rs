@@ -1,0 +1,88 @@
+//! The archiver's steps in a deletion or a redaction.
+
+use std::time::Duration;
+
+use model::archived::Forget;
+use model::ending::NumberedLife;
+use model::redaction::{Redaction, TextStep};
+
+use super::Worker;
+use crate::archiver::backend::Backend;
+use crate::archiver::clock::Clock;
+use crate::archiver::status::ArchiveOperation;
+use crate::redaction::Redactions;
+use crate::store::Trouble;
+use crate::{forgetting, redacting};
+
+impl<S: Backend, C: Clock> Worker<S, C> {
+    /// Refuses all later writes of a deleted session, after those that have begun, and then takes a
+    /// step of its deletion.
+    pub(super) async fn delete(&self, life: &NumberedLife, what: &Forget) -> Result<(), Trouble> {
+        let asked = self.clock.now();
+        let _turn = self.turn(life.session()).read().await;
+        if self.deleted.borrow_mut().add(life.clone(), self.clock.now()) || *what == Forget::Writes
+        {
+            drop(self.packing.write().await);
+            self.cache.borrow_mut().forget(life);
+            self.board.dismiss(life);
+        }
+        let Some(archive) = what.archive() else { return Ok(()) };
+        self.check_archive(Some(archive)).await?;
+        if let Forget::All { waited_micros, deleted_at: Some(_), .. } = *what {
+            // This node may not know yet that another one writes packs.
+            let moment = asked.saturating_sub(Duration::from_micros(waited_micros));
+            if !self.are_packs_gone(moment).await? {
+                return Err(Trouble::Passing("packs may still hold the session".to_owned()));
+            }
+        }
+        self.change(async |_| forgetting::forget(&*self.store, life, what.clone()).await).await
+    }
+
+    async fn are_packs_gone(&self, moment: Duration) -> Result<bool, Trouble> {
+        let are_gone = async |_| {
+            let Some(objects) = self.store.objects() else { return Ok(true) };
+            let mut packs = self.packs.lock().await;
+            packs.are_gone(objects.bucket(), moment, self.settings.check_pause).await
+        };
+        self.attempts(ArchiveOperation::Read, are_gone).await
+    }
+
+    /// Keeps the text out of later writes and of the cache, after the writes that have begun, and
+    /// then takes a step in the archive.
+    pub(super) async fn redact(
+        &self,
+        life: &NumberedLife,
+        redactions: &[Redaction],
+        step: TextStep,
+    ) -> Result<(), Trouble> {
+        let asked = self.clock.now();
+        let _turn = self.turn(life.session()).write().await;
+        redactions.iter().for_each(|it| self.redacted.borrow_mut().add(life, *it, asked));
+        let Some(archive) = step.archive() else {
+            drop(self.packing.write().await);
+            self.cache.borrow_mut().forget(life);
+            return Ok(());
+        };
+        self.check_archive(Some(archive)).await?;
+        if let TextStep::All { waited_micros, .. } = step
+            && !self
+                .are_packs_gone(asked.saturating_sub(Duration::from_micros(waited_micros)))
+                .await?
+        {
+            return Err(Trouble::Passing("packs may still hold the text".to_owned()));
+        }
+        let done =
+            self.change(async |_| redacting::redact(&*self.store, life, redactions).await).await;
+        // A step compares no events, so it says nothing about a conflict.
+        match &done {
+            Ok(()) => self.board.accepts(life),
+            Err(trouble) => self.report_conflict(life, Some(trouble)),
+        }
+        done
+    }
+
+    /// The redactions of a life that this node has erased lately.
+    pub(super) fn redactions(&self, life: &NumberedLife) -> Redactions {
+        self.redacted.borrow().of(life)
+    }
+}

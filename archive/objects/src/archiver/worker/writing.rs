@@ -1,0 +1,245 @@
+//! Writes sessions. Nothing is written of a life that this node has deleted lately, and no text
+//! that it has redacted. A write that a mark or a receipt may rely on counts as a change.
+
+use model::api::SessionRow;
+use model::archived::{Forget, Point};
+use model::ending::NumberedLife;
+use model::history::ContextState;
+use model::ids::{ArchiveId, Micros, Seq};
+use model::limits::ARCHIVE_JOBS_BYTES_MAX;
+use tokio::sync::SemaphorePermit;
+
+use super::Worker;
+use crate::archiver::counting::count_write;
+use crate::archiver::status::ArchiveOperation;
+use crate::archiver::{Backend, Clock, Writer};
+use crate::bucket::Bucket;
+use crate::event::Line;
+use crate::packed::orphans::{self, Adopted};
+use crate::packed::part::{Frame, Part};
+use crate::packed::{folder, packs, replacing};
+use crate::record::RecordDocument;
+use crate::store::Trouble;
+use crate::{forgetting, redacting};
+
+/// Compressing a larger part on the archive's thread would delay clients' reads.
+const SMALL_PART_BYTES: usize = 64 * 1024;
+
+impl<S: Backend, C: Clock> Writer for Worker<S, C> {
+    async fn write_events(
+        &self,
+        life: &NumberedLife,
+        row: &SessionRow,
+        lines: &[Line],
+    ) -> Result<(ArchiveId, Seq), Trouble> {
+        let first = lines.first().expect("a write has events").seq;
+        let sizes: Vec<usize> = lines.iter().map(|line| line.json.len()).collect();
+        let _room = self.reserve(row.bytes() + size_of_val(lines) + sizes.iter().sum::<usize>())?;
+        let start = self.clock.now();
+        let write = async |archive| {
+            let mut lines = lines.to_vec();
+            self.redactions(life).mask(&mut lines);
+            Ok((archive, self.store.write(life, row, &lines).await?))
+        };
+        let written = self.in_turn(life, write).await;
+        let inserted = written.as_ref().ok().map(|(_, stored)| stored.inserted);
+        count_write(&row.creator.tenant_id, &sizes, inserted, self.clock.now() - start);
+        let (archive, stored) = written?;
+        // A store without conditional writes declines an incomplete object in every round.
+        if first <= stored.last {
+            self.board.count_change();
+        }
+        Ok((archive, stored.last))
+    }
+
+    async fn write_session(
+        &self,
+        life: &NumberedLife,
+        row: &SessionRow,
+        context: Option<&ContextState>,
+    ) -> Result<(), Trouble> {
+        let _room = self.reserve(row.bytes() + context.map_or(0, ContextState::bytes))?;
+        let write = async |_| match context.cloned() {
+            Some(mut context) => {
+                let later = self.redactions(life).after_state(row.last_seq, row.updated_at);
+                later.mask_window(&mut context.window);
+                self.store.write_context(life, row, &context).await
+            }
+            None => self.store.write_session(life, row).await,
+        };
+        self.in_turn(life, write).await.inspect(|()| self.board.count_change())
+    }
+
+    async fn end_turn(
+        &self,
+        life: &NumberedLife,
+        record: Option<&RecordDocument>,
+    ) -> Result<(), Trouble> {
+        let _room = self.reserve(record.map_or(0, |it| it.record.len()))?;
+        let end = async |_| {
+            let record = record.filter(|it| !it.is_before(&self.redactions(life)));
+            forgetting::end_turn(&*self.store, life, record).await
+        };
+        self.in_turn(life, end).await.inspect(|()| self.board.count_change())
+    }
+
+    async fn put_pack(
+        &self,
+        archive: ArchiveId,
+        frames: &[Frame],
+        now: Micros,
+    ) -> Result<Option<String>, Trouble> {
+        let _room = self.reserve(frames.iter().map(|it| it.bytes.len()).sum())?;
+        let _turns = self.packing.read().await;
+        let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
+            let living = frames.iter().filter(|it| !self.deleted.borrow().has(&it.life));
+            let masked = living.map(|it| self.masked(it)).collect::<Result<Vec<_>, _>>()?;
+            packs::put(bucket, &masked, now).await
+        });
+        put.await.inspect(|_| self.board.count_change())
+    }
+
+    async fn put_object(&self, archive: ArchiveId, part: Part) -> Result<Option<Point>, Trouble> {
+        let frame = self.encode(part).await?;
+        let _room = self.reserve(frame.bytes.len())?;
+        let _turn = self.turn(frame.life.session()).write().await;
+        let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
+            if self.deleted.borrow().has(&frame.life) {
+                return Ok(None);
+            }
+            let masked = self.masked(&frame)?;
+            folder::put(bucket, &masked).await?;
+            Ok(Some(masked.name.end))
+        });
+        put.await.inspect(|_| self.board.count_change())
+    }
+
+    async fn remove_pack(&self, archive: ArchiveId, key: &str) -> Result<(), Trouble> {
+        self.in_bucket(archive, ArchiveOperation::Cleanup, async |it| it.delete(key).await).await
+    }
+
+    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble> {
+        let apply = self.in_bucket(archive, ArchiveOperation::Cleanup, async |bucket| {
+            let replaced = replacing::replace(bucket, life).await;
+            match self.store.is_deleted(life).await? {
+                true => folder::erase(bucket, life).await.map(|()| true),
+                false => replaced.map(|()| false),
+            }
+        });
+        apply.await
+    }
+
+    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble> {
+        let check = self.in_bucket(archive, ArchiveOperation::Cleanup, async |bucket| {
+            let is_marked = self.store.is_deleted(life).await?;
+            if is_marked && !self.deleted.borrow().has(life) {
+                folder::erase(bucket, life).await?;
+                return Err(Trouble::Conflict(Seq(0)));
+            }
+            Ok(!is_marked)
+        });
+        let checked = check.await;
+        self.report_conflict(life, checked.as_ref().err());
+        checked
+    }
+
+    async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> Result<Adopted, Trouble> {
+        let adopt = async |bucket: &S::Bucket| orphans::adopt(bucket, now, age).await;
+        let adopted = self.in_bucket(archive, ArchiveOperation::Adopt, adopt).await?;
+        for damage in &adopted.damage {
+            tracing::error!(damage, "a pack was damaged; its intact parts were kept");
+        }
+        Ok(adopted)
+    }
+
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
+        let sweep = async |_| redacting::sweep(&*self.store, now, after).await;
+        self.as_writer(ArchiveOperation::Cleanup, sweep).await
+    }
+
+    async fn forget(&self, life: &NumberedLife, what: &Forget) -> Result<(), Trouble> {
+        match what {
+            Forget::Text { redactions, step } => self.redact(life, redactions, *step).await?,
+            _ => self.delete(life, what).await?,
+        }
+        if what.archive().is_some() {
+            self.board.count_change();
+        }
+        Ok(())
+    }
+}
+
+impl<S: Backend, C: Clock> Worker<S, C> {
+    /// Compresses a part.
+    pub(crate) async fn encode(&self, part: Part) -> Result<Frame, Trouble> {
+        let record = part.state.record.as_ref().map_or(0, |record| record.len());
+        let bytes = record + part.lines.iter().map(|line| line.json.len()).sum::<usize>();
+        if bytes <= SMALL_PART_BYTES {
+            return Ok(part.encode());
+        }
+        let _room = self.reserve(bytes)?;
+        let _one = self.compressing.lock().await;
+        Ok(self.clock.compute(move || part.encode()).await)
+    }
+
+    /// A write that exceeds the whole bound is accepted while it is the only one.
+    fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Trouble> {
+        let bytes = u32::try_from(bytes.min(ARCHIVE_JOBS_BYTES_MAX)).expect("it is some megabytes");
+        self.write_bytes.try_acquire_many(bytes).map_err(|_| Trouble::queue_full())
+    }
+
+    /// Runs a write of the layout `v1` or of PostgreSQL, after the session's earlier writes.
+    async fn in_turn<T>(
+        &self,
+        life: &NumberedLife,
+        write: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        let _turn = self.turn(life.session()).write().await;
+        if self.deleted.borrow().has(life) {
+            return Err(Trouble::Broken("the session was deleted".to_owned()));
+        }
+        let mut written = self.change(&write).await;
+        if matches!(written, Err(Trouble::Conflict(_))) {
+            self.change(async |_| forgetting::erase_marked(&*self.store, life.session()).await)
+                .await?;
+            written = self.change(&write).await;
+        }
+        if matches!(written, Err(Trouble::Conflict(Seq(0)))) {
+            Box::pin(self.note_refusal(life)).await?;
+        }
+        self.report_conflict(life, written.as_ref().err());
+        written
+    }
+
+    /// Leaves a trace of a session whose id another one has, so that a restore can name both.
+    async fn note_refusal(&self, life: &NumberedLife) -> Result<(), Trouble> {
+        if self.board.is_new_conflict(life) && !self.store.is_deleted(life).await? {
+            self.amend_note(|note| note.set_refused(&life.life, true)).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a change of the layout `packed`.
+    async fn in_bucket<T>(
+        &self,
+        archive: ArchiveId,
+        operation: ArchiveOperation,
+        work: impl AsyncFn(&S::Bucket) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        self.check_archive(Some(archive)).await?;
+        let no_packs = || Trouble::Broken("a database has no packs".to_owned());
+        let bucket = self.store.objects().ok_or_else(no_packs)?.bucket();
+        self.as_writer(operation, async |_| work(bucket).await).await
+    }
+
+    /// A part without the text of redactions that came after its events were read.
+    fn masked(&self, frame: &Frame) -> Result<Frame, Trouble> {
+        let redactions = self.redactions(&frame.life);
+        if redactions.after_state(frame.name.end.seq, frame.name.updated_at).is_empty() {
+            return Ok(frame.clone());
+        }
+        let mut part = frame.part().map_err(Trouble::Broken)?;
+        part.mask(&redactions);
+        Ok(part.encode())
+    }
+}
