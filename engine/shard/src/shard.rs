@@ -44,7 +44,7 @@ use crate::shard::disk::recycling::Recycling;
 use crate::shard::groups::active_groups::ActiveGroups;
 use crate::shard::groups::dividing::Dividing;
 use crate::shard::groups::group::Group;
-use crate::shard::jobs::Notice;
+use crate::shard::jobs::{Next, Notice};
 use crate::shard::peers::event_server::EventServer;
 use crate::shard::peers::health::Health;
 use crate::shard::peers::neighbours::{NeighbourStatus, Neighbours};
@@ -310,7 +310,7 @@ impl Shard {
         if has_slice {
             self.answer_archivers(now);
         }
-        self.turn.more_work = !has_slice;
+        self.turn.next = Next::again_if(!has_slice);
         self.resume_exports(now);
         self.end_divisions(now);
         self.look_at_id_waiters(now);
@@ -336,7 +336,7 @@ impl Shard {
 
     /// Whether the next turn should follow at once: background work can continue without an input.
     pub fn has_work(&self) -> bool {
-        self.turn.more_work
+        self.turn.next == Next::Again
             || !self.active_groups.behind.is_empty()
             || self.queries.have_work()
             || self.reads.is_checking()

@@ -1,6 +1,13 @@
-//! Background jobs. Each is a type with its own state behind the interface [`Job`], and names no
-//! other job. They meet in the [file set](crate::files::file_set), with its barriers and locks, and
-//! in [notices](Notice).
+//! Background jobs. Each is a type with its own state, and names neither the shard nor another job.
+//! Its `Parts` list all that it may touch. Jobs meet in the [file set](crate::files::file_set),
+//! with its barriers and locks, and in [notices](Notice).
+//!
+//! The [scheduler](super::scheduler) calls those of these methods that a job has:
+//!
+//! * `has_work` is a cheap check, which spares an idle turn the lending of the parts.
+//! * `poll` does one bounded slice of work, and returns when the job wants the [`Next`].
+//! * `tick` checks deadlines.
+//! * `receive` takes a notice with `Break`, or passes it on with `Continue`.
 
 pub(super) mod cleanup;
 pub(super) mod compaction;
@@ -20,7 +27,7 @@ pub(super) mod unloading;
 use std::ops::{BitOr, BitOrAssign};
 
 use model::aligned::AlignedBuffer;
-use model::ids::{GroupId, Now, Seq};
+use model::ids::{GroupId, Seq};
 use model::packed::Block;
 use raft::NodeId;
 
@@ -28,7 +35,6 @@ use crate::cluster::peer::SnapshotStep;
 use crate::effect::{Compared, EraseError, EvictionOrder, FileName, ReadId};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
-use crate::shard::Shard;
 use crate::state::session::Extent;
 use crate::state::sessions::Slot;
 
@@ -39,12 +45,13 @@ pub(super) const SOON_MICROS: u64 = 50_000;
 pub(super) const RECORD_COST_BYTES: usize = 1024;
 
 /// When a job wants its next slice, the soonest first. `|` keeps the sooner of two.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[must_use]
 pub(crate) enum Next {
     /// At once: it can continue without another input.
     Again,
     /// In the next turn, whenever that comes: it waits for a change in its parts.
+    #[default]
     Idle,
     /// Not before this monotonic time, unless it gets a tick or a notice.
     At(u64),
@@ -70,25 +77,6 @@ impl BitOr for Next {
 impl BitOrAssign for Next {
     fn bitor_assign(&mut self, other: Next) {
         *self = *self | other;
-    }
-}
-
-pub(super) trait Job {
-    /// Does one bounded slice of work. Sets `more_work` in the turn if the next slice needs no
-    /// further input.
-    fn poll(&mut self, shard: &mut Shard, now: Now);
-
-    /// Checks its deadlines.
-    fn tick(&mut self, _shard: &mut Shard, _now: Now) {}
-
-    /// Returns the notice, unless it is for this job alone.
-    fn receive(&mut self, _shard: &mut Shard, notice: Notice, _now: Now) -> Option<Notice> {
-        Some(notice)
-    }
-
-    /// What keeps it from completing deletions until an operator acts.
-    fn obstacle(&self, _shard: &Shard) -> Option<String> {
-        None
     }
 }
 

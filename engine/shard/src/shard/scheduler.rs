@@ -7,22 +7,6 @@
 //! Only the scheduler knows both the shard and the jobs. Its submodules have one method for each
 //! job, which lends the job its parts and then performs the job's actions.
 
-/// Lends the whole shard to a job that has no parts yet.
-macro_rules! old_job {
-    ($name:ident, $job:ty) => {
-        pub(super) fn $name<T>(
-            &mut self,
-            _: Now,
-            call: impl FnOnce(&mut super::Old<$job>, &mut Shard) -> T,
-        ) -> T {
-            let mut job = super::Old(std::mem::take(&mut self.jobs.$name.job));
-            let result = call(&mut job, self);
-            self.jobs.$name.job = job.0;
-            result
-        }
-    };
-}
-
 mod chunks;
 mod erasing;
 mod tables;
@@ -32,7 +16,7 @@ use std::ops::ControlFlow;
 use model::ids::Now;
 use model::limits::{CHECKPOINT_BYTES_PER_TURN, SLICE_BYTES_MIN};
 
-use crate::shard::jobs::{self, Job, Next, Notice, RECORD_COST_BYTES};
+use crate::shard::jobs::{self, Next, Notice, RECORD_COST_BYTES};
 use crate::shard::{Options, Shard};
 
 /// Turns with output in a row that have no slice.
@@ -71,37 +55,12 @@ impl Jobs {
     }
 }
 
-struct Old<J>(J);
-
-impl<J: Job> Old<J> {
-    fn poll(&mut self, shard: &mut Shard, now: Now) -> Next {
-        self.0.poll(shard, now);
-        Next::Idle
-    }
-
-    fn tick(&mut self, shard: &mut Shard, now: Now) -> Next {
-        self.0.tick(shard, now);
-        Next::Idle
-    }
-
-    fn receive(
-        &mut self,
-        shard: &mut Shard,
-        notice: Notice,
-        now: Now,
-    ) -> ControlFlow<Next, Notice> {
-        self.0
-            .receive(shard, notice, now)
-            .map_or(ControlFlow::Break(Next::Idle), ControlFlow::Continue)
-    }
-}
-
 /// Gives a job a slice, if it is due.
 macro_rules! poll {
     ($shard:ident, $job:ident, $now:ident) => {
         if $shard.jobs.$job.due_at <= $now.monotonic {
             match $shard.$job($now, |job, parts| job.poll(parts, $now)) {
-                Next::Again => $shard.turn.more_work = true,
+                Next::Again => $shard.turn.next = Next::Again,
                 Next::Idle => {}
                 Next::At(at) => $shard.jobs.$job.due_at = at,
             }
@@ -114,7 +73,7 @@ macro_rules! tick {
     ($shard:ident, $job:ident, $now:ident) => {
         $shard.jobs.$job.due_at = 0;
         let next = $shard.$job($now, |job, parts| job.tick(parts, $now));
-        $shard.turn.more_work |= next == Next::Again;
+        $shard.turn.next |= next;
     };
 }
 
@@ -134,7 +93,7 @@ impl Shard {
             self.wal.pending() || !self.turn.replies.is_empty() || !self.turn.sends.is_empty();
         let in_a_row = if has_output { self.turn.outputs_in_a_row + 1 } else { 0 };
         self.turn.outputs_in_a_row = in_a_row.min(CHECKPOINT_BYTES_PER_TURN / SLICE_BYTES_MIN);
-        let is_running = self.turn.more_work || self.queries.have_work();
+        let is_running = self.turn.next == Next::Again || self.queries.have_work();
         if is_running && self.are_jobs_urgent() {
             self.files.slice_bytes = CHECKPOINT_BYTES_PER_TURN;
             return true;
@@ -212,8 +171,9 @@ impl Shard {
     #[inline]
     pub(crate) fn deliver_notices(&mut self, now: Now) {
         while !self.turn.notices.is_empty() {
-            let next = self.deliver_notice(now).break_value();
-            self.turn.more_work |= next == Some(Next::Again);
+            if let ControlFlow::Break(next) = self.deliver_notice(now) {
+                self.turn.next |= next;
+            }
         }
     }
 

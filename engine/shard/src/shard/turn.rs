@@ -9,7 +9,7 @@ use raft::NodeId;
 
 use crate::cluster::peer::PeerMessage;
 use crate::effect::{DiskOp, Effect, FromShard, Ticket};
-use crate::shard::jobs::Notice;
+use crate::shard::jobs::{Next, Notice};
 
 #[derive(Debug, Default)]
 pub(crate) struct Turn {
@@ -21,8 +21,8 @@ pub(crate) struct Turn {
     pub(super) decoder: Decoder,
     /// The jobs get them before the input or the turn ends.
     pub(super) notices: VecDeque<Notice>,
-    /// Whether background work can continue without another input.
-    pub(super) more_work: bool,
+    /// The soonest wish of all background work. With `Again`, the next turn needs no input.
+    pub(super) next: Next,
     /// How many of the last turns have all had output that a slice would delay, up to a bound.
     pub(super) outputs_in_a_row: usize,
 }

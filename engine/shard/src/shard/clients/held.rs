@@ -10,6 +10,7 @@ use model::limits::{ANSWER_SECONDS, REQUEST_BYTES_PER_SHARD};
 
 use crate::shard::Shard;
 use crate::shard::groups::group::{Read, Reserved};
+use crate::shard::jobs::Next;
 
 /// Monotonic microseconds for which a request waits.
 const WAIT_MICROS: u64 = ANSWER_SECONDS * 1_000_000 / 2;
@@ -73,7 +74,7 @@ impl Shard {
                 continue;
             }
             self.proposals.release(reserved(&held.1));
-            self.turn.more_work = true;
+            self.turn.next = Next::Again;
             if waits {
                 self.redirect(held.1, None);
             } else {

@@ -16,6 +16,7 @@ use raft::Index;
 
 use crate::effect::Ticket;
 use crate::shard::Shard;
+use crate::shard::jobs::Next;
 use crate::state::forks::keepers::id_is_not_free;
 use crate::state::sessions::Slot;
 
@@ -70,7 +71,7 @@ impl Shard {
                 self.waiting.id_reuse.waiters.push((until, ticket, ask));
             } else {
                 self.ask(ticket, ask, now);
-                self.turn.more_work = true;
+                self.turn.next = Next::Again;
             }
         }
     }
@@ -83,7 +84,8 @@ impl Shard {
         let (life, last_seq, step) = (session.life, session.last_seq.0, ExpiryStep::Delete);
         let expire = Expire { session: id.clone(), life, expires_at, last_seq, step, at: 0 };
         self.propose_own(self.slot_of(session.group), Command::Expire(Box::new(expire)), now);
-        self.turn.more_work |=
-            self.waiting.id_reuse.ending.contains_key(self.machine.sessions.id(slot));
+        self.turn.next |= Next::again_if(
+            self.waiting.id_reuse.ending.contains_key(self.machine.sessions.id(slot)),
+        );
     }
 }

@@ -11,7 +11,7 @@ use crate::files::file_set::FileSet;
 use crate::files::file_set::space::SPACE_RETRY_MICROS;
 use crate::files::file_writer::FileState;
 use crate::shard::Shard;
-use crate::shard::jobs::Notice;
+use crate::shard::jobs::{Next, Notice};
 
 impl Shard {
     pub(crate) fn completed(&mut self, completion: Completion, now: Now) {
@@ -121,7 +121,7 @@ impl Shard {
             | Purpose::Keeper(_)
             | Purpose::Scrub => {
                 self.turn.notices.push_back(Notice::BlockRead(purpose, events));
-                self.turn.more_work = true;
+                self.turn.next = Next::Again;
             }
         }
     }

@@ -6,6 +6,7 @@ use model::ids::Now;
 use crate::files::file_set::locks::Lock;
 use crate::files::flush::TablePlan;
 use crate::shard::groups::group::Delay;
+use crate::shard::jobs::Next;
 use crate::shard::{Options, Shard};
 use crate::state::machine::Machine;
 use crate::tables::{TableDamage, Tables};
@@ -93,8 +94,9 @@ impl Shard {
             self.wake(slot);
         }
         // A job that has waited for the page counts as running again.
-        self.turn.more_work |=
-            self.files.locks.is_held(Lock::Chunks) || self.files.locks.is_held(Lock::Values);
+        self.turn.next |= Next::again_if(
+            self.files.locks.is_held(Lock::Chunks) || self.files.locks.is_held(Lock::Values),
+        );
         self.queries.resume();
         self.resume_parked(now);
         self.resume_event_requests();

@@ -28,7 +28,7 @@ use raft::{Body, Entry, Index, Life, Message, NodeId, Restored, Role, Snapshot, 
 use crate::files::file_set::Barrier;
 use crate::shard::Shard;
 use crate::shard::groups::group::{Group, open_node};
-use crate::shard::jobs::Notice;
+use crate::shard::jobs::{Next, Notice};
 use crate::state::divisions::Lineage;
 
 /// Divisions that are under way. Groups are named by their slots.
@@ -139,7 +139,7 @@ impl Shard {
                 self.propose_own(slot, Command::Divide(Box::new(divide)), now);
                 if self.groups[slot].node.status().last == index {
                     self.dividing.proposed.insert(slot, index);
-                    self.turn.more_work = true;
+                    self.turn.next = Next::Again;
                 }
             }
         }

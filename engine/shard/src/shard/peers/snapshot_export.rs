@@ -28,7 +28,7 @@ use raft::{Index, NodeId, PeerState, Snapshot, Term};
 
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::shard::Shard;
-use crate::shard::jobs::Notice;
+use crate::shard::jobs::{Next, Notice};
 use crate::state::machine::Place;
 use crate::state::snapshot_frames::NextFrames;
 
@@ -538,7 +538,7 @@ impl Shard {
             if export.rest.is_empty() {
                 let next = self.machine.next_frames(number, &mut self.pages);
                 export.is_encoding = matches!(next, NextFrames::Again | NextFrames::Pending);
-                self.turn.more_work |= next == NextFrames::Again;
+                self.turn.next |= Next::again_if(next == NextFrames::Again);
                 match next {
                     NextFrames::Part(frames) => export.rest = frames.into(),
                     NextFrames::Again | NextFrames::Pending => return Part::Nothing,

@@ -7,6 +7,7 @@ use model::limits::RECORD_BYTES_MAX;
 
 use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
+use crate::shard::jobs::Next;
 use crate::shard::jobs::cleanup::{self, Cleanup};
 use crate::shard::jobs::early_changes::{self, EarlyChanges};
 use crate::shard::jobs::erasure::{self, Erasure};
@@ -51,7 +52,7 @@ impl Shard {
         if index <= self.groups[group].node.status().last {
             let born = self.machine.sessions.get(slot).born;
             self.jobs.keeper_copies.job.proposed(born, group, index);
-            self.turn.more_work = true;
+            self.turn.next = Next::Again;
         }
     }
 
@@ -84,7 +85,7 @@ impl Shard {
             self.take_lineage(slot, lineage, true, now);
             self.wake(slot);
             self.facts.groups_dropped += 1;
-            self.turn.more_work = true;
+            self.turn.next = Next::Again;
         }
     }
 
@@ -132,7 +133,7 @@ impl Shard {
         for (slot, born) in self.machine.free_deleted() {
             self.reads.kept.forget(born);
             self.tails.forget(slot);
-            self.turn.more_work = true;
+            self.turn.next = Next::Again;
         }
     }
 
