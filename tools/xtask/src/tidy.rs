@@ -33,6 +33,8 @@ const TOP: [&str; 11] = [
 ];
 /// Where `unsafe` may be written.
 const UNSAFE_ALLOWED: &str = "engine/runtime/src/";
+/// The module of the background jobs.
+const JOBS: &str = "engine/shard/src/shard/jobs";
 /// Who may know whom, always downward. A new edge is a change of the design.
 const EDGES: &[(&str, &[&str])] = &[
     ("archive", &["objects", "tls", "model", "services"]),
@@ -176,6 +178,7 @@ fn rust_file(file: &File, findings: &mut Findings) {
 }
 
 fn code(file: &File, source: &Source, findings: &mut Findings) {
+    let is_job = file.path.starts_with(JOBS) && !is_test(&file.path);
     let unsafe_allowed = file.path.starts_with(UNSAFE_ALLOWED);
     for (place, line) in source.code.iter().enumerate() {
         for word in UNFINISHED_CODE.iter().filter(|word| line.contains(**word)) {
@@ -183,6 +186,9 @@ fn code(file: &File, source: &Source, findings: &mut Findings) {
         }
         if line.contains("#[ignore]") {
             findings.add(file, place + 1, "an ignored test needs a reason".to_owned());
+        }
+        if is_job && words(line).any(|word| word == "Shard") {
+            findings.add(file, place + 1, "a job must not name `Shard`: add to its `Parts`");
         }
         if !unsafe_allowed && words(line).any(|word| word == "unsafe") {
             let rule = format!("unsafe code is written in {UNSAFE_ALLOWED} only");

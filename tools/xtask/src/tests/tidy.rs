@@ -63,6 +63,18 @@ fn unfinished_work() {
 }
 
 #[test]
+fn no_job_names_the_shard() {
+    let path = |file| format!("engine/shard/src/shard/{file}.rs");
+    for job in ["jobs", "jobs/scrub", "jobs/scrub/circle"].map(path) {
+        fails(&job, "use crate::shard::{Options, Shard as All};", 1, "must not name `Shard`");
+        fails(&job, "\nfn f(all: &mut super::Shard) {}", 2, "must not name `Shard`");
+        passes(&job, "// Shard\nuse crate::shard::Options;\nuse model::ids::ShardId;");
+    }
+    passes(&path("scheduler"), "impl Shard {}");
+    passes(&path("jobs/tests"), "impl Shard {}");
+}
+
+#[test]
 fn paths_of_one_machine() {
     for (path, folder) in
         [("docs/a.md", concat!("/wo", "rk/")), ("archive/src/a.rs", concat!("/tm", "p/"))]
