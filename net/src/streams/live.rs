@@ -4,7 +4,7 @@
 mod whole_text;
 
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use base64::Engine;
@@ -22,7 +22,7 @@ use sessions::meters::tenants::TenantMeters;
 use sessions::{Client, View};
 use whole_text::WholeText;
 
-use super::message::{Kind, joined};
+use super::message::{Kind, SLICE_EVENTS, joined, of_event};
 use super::offset::{Offsets, next_cursor};
 
 const CLOSED: Ending = Ending::Tail(TailEnd::SessionClosed);
@@ -97,10 +97,12 @@ impl MessageStream {
     /// Writes the messages that have come, and one `control` event for them all.
     fn messages(&mut self, cx: &mut Context<'_>, out: &mut Vec<u8>) {
         let mut events = Vec::new();
+        let most = if self.follower.is_replay() { SLICE_EVENTS } else { usize::MAX };
         let after = loop {
-            events.extend(std::iter::from_fn(|| self.follower.take_event()));
+            let room = most - events.len();
+            events.extend(std::iter::from_fn(|| self.follower.take_event()).take(room));
             match self.follower.poll_source(cx) {
-                Poll::Ready(Some(Next::Events)) => {}
+                Poll::Ready(Some(Next::Events)) if events.len() < most => {}
                 after => break after,
             }
         };
@@ -118,10 +120,11 @@ impl MessageStream {
 
     /// Writes messages as one event, unless there is nothing to show.
     fn data(&mut self, events: &[Event], out: &mut Vec<u8>) {
+        let messages = || events.iter().filter_map(of_event).collect::<Vec<_>>();
         let mut data = match self.kind {
             Kind::Text => self.text.take(events, self.follower.deadlines.link.now()),
-            Kind::Json => joined(self.kind, events),
-            Kind::Bytes => STANDARD.encode(joined(self.kind, events)).into_bytes(),
+            Kind::Json => joined(self.kind, &messages()),
+            Kind::Bytes => STANDARD.encode(joined(self.kind, &messages())).into_bytes(),
         };
         if self.kind == Kind::Json {
             data.iter_mut().for_each(|byte| *byte = sse::on_one_line(*byte));
@@ -173,7 +176,12 @@ impl StreamedBody for MessageStream {
         };
         let mut out = Vec::new();
         match next {
-            Poll::Ready(Next::Events) => self.messages(cx, &mut out),
+            Poll::Ready(Next::Events) => {
+                if self.follower.is_replay() {
+                    ready!(self.follower.deadlines.link.poll_work(cx));
+                }
+                self.messages(cx, &mut out);
+            }
             Poll::Ready(Next::End(CLOSED)) => self.last(&mut out),
             Poll::Ready(Next::End(Ending::Stopping)) => {
                 self.ended = Some(TailClosed::Stopping);

@@ -20,6 +20,8 @@ use sessions::json::scan::{Scanner, scan};
 use sessions::json::{JsonFields, error, is_object, string};
 use sessions::view::RunEvent;
 
+/// Stored events that a reader parses in one turn. Live tokens wait that long.
+pub(super) const SLICE_EVENTS: usize = 50;
 /// The type of events whose message names none.
 const MESSAGE: &str = "\"message\"";
 /// The type of an event that hides an item of OpenAI's API. It is no message.
@@ -154,18 +156,17 @@ pub(crate) fn of_event(event: &Event) -> Option<Cow<'_, [u8]>> {
     })
 }
 
-/// The messages of some events, put together.
-pub(crate) fn joined(kind: Kind, events: &[Event]) -> Vec<u8> {
-    let messages = events.iter().filter_map(of_event);
+/// Messages, put together.
+pub(crate) fn joined(kind: Kind, messages: &[Cow<'_, [u8]>]) -> Vec<u8> {
     if kind != Kind::Json {
-        return messages.collect::<Vec<_>>().concat();
+        return messages.concat();
     }
     let mut list = vec![b'['];
     for message in messages {
         if 1 < list.len() {
             list.push(b',');
         }
-        list.extend_from_slice(&message);
+        list.extend_from_slice(message);
     }
     list.push(b']');
     list

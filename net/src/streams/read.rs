@@ -17,10 +17,10 @@ use model::life::Life;
 use model::limits::{PAGE_LIMIT_MAX, STREAM_POLL_SECONDS};
 use node::Tail;
 use sessions::View;
-use sessions::events_page::{PageRequest, Place};
+use sessions::events_page::{PageRequest, Place, pause};
 
 use super::live::MessageStream;
-use super::message::{Kind, joined};
+use super::message::{Kind, SLICE_EVENTS, joined, of_event};
 use super::offset::{self, Offset, Offsets, Position, next_cursor};
 use super::{CLOSED, Stream, TRUE, UP_TO_DATE, content_type, header, left, no_store, tell_end};
 
@@ -96,7 +96,7 @@ impl Stream<'_> {
             Live::Events => self.events(reading, row, from, query.cursor.as_deref()).await,
             Live::LongPoll => self.poll(reading, row, from, query.cursor.as_deref()).await,
             Live::No if query.offset == Some(Offset::Now) => {
-                let mut reply = whole(&row, &[]);
+                let mut reply = whole(&row, &[]).await;
                 no_store(&mut reply);
                 self.tell_up_to_date(&mut reply, &row);
                 Ok(reply)
@@ -137,7 +137,7 @@ impl Stream<'_> {
         let is_end = last == page.last_seq;
         // It may have got more since the row was read, but not if it was closed.
         let closed = is_end && row.closed;
-        let mut reply = whole(row, &page.events);
+        let mut reply = whole(row, &page.events).await;
         tell_end(&mut reply, Offsets::of(row.created_at), last, closed);
         let headers = reply.headers_mut();
         if is_end {
@@ -236,8 +236,15 @@ impl Stream<'_> {
     }
 }
 
-fn whole(row: &SessionRow, events: &[Event]) -> Reply {
-    let mut reply = Reply::new(Bytes::from(joined(Kind::of(content_type(row)), events)).into());
+async fn whole(row: &SessionRow, events: &[Event]) -> Reply {
+    let mut messages = Vec::with_capacity(events.len());
+    for slice in events.chunks(SLICE_EVENTS) {
+        if SLICE_EVENTS < events.len() {
+            pause().await;
+        }
+        messages.extend(slice.iter().filter_map(of_event));
+    }
+    let mut reply = Reply::new(Bytes::from(joined(Kind::of(content_type(row)), &messages)).into());
     if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
         reply.headers_mut().insert(CONTENT_TYPE, kind);
     }
