@@ -51,8 +51,8 @@ function finish() {
   console.log(`lag ${1000 * (sorted[Math.floor(0.99 * sorted.length)] ?? 0)}`)
 }
 
-const streamUploads = process.env.STARCITE_BENCH_BATCHES === undefined
-const clients = plan.urls.map((_, first, urls) => new Starcite([...urls.slice(first), ...urls.slice(0, first)], { streamUploads }))
+const options = process.env.STARCITE_BENCH_BATCHES === undefined ? {} : { streamUploads: false }
+const clients = plan.urls.map((_, first, urls) => new Starcite([...urls.slice(first), ...urls.slice(0, first)], options))
 const runs = []
 for (const [answer, id] of plan.sessions.entries()) {
   runs.push(await clients[answer % clients.length].session(id).begin())

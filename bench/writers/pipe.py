@@ -33,7 +33,7 @@ def report(line: str) -> None:
 class Answers:
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
-        streams = "STARCITE_BENCH_BATCHES" not in os.environ
+        streams = False if "STARCITE_BENCH_BATCHES" in os.environ else None
         urls = plan["urls"]
         lists = [urls[first:] + urls[:first] for first in range(len(urls))]
         self._clients = [AsyncStarcite(nodes, stream_uploads=streams) for nodes in lists]

@@ -56,8 +56,8 @@ fn the_python_programs_pass_the_checks_of_the_client() {
     for words in ["ruff check", "ruff format --check", "mypy"] {
         let mut command = Command::new("python3");
         command.arg("-m").args(words.split(' '));
-        command
-            .args(["bench/writers/pipe.py", "bench/nats_appends.py"].map(|it| sources().join(it)));
+        let programs = ["writers/pipe.py", "chat_reads.py", "nats_appends.py", "sockets.py"];
+        command.args(programs.map(|it| sources().join("bench").join(it)));
         command.current_dir(&client).env("PYTHONPATH", &packages);
         check(command.envs(["RUFF_CACHE_DIR", "MYPY_CACHE_DIR"].map(|it| (it, scratch.path()))));
     }
