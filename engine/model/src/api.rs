@@ -516,6 +516,28 @@ pub struct TailOpen {
     pub wants_payloads: bool,
 }
 
+/// A tail's cursor, which may depend on the session's row.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TailStart {
+    After(Seq),
+    /// So many events before the end.
+    Last(u32),
+    /// In the active run, but not before this cursor. Without a run, at the end.
+    InRun(Seq),
+}
+
+impl TailStart {
+    pub fn cursor(self, row: &SessionRow) -> Seq {
+        match self {
+            TailStart::After(cursor) => cursor,
+            TailStart::Last(count) => Seq(row.last_seq.0.saturating_sub(count.into())),
+            TailStart::InRun(cursor) => {
+                row.run.as_ref().map_or(row.last_seq, |it| it.first.max(cursor))
+            }
+        }
+    }
+}
+
 /// What a client follows.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum Follow {
@@ -526,6 +548,9 @@ pub enum Follow {
     /// A session's events, as a [later step](crate::ask::Ask::is_confirmed) of a read. It never
     /// leaves its node.
     Confirmed(TailOpen),
+    /// Protocol 7: a session's [row](TailMessage::Row), and then its events. The box keeps the size
+    /// of the archive.
+    WithRow(SessionId, Box<TailStart>),
 }
 
 impl Follow {
@@ -535,6 +560,7 @@ impl Follow {
             Follow::Events(open) | Follow::Confirmed(open) => {
                 placement.hash_slot(open.session.as_str())
             }
+            Follow::WithRow(session, _) => placement.hash_slot(session.as_str()),
             Follow::Changes(watch) => watch.hash_slot(placement),
         }
     }
@@ -542,7 +568,9 @@ impl Follow {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Follow::Events(open) | Follow::Confirmed(open) => open.session.as_str().len(),
-            Follow::Changes(Watch::Context(_, session)) => session.as_str().len(),
+            Follow::Changes(Watch::Context(_, session)) | Follow::WithRow(session, _) => {
+                session.as_str().len()
+            }
             Follow::Changes(Watch::Group(_) | Watch::Activity(_)) => 0,
         }
     }
@@ -721,6 +749,8 @@ pub enum TailMessage {
     Gap(Box<Gap>),
     /// The watched context or conversation has changed.
     Notice(Box<Notice>),
+    /// The session at the moment when the tail opens or is refused, which the next message says.
+    Row(Box<SessionRow>),
 }
 
 impl TailMessage {
@@ -730,6 +760,7 @@ impl TailMessage {
             TailMessage::Events { events, .. } => {
                 events.iter().map(|event| event.json.len() + size_of_val(event)).sum()
             }
+            TailMessage::Row(row) => row.bytes(),
             message => usize::try_from(message.window_bytes()).expect("it is in memory"),
         }
     }
@@ -749,6 +780,7 @@ impl TailMessage {
             | TailMessage::Refused(_)
             | TailMessage::Elsewhere { .. }
             | TailMessage::Gap(_)
+            | TailMessage::Row(_)
             | TailMessage::Closed(_) => 0,
         }
     }

@@ -178,7 +178,8 @@ impl<S: Source> Follower<S> {
                     | TailMessage::Refused(_)
                     | TailMessage::Elsewhere { .. }
                     | TailMessage::Change(_)
-                    | TailMessage::Notice(_),
+                    | TailMessage::Notice(_)
+                    | TailMessage::Row(_),
                 ) => {
                     tracing::error!("a tail received an unexpected message");
                     end(TailEnd::Unreadable)

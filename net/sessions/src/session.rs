@@ -11,7 +11,7 @@ pub use filters::list_params;
 pub use removal::removed_keys;
 
 use http::{Params, Problem};
-use model::api::{List, ListOrder, RecentPlace, SessionRow, Visibility};
+use model::api::{List, ListOrder, RecentPlace, SessionRow, TailStart, Visibility};
 use model::canonical::canonicalize;
 use model::command::{Create, Patch, Principal, TitleChange};
 use model::error::Code;
@@ -26,12 +26,13 @@ use model::limits::{
 };
 use serde_json::Value;
 
-use crate::client::AsksShards;
+use crate::client::{AsksShards, Reading};
 use crate::events_page::{PageQuery, PageRequest, Place};
 use crate::identity::Identity;
 use crate::json::{
     JsonFields, digits, given, integer, integer_from, is_empty, is_object, object, string,
 };
+use crate::life;
 use crate::view::View;
 
 /// Sessions of a list that shows their events.
@@ -380,17 +381,27 @@ pub enum Start {
 }
 
 impl Start {
-    /// The cursor at which the tail begins.
-    pub async fn cursor(
+    /// The life that the tail follows, and the cursor at which it begins.
+    pub async fn find(
         self,
-        shards: &impl AsksShards,
-        life: &Life,
+        reading: &Reading<'_, impl AsksShards>,
+        session: SessionId,
+        created_at: Option<Micros>,
         view: &View,
-    ) -> Result<Seq, Problem> {
+    ) -> Result<(Life, Seq), Problem> {
         match self {
-            Start::After(cursor) => Ok(cursor),
-            Start::Last(count) => PageRequest::cursor_before_last(shards, life, count, view).await,
+            Start::After(cursor) => reading.confirmation.expect_tail(TailStart::After(cursor)),
+            Start::Last(1..) if !view.is_of_all() => {}
+            Start::Last(count) => reading.confirmation.expect_tail(TailStart::Last(count)),
         }
+        let life = life::find(reading, session, created_at).await?;
+        let cursor = match self {
+            Start::After(cursor) => cursor,
+            Start::Last(count) => {
+                PageRequest::cursor_before_last(reading, &life, count, view).await?
+            }
+        };
+        Ok((life, cursor))
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Handled, Problem, Request, reply, sse};
 use hyper::StatusCode;
+use model::api::TailStart;
 use model::call::{self, IntoCall};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
@@ -234,6 +235,8 @@ pub(super) async fn follow(client: &Client<'_>, session: SessionId, request: &Re
     let view = View::read(|name| params.get(name).filter(|_| name != "view"))?;
     let last_id = sse::last_event_id(request.headers(), &params)?;
     let reading = Reading::new(client, &session);
+    let received = last_id.as_deref().and_then(|id| id.parse().ok()).unwrap_or(0);
+    reading.confirmation.expect_tail(TailStart::InRun(Seq(received)));
     let query = call::session(session).of_life(session::created_at(&params)?);
     let row = match reading.ask(query).await {
         Err(problem) if problem.code() == Code::SessionNotFound => return Ok(reply::nothing()),

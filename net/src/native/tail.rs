@@ -5,7 +5,7 @@ use http::{Handled, Request, reply, sse};
 use model::error::Code;
 use model::ids::{Seq, SessionId};
 use sessions::client::Reading;
-use sessions::{Client, View, input, life, session};
+use sessions::{Client, View, input, session};
 
 use crate::native::event_stream::EventStream;
 use crate::native::raw_tail::RawTail;
@@ -20,8 +20,8 @@ pub(super) async fn open(client: &Client<'_>, session: SessionId, request: &Requ
     let start = session::start(&params)?;
     let batch_size = session::batch_size(&params)?;
     let reading = Reading::new(client, &session);
-    let life = life::find(&reading, session, session::created_at(&params)?).await?;
-    let cursor = start.cursor(&reading, &life, &View::default()).await?;
+    let (life, cursor) =
+        start.find(&reading, session, session::created_at(&params)?, &View::default()).await?;
     let tail = match reading.follow(&View::default(), &life, cursor).await {
         Ok(tail) => {
             client.meters().tail_opened(cursor == Seq(0));
@@ -45,8 +45,8 @@ async fn stream(client: &Client<'_>, session: SessionId, request: &Request) -> H
     let view = View::read(|name| params.get(name))?;
     let start = session::start(&params)?;
     let reading = Reading::new(client, &session);
-    let life = life::find(&reading, session, session::created_at(&params)?).await?;
-    let cursor = start.cursor(&reading, &life, &view).await?;
+    let (life, cursor) =
+        start.find(&reading, session, session::created_at(&params)?, &view).await?;
     let stream = EventStream::open((client, &reading), &life, (start, cursor), None, view).await?;
     // Browsers come back after the end of a stream, unless they are told that nothing follows.
     let Some(stream) = stream else { return Ok(reply::nothing()) };

@@ -19,7 +19,7 @@ use sessions::auth::callers::Pool;
 use sessions::client::Reading;
 use sessions::follow::{Backlog, Deadlines, Ending, Follower, Next};
 use sessions::session::Start;
-use sessions::{Caller, Shared, View, events_page, life, render};
+use sessions::{Caller, Shared, View, events_page, render};
 
 use crate::phoenix::inbox::Inbox;
 use crate::phoenix::{Payload, TopicOutput};
@@ -315,8 +315,8 @@ fn open(
         let client = (&gateway, &*caller);
         let reading = Reading::new(&client, &session);
         let refusal = |problem: Problem| problem.refusal();
-        let life = life::find(&reading, session, created_at).await.map_err(refusal)?;
-        let cursor = start.cursor(&reading, &life, &view).await.map_err(refusal)?;
+        let (life, cursor) =
+            start.find(&reading, session, created_at, &view).await.map_err(refusal)?;
         // The scan counts as a tail, until the tail takes its own permit.
         let permit = caller.hold(Pool::Tails(gateway.shard_of(life.session.as_str())))?;
         let backlog =

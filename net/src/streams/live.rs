@@ -17,6 +17,7 @@ use model::ids::Seq;
 use model::life::Life;
 use model::limits::STREAM_EVENTS_SECONDS;
 use node::Tail;
+use sessions::client::AsksShards;
 use sessions::follow::{Deadlines, Ending, Follower, Next};
 use sessions::meters::tenants::TenantMeters;
 use sessions::{Client, View};
@@ -75,7 +76,7 @@ impl MessageStream {
     }
 
     /// The same stream with the beginning of a character that its offset cuts through.
-    pub(super) async fn resumed(mut self, client: &Client<'_>, life: &Life) -> Self {
+    pub(super) async fn resumed(mut self, client: &impl AsksShards, life: &Life) -> Self {
         if self.kind == Kind::Text && !self.follower.is_closed() {
             self.text = WholeText::after(client, life, self.sent).await;
         }

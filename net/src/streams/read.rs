@@ -10,7 +10,7 @@ use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
 };
-use model::api::{Event, SessionRow};
+use model::api::{Event, SessionRow, TailStart};
 use model::error::Code;
 use model::ids::Seq;
 use model::life::Life;
@@ -82,9 +82,16 @@ impl Stream<'_> {
     pub(super) async fn read(&self, request: &Request) -> Handled {
         let query = Query::read(request.uri().query().unwrap_or_default())?;
         let reading = &Reading::new(self.client, &self.session);
+        let offset = query.offset.unwrap_or(Offset::After(Position::default()));
+        if matches!(query.live, Live::Events) {
+            reading.confirmation.expect_tail(match offset {
+                Offset::After(position) => TailStart::After(position.seq),
+                Offset::Now => TailStart::Last(0),
+            });
+        }
         let row = self.row_from(reading).await?;
         self.put_off_expiry(&row).await;
-        let from = match query.offset.unwrap_or(Offset::After(Position::default())) {
+        let from = match offset {
             Offset::After(position) => position.within(&row)?.ok_or_else(|| {
                 let text = Offsets::of(row.created_at).text(position.seq);
                 let rule = "at most the end of the stream";
@@ -232,7 +239,7 @@ impl Stream<'_> {
         let tail = Self::follow(reading, &row.life(), from).await?;
         let kind = Kind::of(content_type(&row));
         let stream = MessageStream::new(self.client, tail, kind, (from, &row), cursor);
-        Ok(stream.resumed(self.client, &row.life()).await.answer(self.client))
+        Ok(stream.resumed(reading, &row.life()).await.answer(self.client))
     }
 }
 

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
-use model::api::{Follow, Reply, TailMessage, TailOpen};
+use model::api::{Follow, Reply, SessionRow, TailMessage, TailStart};
 use model::ask::{Ask, Query, RetrySafety, What};
 use model::call::IntoCall;
 use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
@@ -99,17 +99,6 @@ impl Gateway {
             }
             Some(_) | None => Started::Anywhere(self.boxed_call(ask)),
         }
-    }
-
-    /// [`Gateway::call`] for one step of a read.
-    pub async fn read(&self, mut query: Ask, confirmation: &Confirmation) -> Reply {
-        assert!(query.is_read(), "a command goes to the leader");
-        query.is_confirmed = confirmation.take(query.session());
-        if !self.0.cluster.is_alone() {
-            return Box::pin(self.carry(&query, Some(confirmation))).await;
-        }
-        // A single node's round sends no message.
-        self.start(query).await
     }
 
     /// Whether the placement gives this node a replica of a session.
@@ -328,11 +317,20 @@ impl Gateway {
     /// # Errors
     /// The reason why the tail was refused.
     pub async fn follow(&self, what: impl Into<Follow>) -> Result<Tail, Refusal> {
-        let what = what.into();
+        self.open_tail(what.into(), &mut None).await
+    }
+
+    /// The same, and sets `row` if the node that has opened or refused the tail sent one.
+    pub(crate) async fn open_tail(
+        &self,
+        what: Follow,
+        row: &mut Option<Box<SessionRow>>,
+    ) -> Result<Tail, Refusal> {
         let group = self.group_of(&what);
         let (began, mut route) = self.route(group, RetrySafety::ReadOnly);
         let mut step = route.first();
         loop {
+            *row = None;
             let tail = match step {
                 Step::Here => Some(self.tail(what.clone())),
                 Step::There(node) => self.tail_there(node, what.clone()),
@@ -349,7 +347,7 @@ impl Gateway {
             };
             let outcome = match tail {
                 None => StepOutcome::Unreached,
-                Some(mut tail) => match self.first_message(group, &mut tail).await {
+                Some(mut tail) => match self.first_message(group, &mut tail, row).await {
                     Ok(TailMessage::Opened) => return Ok(tail),
                     Ok(TailMessage::Refused(refusal)) => return Err(*refusal),
                     Ok(TailMessage::Elsewhere { leader }) => StepOutcome::Elsewhere(leader),
@@ -358,6 +356,7 @@ impl Gateway {
                         | TailMessage::Gap(_)
                         | TailMessage::Change(_)
                         | TailMessage::Notice(_)
+                        | TailMessage::Row(_)
                         | TailMessage::Closed(_),
                     ) => StepOutcome::Unknown,
                     Err(outcome) => outcome,
@@ -368,31 +367,22 @@ impl Gateway {
         }
     }
 
-    /// The same as one step of a read.
-    ///
-    /// # Errors
-    /// The reason why the tail was refused.
-    pub async fn follow_step(
-        &self,
-        open: TailOpen,
-        confirmation: &Confirmation,
-    ) -> Result<Tail, Refusal> {
-        let is_confirmed = confirmation.take(Some(&open.session));
-        let what = if is_confirmed { Follow::Confirmed(open) } else { Follow::Events(open) };
-        let tail = self.follow(what).await?;
-        confirmation.note(matches!(tail.home, Home::Shard(_)));
-        Ok(tail)
-    }
-
     /// Waits for a tail to open, but not at a silent node once another one leads.
     async fn first_message(
         &self,
         group: GroupId,
         tail: &mut Tail,
+        row: &mut Option<Box<SessionRow>>,
     ) -> Result<TailMessage, StepOutcome> {
         let home = tail.home;
+        let after_row = async {
+            let first = tail.next().await;
+            let Some(TailMessage::Row(sent)) = first else { return first };
+            *row = Some(sent);
+            tail.next().await
+        };
         let message =
-            async { rt::timeout(FORWARD, tail.next()).await.flatten().ok_or(StepOutcome::Unknown) };
+            async { rt::timeout(FORWARD, after_row).await.flatten().ok_or(StepOutcome::Unknown) };
         let replaced = async {
             let Home::Node(node) = home else { return std::future::pending().await };
             Err(StepOutcome::Replaced(Box::pin(self.leader_beside_silent(group, node.tag())).await))
@@ -437,10 +427,10 @@ impl Gateway {
         let hub = Rc::clone(&self.0);
         let shard = hub.placement.shard(self.group_of(&what));
         let (id, queue) = hub.new_tail();
-        let cursor = cursor_of(&what);
-        let uncredited = matches!(what, Follow::Events(_) | Follow::Confirmed(_)).then_some(0);
+        let start = start_of(&what);
+        let uncredited = (!matches!(what, Follow::Changes(_))).then_some(0);
         hub.ask(shard, ToShard::Open { tail: id, what });
-        Tail { hub, id, home: Home::Shard(shard), cursor, uncredited, queue, permit: None }
+        Tail { hub, id, home: Home::Shard(shard), start, uncredited, queue, permit: None }
     }
 
     /// Opens a tail at another node; `None` if there is no connection to it.
@@ -457,7 +447,7 @@ impl Gateway {
             hub,
             id,
             home: Home::Node(member),
-            cursor: cursor_of(&what),
+            start: start_of(&what),
             uncredited: None,
             queue,
             permit: None,
@@ -627,11 +617,11 @@ pub(crate) fn micros_since(began: Instant) -> u64 {
     u64::try_from(began.elapsed().as_micros()).expect("five hundred thousand years")
 }
 
-/// The last event that the subscriber has.
-fn cursor_of(what: &Follow) -> Seq {
+fn start_of(what: &Follow) -> TailStart {
     match what {
-        Follow::Events(open) | Follow::Confirmed(open) => open.cursor,
-        Follow::Changes(_) => Seq(0),
+        Follow::Events(open) | Follow::Confirmed(open) => TailStart::After(open.cursor),
+        Follow::WithRow(_, start) => **start,
+        Follow::Changes(_) => TailStart::After(Seq(0)),
     }
 }
 
@@ -648,8 +638,8 @@ pub struct Tail {
     hub: Rc<Hub>,
     pub(crate) id: TailId,
     pub(crate) home: Home,
-    /// The last event that was received, or the cursor that the tail was opened with.
-    cursor: Seq,
+    /// Where the next events must begin.
+    start: TailStart,
     /// Bytes that were written and not yet credited. `None` if the serving side needs all credit at
     /// once: a watch does, and so may another node, which can run an earlier release.
     uncredited: Option<u64>,
@@ -670,15 +660,20 @@ impl Tail {
         loop {
             rt::give_way();
             let message = ready!(self.queue.poll_next(cx));
-            if let Some(TailMessage::Gap(gap)) = &message {
-                self.cursor = gap.next;
-            }
             let Some(TailMessage::Events { events, .. }) = &message else {
+                match &message {
+                    Some(TailMessage::Gap(gap)) => self.start = TailStart::After(gap.next),
+                    Some(TailMessage::Row(row)) => {
+                        self.start = TailStart::After(self.start.cursor(row))
+                    }
+                    _ => {}
+                }
                 return Poll::Ready(message);
             };
-            let mut follows = events.iter().zip(self.cursor.0 + 1..);
-            if follows.all(|(event, seq)| event.seq.0 == seq) {
-                self.cursor = events.last().map_or(self.cursor, |event| event.seq);
+            if let TailStart::After(cursor) = &mut self.start
+                && events.iter().zip(cursor.0 + 1..).all(|(event, seq)| event.seq.0 == seq)
+            {
+                cursor.0 += events.len() as u64;
                 return Poll::Ready(message);
             }
             tracing::error!(home = ?self.home, "events are missing in a tail from another node: it is closed");

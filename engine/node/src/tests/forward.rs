@@ -5,11 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use model::api::{Appended, Event, EventsPage, Reply, TailEnd, TailMessage, TailOpen};
+use model::api::{
+    Appended, Event, EventsPage, Follow, Reply, SessionRow, TailEnd, TailMessage, TailOpen,
+    TailStart,
+};
 use model::ask::{Ask, Query};
 use model::cluster::MemberId;
+use model::command::Principal;
 use model::error::{Code, Refusal};
-use model::ids::Seq;
+use model::fence::Fence;
+use model::ids::{Micros, Seq};
+use model::intent::Intent;
 use model::limits::CLIENT_QUEUE_MESSAGES;
 use runtime::rt;
 use shard::NodeId;
@@ -20,6 +26,7 @@ use shard::timing::Timing;
 use super::TempDir;
 use super::node::{append, create, id, open, run, settings};
 use crate::cores::Cores;
+use crate::routing::confirmation::Confirmation;
 use crate::routing::forward::{ClientMessage, ClientQueue};
 use crate::routing::gateway::{Gateway, Tail};
 use crate::settings::{ListenerTask, Settings};
@@ -339,5 +346,47 @@ fn no_client_sees_a_hole_that_another_node_left() {
         assert_eq!(tail.next().await, None);
         drop(tail);
         assert_eq!(said(&connection).await, close(name));
+    });
+}
+
+#[test]
+fn the_row_that_comes_with_a_tail_decides_about_fence_and_life() {
+    beside(|gateway| async move {
+        let mut intent = Intent::default();
+        intent.take(Seq(1), br#"{"type":"upgraded","payload":{"protocol":7}}"#);
+        gateway.stopper().status().set_intent(&intent, vec![OTHER.tag().into()], true);
+        gateway.hub().send_targets();
+        let connection = gateway.clients().open(OTHER);
+        let row = |at| Box::new(SessionRow::new(id("s"), Principal::service(), Micros(at)));
+        let serve = async |start, created_at| {
+            let ClientMessage::ToShard(ToShard::Open { tail, what }) = said(&connection).await
+            else {
+                panic!("only the tail takes a step")
+            };
+            assert_eq!(what, Follow::WithRow(id("s"), Box::new(start)));
+            for message in [TailMessage::Row(row(created_at)), TailMessage::Opened] {
+                gateway.receive_client(OTHER, delivered(tail.0, message));
+            }
+        };
+        let read = async {
+            let confirmation = &Confirmation::new(id("s"));
+            let query = || Ask::from(Query::Session(id("s"))).of_life(Micros(1));
+            let open = || TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false };
+            confirmation.expect_tail(TailStart::Last(2));
+            assert_eq!(gateway.read(query(), confirmation).await, Reply::Session(row(1)));
+            let _first = gateway.follow_step(open(), confirmation).await.unwrap();
+            let fenced = query().within(Fence { tenant_id: "other".into(), creators: None });
+            let reply = gateway.read(fenced, confirmation).await;
+            assert_eq!(reply, Refusal::from(Code::ForbiddenTenant).into());
+            // The id is reused before a second tail opens.
+            let _second = gateway.follow_step(open(), confirmation).await.unwrap();
+            let reply = gateway.read(query(), confirmation).await;
+            assert_eq!(reply, Refusal::from(Code::ResumeInvalidated).into());
+        };
+        let other = async {
+            serve(TailStart::Last(2), 1).await;
+            serve(TailStart::After(Seq(0)), 2).await;
+        };
+        futures_lite::future::zip(read, other).await;
     });
 }

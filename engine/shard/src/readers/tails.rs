@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{Event, TailEnd, TailMessage, TailOpen};
+use model::api::{Event, TailEnd, TailMessage, TailOpen, TailStart};
 use model::cluster::MemberId;
 use model::error::Code;
 use model::ids::{GroupId, Seq};
@@ -49,8 +49,8 @@ pub(crate) struct Tails {
     /// Other tails that may have something to send.
     awake: BTreeSet<TailId>,
     stalled: BTreeSet<TailId>,
-    /// Tails that wait until their session's `last_seq` is known.
-    opening: BTreeSet<TailId>,
+    /// Tails that wait until their session's `last_seq` is known. One with a start gets the row.
+    opening: BTreeMap<TailId, Option<TailStart>>,
     pub(crate) watches: Watches,
     pub(crate) reports: RecentReports,
     /// Messages for connections, sent at the end of the turn.
@@ -67,27 +67,30 @@ impl Tails {
     }
 
     /// Registers a tail. It opens once its session's `last_seq` is known.
-    pub(crate) fn begin(&mut self, id: TailId) {
-        self.opening.insert(id);
+    pub(crate) fn begin(&mut self, id: TailId, start: Option<TailStart>) {
+        self.opening.insert(id, start);
     }
 
     /// Ends a tail that cannot be opened on this node.
     pub(crate) fn redirect(&mut self, id: TailId, leader: Option<MemberId>) {
-        if self.opening.remove(&id) {
+        if self.opened(id) {
             self.messages.push((id, TailMessage::Elsewhere { leader }));
         }
     }
 
     /// Marks a tail as no longer waiting for a heartbeat round; `false` if its connection is gone.
     pub(crate) fn opened(&mut self, id: TailId) -> bool {
-        self.opening.remove(&id)
+        self.opening.remove(&id).is_some()
     }
 
-    pub(crate) fn open(&mut self, id: TailId, open: TailOpen, machine: &mut Machine) {
-        if !self.opened(id) {
-            return;
-        }
+    pub(crate) fn open(&mut self, id: TailId, mut open: TailOpen, machine: &mut Machine) {
+        let Some(start) = self.opening.remove(&id) else { return };
         let found = machine.find(open.session.as_str(), None);
+        if let Some((start, slot)) = start.zip(found) {
+            let row = machine.sessions.get(slot).row(open.session.as_str());
+            open.cursor = start.cursor(&row);
+            self.messages.push((id, TailMessage::Row(Box::new(row))));
+        }
         let slot = match found {
             Some(slot) if self.tails.len() + self.watches.len() < TAILS_PER_SHARD => slot,
             Some(_) => return self.refuse(id, Code::EventStoreBackpressure),

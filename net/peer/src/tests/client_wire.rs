@@ -1,9 +1,9 @@
 use bytes::Bytes;
 use expect_test::expect;
 use model::api::{
-    Appended, BlocksPage, Event, EventsPage, Gap, GapReason, GroupRow, GroupsPage, List, Place,
-    Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen, UnarchivedPage,
-    UnarchivedRow, Visibility, Watch,
+    Appended, BlocksPage, Event, EventsPage, Follow, Gap, GapReason, GroupRow, GroupsPage, List,
+    Place, Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen, TailStart,
+    UnarchivedPage, UnarchivedRow, Visibility, Watch,
 };
 use model::archived::{PackedMark, PackedProgress, Point, mark_packed};
 use model::ask::{Ask, Attempt, AttemptState, LeaderTerm, Query, What};
@@ -567,6 +567,18 @@ fn protocol_7_sends_the_groups_of_a_list_as_bitmaps() {
     assert!(archive.len() < 4_096, "{} bytes", archive.len());
     assert_eq!(decoded(&archive), Ok(messages));
     expect!["c93fd4ac30a71040"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+}
+
+#[test]
+fn a_tail_with_its_row_keeps_its_layout() {
+    let starts = [TailStart::After(Seq(3)), TailStart::Last(4), TailStart::InRun(Seq(5))];
+    let open = |start| opened(1, Follow::WithRow(session("s"), Box::new(start)));
+    let mut messages = starts.map(open).to_vec();
+    messages.push(delivered(1, TailMessage::Row(Box::new(row("s")))));
+    let mut archive = Vec::new();
+    encode(&messages, PROTOCOL_7, &mut archive);
+    assert_eq!(decoded(&archive), Ok(messages));
+    expect![""].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
 }
 
 #[test]

@@ -126,6 +126,8 @@ pub(crate) enum WireTail<'a> {
     Gap(#[rkyv(with = InlineAsBox)] &'a Gap),
     Notice(#[rkyv(with = InlineAsBox)] &'a Notice),
     ChangedRow(#[rkyv(with = InlineAsBox)] &'a SessionChange),
+    /// Protocol 7.
+    Row(#[rkyv(with = InlineAsBox)] &'a SessionRow, #[rkyv(with = InlineAsBox)] &'a Ranges),
 }
 
 /// Events with consecutive seqs, beginning with `first`, which is 0 if there are none.
@@ -215,6 +217,7 @@ impl<'a> From<&'a TailMessage> for WireTail<'a> {
             TailMessage::Change(change) => WireTail::ChangedRow(change),
             TailMessage::Gap(gap) => WireTail::Gap(gap),
             TailMessage::Notice(notice) => WireTail::Notice(notice),
+            TailMessage::Row(row) => WireTail::Row(row, &row.redacted),
         }
     }
 }
@@ -397,6 +400,7 @@ pub(crate) fn tail_message(wire: &ArchivedWireTail<'_>) -> Option<TailMessage> {
             }
             TailMessage::Change(Box::new(owned(&**change)))
         }
+        W::Row(row, redacted) => TailMessage::Row(Box::new(redacted_row(row, redacted)?)),
         W::Gap(gap) => TailMessage::Gap(Box::new(owned(&**gap))),
         W::Notice(notice) => TailMessage::Notice(Box::new(owned(&**notice))),
     })

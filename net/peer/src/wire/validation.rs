@@ -22,7 +22,9 @@ pub(crate) fn can_be_followed(what: &Follow) -> bool {
     match what {
         Follow::Events(open) => is_named(&open.session),
         Follow::Changes(Watch::Group(range) | Watch::Activity(range)) => range.group.0 < GROUPS_MAX,
-        Follow::Changes(Watch::Context(_, session)) => is_named(session),
+        Follow::Changes(Watch::Context(_, session)) | Follow::WithRow(session, _) => {
+            is_named(session)
+        }
         Follow::Confirmed(_) => false,
     }
 }

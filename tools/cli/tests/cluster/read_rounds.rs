@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::harness::cluster::Cluster;
+use crate::harness::http::{Connection, Request};
 use crate::harness::phoenix::Phoenix;
 use crate::harness::sse::Stream;
 use crate::harness::wait::until;
@@ -68,6 +69,54 @@ fn a_node_without_a_replica_reads_a_page_in_one_step() {
             assert_eq!(&router.events_page(&id, query), page, "{query}");
         }
         rounds() - before < (pages.len() as u64 + 1) * REPEATS
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_without_a_replica_opens_a_tail_in_one_step() {
+    let mut cluster = Cluster::stopped(4);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
+    let cluster = cluster.started();
+    cluster.await_protocol();
+    let router = &cluster.nodes[3];
+    let api = router.api();
+    let id = api.session("chat");
+    api.append_numbered(&id, "p", 1, 3);
+    let run =
+        api.post(&format!("/v1/sessions/{id}/runs"), &json!({"ttl_seconds": 600})).expect(201);
+    api.append(&id, &json!({"type": "token", "payload": {}, "run": run["run"]})).expect(201);
+    let named =
+        format!("tail?cursor=1&created_at={}", api.row(&id)["created_at"].as_str().unwrap());
+    let first_seqs = [
+        (named.as_str(), 2),
+        ("tail?last=2", 4),
+        ("tail?types=token", 5),
+        ("runs/current/stream", 5),
+    ];
+    let other = api.session("marks");
+    let rounds = || (0..3).map(|node| rounds_of(&cluster, node, &other)).sum::<u64>();
+    // Each forwarded step takes one round, so the rounds count the steps.
+    until("each tail takes one round", || {
+        let before = rounds();
+        for _ in 0..REPEATS {
+            for (path, seq) in first_seqs {
+                let mut tail = Stream::open(router, &format!("/v1/sessions/{id}/{path}"), &[]);
+                assert_eq!(tail.event().0, seq, "{path}");
+            }
+            api.tail(&id, "cursor=2");
+            Phoenix::connect(router.address()).join(
+                "1",
+                &format!("tail:{id}"),
+                &json!({"last": 1}),
+            );
+            let mut stream = Connection::open(router.address()).unwrap();
+            stream
+                .send(&Request::get(&format!("/v1/stream/{id}?offset=now&live=sse")).bytes())
+                .unwrap();
+            assert_eq!(stream.receive("HEAD").unwrap().status, 200);
+        }
+        (KINDS * REPEATS..(KINDS + 1) * REPEATS).contains(&(rounds() - before))
     });
 }
 

@@ -72,7 +72,9 @@ impl Client {
                 ground.histories[self.session].wrong.push(text);
                 self.follow_again()
             }
-            TailMessage::Change(_) | TailMessage::Notice(_) => unreachable!("it follows events"),
+            TailMessage::Change(_) | TailMessage::Notice(_) | TailMessage::Row(_) => {
+                unreachable!("it follows events")
+            }
             TailMessage::Events { events, replay } => {
                 let Some(stream) = self.stream else { return Vec::new() };
                 ground.counters.reach_times(Reached::TailReplayed, u64::from(replay));

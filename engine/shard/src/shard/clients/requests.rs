@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, UnarchivedRow, Watch};
+use model::api::{Follow, GroupRow, GroupsPage, Reply, TailOpen, Unarchived, UnarchivedRow, Watch};
 use model::archived::LivesInArchive;
 use model::ask::{Ask, Properties, Query, What};
 use model::cluster::MemberId;
@@ -12,7 +12,7 @@ use model::doubling::HashRange;
 use model::ending::{Delete, Deletion};
 use model::error::{Code, Refusal};
 use model::fence::Fence;
-use model::ids::{ArchiveId, GroupId, Micros, Now, SessionId};
+use model::ids::{ArchiveId, GroupId, Micros, Now, Seq, SessionId};
 use model::intent::is_reserved;
 use model::limits::{ANSWER_SECONDS, BLOCK_CACHE_SHARE};
 use model::reconcile::{Hold, Reconcile};
@@ -257,12 +257,16 @@ impl Shard {
     }
 
     pub(crate) fn follow(&mut self, tail: TailId, what: Follow, now: Now) {
-        self.tails.begin(tail);
+        let start = if let Follow::WithRow(_, start) = &what { Some(**start) } else { None };
+        self.tails.begin(tail, start);
         if self.is_tail_held_back(&what) && self.tails.opened(tail) {
             return self.tails.refuse(tail, Code::ArchiveReadUnavailable);
         }
         let read = match what {
             Follow::Events(open) => Read::Tail(tail, open),
+            Follow::WithRow(session, _) => {
+                Read::Tail(tail, TailOpen { session, cursor: Seq(0), wants_payloads: false })
+            }
             Follow::Changes(watch) => Read::Watch(tail, watch),
             Follow::Confirmed(open) => {
                 let slot = self.home(open.session.as_str());
