@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use model::api::{Event, EventsPage, Reply, Unarchived, UnarchivedPage};
 use model::archived::PackedMark;
-use model::ask::{Ask, ContextQuery, Query};
+use model::ask::Ask;
+use model::call::{self, IntoCall};
 use model::context::Kind;
 use model::ending::LifeMark;
+use model::error::Refusal;
 use model::ids::ArchiveId;
 use model::life::Life;
 
@@ -62,6 +64,10 @@ pub trait Node: Clock {
         self.board().status()
     }
 
+    async fn request<C: IntoCall>(&self, call: C) -> Result<C::Reply, Refusal> {
+        self.call(call.into()).await.into_result()
+    }
+
     /// Sleeps for a time, or until the status needs the caller.
     async fn pause(&self, time: Duration, is_needed: impl Fn() -> bool) {
         self.timeout(time, self.board().wait_until(is_needed)).await;
@@ -74,13 +80,6 @@ pub trait Node: Clock {
         kind: Option<Kind>,
         page: EventsPage,
     ) -> Option<Vec<Event>> {
-        let request = match kind {
-            None => Query::Events(page),
-            Some(kind) => Query::Context(ContextQuery::Messages(kind, page)),
-        };
-        match self.call(life.ask(request)).await {
-            Reply::Events { events, .. } => Some(events),
-            _ => None,
-        }
+        Some(self.request(life.call(call::events(kind, page))).await.ok()?.events)
     }
 }

@@ -6,9 +6,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use model::api::{Event, EventsPage, Reply, Unarchived, UnarchivedPage, UnarchivedRow};
+use model::api::{Event, EventsPage, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::archived::{PackedMark, PackedProgress, Point};
-use model::ask::Query;
+use model::call;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::limits::{
@@ -327,10 +327,7 @@ impl Copier {
 
     /// The present state of a session; `None` if it has ended, or is unavailable.
     async fn session(&self, node: &impl Node, session: &SessionId) -> Option<UnarchivedRow> {
-        match node.call(Query::Record(self.archive, session.clone()).into()).await {
-            Reply::Unarchived(mut page) => page.rows.pop(),
-            _ => None,
-        }
+        node.request(call::record(self.archive, session.clone())).await.ok()
     }
 
     /// The marks name an archive, so they wait for a check that the writes have reached that one.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use model::ask::Query;
+use model::call;
 use model::ending::Delete;
 use model::fork::is_keeper;
 use model::ids::{ArchiveId, SessionId};
@@ -82,7 +82,7 @@ impl<H: Host> Reconciler<'_, H> {
                 tracing::warn!(%session, "the archive has a deletion mark of this session");
                 if self.memory().is_copy {
                     let created_at = Some(life.life.created_at.0);
-                    self.call(Delete { session, created_at, life: 0, at: 0 }.into()).await?;
+                    self.call(Delete { session, created_at, life: 0, at: 0 }).await?;
                 } else if behind.undeleted.len() == ARCHIVE_FINDINGS_MAX {
                     behind.has_more = true;
                 } else if behind.undeleted.last() != Some(&life) {
@@ -144,8 +144,8 @@ impl<H: Host> Reconciler<'_, H> {
                 row.created_at == tip.created_at && tip.is_ahead_of(row.last_seq, row.updated_at)
             );
         }
-        let deletion = Query::Deletion(tip.session.clone(), Some(tip.created_at));
-        Ok(self.start.created_at <= tip.created_at && self.call(deletion.into()).await?.is_none())
+        let deletion = call::deletion(tip.session.clone(), Some(tip.created_at));
+        Ok(self.start.created_at <= tip.created_at && self.call(deletion).await?.is_none())
     }
 
     /// A restore skips such a session.

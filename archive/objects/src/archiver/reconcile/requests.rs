@@ -1,9 +1,9 @@
 //! What reconciliation asks of the worker and of the groups. An error is a text for the operator.
 
 use model::api::{Reply, UnarchivedRow};
-use model::ask::{Ask, Query};
+use model::ask::Ask;
+use model::call::{self, IntoCall};
 use model::ending::NumberedLife;
-use model::error::Code;
 use model::ids::{ArchiveId, SessionId};
 
 use super::{Host, Reconciler};
@@ -35,12 +35,11 @@ impl<H: Host> Reconciler<'_, H> {
     }
 
     /// Sends a request to its session's group; `None` if the group has no such session.
-    pub(super) async fn call(&self, ask: Ask) -> Result<Option<Reply>, String> {
+    pub(super) async fn call<C: IntoCall>(&self, call: C) -> Result<Option<C::Reply>, String> {
+        let ask: Ask = call.into();
         self.with_retries(async || match self.host.call(ask.clone()).await {
-            Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => Ok(None),
-            Reply::Refused(refusal) => Err(refusal.message.to_string()),
             Reply::NotLeader { .. } => Err("a group has no leader".to_owned()),
-            reply => Ok(Some(reply)),
+            reply => call::found(reply.into_result()).map_err(|it| it.message.to_string()),
         })
         .await
     }
@@ -51,10 +50,7 @@ impl<H: Host> Reconciler<'_, H> {
         archive: ArchiveId,
         id: &SessionId,
     ) -> Result<Option<UnarchivedRow>, String> {
-        match self.call(Query::Record(archive, id.clone()).into()).await? {
-            Some(Reply::Unarchived(mut page)) => Ok(page.rows.pop()),
-            _ => Ok(None),
-        }
+        self.call(call::record(archive, id.clone())).await
     }
 
     /// Whether the cluster serves a life in this generation.

@@ -3,10 +3,8 @@
 
 use std::time::Duration;
 
-use model::api::Reply;
-use model::ask::Query;
+use model::call;
 use model::ending::NumberedLife;
-use model::error::Code;
 use model::ids::{ArchiveId, Micros, SessionId};
 use model::intent::is_private;
 use model::reconcile::Tip;
@@ -84,13 +82,9 @@ async fn is_missing(
     if is_private(life.session().as_str()) || expires_at.is_some_and(|at| at <= node.wall()) {
         return Some(false);
     }
-    match node.call(Query::Record(archive, life.session().clone()).into()).await {
-        Reply::Unarchived(page) if page.rows.first()?.row.life() == life.life => {
-            return Some(false);
-        }
-        Reply::Unarchived(_) => {}
-        Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => {}
-        _ => return None,
+    let found = node.request(call::record(archive, life.session().clone())).await;
+    if call::found(found).ok()?.is_some_and(|it| it.row.life() == life.life) {
+        return Some(false);
     }
     let is_deleted = node.worker().look_up(async |store| store.is_deleted(life).await);
     Some(!is_deleted.await.ok()?)

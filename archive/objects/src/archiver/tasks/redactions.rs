@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use model::api::{EventsPage, Reply, UnarchivedRow};
-use model::ask::Query;
-use model::error::Code;
+use model::api::{EventsPage, UnarchivedRow};
+use model::call;
 use model::fork::is_keeper;
 use model::ids::{ArchiveId, Micros, Seq};
 use model::life::Life;
@@ -60,14 +59,9 @@ async fn repeat(
     life: &Life,
     redactions: &Redactions,
 ) -> Option<()> {
-    let session = match node.call(Query::Record(archive, life.session.clone()).into()).await {
-        Reply::Unarchived(mut page) => page.rows.pop()?,
-        Reply::Refused(refusal) if refusal.code == Code::SessionNotFound => return Some(()),
-        _ => return None,
-    };
-    if session.row.created_at != life.created_at {
-        return Some(());
-    }
+    let found =
+        call::found(node.request(call::record(archive, life.session.clone())).await).ok()?;
+    let Some(session) = found.filter(|it| it.row.life() == *life) else { return Some(()) };
     for Redaction { from, to, at } in redactions.0.iter().copied() {
         let marked = Ranges::of(from, to.min(session.row.last_seq));
         for (from, to) in marked.without(&session.redacted).iter() {
@@ -77,7 +71,7 @@ async fn repeat(
             }
             // An event that tells readers would begin another history than the archive's.
             let redact = Redact { session: life.session.clone(), from, to, notice: None, at: at.0 };
-            let Reply::Redactions(_) = node.call(life.ask(redact)).await else { return None };
+            node.request(life.call(redact)).await.ok()?;
             let (session, from, to) = (life.session.as_str(), from.0, to.0);
             tracing::warn!(
                 session,
