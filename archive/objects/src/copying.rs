@@ -5,15 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
-use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
+use model::api::{EventsPage, UnarchivedPage, UnarchivedRow};
 use model::archived::whole_objects;
-use model::context::Kind;
-use model::ending::NumberedLife;
-use model::history::ContextState;
 use model::ids::{ArchiveId, Seq, SessionId};
-use model::life::Life;
 use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_OBJECT_EVENTS, PAGE_LIMIT_MAX};
 
+use crate::archiver::{Node, Writer};
+use crate::event::Line;
 use crate::keys::object_start;
 use crate::record::RecordDocument;
 
@@ -23,42 +21,15 @@ const _: () = assert!(
     PAGE_EVENTS <= PAGE_LIMIT_MAX && (PAGE_EVENTS as u64).is_multiple_of(ARCHIVE_OBJECT_EVENTS)
 );
 
-/// The node and the archive between which a session is copied.
-#[expect(async_fn_in_trait, reason = "each thread copies the sessions it leads")]
-pub trait Ends {
-    /// Whether the archive can begin a session at any event, and not only with a whole object.
-    fn begins_anywhere(&self) -> bool {
-        false
-    }
-
-    /// Reads events from the node; `None` if they are unavailable now, or if another life has the
-    /// id.
-    async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>>;
-
-    /// Writes a session without its events. Returns false if the archive did not store it.
-    async fn write_session(
-        &self,
-        life: &NumberedLife,
-        row: &SessionRow,
-        context: Option<Box<ContextState>>,
-    ) -> bool;
-
-    /// Writes events. Returns the archive's id and the last event stored, or `None` if the archive
-    /// stored nothing.
-    async fn write(
-        &self,
-        life: &NumberedLife,
-        row: &SessionRow,
-        events: Vec<Event>,
-    ) -> Option<(ArchiveId, Seq)>;
-
-    /// See [`end_turn`](crate::forgetting::end_turn). Returns whether that succeeded.
-    async fn end_turn(&self, life: &NumberedLife, record: Option<RecordDocument>) -> bool;
-}
-
-/// Copies missing events of a session to the archive, up to a limit. Returns the seq to mark the
-/// session with, or `None` if the mark need not change.
-pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) -> Option<Seq> {
+/// Copies missing events of a session to the archive, up to a limit. The first write of events that
+/// ends after `deadline` is the last. Returns the seq to mark the session with, or `None` if the
+/// mark need not change.
+pub async fn copy(
+    node: &impl Node,
+    archive: ArchiveId,
+    session: UnarchivedRow,
+    deadline: Duration,
+) -> Option<Seq> {
     let life = session.numbered_life();
     let UnarchivedRow { row, kind, archived_seq, elsewhere, row_changed, context, record, .. } =
         session;
@@ -67,11 +38,13 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
         return None;
     }
     // The mark implies that the session row is archived too.
-    if row_changed && !ends.write_session(&life, &row, context).await {
-        return None;
+    if row_changed {
+        node.writer().write_session(&life, &row, context.as_deref()).await.ok()?;
     }
+    // Other archives can begin a session only with a whole object.
+    let begins_anywhere = node.status().has_tails();
     // Events that exist only in another archive cannot be copied from here.
-    let elsewhere = if ends.begins_anywhere() { elsewhere } else { whole_objects(elsewhere) };
+    let elsewhere = if begins_anywhere { elsewhere } else { whole_objects(elsewhere) };
     let from = archived_seq.max(elsewhere);
     let (mut done, mut exact) = (from, false);
     while done < row.last_seq && done.0 < from.0 + ARCHIVE_EVENTS_PER_SCAN {
@@ -82,9 +55,9 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
         let left = u32::try_from(row.last_seq.0 - cursor.0).ok().filter(|_| record.is_some());
         let limit = left.map_or(PAGE_EVENTS, |left| left.min(PAGE_EVENTS));
         let page = EventsPage { session: row.id.clone(), cursor, limit };
-        let Some(events) = ends.read(&row.life(), kind, page).await else {
+        let Some(events) = node.read_events(&row.life(), kind, page).await else {
             // The archive may have lost evicted events, which must not keep new ones from it.
-            if cursor < done && ends.begins_anywhere() {
+            if cursor < done && begins_anywhere {
                 exact = true;
                 continue;
             }
@@ -96,14 +69,19 @@ pub async fn copy(ends: &impl Ends, archive: ArchiveId, session: UnarchivedRow) 
             exact = true;
             continue;
         }
-        match ends.write(&life, &row, events).await {
-            Some((id, last)) if id == archive && done < last => (done, exact) = (last, false),
-            Some(_) | None => break,
+        let lines = Vec::from_iter(events.into_iter().map(|it| Line::of_event(it.seq, it.json)));
+        match node.writer().write_events(&life, &row, &lines).await {
+            Ok((id, last)) if id == archive && done < last => done = last,
+            Ok(_) | Err(_) => break,
+        }
+        exact = false;
+        if deadline <= node.now() {
+            break;
         }
     }
     let record = record.map(|record| RecordDocument::new(life.clone(), &row, record));
-    if (row_changed || from < done) && !ends.end_turn(&life, record).await {
-        return None;
+    if row_changed || from < done {
+        node.writer().end_turn(&life, record.as_ref()).await.ok()?;
     }
     if from < done {
         return Some(done);

@@ -11,6 +11,7 @@ mod event;
 mod keys;
 mod losses;
 mod memory;
+mod node;
 mod ownership;
 mod paced;
 mod packed;

@@ -1,21 +1,14 @@
 //! Which sessions are copied first, and what is read, written and marked.
 
-use std::cell::RefCell;
-use std::future::Future;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use model::api::{Event, EventsPage, SessionRow, UnarchivedPage, UnarchivedRow};
+use model::api::{SessionRow, UnarchivedPage, UnarchivedRow};
 use model::command::Principal;
-use model::context::Kind;
-use model::ending::NumberedLife;
-use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
-use model::life::Life;
 
-use crate::copying::{Ends, Lingering, Round, copy, in_turns};
-use crate::record::RecordDocument;
+use super::memory::{Memory, done};
+use super::node::TestNode;
+use crate::copying::{Lingering, Round, copy, in_turns};
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
 
@@ -41,50 +34,21 @@ fn lacking(id: &str, tenant: &str, archived: u64, last: u64) -> UnarchivedRow {
     }
 }
 
-/// An archive that stores rows and a limited number of events, and records the ranges it received.
-struct Taking {
-    rows: bool,
-    last: u64,
-    given: RefCell<Vec<(u64, u64)>>,
+/// Copies a session whose events are available up to `last_seq`. Returns the mark and the ranges
+/// that were read.
+fn copied(has_room: bool, last_seq: u64, row: UnarchivedRow) -> (Option<u64>, Vec<(u64, u64)>) {
+    let bucket = Memory::default();
+    bucket.is_full.set(!has_room);
+    let node = TestNode { last_seq, ..TestNode::on(&bucket) };
+    let mark = done(copy(&node, ARCHIVE, row, Duration::MAX));
+    (mark.map(|seq| seq.0), node.reads.take())
 }
 
-impl Ends for Taking {
-    async fn read(&self, _: &Life, _: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
-        let seqs = page.cursor.0 + 1..=page.cursor.0 + u64::from(page.limit);
-        Some(seqs.map(|seq| Event::new(Seq(seq), "{}".into())).collect())
-    }
-
-    async fn write_session(
-        &self,
-        _: &NumberedLife,
-        _: &SessionRow,
-        _: Option<Box<ContextState>>,
-    ) -> bool {
-        self.rows
-    }
-
-    async fn write(
-        &self,
-        _: &NumberedLife,
-        _: &SessionRow,
-        events: Vec<Event>,
-    ) -> Option<(ArchiveId, Seq)> {
-        let (first, last) = (events[0].seq, events[events.len() - 1].seq);
-        self.given.borrow_mut().push((first.0, last.0));
-        Some((ARCHIVE, last.min(Seq(self.last))))
-    }
-
-    async fn end_turn(&self, _: &NumberedLife, _: Option<RecordDocument>) -> bool {
-        true
-    }
-}
-
-/// Copies a session without waiting. Returns the mark and the written ranges.
-fn copied(rows: bool, last: u64, row: UnarchivedRow) -> (Option<u64>, Vec<(u64, u64)>) {
-    let ends = Taking { rows, last, given: RefCell::default() };
-    let done = pin!(copy(&ends, ARCHIVE, row)).poll(&mut Context::from_waker(Waker::noop()));
-    let Poll::Ready(mark) = done else { panic!("nothing waits") };
-    (mark.map(|seq| seq.0), ends.given.into_inner())
+#[test]
+fn a_turn_ends_with_the_first_write_after_its_deadline() {
+    let node = TestNode::on(&Memory::default());
+    let mark = done(copy(&node, ARCHIVE, lacking("s", "a", 0, 2_000), Duration::ZERO));
+    assert_eq!(mark, Some(Seq(768)));
 }
 
 #[test]
@@ -99,7 +63,10 @@ fn b21_whole_objects_are_written_up_to_a_limit_per_session() {
 
 #[test]
 fn b21_a_session_is_marked_up_to_the_last_stored_event() {
-    assert_eq!(copied(true, 700, lacking("s", "a", 300, 900)).0, Some(700));
+    let bucket = Memory { lacks_conditions: true, ..Memory::default() };
+    let node = TestNode { last_seq: 900, ..TestNode::on(&bucket) };
+    let mark = done(copy(&node, ARCHIVE, lacking("s", "a", 300, 900), Duration::MAX));
+    assert_eq!(mark, Some(Seq(768)), "the store takes only complete objects");
     assert_eq!(copied(true, 0, lacking("s", "a", 300, 900)).0, None);
     let changed = |archived, last| {
         let row = lacking("s", "a", archived, last);

@@ -38,6 +38,7 @@ pub(super) struct Memory {
     pub(super) requests: Rc<Cell<(u32, u32)>>,
     /// Whether it refuses all puts but those of the note about its owner.
     pub(super) is_full: Rc<Cell<bool>>,
+    pub(super) lacks_conditions: bool,
 }
 
 fn tag(body: &[u8]) -> Tag {
@@ -107,6 +108,9 @@ impl Bucket for Memory {
         self.count(0, 1);
         if self.is_full.get() && key != crate::keys::OWNER {
             return Err(Trouble::Lasting("the bucket is full".to_owned()));
+        }
+        if self.lacks_conditions && *only != Only::Always {
+            return Ok(Put::Unsupported);
         }
         let there = self.objects.borrow().get(key).map(|body| tag(body));
         let holds = match only {

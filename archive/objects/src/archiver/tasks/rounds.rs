@@ -1,26 +1,21 @@
 //! Copies sessions in the layout `v1` and to PostgreSQL. Each core has its own rounds, for the
 //! sessions that its shards lead.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use model::api::{Event, EventsPage, SessionRow, Unarchived, UnarchivedPage, UnarchivedRow};
-use model::context::Kind;
-use model::ending::{LifeMark, NumberedLife};
-use model::history::ContextState;
-use model::ids::{ArchiveId, Seq};
-use model::life::Life;
+use model::api::{Unarchived, UnarchivedPage, UnarchivedRow};
+use model::ending::LifeMark;
+use model::ids::ArchiveId;
 use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_SESSIONS_PER_SCAN};
 use tokio::sync::Notify;
 
 use super::{Schedule, show_backlog};
-use crate::archiver::{Node, Writer};
-use crate::copying::{Ends, Lingering, Round, copy, in_turns};
-use crate::event::Line;
-use crate::record::RecordDocument;
+use crate::archiver::Node;
+use crate::copying::{Lingering, Round, copy, in_turns};
 use crate::store::Layout;
 
 /// The longest time between the writes of two sessions. Writing all of them at once would delay
@@ -47,14 +42,6 @@ enum Copied {
     Cut,
     /// The archive is unavailable or was replaced.
     Interrupted,
-}
-
-/// One session's part of a round. The next round waits for it, so its time is limited.
-struct Turn<'a, N> {
-    node: &'a N,
-    /// The first write of events that ends after this time is the last.
-    deadline: Duration,
-    is_over: Cell<bool>,
 }
 
 pub(super) async fn run(node: &impl Node, schedule: Schedule) {
@@ -158,17 +145,17 @@ impl<N: Node> Rounds<'_, N> {
         row: UnarchivedRow,
         marks: &RefCell<Vec<LifeMark>>,
     ) -> Copied {
+        // The next round waits for this session.
         let deadline = self.node.now() + self.schedule.pace.interval / 2;
-        let turn = Turn { node: self.node, deadline, is_over: Cell::new(false) };
         let (session, life) = (row.row.id.clone(), row.life);
         let (from, last) = (row.archived_seq, row.row.last_seq);
-        let Some(seq) = copy(&turn, archive, row).await else {
+        let Some(seq) = copy(self.node, archive, row, deadline).await else {
             // Without the archive, reading further sessions from the disk would be useless.
             let is_usable = !self.node.status().refuses_writes && self.archive() == Some(archive);
             return if is_usable { Copied::All } else { Copied::Interrupted };
         };
         marks.borrow_mut().push(LifeMark { session, life, seq: seq.0 });
-        let is_late = turn.is_over.get() && from < seq && seq < last;
+        let is_late = deadline <= self.node.now() && from < seq && seq < last;
         if is_late || from.0 + ARCHIVE_EVENTS_PER_SCAN <= seq.0 { Copied::Cut } else { Copied::All }
     }
 
@@ -177,43 +164,5 @@ impl<N: Node> Rounds<'_, N> {
         let status = self.node.status();
         let is_v1 = !self.schedule.wants_packed && status.layout == Some(Layout::V1);
         status.id.filter(|_| is_v1 && status.may_write())
-    }
-}
-
-impl<N: Node> Ends for Turn<'_, N> {
-    fn begins_anywhere(&self) -> bool {
-        self.node.status().has_tails()
-    }
-
-    async fn read(&self, life: &Life, kind: Option<Kind>, page: EventsPage) -> Option<Vec<Event>> {
-        if self.is_over.get() {
-            return None;
-        }
-        self.node.read_events(life, kind, page).await
-    }
-
-    async fn write_session(
-        &self,
-        life: &NumberedLife,
-        row: &SessionRow,
-        context: Option<Box<ContextState>>,
-    ) -> bool {
-        self.node.writer().write_session(life, row, context.as_deref()).await.is_ok()
-    }
-
-    async fn write(
-        &self,
-        life: &NumberedLife,
-        row: &SessionRow,
-        events: Vec<Event>,
-    ) -> Option<(ArchiveId, Seq)> {
-        let lines = Vec::from_iter(events.into_iter().map(|it| Line::of_event(it.seq, it.json)));
-        let written = self.node.writer().write_events(life, row, &lines).await;
-        self.is_over.set(self.deadline <= self.node.now());
-        written.ok()
-    }
-
-    async fn end_turn(&self, life: &NumberedLife, record: Option<RecordDocument>) -> bool {
-        self.node.writer().end_turn(life, record.as_ref()).await.is_ok()
     }
 }
