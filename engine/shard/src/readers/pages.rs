@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use model::api::{Event, EventsPage, Reply};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
-use model::limits::{PAGE_BYTES_MAX, PAGES_PER_SHARD, READ_SLICE_BYTES, READ_SLICE_EVENTS};
+use model::limits::{PAGE_BYTES_MAX, PAGES_PER_SHARD, READ_SLICE_BYTES};
 use model::packed::Block;
 
 use crate::effect::Ticket;
@@ -17,12 +17,19 @@ use crate::state::sessions::Slot;
 
 /// Bytes of JSON after which a page leaves its next slice to a later turn.
 const PAUSE_BYTES: usize = READ_SLICE_BYTES / 8;
+/// A page of more events waits for its first slice, since many can begin in one turn.
+const AT_ONCE_EVENTS: u64 = 32;
+/// A turn gets a further slice for each such time that the previous turn took. The archiver would
+/// otherwise fall behind on a busy shard.
+const MICROS_PER_SLICE: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
     pages: BTreeMap<Ticket, Page>,
     /// Those that wait for their next slice.
     paused: VecDeque<Ticket>,
+    /// The time of the previous turn, if it left pages paused.
+    resumed_at: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -77,14 +84,15 @@ impl Pages {
     /// Continues the pages that have paused longest, and returns the replies of complete ones.
     pub(crate) fn resume(&mut self, machine: &Machine, reads: &mut Reads) -> Vec<(Ticket, Reply)> {
         let mut replies = Vec::new();
-        // With one slice in a turn, the archiver would fall behind on a busy shard.
-        for _ in 0..self.paused.len().div_ceil(4) {
+        let waited = self.resumed_at.map_or(0, |at| machine.clock.saturating_sub(at));
+        for _ in 0..(1 + waited / MICROS_PER_SLICE).min(self.paused.len() as u64) {
             let ticket = self.paused.pop_front().expect("it was counted");
             let mut page = self.pages.remove(&ticket).expect("a paused page waits");
             page.pause_at = page.bytes + PAUSE_BYTES;
             let reply = page.loss(machine).or_else(|| self.go_on(ticket, page, machine, reads));
             replies.extend(reply.map(|reply| (ticket, reply)));
         }
+        self.resumed_at = self.has_paused().then_some(machine.clock);
         replies
     }
 
@@ -110,8 +118,7 @@ impl Pages {
             limit: ask.limit as usize,
             bytes: 0,
             events: Vec::new(),
-            // This turn also resumes a page, so a long one would get two slices.
-            pause_at: if count <= READ_SLICE_EVENTS as u64 { READ_SLICE_BYTES / 2 } else { 0 },
+            pause_at: if count <= AT_ONCE_EVENTS { READ_SLICE_BYTES / 2 } else { 0 },
             retention,
         };
         self.go_on(ticket, page, machine, reads)
