@@ -20,7 +20,7 @@ use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
 use objects::store::evidence::{Counted, Counter, Holding, Remains};
-use objects::store::{Identity, Listed, Store, Stored, Trouble};
+use objects::store::{ArchiveResult, Identity, Listed, Store, Stored};
 
 use crate::directory::Directory;
 use crate::postgres::Postgres;
@@ -90,7 +90,7 @@ impl Backend for AnyStore {
 /// Implements methods by those of two variants.
 macro_rules! delegate {
     ($one:ident | $other:ident: $($method:ident($($name:ident: $kind:ty),*) -> $value:ty;)*) => {$(
-        async fn $method(&self, $($name: $kind),*) -> Result<$value, Trouble> {
+        async fn $method(&self, $($name: $kind),*) -> ArchiveResult<$value> {
             match self {
                 Self::$one(it) => Box::pin(it.$method($($name),*)).await,
                 Self::$other(it) => Box::pin(it.$method($($name),*)).await,

@@ -11,7 +11,7 @@ use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use model::metric::Metric;
 use objects::archiver::{Status, StatusBoard, WorkerSettings};
 use objects::ownership::{CHECK_MAX, NodeDirectory};
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use rustix::process::nice;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Semaphore, oneshot};
@@ -110,12 +110,12 @@ impl Archiver {
     pub fn call<T: Send + 'static>(
         &self,
         bytes: usize,
-        work: impl AsyncFnOnce(&Worker) -> Result<T, Trouble> + Send + 'static,
-    ) -> BoxFuture<'static, Result<T, Trouble>> {
+        work: impl AsyncFnOnce(&Worker) -> ArchiveResult<T> + Send + 'static,
+    ) -> BoxFuture<'static, ArchiveResult<T>> {
         let bytes = bytes.clamp(CALL_BYTES_MIN, ARCHIVE_JOBS_BYTES_MAX);
         let bytes = u32::try_from(bytes).expect("it is some megabytes");
         let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
-            return Box::pin(async { Err(Trouble::queue_full()) });
+            return Box::pin(async { Err(ArchiveError::queue_full()) });
         };
         let result = self.spawn(async move |worker| {
             let _room = room;
@@ -127,12 +127,12 @@ impl Archiver {
     /// Reads the archive as a command would, through the worker's client.
     pub fn look_up<T: Send + 'static>(
         &self,
-        read: impl AsyncFnOnce(&Reader) -> Result<T, Trouble> + Send + 'static,
+        read: impl AsyncFnOnce(&Reader) -> ArchiveResult<T> + Send + 'static,
     ) -> BoxFuture<'static, Result<T, String>> {
         let found = self.call(0, async move |worker| {
             let reader = Reader::new(worker.store());
             let found = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(read(&reader))).await;
-            found.map_err(|_| Trouble::Passing("it did not respond in time".to_owned()))?
+            found.map_err(|_| ArchiveError::Transient("it did not respond in time".to_owned()))?
         });
         Box::pin(async { found.await.map_err(|error| error.to_string()) })
     }

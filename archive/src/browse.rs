@@ -18,7 +18,7 @@ use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
 use objects::ownership::{self, Holder};
 use objects::redaction::RedactionMark;
-use objects::store::{Layout, Store, Trouble};
+use objects::store::{ArchiveResult, Layout, Store};
 pub use reader::Reader;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -252,7 +252,7 @@ impl Browser {
     fn about<T: Send + 'static>(
         &self,
         session: &SessionId,
-        work: impl AsyncFnOnce(&Reader, &SessionId) -> Result<T, Trouble> + Send + 'static,
+        work: impl AsyncFnOnce(&Reader, &SessionId) -> ArchiveResult<T> + Send + 'static,
     ) -> Result<T, String> {
         let session = session.clone();
         self.wait(async move |reader| work(reader, &session).await)
@@ -260,13 +260,10 @@ impl Browser {
 
     fn wait<T: Send + 'static>(
         &self,
-        work: impl AsyncFnOnce(&Reader) -> Result<T, Trouble> + Send + 'static,
+        work: impl AsyncFnOnce(&Reader) -> ArchiveResult<T> + Send + 'static,
     ) -> Result<T, String> {
         let (call, result) = calls::new(work);
         assert!(self.calls.send(call).is_ok(), "the thread lives as long as the browser");
-        result
-            .blocking_recv()
-            .expect("a panic ends the process")
-            .map_err(|trouble| trouble.to_string())
+        result.blocking_recv().expect("a panic ends the process").map_err(|error| error.to_string())
     }
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use listing::Listings;
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 
 use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use crate::retry::{self, random};
@@ -47,12 +47,12 @@ impl Directory {
         &self,
         key: &str,
         work: impl FnOnce(&Directory, &Path) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, Trouble> {
+    ) -> ArchiveResult<T> {
         let (directory, path) = (self.clone(), self.root.join(key));
         let shown = path.clone();
         let done = tokio::task::spawn_blocking(move || work(&directory, &path)).await;
         let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
-        done.map_err(|error| Trouble::Passing(format!("{}: {error}", shown.display())))
+        done.map_err(|error| ArchiveError::Transient(format!("{}: {error}", shown.display())))
     }
 
     fn write(&self, path: &Path, body: &[u8], only: &Only) -> io::Result<Put> {
@@ -147,7 +147,7 @@ impl Directory {
 }
 
 impl Bucket for Directory {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         self.blocking(key, |_, path| {
             let Some(mut file) = found(File::open(path))? else { return Ok(None) };
             // Files are replaced, never modified, so an open file is consistent.
@@ -159,16 +159,16 @@ impl Bucket for Directory {
         .await
     }
 
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         let only = only.clone();
         self.blocking(key, move |directory, path| directory.write(path, &body, &only)).await
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         self.blocking(key, Directory::remove).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         let after = after.map(str::to_owned);
         let prefix = prefix.to_owned();
         self.blocking("", move |directory, _| {
@@ -177,7 +177,7 @@ impl Bucket for Directory {
         .await
     }
 
-    async fn remove_unfinished(&self) -> Result<(), Trouble> {
+    async fn remove_unfinished(&self) -> ArchiveResult<()> {
         self.blocking(UNFINISHED_DIR, |directory, _| {
             directory.clean_now();
             Ok(())

@@ -37,7 +37,7 @@ use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
 use objects::store::evidence::{Counted, Counter, Holding, Remains};
-use objects::store::{Identity, Layout, Listed, Store, Stored, Trouble};
+use objects::store::{ArchiveError, ArchiveResult, Identity, Layout, Listed, Store, Stored};
 use pool::Pool;
 use schema::Schema;
 use sessions::DocumentColumn;
@@ -51,7 +51,7 @@ const PAGE_ROWS: u16 = 1_000;
 /// Attempts of a write that conflicts with other writers.
 const TRIES: usize = 4;
 /// The archive holds another life of the id, or this life was deleted.
-const OTHER_LIFE: Trouble = Trouble::Conflict(Seq(0));
+const OTHER_LIFE: ArchiveError = ArchiveError::Conflict(Seq(0));
 
 /// An archive in a database.
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl Postgres {
     }
 
     /// The tables and columns. Missing ones may have been added since the last look.
-    async fn schema(&self) -> Result<Schema, Trouble> {
+    async fn schema(&self) -> ArchiveResult<Schema> {
         if !self.schema.get().is_complete() {
             self.schema.set(Schema::read(&self.pool).await?);
         }
@@ -103,17 +103,17 @@ impl Postgres {
     }
 }
 
-fn lost_races(what: &str, id: &str) -> Trouble {
-    Trouble::Passing(format!("{TRIES} writes of {what} {id} lost races against others"))
+fn lost_races(what: &str, id: &str) -> ArchiveError {
+    ArchiveError::Transient(format!("{TRIES} writes of {what} {id} lost races against others"))
 }
 
-fn parse_context(id: &SessionId, json: &str) -> Result<ContextDocument, Trouble> {
+fn parse_context(id: &SessionId, json: &str) -> ArchiveResult<ContextDocument> {
     ContextDocument::parse(json.as_bytes())
-        .map_err(|why| Trouble::Broken(format!("context {id} is damaged: {why}")))
+        .map_err(|why| ArchiveError::BadData(format!("context {id} is damaged: {why}")))
 }
 
 impl Store for Postgres {
-    async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble> {
+    async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity> {
         let mut schema = Schema::read(&self.pool).await?;
         let found = if schema.has_id { schema::id(&self.pool).await } else { Ok(None) };
         let is_known = |id| known.is_some_and(|known| known.id == id);
@@ -121,9 +121,9 @@ impl Store for Postgres {
         let id = match found {
             Ok(Some(id)) if !self.migrate || (is_known(id) && is_current) => id,
             Ok(None) if known.is_some() => {
-                return Err(Trouble::Vanished("the archive's id".to_owned()));
+                return Err(ArchiveError::Vanished("the archive's id".to_owned()));
             }
-            Ok(_) | Err(Trouble::Lasting(_) | Trouble::Vanished(_)) if self.migrate => {
+            Ok(_) | Err(ArchiveError::Permanent(_) | ArchiveError::Vanished(_)) if self.migrate => {
                 schema::make(&self.pool).await?;
                 let id = schema::create_id(&self.pool, None).await?;
                 schema = Schema::read(&self.pool).await?;
@@ -131,9 +131,9 @@ impl Store for Postgres {
             }
             Ok(_) => {
                 let text = "the database has no tables for the archive, and MIGRATE_ON_BOOT is off";
-                return Err(Trouble::Lasting(text.to_owned()));
+                return Err(ArchiveError::Permanent(text.to_owned()));
             }
-            Err(trouble) => return Err(trouble),
+            Err(error) => return Err(error),
         };
         self.schema.set(schema);
         if self.advised.get() != schema || !is_known(id) {
@@ -144,7 +144,7 @@ impl Store for Postgres {
         Ok(Identity { id, conditional: true, layout: Layout::V1 })
     }
 
-    async fn remains(&self) -> Result<Remains, Trouble> {
+    async fn remains(&self) -> ArchiveResult<Remains> {
         let schema = Schema::read(&self.pool).await?;
         let any = "select from sessions limit 1";
         if !schema.has_sessions || self.pool.query(any, &[]).await?.is_empty() {
@@ -155,7 +155,7 @@ impl Store for Postgres {
         Ok(if has_counter { Remains::Counter } else { Remains::Sessions })
     }
 
-    async fn create_identity(&self, proven: Option<ArchiveId>) -> Result<(), Trouble> {
+    async fn create_identity(&self, proven: Option<ArchiveId>) -> ArchiveResult<()> {
         if self.migrate {
             schema::make(&self.pool).await?;
         }
@@ -167,12 +167,12 @@ impl Store for Postgres {
         life: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
-    ) -> Result<Stored, Trouble> {
+    ) -> ArchiveResult<Stored> {
         let inserted = self.insert_events(life, row, lines).await?;
         Ok(Stored { last: lines[lines.len() - 1].seq, inserted })
     }
 
-    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> Result<(), Trouble> {
+    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> ArchiveResult<()> {
         self.upsert_session(life, row).await.map(drop)
     }
 
@@ -181,7 +181,7 @@ impl Store for Postgres {
         life: &NumberedLife,
         row: &SessionRow,
         state: &ContextState,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         self.upsert_session(life, row).await?;
         if !self.schema().await?.has_contexts {
             if !self.lacks_contexts.replace(true) {
@@ -192,12 +192,12 @@ impl Store for Postgres {
             }
             return Ok(());
         }
-        let document = ContextDocument::new(row, state).map_err(Trouble::Broken)?;
+        let document = ContextDocument::new(row, state).map_err(ArchiveError::BadData)?;
         let replaces = |there: &str| document.replaces(&parse_context(&row.id, there)?);
         self.update_document(life, DocumentColumn::Context, &document.json(), replaces).await
     }
 
-    async fn write_record(&self, record: &RecordDocument) -> Result<(), Trouble> {
+    async fn write_record(&self, record: &RecordDocument) -> ArchiveResult<()> {
         if !self.schema().await?.has_lives {
             return Ok(());
         }
@@ -215,7 +215,7 @@ impl Store for Postgres {
         _stored: Option<Point>,
         first: Seq,
         last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
+    ) -> ArchiveResult<Vec<Line>> {
         let id = key(life.session());
         let lines = self.select_events(&id, first, last).await?;
         // The session's row is written before its events and deleted after them. So if it is still
@@ -227,23 +227,23 @@ impl Store for Postgres {
         }
     }
 
-    async fn mark_deleted(&self, mark: &DeletionMark) -> Result<(), Trouble> {
+    async fn mark_deleted(&self, mark: &DeletionMark) -> ArchiveResult<()> {
         self.insert_mark(mark).await
     }
 
-    async fn is_deleted(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+    async fn is_deleted(&self, life: &NumberedLife) -> ArchiveResult<bool> {
         self.has_erasable_mark(life).await
     }
 
-    async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble> {
+    async fn erase(&self, life: &NumberedLife) -> ArchiveResult<()> {
         self.delete_life(life).await
     }
 
-    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>> {
         self.sweep_page(now, after).await
     }
 
-    async fn mark_redacted(&self, mark: &RedactionMark) -> Result<(), Trouble> {
+    async fn mark_redacted(&self, mark: &RedactionMark) -> ArchiveResult<()> {
         self.insert_redaction(mark).await
     }
 
@@ -251,15 +251,11 @@ impl Store for Postgres {
         &self,
         life: &NumberedLife,
         redactions: &Redactions,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         self.replace_rows(life, redactions).await
     }
 
-    async fn replace_owner(
-        &self,
-        found: Option<OwnerNote>,
-        note: OwnerNote,
-    ) -> Result<(), Trouble> {
+    async fn replace_owner(&self, found: Option<OwnerNote>, note: OwnerNote) -> ArchiveResult<()> {
         if !self.schema().await?.has_lives {
             return Ok(());
         }
@@ -273,55 +269,55 @@ impl Store for Postgres {
         Ok(())
     }
 
-    async fn owner(&self) -> Result<Option<OwnerNote>, Trouble> {
+    async fn owner(&self) -> ArchiveResult<Option<OwnerNote>> {
         if !self.schema().await?.has_lives {
             return Ok(None);
         }
         let rows = self.pool.query("select owner_json from starcite_archive", &[]).await?;
         let json: Option<&str> = rows.first().and_then(|row| row.get(0));
         let damaged =
-            |why| Trouble::Lasting(format!("starcite_archive.owner_json is damaged: {why}"));
+            |why| ArchiveError::Permanent(format!("starcite_archive.owner_json is damaged: {why}"));
         json.map(|json| OwnerNote::parse(json.as_bytes()).map_err(damaged)).transpose()
     }
 
-    async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {
+    async fn id(&self) -> ArchiveResult<Option<ArchiveId>> {
         let schema = Schema::read(&self.pool).await?;
         if schema.has_id { schema::id(&self.pool).await } else { Ok(None) }
     }
 
-    async fn deletions(&self, session: &SessionId) -> Result<Vec<DeletionMark>, Trouble> {
+    async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionMark>> {
         self.select_marks(&key(session)).await
     }
 
     async fn all_deletions(
         &self,
         after: Option<&str>,
-    ) -> Result<(Vec<DeletionMark>, Option<String>), Trouble> {
+    ) -> ArchiveResult<(Vec<DeletionMark>, Option<String>)> {
         let (rows, next) = self.select_mark_page(after).await?;
-        let marks: Result<Vec<DeletionMark>, Trouble> =
+        let marks: ArchiveResult<Vec<DeletionMark>> =
             rows.into_iter().map(|row| row.mark).collect();
         Ok((marks?, next))
     }
 
-    async fn redactions(&self, session: &SessionId) -> Result<Vec<RedactionMark>, Trouble> {
+    async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionMark>> {
         self.select_redactions(&key(session)).await
     }
 
     async fn all_redactions(
         &self,
         after: Option<&str>,
-    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
+    ) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)> {
         self.select_redaction_page(after).await
     }
 
-    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
+    async fn session(&self, session: &SessionId) -> ArchiveResult<Option<SessionDocument>> {
         if !self.schema().await?.has_sessions {
             return Ok(None);
         }
         Ok(self.select_session(&key(session)).await?.map(|there| there.document))
     }
 
-    async fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, Trouble> {
+    async fn context(&self, session: &SessionId) -> ArchiveResult<Option<ContextDocument>> {
         if !self.schema().await?.has_contexts {
             return Ok(None);
         }
@@ -329,47 +325,38 @@ impl Store for Postgres {
         json.map(|json| parse_context(session, &json)).transpose()
     }
 
-    async fn record(&self, session: &SessionId) -> Result<Option<RecordDocument>, Trouble> {
+    async fn record(&self, session: &SessionId) -> ArchiveResult<Option<RecordDocument>> {
         if !self.schema().await?.has_lives {
             return Ok(None);
         }
         let json = self.select_document(&key(session), DocumentColumn::Record).await?;
-        let damaged = |why| Trouble::Broken(format!("the record of {session} is damaged: {why}"));
+        let damaged =
+            |why| ArchiveError::BadData(format!("the record of {session} is damaged: {why}"));
         let record = json.map(|json| RecordDocument::parse(json.as_bytes()).map_err(damaged));
         Ok(record.transpose()?.filter(|it| !it.record.is_empty()))
     }
 
-    async fn browse(
-        &self,
-        session: &SessionId,
-        first: Seq,
-        last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
+    async fn browse(&self, session: &SessionId, first: Seq, last: Seq) -> ArchiveResult<Vec<Line>> {
         self.select_events(&key(session), first, last).await
     }
 
-    async fn sessions(&self, after: Option<&str>) -> Result<Listed, Trouble> {
+    async fn sessions(&self, after: Option<&str>) -> ArchiveResult<Listed> {
         self.select_session_page(after).await
     }
 
-    async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble> {
+    async fn bounds(&self, session: &SessionId) -> ArchiveResult<Option<(Seq, Seq)>> {
         self.select_bounds(&key(session)).await
     }
 
-    async fn holding(&self, life: &NumberedLife) -> Result<Holding, Trouble> {
+    async fn holding(&self, life: &NumberedLife) -> ArchiveResult<Holding> {
         self.select_holding(life).await
     }
 
-    async fn counter(&self, node: &str) -> Result<Option<Counted>, Trouble> {
+    async fn counter(&self, node: &str) -> ArchiveResult<Option<Counted>> {
         self.select_counter(node).await
     }
 
-    async fn replace_counter(
-        &self,
-        node: &str,
-        found: u64,
-        new: &Counter,
-    ) -> Result<bool, Trouble> {
+    async fn replace_counter(&self, node: &str, found: u64, new: &Counter) -> ArchiveResult<bool> {
         self.update_counter(node, found, new).await
     }
 }

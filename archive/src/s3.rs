@@ -18,7 +18,7 @@ use bytes::Bytes;
 pub(crate) use credentials::Credentials;
 use model::config::{S3Credentials, S3Settings};
 use model::metric::Metric;
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use response::S3Response;
 use rusoto_core::signature::SignedRequest;
 use rusoto_core::{Client, Region, RusotoError};
@@ -120,7 +120,7 @@ impl S3Bucket {
         &self,
         operation: &'static str,
         request: impl Fn() -> SignedRequest,
-    ) -> Result<S3Response, Trouble> {
+    ) -> ArchiveResult<S3Response> {
         let attempt = async |client: Client| match client.sign_and_dispatch(request()).await {
             Ok(response) => {
                 let response = S3Response::read(response).await?;
@@ -132,7 +132,7 @@ impl S3Bucket {
             }
             Err(error) => {
                 let error = RusotoError::<Infallible>::from(error);
-                Err(Trouble::Passing(format!("S3 cannot be reached: {error}")))
+                Err(ArchiveError::Transient(format!("S3 cannot be reached: {error}")))
             }
         };
         self.attempts(operation, attempt).await
@@ -141,7 +141,7 @@ impl S3Bucket {
     async fn send_list(
         &self,
         request: &ListObjectsV2Request,
-    ) -> Result<ListObjectsV2Output, Trouble> {
+    ) -> ArchiveResult<ListObjectsV2Output> {
         // Rusoto returns a successful response only as a parsed page.
         let page = Cell::new(None);
         let attempt = async |client: Client| {
@@ -155,13 +155,15 @@ impl S3Bucket {
                     Ok(S3Response::new(response.status.as_u16(), None, response.body))
                 }
                 Err(RusotoError::Service(no_bucket)) => {
-                    Err(Trouble::Lasting(format!("S3 cannot list objects: {no_bucket}")))
+                    Err(ArchiveError::Permanent(format!("S3 cannot list objects: {no_bucket}")))
                 }
-                Err(other) => Err(Trouble::Passing(format!("S3 cannot list objects: {other}"))),
+                Err(other) => {
+                    Err(ArchiveError::Transient(format!("S3 cannot list objects: {other}")))
+                }
             }
         };
         let response = self.attempts("list", attempt).await?;
-        page.take().ok_or_else(|| response.trouble())
+        page.take().ok_or_else(|| response.to_error())
     }
 
     /// Sends a request again after a transient failure, or with other keys if the store refuses
@@ -169,8 +171,8 @@ impl S3Bucket {
     async fn attempts(
         &self,
         operation: &'static str,
-        attempt: impl AsyncFn(Client) -> Result<S3Response, Trouble>,
-    ) -> Result<S3Response, Trouble> {
+        attempt: impl AsyncFn(Client) -> ArchiveResult<S3Response>,
+    ) -> ArchiveResult<S3Response> {
         let mut keys = self.credentials.keys().await?;
         let mut are_keys_replaced = false;
         loop {
@@ -182,9 +184,9 @@ impl S3Bucket {
                 }
                 response
             };
-            let is_transient = |response: &Result<S3Response, Trouble>| match response {
+            let is_transient = |response: &ArchiveResult<S3Response>| match response {
                 Ok(response) => response.is_transient(),
-                Err(trouble) => matches!(trouble, Trouble::Passing(_)),
+                Err(error) => matches!(error, ArchiveError::Transient(_)),
             };
             let response = self.retries.run(counted, is_transient).await?.with_message(&keys);
             if !response.refuses_keys() || are_keys_replaced {
@@ -192,7 +194,9 @@ impl S3Bucket {
             }
             let Some(others) = self.credentials.replace(&keys).await else {
                 return match self.credentials.failure() {
-                    Some(why) => Err(Trouble::Passing(format!("{}; {why}", response.text()))),
+                    Some(why) => {
+                        Err(ArchiveError::Transient(format!("{}; {why}", response.text())))
+                    }
                     None => Ok(response),
                 };
             };
@@ -203,15 +207,19 @@ impl S3Bucket {
     /// Sends a write, and detects whether the store throttles this one object. Some stores answer
     /// that with the same status as a general overload. If other requests succeed, only this object
     /// is throttled.
-    async fn send_put(&self, request: impl Fn() -> SignedRequest) -> Result<S3Response, Trouble> {
+    async fn send_put(&self, request: impl Fn() -> SignedRequest) -> ArchiveResult<S3Response> {
         let mut response = self.send("put", &request).await?;
         if response.is_busy() && self.get(keys::ARCHIVE).await.is_ok() {
             response = self.send("put", &request).await?;
             if response.is_busy() {
-                return Err(Trouble::Throttled(response.text()));
+                return Err(ArchiveError::Throttled(response.text()));
             }
         }
-        if response.status == 429 { Err(Trouble::Throttled(response.text())) } else { Ok(response) }
+        if response.status == 429 {
+            Err(ArchiveError::Throttled(response.text()))
+        } else {
+            Ok(response)
+        }
     }
 }
 
@@ -227,7 +235,7 @@ fn count(operation: &'static str, response: Option<&S3Response>) {
 }
 
 impl Bucket for S3Bucket {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         let response = self.send("get", || self.request("GET", key)).await?;
         match response.status {
             200 => {
@@ -235,11 +243,11 @@ impl Bucket for S3Bucket {
                 Ok(Some(Object { body: response.body, tag }))
             }
             404 if response.lacks_object() => Ok(None),
-            _ => Err(response.trouble()),
+            _ => Err(response.to_error()),
         }
     }
 
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         let request = || {
             let mut request = self.request("PUT", key);
             request.set_content_type(content_type(key).to_owned());
@@ -260,20 +268,20 @@ impl Bucket for S3Bucket {
             (409 | 412, Only::IfAbsent | Only::IfUnchanged(_)) => Ok(Put::Refused),
             (404, Only::IfUnchanged(_)) if response.lacks_object() => Ok(Put::Refused),
             (501, Only::IfAbsent | Only::IfUnchanged(_)) => Ok(Put::Unsupported),
-            _ => Err(response.trouble()),
+            _ => Err(response.to_error()),
         }
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         let response = self.send("delete", || self.request("DELETE", key)).await?;
         match response.status {
             200..300 => Ok(()),
             404 if response.lacks_object() => Ok(()),
-            _ => Err(response.trouble()),
+            _ => Err(response.to_error()),
         }
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         let mut request = ListObjectsV2Request {
             bucket: self.in_path.clone(),
             prefix: Some(format!("{}{prefix}", self.prefix)),
@@ -293,7 +301,7 @@ impl Bucket for S3Bucket {
                 return Ok(Listing { keys, more });
             }
             if token.is_none() || token == request.continuation_token {
-                return Err(Trouble::Passing(format!(
+                return Err(ArchiveError::Transient(format!(
                     "S3 cut the list of {prefix} short, and sent no new continuation token"
                 )));
             }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::store::Trouble;
+use crate::store::ArchiveResult;
 
 /// Requests that one operation has in flight together.
 pub(crate) const REQUESTS_AT_ONCE: usize = 16;
@@ -16,20 +16,20 @@ pub(crate) const REQUESTS_AT_ONCE: usize = 16;
 #[expect(async_fn_in_trait, reason = "all archive operations run on one thread")]
 pub trait Bucket {
     /// Returns an object, or `None` if there is none of that name.
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble>;
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>>;
 
     /// Writes an object if the condition holds. The write is atomic for readers.
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble>;
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put>;
 
     /// Deletes an object, if it exists.
-    async fn delete(&self, key: &str) -> Result<(), Trouble>;
+    async fn delete(&self, key: &str) -> ArchiveResult<()>;
 
     /// Returns a page of names after `after` that begin with `prefix`, in byte order. The page is
     /// empty only if no name follows.
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble>;
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing>;
 
     /// Removes what killed writers have left of objects that never got their name.
-    async fn remove_unfinished(&self) -> Result<(), Trouble> {
+    async fn remove_unfinished(&self) -> ArchiveResult<()> {
         Ok(())
     }
 
@@ -108,7 +108,7 @@ pub async fn put_if(
     key: &str,
     body: Bytes,
     only: &Only,
-) -> Result<Put, Trouble> {
+) -> ArchiveResult<Put> {
     let put = bucket.put(key, body.clone(), only).await?;
     if put != Put::Unsupported {
         return Ok(put);
@@ -123,7 +123,7 @@ pub async fn put_if(
 }
 
 /// All names that begin with a prefix, in byte order.
-pub(crate) async fn list_all(bucket: &impl Bucket, prefix: &str) -> Result<Vec<String>, Trouble> {
+pub(crate) async fn list_all(bucket: &impl Bucket, prefix: &str) -> ArchiveResult<Vec<String>> {
     let mut keys: Vec<String> = Vec::new();
     loop {
         let listing = bucket.list(prefix, keys.last().map(String::as_str)).await?;
@@ -134,10 +134,10 @@ pub(crate) async fn list_all(bucket: &impl Bucket, prefix: &str) -> Result<Vec<S
     }
 }
 
-pub(crate) async fn delete_all(bucket: &impl Bucket, keys: &[String]) -> Result<(), Trouble> {
+pub(crate) async fn delete_all(bucket: &impl Bucket, keys: &[String]) -> ArchiveResult<()> {
     for some in keys.chunks(REQUESTS_AT_ONCE) {
         let deletions = join_all(some.iter().map(|key| bucket.delete(key)));
-        deletions.await.into_iter().collect::<Result<(), Trouble>>()?;
+        deletions.await.into_iter().collect::<ArchiveResult<()>>()?;
     }
     Ok(())
 }

@@ -7,13 +7,13 @@ use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
 
 use crate::event::{self, Line};
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// Parses an object.
 ///
 /// # Errors
 /// If a line is not an event, or lines are out of order.
-pub fn parse(key: &str, body: &Bytes) -> Result<Vec<Line>, Trouble> {
+pub fn parse(key: &str, body: &Bytes) -> ArchiveResult<Vec<Line>> {
     let mut lines: Vec<Line> = Vec::new();
     let mut start = 0;
     for (number, end) in memchr_iter(b'\n', body).chain([body.len()]).enumerate() {
@@ -23,7 +23,7 @@ pub fn parse(key: &str, body: &Bytes) -> Result<Vec<Line>, Trouble> {
             continue;
         }
         let damaged = |why: String| {
-            Trouble::Broken(format!("object {key} is damaged: line {} {why}", number + 1))
+            ArchiveError::BadData(format!("object {key} is damaged: line {} {why}", number + 1))
         };
         let line = Line::stored(text).map_err(damaged)?;
         if lines.last().is_some_and(|last| line.seq <= last.seq) {
@@ -41,7 +41,7 @@ pub fn parse(key: &str, body: &Bytes) -> Result<Vec<Line>, Trouble> {
 ///
 /// # Errors
 /// The first seq at which the two differ.
-pub fn merge(there: Vec<Line>, new: &[Line]) -> Result<Vec<Line>, Trouble> {
+pub fn merge(there: Vec<Line>, new: &[Line]) -> ArchiveResult<Vec<Line>> {
     let mut merged = Vec::with_capacity(there.len() + new.len());
     let mut there = there.into_iter().peekable();
     for line in new {
@@ -50,7 +50,7 @@ pub fn merge(there: Vec<Line>, new: &[Line]) -> Result<Vec<Line>, Trouble> {
         }
         match there.next_if(|old| old.seq == line.seq) {
             Some(old) if event::is_same(&old.json, &line.json) => merged.push(old),
-            Some(old) => return Err(Trouble::Conflict(old.seq)),
+            Some(old) => return Err(ArchiveError::Conflict(old.seq)),
             None => merged.push(line.clone()),
         }
     }

@@ -5,7 +5,7 @@ use model::ending::NumberedLife;
 use model::ids::Seq;
 
 use crate::event::Line;
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Store};
 use crate::{chunk, keys};
 
 /// The first of these events that must stay on the node, because the archive cannot be trusted to
@@ -15,13 +15,13 @@ pub async fn first_to_keep(
     life: &NumberedLife,
     stored: Option<Point>,
     lines: &[Line],
-) -> Result<Option<Seq>, Trouble> {
+) -> ArchiveResult<Option<Seq>> {
     let mut rest = lines;
     while let Some(first) = rest.first().map(|line| line.seq) {
         let some = &rest[..rest.partition_point(|line| line.seq <= keys::object_end(first))];
         let found = match store.read(life, stored, first, some[some.len() - 1].seq).await {
             // Other sessions can still be evicted.
-            Err(Trouble::Conflict(_) | Trouble::Broken(_)) => return Ok(Some(first)),
+            Err(ArchiveError::Conflict(_) | ArchiveError::BadData(_)) => return Ok(Some(first)),
             found => found?,
         };
         let end = found.last().map_or(first, |line| line.seq.max(first));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::redaction::Redactions;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// The state of a context or a conversation right after its message `last_seq`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -73,9 +73,9 @@ impl ContextDocument {
     ///
     /// # Errors
     /// A conflict if `other` has another id or creation time, and so belongs to another session.
-    pub fn replaces(&self, other: &ContextDocument) -> Result<bool, Trouble> {
+    pub fn replaces(&self, other: &ContextDocument) -> ArchiveResult<bool> {
         if (&self.id, &self.created_at) != (&other.id, &other.created_at) {
-            return Err(Trouble::Conflict(Seq(0)));
+            return Err(ArchiveError::Conflict(Seq(0)));
         }
         let is_older = self.last_seq < other.last_seq
             || self.state.version < other.state.version

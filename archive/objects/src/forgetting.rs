@@ -8,11 +8,11 @@ use model::redaction::TextStep;
 use crate::deletion::DeletionMark;
 use crate::record::RecordDocument;
 use crate::redacting;
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// Marks a deleted life, and then erases it. A writer writes, and then looks for the mark, so one
 /// of the two always sees the other. For a redaction it does the same with some events.
-pub async fn forget(store: &impl Store, life: &NumberedLife, what: Forget) -> Result<(), Trouble> {
+pub async fn forget(store: &impl Store, life: &NumberedLife, what: Forget) -> ArchiveResult<()> {
     let (deleted_at, is_erasable) = match what {
         Forget::Writes | Forget::Text { step: TextStep::Writes, .. } => return Ok(()),
         Forget::Text { redactions, .. } => {
@@ -32,12 +32,12 @@ pub async fn forget(store: &impl Store, life: &NumberedLife, what: Forget) -> Re
 /// the turn's writes if the session was deleted meanwhile.
 ///
 /// # Errors
-/// [`Trouble::Conflict`] if the life has a mark.
+/// [`ArchiveError::Conflict`] if the life has a mark.
 pub async fn end_turn(
     store: &impl Store,
     life: &NumberedLife,
     record: Option<&RecordDocument>,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     let written = match record {
         Some(record) => store.write_record(record).await,
         None => Ok(()),
@@ -45,11 +45,11 @@ pub async fn end_turn(
     if !store.is_deleted(life).await? {
         return written;
     }
-    store.erase(life).await.and(Err(Trouble::Conflict(Seq(0))))
+    store.erase(life).await.and(Err(ArchiveError::Conflict(Seq(0))))
 }
 
 /// Erases what deleted lives of an id have left, which may be the cause of a conflict.
-pub async fn erase_marked(store: &impl Store, session: &SessionId) -> Result<(), Trouble> {
+pub async fn erase_marked(store: &impl Store, session: &SessionId) -> ArchiveResult<()> {
     for mark in store.deletions(session).await?.iter().filter(|mark| mark.is_erasable) {
         store.erase(&mark.life).await?;
     }

@@ -11,14 +11,14 @@ use model::ids::{Micros, SessionId};
 use crate::bucket::{Bucket, Only, REQUESTS_AT_ONCE, list_all};
 use crate::deletion::DeletionMark;
 use crate::keys;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// A sweep reads the marks of a small page to find the outdated ones. Of a larger page it reads a
 /// share, since each mark costs a request.
 const SMALL_PAGE: usize = 100;
 const READ_SHARE: usize = 8;
 
-pub(crate) async fn write(bucket: &impl Bucket, mark: &DeletionMark) -> Result<(), Trouble> {
+pub(crate) async fn write(bucket: &impl Bucket, mark: &DeletionMark) -> ArchiveResult<()> {
     let key = keys::mark(&mark.life, mark.is_erasable);
     // Some stores throttle an object that is written again.
     if bucket.get(&key).await?.is_some_and(|there| DeletionMark::parse(&there.body).is_ok()) {
@@ -28,22 +28,19 @@ pub(crate) async fn write(bucket: &impl Bucket, mark: &DeletionMark) -> Result<(
 }
 
 /// Whether a life has an erasable mark. A damaged mark counts: its name says enough.
-pub(crate) async fn is_erasable(
-    bucket: &impl Bucket,
-    life: &NumberedLife,
-) -> Result<bool, Trouble> {
+pub(crate) async fn is_erasable(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<bool> {
     Ok(bucket.get(&keys::mark(life, true)).await?.is_some())
 }
 
-pub(crate) async fn read(bucket: &impl Bucket, key: &str) -> Result<Option<DeletionMark>, Trouble> {
+pub(crate) async fn read(bucket: &impl Bucket, key: &str) -> ArchiveResult<Option<DeletionMark>> {
     let Some(object) = bucket.get(key).await? else { return Ok(None) };
-    DeletionMark::parse(&object.body).map(Some).map_err(|why| Trouble::damaged(key, &why))
+    DeletionMark::parse(&object.body).map(Some).map_err(|why| ArchiveError::damaged(key, &why))
 }
 
 pub(crate) async fn read_all(
     bucket: &impl Bucket,
     keys: &[String],
-) -> Result<Vec<DeletionMark>, Trouble> {
+) -> ArchiveResult<Vec<DeletionMark>> {
     let mut marks = Vec::new();
     for some in keys.chunks(REQUESTS_AT_ONCE) {
         for mark in join_all(some.iter().map(|key| read(bucket, key))).await {
@@ -56,7 +53,7 @@ pub(crate) async fn read_all(
 pub(crate) async fn of_id(
     bucket: &impl Bucket,
     session: &SessionId,
-) -> Result<Vec<DeletionMark>, Trouble> {
+) -> ArchiveResult<Vec<DeletionMark>> {
     read_all(bucket, &list_all(bucket, &keys::marks(session)).await?).await
 }
 
@@ -65,7 +62,7 @@ pub(crate) async fn of_id(
 pub(crate) async fn to_sweep(
     bucket: &impl Bucket,
     page: &[String],
-) -> Result<Vec<(DeletionMark, bool)>, Trouble> {
+) -> ArchiveResult<Vec<(DeletionMark, bool)>> {
     let names: Vec<&str> = page.iter().filter_map(|key| keys::name_in(keys::MARKS, key)).collect();
     let (Some(first), Some(last)) = (names.first(), names.last()) else { return Ok(Vec::new()) };
     let marked: BTreeSet<&str> = names.iter().copied().collect();
@@ -94,8 +91,8 @@ pub(crate) async fn to_sweep(
         match read(bucket, key).await {
             Ok(mark) => marks.extend(mark.filter(|it| it.is_erasable).map(|it| (it, has_objects))),
             // Its name still keeps the life from a restore. The other marks must be swept.
-            Err(Trouble::Broken(_)) => {}
-            Err(trouble) => return Err(trouble),
+            Err(ArchiveError::BadData(_)) => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(marks)
@@ -107,7 +104,7 @@ pub(crate) async fn drop_if_outdated(
     bucket: &impl Bucket,
     mark: &DeletionMark,
     now: Micros,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     if mark.is_outdated(now) {
         redactions::remove(bucket, &mark.life).await?;
         bucket.delete(&keys::mark(&mark.life, false)).await?;

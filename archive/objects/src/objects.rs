@@ -41,7 +41,7 @@ use crate::record::RecordDocument;
 use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
 use crate::store::evidence::{Counted, Counter, Holding, Remains};
-use crate::store::{Identity, Layout, Listed, Store, Stored, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Identity, Layout, Listed, Store, Stored};
 use crate::{keys, marks, packed};
 
 /// Listings that are kept for further reads.
@@ -79,7 +79,7 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// The layout that the archive names now. This method writes nothing.
-    pub async fn layout(&self) -> Result<Layout, Trouble> {
+    pub async fn layout(&self) -> ArchiveResult<Layout> {
         match identity::label(&self.bucket).await? {
             Some(label) => Ok(label.layout),
             None => Ok(identity::layout_of_objects(&self.bucket).await?.unwrap_or(Layout::V1)),
@@ -87,7 +87,7 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// The faults of a session's objects in the layout `v1` that reading its events does not show.
-    pub async fn verify(&self, session: &SessionId) -> Result<Vec<String>, Trouble> {
+    pub async fn verify(&self, session: &SessionId) -> ArchiveResult<Vec<String>> {
         reading::verify(&self.bucket, session).await
     }
 
@@ -96,9 +96,9 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// Refuses a life that has a mark, such as one that an old backup has brought back.
-    async fn must_not_be_deleted(&self, life: &NumberedLife) -> Result<(), Trouble> {
+    async fn must_not_be_deleted(&self, life: &NumberedLife) -> ArchiveResult<()> {
         if self.is_deleted(life).await? {
-            return Err(Trouble::Conflict(Seq(0)));
+            return Err(ArchiveError::Conflict(Seq(0)));
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ impl<B: Bucket> Objects<B> {
         &self,
         life: &NumberedLife,
         stored: Option<Point>,
-    ) -> Result<Arc<Folder>, Trouble> {
+    ) -> ArchiveResult<Arc<Folder>> {
         let is_it = |known: &&Listing| (&known.0, Some(known.1)) == (life, stored);
         let known = self.folders.borrow().iter().find(is_it).map(|known| Arc::clone(&known.2));
         match known {
@@ -123,7 +123,7 @@ impl<B: Bucket> Objects<B> {
         life: &NumberedLife,
         stored: Option<Point>,
         seqs: RangeInclusive<Seq>,
-    ) -> Result<Vec<RangeInclusive<Seq>>, Trouble> {
+    ) -> ArchiveResult<Vec<RangeInclusive<Seq>>> {
         if seqs.is_empty() || (stored.is_none() && self.known_layout() == Some(Layout::V1)) {
             return Ok(keys::split_read(seqs, keys::object_end));
         }
@@ -141,7 +141,7 @@ impl<B: Bucket> Objects<B> {
         life: &NumberedLife,
         stored: Option<Point>,
         first: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
+    ) -> ArchiveResult<Vec<Line>> {
         let folder = self.folder(life, stored).await?;
         let lines = folder.read(self.bucket(), stored, first).await;
         let mut folders = self.folders.borrow_mut();
@@ -153,7 +153,7 @@ impl<B: Bucket> Objects<B> {
         lines
     }
 
-    async fn erase_in_all_layouts(&self, life: &NumberedLife) -> Result<(), Trouble> {
+    async fn erase_in_all_layouts(&self, life: &NumberedLife) -> ArchiveResult<()> {
         self.forget(life);
         let bucket = &self.bucket;
         let (packed, of_tenant) = (folder::erase(bucket, life), tenant_layout::erase(bucket, life));
@@ -168,7 +168,7 @@ impl<B: Bucket> Objects<B> {
         self.tenant_folder.replace(None);
     }
 
-    async fn folder_of_tenant(&self, session: &SessionId) -> Result<Option<String>, Trouble> {
+    async fn folder_of_tenant(&self, session: &SessionId) -> ArchiveResult<Option<String>> {
         if let Some((known, folder)) = &*self.tenant_folder.borrow()
             && known == session
         {
@@ -191,7 +191,7 @@ impl<B: Bucket> Objects<B> {
 }
 
 impl<B: Bucket> Store for Objects<B> {
-    async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble> {
+    async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity> {
         let identity = identity::find(self.bucket(), known).await?;
         if self.identity.replace(Some(identity)) != Some(identity) {
             self.open.borrow_mut().forget_all();
@@ -199,11 +199,11 @@ impl<B: Bucket> Store for Objects<B> {
         Ok(identity)
     }
 
-    async fn remains(&self) -> Result<Remains, Trouble> {
+    async fn remains(&self) -> ArchiveResult<Remains> {
         identity::remains(self.bucket()).await
     }
 
-    async fn create_identity(&self, proven: Option<ArchiveId>) -> Result<(), Trouble> {
+    async fn create_identity(&self, proven: Option<ArchiveId>) -> ArchiveResult<()> {
         identity::create(self.bucket(), proven).await.map(drop)
     }
 
@@ -212,7 +212,7 @@ impl<B: Bucket> Store for Objects<B> {
         life: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
-    ) -> Result<Stored, Trouble> {
+    ) -> ArchiveResult<Stored> {
         let has_row = self.open.borrow_mut().take_row(life);
         if !has_row && self.is_new(life) {
             self.must_not_be_deleted(life).await?;
@@ -221,7 +221,7 @@ impl<B: Bucket> Store for Objects<B> {
         self.write_events(life, lines).await
     }
 
-    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> Result<(), Trouble> {
+    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> ArchiveResult<()> {
         self.must_not_be_deleted(life).await?;
         sessions::write(&self.bucket, (row, life.generation), self.conditional()).await?;
         self.open.borrow_mut().put_row(life);
@@ -233,7 +233,7 @@ impl<B: Bucket> Store for Objects<B> {
         life: &NumberedLife,
         row: &SessionRow,
         state: &ContextState,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         self.must_not_be_deleted(life).await?;
         let session = (row, life.generation);
         sessions::write_context(&self.bucket, session, state, self.conditional()).await?;
@@ -241,7 +241,7 @@ impl<B: Bucket> Store for Objects<B> {
         Ok(())
     }
 
-    async fn write_record(&self, record: &RecordDocument) -> Result<(), Trouble> {
+    async fn write_record(&self, record: &RecordDocument) -> ArchiveResult<()> {
         let open = self.open.borrow_mut().get(&record.life).map(|open| open.checksum);
         records::write(&self.bucket, RecordDocument { open, ..record.clone() }).await
     }
@@ -252,7 +252,7 @@ impl<B: Bucket> Store for Objects<B> {
         stored: Option<Point>,
         first: Seq,
         last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
+    ) -> ArchiveResult<Vec<Line>> {
         let (layout, stored) = (self.known_layout(), stored.filter(|it| first <= it.seq));
         // Without a mark, the layout that took the events before they were evicted comes first.
         let is_packed = stored.is_some() || layout == Some(Layout::Packed);
@@ -264,7 +264,7 @@ impl<B: Bucket> Store for Objects<B> {
         }
         let found = reading::of_life(&self.bucket, life, first, last).await;
         let has_first = |lines: &Vec<Line>| lines.iter().any(|line| line.seq == first);
-        let lacks = matches!(found, Err(Trouble::Conflict(_)))
+        let lacks = matches!(found, Err(ArchiveError::Conflict(_)))
             || found.as_ref().is_ok_and(|lines| !has_first(lines));
         if lacks && !is_packed && layout == Some(Layout::Mixed) {
             let lines = self.read_packed(life, None, first).await?;
@@ -275,26 +275,26 @@ impl<B: Bucket> Store for Objects<B> {
         found
     }
 
-    async fn mark_deleted(&self, mark: &DeletionMark) -> Result<(), Trouble> {
+    async fn mark_deleted(&self, mark: &DeletionMark) -> ArchiveResult<()> {
         marks::write(self.bucket(), mark).await
     }
 
-    async fn is_deleted(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+    async fn is_deleted(&self, life: &NumberedLife) -> ArchiveResult<bool> {
         marks::is_erasable(&self.bucket, life).await
     }
 
-    async fn is_undisputed(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+    async fn is_undisputed(&self, life: &NumberedLife) -> ArchiveResult<bool> {
         if self.known_layout() != Some(Layout::V1) {
             let folder = Folder::of_life(self.bucket(), life).await?;
             match folder.must_have_one_history(self.bucket()).await {
-                Err(Trouble::Broken(_)) => return Ok(false),
+                Err(ArchiveError::BadData(_)) => return Ok(false),
                 checked => checked?,
             }
         }
         Ok(!self.is_deleted(life).await?)
     }
 
-    async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble> {
+    async fn erase(&self, life: &NumberedLife) -> ArchiveResult<()> {
         if self.known_layout() != Some(Layout::Packed) {
             return self.erase_in_all_layouts(life).await;
         }
@@ -305,20 +305,20 @@ impl<B: Bucket> Store for Objects<B> {
         if erased.and(in_v1)?.is_some() { self.erase_in_all_layouts(life).await } else { Ok(()) }
     }
 
-    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>> {
         let mut page = self.bucket.list(keys::MARKS, after).await?;
         for (mark, has_objects) in marks::to_sweep(&self.bucket, &page.keys).await? {
             match if has_objects { self.erase_in_all_layouts(&mark.life).await } else { Ok(()) } {
                 Ok(()) => marks::drop_if_outdated(&self.bucket, &mark, now).await?,
                 // A damaged object of one id must not stop the sweep. The mark stays.
-                Err(Trouble::Broken(_)) => {}
-                Err(trouble) => return Err(trouble),
+                Err(ArchiveError::BadData(_)) => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(page.keys.pop().filter(|_| page.more))
     }
 
-    async fn mark_redacted(&self, mark: &RedactionMark) -> Result<(), Trouble> {
+    async fn mark_redacted(&self, mark: &RedactionMark) -> ArchiveResult<()> {
         // The cached checksum is that of the original events.
         self.forget(&mark.life);
         marks::redactions::write(self.bucket(), mark).await
@@ -328,54 +328,50 @@ impl<B: Bucket> Store for Objects<B> {
         &self,
         life: &NumberedLife,
         redactions: &Redactions,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         self.bucket().remove_unfinished().await?;
         // `repack` moves events from `v1` to `packed`, so this order misses none.
         let in_v1 = replacing::replace(&self.bucket, life, redactions).await;
         packed::replacing::replace(self.bucket(), life).await.and(in_v1)
     }
 
-    async fn replace_owner(
-        &self,
-        found: Option<OwnerNote>,
-        note: OwnerNote,
-    ) -> Result<(), Trouble> {
+    async fn replace_owner(&self, found: Option<OwnerNote>, note: OwnerNote) -> ArchiveResult<()> {
         identity::replace_owner(self.bucket(), found, note).await
     }
 
-    async fn owner(&self) -> Result<Option<OwnerNote>, Trouble> {
+    async fn owner(&self) -> ArchiveResult<Option<OwnerNote>> {
         identity::owner(&self.bucket, self.known_layout().is_some()).await
     }
 
-    async fn id(&self) -> Result<Option<ArchiveId>, Trouble> {
+    async fn id(&self) -> ArchiveResult<Option<ArchiveId>> {
         identity::read(&self.bucket).await
     }
 
-    async fn deletions(&self, session: &SessionId) -> Result<Vec<DeletionMark>, Trouble> {
+    async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionMark>> {
         marks::of_id(&self.bucket, session).await
     }
 
     async fn all_deletions(
         &self,
         after: Option<&str>,
-    ) -> Result<(Vec<DeletionMark>, Option<String>), Trouble> {
+    ) -> ArchiveResult<(Vec<DeletionMark>, Option<String>)> {
         let mut page = self.bucket.list(keys::MARKS, after).await?;
         let marks = marks::read_all(&self.bucket, &page.keys).await?;
         Ok((marks, page.keys.pop().filter(|_| page.more)))
     }
 
-    async fn redactions(&self, session: &SessionId) -> Result<Vec<RedactionMark>, Trouble> {
+    async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionMark>> {
         marks::redactions::of_id(&self.bucket, session).await
     }
 
     async fn all_redactions(
         &self,
         after: Option<&str>,
-    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
+    ) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)> {
         marks::redactions::page(&self.bucket, after).await
     }
 
-    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble> {
+    async fn session(&self, session: &SessionId) -> ArchiveResult<Option<SessionDocument>> {
         for key in [keys::state(session), keys::session(session)] {
             if let Some(document) = sessions::document(&self.bucket, &key).await? {
                 return Ok(Some(document));
@@ -387,20 +383,15 @@ impl<B: Bucket> Store for Objects<B> {
         sessions::document(&self.bucket, &names.session).await
     }
 
-    async fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, Trouble> {
+    async fn context(&self, session: &SessionId) -> ArchiveResult<Option<ContextDocument>> {
         sessions::context(&self.bucket, session).await
     }
 
-    async fn record(&self, session: &SessionId) -> Result<Option<RecordDocument>, Trouble> {
+    async fn record(&self, session: &SessionId) -> ArchiveResult<Option<RecordDocument>> {
         Ok(records::read(&self.bucket, session).await?.filter(|it| !it.record.is_empty()))
     }
 
-    async fn browse(
-        &self,
-        session: &SessionId,
-        first: Seq,
-        last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
+    async fn browse(&self, session: &SessionId, first: Seq, last: Seq) -> ArchiveResult<Vec<Line>> {
         let bucket = &self.bucket;
         let checked = async |start| Ok(reading::checked_object(bucket, session, start).await?.0);
         let lines = reading::of_objects(first, last, checked).await?;
@@ -412,11 +403,11 @@ impl<B: Bucket> Store for Objects<B> {
         reading::of_objects(first, last, object).await
     }
 
-    async fn sessions(&self, after: Option<&str>) -> Result<Listed, Trouble> {
+    async fn sessions(&self, after: Option<&str>) -> ArchiveResult<Listed> {
         listing::sessions(&self.bucket, after).await
     }
 
-    async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble> {
+    async fn bounds(&self, session: &SessionId) -> ArchiveResult<Option<(Seq, Seq)>> {
         let mut folder = keys::folder(session);
         let mut starts = listing::starts(&self.bucket, &folder).await?;
         if starts.is_empty() {
@@ -430,20 +421,15 @@ impl<B: Bucket> Store for Objects<B> {
         Ok(first.first().zip(last.last()).map(|(first, last)| (first.seq, last.seq)))
     }
 
-    async fn holding(&self, life: &NumberedLife) -> Result<Holding, Trouble> {
+    async fn holding(&self, life: &NumberedLife) -> ArchiveResult<Holding> {
         self.read_holding(life).await
     }
 
-    async fn counter(&self, node: &str) -> Result<Option<Counted>, Trouble> {
+    async fn counter(&self, node: &str) -> ArchiveResult<Option<Counted>> {
         counters::read(self.bucket(), node, self.conditional()).await.map(Some)
     }
 
-    async fn replace_counter(
-        &self,
-        node: &str,
-        found: u64,
-        new: &Counter,
-    ) -> Result<bool, Trouble> {
+    async fn replace_counter(&self, node: &str, found: u64, new: &Counter) -> ArchiveResult<bool> {
         counters::replace(self.bucket(), node, found, new, self.conditional()).await
     }
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use model::ids::ArchiveId;
 pub use note::{Holder, OwnerNote, Seat};
 
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// The longest time between two checks of a node.
 pub const CHECK_MAX: Duration = Duration::from_secs(10);
@@ -146,7 +146,7 @@ impl Claim {
         (store, archive): (&impl Store, ArchiveId),
         own: Claimant<'_>,
         clock: impl Fn() -> Duration,
-    ) -> Result<Claim, Trouble> {
+    ) -> ArchiveResult<Claim> {
         let found = store.owner().await?;
         let note = self.step(own, found.clone(), clock());
         let is_copy = matches!(self.ownership, Ownership::RejectedCopy { .. });
@@ -162,7 +162,7 @@ impl Claim {
         match store.owner().await? {
             Some(now) if own.is_unchallenged(&now) => Ok(self),
             None => written.map(|()| self),
-            Some(_) => Err(Trouble::Passing("another server claims the archive".to_owned())),
+            Some(_) => Err(ArchiveError::Transient("another server claims the archive".to_owned())),
         }
     }
 
@@ -298,13 +298,13 @@ pub async fn give_to(
     store: &impl Store,
     cluster: u64,
     holder: Option<Holder>,
-) -> Result<bool, Trouble> {
+) -> ArchiveResult<bool> {
     let check_ms = u64::try_from(CHECK_MAX.as_millis()).expect("it is some seconds");
     let found = store.owner().await.ok().flatten();
     let note = found.clone().unwrap_or_default().given_to(cluster, holder);
     match store.replace_owner(found, OwnerNote { check_ms, claim: 0, ..note }).await {
-        Ok(()) | Err(Trouble::Throttled(_)) => {}
-        Err(trouble) => return Err(trouble),
+        Ok(()) | Err(ArchiveError::Throttled(_)) => {}
+        Err(error) => return Err(error),
     }
     Ok(store.owner().await?.is_none_or(|note| note.clone().given_to(cluster, holder) == note))
 }
@@ -313,7 +313,7 @@ pub async fn give_to(
 ///
 /// # Errors
 /// If the store is unavailable, or if other writes keep coming first.
-pub async fn amend(store: &impl Store, change: impl Fn(&mut OwnerNote)) -> Result<(), Trouble> {
+pub async fn amend(store: &impl Store, change: impl Fn(&mut OwnerNote)) -> ArchiveResult<()> {
     const READS: usize = 8;
     for _ in 0..READS {
         let Some(found) = store.owner().await? else { return Ok(()) };
@@ -324,5 +324,5 @@ pub async fn amend(store: &impl Store, change: impl Fn(&mut OwnerNote)) -> Resul
         }
         store.replace_owner(Some(found), note).await?;
     }
-    Err(Trouble::Throttled("other writers keep changing the note about the owner".to_owned()))
+    Err(ArchiveError::Throttled("other writers keep changing the note about the owner".to_owned()))
 }

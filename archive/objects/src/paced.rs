@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::bucket::{Bucket, Listing, Object, Only, Place, Put};
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// The time between two writes of a throttled object.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -42,31 +42,31 @@ impl<B: Bucket> Paced<B> {
 }
 
 impl<B: Bucket> Bucket for Paced<B> {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         self.bucket.get(key).await
     }
 
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         let due = self.due.borrow().get(key).copied();
         let wait = due.map(|due| due.saturating_sub(self.bucket.clock()));
         if let Some(wait) = wait.filter(|wait| !wait.is_zero()) {
             let seconds = wait.as_secs() + 1;
             let text = format!("object {key} may be written again in {seconds} s");
-            return Err(Trouble::Throttled(text));
+            return Err(ArchiveError::Throttled(text));
         }
         let put = self.bucket.put(key, body, only).await;
-        let is_throttled = matches!(put, Err(Trouble::Throttled(_)));
+        let is_throttled = matches!(put, Err(ArchiveError::Throttled(_)));
         if is_throttled || due.is_some() {
             self.postpone(key);
         }
         put
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         self.bucket.delete(key).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         self.bucket.list(prefix, after).await
     }
 

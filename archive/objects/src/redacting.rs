@@ -6,7 +6,7 @@ use model::limits::DELETIONS_KEPT_DAYS;
 use model::redaction::Redaction;
 
 use crate::redaction::{RedactionMark, Redactions};
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// The beginning of a sweep's cursor, once the sweep has passed the deletion marks.
 const IN_REDACTIONS: &str = "redactions:";
@@ -18,7 +18,7 @@ pub async fn redact(
     store: &impl Store,
     life: &NumberedLife,
     redactions: &[Redaction],
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     for redaction in redactions.iter().copied() {
         store.mark_redacted(&RedactionMark { life: life.clone(), redaction }).await?;
     }
@@ -30,7 +30,7 @@ async fn replace(
     store: &impl Store,
     life: &NumberedLife,
     redactions: &Redactions,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     let replaced = store.replace_redacted(life, redactions).await;
     if store.is_deleted(life).await? { store.erase(life).await } else { replaced }
 }
@@ -41,7 +41,7 @@ pub async fn sweep(
     store: &impl Store,
     now: Micros,
     after: Option<&str>,
-) -> Result<Option<String>, Trouble> {
+) -> ArchiveResult<Option<String>> {
     let after_mark = after.and_then(|after| after.strip_prefix(IN_REDACTIONS));
     if after_mark.is_none()
         && let Some(next) = store.sweep(now, after).await?
@@ -54,8 +54,8 @@ pub async fn sweep(
         let redactions = Redactions(of_life.iter().map(|mark| mark.redaction).collect());
         match replace(store, &of_life[0].life, &redactions).await {
             // A damaged object of one session must not stop the sweep.
-            Ok(()) | Err(Trouble::Broken(_)) => {}
-            Err(trouble) => return Err(trouble),
+            Ok(()) | Err(ArchiveError::BadData(_)) => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(next.map(|next| format!("{IN_REDACTIONS}{next}")))

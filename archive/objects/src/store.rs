@@ -24,28 +24,28 @@ use crate::store::evidence::{Counted, Counter, Holding, Remains};
 #[expect(async_fn_in_trait, reason = "all archive operations run on one thread")]
 pub trait Store {
     /// Returns the identity of the archive. Cheap if it is still the known one. A missing identity
-    /// is created, unless one is known: that is [`Trouble::Vanished`].
-    async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble>;
+    /// is created, unless one is known: that is [`ArchiveError::Vanished`].
+    async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity>;
 
-    async fn remains(&self) -> Result<Remains, Trouble>;
+    async fn remains(&self) -> ArchiveResult<Remains>;
 
     /// Writes a missing identity: that of the newest counter, or else `proven`, or else a new one.
-    async fn create_identity(&self, proven: Option<ArchiveId>) -> Result<(), Trouble>;
+    async fn create_identity(&self, proven: Option<ArchiveId>) -> ArchiveResult<()>;
 
     /// Stores events: at least one, in order, without a gap.
     ///
     /// # Errors
-    /// [`Trouble::Conflict`] at seq 0 if the archive holds another life of the id, or an erasable
+    /// [`ArchiveError::Conflict`] at seq 0 if the archive holds another life of the id, or an erasable
     /// mark of this life, here and in the next three methods.
     async fn write(
         &self,
         life: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
-    ) -> Result<Stored, Trouble>;
+    ) -> ArchiveResult<Stored>;
 
     /// Stores a session's current state, unless the archive has a newer one.
-    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> Result<(), Trouble>;
+    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> ArchiveResult<()>;
 
     /// Stores the current state of a context or a conversation and its session, unless the archive
     /// has a newer one.
@@ -54,17 +54,17 @@ pub trait Store {
         life: &NumberedLife,
         row: &SessionRow,
         state: &ContextState,
-    ) -> Result<(), Trouble>;
+    ) -> ArchiveResult<()>;
 
     /// Stores the record of a session that the archive has, unless it has a newer record.
-    async fn write_record(&self, record: &RecordDocument) -> Result<(), Trouble>;
+    async fn write_record(&self, record: &RecordDocument) -> ArchiveResult<()>;
 
     /// Returns the stored events of `[first, last]`, which belong to the same 256. May return
     /// consecutive events around them too. Returns none if the archive lacks the session. `stored`
     /// is the end of the session's history in the layout `packed`.
     ///
     /// # Errors
-    /// [`Trouble::Conflict`] if the archive holds another life of the id, and [`Trouble::Broken`]
+    /// [`ArchiveError::Conflict`] if the archive holds another life of the id, and [`ArchiveError::BadData`]
     /// if an event does not match its checksum.
     async fn read(
         &self,
@@ -72,27 +72,27 @@ pub trait Store {
         stored: Option<Point>,
         first: Seq,
         last: Seq,
-    ) -> Result<Vec<Line>, Trouble>;
+    ) -> ArchiveResult<Vec<Line>>;
 
     /// Stores a deletion mark. One that is not erasable never replaces one that is.
-    async fn mark_deleted(&self, mark: &DeletionMark) -> Result<(), Trouble>;
+    async fn mark_deleted(&self, mark: &DeletionMark) -> ArchiveResult<()>;
 
     /// Whether a life has an erasable mark.
-    async fn is_deleted(&self, life: &NumberedLife) -> Result<bool, Trouble>;
+    async fn is_deleted(&self, life: &NumberedLife) -> ArchiveResult<bool>;
 
     /// Whether a life has no mark and only one history, so that the archive will keep it.
-    async fn is_undisputed(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+    async fn is_undisputed(&self, life: &NumberedLife) -> ArchiveResult<bool> {
         Ok(!self.is_deleted(life).await?)
     }
 
     /// Deletes all that is stored of a life, but its mark. Another life of the id is left alone.
-    async fn erase(&self, life: &NumberedLife) -> Result<(), Trouble>;
+    async fn erase(&self, life: &NumberedLife) -> ArchiveResult<()>;
 
     /// Erases what late writers have left of the lives of a page of erasable marks, and drops the
     /// outdated marks. Returns where the next page begins; `None` after the last.
-    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble>;
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>>;
 
-    async fn mark_redacted(&self, mark: &RedactionMark) -> Result<(), Trouble>;
+    async fn mark_redacted(&self, mark: &RedactionMark) -> ArchiveResult<()>;
 
     /// Replaces the events of redactions that have marks, and drops what earlier states of the life
     /// know of them. Packs stay as they are.
@@ -100,73 +100,66 @@ pub trait Store {
         &self,
         life: &NumberedLife,
         redactions: &Redactions,
-    ) -> Result<(), Trouble>;
+    ) -> ArchiveResult<()>;
 
     /// Replaces the note about the owner, unless the note is no longer `found`. A damaged note
     /// counts as none.
-    async fn replace_owner(&self, found: Option<OwnerNote>, note: OwnerNote)
-    -> Result<(), Trouble>;
+    async fn replace_owner(&self, found: Option<OwnerNote>, note: OwnerNote) -> ArchiveResult<()>;
 
     /// The note about the owner, if there is one. This method and the following ones write nothing,
     /// and work with archives of earlier versions.
-    async fn owner(&self) -> Result<Option<OwnerNote>, Trouble>;
+    async fn owner(&self) -> ArchiveResult<Option<OwnerNote>>;
 
     /// The archive's id, if it has one.
-    async fn id(&self) -> Result<Option<ArchiveId>, Trouble>;
+    async fn id(&self) -> ArchiveResult<Option<ArchiveId>>;
 
     /// The deletion marks of all lives of an id.
-    async fn deletions(&self, session: &SessionId) -> Result<Vec<DeletionMark>, Trouble>;
+    async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionMark>>;
 
     /// A page of all deletion marks, and where the next page begins.
     async fn all_deletions(
         &self,
         after: Option<&str>,
-    ) -> Result<(Vec<DeletionMark>, Option<String>), Trouble>;
+    ) -> ArchiveResult<(Vec<DeletionMark>, Option<String>)>;
 
     /// The redaction marks of all lives of an id.
-    async fn redactions(&self, session: &SessionId) -> Result<Vec<RedactionMark>, Trouble>;
+    async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionMark>>;
 
     /// A page of all redaction marks, in the order of their lives, and where the next page begins.
     async fn all_redactions(
         &self,
         after: Option<&str>,
-    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble>;
+    ) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)>;
 
     /// The current state of the session that has an id in the archive. This method and the
     /// following ones do not look at marks, nor at the layout `packed`.
-    async fn session(&self, session: &SessionId) -> Result<Option<SessionDocument>, Trouble>;
+    async fn session(&self, session: &SessionId) -> ArchiveResult<Option<SessionDocument>>;
 
     /// The state of a context or a conversation without its messages. `None` for other sessions,
     /// and for those that only earlier versions have written.
-    async fn context(&self, session: &SessionId) -> Result<Option<ContextDocument>, Trouble>;
+    async fn context(&self, session: &SessionId) -> ArchiveResult<Option<ContextDocument>>;
 
     /// The newest record that has an id in the archive.
-    async fn record(&self, session: &SessionId) -> Result<Option<RecordDocument>, Trouble>;
+    async fn record(&self, session: &SessionId) -> ArchiveResult<Option<RecordDocument>>;
 
     /// Like [`Store::read`], but for whichever life the archive holds. It is for commands that show
     /// an archive; a server never calls it.
-    async fn browse(
-        &self,
-        session: &SessionId,
-        first: Seq,
-        last: Seq,
-    ) -> Result<Vec<Line>, Trouble>;
+    async fn browse(&self, session: &SessionId, first: Seq, last: Seq) -> ArchiveResult<Vec<Line>>;
 
-    async fn sessions(&self, after: Option<&str>) -> Result<Listed, Trouble>;
+    async fn sessions(&self, after: Option<&str>) -> ArchiveResult<Listed>;
 
     /// The seqs of a session's first and last event.
-    async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble>;
+    async fn bounds(&self, session: &SessionId) -> ArchiveResult<Option<(Seq, Seq)>>;
 
     /// What the archive holds of a life in any layout. Later writes rely on nothing that was cached
     /// of the life.
-    async fn holding(&self, life: &NumberedLife) -> Result<Holding, Trouble>;
+    async fn holding(&self, life: &NumberedLife) -> ArchiveResult<Holding>;
 
     /// A node's counter; `None` if the store has no place for counters.
-    async fn counter(&self, node: &str) -> Result<Option<Counted>, Trouble>;
+    async fn counter(&self, node: &str) -> ArchiveResult<Option<Counted>>;
 
     /// Replaces a node's counter if its count is still `found`, and returns whether it was.
-    async fn replace_counter(&self, node: &str, found: u64, new: &Counter)
-    -> Result<bool, Trouble>;
+    async fn replace_counter(&self, node: &str, found: u64, new: &Counter) -> ArchiveResult<bool>;
 }
 
 /// How a bucket or a directory holds sessions. PostgreSQL counts as `V1`.
@@ -206,35 +199,37 @@ pub struct Stored {
     pub inserted: usize,
 }
 
+pub type ArchiveResult<T> = Result<T, ArchiveError>;
+
 /// Why an operation failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Trouble {
+pub enum ArchiveError {
     /// Another event is stored at this seq; 0 for another session of the same id.
     Conflict(Seq),
     /// A retry may succeed.
-    Passing(String),
+    Transient(String),
     /// The store throttles one object, since it was written too often. Others may be written.
     Throttled(String),
     /// Retries will fail until an operator changes something.
-    Lasting(String),
+    Permanent(String),
     /// Something that existed is gone: the archive may have been replaced.
     Vanished(String),
     /// The requested data is damaged or missing. The archive itself works.
-    Broken(String),
+    BadData(String),
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for ArchiveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trouble::Conflict(Seq(0)) => {
+            ArchiveError::Conflict(Seq(0)) => {
                 f.write_str("the archive holds another session with this id")
             }
-            Trouble::Conflict(seq) => write!(f, "another event is stored at seq {seq}"),
-            Trouble::Passing(text)
-            | Trouble::Throttled(text)
-            | Trouble::Lasting(text)
-            | Trouble::Broken(text) => f.write_str(text),
-            Trouble::Vanished(what) => write!(f, "{what} is missing from the archive"),
+            ArchiveError::Conflict(seq) => write!(f, "another event is stored at seq {seq}"),
+            ArchiveError::Transient(text)
+            | ArchiveError::Throttled(text)
+            | ArchiveError::Permanent(text)
+            | ArchiveError::BadData(text) => f.write_str(text),
+            ArchiveError::Vanished(what) => write!(f, "{what} is missing from the archive"),
         }
     }
 }
@@ -251,12 +246,12 @@ pub struct Listed {
     pub next: Option<String>,
 }
 
-impl Trouble {
-    pub fn queue_full() -> Trouble {
-        Trouble::Passing("the archiver's queue is full".to_owned())
+impl ArchiveError {
+    pub fn queue_full() -> ArchiveError {
+        ArchiveError::Transient("the archiver's queue is full".to_owned())
     }
 
-    pub(crate) fn damaged(key: &str, why: &str) -> Trouble {
-        Trouble::Broken(format!("object {key} is damaged: {why}"))
+    pub(crate) fn damaged(key: &str, why: &str) -> ArchiveError {
+        ArchiveError::BadData(format!("object {key} is damaged: {why}"))
     }
 }

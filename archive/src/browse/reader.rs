@@ -18,7 +18,7 @@ use objects::packed::catalog::{Catalog, Histories, Marked, must_follow};
 use objects::packed::history::History;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
-use objects::store::{Layout, Listed, Store, Trouble};
+use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, Store};
 use tokio::sync::Mutex;
 
 use super::{Attachment, Attachments, Packed, Record, Refused};
@@ -63,14 +63,14 @@ impl Reader {
         Reader { store, layout, catalog, refreshed, marked, shown, places }
     }
 
-    pub(super) async fn present_layout(&self) -> Result<Layout, Trouble> {
+    pub(super) async fn present_layout(&self) -> ArchiveResult<Layout> {
         let layout = with_objects!(self.store, it => it.layout().await?, else Layout::V1);
         self.layout.set(Some(layout));
         Ok(layout)
     }
 
     /// Whether the archive is packed. If so, the catalog has its packs.
-    async fn refresh(&self) -> Result<bool, Trouble> {
+    async fn refresh(&self) -> ArchiveResult<bool> {
         let mut refreshed = self.refreshed.lock().await;
         // A listing needs the packs from before its first page.
         if refreshed.is_none_or(|at| FRESH <= at.elapsed()) && self.marked.borrow().is_none() {
@@ -83,7 +83,7 @@ impl Reader {
         Ok(self.layout.get() != Some(Layout::V1))
     }
 
-    async fn marks(&self, of: Option<&SessionId>) -> Result<Marked, Trouble> {
+    async fn marks(&self, of: Option<&SessionId>) -> ArchiveResult<Marked> {
         with_objects!(self.store, it => Marked::read(it.bucket(), of).await, else match of {
             Some(session) => {
                 let deletions = self.store.deletions(session).await?;
@@ -94,7 +94,7 @@ impl Reader {
         })
     }
 
-    pub async fn all_deletions(&self) -> Result<Vec<DeletionMark>, Trouble> {
+    pub async fn all_deletions(&self) -> ArchiveResult<Vec<DeletionMark>> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
             let (marks, next) = self.store.all_deletions(after.as_deref()).await?;
@@ -106,7 +106,7 @@ impl Reader {
         }
     }
 
-    pub async fn all_redactions(&self) -> Result<Vec<RedactionMark>, Trouble> {
+    pub async fn all_redactions(&self) -> ArchiveResult<Vec<RedactionMark>> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
             let (marks, next) = self.store.all_redactions(after.as_deref()).await?;
@@ -118,7 +118,7 @@ impl Reader {
         }
     }
 
-    async fn place(&self, session: &SessionId) -> Result<Rc<Place>, Trouble> {
+    async fn place(&self, session: &SessionId) -> ArchiveResult<Rc<Place>> {
         let is_it = |(id, at, _): &&(SessionId, Instant, _)| id == session && at.elapsed() < FRESH;
         if let Some((_, _, place)) = self.places.borrow().iter().find(is_it) {
             return Ok(Rc::clone(place));
@@ -149,7 +149,7 @@ impl Reader {
         &self,
         marked: &Marked,
         session: &SessionId,
-    ) -> Result<Option<History>, Trouble> {
+    ) -> ArchiveResult<Option<History>> {
         let catalog = &self.catalog;
         let found = with_objects!(self.store, it => catalog.session(it.bucket(), marked, session).await?, else None);
         match found {
@@ -159,11 +159,7 @@ impl Reader {
     }
 
     /// Fails if the layout `v1` holds another living session with the id of a packed one.
-    async fn must_have_one_layout(
-        &self,
-        marked: &Marked,
-        history: &History,
-    ) -> Result<(), Trouble> {
+    async fn must_have_one_layout(&self, marked: &Marked, history: &History) -> ArchiveResult<()> {
         if self.layout.get() != Some(Layout::Mixed) || self.catalog.chosen.get().is_some() {
             return Ok(());
         }
@@ -181,10 +177,10 @@ impl Reader {
     }
 
     /// The sessions that the archive could not store, each with the one that has its id.
-    pub(super) async fn refused(&self) -> Result<Vec<Refused>, Trouble> {
+    pub(super) async fn refused(&self) -> ArchiveResult<Vec<Refused>> {
         let note = match self.store.owner().await {
             // A damaged note must not stop a restore.
-            Err(Trouble::Lasting(_)) => None,
+            Err(ArchiveError::Permanent(_)) => None,
             note => note?,
         };
         let mut all = Vec::new();
@@ -201,7 +197,7 @@ impl Reader {
     }
 
     /// Whether a session is still being rewritten from the layout `v1`.
-    async fn is_longer_in_v1(&self, history: &History) -> Result<bool, Trouble> {
+    async fn is_longer_in_v1(&self, history: &History) -> ArchiveResult<bool> {
         let session = history.life.session();
         if history.state.record.is_some() || self.layout.get() != Some(Layout::Mixed) {
             return Ok(false);
@@ -211,7 +207,7 @@ impl Reader {
         Ok(bounds.is_some_and(|(_, last)| history.last() < last))
     }
 
-    pub(super) async fn page(&self, after: Option<&str>) -> Result<Attachments, Trouble> {
+    pub(super) async fn page(&self, after: Option<&str>) -> ArchiveResult<Attachments> {
         let known = self.marked.take().filter(|_| after.is_some());
         let marked = match known {
             Some(marked) => marked,
@@ -249,7 +245,7 @@ impl Reader {
         marked: &Marked,
         after: Option<&str>,
         is_packed: bool,
-    ) -> Result<Attachments, Trouble> {
+    ) -> ArchiveResult<Attachments> {
         let Listed { rows, damaged, next } = self.store.sessions(after).await?;
         let next = next.map(|next| format!("{IN_V1}{next}"));
         let next = next.or_else(|| is_packed.then(|| IN_PACKED.to_owned()));
@@ -259,7 +255,7 @@ impl Reader {
             match if is_packed { self.history(marked, &row.id).await? } else { None } {
                 Some(history) if history.life.life == row.life() => attachment(&history).map(Ok),
                 Some(history) => match self.must_have_one_layout(marked, &history).await {
-                    Err(Trouble::Broken(why)) => Ok(Err((row.id, why))),
+                    Err(ArchiveError::BadData(why)) => Ok(Err((row.id, why))),
                     checked => checked.and_then(|()| attachment(&history)).map(Ok),
                 },
                 None => Ok(Ok(Attachment { row, generation, packed: None })),
@@ -274,8 +270,8 @@ impl Reader {
                     page.damaged.push(why);
                 }
                 // The packed pages report it.
-                Err(Trouble::Broken(_)) => {}
-                Err(trouble) => return Err(trouble),
+                Err(ArchiveError::BadData(_)) => {}
+                Err(error) => return Err(error),
             }
         }
         let shown = page.sessions.iter().filter(|_| is_packed).map(|it| hash(&it.row.id));
@@ -287,7 +283,7 @@ impl Reader {
         &self,
         marked: &Marked,
         after: Option<&str>,
-    ) -> Result<Attachments, Trouble> {
+    ) -> ArchiveResult<Attachments> {
         let catalog = &self.catalog;
         let Histories { mut sessions, mut damaged, next } = with_objects!(self.store, it => catalog.page(it.bucket(), marked, after).await?, else Histories::default());
         if after.is_none() {
@@ -302,7 +298,7 @@ impl Reader {
     pub(super) async fn row(
         &self,
         session: &SessionId,
-    ) -> Result<Option<(SessionRow, u64)>, Trouble> {
+    ) -> ArchiveResult<Option<(SessionRow, u64)>> {
         match &*self.place(session).await? {
             Place::Packed(history, _) => row(&history.state.document).map(Some),
             Place::V1(marked, _) => {
@@ -316,7 +312,7 @@ impl Reader {
     pub(super) async fn attachment(
         &self,
         session: &SessionId,
-    ) -> Result<Option<Attachment>, Trouble> {
+    ) -> ArchiveResult<Option<Attachment>> {
         if let Place::Packed(history, _) = &*self.place(session).await? {
             return attachment(history).map(Some);
         }
@@ -325,7 +321,7 @@ impl Reader {
     }
 
     /// The newest session with an id.
-    pub async fn known_session(&self, id: &SessionId) -> Result<Option<KnownSession>, Trouble> {
+    pub async fn known_session(&self, id: &SessionId) -> ArchiveResult<Option<KnownSession>> {
         let Some((row, generation)) = self.row(id).await? else { return Ok(None) };
         let SessionRow { created_at, creator, .. } = row;
         let last_seq = self.bounds(id).await?.map_or(Seq(0), |(_, last)| last);
@@ -335,7 +331,7 @@ impl Reader {
     pub(super) async fn context(
         &self,
         session: &SessionId,
-    ) -> Result<Option<ContextDocument>, Trouble> {
+    ) -> ArchiveResult<Option<ContextDocument>> {
         match &*self.place(session).await? {
             Place::Packed(history, _) => Ok(history.state.context.clone()),
             Place::V1(_, redactions) => {
@@ -349,7 +345,7 @@ impl Reader {
         }
     }
 
-    pub(super) async fn record(&self, session: &SessionId) -> Result<Option<Record>, Trouble> {
+    pub(super) async fn record(&self, session: &SessionId) -> ArchiveResult<Option<Record>> {
         let record = match &*self.place(session).await? {
             Place::Packed(history, _) => {
                 return Ok(history.state.record.clone().map(|record| (history.last(), record)));
@@ -364,7 +360,7 @@ impl Reader {
         Ok(is_own.then_some((record.last_seq, record.record)))
     }
 
-    pub(super) async fn bounds(&self, session: &SessionId) -> Result<Option<(Seq, Seq)>, Trouble> {
+    pub(super) async fn bounds(&self, session: &SessionId) -> ArchiveResult<Option<(Seq, Seq)>> {
         match &*self.place(session).await? {
             Place::Packed(history, _) => {
                 let (first, last) = (history.first(), history.last());
@@ -379,7 +375,7 @@ impl Reader {
         &self,
         session: &SessionId,
         first: Seq,
-    ) -> Result<Vec<Event>, Trouble> {
+    ) -> ArchiveResult<Vec<Event>> {
         let last = keys::object_end(first);
         let wanted = |lines: &[Line]| {
             let wanted = lines.iter().filter(|line| first <= line.seq && line.seq <= last);
@@ -403,7 +399,7 @@ impl Reader {
         }
     }
 
-    pub(super) async fn verify(&self, session: &SessionId) -> Result<Vec<String>, Trouble> {
+    pub(super) async fn verify(&self, session: &SessionId) -> ArchiveResult<Vec<String>> {
         match &*self.place(session).await? {
             Place::Packed(history, _) => {
                 with_objects!(self.store, it => history.verify(it.bucket()).await, else Ok(Vec::new()))
@@ -420,8 +416,8 @@ fn hash(session: &SessionId) -> u64 {
     objects::digest::of_bytes(session.as_str().as_bytes())
 }
 
-fn row(document: &SessionDocument) -> Result<(SessionRow, u64), Trouble> {
-    let damaged = |why| Trouble::Broken(format!("the session is damaged: {why}"));
+fn row(document: &SessionDocument) -> ArchiveResult<(SessionRow, u64)> {
+    let damaged = |why| ArchiveError::BadData(format!("the session is damaged: {why}"));
     Ok((document.row(Seq(0)).map_err(damaged)?, document.generation))
 }
 
@@ -429,7 +425,7 @@ pub(super) fn life((row, generation): &(SessionRow, u64)) -> NumberedLife {
     NumberedLife::of(row, 0).with_generation(*generation)
 }
 
-fn attachment(history: &History) -> Result<Attachment, Trouble> {
+fn attachment(history: &History) -> ArchiveResult<Attachment> {
     let (row, generation) = row(&history.state.document)?;
     let packed = history.state.record.clone().filter(|_| history.is_attachable()).map(|record| {
         Packed { record, stored: history.stored, tail: history.tail.iter().map(event).collect() }

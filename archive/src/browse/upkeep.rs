@@ -4,7 +4,7 @@ use futures_util::stream::{self, StreamExt};
 use model::ids::Micros;
 use objects::deletion::DeletionMark;
 use objects::ownership::{self, Holder};
-use objects::store::{Layout, Listed, Store, Trouble};
+use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, Store};
 
 use super::Repacked;
 use super::reader::{Reader, life};
@@ -13,11 +13,11 @@ use crate::any_store::with_objects;
 /// Sessions that are converted together. Each holds a few megabytes.
 const SESSIONS_AT_ONCE: usize = 32;
 
-pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> Result<Repacked, Trouble> {
+pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> ArchiveResult<Repacked> {
     if reader.present_layout().await? == Layout::V1 {
         let text = "the archive is not packed: start its servers with \
              STARCITE_ARCHIVE_LAYOUT=packed first, which works for buckets and directories";
-        return Err(Trouble::Lasting(text.to_owned()));
+        return Err(ArchiveError::Permanent(text.to_owned()));
     }
     let store = &*reader.store;
     let Listed { rows, damaged, next } = store.sessions(after).await?;
@@ -39,14 +39,16 @@ pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> Result<Repac
             Ok(Some(events)) => {
                 (page.sessions, page.events) = (page.sessions + 1, page.events + events)
             }
-            Err(Trouble::Broken(why)) => page.faults.push(format!("session {session}: {why}")),
-            Err(trouble) => return Err(trouble),
+            Err(ArchiveError::BadData(why)) => {
+                page.faults.push(format!("session {session}: {why}"))
+            }
+            Err(error) => return Err(error),
         }
     }
     Ok(page)
 }
 
-pub(super) async fn finish_repacking(reader: &Reader) -> Result<bool, Trouble> {
+pub(super) async fn finish_repacking(reader: &Reader) -> ArchiveResult<bool> {
     with_objects!(reader.store, it => it.finish_repacking().await, else Ok(false))
 }
 
@@ -54,17 +56,17 @@ pub(super) async fn give_to(
     reader: &Reader,
     cluster: u64,
     holder: Option<Holder>,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     for failed in 1..=8 {
         if ownership::give_to(&*reader.store, cluster, holder).await? {
             return Ok(());
         }
         crate::retry::pause(failed).await;
     }
-    Err(Trouble::Passing("other writers keep changing the archive's owner".to_owned()))
+    Err(ArchiveError::Transient("other writers keep changing the archive's owner".to_owned()))
 }
 
-pub(super) async fn erase(reader: &Reader, mark: &DeletionMark) -> Result<(), Trouble> {
+pub(super) async fn erase(reader: &Reader, mark: &DeletionMark) -> ArchiveResult<()> {
     reader.store.mark_deleted(mark).await?;
     reader.store.erase(&mark.life).await
 }
@@ -73,7 +75,7 @@ pub(super) async fn erase(reader: &Reader, mark: &DeletionMark) -> Result<(), Tr
 pub(super) async fn finish_deletions(
     reader: &Reader,
     marks: Vec<DeletionMark>,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     for mark in marks {
         reader.store.mark_deleted(&DeletionMark { is_erasable: true, ..mark }).await?;
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use objects::store::Trouble;
+use objects::store::ArchiveResult;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::yield_now;
 use tokio::time::timeout;
@@ -50,7 +50,7 @@ struct Batch<T> {
     bytes: usize,
 }
 
-type Member<T> = (Arc<Part<T>>, oneshot::Sender<Result<Option<Row>, Trouble>>);
+type Member<T> = (Arc<Part<T>>, oneshot::Sender<ArchiveResult<Option<Row>>>);
 
 impl<T> Batcher<T> {
     pub(super) fn new(rows_max: usize) -> Batcher<T> {
@@ -63,8 +63,8 @@ impl<T> Batcher<T> {
     pub(super) async fn run(
         &self,
         part: Part<T>,
-        statement: impl AsyncFn(&[&Part<T>]) -> Result<Vec<Row>, Trouble>,
-    ) -> Result<Option<Row>, Trouble> {
+        statement: impl AsyncFn(&[&Part<T>]) -> ArchiveResult<Vec<Row>>,
+    ) -> ArchiveResult<Option<Row>> {
         let part = Arc::new(part);
         if part.rows < self.rows_max && part.bytes < BATCH_BYTES_MAX {
             let (sender, outcome) = oneshot::channel();
@@ -99,7 +99,7 @@ impl<T> Batcher<T> {
     async fn lead(
         &self,
         batch: Arc<Mutex<Batch<T>>>,
-        statement: impl AsyncFn(&[&Part<T>]) -> Result<Vec<Row>, Trouble>,
+        statement: impl AsyncFn(&[&Part<T>]) -> ArchiveResult<Vec<Row>>,
     ) {
         let _turn = timeout(TURN_WAIT, self.turn.acquire()).await;
         // The jobs that are ready to run join first.
@@ -109,7 +109,7 @@ impl<T> Batcher<T> {
         // A cancelled caller no longer holds its session's turn.
         members.retain(|_, (_, sender)| !sender.is_closed());
         let parts: Vec<&Part<T>> = members.values().map(|(part, _)| &**part).collect();
-        let mut rows: Result<BTreeMap<String, Row>, Trouble> = statement(&parts)
+        let mut rows: ArchiveResult<BTreeMap<String, Row>> = statement(&parts)
             .await
             .map(|rows| rows.into_iter().map(|row| (row.get(0), row)).collect());
         if rows.is_err() && 1 < members.len() {

@@ -3,7 +3,7 @@
 
 use model::api::SessionRow;
 use objects::event::Line;
-use objects::store::Trouble;
+use objects::store::ArchiveResult;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -67,7 +67,7 @@ impl Postgres {
         &self,
         fence: &Fence,
         column: Option<DocumentColumn>,
-    ) -> Result<Lookup, Trouble> {
+    ) -> ArchiveResult<Lookup> {
         let select = async |parts: &[&Part<Option<DocumentColumn>>]| {
             let schema = self.schema().await?;
             let (exact, erasing) = (schema.exact("session_json"), schema.erasing());
@@ -98,7 +98,7 @@ impl Postgres {
         row: &SessionRow,
         json: &str,
         is_new: bool,
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         let write = async |parts: &[&Part<RowChange>]| {
             let statement = self.row_statement(self.schema().await?, is_new);
             let rows = array(parts, |it| &it.value.row);
@@ -155,7 +155,7 @@ impl Postgres {
         column: DocumentColumn,
         old: Option<String>,
         new: &str,
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         let update = async |parts: &[&Part<DocumentChange>]| {
             let (name, writable) = (column.name(), writable(self.schema().await?));
             let update = format!(
@@ -183,7 +183,7 @@ impl Postgres {
         &self,
         fence: &Fence,
         lines: &[Line],
-    ) -> Result<Option<Vec<i64>>, Trouble> {
+    ) -> ArchiveResult<Option<Vec<i64>>> {
         let insert = async |parts: &[&Part<Vec<Line>>]| {
             let schema = self.schema().await?;
             let writable = writable(schema);
@@ -218,7 +218,7 @@ impl Postgres {
         statement: &str,
         parts: &[&Part<T>],
         others: &[Parameter<'_>],
-    ) -> Result<Vec<Row>, Trouble> {
+    ) -> ArchiveResult<Vec<Row>> {
         let fences: [Parameter<'_>; 3] = [
             (&array(parts, |it| &it.fence.id), Type::TEXT_ARRAY),
             (&array(parts, |it| &it.fence.life), Type::TEXT_ARRAY),

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use model::ending::NumberedLife;
 use model::ids::SessionId;
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use objects::{digest, timestamp};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -71,12 +71,12 @@ impl Columns {
     ///
     /// # Errors
     /// If a line is not an event.
-    pub(super) fn of(sessions: &[(&str, &[Line])]) -> Result<Columns, Trouble> {
+    pub(super) fn of(sessions: &[(&str, &[Line])]) -> ArchiveResult<Columns> {
         let mut columns = Columns::default();
         let lines = sessions.iter().flat_map(|(id, lines)| lines.iter().map(|line| (*id, line)));
         for (id, line) in lines {
             let bad = |error: &dyn std::fmt::Display| {
-                Trouble::Broken(format!("event {} cannot be archived: {error}", line.seq))
+                ArchiveError::BadData(format!("event {} cannot be archived: {error}", line.seq))
             };
             let text = std::str::from_utf8(&line.json).map_err(|error| bad(&error))?;
             let typed = typed_json(text);

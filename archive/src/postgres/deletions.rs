@@ -3,7 +3,7 @@
 use model::ending::NumberedLife;
 use model::ids::Micros;
 use objects::deletion::DeletionMark;
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -20,13 +20,13 @@ const UPSERT: &str = "
 
 /// A mark in a page.
 pub(super) struct MarkRow {
-    pub(super) mark: Result<DeletionMark, Trouble>,
+    pub(super) mark: ArchiveResult<DeletionMark>,
     /// Whether any life of its id has rows.
     has_rows: bool,
 }
 
 impl Postgres {
-    pub(super) async fn insert_mark(&self, mark: &DeletionMark) -> Result<(), Trouble> {
+    pub(super) async fn insert_mark(&self, mark: &DeletionMark) -> ArchiveResult<()> {
         if !self.schema().await?.has_lives {
             return Ok(());
         }
@@ -37,14 +37,14 @@ impl Postgres {
         self.pool.execute(UPSERT, &parameters).await.map(drop)
     }
 
-    pub(super) async fn has_erasable_mark(&self, life: &NumberedLife) -> Result<bool, Trouble> {
+    pub(super) async fn has_erasable_mark(&self, life: &NumberedLife) -> ArchiveResult<bool> {
         if !self.schema().await?.has_lives {
             return Ok(false);
         }
         Ok(self.look_up(&Fence::new(life, None), None).await?.is_marked)
     }
 
-    pub(super) async fn select_marks(&self, id: &str) -> Result<Vec<DeletionMark>, Trouble> {
+    pub(super) async fn select_marks(&self, id: &str) -> ArchiveResult<Vec<DeletionMark>> {
         if !self.schema().await?.has_lives {
             return Ok(Vec::new());
         }
@@ -57,7 +57,7 @@ impl Postgres {
     pub(super) async fn select_mark_page(
         &self,
         after: Option<&str>,
-    ) -> Result<(Vec<MarkRow>, Option<String>), Trouble> {
+    ) -> ArchiveResult<(Vec<MarkRow>, Option<String>)> {
         if !self.schema().await?.has_lives {
             return Ok((Vec::new(), None));
         }
@@ -80,19 +80,21 @@ impl Postgres {
         &self,
         now: Micros,
         after: Option<&str>,
-    ) -> Result<Option<String>, Trouble> {
+    ) -> ArchiveResult<Option<String>> {
         let (rows, next) = self.select_mark_page(after).await?;
         for row in rows {
             match self.sweep_mark(row, now).await {
                 // One damaged row must not keep the other sessions in the archive.
-                Err(Trouble::Broken(error)) => tracing::warn!(error, "a sweep skips a deletion"),
+                Err(ArchiveError::BadData(error)) => {
+                    tracing::warn!(error, "a sweep skips a deletion")
+                }
                 done => done?,
             }
         }
         Ok(next)
     }
 
-    async fn sweep_mark(&self, row: MarkRow, now: Micros) -> Result<(), Trouble> {
+    async fn sweep_mark(&self, row: MarkRow, now: Micros) -> ArchiveResult<()> {
         let mark = row.mark?;
         if mark.is_erasable && row.has_rows {
             self.delete_life(&mark.life).await?;
@@ -108,7 +110,7 @@ impl Postgres {
 
     /// Closes the session's row to writers, deletes the events in batches, and deletes the row
     /// last: a repetition recognizes the life by it.
-    pub(super) async fn delete_life(&self, life: &NumberedLife) -> Result<(), Trouble> {
+    pub(super) async fn delete_life(&self, life: &NumberedLife) -> ArchiveResult<()> {
         let (id, has_lives) = (key(life.session()), self.schema().await?.has_lives);
         let close = format!("update sessions set erasing = true where {UNCHANGED}");
         let closed = format!("{UNCHANGED}{}", if has_lives { " and erasing" } else { "" });
@@ -137,7 +139,7 @@ impl Postgres {
 
     /// Deletes the events of an id while a condition holds. Each batch begins after the last, so
     /// that none passes over the dead rows of the earlier ones.
-    async fn delete_events(&self, fence: &Fence, condition: &str) -> Result<(), Trouble> {
+    async fn delete_events(&self, fence: &Fence, condition: &str) -> ArchiveResult<()> {
         let delete = format!(
             "with batch as (select max(seq)::int8 as last_seq from (
                 select seq from events where session_id = $1::text and $4::int8 < seq and {condition}
@@ -157,8 +159,8 @@ impl Postgres {
 }
 
 /// The mark in a row that begins with `session_id` and `mark_json`.
-fn parse(row: &Row) -> Result<DeletionMark, Trouble> {
+fn parse(row: &Row) -> ArchiveResult<DeletionMark> {
     let (id, json): (&str, &str) = (row.get(0), row.get(1));
     DeletionMark::parse(json.as_bytes())
-        .map_err(|why| Trouble::Broken(format!("a deletion mark of {id} is damaged: {why}")))
+        .map_err(|why| ArchiveError::BadData(format!("a deletion mark of {id} is damaged: {why}")))
 }

@@ -6,7 +6,7 @@ use model::ending::NumberedLife;
 use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
 use objects::event::{self, Line};
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -21,7 +21,7 @@ impl Postgres {
         life: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
-    ) -> Result<usize, Trouble> {
+    ) -> ArchiveResult<usize> {
         let mut fence = self.upsert_session(life, row).await?;
         let (mut rest, mut inserted, mut failed) = (lines, 0, 0);
         while !rest.is_empty() {
@@ -47,19 +47,19 @@ impl Postgres {
 
     /// Inserts missing events and compares existing ones; returns the number of new rows, or `None`
     /// if the session's row has changed.
-    async fn insert_batch(&self, fence: &Fence, lines: &[Line]) -> Result<Option<usize>, Trouble> {
+    async fn insert_batch(&self, fence: &Fence, lines: &[Line]) -> ArchiveResult<Option<usize>> {
         let Some(inserted) = self.insert_missing(fence, lines).await? else { return Ok(None) };
         let is_old = |line: &&Line| inserted.binary_search(&column(line.seq)).is_err();
         let mut old = lines.iter().filter(is_old).peekable();
         while let Some(first) = old.peek().map(|line| line.seq) {
             let there = self.select_events(&fence.id, first, lines[lines.len() - 1].seq).await?;
             let Some(end) = there.last().map(|line| line.seq) else {
-                return Err(Trouble::Vanished(format!("event {first}")));
+                return Err(ArchiveError::Vanished(format!("event {first}")));
             };
             while let Some(line) = old.next_if(|line| line.seq <= end) {
                 let found = there.binary_search_by_key(&line.seq, |there| there.seq);
                 if !found.is_ok_and(|place| event::is_same(&there[place].json, &line.json)) {
-                    return Err(Trouble::Conflict(line.seq));
+                    return Err(ArchiveError::Conflict(line.seq));
                 }
             }
         }
@@ -72,7 +72,7 @@ impl Postgres {
         session: &str,
         first: Seq,
         last: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
+    ) -> ArchiveResult<Vec<Line>> {
         let schema = self.schema().await?;
         let select = format!(
             "select seq, coalesce({}, to_json(e)::text), {} from events e
@@ -105,13 +105,13 @@ impl Postgres {
             .await?;
         let line = |(seq, json, sum): (i64, String, Option<i64>)| {
             checked(seq, json, sum).map_err(|why| {
-                Trouble::Broken(format!("event {seq} of {session} is damaged: {why}"))
+                ArchiveError::BadData(format!("event {seq} of {session} is damaged: {why}"))
             })
         };
         found.into_iter().map(line).collect()
     }
 
-    pub(super) async fn select_bounds(&self, session: &str) -> Result<Option<(Seq, Seq)>, Trouble> {
+    pub(super) async fn select_bounds(&self, session: &str) -> ArchiveResult<Option<(Seq, Seq)>> {
         if !self.schema().await?.has_events {
             return Ok(None);
         }

@@ -2,7 +2,7 @@
 
 use model::ending::NumberedLife;
 use model::ids::Seq;
-use objects::store::Trouble;
+use objects::store::ArchiveResult;
 use objects::store::evidence::{Counted, Counter, Holding};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -11,7 +11,7 @@ use super::Postgres;
 use super::columns::{Parameter, key};
 
 impl Postgres {
-    pub(super) async fn select_holding(&self, life: &NumberedLife) -> Result<Holding, Trouble> {
+    pub(super) async fn select_holding(&self, life: &NumberedLife) -> ArchiveResult<Holding> {
         let mut holding = Holding::of_documents(self, life).await?;
         if holding.row.is_some() {
             // Consecutive seqs have the same distance to their ranks.
@@ -25,7 +25,7 @@ impl Postgres {
         Ok(holding)
     }
 
-    pub(super) async fn select_counter(&self, node: &str) -> Result<Option<Counted>, Trouble> {
+    pub(super) async fn select_counter(&self, node: &str) -> ArchiveResult<Option<Counted>> {
         if !self.schema().await?.has_counters {
             return Ok(None);
         }
@@ -41,7 +41,7 @@ impl Postgres {
         node: &str,
         found: u64,
         new: &Counter,
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         let write = "insert into starcite_counters as there (node, count, counter_json)
             select $1::text, $3::int8, $4::text
             where $2::int8 = 0 or exists (select from starcite_counters where node = $1::text)

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -41,7 +41,7 @@ impl Pool {
         &self,
         statement: &str,
         parameters: &[Parameter<'_>],
-    ) -> Result<Vec<Row>, Trouble> {
+    ) -> ArchiveResult<Vec<Row>> {
         self.run(async |client| client.query_typed(statement, parameters).await).await
     }
 
@@ -50,7 +50,7 @@ impl Pool {
         &self,
         statement: &str,
         parameters: &[Parameter<'_>],
-    ) -> Result<u64, Trouble> {
+    ) -> ArchiveResult<u64> {
         self.run(async |client| client.execute_typed(statement, parameters).await).await
     }
 
@@ -58,11 +58,11 @@ impl Pool {
     pub(super) async fn run<T>(
         &self,
         work: impl AsyncFn(&Client) -> Result<T, Error>,
-    ) -> Result<T, Trouble> {
+    ) -> ArchiveResult<T> {
         let attempt = async || self.run_once(&work).await;
         match &self.retries {
             Some(retries) => {
-                retries.run(attempt, |it| matches!(it, Err(Trouble::Passing(_)))).await
+                retries.run(attempt, |it| matches!(it, Err(ArchiveError::Transient(_)))).await
             }
             None => attempt().await,
         }
@@ -73,7 +73,7 @@ impl Pool {
     async fn run_once<T>(
         &self,
         work: impl AsyncFn(&Client) -> Result<T, Error>,
-    ) -> Result<T, Trouble> {
+    ) -> ArchiveResult<T> {
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let permit = permit.expect("the semaphore is never closed");
         let done = timeout(STATEMENT_TIMEOUT, async {
@@ -84,13 +84,13 @@ impl Pool {
             let mut lease = Lease { pool: self, held: Some((link, permit)), is_answered: false };
             let done = work(lease.client()).await;
             lease.is_answered = true;
-            let value = done.map_err(|error| trouble(&error))?;
+            let value = done.map_err(|error| classify(&error))?;
             lease.release();
             Ok(value)
         });
         done.await.unwrap_or_else(|_| {
             let seconds = STATEMENT_TIMEOUT.as_secs();
-            Err(Trouble::Passing(format!("no answer of PostgreSQL within {seconds} s")))
+            Err(ArchiveError::Transient(format!("no answer of PostgreSQL within {seconds} s")))
         })
     }
 
@@ -145,24 +145,24 @@ impl Drop for Lease<'_> {
 }
 
 /// Classifies an error. Its details may quote rows, so they are left out.
-pub(super) fn trouble(error: &Error) -> Trouble {
+pub(super) fn classify(error: &Error) -> ArchiveError {
     let Some(answer) = error.as_db_error() else {
         let cause = std::error::Error::source(error);
         let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-        return Trouble::Passing(format!("PostgreSQL cannot be used: {error}{cause}"));
+        return ArchiveError::Transient(format!("PostgreSQL cannot be used: {error}{cause}"));
     };
     let code = answer.code().code();
     let text = format!("PostgreSQL answered {code}: {}", answer.message());
     if code == "42P01" {
-        return Trouble::Vanished(format!("a table of PostgreSQL ({})", answer.message()));
+        return ArchiveError::Vanished(format!("a table of PostgreSQL ({})", answer.message()));
     }
     // Wrong credentials, an unknown database, missing permissions or columns.
     if ["28", "3D", "42"].iter().any(|class| code.starts_with(class)) {
-        return Trouble::Lasting(text);
+        return ArchiveError::Permanent(text);
     }
     // A column cannot hold a value. Only this write is affected.
     if ["22", "54"].iter().any(|class| code.starts_with(class)) {
-        return Trouble::Broken(text);
+        return ArchiveError::BadData(text);
     }
-    Trouble::Passing(text)
+    ArchiveError::Transient(text)
 }

@@ -5,7 +5,7 @@ use model::ids::Seq;
 use objects::event::Line;
 use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -18,7 +18,7 @@ const INSERT: &str = "
     values ($1::text, $2::text, $3::text, $4::text) on conflict do nothing";
 
 impl Postgres {
-    pub(super) async fn insert_redaction(&self, mark: &RedactionMark) -> Result<(), Trouble> {
+    pub(super) async fn insert_redaction(&self, mark: &RedactionMark) -> ArchiveResult<()> {
         if !self.schema().await?.has_lives {
             return Ok(());
         }
@@ -29,7 +29,7 @@ impl Postgres {
         self.pool.execute(INSERT, &parameters).await.map(drop)
     }
 
-    pub(super) async fn select_redactions(&self, id: &str) -> Result<Vec<RedactionMark>, Trouble> {
+    pub(super) async fn select_redactions(&self, id: &str) -> ArchiveResult<Vec<RedactionMark>> {
         if !self.schema().await?.has_lives {
             return Ok(Vec::new());
         }
@@ -42,7 +42,7 @@ impl Postgres {
     pub(super) async fn select_redaction_page(
         &self,
         after: Option<&str>,
-    ) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
+    ) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)> {
         if !self.schema().await?.has_lives {
             return Ok((Vec::new(), None));
         }
@@ -61,7 +61,7 @@ impl Postgres {
         Ok((rows.iter().filter_map(|row| parse(row).ok()).collect(), next))
     }
 
-    pub(super) async fn delete_redactions(&self, life: &NumberedLife) -> Result<(), Trouble> {
+    pub(super) async fn delete_redactions(&self, life: &NumberedLife) -> ArchiveResult<()> {
         let delete =
             "delete from starcite_redactions where session_id = $1::text and life = $2::text";
         self.pool.execute(delete, &Fence::new(life, None).and(&[])).await.map(drop)
@@ -71,7 +71,7 @@ impl Postgres {
         &self,
         life: &NumberedLife,
         redactions: &Redactions,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let replaced = async {
             for redaction in &redactions.0 {
                 let mut next = Some(redaction.from);
@@ -83,7 +83,7 @@ impl Postgres {
         };
         match replaced.await {
             // The archive has nothing of the life, or its deletion removes the rest.
-            Err(Trouble::Conflict(_)) => Ok(()),
+            Err(ArchiveError::Conflict(_)) => Ok(()),
             replaced => replaced,
         }
     }
@@ -94,7 +94,7 @@ impl Postgres {
         life: &NumberedLife,
         (first, last): (Seq, Seq),
         redactions: &Redactions,
-    ) -> Result<Option<Seq>, Trouble> {
+    ) -> ArchiveResult<Option<Seq>> {
         let id = key(life.session());
         for _ in 0..TRIES {
             let there = self.select_session(&id).await?.filter(|it| it.document.is_of(life));
@@ -112,7 +112,7 @@ impl Postgres {
     }
 
     /// Returns false if the session's row has changed.
-    async fn update_events(&self, fence: &Fence, lines: &[Line]) -> Result<bool, Trouble> {
+    async fn update_events(&self, fence: &Fence, lines: &[Line]) -> ArchiveResult<bool> {
         let has_checksum = self.schema().await?.has_lives;
         let checksum = if has_checksum { ", checksum = given.checksum" } else { "" };
         let update = format!(
@@ -135,7 +135,7 @@ impl Postgres {
         &self,
         life: &NumberedLife,
         redactions: &Redactions,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let (id, schema) = (key(life.session()), self.schema().await?);
         if schema.has_contexts
             && let Some(old) = self.select_document(&id, DocumentColumn::Context).await?
@@ -150,7 +150,8 @@ impl Postgres {
         if schema.has_lives
             && let Some(old) = self.select_document(&id, DocumentColumn::Record).await?
         {
-            let damaged = |why| Trouble::Broken(format!("the record of {id} is damaged: {why}"));
+            let damaged =
+                |why| ArchiveError::BadData(format!("the record of {id} is damaged: {why}"));
             let mut record = RecordDocument::parse(old.as_bytes()).map_err(damaged)?;
             if record.is_of(life) && record.mask(redactions) {
                 let is_old = |there: &str| Ok(there == old);
@@ -162,8 +163,8 @@ impl Postgres {
 }
 
 /// The mark in a row that begins with `session_id` and `mark_json`.
-fn parse(row: &Row) -> Result<RedactionMark, Trouble> {
+fn parse(row: &Row) -> ArchiveResult<RedactionMark> {
     let (id, json): (&str, &str) = (row.get(0), row.get(1));
     RedactionMark::parse(json.as_bytes())
-        .map_err(|why| Trouble::Broken(format!("a redaction mark of {id} is damaged: {why}")))
+        .map_err(|why| ArchiveError::BadData(format!("a redaction mark of {id} is damaged: {why}")))
 }

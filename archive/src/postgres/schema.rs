@@ -5,8 +5,8 @@
 //! the table wait behind it. So the code first checks the catalogue, and only adds what is missing.
 
 use model::ids::ArchiveId;
-use objects::store::Trouble;
 use objects::store::evidence::Counter;
+use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::types::Type;
 
 use super::columns::Parameter;
@@ -101,7 +101,7 @@ pub(super) struct Schema {
 }
 
 impl Schema {
-    pub(super) async fn read(pool: &Pool) -> Result<Schema, Trouble> {
+    pub(super) async fn read(pool: &Pool) -> ArchiveResult<Schema> {
         let columns = columns(pool).await?;
         let has =
             |table: &str, column: &str| columns.iter().any(|(t, c)| t == table && c == column);
@@ -162,7 +162,7 @@ exception when duplicate_table then null;
 end $$;";
 
 /// Advice to the operator about missing columns, and about the view.
-pub(super) async fn advice(pool: &Pool) -> Result<Option<String>, Trouble> {
+pub(super) async fn advice(pool: &Pool) -> ArchiveResult<Option<String>> {
     let changes = changes(pool).await?.join("; ");
     let migration = (!changes.is_empty()).then(|| {
         let changes: Vec<&str> = changes.split_whitespace().collect();
@@ -177,7 +177,7 @@ pub(super) async fn advice(pool: &Pool) -> Result<Option<String>, Trouble> {
 }
 
 /// Advice to the operator if a table prevents the creation of the view `messages`.
-async fn view_advice(pool: &Pool) -> Result<Option<String>, Trouble> {
+async fn view_advice(pool: &Pool) -> ArchiveResult<Option<String>> {
     let select = "select from pg_class c join pg_attribute on attrelid = c.oid
         where c.oid = to_regclass('messages') and relkind in ('r', 'p')
             and attname in ('context_id', 'conversation_id') and not attisdropped limit 1";
@@ -191,14 +191,14 @@ async fn view_advice(pool: &Pool) -> Result<Option<String>, Trouble> {
 }
 
 /// Creates the missing tables, columns and views.
-pub(super) async fn make(pool: &Pool) -> Result<(), Trouble> {
+pub(super) async fn make(pool: &Pool) -> ArchiveResult<()> {
     let changes = changes(pool).await?;
     if !changes.is_empty() {
         let script = format!("{BEGIN}{};\ncommit;", changes.join(";\n"));
         let made = pool.run(async |client| client.batch_execute(&script).await).await;
-        made.map_err(|trouble| match trouble {
-            Trouble::Passing(why) => {
-                Trouble::Passing(format!("the archive's tables cannot be updated: {why}"))
+        made.map_err(|error| match error {
+            ArchiveError::Transient(why) => {
+                ArchiveError::Transient(format!("the archive's tables cannot be updated: {why}"))
             }
             other => other,
         })?;
@@ -210,7 +210,7 @@ pub(super) async fn make(pool: &Pool) -> Result<(), Trouble> {
 }
 
 /// The counter that remembers a lost identity, unless the sessions have gone too.
-pub(super) async fn newest_counter(pool: &Pool) -> Result<Option<Counter>, Trouble> {
+pub(super) async fn newest_counter(pool: &Pool) -> ArchiveResult<Option<Counter>> {
     let select = "select counter_json from starcite_counters where exists (select from sessions)";
     let rows = pool.query(select, &[]).await?;
     let counters = rows.iter().filter_map(|row| Counter::parse(row.get::<_, &str>(0).as_bytes()));
@@ -218,10 +218,7 @@ pub(super) async fn newest_counter(pool: &Pool) -> Result<Option<Counter>, Troub
 }
 
 /// Writes the archive's id if it is missing, and returns it.
-pub(super) async fn create_id(
-    pool: &Pool,
-    proven: Option<ArchiveId>,
-) -> Result<ArchiveId, Trouble> {
+pub(super) async fn create_id(pool: &Pool, proven: Option<ArchiveId>) -> ArchiveResult<ArchiveId> {
     if let Some(id) = id(pool).await? {
         return Ok(id);
     }
@@ -240,11 +237,11 @@ pub(super) async fn create_id(
     let text = ArchiveId(number).to_string();
     let parameters: [Parameter<'_>; 2] = [(&text, Type::TEXT), (&owner, Type::TEXT)];
     pool.run(async |client| client.execute_typed(insert, &parameters).await).await?;
-    id(pool).await?.ok_or_else(|| Trouble::Vanished("the archive's id".to_owned()))
+    id(pool).await?.ok_or_else(|| ArchiveError::Vanished("the archive's id".to_owned()))
 }
 
 /// The statements that create what is missing.
-async fn changes(pool: &Pool) -> Result<Vec<String>, Trouble> {
+async fn changes(pool: &Pool) -> ArchiveResult<Vec<String>> {
     let columns = columns(pool).await?;
     Ok(TABLES.iter().filter_map(|table| table.change(&columns)).collect())
 }
@@ -266,7 +263,7 @@ impl Table {
 }
 
 /// Table and name of each column that the archive's tables have.
-async fn columns(pool: &Pool) -> Result<Vec<(String, String)>, Trouble> {
+async fn columns(pool: &Pool) -> ArchiveResult<Vec<(String, String)>> {
     let select = "select wanted, attname::text from unnest($1::text[]) as wanted, pg_attribute
         where attrelid = to_regclass(wanted) and 0 < attnum and not attisdropped";
     let names: Vec<&str> = TABLES.iter().map(|table| table.name).collect();
@@ -275,19 +272,19 @@ async fn columns(pool: &Pool) -> Result<Vec<(String, String)>, Trouble> {
 }
 
 /// The id in the table `starcite_archive`, if it has one.
-pub(super) async fn id(pool: &Pool) -> Result<Option<ArchiveId>, Trouble> {
+pub(super) async fn id(pool: &Pool) -> ArchiveResult<Option<ArchiveId>> {
     let select = "select id from starcite_archive";
     let Some(row) = pool.run(async |client| client.query_typed_opt(select, &[]).await).await?
     else {
         return Ok(None);
     };
     let id = u64::from_str_radix(row.get(0), 16);
-    let damaged = |_| Trouble::Lasting("table starcite_archive has no valid id".to_owned());
+    let damaged = |_| ArchiveError::Permanent("table starcite_archive has no valid id".to_owned());
     id.map(ArchiveId).map(Some).map_err(damaged)
 }
 
 /// Whether a table or a view exists.
-async fn has(pool: &Pool, table: &str) -> Result<bool, Trouble> {
+async fn has(pool: &Pool, table: &str) -> ArchiveResult<bool> {
     let select = "select to_regclass($1::text) is not null";
     let parameters: [Parameter<'_>; 1] = [(&table, Type::TEXT)];
     let row = pool.run(async |client| client.query_typed_one(select, &parameters).await).await?;

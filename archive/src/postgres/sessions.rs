@@ -5,7 +5,7 @@ use model::api::SessionRow;
 use model::ending::NumberedLife;
 use model::ids::Seq;
 use objects::session::SessionDocument;
-use objects::store::{Listed, Trouble};
+use objects::store::{ArchiveError, ArchiveResult, Listed};
 use tokio_postgres::types::Type;
 
 use super::columns::{Parameter, key, life_key};
@@ -42,9 +42,9 @@ impl ArchivedSession {
     fn parse(
         id: &str,
         (json, is_exact, is_erasing): (String, bool, bool),
-    ) -> Result<ArchivedSession, Trouble> {
+    ) -> ArchiveResult<ArchivedSession> {
         let document = SessionDocument::parse(json.as_bytes())
-            .map_err(|why| Trouble::Broken(format!("session {id} is damaged: {why}")))?;
+            .map_err(|why| ArchiveError::BadData(format!("session {id} is damaged: {why}")))?;
         Ok(ArchivedSession { document, exact: is_exact.then_some(json), is_erasing })
     }
 }
@@ -74,17 +74,14 @@ impl DocumentColumn {
 }
 
 impl Postgres {
-    async fn refuse_marked(&self, life: &NumberedLife) -> Result<(), Trouble> {
+    async fn refuse_marked(&self, life: &NumberedLife) -> ArchiveResult<()> {
         if self.schema().await?.has_lives && self.has_erasable_mark(life).await? {
             return Err(OTHER_LIFE);
         }
         Ok(())
     }
 
-    pub(super) async fn select_session(
-        &self,
-        id: &str,
-    ) -> Result<Option<ArchivedSession>, Trouble> {
+    pub(super) async fn select_session(&self, id: &str) -> ArchiveResult<Option<ArchivedSession>> {
         let schema = self.schema().await?;
         let (exact, erasing) = (schema.exact("session_json"), schema.erasing());
         let select = format!(
@@ -101,7 +98,7 @@ impl Postgres {
         &self,
         life: &NumberedLife,
         column: Option<DocumentColumn>,
-    ) -> Result<(Option<ArchivedSession>, Option<String>), Trouble> {
+    ) -> ArchiveResult<(Option<ArchivedSession>, Option<String>)> {
         let fence = Fence::new(life, None);
         let found = self.look_up(&fence, column).await?;
         if found.is_marked {
@@ -118,7 +115,7 @@ impl Postgres {
         &self,
         life: &NumberedLife,
         row: &SessionRow,
-    ) -> Result<Fence, Trouble> {
+    ) -> ArchiveResult<Fence> {
         let document = SessionDocument::of(row, life.generation);
         let json = document.as_is();
         for _ in 0..TRIES {
@@ -135,11 +132,11 @@ impl Postgres {
                 continue;
             }
             // An insert has no row to lock, so a whole erasure may have passed it.
-            if is_new && let Err(trouble) = self.refuse_marked(life).await {
-                if trouble == OTHER_LIFE {
+            if is_new && let Err(error) = self.refuse_marked(life).await {
+                if error == OTHER_LIFE {
                     self.delete_life(life).await?;
                 }
-                return Err(trouble);
+                return Err(error);
             }
             return Ok(Fence { exact: Some(json), ..fence });
         }
@@ -150,7 +147,7 @@ impl Postgres {
         &self,
         id: &str,
         column: DocumentColumn,
-    ) -> Result<Option<String>, Trouble> {
+    ) -> ArchiveResult<Option<String>> {
         let select = format!("select {} from sessions where id = $1::text", column.name());
         let rows = self.pool.query(&select, &[(&id, Type::TEXT)]).await?;
         Ok(rows.first().and_then(|row| row.get(0)))
@@ -162,12 +159,12 @@ impl Postgres {
         life: &NumberedLife,
         column: DocumentColumn,
         json: &str,
-        replaces: impl Fn(&str) -> Result<bool, Trouble>,
-    ) -> Result<(), Trouble> {
+        replaces: impl Fn(&str) -> ArchiveResult<bool>,
+    ) -> ArchiveResult<()> {
         let (id, name) = (key(life.session()), column.name());
         for _ in 0..TRIES {
             let (Some(session), there) = self.select_living(life, Some(column)).await? else {
-                return Err(Trouble::Vanished(format!("session {id}")));
+                return Err(ArchiveError::Vanished(format!("session {id}")));
             };
             let fence = Fence::new(life, Some(session));
             if let Some(there) = &there
@@ -182,7 +179,7 @@ impl Postgres {
         Err(lost_races(&format!("{name} of"), &id))
     }
 
-    pub(super) async fn select_session_page(&self, after: Option<&str>) -> Result<Listed, Trouble> {
+    pub(super) async fn select_session_page(&self, after: Option<&str>) -> ArchiveResult<Listed> {
         let (schema, mut page) = (self.schema().await?, Listed::default());
         if !schema.has_sessions {
             return Ok(page);

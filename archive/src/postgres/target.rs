@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::config::{
     ChannelBinding, Database, DatabaseServer, PostgresSettings, TlsMode, WantedServer,
 };
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use rustls::Error as TlsError;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -14,7 +14,7 @@ use tokio_postgres::config::{self, LoadBalanceHosts, SslMode, SslNegotiation};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, Error};
 
-use super::pool::{STATEMENT_TIMEOUT, trouble};
+use super::pool::{STATEMENT_TIMEOUT, classify};
 use super::tls::Connector;
 use crate::retry::random;
 
@@ -54,7 +54,7 @@ impl Target {
 
     /// # Errors
     /// If no server accepts the connection.
-    pub(super) async fn connect(&self) -> Result<Link, Trouble> {
+    pub(super) async fn connect(&self) -> ArchiveResult<Link> {
         let mut servers: Vec<&DatabaseServer> = self.database.servers.iter().collect();
         if self.database.balances {
             servers.sort_by_cached_key(|_| random());
@@ -67,33 +67,33 @@ impl Target {
         let tries = u32::try_from(rounds.len() * servers.len()).unwrap_or(u32::MAX);
         let share = self.database.connect_seconds.map_or(STATEMENT_TIMEOUT, Duration::from_secs);
         let share = share.min(STATEMENT_TIMEOUT / tries);
-        let mut troubles = Vec::new();
+        let mut errors = Vec::new();
         for wanted in rounds {
             for server in &servers {
                 let linked = timeout(share, self.connect_to(server, *wanted)).await;
                 let linked = linked.unwrap_or_else(|_| {
                     let seconds = share.as_secs();
-                    Err(Trouble::Passing(format!(
+                    Err(ArchiveError::Transient(format!(
                         "PostgreSQL cannot be used: no answer within {seconds} s"
                     )))
                 });
                 match linked {
                     Ok(link) => return Ok(link),
-                    Err(trouble) if tries == 1 => return Err(trouble),
-                    Err(trouble) => {
-                        troubles.push(format!("{}:{}: {trouble}", server.host, server.port));
+                    Err(error) if tries == 1 => return Err(error),
+                    Err(error) => {
+                        errors.push(format!("{}:{}: {error}", server.host, server.port));
                     }
                 }
             }
         }
-        Err(Trouble::Passing(troubles.join("; ")))
+        Err(ArchiveError::Transient(errors.join("; ")))
     }
 
     async fn connect_to(
         &self,
         server: &DatabaseServer,
         wanted: WantedServer,
-    ) -> Result<Link, Trouble> {
+    ) -> ArchiveResult<Link> {
         let mut config = self.config.clone();
         config.host(&*server.host).port(server.port);
         if let Some(address) = server.address {
@@ -117,7 +117,7 @@ impl Target {
                 link = other;
             }
         }
-        let link = link.map_err(|error| trouble(&error))?;
+        let link = link.map_err(|error| classify(&error))?;
         check(&link.client, wanted).await?;
         Ok(link)
     }
@@ -191,12 +191,12 @@ fn is_about_tls(error: &Error) -> bool {
 }
 
 /// Checks that a server has the requested role (`target_session_attrs`).
-async fn check(client: &Client, wanted: WantedServer) -> Result<(), Trouble> {
+async fn check(client: &Client, wanted: WantedServer) -> ArchiveResult<()> {
     if wanted == WantedServer::Any {
         return Ok(());
     }
     let select = "select pg_is_in_recovery(), current_setting('transaction_read_only') = 'on'";
-    let state = client.query_typed_one(select, &[]).await.map_err(|error| trouble(&error))?;
+    let state = client.query_typed_one(select, &[]).await.map_err(|error| classify(&error))?;
     let (is_standby, is_read_only): (bool, bool) = (state.get(0), state.get(1));
     let (is_wanted, name) = match wanted {
         WantedServer::Any | WantedServer::PreferStandby => (true, "any"),
@@ -208,7 +208,7 @@ async fn check(client: &Client, wanted: WantedServer) -> Result<(), Trouble> {
     if is_wanted {
         return Ok(());
     }
-    Err(Trouble::Passing(format!(
+    Err(ArchiveError::Transient(format!(
         "PostgreSQL cannot be used: target_session_attrs is {name}, the server is not"
     )))
 }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 pub(super) use keys::Keys;
 use model::config::S3Credentials;
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use source::Source;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
@@ -64,7 +64,7 @@ impl Credentials {
     ///
     /// # Errors
     /// If the source has never returned any.
-    pub(super) async fn keys(&self) -> Result<Arc<Keys>, Trouble> {
+    pub(super) async fn keys(&self) -> ArchiveResult<Arc<Keys>> {
         let (is_due, is_usable) = {
             let state = self.state();
             (state.is_due(), state.keys.as_ref().is_some_and(|keys| !keys.has_expired()))
@@ -77,7 +77,7 @@ impl Credentials {
             self.renew_if(|state| state.is_due()).await;
         }
         let keys = self.state().keys.clone();
-        keys.ok_or_else(|| Trouble::Passing(self.failure().expect("a renewal has failed")))
+        keys.ok_or_else(|| ArchiveError::Transient(self.failure().expect("a renewal has failed")))
     }
 
     /// Keys other than those that the store has refused, if the source has any.

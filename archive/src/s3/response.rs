@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 use rusoto_core::request::HttpResponse;
 
 use super::credentials::Keys;
@@ -30,11 +30,12 @@ impl S3Response {
 
     /// # Errors
     /// If the response is truncated.
-    pub(super) async fn read(mut response: HttpResponse) -> Result<S3Response, Trouble> {
+    pub(super) async fn read(mut response: HttpResponse) -> ArchiveResult<S3Response> {
         let mut parts: Vec<Bytes> = Vec::new();
         while let Some(part) = response.body.next().await {
-            let error =
-                |error| Trouble::Passing(format!("the response of S3 is incomplete: {error}"));
+            let error = |error| {
+                ArchiveError::Transient(format!("the response of S3 is incomplete: {error}"))
+            };
             parts.push(part.map_err(error)?);
         }
         let body = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
@@ -44,8 +45,9 @@ impl S3Response {
 
     /// # Errors
     /// If the response has no ETag.
-    pub(super) fn tag(&self) -> Result<Tag, Trouble> {
-        let lacking = || Trouble::Passing("the S3 store sent no ETag for an object".to_owned());
+    pub(super) fn tag(&self) -> ArchiveResult<Tag> {
+        let lacking =
+            || ArchiveError::Transient("the S3 store sent no ETag for an object".to_owned());
         self.tag.as_deref().map(|tag| Tag(tag.into())).ok_or_else(lacking)
     }
 
@@ -96,14 +98,14 @@ impl S3Response {
     }
 
     /// Classifies an error.
-    pub(super) fn trouble(&self) -> Trouble {
+    pub(super) fn to_error(&self) -> ArchiveError {
         let text = self.text();
         match self.status {
-            _ if self.is_transient() => Trouble::Passing(text),
-            300..400 => Trouble::Lasting(format!(
+            _ if self.is_transient() => ArchiveError::Transient(text),
+            300..400 => ArchiveError::Permanent(format!(
                 "{text}; is the bucket in another region or at another endpoint?"
             )),
-            _ => Trouble::Lasting(text),
+            _ => ArchiveError::Permanent(text),
         }
     }
 

@@ -15,7 +15,9 @@ use services::{Conditions, Fault, FaultyGateway, Lists, MemoryStore, Rate, Rules
 use super::S3Bucket;
 use crate::bucket::{Bucket, Only, Put};
 use crate::retry::User;
-use crate::{Archiver, Browser, Holder, Line, NodeDirectory, Trouble, Worker, Writer};
+use crate::{
+    ArchiveError, ArchiveResult, Archiver, Browser, Holder, Line, NodeDirectory, Worker, Writer,
+};
 
 /// An archiver that has just started.
 fn open(store: &MemoryStore, bucket: &str) -> Archiver {
@@ -68,7 +70,7 @@ async fn a_full_queue_refuses_calls_until_one_ends() {
     let archiver = open(&store, "events");
     let (release, released) = tokio::sync::oneshot::channel::<()>();
     let large = archiver.call(usize::MAX, async move |_| Ok(released.await.is_ok()));
-    assert_eq!(archiver.call(0, async |_| Ok(())).await, Err(Trouble::queue_full()));
+    assert_eq!(archiver.call(0, async |_| Ok(())).await, Err(ArchiveError::queue_full()));
     release.send(()).unwrap();
     assert_eq!(large.await, Ok(true));
     assert_eq!(archiver.call(0, async |_| Ok(())).await, Ok(()));
@@ -190,7 +192,7 @@ fn a_throttled_object_delays_no_other() {
     }
 }
 
-fn put_session(archiver: &Archiver, row: SessionRow) -> Result<(), Trouble> {
+fn put_session(archiver: &Archiver, row: SessionRow) -> ArchiveResult<()> {
     let life = NumberedLife::of(&row, 0);
     perform(archiver, async move |it| it.write_session(&life, &row, None).await)
 }
@@ -233,7 +235,7 @@ fn another_life_is_not_overwritten_where_conditions_are_ignored() {
     let archiver = open(&store, "events");
     assert_eq!(put_session(&archiver, row("a")), Ok(()));
     let other = SessionRow { created_at: Micros(6), updated_at: Micros(6), ..row("a") };
-    assert_eq!(put_session(&archiver, other), Err(Trouble::Conflict(Seq(0))));
+    assert_eq!(put_session(&archiver, other), Err(ArchiveError::Conflict(Seq(0))));
     let browser = Browser::new(&settings(&store, "events")).unwrap();
     assert_eq!(browser.session(&row("a").id), Ok(Some(row("a"))));
 }

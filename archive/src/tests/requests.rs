@@ -12,7 +12,7 @@ use model::ending::NumberedLife;
 use model::history::{ContextState, ImportedContext};
 use model::ids::{Micros, Seq, SessionId};
 use objects::record::RecordDocument;
-use objects::store::{Store, Trouble};
+use objects::store::{ArchiveError, ArchiveResult, Store};
 use objects::{Objects, forgetting};
 use services::TempDir;
 
@@ -24,22 +24,22 @@ use crate::event::Line;
 struct Counting<'a>(Directory, &'a RefCell<[u32; 3]>, Place);
 
 impl Bucket for Counting<'_> {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         self.1.borrow_mut()[0] += 1;
         self.0.get(key).await
     }
 
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         self.1.borrow_mut()[1] += 1;
         self.0.put(key, body, only).await
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         self.1.borrow_mut()[2] += 1;
         self.0.delete(key).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         self.0.list(prefix, after).await
     }
 
@@ -64,22 +64,22 @@ impl Bucket for Counting<'_> {
 struct Conflicting(Directory);
 
 impl Bucket for Conflicting {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         self.0.get(key).await
     }
 
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         if key.starts_with("sessions") {
             return self.0.put(key, body, only).await;
         }
         Ok(Put::Refused)
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         self.0.delete(key).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         self.0.list(prefix, after).await
     }
 
@@ -203,6 +203,6 @@ fn b22_a_write_that_always_conflicts_fails_after_some_attempts() {
     let archive = Objects::new(Conflicting(Directory::new(directory.path())), 4);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let written = runtime.block_on(archive.write(&life(&row("ses")), &row("ses"), &lines(1, 10)));
-    let Err(Trouble::Passing(text)) = written else { panic!("{written:?}") };
+    let Err(ArchiveError::Transient(text)) = written else { panic!("{written:?}") };
     assert!(text.starts_with("4 writes of events/"), "{text}");
 }

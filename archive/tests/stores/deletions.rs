@@ -1,6 +1,6 @@
 //! Deletion marks: a deleted life does not return, whichever node writes it late.
 
-use archive::{RecordDocument, Trouble};
+use archive::{ArchiveError, RecordDocument};
 use model::api::SessionRow;
 use model::archived::Forget;
 use model::ids::{Micros, Seq};
@@ -18,7 +18,7 @@ crate::everywhere! {
     an_erasure_without_a_mark_lets_the_life_return
 }
 
-const OTHER_LIFE: Trouble = Trouble::Conflict(Seq(0));
+const OTHER_LIFE: ArchiveError = ArchiveError::Conflict(Seq(0));
 const DAY_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 
 /// The writes of a session's turn, by a node that has missed its deletion.

@@ -1,6 +1,6 @@
 //! Ids that are used again: no operation takes one life for another.
 
-use archive::Trouble;
+use archive::ArchiveError;
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
 use model::ending::NumberedLife;
@@ -16,7 +16,7 @@ crate::everywhere! {
     sessions_with_long_ids_are_erased
 }
 
-const OTHER_LIFE: Trouble = Trouble::Conflict(Seq(0));
+const OTHER_LIFE: ArchiveError = ArchiveError::Conflict(Seq(0));
 
 /// The next life of a session's id, and its events.
 fn next_life(earlier: &SessionRow) -> (SessionRow, Vec<Bytes>) {
@@ -36,7 +36,7 @@ fn an_earlier_life_gets_no_events_of_a_later_one(place: &TestArchive) {
     assert_eq!(restored.perform_read(&read(&earlier, 1, 3)), Err(OTHER_LIFE));
     let events = vec![Event::new(Seq(1), written[0].clone())];
     let compared = restored.compare(archive, &earlier, events);
-    assert_eq!(compared, Err(Trouble::Conflict(Seq(1))), "they could not be read again");
+    assert_eq!(compared, Err(ArchiveError::Conflict(Seq(1))), "they could not be read again");
     assert_eq!(restored.status().conflicts, std::slice::from_ref(&earlier.id));
     erase(&restored, &earlier);
     assert_eq!(restored.status().conflicts, []);
@@ -60,7 +60,7 @@ fn a_deleted_session_is_archived_again_after_an_import(place: &TestArchive) {
         let archive = writer.write(&row, 1, &events(1, 3)).0;
         erase(&leader, &row);
         let late = leader.perform(write(&row, 1, &events(1, 3)));
-        assert!(matches!(late, Err(Trouble::Broken(_))), "{late:?}");
+        assert!(matches!(late, Err(ArchiveError::BadData(_))), "{late:?}");
         let imported = NumberedLife::of(&row, 9).with_generation(7);
         let job = write_as(imported, &row, 1, &events(1, 3));
         assert_eq!(writer.perform(job), Ok((archive, Seq(3))));

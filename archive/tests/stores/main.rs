@@ -7,6 +7,7 @@ extern crate starcite_archive as archive;
 
 mod browse;
 mod cache;
+mod conflicts;
 mod connecting;
 mod deletions;
 mod events;
@@ -17,7 +18,6 @@ mod place;
 mod postgres;
 mod records;
 mod sessions;
-mod trouble;
 mod values;
 
 /// Creates a test of each case for each kind of archive, in the layout `v1`.

@@ -1,7 +1,7 @@
 //! The layout `packed`, in a directory and in a bucket.
 
 use archive::packed::part::{Part, State};
-use archive::{Layout, Trouble, Writer};
+use archive::{ArchiveError, ArchiveResult, Layout, Writer};
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
 use model::archived::{Forget, Point};
@@ -60,12 +60,7 @@ fn pack(client: &Client, parts: &[Part]) -> Option<String> {
     client.perform(async move |worker| worker.put_pack(archive, &frames, DELETED_AT).await).unwrap()
 }
 
-fn read(
-    client: &Client,
-    row: &SessionRow,
-    stored: Point,
-    first: u64,
-) -> Result<Vec<Event>, Trouble> {
+fn read(client: &Client, row: &SessionRow, stored: Point, first: u64) -> ArchiveResult<Vec<Event>> {
     let seqs = Seq(first)..=stored.seq;
     client.perform_read(&Read { archive: None, life: life(row), stored: Some(stored), seqs })
 }
@@ -133,7 +128,7 @@ fn an_erasure_waits_for_the_packs(place: &TestArchive) {
         let what = Forget::All { archive, deleted_at, waited_micros: 0 };
         client.forget(life(&deleted), what)
     };
-    assert!(matches!(finish(), Err(Trouble::Passing(_))));
+    assert!(matches!(finish(), Err(ArchiveError::Transient(_))));
     store(&client, &living, Point::default(), &events(1, 3));
     let archive = client.archive();
     client.perform(async move |worker| worker.remove_pack(archive, &key).await).unwrap();

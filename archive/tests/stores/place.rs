@@ -9,7 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use archive::{
-    Archiver, Browser, Holder, Line, NodeDirectory, RecordDocument, Status, Trouble, Worker, Writer,
+    ArchiveResult, Archiver, Browser, Holder, Line, NodeDirectory, RecordDocument, Status, Worker,
+    Writer,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -186,11 +187,11 @@ impl TestArchive {
 
 /// A call of the worker that has not begun.
 pub(crate) trait Operation<T>:
-    AsyncFnOnce(&Worker) -> Result<T, Trouble> + Send + 'static
+    AsyncFnOnce(&Worker) -> ArchiveResult<T> + Send + 'static
 {
 }
 
-impl<T, F: AsyncFnOnce(&Worker) -> Result<T, Trouble> + Send + 'static> Operation<T> for F {}
+impl<T, F: AsyncFnOnce(&Worker) -> ArchiveResult<T> + Send + 'static> Operation<T> for F {}
 
 /// The arguments of a read.
 #[derive(Clone)]
@@ -225,14 +226,14 @@ impl Client {
     pub(crate) fn perform_together<T: Send + 'static>(
         &self,
         operations: impl IntoIterator<Item = impl Operation<T>>,
-    ) -> Vec<Result<T, Trouble>> {
+    ) -> Vec<ArchiveResult<T>> {
         let operations = Vec::from_iter(operations);
         self.perform(async move |worker| {
             join_all(operations.into_iter().map(|it| it(worker))).await
         })
     }
 
-    pub(crate) fn forget(&self, life: NumberedLife, what: Forget) -> Result<(), Trouble> {
+    pub(crate) fn forget(&self, life: NumberedLife, what: Forget) -> ArchiveResult<()> {
         self.perform(async move |worker| worker.forget(&life, &what).await)
     }
 
@@ -240,7 +241,7 @@ impl Client {
         &self,
         now: Micros,
         after: Option<String>,
-    ) -> Result<Option<String>, Trouble> {
+    ) -> ArchiveResult<Option<String>> {
         self.perform(async move |worker| worker.sweep(now, after.as_deref()).await)
     }
 
@@ -249,19 +250,19 @@ impl Client {
         archive: ArchiveId,
         row: &SessionRow,
         events: Vec<Event>,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let life = life(row);
         self.perform(async move |worker| worker.compare(archive, &life, None, events).await)
     }
 
-    pub(crate) fn read_once(&self, read: Read) -> Result<Vec<Event>, Trouble> {
+    pub(crate) fn read_once(&self, read: Read) -> ArchiveResult<Vec<Event>> {
         let Read { archive, life, stored, seqs } = read;
         self.perform(async move |worker| worker.read(archive, (&life, stored), seqs, None).await)
     }
 
     /// Repeats a read that has timed out: the archiver allows it four seconds, which include a new
     /// client's first check of the store.
-    pub(crate) fn perform_read(&self, read: &Read) -> Result<Vec<Event>, Trouble> {
+    pub(crate) fn perform_read(&self, read: &Read) -> ArchiveResult<Vec<Event>> {
         let start = Instant::now();
         loop {
             match self.read_once(read.clone()) {

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use archive::{Ownership, RecordDocument, Trouble};
+use archive::{ArchiveError, Ownership, RecordDocument};
 use model::api::SessionRow;
 use model::ids::{Micros, Seq};
 use services::{PgBouncer, Postgres};
@@ -86,7 +86,7 @@ fn connections_keep_their_permit_until_they_are_closed() {
             let client = &client;
             scope.spawn(move || {
                 let outcome = client.read_once(read(&self::row(&format!("ses_{number}")), 1, 3));
-                assert!(matches!(outcome, Err(Trouble::Passing(_))), "{outcome:?}");
+                assert!(matches!(outcome, Err(ArchiveError::Transient(_))), "{outcome:?}");
             });
         }
     });
@@ -281,9 +281,9 @@ fn a_refused_session_does_not_affect_its_batch() {
     });
     for (id, outcome) in ids.into_iter().zip(start(&place).perform_together(jobs)) {
         match id {
-            "deleted" => assert_eq!(outcome, Err(Trouble::Conflict(Seq(0)))),
-            "differs" => assert_eq!(outcome, Err(Trouble::Conflict(Seq(1)))),
-            "invalid" => assert!(matches!(outcome, Err(Trouble::Broken(_))), "{outcome:?}"),
+            "deleted" => assert_eq!(outcome, Err(ArchiveError::Conflict(Seq(0)))),
+            "differs" => assert_eq!(outcome, Err(ArchiveError::Conflict(Seq(1)))),
+            "invalid" => assert!(matches!(outcome, Err(ArchiveError::BadData(_))), "{outcome:?}"),
             _ => assert_eq!(outcome, Ok((archive, Seq(3)))),
         }
     }

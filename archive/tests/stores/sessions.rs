@@ -1,6 +1,6 @@
 //! Sessions are archived apart from their events, and updated after each change.
 
-use archive::{Trouble, Writer};
+use archive::{ArchiveError, ArchiveResult, Writer};
 use model::api::SessionRow;
 use model::context::{Compacted, Config, Kind, PartTypes, Policy, Replaced, SkipParts};
 use model::history::{ContextState, ImportedContext, WindowEntry};
@@ -14,7 +14,7 @@ crate::everywhere! {
     a_context_is_there_with_its_settings
 }
 
-fn put(client: &Client, row: &SessionRow) -> Result<(), Trouble> {
+fn put(client: &Client, row: &SessionRow) -> ArchiveResult<()> {
     client.perform(crate::place::put(row))
 }
 
@@ -54,7 +54,7 @@ fn another_session_of_the_same_id(place: &TestArchive) {
     let mut ours = theirs.clone();
     ours.created_at.0 += 60_000_000;
     ours.updated_at = ours.created_at;
-    assert_eq!(put(&client, &ours), Err(Trouble::Conflict(Seq(0))));
+    assert_eq!(put(&client, &ours), Err(ArchiveError::Conflict(Seq(0))));
     assert_eq!(found(place), [theirs]);
 }
 

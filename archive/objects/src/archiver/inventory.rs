@@ -18,7 +18,7 @@ use crate::packed::folder::Folder;
 use crate::packed::history::History;
 use crate::packed::name::Name;
 use crate::packed::packs;
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// Where a page begins. Sessions move only to a later place, so a listing misses none.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct Page {
 }
 
 /// A page of the layout `v1` or of PostgreSQL.
-async fn of_rows(store: &impl Store, cursor: &Cursor) -> Result<Page, Trouble> {
+async fn of_rows(store: &impl Store, cursor: &Cursor) -> ArchiveResult<Page> {
     let Cursor::V1(after) = cursor else { unreachable!("rows have only their own cursors") };
     let listed = store.sessions(after.as_deref()).await?;
     let next = listed.next.map(|next| Cursor::V1(Some(next)));
@@ -46,7 +46,7 @@ async fn of_rows(store: &impl Store, cursor: &Cursor) -> Result<Page, Trouble> {
         let rows = join_all(some.iter().map(|(row, _)| with_last_event(store, row.clone())));
         for (row, (_, generation)) in rows.await.into_iter().zip(some) {
             match row {
-                Err(Trouble::Broken(why)) => page.damaged.push(why),
+                Err(ArchiveError::BadData(why)) => page.damaged.push(why),
                 row => page.add(Ok(row?), *generation),
             }
         }
@@ -54,7 +54,7 @@ async fn of_rows(store: &impl Store, cursor: &Cursor) -> Result<Page, Trouble> {
     Ok(page)
 }
 
-pub(super) async fn page(store: &impl Backend, cursor: &Cursor) -> Result<Page, Trouble> {
+pub(super) async fn page(store: &impl Backend, cursor: &Cursor) -> ArchiveResult<Page> {
     let Some(objects) = store.objects() else { return of_rows(store, cursor).await };
     match cursor {
         Cursor::V1(_) => {
@@ -66,7 +66,7 @@ pub(super) async fn page(store: &impl Backend, cursor: &Cursor) -> Result<Page, 
     }
 }
 
-async fn of_pack(bucket: &impl Bucket, after: Option<&str>) -> Result<Page, Trouble> {
+async fn of_pack(bucket: &impl Bucket, after: Option<&str>) -> ArchiveResult<Page> {
     let Some(key) = bucket.list(keys::PACKS, after).await?.keys.into_iter().next() else {
         return of_folders(bucket, None).await;
     };
@@ -80,7 +80,7 @@ async fn of_pack(bucket: &impl Bucket, after: Option<&str>) -> Result<Page, Trou
     Ok(page)
 }
 
-async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> Result<Page, Trouble> {
+async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> ArchiveResult<Page> {
     let (folders, next) = list_folders(bucket, after).await?;
     let mut found = Vec::new();
     for (folder, names) in folders {
@@ -97,8 +97,8 @@ async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> Result<Page, T
             match read {
                 Ok(Some(it)) => page.add(it.state.document.row(it.last()), it.life.generation),
                 Ok(None) => {}
-                Err(Trouble::Broken(why)) => page.damaged.push(why),
-                Err(trouble) => return Err(trouble),
+                Err(ArchiveError::BadData(why)) => page.damaged.push(why),
+                Err(error) => return Err(error),
             }
         }
     }
@@ -106,7 +106,7 @@ async fn of_folders(bucket: &impl Bucket, after: Option<&str>) -> Result<Page, T
 }
 
 /// An archived row is not written again for an event, although the event renews a TTL.
-async fn with_last_event(store: &impl Store, mut row: SessionRow) -> Result<SessionRow, Trouble> {
+async fn with_last_event(store: &impl Store, mut row: SessionRow) -> ArchiveResult<SessionRow> {
     let Some((_, last)) = store.bounds(&row.id).await? else { return Ok(row) };
     row.last_seq = last;
     if let Some(seconds) = row.ttl_seconds

@@ -517,12 +517,12 @@ impl StatusBoard {
     }
 
     /// The sessions that the archive conflicts with or rejects.
-    pub(crate) fn troubled(&self) -> Vec<NumberedLife> {
+    pub(crate) fn failing_sessions(&self) -> Vec<NumberedLife> {
         let inner = self.inner();
         inner.conflicts.union(&inner.differing).chain(&inner.rejected).cloned().collect()
     }
 
-    /// Forgets the troubles of a session that has ended.
+    /// Forgets the errors of a session that has ended.
     pub(crate) fn dismiss(&self, life: &NumberedLife) {
         let mut inner = self.inner();
         inner.rejected.remove(life);

@@ -31,8 +31,8 @@ use crate::comparing;
 use crate::event::Line;
 use crate::packed::packs::PackWatch;
 use crate::redaction::RecentRedactions;
-use crate::store::Trouble;
 use crate::store::evidence::Counter;
+use crate::store::{ArchiveError, ArchiveResult};
 use checks::{Known, KnownOwner};
 
 /// Attempts of one operation, while the archive is considered available.
@@ -133,7 +133,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         life: &NumberedLife,
         stored: Option<Point>,
         events: Vec<Event>,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let _permit = self.compares.acquire().await;
         self.check_archive(Some(archive)).await?;
         let lines: Vec<Line> =
@@ -141,7 +141,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let compare = async |_| comparing::first_to_keep(&*self.store, life, stored, &lines).await;
         if let Some(seq) = self.attempt_read((life, stored), lines[0].seq, compare).await? {
             self.board.is_unreadable(life);
-            return Err(Trouble::Conflict(seq));
+            return Err(ArchiveError::Conflict(seq));
         }
         // The disk copies will be deleted for good, so the events must be in this archive.
         self.confirm_archive(archive).await?;
@@ -151,8 +151,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// Reads marks or lists from whichever archive is in place.
     pub(super) async fn look_up<T>(
         &self,
-        read: impl AsyncFn(&S) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        read: impl AsyncFn(&S) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
         self.attempts(ArchiveOperation::Read, async |_| read(&*self.store).await).await
     }
 
@@ -160,8 +160,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     pub(super) async fn inspect<T>(
         &self,
         archive: ArchiveId,
-        read: impl AsyncFn(&S) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        read: impl AsyncFn(&S) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
         let read = async |found| match found == archive {
             true => read(&*self.store).await.map(Some),
             false => Ok(None),
@@ -176,7 +176,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         name: &str,
         known: u64,
         count: u64,
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         let raise = async |found| {
             if found != archive {
                 return Ok(None);
@@ -191,17 +191,18 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// Runs an operation that changes the archive.
     async fn change<T>(
         &self,
-        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
         self.as_writer(ArchiveOperation::Write, work).await
     }
 
     async fn as_writer<T>(
         &self,
         operation: ArchiveOperation,
-        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
-        let refusal = || Trouble::Passing("this node may not write to the archive yet".to_owned());
+        work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
+        let refusal =
+            || ArchiveError::Transient("this node may not write to the archive yet".to_owned());
         if !self.board.permits(None) {
             return Err(refusal());
         }
@@ -216,28 +217,28 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     async fn as_owner<T>(
         &self,
         operation: ArchiveOperation,
-        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
         let _permit = self.writes.acquire().await;
         self.must_own().await?;
         // The retries may outlast the lease. Losing it is no failure of the store.
         let fenced = async |archive| match self.must_own().await {
             Ok(()) => work(archive).await.map(Ok),
-            Err(trouble) => Ok(Err(trouble)),
+            Err(error) => Ok(Err(error)),
         };
         self.attempts(operation, fenced).await?
     }
 
-    fn report_conflict(&self, life: &NumberedLife, trouble: Option<&Trouble>) {
-        match trouble {
+    fn report_conflict(&self, life: &NumberedLife, error: Option<&ArchiveError>) {
+        match error {
             None => self.board.conflicts(life, false),
-            Some(Trouble::Conflict(_)) => self.board.conflicts(life, true),
-            Some(Trouble::Broken(why)) => self.board.rejects(life, why),
+            Some(ArchiveError::Conflict(_)) => self.board.conflicts(life, true),
+            Some(ArchiveError::BadData(why)) => self.board.rejects(life, why),
             Some(
-                Trouble::Passing(_)
-                | Trouble::Throttled(_)
-                | Trouble::Lasting(_)
-                | Trouble::Vanished(_),
+                ArchiveError::Transient(_)
+                | ArchiveError::Throttled(_)
+                | ArchiveError::Permanent(_)
+                | ArchiveError::Vanished(_),
             ) => {}
         }
     }
@@ -246,8 +247,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     async fn attempts<T>(
         &self,
         operation: ArchiveOperation,
-        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
         // Without retries while the archive is unavailable, so that the queue does not block.
         let tries = if self.board.is_down(operation) { 1 } else { TRIES };
         let mut failed = 0;
@@ -257,7 +258,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                     self.board.works(ArchiveOperation::Identify, self.clock.now());
                     (operation, Box::pin(work(identity.id)).await)
                 }
-                Err(trouble) => (ArchiveOperation::Identify, Err(trouble)),
+                Err(error) => (ArchiveOperation::Identify, Err(error)),
             };
             failed += 1;
             match done {
@@ -265,21 +266,21 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                     self.board.works(tried, self.clock.now());
                     return Ok(value);
                 }
-                Err(trouble @ (Trouble::Conflict(_) | Trouble::Broken(_))) => {
+                Err(error @ (ArchiveError::Conflict(_) | ArchiveError::BadData(_))) => {
                     self.board.works(tried, self.clock.now());
-                    return Err(trouble);
+                    return Err(error);
                 }
-                Err(trouble @ Trouble::Throttled(_)) => {
-                    self.board.throttles(tried, &trouble.to_string(), self.clock.now());
-                    return Err(trouble);
+                Err(error @ ArchiveError::Throttled(_)) => {
+                    self.board.throttles(tried, &error.to_string(), self.clock.now());
+                    return Err(error);
                 }
-                Err(Trouble::Vanished(_)) if failed < TRIES => {
+                Err(ArchiveError::Vanished(_)) if failed < TRIES => {
                     self.known.borrow_mut().looked = None
                 }
-                Err(Trouble::Passing(_)) if failed < tries => {}
-                Err(trouble) => {
-                    self.board.fails(tried, &trouble.to_string(), self.clock.now());
-                    return Err(trouble);
+                Err(ArchiveError::Transient(_)) if failed < tries => {}
+                Err(error) => {
+                    self.board.fails(tried, &error.to_string(), self.clock.now());
+                    return Err(error);
                 }
             }
             self.clock.sleep(backoff(failed, self.clock.random())).await;
@@ -298,6 +299,6 @@ fn place_of(name: &impl Hash) -> usize {
     usize::try_from(hasher.finish() % TURNS as u64).expect("it is small")
 }
 
-fn replaced() -> Trouble {
-    Trouble::Passing("the archive was replaced meanwhile".to_owned())
+fn replaced() -> ArchiveError {
+    ArchiveError::Transient("the archive was replaced meanwhile".to_owned())
 }

@@ -10,7 +10,7 @@ use crate::event::Line;
 use crate::packed::orphans::Adopted;
 use crate::packed::part::{Frame, Part};
 use crate::record::RecordDocument;
-use crate::store::Trouble;
+use crate::store::ArchiveResult;
 
 /// All operations are idempotent, and only the archive's owner can run them. Those that name an
 /// archive belong to the layout `packed`, and fail in any other archive.
@@ -27,7 +27,7 @@ pub trait Writer {
         life: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
-    ) -> Result<(ArchiveId, Seq), Trouble>;
+    ) -> ArchiveResult<(ArchiveId, Seq)>;
 
     /// Stores a session's state apart from its events, unless the archive has a newer one.
     async fn write_session(
@@ -35,7 +35,7 @@ pub trait Writer {
         life: &NumberedLife,
         row: &SessionRow,
         context: Option<&ContextState>,
-    ) -> Result<(), Trouble>;
+    ) -> ArchiveResult<()>;
 
     /// Follows the two methods above: stores the session's record, and undoes their writes if the
     /// session was deleted meanwhile.
@@ -43,7 +43,7 @@ pub trait Writer {
         &self,
         life: &NumberedLife,
         record: Option<&RecordDocument>,
-    ) -> Result<(), Trouble>;
+    ) -> ArchiveResult<()>;
 
     /// Returns the key of the pack. There is none if all its sessions were erased meanwhile.
     async fn put_pack(
@@ -51,27 +51,27 @@ pub trait Writer {
         archive: ArchiveId,
         frames: &[Frame],
         now: Micros,
-    ) -> Result<Option<String>, Trouble>;
+    ) -> ArchiveResult<Option<String>>;
 
     /// Stores a part as an object of its session. Returns its end; `None` if the life was deleted.
-    async fn put_object(&self, archive: ArchiveId, part: Part) -> Result<Option<Point>, Trouble>;
+    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>>;
 
-    async fn remove_pack(&self, archive: ArchiveId, key: &str) -> Result<(), Trouble>;
+    async fn remove_pack(&self, archive: ArchiveId, key: &str) -> ArchiveResult<()>;
 
     /// Erases a life if it has a deletion mark, and returns whether it has one. Otherwise it
     /// applies the life's redaction marks.
-    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble>;
+    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool>;
 
     /// Whether a session that lives has no deletion mark. A mark of a deletion that this node does
     /// not know, as after an old backup, erases the life and is a conflict.
-    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble>;
+    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool>;
 
     /// Covers and removes packs that are older than `age` microseconds.
-    async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> Result<Adopted, Trouble>;
+    async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> ArchiveResult<Adopted>;
 
     /// See [`sweep`](crate::redacting::sweep).
-    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble>;
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>>;
 
     /// Takes a step in a deletion or a redaction.
-    async fn forget(&self, life: &NumberedLife, what: &Forget) -> Result<(), Trouble>;
+    async fn forget(&self, life: &NumberedLife, what: &Forget) -> ArchiveResult<()>;
 }

@@ -7,9 +7,9 @@ use model::redaction::Redaction;
 use crate::bucket::{Bucket, Only, delete_all, list_all};
 use crate::keys;
 use crate::redaction::{RedactionMark, Redactions};
-use crate::store::Trouble;
+use crate::store::ArchiveResult;
 
-pub(crate) async fn write(bucket: &impl Bucket, mark: &RedactionMark) -> Result<(), Trouble> {
+pub(crate) async fn write(bucket: &impl Bucket, mark: &RedactionMark) -> ArchiveResult<()> {
     let Redaction { from, to, at } = mark.redaction;
     let key = format!("{}{from}-{to}-{}.json", keys::redactions(&mark.life), at.0);
     // Some stores throttle an object that is written again.
@@ -22,7 +22,7 @@ pub(crate) async fn write(bucket: &impl Bucket, mark: &RedactionMark) -> Result<
 pub(crate) async fn of_life(
     bucket: &impl Bucket,
     life: &NumberedLife,
-) -> Result<Redactions, Trouble> {
+) -> ArchiveResult<Redactions> {
     let keys = list_all(bucket, &keys::redactions(life)).await?;
     Ok(Redactions(keys.iter().filter_map(|key| Some(parse_key(key)?.2)).collect()))
 }
@@ -30,7 +30,7 @@ pub(crate) async fn of_life(
 pub(crate) async fn of_id(
     bucket: &impl Bucket,
     session: &SessionId,
-) -> Result<Vec<RedactionMark>, Trouble> {
+) -> ArchiveResult<Vec<RedactionMark>> {
     let keys = list_all(bucket, &keys::redactions_of_id(session)).await?;
     let marks = keys.iter().filter_map(|key| parse_key(key));
     Ok(marks.map(|(_, life, redaction)| mark(session.clone(), life, redaction)).collect())
@@ -40,7 +40,7 @@ pub(crate) async fn of_id(
 pub(crate) async fn page(
     bucket: &impl Bucket,
     after: Option<&str>,
-) -> Result<(Vec<RedactionMark>, Option<String>), Trouble> {
+) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)> {
     let (mut page, mut marks) = (bucket.list(keys::REDACTIONS, after).await?, Vec::new());
     for key in &page.keys {
         let Some((name, life, redaction)) = parse_key(key) else { continue };
@@ -54,7 +54,7 @@ pub(crate) async fn page(
     Ok((marks, page.keys.pop().filter(|_| page.more)))
 }
 
-pub(crate) async fn remove(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+pub(crate) async fn remove(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
     delete_all(bucket, &list_all(bucket, &keys::redactions(life)).await?).await
 }
 

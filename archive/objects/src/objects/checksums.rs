@@ -12,7 +12,7 @@ use crate::digest::{self, hex};
 use crate::event::Line;
 use crate::keys;
 use crate::sealed::{LifeMembers, seal, unseal};
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// The checksum of an object's events up to `last`. Later events may have been added.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ pub(super) async fn write(
     bucket: &impl Bucket,
     life: &NumberedLife,
     events: Checksum,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     let key = keys::checksum(life.session(), Seq(events.start));
     let document = seal(&Document { life: LifeMembers::of(life), events });
     bucket.put(&key, document.into(), &Only::Always).await.map(drop)
@@ -78,11 +78,11 @@ pub(super) async fn of_complete(
     bucket: &impl Bucket,
     session: &SessionId,
     start: Seq,
-) -> Result<Option<(NumberedLife, Checksum)>, Trouble> {
+) -> ArchiveResult<Option<(NumberedLife, Checksum)>> {
     let key = keys::checksum(session, start);
     let Some(object) = bucket.get(&key).await? else { return Ok(None) };
     let read = unseal(&object.body).and_then(|it: Document| Ok((it.life.life()?, it.events)));
-    read.map(Some).map_err(|why| Trouble::damaged(&key, &why))
+    read.map(Some).map_err(|why| ArchiveError::damaged(&key, &why))
 }
 
 /// The same for any object. Objects of earlier versions have no checksum.
@@ -90,7 +90,7 @@ pub(super) async fn find(
     bucket: &impl Bucket,
     session: &SessionId,
     start: Seq,
-) -> Result<Option<(NumberedLife, Checksum)>, Trouble> {
+) -> ArchiveResult<Option<(NumberedLife, Checksum)>> {
     if let Some(found) = of_complete(bucket, session, start).await? {
         return Ok(Some(found));
     }

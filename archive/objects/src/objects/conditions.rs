@@ -10,7 +10,7 @@ use serde_json::json;
 use super::identity;
 use crate::bucket::{Bucket, Only, Place, Put, Tag};
 use crate::keys;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// Writers that compete to create one object.
 const WRITERS: usize = 8;
@@ -32,7 +32,7 @@ struct Note {
 
 /// Whether exactly one of several writers can create an object, and a write that expects other
 /// content is refused.
-pub(super) async fn are_kept(bucket: &impl Bucket) -> Result<bool, Trouble> {
+pub(super) async fn are_kept(bucket: &impl Bucket) -> ArchiveResult<bool> {
     let Some(place) = bucket.place() else { return try_out(bucket).await };
     let key = keys::conditions(place);
     let noted = bucket.get(&key).await?;
@@ -47,7 +47,7 @@ pub(super) async fn are_kept(bucket: &impl Bucket) -> Result<bool, Trouble> {
     Ok(conditional)
 }
 
-async fn try_out(bucket: &impl Bucket) -> Result<bool, Trouble> {
+async fn try_out(bucket: &impl Bucket) -> ArchiveResult<bool> {
     if passes(bucket).await? {
         return Ok(true);
     }
@@ -71,7 +71,7 @@ async fn try_out(bucket: &impl Bucket) -> Result<bool, Trouble> {
 
 /// Lets several writers create one object, and then writes another one with conditions that do not
 /// hold.
-async fn passes(bucket: &impl Bucket) -> Result<bool, Trouble> {
+async fn passes(bucket: &impl Bucket) -> ArchiveResult<bool> {
     let key = new_key(bucket);
     let write = |writer: usize| {
         let (key, body) = (&key, Bytes::from(json!({ "writer": writer }).to_string()));
@@ -84,15 +84,15 @@ async fn passes(bucket: &impl Bucket) -> Result<bool, Trouble> {
             Ok(Put::Refused) => losers += 1,
             Ok(Put::Unsupported) => return Ok(false),
             // Throttling proves nothing about conditions.
-            Err(Trouble::Throttled(_)) => {}
-            Err(trouble) => return Err(trouble),
+            Err(ArchiveError::Throttled(_)) => {}
+            Err(error) => return Err(error),
         }
     }
     // An object that remains is harmless.
     let _ = bucket.delete(&key).await;
     if winners == 0 {
         let text = format!("none of {WRITERS} writers could create object {key}");
-        return Err(Trouble::Passing(text));
+        return Err(ArchiveError::Transient(text));
     }
     if 1 < winners {
         return Ok(false);
@@ -104,7 +104,7 @@ async fn passes(bucket: &impl Bucket) -> Result<bool, Trouble> {
 
 /// Whether a write is refused for each of these conditions, which do not hold. It uses a new
 /// object: some stores throttle one with competing writers for minutes.
-async fn refuses(bucket: &impl Bucket, wrong: &[Only]) -> Result<bool, Trouble> {
+async fn refuses(bucket: &impl Bucket, wrong: &[Only]) -> ArchiveResult<bool> {
     let key = new_key(bucket);
     put(bucket, &key, &Only::Always).await?;
     let mut refuses = true;
@@ -116,15 +116,15 @@ async fn refuses(bucket: &impl Bucket, wrong: &[Only]) -> Result<bool, Trouble> 
 }
 
 /// Writes an object, and retries while the store throttles it.
-async fn put(bucket: &impl Bucket, key: &str, only: &Only) -> Result<Put, Trouble> {
+async fn put(bucket: &impl Bucket, key: &str, only: &Only) -> ArchiveResult<Put> {
     let mut failed = 0;
     loop {
         let put = bucket.put(key, Bytes::from_static(b"{}"), only).await;
         failed += 1;
         match put {
-            Err(Trouble::Throttled(_)) if failed < TRIES => bucket.pause(failed).await,
+            Err(ArchiveError::Throttled(_)) if failed < TRIES => bucket.pause(failed).await,
             // The archive cannot be used without this object.
-            Err(Trouble::Throttled(why)) => return Err(Trouble::Passing(why)),
+            Err(ArchiveError::Throttled(why)) => return Err(ArchiveError::Transient(why)),
             put => return put,
         }
     }

@@ -6,14 +6,14 @@
 
 use crate::bucket::{Bucket, Only, Put, put_if};
 use crate::keys;
-use crate::store::Trouble;
 use crate::store::evidence::{Counted, Counter};
+use crate::store::{ArchiveError, ArchiveResult};
 
 pub(super) async fn read(
     bucket: &impl Bucket,
     node: &str,
     is_conditional: bool,
-) -> Result<Counted, Trouble> {
+) -> ArchiveResult<Counted> {
     let mut count = count_at(bucket, &key(node)).await?;
     if !is_conditional {
         count = count.min(count_at(bucket, &witness_key(node)).await?);
@@ -27,7 +27,7 @@ pub(super) async fn replace(
     found: u64,
     new: &Counter,
     is_conditional: bool,
-) -> Result<bool, Trouble> {
+) -> ArchiveResult<bool> {
     if !is_conditional {
         // After a rollback, `found` is the witness's count, and the counter may be ahead of it.
         return Ok(write(bucket, &witness_key(node), new, &Only::Always).await?
@@ -42,7 +42,7 @@ pub(super) async fn replace(
     write(bucket, &key(node), new, &only).await
 }
 
-async fn count_at(bucket: &impl Bucket, key: &str) -> Result<u64, Trouble> {
+async fn count_at(bucket: &impl Bucket, key: &str) -> ArchiveResult<u64> {
     Ok(Counter::count_in(bucket.get(key).await?.as_ref().map(|it| &it.body[..])))
 }
 
@@ -51,10 +51,10 @@ async fn write(
     key: &str,
     counter: &Counter,
     only: &Only,
-) -> Result<bool, Trouble> {
+) -> ArchiveResult<bool> {
     match put_if(bucket, key, counter.json().into(), only).await {
         // The next check writes it. The store takes other objects meanwhile.
-        Err(Trouble::Throttled(_)) => Ok(false),
+        Err(ArchiveError::Throttled(_)) => Ok(false),
         put => Ok(matches!(put?, Put::Done(_))),
     }
 }
@@ -63,7 +63,7 @@ async fn write(
 pub(super) async fn newest(
     bucket: &impl Bucket,
     keys: &[String],
-) -> Result<Option<Counter>, Trouble> {
+) -> ArchiveResult<Option<Counter>> {
     let mut counters = Vec::new();
     for key in keys {
         counters.extend(bucket.get(key).await?.and_then(|object| Counter::parse(&object.body)));

@@ -9,10 +9,10 @@ use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all, list_all};
 use crate::deletion::DeletionMark;
 use crate::event::Members;
 use crate::session::SessionDocument;
-use crate::store::Trouble;
+use crate::store::ArchiveResult;
 use crate::{chunk, keys, marks};
 
-pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
     // A life writes its session's object first. So the objects that are found before that one is
     // read belong to no later life, even if one begins meanwhile.
     let (session, folder) = (life.session(), keys::folder(life.session()));
@@ -61,7 +61,7 @@ pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(
 
 /// Deletes the event objects of a folder. Folders inside it stay: they hold the sessions of a
 /// tenant with the same name.
-pub(super) async fn erase_folder(bucket: &impl Bucket, folder: &str) -> Result<(), Trouble> {
+pub(super) async fn erase_folder(bucket: &impl Bucket, folder: &str) -> ArchiveResult<()> {
     let starts = listing::starts(bucket, folder).await?;
     let keys: Vec<String> = starts.iter().map(|start| keys::object(folder, *start)).collect();
     delete_all(bucket, &keys).await
@@ -74,7 +74,7 @@ async fn erase_beside(
     mark: &DeletionMark,
     holder: Option<&SessionDocument>,
     state: Option<&SessionDocument>,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     let (life, session) = (&mark.life, mark.life.session());
     if state.is_some_and(|state| state.is_of(life)) {
         bucket.delete(&keys::state(session)).await?;

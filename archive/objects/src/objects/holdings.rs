@@ -8,10 +8,10 @@ use crate::bucket::Bucket;
 use crate::keys;
 use crate::packed::folder::Folder;
 use crate::store::evidence::Holding;
-use crate::store::{Layout, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Layout};
 
 impl<B: Bucket> Objects<B> {
-    pub(super) async fn read_holding(&self, life: &NumberedLife) -> Result<Holding, Trouble> {
+    pub(super) async fn read_holding(&self, life: &NumberedLife) -> ArchiveResult<Holding> {
         self.forget(life);
         self.folders.borrow_mut().retain(|known| known.0 != *life);
         let (layout, bucket) = (self.known_layout(), self.bucket());
@@ -34,14 +34,14 @@ impl<B: Bucket> Objects<B> {
         };
         folder.must_have_one_history(bucket).await?;
         let (_, state) = folder.get(bucket, newest).await?;
-        holding.row = Some(state.document.row(newest.end.seq).map_err(Trouble::Broken)?);
+        holding.row = Some(state.document.row(newest.end.seq).map_err(ArchiveError::BadData)?);
         holding.record = state.record;
         holding.names = folder.names().to_vec();
         holding.events.extend(holding.names.iter().map(|name| (name.first, name.end.seq)));
         Ok(holding)
     }
 
-    async fn holding_in_v1(&self, life: &NumberedLife) -> Result<Holding, Trouble> {
+    async fn holding_in_v1(&self, life: &NumberedLife) -> ArchiveResult<Holding> {
         let holding = Holding::of_documents(self, life).await?;
         if holding.row.is_none() {
             return Ok(holding);

@@ -8,7 +8,7 @@ use crate::bucket::{Bucket, Only, delete_all, list_all, put_if};
 use crate::keys;
 use crate::ownership::OwnerNote;
 use crate::store::evidence::Remains;
-use crate::store::{Identity, Layout, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Identity, Layout};
 
 /// The content of `archive.json`.
 #[derive(Debug, Clone)]
@@ -66,10 +66,7 @@ impl Label {
 }
 
 /// Reads the archive's identity, and creates an id for a new archive.
-pub(super) async fn find(
-    bucket: &impl Bucket,
-    known: Option<Identity>,
-) -> Result<Identity, Trouble> {
+pub(super) async fn find(bucket: &impl Bucket, known: Option<Identity>) -> ArchiveResult<Identity> {
     let found = label(bucket).await?;
     if let Some((known, label)) =
         known.zip(found.as_ref()).filter(|(known, label)| known.id == label.id)
@@ -88,20 +85,21 @@ pub(super) async fn find(
 }
 
 /// The id, if the archive has one.
-pub(super) async fn read(bucket: &impl Bucket) -> Result<Option<ArchiveId>, Trouble> {
+pub(super) async fn read(bucket: &impl Bucket) -> ArchiveResult<Option<ArchiveId>> {
     Ok(label(bucket).await?.map(|label| label.id))
 }
 
-pub(super) async fn label(bucket: &impl Bucket) -> Result<Option<Label>, Trouble> {
+pub(super) async fn label(bucket: &impl Bucket) -> ArchiveResult<Option<Label>> {
     bucket.get(keys::ARCHIVE).await?.map(|object| parse(&object.body)).transpose()
 }
 
-fn parse(json: &[u8]) -> Result<Label, Trouble> {
-    Label::parse(json).map_err(|why| Trouble::Lasting(format!("object {} {why}", keys::ARCHIVE)))
+fn parse(json: &[u8]) -> ArchiveResult<Label> {
+    Label::parse(json)
+        .map_err(|why| ArchiveError::Permanent(format!("object {} {why}", keys::ARCHIVE)))
 }
 
 /// The layout that the sessions in a bucket have; `None` if it has none.
-pub(super) async fn layout_of_objects(bucket: &impl Bucket) -> Result<Option<Layout>, Trouble> {
+pub(super) async fn layout_of_objects(bucket: &impl Bucket) -> ArchiveResult<Option<Layout>> {
     let has = async |prefix| bucket.list(prefix, None).await.map(|page| !page.keys.is_empty());
     Ok(match (has(keys::SESSIONS).await?, has(keys::PACKS).await? || has(keys::PACKED).await?) {
         (false, false) => None,
@@ -111,7 +109,7 @@ pub(super) async fn layout_of_objects(bucket: &impl Bucket) -> Result<Option<Lay
     })
 }
 
-pub(super) async fn remains(bucket: &impl Bucket) -> Result<Remains, Trouble> {
+pub(super) async fn remains(bucket: &impl Bucket) -> ArchiveResult<Remains> {
     if layout_of_objects(bucket).await?.is_none() {
         return Ok(Remains::NoSession);
     }
@@ -123,7 +121,7 @@ pub(super) async fn remains(bucket: &impl Bucket) -> Result<Remains, Trouble> {
 pub(super) async fn create(
     bucket: &impl Bucket,
     proven: Option<ArchiveId>,
-) -> Result<Label, Trouble> {
+) -> ArchiveResult<Label> {
     let counters = list_all(bucket, keys::COUNTERS).await?;
     let counter = counters::newest(bucket, &counters).await?;
     let layout = layout_of_objects(bucket).await?;
@@ -142,8 +140,8 @@ pub(super) async fn create(
     let new = Label { id: ArchiveId(id), layout: layout.unwrap_or(Layout::V1), owner };
     match put_if(bucket, keys::ARCHIVE, new.json().into(), &Only::IfAbsent).await {
         // Another node is writing it now.
-        Ok(_) | Err(Trouble::Throttled(_)) => {}
-        Err(trouble) => return Err(trouble),
+        Ok(_) | Err(ArchiveError::Throttled(_)) => {}
+        Err(error) => return Err(error),
     }
     // Another node may have been faster. Without conditional writes the last one wins, and nodes
     // that read an earlier id notice it at their next check.
@@ -156,8 +154,8 @@ pub(super) async fn create(
 /// that. `changed` returns `None` to leave the label as it is.
 pub(super) async fn change(
     bucket: &impl Bucket,
-    changed: impl AsyncFnOnce(Label) -> Result<Option<Label>, Trouble>,
-) -> Result<(), Trouble> {
+    changed: impl AsyncFnOnce(Label) -> ArchiveResult<Option<Label>>,
+) -> ArchiveResult<()> {
     let object = bucket.get(keys::ARCHIVE).await?.ok_or_else(vanished)?;
     let Some(label) = changed(parse(&object.body)?).await? else { return Ok(()) };
     let only = Only::IfUnchanged(object.tag);
@@ -169,7 +167,7 @@ pub(super) async fn change(
 pub(super) async fn owner(
     bucket: &impl Bucket,
     had_label: bool,
-) -> Result<Option<OwnerNote>, Trouble> {
+) -> ArchiveResult<Option<OwnerNote>> {
     match label(bucket).await? {
         Some(label) if label.layout != Layout::V1 => Ok(label.owner),
         None if had_label => Err(vanished()),
@@ -177,9 +175,10 @@ pub(super) async fn owner(
     }
 }
 
-pub(super) async fn owner_in_v1(bucket: &impl Bucket) -> Result<Option<OwnerNote>, Trouble> {
+pub(super) async fn owner_in_v1(bucket: &impl Bucket) -> ArchiveResult<Option<OwnerNote>> {
     let Some(object) = bucket.get(keys::OWNER).await? else { return Ok(None) };
-    let damaged = |why| Trouble::Lasting(format!("object {} is damaged: {why}", keys::OWNER));
+    let damaged =
+        |why| ArchiveError::Permanent(format!("object {} is damaged: {why}", keys::OWNER));
     OwnerNote::parse(&object.body).map(Some).map_err(damaged)
 }
 
@@ -187,7 +186,7 @@ pub(super) async fn replace_owner(
     bucket: &impl Bucket,
     found: Option<OwnerNote>,
     note: OwnerNote,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     let changed = async |label: Label| {
         if label.layout != Layout::V1 {
             return Ok((label.owner == found).then_some(Label { owner: Some(note), ..label }));
@@ -202,6 +201,6 @@ pub(super) async fn replace_owner(
     change(bucket, changed).await
 }
 
-fn vanished() -> Trouble {
-    Trouble::Vanished(format!("object {}", keys::ARCHIVE))
+fn vanished() -> ArchiveError {
+    ArchiveError::Vanished(format!("object {}", keys::ARCHIVE))
 }

@@ -8,10 +8,10 @@ use model::ids::{Seq, SessionId};
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all};
 use crate::keys;
 use crate::session::SessionDocument;
-use crate::store::{Listed, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Listed};
 
 /// A page of sessions in their current state.
-pub(super) async fn sessions(bucket: &impl Bucket, after: Option<&str>) -> Result<Listed, Trouble> {
+pub(super) async fn sessions(bucket: &impl Bucket, after: Option<&str>) -> ArchiveResult<Listed> {
     let listing = bucket.list(keys::SESSIONS, after).await?;
     let (Some(first), Some(last)) = (listing.keys.first(), listing.keys.last()) else {
         return Ok(Listed::default());
@@ -36,7 +36,7 @@ pub(super) async fn sessions(bucket: &impl Bucket, after: Option<&str>) -> Resul
                         true => key.clone(),
                         false => keys::describe_session(prefix, key),
                     };
-                    page.damaged.push(format!("{session}: {}", Trouble::damaged(key, &error)));
+                    page.damaged.push(format!("{session}: {}", ArchiveError::damaged(key, &error)));
                 }
             }
         }
@@ -50,7 +50,7 @@ async fn changed_between(
     bucket: &impl Bucket,
     first: &str,
     last: &str,
-) -> Result<BTreeSet<String>, Trouble> {
+) -> ArchiveResult<BTreeSet<String>> {
     let (first, last) = (state_of(first), state_of(last));
     let mut changed = BTreeSet::new();
     // The name that sorts directly before the first one.
@@ -72,7 +72,7 @@ fn state_of(session_key: &str) -> String {
 }
 
 /// The seqs in the names of a session's objects, ascending.
-pub(super) async fn starts(bucket: &impl Bucket, folder: &str) -> Result<Vec<Seq>, Trouble> {
+pub(super) async fn starts(bucket: &impl Bucket, folder: &str) -> ArchiveResult<Vec<Seq>> {
     let keys = list_all(bucket, folder).await?;
     let mut starts: Vec<Seq> = keys.iter().filter_map(|key| keys::start_in(folder, key)).collect();
     starts.sort_unstable();
@@ -83,7 +83,7 @@ pub(super) async fn starts(bucket: &impl Bucket, folder: &str) -> Result<Vec<Seq
 pub(super) async fn checksum_starts(
     bucket: &impl Bucket,
     session: &SessionId,
-) -> Result<Vec<Seq>, Trouble> {
+) -> ArchiveResult<Vec<Seq>> {
     let folder = keys::checksums(session);
     let start = |key: &String| key.strip_prefix(&folder)?.strip_suffix(".json")?.parse().ok();
     let keys = list_all(bucket, &folder).await?;

@@ -7,7 +7,7 @@ use model::ids::{Seq, SessionId};
 use super::{checksums, listing, records, sessions};
 use crate::bucket::Bucket;
 use crate::event::Line;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{chunk, keys};
 
 /// Reads events of a life that belong to the same 256. Returns none if the layout lacks the id.
@@ -16,7 +16,7 @@ pub(super) async fn of_life(
     life: &NumberedLife,
     first: Seq,
     last: Seq,
-) -> Result<Vec<Line>, Trouble> {
+) -> ArchiveResult<Vec<Line>> {
     let (session, mut is_proven) = (life.session(), true);
     let checked = async |start| {
         let (lines, writer) = checked_object(bucket, session, start).await?;
@@ -33,7 +33,7 @@ pub(super) async fn of_life(
     // there after the read, no later life has written these lines.
     match sessions::document(bucket, &keys::session(session)).await? {
         Some(document) if document.is_of(life) => Ok(lines),
-        Some(_) => Err(Trouble::Conflict(Seq(0))),
+        Some(_) => Err(ArchiveError::Conflict(Seq(0))),
         None => Ok(Vec::new()),
     }
 }
@@ -42,8 +42,8 @@ pub(super) async fn of_life(
 pub(super) async fn of_objects(
     first: Seq,
     last: Seq,
-    mut object: impl AsyncFnMut(Seq) -> Result<Vec<Line>, Trouble>,
-) -> Result<Vec<Line>, Trouble> {
+    mut object: impl AsyncFnMut(Seq) -> ArchiveResult<Vec<Line>>,
+) -> ArchiveResult<Vec<Line>> {
     let mut lines: Vec<Line> = Vec::new();
     let mut start = keys::object_start(first);
     loop {
@@ -61,7 +61,7 @@ pub(super) async fn object(
     bucket: &impl Bucket,
     folder: &str,
     start: Seq,
-) -> Result<Vec<Line>, Trouble> {
+) -> ArchiveResult<Vec<Line>> {
     let key = keys::object(folder, start);
     match bucket.get(&key).await? {
         Some(object) => chunk::parse(&key, &object.body),
@@ -74,7 +74,7 @@ pub(super) async fn checked_object(
     bucket: &impl Bucket,
     session: &SessionId,
     start: Seq,
-) -> Result<(Vec<Line>, Option<NumberedLife>), Trouble> {
+) -> ArchiveResult<(Vec<Line>, Option<NumberedLife>)> {
     let folder = keys::folder(session);
     let (checksum, mut lines) =
         try_join(checksums::find(bucket, session, start), object(bucket, &folder, start)).await?;
@@ -93,7 +93,7 @@ pub(super) async fn checked_object(
     match sessions::document(bucket, &keys::session(session)).await? {
         Some(holder) if holder.is_of(&writer) => {
             let key = keys::events(session, start);
-            Err(Trouble::damaged(&key, "its events do not match their checksum"))
+            Err(ArchiveError::damaged(&key, "its events do not match their checksum"))
         }
         // A late writer of an earlier life has left the checksum.
         Some(_) | None => Ok((lines, None)),
@@ -104,7 +104,7 @@ pub(super) async fn checked_object(
 pub(super) async fn verify(
     bucket: &impl Bucket,
     session: &SessionId,
-) -> Result<Vec<String>, Trouble> {
+) -> ArchiveResult<Vec<String>> {
     let Some(first) = sessions::document(bucket, &keys::session(session)).await? else {
         return Ok(Vec::new());
     };

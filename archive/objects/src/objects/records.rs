@@ -6,10 +6,10 @@ use super::sessions::{TRIES, always_conflicts};
 use crate::bucket::{Bucket, Only, Put, put_if};
 use crate::keys;
 use crate::record::RecordDocument;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// Stores a record, unless a newer one of its life is there. A damaged record is replaced.
-pub(super) async fn write(bucket: &impl Bucket, mut record: RecordDocument) -> Result<(), Trouble> {
+pub(super) async fn write(bucket: &impl Bucket, mut record: RecordDocument) -> ArchiveResult<()> {
     let key = keys::record(record.life.session());
     for _ in 0..TRIES {
         let found = bucket.get(&key).await?;
@@ -35,8 +35,8 @@ pub(super) async fn write(bucket: &impl Bucket, mut record: RecordDocument) -> R
 pub(super) async fn read(
     bucket: &impl Bucket,
     session: &SessionId,
-) -> Result<Option<RecordDocument>, Trouble> {
+) -> ArchiveResult<Option<RecordDocument>> {
     let key = keys::record(session);
     let Some(object) = bucket.get(&key).await? else { return Ok(None) };
-    RecordDocument::parse(&object.body).map(Some).map_err(|why| Trouble::damaged(&key, &why))
+    RecordDocument::parse(&object.body).map(Some).map_err(|why| ArchiveError::damaged(&key, &why))
 }

@@ -13,12 +13,12 @@ use crate::packed::folder::{self, Folder};
 use crate::packed::history::History;
 use crate::packed::part::{self, Part, State};
 use crate::packed::replacing;
-use crate::store::{Layout, Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Layout, Store};
 use crate::{digest, keys};
 
 impl<B: Bucket> Objects<B> {
     /// Has the archive continue in the layout `packed`. Nodes follow at their next check.
-    pub async fn switch_to_packed(&self) -> Result<(), Trouble> {
+    pub async fn switch_to_packed(&self) -> ArchiveResult<()> {
         let switched = async |label: Label| {
             if label.layout != Layout::V1 {
                 return Ok(None);
@@ -31,7 +31,7 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// Records that no session of `v1` is left, if that is so. Returns whether it is.
-    pub async fn finish_repacking(&self) -> Result<bool, Trouble> {
+    pub async fn finish_repacking(&self) -> ArchiveResult<bool> {
         if self.has_v1().await? {
             return Ok(false);
         }
@@ -42,15 +42,15 @@ impl<B: Bucket> Objects<B> {
         identity::change(self.bucket(), finished).await.map(|()| true)
     }
 
-    async fn has_v1(&self) -> Result<bool, Trouble> {
+    async fn has_v1(&self) -> ArchiveResult<bool> {
         Ok(!self.bucket.list(keys::SESSIONS, None).await?.keys.is_empty())
     }
 
     /// Converts a session of `v1`, and returns the number of its events. The old objects go only
     /// after the new ones were read back.
-    pub async fn repack(&self, session: &SessionId) -> Result<u64, Trouble> {
+    pub async fn repack(&self, session: &SessionId) -> ArchiveResult<u64> {
         let Some(document) = self.session(session).await? else { return Ok(0) };
-        let row = document.row(Seq(0)).map_err(Trouble::Broken)?;
+        let row = document.row(Seq(0)).map_err(ArchiveError::BadData)?;
         let life = NumberedLife::of(&row, 0).with_generation(document.generation);
         let bounds = self.bounds(session).await?;
         let (first, last) = bounds.unwrap_or((Seq(1), Seq(0)));
@@ -73,7 +73,7 @@ impl<B: Bucket> Objects<B> {
         }
         self.read_back(&life, (first, last)).await?;
         if self.bounds(session).await? != bounds {
-            return Err(Trouble::Broken(format!("session {session} is still being written")));
+            return Err(ArchiveError::BadData(format!("session {session} is still being written")));
         }
         self.forget(&life);
         tenant_layout::erase(&self.bucket, &life).await?;
@@ -83,13 +83,10 @@ impl<B: Bucket> Objects<B> {
 
     /// Checks that the packed objects have each event that `v1` still has. An interrupted
     /// conversion may have removed some.
-    async fn read_back(
-        &self,
-        life: &NumberedLife,
-        (first, last): (Seq, Seq),
-    ) -> Result<(), Trouble> {
+    async fn read_back(&self, life: &NumberedLife, (first, last): (Seq, Seq)) -> ArchiveResult<()> {
         let (bucket, session) = (self.bucket(), life.session());
-        let lacks = |seq| Trouble::Broken(format!("its packed objects lack event {seq} of v1"));
+        let lacks =
+            |seq| ArchiveError::BadData(format!("its packed objects lack event {seq} of v1"));
         let folder = Folder::of_life(bucket, life).await?;
         let is_linked = folder.is_linked();
         let history = History::read(bucket, folder, &[]).await?;
@@ -116,7 +113,7 @@ impl<B: Bucket> Objects<B> {
         life: &NumberedLife,
         (first, last): (Seq, Seq),
         state: State,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let mut base = Point { seq: Seq(first.0 - 1), digest: 0 };
         let mut lines: Vec<Line> = Vec::new();
         loop {
@@ -133,7 +130,7 @@ impl<B: Bucket> Objects<B> {
                 }
                 if end < next {
                     let text = format!("the archive lacks event {next} of session {session}");
-                    return Err(Trouble::Broken(text));
+                    return Err(ArchiveError::BadData(text));
                 }
             }
             let new = lines.partition_point(|line| line.seq <= base.seq);

@@ -11,7 +11,7 @@ use crate::context::ContextDocument;
 use crate::event::Line;
 use crate::record::RecordDocument;
 use crate::redaction::Redactions;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{chunk, keys, marks};
 
 /// The objects of a life in one folder.
@@ -28,7 +28,7 @@ pub(super) async fn replace(
     bucket: &impl Bucket,
     life: &NumberedLife,
     wanted: &Redactions,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     // Without conditional writes, a replacement with fewer marks could overwrite another one.
     let marks = marks::redactions::of_life(bucket, life).await?;
     let session = life.session();
@@ -47,8 +47,8 @@ pub(super) async fn replace(
             match source.replace_object(bucket, start, &marks).await {
                 Ok(()) => {}
                 // The text must leave the other objects all the same.
-                Err(trouble @ Trouble::Broken(_)) => damage = Some(trouble),
-                Err(trouble) => return Err(trouble),
+                Err(error @ ArchiveError::BadData(_)) => damage = Some(error),
+                Err(error) => return Err(error),
             }
         }
     }
@@ -67,7 +67,7 @@ impl Source<'_> {
         bucket: &impl Bucket,
         start: Seq,
         marks: &Redactions,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let key = keys::object(&self.folder, start);
         for _ in 0..TRIES {
             let checksum = self.checksum(bucket, start).await?;
@@ -93,11 +93,7 @@ impl Source<'_> {
         Err(always_conflicts(&key))
     }
 
-    async fn checksum(
-        &self,
-        bucket: &impl Bucket,
-        start: Seq,
-    ) -> Result<Option<Checksum>, Trouble> {
+    async fn checksum(&self, bucket: &impl Bucket, start: Seq) -> ArchiveResult<Option<Checksum>> {
         if !self.has_checksums {
             return Ok(None);
         }
@@ -113,7 +109,7 @@ impl Source<'_> {
         old: Checksum,
         original: &[Line],
         lines: &[Line],
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let (new, start) = (old.after_redaction(original, lines), Seq(old.start));
         if new != old && checksums::of_complete(bucket, self.life.session(), start).await?.is_some()
         {
@@ -135,7 +131,7 @@ async fn change_record(
     bucket: &impl Bucket,
     life: &NumberedLife,
     work: impl Fn(&mut RecordDocument) -> bool,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     let changed = |body: &[u8]| {
         let mut record = RecordDocument::parse(body)?;
         Ok((record.is_of(life) && work(&mut record)).then(|| record.json()))
@@ -148,10 +144,10 @@ async fn change(
     bucket: &impl Bucket,
     key: &str,
     changed: impl Fn(&[u8]) -> Result<Option<String>, String>,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     for _ in 0..TRIES {
         let Some(object) = bucket.get(key).await? else { return Ok(()) };
-        let text = changed(&object.body).map_err(|why| Trouble::damaged(key, &why))?;
+        let text = changed(&object.body).map_err(|why| ArchiveError::damaged(key, &why))?;
         let Some(text) = text else { return Ok(()) };
         if let Put::Done(_) =
             put_if(bucket, key, text.into(), &Only::IfUnchanged(object.tag)).await?

@@ -11,7 +11,7 @@ use crate::bucket::{Bucket, Object, Only, Put, put_if};
 use crate::context::ContextDocument;
 use crate::keys;
 use crate::session::SessionDocument;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// Attempts of a write that conflicts with other writers.
 pub(super) const TRIES: usize = 4;
@@ -22,7 +22,7 @@ pub(super) async fn write(
     bucket: &impl Bucket,
     (row, generation): (&SessionRow, u64),
     is_conditional: bool,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     let document = SessionDocument::of(row, generation);
     let first = keys::session(&row.id);
     let create = || put_if(bucket, &first, document.as_made().into(), &Only::IfAbsent);
@@ -67,11 +67,11 @@ pub(super) async fn write(
 
 /// Checks that both are the same session. A session with the same id but another creation time is a
 /// different one.
-fn same(there: Option<&SessionDocument>, document: &SessionDocument) -> Result<(), Trouble> {
+fn same(there: Option<&SessionDocument>, document: &SessionDocument) -> ArchiveResult<()> {
     if there.is_none_or(|there| there.is_same_session(document)) {
         return Ok(());
     }
-    Err(Trouble::Conflict(Seq(0)))
+    Err(ArchiveError::Conflict(Seq(0)))
 }
 
 /// Stores a context's current state, unless it is there. The session is written first, so a stored
@@ -81,8 +81,8 @@ pub(super) async fn write_context(
     (row, generation): (&SessionRow, u64),
     state: &ContextState,
     is_conditional: bool,
-) -> Result<(), Trouble> {
-    let document = ContextDocument::new(row, state).map_err(Trouble::Broken)?;
+) -> ArchiveResult<()> {
+    let document = ContextDocument::new(row, state).map_err(ArchiveError::BadData)?;
     let key = keys::context(&row.id);
     let mut has_session = false;
     for _ in 0..TRIES {
@@ -110,7 +110,7 @@ pub(super) async fn write_context(
 pub(super) async fn context(
     bucket: &impl Bucket,
     session: &SessionId,
-) -> Result<Option<ContextDocument>, Trouble> {
+) -> ArchiveResult<Option<ContextDocument>> {
     let key = keys::context(session);
     let there = bucket.get(&key).await?;
     there.map(|there| read_context(&key, &there)).transpose()
@@ -120,19 +120,19 @@ pub(super) async fn context(
 pub(super) async fn document(
     bucket: &impl Bucket,
     key: &str,
-) -> Result<Option<SessionDocument>, Trouble> {
+) -> ArchiveResult<Option<SessionDocument>> {
     bucket.get(key).await?.map(|object| read_session(key, &object)).transpose()
 }
 
 /// Every attempt conflicted with another writer.
-pub(super) fn always_conflicts(key: &str) -> Trouble {
-    Trouble::Passing(format!("{TRIES} writes of {key} lost races against other writers"))
+pub(super) fn always_conflicts(key: &str) -> ArchiveError {
+    ArchiveError::Transient(format!("{TRIES} writes of {key} lost races against other writers"))
 }
 
-fn read_session(key: &str, object: &Object) -> Result<SessionDocument, Trouble> {
-    SessionDocument::parse(&object.body).map_err(|error| Trouble::damaged(key, &error))
+fn read_session(key: &str, object: &Object) -> ArchiveResult<SessionDocument> {
+    SessionDocument::parse(&object.body).map_err(|error| ArchiveError::damaged(key, &error))
 }
 
-fn read_context(key: &str, object: &Object) -> Result<ContextDocument, Trouble> {
-    ContextDocument::parse(&object.body).map_err(|error| Trouble::damaged(key, &error))
+fn read_context(key: &str, object: &Object) -> ArchiveResult<ContextDocument> {
+    ContextDocument::parse(&object.body).map_err(|error| ArchiveError::damaged(key, &error))
 }

@@ -9,7 +9,7 @@ use super::erasure::erase_folder;
 use super::{listing, sessions};
 use crate::bucket::Bucket;
 use crate::keys;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// The names of a session's objects.
 pub(super) struct Names {
@@ -23,7 +23,7 @@ pub(super) struct Names {
 pub(super) async fn find(
     bucket: &impl Bucket,
     session: &SessionId,
-) -> Result<Option<Names>, Trouble> {
+) -> ArchiveResult<Option<Names>> {
     #[derive(Deserialize)]
     struct Index {
         tenant_id: String,
@@ -31,14 +31,14 @@ pub(super) async fn find(
     let Some(index) = keys::tenant(session) else { return Ok(None) };
     let Some(object) = bucket.get(&index).await? else { return Ok(None) };
     let Index { tenant_id } = serde_json::from_slice(&object.body)
-        .map_err(|error| Trouble::Broken(format!("object {index} is damaged: {error}")))?;
+        .map_err(|error| ArchiveError::BadData(format!("object {index} is damaged: {error}")))?;
     let folder = keys::folder_of_tenant(&tenant_id, session);
     Ok(Some(Names { folder, session: keys::session_of_tenant(&tenant_id, session), index }))
 }
 
 /// Deletes the objects of a life that was restored from this layout. Any client can create a
 /// session with the id of one that was never restored, so the id proves nothing.
-pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
     let Some(names) = find(bucket, life.session()).await? else { return Ok(()) };
     let is_own = match sessions::document(bucket, &names.session).await? {
         Some(document) => document.is_of(life),

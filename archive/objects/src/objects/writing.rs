@@ -15,7 +15,7 @@ use super::{Objects, identity};
 use crate::bucket::{Bucket, Only, Put, Tag};
 use crate::event::Line;
 use crate::objects::open_objects::OpenObject;
-use crate::store::{Stored, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Stored};
 use crate::{chunk, keys};
 
 /// An unfinished object above this size is overwritten only once in `LARGE_PAUSE`.
@@ -36,7 +36,7 @@ impl<B: Bucket> Objects<B> {
         &self,
         life: &NumberedLife,
         lines: &[Line],
-    ) -> Result<Stored, Trouble> {
+    ) -> ArchiveResult<Stored> {
         let mut stored = Stored { last: Seq(lines[0].seq.0 - 1), inserted: 0 };
         for some in
             lines.chunk_by(|one, next| keys::object_start(one.seq) == keys::object_start(next.seq))
@@ -44,7 +44,7 @@ impl<B: Bucket> Objects<B> {
             let chunk = match self.write_chunk(life, some).await {
                 // The events written so far count; the rest follows when the object may be written
                 // again.
-                Err(Trouble::Throttled(_)) if lines[0].seq <= stored.last => break,
+                Err(ArchiveError::Throttled(_)) if lines[0].seq <= stored.last => break,
                 chunk => chunk?,
             };
             stored.inserted += chunk.inserted;
@@ -63,7 +63,7 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// Writes events that belong to the same object, or to several if they are very large.
-    async fn write_chunk(&self, life: &NumberedLife, lines: &[Line]) -> Result<Stored, Trouble> {
+    async fn write_chunk(&self, life: &NumberedLife, lines: &[Line]) -> ArchiveResult<Stored> {
         let chunk = keys::object_start(lines[0].seq);
         let mut lost = 0;
         'again: loop {
@@ -95,7 +95,7 @@ impl<B: Bucket> Objects<B> {
                         let key = keys::events(life.session(), start);
                         let text =
                             format!("{lost} writes of {key} lost races against other writers");
-                        return Err(Trouble::Passing(text));
+                        return Err(ArchiveError::Transient(text));
                     }
                     self.bucket.pause(lost).await;
                     continue 'again;
@@ -122,7 +122,7 @@ impl<B: Bucket> Objects<B> {
         life: &NumberedLife,
         start: Seq,
         taken: &Taken,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let is_complete =
             start <= taken.last && (taken.full || taken.last == keys::object_end(taken.last));
         let checksum = self.open.borrow_mut().get(life).map(|open| open.checksum);
@@ -139,7 +139,7 @@ impl<B: Bucket> Objects<B> {
         life: &NumberedLife,
         open: &OpenObject,
         lines: &[Line],
-    ) -> Result<Option<Taken>, Trouble> {
+    ) -> ArchiveResult<Option<Taken>> {
         let fitting = chunk::fitting(lines);
         let (lines, left) = lines.split_at(fitting);
         let body = chunk::body(lines);
@@ -162,7 +162,7 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// Creates an object. Returns `None` if it exists.
-    async fn create(&self, life: &NumberedLife, lines: &[Line]) -> Result<Option<Taken>, Trouble> {
+    async fn create(&self, life: &NumberedLife, lines: &[Line]) -> ArchiveResult<Option<Taken>> {
         let fitting = chunk::fitting(lines);
         let (lines, left) = lines.split_at(fitting);
         let last = lines[fitting - 1].seq;
@@ -177,7 +177,7 @@ impl<B: Bucket> Objects<B> {
         life: &NumberedLife,
         start: Seq,
         lines: &[Line],
-    ) -> Result<Option<Taken>, Trouble> {
+    ) -> ArchiveResult<Option<Taken>> {
         let key = keys::events(life.session(), start);
         let found = self.bucket.get(&key).await?;
         let (there, only, bytes) = match &found {
@@ -228,7 +228,7 @@ impl<B: Bucket> Objects<B> {
         life: &NumberedLife,
         last: Seq,
         lines: &[Line],
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         if last == keys::object_end(last) || !lines.iter().any(Line::is_redacted) {
             return Ok(false);
         }
@@ -243,7 +243,7 @@ impl<B: Bucket> Objects<B> {
         lines: &[Line],
         body: Vec<u8>,
         only: &Only,
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         let body = Bytes::from(body);
         let key = keys::events(life.session(), start);
         let only = if self.conditional() { only } else { &Only::Always };
@@ -257,7 +257,7 @@ impl<B: Bucket> Objects<B> {
                     Some(_) => Ok(false),
                     None => {
                         self.open.borrow_mut().forget(life);
-                        Err(Trouble::Vanished(format!("object {key}")))
+                        Err(ArchiveError::Vanished(format!("object {key}")))
                     }
                 }
             }
@@ -266,13 +266,13 @@ impl<B: Bucket> Objects<B> {
     }
 
     /// Checks that the archive is still the one found last.
-    async fn must_be_the_same(&self) -> Result<(), Trouble> {
+    async fn must_be_the_same(&self) -> ArchiveResult<()> {
         let known = self.identity.borrow().map(|identity| identity.id);
         if known.is_none() || identity::read(&self.bucket).await? == known {
             return Ok(());
         }
         self.open.borrow_mut().forget_all();
-        Err(Trouble::Vanished("an object that was written before".to_owned()))
+        Err(ArchiveError::Vanished("an object that was written before".to_owned()))
     }
 
     fn remember(&self, life: &NumberedLife, start: Seq, lines: &[Line], body: &[u8], tag: Tag) {

@@ -18,7 +18,7 @@ use super::part::Frame;
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all};
 use crate::deletion::DeletionMark;
 use crate::redaction::{RedactionMark, Redactions};
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{keys, marks};
 
 /// Sessions that are read together. At 30 ms a request that is 4,000 sessions a second.
@@ -59,7 +59,7 @@ pub struct Marked {
 
 impl Marked {
     /// The marks of one id, or all.
-    pub async fn read(bucket: &impl Bucket, of: Option<&SessionId>) -> Result<Marked, Trouble> {
+    pub async fn read(bucket: &impl Bucket, of: Option<&SessionId>) -> ArchiveResult<Marked> {
         let prefix = of.map_or(keys::MARKS.to_owned(), keys::marks);
         let deleted = Marked::read_deletions(bucket, &prefix).await?.deleted;
         let mut redacted: BTreeMap<String, Redactions> = BTreeMap::new();
@@ -73,7 +73,7 @@ impl Marked {
         Ok(Marked { deleted, redacted })
     }
 
-    async fn read_deletions(bucket: &impl Bucket, prefix: &str) -> Result<Marked, Trouble> {
+    async fn read_deletions(bucket: &impl Bucket, prefix: &str) -> ArchiveResult<Marked> {
         let keys = list_all(bucket, prefix).await?;
         let life = |key: &String| {
             let life = key.strip_prefix(keys::MARKS)?.strip_suffix(".json")?;
@@ -117,7 +117,7 @@ impl Marked {
 impl Catalog {
     /// Reads the packs that are new, and drops those that have gone. No other call of this method
     /// or of [`Catalog::page`] may be running.
-    pub async fn refresh(&self, bucket: &impl Bucket) -> Result<(), Trouble> {
+    pub async fn refresh(&self, bucket: &impl Bucket) -> ArchiveResult<()> {
         // An earlier listing lacks the objects that cover the packs that have gone since.
         self.ahead.take();
         let mut keys = packs::list(bucket).await?;
@@ -160,7 +160,7 @@ impl Catalog {
         bucket: &impl Bucket,
         marked: &Marked,
         session: &SessionId,
-    ) -> Result<Option<History>, Trouble> {
+    ) -> ArchiveResult<Option<History>> {
         let folder = keys::packed_folder(session);
         let parts = self.parts_of(&folder);
         let keys = list_all(bucket, &folder).await?;
@@ -178,7 +178,7 @@ impl Catalog {
         bucket: &impl Bucket,
         marked: &Marked,
         after: Option<&str>,
-    ) -> Result<Histories, Trouble> {
+    ) -> ArchiveResult<Histories> {
         let (mut folders, next) = match self.ahead.take() {
             Some((begin, folders)) if after == Some(&begin) => folders,
             Some(_) | None => list_folders(bucket, after).await?,
@@ -206,11 +206,11 @@ impl Catalog {
         for (folder, read) in reads {
             match read {
                 Ok(history) => page.sessions.extend(history),
-                Err(Trouble::Broken(why)) => {
+                Err(ArchiveError::BadData(why)) => {
                     let session = keys::describe_session(keys::PACKED, &folder);
                     page.damaged.push(format!("{session}: {why}"));
                 }
-                Err(trouble) => return Err(trouble),
+                Err(error) => return Err(error),
             }
         }
         page.sessions.sort_by_cached_key(|history| keys::name(history.life.session()));
@@ -223,7 +223,7 @@ fn misnamed(folder: &str, names: &[String]) -> impl Iterator<Item = String> {
     let names =
         names.iter().filter(|name| name.ends_with(EXTENSION) && Name::parse(name).is_none());
     names.map(move |name| {
-        Trouble::damaged(&format!("{folder}{name}"), "its name is malformed").to_string()
+        ArchiveError::damaged(&format!("{folder}{name}"), "its name is malformed").to_string()
     })
 }
 
@@ -235,7 +235,7 @@ async fn living(
     folder: String,
     names: Vec<Name>,
     parts: Vec<Frame>,
-) -> Result<Option<History>, Trouble> {
+) -> ArchiveResult<Option<History>> {
     let mut all: Vec<&Name> = names.iter().chain(parts.iter().map(|part| &part.name)).collect();
     all.retain(|it| !marked.has(&folder, it.life()) && chosen.is_none_or(|at| at == it.created_at));
     all.sort_by_key(|name| name.captured_at);
@@ -254,7 +254,8 @@ async fn living(
         let objects = Folder::new(folder.clone(), names).with_returned(&parts);
         let Some(history) = History::read(bucket, objects, &parts).await? else { continue };
         if let Some(earlier) = &found {
-            let row = |it: &History| it.state.document.row(it.last()).map_err(Trouble::Broken);
+            let row =
+                |it: &History| it.state.document.row(it.last()).map_err(ArchiveError::BadData);
             must_follow(&row(earlier)?, &row(&history)?)?;
         }
         found = Some(history);
@@ -269,11 +270,11 @@ async fn living(
 ///
 /// # Errors
 /// Unless the first had expired when the second was created. A restore leaves such sessions behind.
-pub fn must_follow(first: &SessionRow, second: &SessionRow) -> Result<(), Trouble> {
+pub fn must_follow(first: &SessionRow, second: &SessionRow) -> ArchiveResult<()> {
     if first.expires_at.is_some_and(|at| at <= second.created_at) {
         return Ok(());
     }
-    Err(Trouble::Broken(format!(
+    Err(ArchiveError::BadData(format!(
         "two clusters have used the id {}: one session was created at {} and has {} events, the \
          other was created at {} and has {}; name the id, and choose with `--created-at`",
         first.id, first.created_at, first.last_seq, second.created_at, second.last_seq
@@ -283,7 +284,7 @@ pub fn must_follow(first: &SessionRow, second: &SessionRow) -> Result<(), Troubl
 pub(crate) async fn list_folders(
     bucket: &impl Bucket,
     after: Option<&str>,
-) -> Result<Folders, Trouble> {
+) -> ArchiveResult<Folders> {
     let mut folders: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut after = after.map(str::to_owned);
     loop {

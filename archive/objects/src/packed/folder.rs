@@ -19,7 +19,7 @@ use super::name::Name;
 use super::part::{Frame, State};
 use crate::bucket::{Bucket, Object, Only, delete_all, list_all};
 use crate::event::Line;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{chunk, digest, keys};
 
 #[derive(Debug, Clone)]
@@ -33,16 +33,16 @@ pub struct Folder {
 }
 
 /// Stores a part as an object of its session.
-pub async fn put(bucket: &impl Bucket, frame: &Frame) -> Result<(), Trouble> {
+pub async fn put(bucket: &impl Bucket, frame: &Frame) -> ArchiveResult<()> {
     let key = format!("{}{}", keys::packed_folder(frame.life.session()), frame.name);
     bucket.put(&key, frame.bytes.clone(), &Only::Always).await.map(drop)
 }
 
-pub(crate) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+pub(crate) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
     delete_all(bucket, &keys_of(bucket, life).await?).await
 }
 
-async fn keys_of(bucket: &impl Bucket, life: &NumberedLife) -> Result<Vec<String>, Trouble> {
+async fn keys_of(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<Vec<String>> {
     let prefix = format!("{}{}-", keys::packed_folder(life.session()), keys::life(life));
     list_all(bucket, &prefix).await
 }
@@ -53,7 +53,7 @@ impl Folder {
         Folder { prefix, names, returned: Vec::new() }
     }
 
-    pub async fn of_life(bucket: &impl Bucket, life: &NumberedLife) -> Result<Folder, Trouble> {
+    pub async fn of_life(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<Folder> {
         let (prefix, keys) = (keys::packed_folder(life.session()), keys_of(bucket, life).await?);
         let names = keys.iter().filter_map(|key| Name::parse(key.strip_prefix(&prefix)?)).collect();
         Ok(Folder::new(prefix, names))
@@ -102,7 +102,7 @@ impl Folder {
     }
 
     /// The chains with events from before the origin of the newest object, the newest first.
-    pub(super) async fn earlier_chains(&self, bucket: &impl Bucket) -> Result<Vec<Name>, Trouble> {
+    pub(super) async fn earlier_chains(&self, bucket: &impl Bucket) -> ArchiveResult<Vec<Name>> {
         let (mut all, mut origin) = (Vec::new(), self.newest().and_then(|it| self.origin(it)));
         while let Some(before) = origin
             && let Some(head) =
@@ -167,7 +167,7 @@ impl Folder {
         &self,
         bucket: &impl Bucket,
         name: &Name,
-    ) -> Result<(Frame, State), Trouble> {
+    ) -> ArchiveResult<(Frame, State)> {
         let mut name = *name;
         loop {
             if let Some(found) = self.get_exactly(bucket, &name).await? {
@@ -176,7 +176,8 @@ impl Folder {
             let keys = list_all(bucket, &self.prefix).await?;
             let names = keys.iter().filter_map(|key| Name::parse(&key[self.prefix.len()..]));
             let newest = names.filter(|it| it.replaces(&name)).max_by_key(|it| it.marks);
-            let missing = || Trouble::Broken(format!("object {} is missing", self.key(&name)));
+            let missing =
+                || ArchiveError::BadData(format!("object {} is missing", self.key(&name)));
             name = newest.ok_or_else(missing)?;
         }
     }
@@ -186,18 +187,21 @@ impl Folder {
         &self,
         bucket: &impl Bucket,
         name: &Name,
-    ) -> Result<Option<(Frame, State)>, Trouble> {
+    ) -> ArchiveResult<Option<(Frame, State)>> {
         if let Some(part) = self.returned.iter().find(|part| part.name == *name) {
-            return Ok(Some((part.clone(), part.state().map_err(Trouble::Broken)?)));
+            return Ok(Some((part.clone(), part.state().map_err(ArchiveError::BadData)?)));
         }
         let key = self.key(name);
         let Some(Object { body, .. }) = bucket.get(&key).await? else { return Ok(None) };
         if digest::of_bytes(&body) != name.hash {
-            return Err(Trouble::damaged(&key, "its content does not match the hash in its name"));
+            return Err(ArchiveError::damaged(
+                &key,
+                "its content does not match the hash in its name",
+            ));
         }
-        let (frame, state) = Frame::open(body).map_err(|why| Trouble::damaged(&key, &why))?;
+        let (frame, state) = Frame::open(body).map_err(|why| ArchiveError::damaged(&key, &why))?;
         if frame.name != *name || keys::packed_folder(frame.life.session()) != self.prefix {
-            return Err(Trouble::damaged(&key, "its content belongs to another name"));
+            return Err(ArchiveError::damaged(&key, "its content belongs to another name"));
         }
         Ok(Some((frame, state)))
     }
@@ -206,9 +210,9 @@ impl Folder {
         &self,
         bucket: &impl Bucket,
         name: &Name,
-    ) -> Result<(Frame, Vec<Line>), Trouble> {
+    ) -> ArchiveResult<(Frame, Vec<Line>)> {
         let (frame, _) = self.get(bucket, name).await?;
-        let lines = frame.lines().map_err(|why| Trouble::damaged(&self.key(name), &why))?;
+        let lines = frame.lines().map_err(|why| ArchiveError::damaged(&self.key(name), &why))?;
         Ok((frame, lines))
     }
 
@@ -220,7 +224,7 @@ impl Folder {
         bucket: &impl Bucket,
         stored: Option<Point>,
         seq: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
+    ) -> ArchiveResult<Vec<Line>> {
         let own = stored.map(|stored| self.chain(stored.digest)).unwrap_or_default();
         if let Some(name) = own.iter().find(|name| name.has(seq)) {
             return Ok(self.get_lines(bucket, name).await?.1);
@@ -248,7 +252,7 @@ impl Folder {
         bucket: &impl Bucket,
         chain: &[Name],
         seq: Seq,
-    ) -> Result<Vec<Line>, Trouble> {
+    ) -> ArchiveResult<Vec<Line>> {
         match chain.iter().find(|name| name.has(seq)) {
             Some(name) => Ok(self.get_lines(bucket, name).await?.1),
             None => Ok(Vec::new()),
@@ -261,7 +265,7 @@ impl Folder {
         bucket: &impl Bucket,
         chain: &[Name],
         point: Point,
-    ) -> Result<Option<bool>, Trouble> {
+    ) -> ArchiveResult<Option<bool>> {
         if point.digest == 0 || chain.iter().any(|name| name.end == point) {
             return Ok(Some(true));
         }
@@ -276,7 +280,7 @@ impl Folder {
         bucket: &impl Bucket,
         head: &Name,
         chain: &[Name],
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let mut agreeing: BTreeSet<u64> = chain.iter().map(|name| name.end.digest).collect();
         agreeing.insert(head.end.digest);
         for name in self.names.iter().rev().filter(|name| name.end.seq <= head.end.seq) {
@@ -302,7 +306,7 @@ impl Folder {
         bucket: &impl Bucket,
         chain: &[Name],
         name: &Name,
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         if !chain.first().is_some_and(|head| self.are_origins_different(head, name)) {
             return Ok(false);
         }
@@ -317,7 +321,7 @@ impl Folder {
         &self,
         bucket: &impl Bucket,
         chain: &[Name],
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let in_chain: BTreeSet<u64> = chain.iter().map(|name| name.hash).collect();
         let is_copy = |name: &&Name| name.base != name.end.digest && !in_chain.contains(&name.hash);
         let Some(copy) = self.names.iter().rfind(is_copy) else { return Ok(()) };
@@ -326,8 +330,8 @@ impl Folder {
         for name in [own, copy] {
             match self.get_lines(bucket, name).await {
                 Ok((_, lines)) => copies.push(lines),
-                Err(Trouble::Broken(_)) => return Ok(()),
-                Err(trouble) => return Err(trouble),
+                Err(ArchiveError::BadData(_)) => return Ok(()),
+                Err(error) => return Err(error),
             }
         }
         if chunk::agree(&copies[0], &copies[1]) {
@@ -337,7 +341,7 @@ impl Folder {
     }
 
     /// Checks that the folder holds one history only.
-    pub async fn must_have_one_history(&self, bucket: &impl Bucket) -> Result<(), Trouble> {
+    pub async fn must_have_one_history(&self, bucket: &impl Bucket) -> ArchiveResult<()> {
         let Some(head) = self.newest() else { return Ok(()) };
         self.must_agree(bucket, head, &self.chain(head.end.digest)).await
     }
@@ -347,22 +351,22 @@ impl Folder {
         &self,
         bucket: &impl Bucket,
         chain: &[Name],
-    ) -> Result<Vec<String>, Trouble> {
+    ) -> ArchiveResult<Vec<String>> {
         let in_chain: BTreeSet<u64> = chain.iter().map(|name| name.hash).collect();
         let mut faults = Vec::new();
         for name in self.names.iter().filter(|name| !in_chain.contains(&name.hash)) {
             match self.get_lines(bucket, name).await {
                 Ok(_) => {}
-                Err(Trouble::Broken(fault)) => faults.push(fault),
-                Err(trouble) => return Err(trouble),
+                Err(ArchiveError::BadData(fault)) => faults.push(fault),
+                Err(error) => return Err(error),
             }
         }
         Ok(faults)
     }
 }
 
-pub(crate) fn branches(one: &str, other: &str) -> Trouble {
-    Trouble::Broken(format!(
+pub(crate) fn branches(one: &str, other: &str) -> ArchiveError {
+    ArchiveError::BadData(format!(
         "the archive holds two different histories of the session, in {one} and in {other}; \
          remove the objects of the history that you do not want"
     ))

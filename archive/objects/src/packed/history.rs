@@ -10,7 +10,7 @@ use super::part::{Frame, State};
 use crate::bucket::Bucket;
 use crate::event::Line;
 use crate::redaction::Redactions;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{chunk, digest};
 
 #[derive(Debug)]
@@ -35,12 +35,12 @@ impl History {
     /// have been read before the folder was listed: a pack goes once objects cover it.
     ///
     /// # Errors
-    /// [`Trouble::Broken`] if the life has two histories, or a gap after its objects.
+    /// [`ArchiveError::BadData`] if the life has two histories, or a gap after its objects.
     pub async fn read(
         bucket: &impl Bucket,
         folder: Folder,
         parts: &[Frame],
-    ) -> Result<Option<History>, Trouble> {
+    ) -> ArchiveResult<Option<History>> {
         let head = folder.newest().copied();
         let stored = head.map(|head| head.end).unwrap_or_default();
         let chain = folder.chain(stored.digest);
@@ -61,7 +61,7 @@ impl History {
         let mut waiting = parts[later..].to_vec();
         while let Some(place) = waiting.iter().position(|part| part.name.first <= end.seq.next()) {
             let part = waiting.remove(place);
-            let lines = part.lines().map_err(|why| Trouble::damaged("of a pack", &why))?;
+            let lines = part.lines().map_err(|why| ArchiveError::damaged("of a pack", &why))?;
             let common = end.seq.min(part.name.end.seq);
             let beyond = &tail[tail.partition_point(|line: &Line| line.seq <= common)..];
             let own = end.digest.wrapping_sub(digest::of_history(beyond));
@@ -78,12 +78,12 @@ impl History {
                 (part.life.session(), end.seq.next(), part.name.first.0 - 1);
             let text =
                 format!("the archive lacks the events {first} to {last} of session {session}");
-            return Err(Trouble::Broken(text));
+            return Err(ArchiveError::BadData(text));
         }
         let is_newer =
             |part: &&&Frame| head.is_none_or(|head| head.recency() < part.name.recency());
         let (frame, state) = match (parts.last().filter(is_newer), head) {
-            (Some(part), _) => ((*part).clone(), part.state().map_err(Trouble::Broken)?),
+            (Some(part), _) => ((*part).clone(), part.state().map_err(ArchiveError::BadData)?),
             (None, Some(head)) => folder.get(bucket, &head).await?,
             (None, None) => return Ok(None),
         };
@@ -115,7 +115,7 @@ impl History {
     }
 
     /// Consecutive events that include `seq`, or the next ones if it is missing.
-    pub async fn events(&self, bucket: &impl Bucket, seq: Seq) -> Result<Vec<Line>, Trouble> {
+    pub async fn events(&self, bucket: &impl Bucket, seq: Seq) -> ArchiveResult<Vec<Line>> {
         let later = self.chain.iter().chain(&self.earlier).filter(|name| seq <= name.end.seq);
         let Some(name) = later.min_by_key(|name| name.first.max(seq)) else {
             return Ok(self.tail.clone());
@@ -126,7 +126,7 @@ impl History {
     }
 
     /// The faults of the objects that reading its events does not touch.
-    pub async fn verify(&self, bucket: &impl Bucket) -> Result<Vec<String>, Trouble> {
+    pub async fn verify(&self, bucket: &impl Bucket) -> ArchiveResult<Vec<String>> {
         self.folder.verify_others(bucket, &self.chain).await
     }
 
@@ -135,7 +135,7 @@ impl History {
         &self,
         bucket: &impl Bucket,
         part: &Name,
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         let passes = self.folder.passes(bucket, &self.chain, part.end).await?;
         Ok(self.stored.seq <= part.end.seq || passes == Some(true))
     }

@@ -18,7 +18,7 @@ use super::name::Name;
 use super::part::{Frame, Part};
 use super::{packs, replacing};
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all};
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{chunk, digest, marks};
 
 type Parts = BTreeMap<NumberedLife, Vec<Frame>>;
@@ -45,7 +45,7 @@ enum AtGap {
 
 /// Covers and removes the oldest packs that were written more than `age` microseconds from `now`.
 /// Adopting a pack early is safe, so a wrong clock costs only requests.
-pub(crate) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> Result<Adopted, Trouble> {
+pub(crate) async fn adopt(bucket: &impl Bucket, now: Micros, age: u64) -> ArchiveResult<Adopted> {
     let is_old =
         |key: &String| packs::parse_key(key).is_some_and(|(at, _)| age < at.0.abs_diff(now.0));
     let mut old = packs::list(bucket).await?.into_iter().filter(is_old).peekable();
@@ -81,7 +81,7 @@ async fn find_earlier_parts(
     bucket: &impl Bucket,
     adopted: &[String],
     gaps: &Gaps,
-) -> Result<Parts, Trouble> {
+) -> ArchiveResult<Parts> {
     let mut found: Parts = gaps.keys().map(|life| (life.clone(), Vec::new())).collect();
     let (keys, mut bytes) = (packs::list(bucket).await?, 0);
     for key in keys.iter().filter(|key| adopted.binary_search(key).is_err()) {
@@ -102,7 +102,7 @@ async fn find_earlier_parts(
     Ok(found)
 }
 
-async fn cover_all(bucket: &impl Bucket, parts: &Parts, at_gap: AtGap) -> Result<Gaps, Trouble> {
+async fn cover_all(bucket: &impl Bucket, parts: &Parts, at_gap: AtGap) -> ArchiveResult<Gaps> {
     let mut gaps = Gaps::new();
     for some in Vec::from_iter(parts).chunks(REQUESTS_AT_ONCE) {
         let covered = join_all(some.iter().map(|(life, parts)| cover(bucket, life, parts, at_gap)));
@@ -128,7 +128,7 @@ async fn cover(
     life: &NumberedLife,
     parts: &[Frame],
     at_gap: AtGap,
-) -> Result<Option<Ranges>, Trouble> {
+) -> ArchiveResult<Option<Ranges>> {
     let folder = Folder::of_life(bucket, life).await?;
     let newest = parts.iter().map(|part| part.name).max_by_key(|name| name.recency());
     let newest = newest.expect("a life has a part");
@@ -163,21 +163,21 @@ async fn cover(
         Ok(Some(history)) if history.is_stored() => {}
         Ok(Some(history)) => put_tail(bucket, history).await?,
         // The parts are another history, or do not follow the objects. They stay as they are.
-        Ok(None) | Err(Trouble::Broken(_)) => {
+        Ok(None) | Err(ArchiveError::BadData(_)) => {
             for part in parts {
                 folder::put(bucket, part).await?;
             }
         }
-        Err(trouble) => return Err(trouble),
+        Err(error) => return Err(error),
     }
     apply_marks(bucket, life).await.map(|()| None)
 }
 
 /// A redaction or a deletion may have missed the objects of an adoption.
-async fn apply_marks(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+async fn apply_marks(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
     match replacing::replace(bucket, life).await {
-        Ok(()) | Err(Trouble::Broken(_)) => {}
-        Err(trouble) => return Err(trouble),
+        Ok(()) | Err(ArchiveError::BadData(_)) => {}
+        Err(error) => return Err(error),
     }
     if marks::is_erasable(bucket, life).await? {
         folder::erase(bucket, life).await?;
@@ -185,7 +185,7 @@ async fn apply_marks(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Tr
     Ok(())
 }
 
-async fn put_tail(bucket: &impl Bucket, history: History) -> Result<(), Trouble> {
+async fn put_tail(bucket: &impl Bucket, history: History) -> ArchiveResult<()> {
     let seq = history.tail.first().map_or(history.last(), |line| Seq(line.seq.0 - 1));
     let (mut base, mut rest) = (Point { seq, ..history.stored }, &history.tail[..]);
     loop {

@@ -9,7 +9,7 @@ use model::ids::Micros;
 use super::name::EXTENSION;
 use super::part::Frame;
 use crate::bucket::{Bucket, Only, list_all};
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{digest, keys};
 
 /// The beginning of each zstd frame.
@@ -29,7 +29,7 @@ pub(crate) async fn put(
     bucket: &impl Bucket,
     frames: &[Frame],
     now: Micros,
-) -> Result<Option<String>, Trouble> {
+) -> ArchiveResult<Option<String>> {
     if frames.is_empty() {
         return Ok(None);
     }
@@ -45,14 +45,14 @@ pub(crate) fn parse_key(key: &str) -> Option<(Micros, u64)> {
 }
 
 /// The keys of all packs, the oldest first.
-pub async fn list(bucket: &impl Bucket) -> Result<Vec<String>, Trouble> {
+pub async fn list(bucket: &impl Bucket) -> ArchiveResult<Vec<String>> {
     let mut keys = list_all(bucket, keys::PACKS).await?;
     keys.retain(|key| parse_key(key).is_some());
     Ok(keys)
 }
 
 /// Reads a pack. One that has gone is empty: sessions' own objects cover it.
-pub async fn get(bucket: &impl Bucket, key: &str) -> Result<Pack, Trouble> {
+pub async fn get(bucket: &impl Bucket, key: &str) -> ArchiveResult<Pack> {
     Ok(bucket.get(key).await?.map(|object| Pack::parse(key, &object.body)).unwrap_or_default())
 }
 
@@ -82,7 +82,7 @@ impl Pack {
                 }
             }
         }
-        Pack { frames, damage: why.map(|why: String| Trouble::damaged(key, &why).to_string()) }
+        Pack { frames, damage: why.map(|why: String| ArchiveError::damaged(key, &why).to_string()) }
     }
 }
 
@@ -104,7 +104,7 @@ impl PackWatch {
         bucket: &impl Bucket,
         moment: Duration,
         pause: Duration,
-    ) -> Result<bool, Trouble> {
+    ) -> ArchiveResult<bool> {
         let now = bucket.clock();
         let is_due = self.listed.is_none_or(|listed| listed < moment || listed + pause <= now);
         if is_due && !self.is_clear(moment) {

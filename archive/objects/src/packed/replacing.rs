@@ -10,12 +10,12 @@ use super::name::Name;
 use super::part::{Frame, Part, State};
 use crate::bucket::Bucket;
 use crate::redaction::Redactions;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{digest, marks};
 
 /// Applies all marks of a life to its objects. Names show which objects lack a mark, so a
 /// repetition costs two listings.
-pub(crate) async fn replace(bucket: &impl Bucket, life: &NumberedLife) -> Result<(), Trouble> {
+pub(crate) async fn replace(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
     let marks = marks::redactions::of_life(bucket, life).await?;
     if marks.is_empty() {
         return Ok(());
@@ -25,10 +25,10 @@ pub(crate) async fn replace(bucket: &impl Bucket, life: &NumberedLife) -> Result
         match replace_object(bucket, &folder, name, &marks).await {
             Ok(()) => {}
             // Nothing can be read from it, and it never had the events.
-            Err(Trouble::Broken(_)) if !marks.touch(name.first, name.end.seq) => {}
+            Err(ArchiveError::BadData(_)) if !marks.touch(name.first, name.end.seq) => {}
             // The text must leave the other objects all the same.
-            Err(trouble @ Trouble::Broken(_)) => damage = Some(trouble),
-            Err(trouble) => return Err(trouble),
+            Err(error @ ArchiveError::BadData(_)) => damage = Some(error),
+            Err(error) => return Err(error),
         }
     }
     damage.map_or(Ok(()), Err)
@@ -39,11 +39,11 @@ async fn replace_object(
     folder: &Folder,
     name: &Name,
     marks: &Redactions,
-) -> Result<(), Trouble> {
+) -> ArchiveResult<()> {
     let key = folder.key(name);
     // Another node has replaced it.
     let Some((frame, _)) = folder.get_exactly(bucket, name).await? else { return Ok(()) };
-    let mut part = frame.part().map_err(|why| Trouble::damaged(&key, &why))?;
+    let mut part = frame.part().map_err(|why| ArchiveError::damaged(&key, &why))?;
     part.mask(marks);
     part.marks = Some(count_up_to(marks, name.end.seq));
     folder::put(bucket, &part.encode()).await?;

@@ -10,7 +10,7 @@ use crate::digest::hex;
 use crate::ownership::OwnerNote;
 use crate::packed::name::Name;
 use crate::sealed::{seal, unseal};
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// A number that one node raises after it has changed the archive. The other fields let any node
 /// write a lost identity again.
@@ -71,14 +71,14 @@ impl Counter {
 
 impl Holding {
     /// The state of a life in the layout `v1` or in PostgreSQL, without its events.
-    pub async fn of_documents(store: &impl Store, life: &NumberedLife) -> Result<Holding, Trouble> {
+    pub async fn of_documents(store: &impl Store, life: &NumberedLife) -> ArchiveResult<Holding> {
         let Some(document) = store.session(life.session()).await?.filter(|it| it.is_of(life))
         else {
             return Ok(Holding::default());
         };
         let record = store.record(life.session()).await?.filter(|it| it.is_of(life));
         let row = document.row(record.as_ref().map_or(Seq(0), |it| it.last_seq));
-        let (row, record) = (Some(row.map_err(Trouble::Broken)?), record.map(|it| it.record));
+        let (row, record) = (Some(row.map_err(ArchiveError::BadData)?), record.map(|it| it.record));
         Ok(Holding { row, record, ..Holding::default() })
     }
 }

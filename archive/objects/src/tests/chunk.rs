@@ -5,7 +5,7 @@ use model::ids::Seq;
 
 use crate::chunk::{body, fitting, merge, parse};
 use crate::event::Line;
-use crate::store::Trouble;
+use crate::store::ArchiveError;
 
 fn line(seq: u64, payload: &str) -> Line {
     let json = format!(
@@ -38,7 +38,7 @@ fn damage_is_named() {
         ),
     ] {
         match parse("k", &Bytes::from(body(&damaged))) {
-            Err(Trouble::Broken(text)) => assert!(text.contains(words), "{text}"),
+            Err(ArchiveError::BadData(text)) => assert!(text.contains(words), "{text}"),
             other => panic!("{other:?}"),
         }
     }
@@ -49,7 +49,10 @@ fn merging() {
     assert_eq!(merge(lines(&[1, 2]), &lines(&[2, 3])), Ok(lines(&[1, 2, 3])));
     assert_eq!(merge(lines(&[4, 9]), &lines(&[5, 6])), Ok(lines(&[4, 5, 6, 9])));
     assert_eq!(merge(lines(&[]), &lines(&[5])), Ok(lines(&[5])));
-    assert_eq!(merge(lines(&[1, 2, 3]), &[line(2, "{\"a\":1}")]), Err(Trouble::Conflict(Seq(2))));
+    assert_eq!(
+        merge(lines(&[1, 2, 3]), &[line(2, "{\"a\":1}")]),
+        Err(ArchiveError::Conflict(Seq(2)))
+    );
 }
 
 #[test]

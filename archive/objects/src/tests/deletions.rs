@@ -8,7 +8,7 @@ use super::memory::{Memory, done, lines, session};
 use crate::comparing::first_to_keep;
 use crate::forgetting::{end_turn, forget};
 use crate::record::RecordDocument;
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, Store};
 use crate::{Objects, keys};
 
 const DELETED_AT: Micros = Micros(20_000_000);
@@ -34,7 +34,10 @@ fn a_late_writer_undoes_its_writes_and_leaves_the_next_life_whole() {
             assert_eq!(done(leader.sweep(DELETED_AT, None)), Ok(None));
         } else {
             let record = RecordDocument::new(old.clone(), &old_row, [1].into());
-            assert_eq!(done(end_turn(&hung, &old, Some(&record))), Err(Trouble::Conflict(Seq(0))));
+            assert_eq!(
+                done(end_turn(&hung, &old, Some(&record))),
+                Err(ArchiveError::Conflict(Seq(0)))
+            );
         }
         assert_eq!(bucket.with_text("secret"), [""; 0]);
         assert_eq!(done(leader.record(new.session())), Ok(None));
@@ -48,7 +51,7 @@ fn an_import_of_a_deleted_session_is_another_life() {
     let (deleted, row) = session("a", 10);
     let (imported, events) = (deleted.clone().with_generation(9), lines(&deleted, 1, 5, "a"));
     delete(&node, &deleted);
-    assert_eq!(done(node.write(&deleted, &row, &events)), Err(Trouble::Conflict(Seq(0))));
+    assert_eq!(done(node.write(&deleted, &row, &events)), Err(ArchiveError::Conflict(Seq(0))));
     done(node.write(&imported, &row, &events)).unwrap();
     delete(&node, &deleted);
     done(node.sweep(DELETED_AT, None)).unwrap();
@@ -86,7 +89,7 @@ fn no_changed_bit_of_an_object_is_returned() {
         let bytes = bucket.objects.borrow()[&key].len();
         for place in (0..bytes).step_by(step) {
             bucket.flip(&key, place);
-            assert!(matches!(read(), Err(Trouble::Broken(_))), "byte {place} of {key}");
+            assert!(matches!(read(), Err(ArchiveError::BadData(_))), "byte {place} of {key}");
             bucket.flip(&key, place);
         }
         assert_eq!(read().unwrap(), expected);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::memory::Memory;
 use crate::bucket::{Bucket, Listing, Object, Only, Put};
-use crate::store::Trouble;
+use crate::store::ArchiveResult;
 
 pub(super) struct Disturbed<F> {
     pub(super) memory: Memory,
@@ -16,21 +16,21 @@ pub(super) struct Disturbed<F> {
 }
 
 impl<F: Fn(&Memory, Option<&[u8]>)> Bucket for Disturbed<F> {
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         (self.before)(&self.memory, Some(&body));
         self.memory.put(key, body, if self.keeps_conditions { only } else { &Only::Always }).await
     }
 
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         (self.before)(&self.memory, None);
         self.memory.get(key).await
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         self.memory.delete(key).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         self.memory.list(prefix, after).await
     }
 

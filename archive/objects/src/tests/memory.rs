@@ -22,7 +22,7 @@ use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use crate::digest;
 use crate::event::Line;
 use crate::ownership::NodeDirectory;
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// Few, so that lists have several pages.
 const PAGE_NAMES: usize = 3;
@@ -99,15 +99,15 @@ impl Memory {
 }
 
 impl Bucket for Memory {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         self.count(1, 0);
         Ok(self.objects.borrow().get(key).map(|body| Object { body: body.clone(), tag: tag(body) }))
     }
 
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         self.count(0, 1);
         if self.is_full.get() && key != crate::keys::OWNER {
-            return Err(Trouble::Lasting("the bucket is full".to_owned()));
+            return Err(ArchiveError::Permanent("the bucket is full".to_owned()));
         }
         if self.lacks_conditions && *only != Only::Always {
             return Ok(Put::Unsupported);
@@ -125,12 +125,12 @@ impl Bucket for Memory {
         Ok(Put::Done(tag(&body)))
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         self.objects.borrow_mut().remove(key);
         Ok(())
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         self.count(1, 0);
         let mut keys = self.keys(prefix);
         keys.retain(|key| after < Some(key.as_str()));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use crate::paced::Paced;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 
 /// A store that throttles some writes, with a manual clock.
 #[derive(Default)]
@@ -21,23 +21,23 @@ struct Refusing {
 }
 
 impl Bucket for Refusing {
-    async fn get(&self, _: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, _: &str) -> ArchiveResult<Option<Object>> {
         Ok(None)
     }
 
-    async fn put(&self, key: &str, _: Bytes, _: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, _: Bytes, _: &Only) -> ArchiveResult<Put> {
         self.asked.borrow_mut().push(key.to_owned());
         if self.refuses.get() {
-            return Err(Trouble::Throttled("429".to_owned()));
+            return Err(ArchiveError::Throttled("429".to_owned()));
         }
         Ok(Put::Done(Tag("a".into())))
     }
 
-    async fn delete(&self, _: &str) -> Result<(), Trouble> {
+    async fn delete(&self, _: &str) -> ArchiveResult<()> {
         Ok(())
     }
 
-    async fn list(&self, _: &str, _: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, _: &str, _: Option<&str>) -> ArchiveResult<Listing> {
         Ok(Listing::default())
     }
 

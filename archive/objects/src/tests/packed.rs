@@ -27,7 +27,7 @@ use crate::packed::history::History;
 use crate::packed::name::Name;
 use crate::packed::packs::PackWatch;
 use crate::redaction::Redactions;
-use crate::store::{Layout, Store, Trouble};
+use crate::store::{ArchiveError, Layout, Store};
 use crate::{Objects, keys, redacting};
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
@@ -605,7 +605,7 @@ fn a_changed_bit_is_reported_and_spares_the_other_parts_of_a_pack() {
     node.flush(2 * MINUTE);
     node.bucket.flip(&node.bucket.keys(&keys::packed_folder(life("a").session()))[0], 30);
     let read = done(node.objects.read(&life("a"), None, Seq(1), Seq(5)));
-    assert!(matches!(read, Err(Trouble::Broken(_))) && !node.may_evict("a"), "{read:?}");
+    assert!(matches!(read, Err(ArchiveError::BadData(_))) && !node.may_evict("a"), "{read:?}");
 }
 
 #[test]
@@ -709,7 +709,7 @@ fn only_damage_to_an_object_with_the_events_stops_a_redaction() {
     let (objects, redaction) = (node.bucket.keys(keys::PACKED), node.redact("a", 1, 200));
     let redact = || done(redacting::redact(&node.objects, &life("a"), &[redaction]));
     objects.iter().for_each(|key| node.bucket.flip(key, 30));
-    assert!(matches!(redact(), Err(Trouble::Broken(why)) if why.contains(&objects[0])));
+    assert!(matches!(redact(), Err(ArchiveError::BadData(why)) if why.contains(&objects[0])));
     node.bucket.flip(&objects[0], 30);
     assert_eq!((redact(), node.bucket.with_text("secret")), (Ok(()), Vec::new()));
 }

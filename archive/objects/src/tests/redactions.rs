@@ -11,7 +11,7 @@ use crate::event::Line;
 use crate::forgetting::forget;
 use crate::record::RecordDocument;
 use crate::redaction::Redactions;
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, Store};
 use crate::{Objects, keys, redacting};
 
 const AT: Micros = Micros(20_000_000);
@@ -49,7 +49,7 @@ fn objects_checksums_and_the_record_are_replaced() {
         let key = keys::events(life.session(), Seq(start));
         let last_digit = bucket.objects.borrow()[&key].len() - 4;
         bucket.flip(&key, last_digit);
-        assert!(matches!(read(start), Err(Trouble::Broken(_))), "{key} has a checksum");
+        assert!(matches!(read(start), Err(ArchiveError::BadData(_))), "{key} has a checksum");
         bucket.flip(&key, last_digit);
     }
 
@@ -70,7 +70,10 @@ fn a_redaction_does_not_hide_damage() {
     bucket.flip(&keys::events(life.session(), Seq(1)), 35);
     for _ in 0..2 {
         redact(&node, &life, &mut events, 256, 256);
-        assert!(matches!(done(node.read(&life, None, Seq(1), Seq(1))), Err(Trouble::Broken(_))));
+        assert!(matches!(
+            done(node.read(&life, None, Seq(1), Seq(1))),
+            Err(ArchiveError::BadData(_))
+        ));
     }
     assert_eq!(bucket.with_text("secret"), [""; 0]);
 }

@@ -21,7 +21,7 @@ use crate::archiver::{Clock, StatusBoard, Worker, WorkerSettings, Writer};
 use crate::bucket::{Bucket, Listing, Object, Only, Put};
 use crate::event::Line;
 use crate::ownership::{Holder, NodeDirectory};
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveResult, Store};
 use crate::{Objects, keys};
 
 const ROUND_TRIP: Duration = Duration::from_millis(50);
@@ -216,7 +216,7 @@ impl Chat {
 }
 
 impl Bucket for Distant {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         if key.starts_with("events/") {
             self.fetched.borrow_mut().push(key.to_owned());
         }
@@ -227,15 +227,15 @@ impl Bucket for Distant {
         self.memory.get(key).await
     }
 
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         self.memory.put(key, body, only).await
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         self.memory.delete(key).await
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         self.sleep(ROUND_TRIP).await;
         let mut keys = self.memory.keys(prefix);
         keys.retain(|key| after < Some(key.as_str()));

@@ -84,7 +84,7 @@ impl World {
 }
 
 async fn get(bucket: &S3Bucket) -> Result<(), String> {
-    bucket.get("a").await.map(drop).map_err(|trouble| trouble.to_string())
+    bucket.get("a").await.map(drop).map_err(|error| error.to_string())
 }
 
 /// The error of a request, which is one line without secrets.

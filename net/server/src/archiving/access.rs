@@ -1,6 +1,6 @@
 //! Passes the requests of shards and APIs to the archive's thread.
 
-use archive::{Archiver, RedactionMark, Trouble, Writer};
+use archive::{ArchiveError, Archiver, RedactionMark, Writer};
 use model::ids::SessionId;
 use model::reconcile::KnownSession;
 use net::{ArchiveLookup, Lookup, MarkedLife, MarkedRange};
@@ -29,7 +29,7 @@ impl Archive for ArchiveAccess {
         Box::pin(async move {
             let outcome = match compared.await {
                 Ok(()) => Compared::Same,
-                Err(Trouble::Conflict(_)) => Compared::Different,
+                Err(ArchiveError::Conflict(_)) => Compared::Different,
                 Err(_) => Compared::Unavailable,
             };
             Completion::ArchiveCompared { number, outcome }

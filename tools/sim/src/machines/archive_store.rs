@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use objects::bucket::{Bucket, Listing, Object, Only, Put, Tag};
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 
 use crate::base::count::{Counters, Fault};
 use crate::base::dice::Dice;
@@ -23,7 +23,7 @@ pub(crate) enum Asked {
 }
 
 /// An answer; `Err` if none arrived.
-pub(crate) type StoreReply = Result<Given, Trouble>;
+pub(crate) type StoreReply = ArchiveResult<Given>;
 
 /// The content of an answer.
 #[derive(Debug, Clone)]
@@ -170,12 +170,12 @@ impl ArchiveStore {
         let lost = self.dice.permille(self.losses);
         if self.is_unavailable || (lost && self.dice.permille(500)) {
             counters.count(Fault::ArchiveSilent);
-            return Err(Trouble::Passing("the archive does not answer".to_owned()));
+            return Err(ArchiveError::Transient("the archive does not answer".to_owned()));
         }
         let given = self.carry_out(asked);
         if lost {
             counters.count(Fault::ArchiveAnswerLost);
-            return Err(Trouble::Passing("the archive's answer broke off".to_owned()));
+            return Err(ArchiveError::Transient("the archive's answer broke off".to_owned()));
         }
         Ok(given)
     }
@@ -228,19 +228,19 @@ fn listed<'a>(
 struct Frozen<'a>(&'a BTreeMap<String, (Bytes, u64)>);
 
 impl Bucket for Frozen<'_> {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         Ok(self.0.get(key).map(|(body, _)| Object { body: body.clone(), tag: Tag("".into()) }))
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         Ok(Listing { keys: listed(self.0, prefix, after).cloned().collect(), more: false })
     }
 
-    async fn put(&self, key: &str, _: Bytes, _: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, _: Bytes, _: &Only) -> ArchiveResult<Put> {
         unreachable!("a reader writes {key}")
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         unreachable!("a reader deletes {key}")
     }
 

@@ -19,7 +19,7 @@ use objects::archiver::tasks::{self, Schedule};
 use objects::archiver::{StatusBoard, Worker, WorkerSettings, Writer};
 use objects::ownership::{Holder, NodeDirectory};
 use objects::packed::copier::Pace;
-use objects::store::{Layout, Trouble};
+use objects::store::{ArchiveError, Layout};
 use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion};
 
 use crate::base::queue::MILLI;
@@ -167,7 +167,7 @@ impl Archiver {
         let compare = self.worker.compare(archive, &life, stored, events);
         let outcome = match self.as_owner(compare, Result::is_ok).await {
             Ok(()) => Compared::Same,
-            Err(Trouble::Conflict(_)) => Compared::Different,
+            Err(ArchiveError::Conflict(_)) => Compared::Different,
             Err(_) => Compared::Unavailable,
         };
         self.complete(shard, Completion::ArchiveCompared { number, outcome });

@@ -16,7 +16,7 @@ use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::folder;
 use objects::packed::part::{Part, State};
 use objects::session::SessionDocument;
-use objects::store::{Identity, Layout, Store, Trouble};
+use objects::store::{ArchiveError, ArchiveResult, Identity, Layout, Store};
 use objects::{Objects, forgetting};
 
 use crate::base::count::{Counters, Reached};
@@ -201,7 +201,7 @@ impl Rival {
 
     /// Creates a session with the id of an archived one, and deletes it. A restore must not return
     /// it meanwhile, and the final audit finds any harm to the cluster's session.
-    async fn reuse_id(&self, identity: Identity) -> Result<(), Trouble> {
+    async fn reuse_id(&self, identity: Identity) -> ArchiveResult<()> {
         let (bucket, marked, catalog) =
             (self.objects.bucket(), Marked::default(), Catalog::default());
         let restore = async || catalog.session(bucket, &marked, &self.session).await;
@@ -210,7 +210,7 @@ impl Rival {
             Layout::Mixed | Layout::Packed => restore().await?.map(|it| it.state.document),
         };
         let Some(document) = document else { return Ok(()) };
-        let row = document.row(Seq(0)).map_err(Trouble::Broken)?;
+        let row = document.row(Seq(0)).map_err(ArchiveError::BadData)?;
         let at = Micros(row.created_at.0 + self.contest.now.get());
         let row = SessionRow { created_at: at, updated_at: at, ..row };
         let life = NumberedLife::of(&row, 0);
@@ -235,7 +235,7 @@ impl Rival {
     }
 
     /// Writes an object with an event that the cluster never had.
-    async fn diverge(&self) -> Result<(), Trouble> {
+    async fn diverge(&self) -> ArchiveResult<()> {
         let (bucket, marked) = (self.objects.bucket(), Marked::default());
         let found = Catalog::default().session(bucket, &marked, &self.session).await?;
         let Some(history) = found else { return Ok(()) };

@@ -15,7 +15,7 @@ use model::limits::ARCHIVE_OBJECT_EVENTS;
 use objects::archiver::reconcile::Peer;
 use objects::ownership::Holder;
 use objects::packed::catalog::{Catalog, Marked};
-use objects::store::{Layout, Store, Trouble};
+use objects::store::{ArchiveError, Layout, Store};
 use objects::{Objects, chunk, keys};
 use shard::effect::{DiskOp, Input, Ticket, ToShard};
 
@@ -302,14 +302,14 @@ impl World {
                 let next = Seq(events.len() as u64 + 1);
                 let lines = history.events(&bucket, next).await?;
                 if !lines.iter().any(|line| line.seq == next) {
-                    return Err(Trouble::Broken(format!("event {next} is missing")));
+                    return Err(ArchiveError::BadData(format!("event {next} is missing")));
                 }
                 let new = lines.iter().filter(|line| next <= line.seq);
                 events.extend(new.map(|line| stored(line.seq.0, &line.json)));
             }
             Ok(())
         };
-        at_once(read).map_err(|trouble| format!("session {session}: {trouble}"))?;
+        at_once(read).map_err(|error| format!("session {session}: {error}"))?;
         let in_v1 = self.archived(session)?;
         Ok(if events.len() < in_v1.len() { in_v1 } else { events })
     }
@@ -321,7 +321,7 @@ impl World {
             let start = keys::object_start(Seq(events.len() as u64 + 1));
             let key = keys::events(&self.ground.names[session], start);
             let Some(body) = self.archive_store.first(&key) else { return Ok(events) };
-            let lines = chunk::parse(&key, body).map_err(|trouble| trouble.to_string())?;
+            let lines = chunk::parse(&key, body).map_err(|error| error.to_string())?;
             for line in lines {
                 if line.seq.0 != events.len() as u64 + 1 {
                     return Err(format!("object {key} has a hole before event {}", line.seq));

@@ -12,7 +12,7 @@ use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
 use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::history::History;
-use objects::store::{Layout, Store, Trouble};
+use objects::store::{ArchiveResult, Layout, Store};
 use shard::record::SessionRecord;
 
 use crate::base::count::Reached;
@@ -45,7 +45,7 @@ impl World {
     fn living_sessions(&mut self) -> Result<Vec<Living>, String> {
         let (archive, mut listed) = (self.first_archive(), self.list_all().1);
         let diverged = self.diverged_at(0).map(|_| self.ground.names[0].clone());
-        let histories = self.histories().map_err(|trouble| trouble.to_string())?;
+        let histories = self.histories().map_err(|error| error.to_string())?;
         let (mut living, mut expired) = (Vec::new(), 0);
         for history in histories {
             let id = history.life.session().clone();
@@ -64,7 +64,7 @@ impl World {
             let Some(UnarchivedRow { row, .. }) = self.record_of(archive, id)? else { continue };
             // A session stays in the layout `v1` if it has not changed since the switch.
             let document = at_once(Objects::new(self.archive_store.frozen(), 1).session(id));
-            let document = document.map_err(|trouble| trouble.to_string())?;
+            let document = document.map_err(|error| error.to_string())?;
             let archived = document.map(|document| document.row(row.last_seq)).transpose()?;
             // A restore counts a TTL from the last event, which no document has.
             let renewed = row.ttl_seconds.zip(row.last_event_at);
@@ -83,7 +83,7 @@ impl World {
         Ok(living)
     }
 
-    fn histories(&self) -> Result<Vec<History>, Trouble> {
+    fn histories(&self) -> ArchiveResult<Vec<History>> {
         let (bucket, catalog) = (self.archive_store.frozen(), Catalog::default());
         at_once(async {
             catalog.refresh(&bucket).await?;

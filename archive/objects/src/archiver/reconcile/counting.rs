@@ -6,7 +6,7 @@ use super::memory::{Doubt, Memory};
 use super::{Host, Reconciler};
 use crate::archiver::status::ArchiveOperation;
 use crate::store::evidence::Counted;
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, Store};
 
 impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn count(&self) {
@@ -83,7 +83,7 @@ impl<H: Host> Reconciler<'_, H> {
         let own = board.directory().holder;
         let note = self.inspect(archive, async |store| match store.owner().await {
             // A damaged note must not stop the comparison.
-            Err(Trouble::Lasting(_)) => Ok(None),
+            Err(ArchiveError::Permanent(_)) => Ok(None),
             note => note,
         });
         let Some(note) = note.await? else { return Ok(false) };

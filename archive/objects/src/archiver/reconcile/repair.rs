@@ -20,7 +20,7 @@ use crate::packed::copier::progress;
 use crate::packed::part::{Part, State};
 use crate::record::RecordDocument;
 use crate::store::evidence::Holding;
-use crate::store::{Layout, Store, Trouble};
+use crate::store::{ArchiveError, Layout, Store};
 use crate::{digest, keys};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl<H: Host> Reconciler<'_, H> {
         }
         let holding = self.inspect(archive, async |store| match store.holding(&life).await {
             // The life's objects are damaged, or have two histories.
-            Err(Trouble::Broken(why)) => Ok(Err(why)),
+            Err(ArchiveError::BadData(why)) => Ok(Err(why)),
             holding => holding.map(Ok),
         });
         let holding = match holding.await? {

@@ -8,7 +8,7 @@ use model::ids::{ArchiveId, SessionId};
 
 use super::{Host, Reconciler};
 use crate::deletion::DeletionMark;
-use crate::store::{Store, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// Attempts of one request. An election or a full queue must not cost a whole pass.
 const TRIES: u32 = 4;
@@ -17,7 +17,7 @@ impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn inspect<T>(
         &self,
         archive: ArchiveId,
-        read: impl AsyncFn(&H::Store) -> Result<T, Trouble>,
+        read: impl AsyncFn(&H::Store) -> ArchiveResult<T>,
     ) -> Result<T, String> {
         self.with_retries(async || self.host.worker().inspect(archive, &read).await).await
     }
@@ -25,10 +25,10 @@ impl<H: Host> Reconciler<'_, H> {
     /// Changes the archive; `None` after a conflict, which no retry resolves.
     pub(super) async fn change<T>(
         &self,
-        write: impl AsyncFn() -> Result<T, Trouble>,
+        write: impl AsyncFn() -> ArchiveResult<T>,
     ) -> Result<Option<T>, String> {
         self.with_retries(async || match write().await {
-            Err(Trouble::Conflict(_)) => Ok(None),
+            Err(ArchiveError::Conflict(_)) => Ok(None),
             written => written.map(Some),
         })
         .await

@@ -17,11 +17,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn dismiss_ended(node: &impl Node) {
     let board = node.board();
     loop {
-        board.wait_until(|| !board.troubled().is_empty()).await;
+        board.wait_until(|| !board.failing_sessions().is_empty()).await;
         node.sleep(CHECK_INTERVAL).await;
-        for troubled in board.troubled() {
-            if has_ended(node, &troubled.life).await {
-                board.dismiss(&troubled);
+        for session in board.failing_sessions() {
+            if has_ended(node, &session.life).await {
+                board.dismiss(&session);
             }
         }
     }

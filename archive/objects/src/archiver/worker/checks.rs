@@ -13,7 +13,7 @@ use crate::archiver::clock::{Clock, backoff};
 use crate::archiver::status::ArchiveOperation;
 use crate::ownership::{self, Claim, Claimant, OwnerNote, Ownership};
 use crate::store::evidence::Remains;
-use crate::store::{Identity, Layout, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Identity, Layout};
 
 /// The time between two checks while a claim is open.
 const CLAIM_PAUSE: Duration = Duration::from_millis(250);
@@ -26,7 +26,7 @@ pub(super) struct Known {
     identity: Option<Identity>,
     pub(super) looked: Option<Duration>,
     /// The last check failed: the error, the number of failures in a row, and when to check again.
-    failed: Option<(Trouble, u32, Duration)>,
+    failed: Option<(ArchiveError, u32, Duration)>,
 }
 
 /// What the last check found of the owner of an archive, and when it began.
@@ -59,7 +59,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         }
     }
 
-    async fn switch_layout(&self) -> Result<(), Trouble> {
+    async fn switch_layout(&self) -> ArchiveResult<()> {
         if !self.settings.wants_packed || self.layout() != Some(Layout::V1) {
             return Ok(());
         }
@@ -74,20 +74,20 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     /// Fails unless this cluster may change the archive. A node that has hung checks again first.
-    pub(super) async fn must_own(&self) -> Result<(), Trouble> {
+    pub(super) async fn must_own(&self) -> ArchiveResult<()> {
         match self.ownership(2 * self.settings.check_pause).await? {
             Ownership::Owner => Ok(()),
             Ownership::Unknown => unreachable!("each check decides the ownership"),
             Ownership::Claiming { owner }
             | Ownership::Rejected { owner }
-            | Ownership::RejectedCopy { owner } => Err(Trouble::Lasting(format!(
+            | Ownership::RejectedCopy { owner } => Err(ArchiveError::Permanent(format!(
                 "the archive belongs to another server, of cluster {owner:016x}"
             ))),
         }
     }
 
     /// The ownership, from a check that began at most `age` ago.
-    pub(crate) async fn ownership(&self, age: Duration) -> Result<Ownership, Trouble> {
+    pub(crate) async fn ownership(&self, age: Duration) -> ArchiveResult<Ownership> {
         let asked = self.clock.now();
         let mut known = self.owner.lock().await;
         let archive = self.known.borrow().identity.map(|identity| identity.id);
@@ -116,7 +116,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         Ok(claim.ownership())
     }
 
-    pub(crate) async fn amend_note(&self, change: impl Fn(&mut OwnerNote)) -> Result<(), Trouble> {
+    pub(crate) async fn amend_note(&self, change: impl Fn(&mut OwnerNote)) -> ArchiveResult<()> {
         self.must_own().await?;
         let amend = async |_| ownership::amend(&*self.store, &change).await;
         self.attempts(ArchiveOperation::Owner, amend).await?;
@@ -124,22 +124,24 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     /// Events that were evicted to one archive are in no other.
-    pub(super) async fn check_archive(&self, archive: Option<ArchiveId>) -> Result<(), Trouble> {
+    pub(super) async fn check_archive(&self, archive: Option<ArchiveId>) -> ArchiveResult<()> {
         let Some(archive) = archive else { return Ok(()) };
         let found = self.identity().await?.id;
         if found == archive {
             return Ok(());
         }
-        Err(Trouble::Broken(format!("the events are in archive {archive}; this one is {found}")))
+        Err(ArchiveError::BadData(format!(
+            "the events are in archive {archive}; this one is {found}"
+        )))
     }
 
     /// The archive's identity, checked again if the last check is too old.
-    pub(super) async fn identity(&self) -> Result<Identity, Trouble> {
+    pub(super) async fn identity(&self) -> ArchiveResult<Identity> {
         self.identity_since(self.clock.now().saturating_sub(self.settings.identity_age_max)).await
     }
 
     /// The archive's identity, from a check that began at `since` or later.
-    async fn identity_since(&self, since: Duration) -> Result<Identity, Trouble> {
+    async fn identity_since(&self, since: Duration) -> ArchiveResult<Identity> {
         if let Some(identity) = self.identity_known(since) {
             return identity;
         }
@@ -149,7 +151,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         }
         let (before, began) = (self.known.borrow().identity, self.clock.now());
         let found = Box::pin(self.identify(before)).await;
-        self.board.set_lacks_identity(matches!(found, Err(Trouble::Vanished(_))));
+        self.board.set_lacks_identity(matches!(found, Err(ArchiveError::Vanished(_))));
         let mut known = self.known.borrow_mut();
         known.looked = Some(began);
         match &found {
@@ -162,10 +164,10 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                     self.advise();
                 }
             }
-            Err(trouble) => {
+            Err(error) => {
                 let times = known.failed.as_ref().map_or(0, |(_, times, _)| *times) + 1;
                 let until = self.clock.now() + backoff(times, self.clock.random());
-                known.failed = Some((trouble.clone(), times, until));
+                known.failed = Some((error.clone(), times, until));
             }
         }
         found
@@ -173,10 +175,10 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     /// A rejected server leaves a lost identity to the owner. A node whose sessions may be there
     /// leaves it to [`Worker::restore_identity`].
-    async fn identify(&self, known: Option<Identity>) -> Result<Identity, Trouble> {
+    async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity> {
         if known.is_some() {
             match self.store.identify(known).await {
-                Err(Trouble::Vanished(_)) => {}
+                Err(ArchiveError::Vanished(_)) => {}
                 found => return found,
             }
         }
@@ -186,7 +188,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             && self.store.id().await?.is_none()
             && (is_rejected || self.store.remains().await? != Remains::NoSession)
         {
-            return Err(Trouble::Vanished("the archive's identity".to_owned()));
+            return Err(ArchiveError::Vanished("the archive's identity".to_owned()));
         }
         self.store.identify(None).await
     }
@@ -197,7 +199,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         &self,
         evicted: &[(ArchiveId, NumberedLife, Ranges)],
         is_last_attempt: bool,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         if self.store.id().await?.is_none() {
             let needs_proof = self.store.remains().await? == Remains::Sessions;
             let proven = if needs_proof { self.proven_id(evicted).await? } else { None };
@@ -216,24 +218,24 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     async fn proven_id(
         &self,
         evicted: &[(ArchiveId, NumberedLife, Ranges)],
-    ) -> Result<Option<ArchiveId>, Trouble> {
+    ) -> ArchiveResult<Option<ArchiveId>> {
         for (archive, life, events) in evicted {
             match self.store.holding(life).await {
                 Ok(holding) if events.without(&holding.events).is_empty() => {
                     tracing::warn!(%archive, "the archive's identity is missing, and is written again");
                     return Ok(Some(*archive));
                 }
-                Ok(_) | Err(Trouble::Broken(_) | Trouble::Vanished(_)) => {}
-                Err(trouble) => return Err(trouble),
+                Ok(_) | Err(ArchiveError::BadData(_) | ArchiveError::Vanished(_)) => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(None)
     }
 
-    fn identity_known(&self, since: Duration) -> Option<Result<Identity, Trouble>> {
+    fn identity_known(&self, since: Duration) -> Option<ArchiveResult<Identity>> {
         let known = self.known.borrow();
-        if let Some((trouble, _, until)) = &known.failed {
-            return (self.clock.now() < *until).then(|| Err(trouble.clone()));
+        if let Some((error, _, until)) = &known.failed {
+            return (self.clock.now() < *until).then(|| Err(error.clone()));
         }
         let is_fresh = known.looked.is_some_and(|looked| since <= looked);
         known.identity.filter(|_| is_fresh).map(Ok)
@@ -241,10 +243,10 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     /// Confirms that the data was read from this archive, which may have been replaced since the
     /// last check.
-    pub(crate) async fn confirm_archive(&self, archive: ArchiveId) -> Result<(), Trouble> {
+    pub(crate) async fn confirm_archive(&self, archive: ArchiveId) -> ArchiveResult<()> {
         if self.identity_since(self.clock.now()).await?.id == archive {
             return Ok(());
         }
-        Err(Trouble::Passing("the archive was replaced meanwhile".to_owned()))
+        Err(ArchiveError::Transient("the archive was replaced meanwhile".to_owned()))
     }
 }

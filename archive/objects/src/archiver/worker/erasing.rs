@@ -11,13 +11,13 @@ use crate::archiver::backend::Backend;
 use crate::archiver::clock::Clock;
 use crate::archiver::status::ArchiveOperation;
 use crate::redaction::Redactions;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{forgetting, redacting};
 
 impl<S: Backend, C: Clock> Worker<S, C> {
     /// Refuses all later writes of a deleted session, after those that have begun, and then takes a
     /// step of its deletion.
-    pub(super) async fn delete(&self, life: &NumberedLife, what: &Forget) -> Result<(), Trouble> {
+    pub(super) async fn delete(&self, life: &NumberedLife, what: &Forget) -> ArchiveResult<()> {
         let asked = self.clock.now();
         let _turn = self.turn(life.session()).read().await;
         if self.deleted.borrow_mut().add(life.clone(), self.clock.now()) || *what == Forget::Writes
@@ -32,13 +32,13 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             // This node may not know yet that another one writes packs.
             let moment = asked.saturating_sub(Duration::from_micros(waited_micros));
             if !self.are_packs_gone(moment).await? {
-                return Err(Trouble::Passing("packs may still hold the session".to_owned()));
+                return Err(ArchiveError::Transient("packs may still hold the session".to_owned()));
             }
         }
         self.change(async |_| forgetting::forget(&*self.store, life, what.clone()).await).await
     }
 
-    async fn are_packs_gone(&self, moment: Duration) -> Result<bool, Trouble> {
+    async fn are_packs_gone(&self, moment: Duration) -> ArchiveResult<bool> {
         let are_gone = async |_| {
             let Some(objects) = self.store.objects() else { return Ok(true) };
             let mut packs = self.packs.lock().await;
@@ -54,7 +54,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         life: &NumberedLife,
         redactions: &[Redaction],
         step: TextStep,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let asked = self.clock.now();
         let _turn = self.turn(life.session()).write().await;
         redactions.iter().for_each(|it| self.redacted.borrow_mut().add(life, *it, asked));
@@ -69,14 +69,14 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 .are_packs_gone(asked.saturating_sub(Duration::from_micros(waited_micros)))
                 .await?
         {
-            return Err(Trouble::Passing("packs may still hold the text".to_owned()));
+            return Err(ArchiveError::Transient("packs may still hold the text".to_owned()));
         }
         let done =
             self.change(async |_| redacting::redact(&*self.store, life, redactions).await).await;
         // A step compares no events, so it says nothing about a conflict.
         match &done {
             Ok(()) => self.board.accepts(life),
-            Err(trouble) => self.report_conflict(life, Some(trouble)),
+            Err(error) => self.report_conflict(life, Some(error)),
         }
         done
     }

@@ -23,7 +23,7 @@ use crate::archiver::backend::Backend;
 use crate::archiver::clock::Clock;
 use crate::archiver::status::ArchiveOperation;
 use crate::event::Line;
-use crate::store::{Layout, Trouble};
+use crate::store::{ArchiveError, ArchiveResult, Layout};
 use crate::{chunk, keys};
 
 const WINDOW_EVENTS: u64 = ARCHIVE_WINDOW_OBJECTS as u64 * ARCHIVE_OBJECT_EVENTS;
@@ -51,12 +51,12 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         source: Source<'_>,
         wanted: RangeInclusive<Seq>,
         nearby: Option<RangeInclusive<Seq>>,
-    ) -> Result<Vec<Event>, Trouble> {
+    ) -> ArchiveResult<Vec<Event>> {
         let read = Box::pin(async {
             let _permit = self.reads.acquire().await;
             self.check_archive(archive).await?;
             let events = self.read_cached(source, wanted.into_inner(), nearby).await;
-            if matches!(events, Err(Trouble::Conflict(_) | Trouble::Broken(_))) {
+            if matches!(events, Err(ArchiveError::Conflict(_) | ArchiveError::BadData(_))) {
                 self.board.is_unreadable(source.0);
             }
             let events = events?;
@@ -64,7 +64,9 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             self.check_archive(archive).await.map(|()| events)
         });
         let read = self.clock.timeout(Duration::from_secs(ARCHIVE_READ_SECONDS), read).await;
-        read.ok_or_else(|| Trouble::Passing("timeout while reading from the archive".to_owned()))?
+        read.ok_or_else(|| {
+            ArchiveError::Transient("timeout while reading from the archive".to_owned())
+        })?
     }
 
     async fn read_cached(
@@ -72,7 +74,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         source: Source<'_>,
         (first, last): (Seq, Seq),
         nearby: Option<RangeInclusive<Seq>>,
-    ) -> Result<Vec<Event>, Trouble> {
+    ) -> ArchiveResult<Vec<Event>> {
         assert!(1 <= first.0 && first <= last, "a read has a valid range");
         // A reader of few events, such as a list with `last_event`, seldom wants more.
         let is_long = ARCHIVE_OBJECT_EVENTS <= last.0 - first.0 + 1;
@@ -102,8 +104,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         &self,
         (life, stored): Source<'_>,
         first: Seq,
-        work: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
         let result = self.attempts(ArchiveOperation::Read, work).await;
         if result.is_err() {
             self.failed_read.replace(Some((life.clone(), stored, first)));
@@ -150,7 +152,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         source: Source<'_>,
         (first, last): (Seq, Seq),
         nearby: &RangeInclusive<Seq>,
-    ) -> Result<Vec<Line>, Trouble> {
+    ) -> ArchiveResult<Vec<Line>> {
         let (life, stored) = source;
         let was_deleted = self.deleted.borrow().has(life);
         let read = async |archive| {
@@ -172,7 +174,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let mut lines: Vec<Line> = self.attempt_read(source, first, read).await?;
         if lines.is_empty() {
             let text = format!("the archive lacks event {first} of session {}", life.session());
-            return Err(Trouble::Broken(text));
+            return Err(ArchiveError::BadData(text));
         }
         // Packed objects repeat events of their predecessors.
         lines.sort_by_key(|line| line.seq);

@@ -19,7 +19,7 @@ use crate::packed::orphans::{self, Adopted};
 use crate::packed::part::{Frame, Part};
 use crate::packed::{folder, packs, replacing};
 use crate::record::RecordDocument;
-use crate::store::Trouble;
+use crate::store::{ArchiveError, ArchiveResult};
 use crate::{forgetting, redacting};
 
 /// Compressing a larger part on the archive's thread would delay clients' reads.
@@ -31,7 +31,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         life: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
-    ) -> Result<(ArchiveId, Seq), Trouble> {
+    ) -> ArchiveResult<(ArchiveId, Seq)> {
         let first = lines.first().expect("a write has events").seq;
         let sizes: Vec<usize> = lines.iter().map(|line| line.json.len()).collect();
         let _room = self.reserve(row.bytes() + size_of_val(lines) + sizes.iter().sum::<usize>())?;
@@ -57,7 +57,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         life: &NumberedLife,
         row: &SessionRow,
         context: Option<&ContextState>,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let _room = self.reserve(row.bytes() + context.map_or(0, ContextState::bytes))?;
         let write = async |_| match context.cloned() {
             Some(mut context) => {
@@ -74,7 +74,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         &self,
         life: &NumberedLife,
         record: Option<&RecordDocument>,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         let _room = self.reserve(record.map_or(0, |it| it.record.len()))?;
         let end = async |_| {
             let record = record.filter(|it| !it.is_before(&self.redactions(life)));
@@ -88,7 +88,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         archive: ArchiveId,
         frames: &[Frame],
         now: Micros,
-    ) -> Result<Option<String>, Trouble> {
+    ) -> ArchiveResult<Option<String>> {
         let _room = self.reserve(frames.iter().map(|it| it.bytes.len()).sum())?;
         let _turns = self.packing.read().await;
         let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
@@ -99,7 +99,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         put.await.inspect(|_| self.board.count_change())
     }
 
-    async fn put_object(&self, archive: ArchiveId, part: Part) -> Result<Option<Point>, Trouble> {
+    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>> {
         let frame = self.encode(part).await?;
         let _room = self.reserve(frame.bytes.len())?;
         let _turn = self.turn(frame.life.session()).write().await;
@@ -114,11 +114,11 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         put.await.inspect(|_| self.board.count_change())
     }
 
-    async fn remove_pack(&self, archive: ArchiveId, key: &str) -> Result<(), Trouble> {
+    async fn remove_pack(&self, archive: ArchiveId, key: &str) -> ArchiveResult<()> {
         self.in_bucket(archive, ArchiveOperation::Cleanup, async |it| it.delete(key).await).await
     }
 
-    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble> {
+    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
         let apply = self.in_bucket(archive, ArchiveOperation::Cleanup, async |bucket| {
             let replaced = replacing::replace(bucket, life).await;
             match self.store.is_deleted(life).await? {
@@ -129,12 +129,12 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         apply.await
     }
 
-    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble> {
+    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
         let check = self.in_bucket(archive, ArchiveOperation::Cleanup, async |bucket| {
             let is_marked = self.store.is_deleted(life).await?;
             if is_marked && !self.deleted.borrow().has(life) {
                 folder::erase(bucket, life).await?;
-                return Err(Trouble::Conflict(Seq(0)));
+                return Err(ArchiveError::Conflict(Seq(0)));
             }
             Ok(!is_marked)
         });
@@ -143,7 +143,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         checked
     }
 
-    async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> Result<Adopted, Trouble> {
+    async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> ArchiveResult<Adopted> {
         let adopt = async |bucket: &S::Bucket| orphans::adopt(bucket, now, age).await;
         let adopted = self.in_bucket(archive, ArchiveOperation::Adopt, adopt).await?;
         for damage in &adopted.damage {
@@ -152,12 +152,12 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         Ok(adopted)
     }
 
-    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>> {
         let sweep = async |_| redacting::sweep(&*self.store, now, after).await;
         self.as_writer(ArchiveOperation::Cleanup, sweep).await
     }
 
-    async fn forget(&self, life: &NumberedLife, what: &Forget) -> Result<(), Trouble> {
+    async fn forget(&self, life: &NumberedLife, what: &Forget) -> ArchiveResult<()> {
         match what {
             Forget::Text { redactions, step } => self.redact(life, redactions, *step).await?,
             _ => self.delete(life, what).await?,
@@ -171,7 +171,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
 
 impl<S: Backend, C: Clock> Worker<S, C> {
     /// Compresses a part.
-    pub(crate) async fn encode(&self, part: Part) -> Result<Frame, Trouble> {
+    pub(crate) async fn encode(&self, part: Part) -> ArchiveResult<Frame> {
         let record = part.state.record.as_ref().map_or(0, |record| record.len());
         let bytes = record + part.lines.iter().map(|line| line.json.len()).sum::<usize>();
         if bytes <= SMALL_PART_BYTES {
@@ -183,28 +183,28 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     /// A write that exceeds the whole bound is accepted while it is the only one.
-    fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Trouble> {
+    fn reserve(&self, bytes: usize) -> ArchiveResult<SemaphorePermit<'_>> {
         let bytes = u32::try_from(bytes.min(ARCHIVE_JOBS_BYTES_MAX)).expect("it is some megabytes");
-        self.write_bytes.try_acquire_many(bytes).map_err(|_| Trouble::queue_full())
+        self.write_bytes.try_acquire_many(bytes).map_err(|_| ArchiveError::queue_full())
     }
 
     /// Runs a write of the layout `v1` or of PostgreSQL, after the session's earlier writes.
     async fn in_turn<T>(
         &self,
         life: &NumberedLife,
-        write: impl AsyncFn(ArchiveId) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        write: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
         let _turn = self.turn(life.session()).write().await;
         if self.deleted.borrow().has(life) {
-            return Err(Trouble::Broken("the session was deleted".to_owned()));
+            return Err(ArchiveError::BadData("the session was deleted".to_owned()));
         }
         let mut written = self.change(&write).await;
-        if matches!(written, Err(Trouble::Conflict(_))) {
+        if matches!(written, Err(ArchiveError::Conflict(_))) {
             self.change(async |_| forgetting::erase_marked(&*self.store, life.session()).await)
                 .await?;
             written = self.change(&write).await;
         }
-        if matches!(written, Err(Trouble::Conflict(Seq(0)))) {
+        if matches!(written, Err(ArchiveError::Conflict(Seq(0)))) {
             Box::pin(self.note_refusal(life)).await?;
         }
         self.report_conflict(life, written.as_ref().err());
@@ -212,7 +212,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     /// Leaves a trace of a session whose id another one has, so that a restore can name both.
-    async fn note_refusal(&self, life: &NumberedLife) -> Result<(), Trouble> {
+    async fn note_refusal(&self, life: &NumberedLife) -> ArchiveResult<()> {
         if self.board.is_new_conflict(life) && !self.store.is_deleted(life).await? {
             self.amend_note(|note| note.set_refused(&life.life, true)).await?;
         }
@@ -224,21 +224,21 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         &self,
         archive: ArchiveId,
         operation: ArchiveOperation,
-        work: impl AsyncFn(&S::Bucket) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
+        work: impl AsyncFn(&S::Bucket) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
         self.check_archive(Some(archive)).await?;
-        let no_packs = || Trouble::Broken("a database has no packs".to_owned());
+        let no_packs = || ArchiveError::BadData("a database has no packs".to_owned());
         let bucket = self.store.objects().ok_or_else(no_packs)?.bucket();
         self.as_writer(operation, async |_| work(bucket).await).await
     }
 
     /// A part without the text of redactions that came after its events were read.
-    fn masked(&self, frame: &Frame) -> Result<Frame, Trouble> {
+    fn masked(&self, frame: &Frame) -> ArchiveResult<Frame> {
         let redactions = self.redactions(&frame.life);
         if redactions.after_state(frame.name.end.seq, frame.name.updated_at).is_empty() {
             return Ok(frame.clone());
         }
-        let mut part = frame.part().map_err(Trouble::Broken)?;
+        let mut part = frame.part().map_err(ArchiveError::BadData)?;
         part.mask(&redactions);
         Ok(part.encode())
     }

@@ -16,7 +16,7 @@ use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::orphans::Adopted;
 use objects::packed::part::{Frame, Part};
 use objects::record::RecordDocument;
-use objects::store::Trouble;
+use objects::store::{ArchiveError, ArchiveResult};
 
 use super::Archiver;
 use crate::base::marks;
@@ -118,7 +118,7 @@ impl Archiver {
             let restored = async {
                 catalog.refresh(bucket).await?;
                 let history = catalog.session(bucket, &Marked::default(), life.session()).await?;
-                Ok::<_, Trouble>((history, Marked::read(bucket, Some(life.session())).await?))
+                Ok::<_, ArchiveError>((history, Marked::read(bucket, Some(life.session())).await?))
             };
             // Running writers can show a gap for a moment. The final audit finds one that stays.
             let Ok((history, marked)) = restored.await else { continue };
@@ -138,7 +138,7 @@ impl Writer for Archiver {
         life: &NumberedLife,
         row: &SessionRow,
         lines: &[Line],
-    ) -> Result<(ArchiveId, Seq), Trouble> {
+    ) -> ArchiveResult<(ArchiveId, Seq)> {
         let write = self.worker.write_events(life, row, lines);
         let (archive, last) = self.write(life, write, Result::is_ok).await?;
         if lines[0].seq <= last {
@@ -152,7 +152,7 @@ impl Writer for Archiver {
         life: &NumberedLife,
         row: &SessionRow,
         context: Option<&ContextState>,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         self.write(life, self.worker.write_session(life, row, context), Result::is_ok).await
     }
 
@@ -160,7 +160,7 @@ impl Writer for Archiver {
         &self,
         life: &NumberedLife,
         record: Option<&RecordDocument>,
-    ) -> Result<(), Trouble> {
+    ) -> ArchiveResult<()> {
         self.write(life, self.worker.end_turn(life, record), Result::is_ok).await
     }
 
@@ -169,7 +169,7 @@ impl Writer for Archiver {
         archive: ArchiveId,
         frames: &[Frame],
         now: Micros,
-    ) -> Result<Option<String>, Trouble> {
+    ) -> ArchiveResult<Option<String>> {
         let number = self.checks.begin();
         let key = self.as_owner(self.worker.put_pack(archive, frames, now), Result::is_ok).await?;
         if self.checks.rollback.get() <= Some(number) {
@@ -182,7 +182,7 @@ impl Writer for Archiver {
         Ok(key)
     }
 
-    async fn put_object(&self, archive: ArchiveId, part: Part) -> Result<Option<Point>, Trouble> {
+    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>> {
         let life = part.life.clone();
         let first = part.lines.first().cloned();
         let put = self.worker.put_object(archive, part);
@@ -193,27 +193,27 @@ impl Writer for Archiver {
         Ok(end)
     }
 
-    async fn remove_pack(&self, archive: ArchiveId, key: &str) -> Result<(), Trouble> {
+    async fn remove_pack(&self, archive: ArchiveId, key: &str) -> ArchiveResult<()> {
         self.as_owner(self.worker.remove_pack(archive, key), Result::is_ok).await
     }
 
-    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble> {
+    async fn apply_marks(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
         self.as_owner(self.worker.apply_marks(archive, life), Result::is_ok).await
     }
 
-    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> Result<bool, Trouble> {
+    async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
         self.as_owner(self.worker.check_living(archive, life), Result::is_ok).await
     }
 
-    async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> Result<Adopted, Trouble> {
+    async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> ArchiveResult<Adopted> {
         self.as_owner(self.worker.adopt(archive, now, age), Result::is_ok).await
     }
 
-    async fn sweep(&self, now: Micros, after: Option<&str>) -> Result<Option<String>, Trouble> {
+    async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>> {
         self.as_owner(self.worker.sweep(now, after), Result::is_ok).await
     }
 
-    async fn forget(&self, life: &NumberedLife, what: &Forget) -> Result<(), Trouble> {
+    async fn forget(&self, life: &NumberedLife, what: &Forget) -> ArchiveResult<()> {
         let checks = &self.checks;
         let number = checks.begin();
         let is_deletion = !matches!(what, Forget::Text { .. });

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use model::ids::Micros;
 use objects::archiver::Clock;
 use objects::bucket::{Bucket, Listing, Object, Only, Put};
-use objects::store::Trouble;
+use objects::store::ArchiveResult;
 
 use crate::base::dice::Dice;
 use crate::base::queue::MILLI;
@@ -30,22 +30,22 @@ impl Way {
 }
 
 impl Bucket for Way {
-    async fn get(&self, key: &str) -> Result<Option<Object>, Trouble> {
+    async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
         Ok(self.desk.store(Asked::Get(key.to_owned())).await?.object())
     }
 
-    async fn put(&self, key: &str, body: Bytes, only: &Only) -> Result<Put, Trouble> {
+    async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         match self.desk.store(Asked::Put(key.to_owned(), body, only.clone())).await? {
             Given::Put(put) => Ok(put),
             other => unreachable!("an object was written, not {other:?}"),
         }
     }
 
-    async fn delete(&self, key: &str) -> Result<(), Trouble> {
+    async fn delete(&self, key: &str) -> ArchiveResult<()> {
         self.desk.store(Asked::Delete(key.to_owned())).await.map(|_| ())
     }
 
-    async fn list(&self, prefix: &str, after: Option<&str>) -> Result<Listing, Trouble> {
+    async fn list(&self, prefix: &str, after: Option<&str>) -> ArchiveResult<Listing> {
         let asked = Asked::List(prefix.to_owned(), after.map(str::to_owned));
         Ok(self.desk.store(asked).await?.names())
     }

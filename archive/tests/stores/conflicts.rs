@@ -1,6 +1,6 @@
 //! Archives that hold other data, or were deleted.
 
-use archive::Trouble;
+use archive::ArchiveError;
 use model::api::Event;
 use model::ids::{Seq, SessionId};
 
@@ -20,7 +20,7 @@ fn another_event_in_the_same_place(place: &TestArchive) {
     let mut others = written.clone();
     others[258] = event(259, "{}");
     for client in [&client, &place.open()] {
-        let conflict = Err(Trouble::Conflict(Seq(259)));
+        let conflict = Err(ArchiveError::Conflict(Seq(259)));
         assert_eq!(client.perform(write(&row, 257, &others[256..])), conflict);
         assert_eq!(client.perform(write(&row, 259, &others[258..])), conflict);
         assert_eq!(client.status().conflicts, [SessionId::new("ses_conflict").unwrap()]);
@@ -56,7 +56,7 @@ fn an_archive_of_others(place: &TestArchive) {
     let mine = [event(1, r#"{"text":"mine"}"#)];
     let client = place.open();
     let outcome = client.perform(write(&ours, 1, &mine));
-    assert!(matches!(outcome, Err(Trouble::Conflict(_))), "{outcome:?}");
+    assert!(matches!(outcome, Err(ArchiveError::Conflict(_))), "{outcome:?}");
     check(&client.read(&theirs, 1, 3), 1, &events(1, 3));
 }
 
@@ -71,13 +71,16 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     let given = (1..).map(Seq).zip(written.iter().cloned());
     let given: Vec<Event> = given.map(|(seq, json)| Event::new(seq, json)).collect();
     let outcome = client.compare(before, &row, given.clone());
-    assert!(matches!(outcome, Err(Trouble::Broken(_) | Trouble::Passing(_))), "{outcome:?}");
+    assert!(
+        matches!(outcome, Err(ArchiveError::BadData(_) | ArchiveError::Transient(_))),
+        "{outcome:?}"
+    );
     for client in [&client, &other] {
         assert_eq!(client.compare(after, &row, given.clone()), Ok(()));
     }
     let read =
         |archive| client.perform_read(&Read { archive: Some(archive), ..read(&row, 1, 256) });
-    assert!(matches!(read(before), Err(Trouble::Broken(_))));
+    assert!(matches!(read(before), Err(ArchiveError::BadData(_))));
     assert!(read(after).is_ok());
 }
 
@@ -85,7 +88,7 @@ fn an_unsupported_value_affects_only_its_session(place: &TestArchive) {
     let client = place.open();
     let strange = [r#"{"seq":1,"type":"t","payload":{},"inserted_at":"then"}"#.into()];
     let outcome = client.perform(write(&row("ses_strange"), 1, &strange));
-    let is_rejected = matches!(outcome, Err(Trouble::Broken(_)));
+    let is_rejected = matches!(outcome, Err(ArchiveError::BadData(_)));
     assert_eq!(is_rejected, place.kind == Kind::Postgres, "{outcome:?}");
     assert_eq!(client.status().error, None, "the archive itself works");
     client.write(&row("ses_other"), 1, &events(1, 3));
