@@ -115,7 +115,7 @@ impl Archiver {
         let bytes = bytes.clamp(CALL_BYTES_MIN, ARCHIVE_JOBS_BYTES_MAX);
         let bytes = u32::try_from(bytes).expect("it is some megabytes");
         let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
-            return Box::pin(async { Err(ArchiveError::queue_full()) });
+            return Box::pin(async { Err(ArchiveError::QueueFull) });
         };
         let result = self.spawn(async move |worker| {
             let _room = room;

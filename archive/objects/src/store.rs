@@ -1,8 +1,7 @@
 //! The interface of every kind of archive.
 
+mod error;
 pub mod evidence;
-
-use std::fmt;
 
 use model::api::SessionRow;
 use model::archived::Point;
@@ -18,6 +17,7 @@ use crate::record::RecordDocument;
 use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
 use crate::store::evidence::{Counted, Counter, Holding, Remains};
+pub use error::{ArchiveError, ArchiveResult};
 
 /// An archive. All operations are idempotent. An archive tells lives apart by `created_at` and
 /// `generation`, and does not store their `number`.
@@ -35,8 +35,8 @@ pub trait Store {
     /// Stores events: at least one, in order, without a gap.
     ///
     /// # Errors
-    /// [`ArchiveError::Conflict`] at seq 0 if the archive holds another life of the id, or an erasable
-    /// mark of this life, here and in the next three methods.
+    /// [`ArchiveError::Conflict`] at seq 0 if the archive holds another life of the id, or an
+    /// erasable mark of this life, here and in the next three methods.
     async fn write(
         &self,
         life: &NumberedLife,
@@ -64,8 +64,8 @@ pub trait Store {
     /// is the end of the session's history in the layout `packed`.
     ///
     /// # Errors
-    /// [`ArchiveError::Conflict`] if the archive holds another life of the id, and [`ArchiveError::BadData`]
-    /// if an event does not match its checksum.
+    /// [`ArchiveError::Conflict`] if the archive holds another life of the id, and
+    /// [`ArchiveError::BadData`] if an event does not match its checksum.
     async fn read(
         &self,
         life: &NumberedLife,
@@ -199,41 +199,6 @@ pub struct Stored {
     pub inserted: usize,
 }
 
-pub type ArchiveResult<T> = Result<T, ArchiveError>;
-
-/// Why an operation failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ArchiveError {
-    /// Another event is stored at this seq; 0 for another session of the same id.
-    Conflict(Seq),
-    /// A retry may succeed.
-    Transient(String),
-    /// The store throttles one object, since it was written too often. Others may be written.
-    Throttled(String),
-    /// Retries will fail until an operator changes something.
-    Permanent(String),
-    /// Something that existed is gone: the archive may have been replaced.
-    Vanished(String),
-    /// The requested data is damaged or missing. The archive itself works.
-    BadData(String),
-}
-
-impl fmt::Display for ArchiveError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ArchiveError::Conflict(Seq(0)) => {
-                f.write_str("the archive holds another session with this id")
-            }
-            ArchiveError::Conflict(seq) => write!(f, "another event is stored at seq {seq}"),
-            ArchiveError::Transient(text)
-            | ArchiveError::Throttled(text)
-            | ArchiveError::Permanent(text)
-            | ArchiveError::BadData(text) => f.write_str(text),
-            ArchiveError::Vanished(what) => write!(f, "{what} is missing from the archive"),
-        }
-    }
-}
-
 /// A page of sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Listed {
@@ -244,14 +209,4 @@ pub struct Listed {
     pub damaged: Vec<String>,
     /// Where the next page begins; `None` after the last.
     pub next: Option<String>,
-}
-
-impl ArchiveError {
-    pub fn queue_full() -> ArchiveError {
-        ArchiveError::Transient("the archiver's queue is full".to_owned())
-    }
-
-    pub(crate) fn damaged(key: &str, why: &str) -> ArchiveError {
-        ArchiveError::BadData(format!("object {key} is damaged: {why}"))
-    }
 }

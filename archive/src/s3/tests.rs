@@ -70,7 +70,7 @@ async fn a_full_queue_refuses_calls_until_one_ends() {
     let archiver = open(&store, "events");
     let (release, released) = tokio::sync::oneshot::channel::<()>();
     let large = archiver.call(usize::MAX, async move |_| Ok(released.await.is_ok()));
-    assert_eq!(archiver.call(0, async |_| Ok(())).await, Err(ArchiveError::queue_full()));
+    assert_eq!(archiver.call(0, async |_| Ok(())).await, Err(ArchiveError::QueueFull));
     release.send(()).unwrap();
     assert_eq!(large.await, Ok(true));
     assert_eq!(archiver.call(0, async |_| Ok(())).await, Ok(()));

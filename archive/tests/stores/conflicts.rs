@@ -72,7 +72,7 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     let given: Vec<Event> = given.map(|(seq, json)| Event::new(seq, json)).collect();
     let outcome = client.compare(before, &row, given.clone());
     assert!(
-        matches!(outcome, Err(ArchiveError::BadData(_) | ArchiveError::Transient(_))),
+        matches!(outcome, Err(ArchiveError::WrongArchive(..) | ArchiveError::Replaced)),
         "{outcome:?}"
     );
     for client in [&client, &other] {
@@ -80,7 +80,7 @@ fn a_comparison_checks_the_archive_id(place: &TestArchive) {
     }
     let read =
         |archive| client.perform_read(&Read { archive: Some(archive), ..read(&row, 1, 256) });
-    assert!(matches!(read(before), Err(ArchiveError::BadData(_))));
+    assert_eq!(read(before), Err(ArchiveError::WrongArchive(before, after)));
     assert!(read(after).is_ok());
 }
 

@@ -60,7 +60,7 @@ fn a_deleted_session_is_archived_again_after_an_import(place: &TestArchive) {
         let archive = writer.write(&row, 1, &events(1, 3)).0;
         erase(&leader, &row);
         let late = leader.perform(write(&row, 1, &events(1, 3)));
-        assert!(matches!(late, Err(ArchiveError::BadData(_))), "{late:?}");
+        assert!(matches!(late, Err(ArchiveError::SessionDeleted)), "{late:?}");
         let imported = NumberedLife::of(&row, 9).with_generation(7);
         let job = write_as(imported, &row, 1, &events(1, 3));
         assert_eq!(writer.perform(job), Ok((archive, Seq(3))));

@@ -19,7 +19,7 @@ fn another_cluster_only_reads_until_it_is_given_the_archive(place: &TestArchive)
     let what = Forget::Objects { archive, deleted_at: DELETED_AT };
     let written = other.perform(write(&row, 4, &events(4, 6))).map(drop);
     for outcome in [written, other.forget(life(&crate::place::row("deleted")), what)] {
-        assert!(matches!(outcome, Err(ArchiveError::Permanent(_))), "{outcome:?}");
+        assert!(matches!(outcome, Err(ArchiveError::NotOwner(_))), "{outcome:?}");
     }
     check(&other.read(&row, 1, 3), 1, &events(1, 3));
     assert_eq!(place.browse().all_deletions(), Ok(Vec::new()));
@@ -29,9 +29,6 @@ fn another_cluster_only_reads_until_it_is_given_the_archive(place: &TestArchive)
         owner.status().ownership == Ownership::Rejected { owner: 2 }
     });
     until("the new owner begins", || other.status().ownership == Ownership::Owner);
-    assert!(matches!(
-        owner.perform(write(&row, 4, &events(4, 6))),
-        Err(ArchiveError::Permanent(_))
-    ));
+    assert!(matches!(owner.perform(write(&row, 4, &events(4, 6))), Err(ArchiveError::NotOwner(_))));
     other.write(&row, 4, &events(4, 6));
 }

@@ -128,7 +128,7 @@ fn an_erasure_waits_for_the_packs(place: &TestArchive) {
         let what = Forget::All { archive, deleted_at, waited_micros: 0 };
         client.forget(life(&deleted), what)
     };
-    assert!(matches!(finish(), Err(ArchiveError::Transient(_))));
+    assert!(matches!(finish(), Err(ArchiveError::PacksRemain(_))));
     store(&client, &living, Point::default(), &events(1, 3));
     let archive = client.archive();
     client.perform(async move |worker| worker.remove_pack(archive, &key).await).unwrap();

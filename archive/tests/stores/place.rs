@@ -9,8 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use archive::{
-    ArchiveResult, Archiver, Browser, Holder, Line, NodeDirectory, RecordDocument, Status, Worker,
-    Writer,
+    ArchiveError, ArchiveResult, Archiver, Browser, Holder, Line, NodeDirectory, RecordDocument,
+    Status, Worker, Writer,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -266,9 +266,7 @@ impl Client {
         let start = Instant::now();
         loop {
             match self.read_once(read.clone()) {
-                Err(why) if why.to_string().contains("timeout while reading") => {
-                    assert!(start.elapsed() < TIMEOUT, "{why}");
-                }
+                Err(ArchiveError::ReadTimeout) if start.elapsed() < TIMEOUT => {}
                 outcome => return outcome,
             }
         }

@@ -86,7 +86,10 @@ fn connections_keep_their_permit_until_they_are_closed() {
             let client = &client;
             scope.spawn(move || {
                 let outcome = client.read_once(read(&self::row(&format!("ses_{number}")), 1, 3));
-                assert!(matches!(outcome, Err(ArchiveError::Transient(_))), "{outcome:?}");
+                assert!(
+                    matches!(outcome, Err(ArchiveError::ReadTimeout | ArchiveError::Transient(_))),
+                    "{outcome:?}"
+                );
             });
         }
     });

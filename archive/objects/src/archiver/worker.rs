@@ -166,7 +166,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             true => read(&*self.store).await.map(Some),
             false => Ok(None),
         };
-        self.attempts(ArchiveOperation::Reconcile, read).await?.ok_or_else(replaced)
+        self.attempts(ArchiveOperation::Reconcile, read).await?.ok_or(ArchiveError::Replaced)
     }
 
     /// Sets a node's counter if its count is still `known`, and returns whether it was.
@@ -185,7 +185,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             let new = Counter { count, archive: archive.0, owner, written_at: self.clock.wall().0 };
             self.store.replace_counter(name, known, &new).await.map(Some)
         };
-        self.as_owner(ArchiveOperation::Write, raise).await?.ok_or_else(replaced)
+        self.as_owner(ArchiveOperation::Write, raise).await?.ok_or(ArchiveError::Replaced)
     }
 
     /// Runs an operation that changes the archive.
@@ -201,17 +201,15 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         operation: ArchiveOperation,
         work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
     ) -> ArchiveResult<T> {
-        let refusal =
-            || ArchiveError::Transient("this node may not write to the archive yet".to_owned());
         if !self.board.permits(None) {
-            return Err(refusal());
+            return Err(ArchiveError::NotWritable);
         }
         // An attempt may find another archive.
         let permitted = async |archive| match self.board.permits(Some(archive)) {
             true => work(archive).await.map(Some),
             false => Ok(None),
         };
-        Box::pin(self.as_owner(operation, permitted)).await?.ok_or_else(refusal)
+        Box::pin(self.as_owner(operation, permitted)).await?.ok_or(ArchiveError::NotWritable)
     }
 
     async fn as_owner<T>(
@@ -234,12 +232,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             None => self.board.conflicts(life, false),
             Some(ArchiveError::Conflict(_)) => self.board.conflicts(life, true),
             Some(ArchiveError::BadData(why)) => self.board.rejects(life, why),
-            Some(
-                ArchiveError::Transient(_)
-                | ArchiveError::Throttled(_)
-                | ArchiveError::Permanent(_)
-                | ArchiveError::Vanished(_),
-            ) => {}
+            Some(_) => {}
         }
     }
 
@@ -266,7 +259,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                     self.board.works(tried, self.clock.now());
                     return Ok(value);
                 }
-                Err(error @ (ArchiveError::Conflict(_) | ArchiveError::BadData(_))) => {
+                Err(error) if error.is_of_session() => {
                     self.board.works(tried, self.clock.now());
                     return Err(error);
                 }
@@ -277,7 +270,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 Err(ArchiveError::Vanished(_)) if failed < TRIES => {
                     self.known.borrow_mut().looked = None
                 }
-                Err(ArchiveError::Transient(_)) if failed < tries => {}
+                Err(ArchiveError::Transient(_) | ArchiveError::Replaced) if failed < tries => {}
                 Err(error) => {
                     self.board.fails(tried, &error.to_string(), self.clock.now());
                     return Err(error);
@@ -297,8 +290,4 @@ fn place_of(name: &impl Hash) -> usize {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     usize::try_from(hasher.finish() % TURNS as u64).expect("it is small")
-}
-
-fn replaced() -> ArchiveError {
-    ArchiveError::Transient("the archive was replaced meanwhile".to_owned())
 }

@@ -17,7 +17,11 @@ impl Archive for ArchiveAccess {
             worker.read(Some(archive), (&life, stored), first..=last, nearby).await
         });
         Box::pin(async move {
-            Completion::ArchiveRead { read, result: events.await.map_err(|it| it.to_string()) }
+            let result = events.await.map_err(|error| match error {
+                ArchiveError::Conflict(_) => "the archive holds another life of the id".to_owned(),
+                other => other.to_string(),
+            });
+            Completion::ArchiveRead { read, result }
         })
     }
 

@@ -80,9 +80,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             Ownership::Unknown => unreachable!("each check decides the ownership"),
             Ownership::Claiming { owner }
             | Ownership::Rejected { owner }
-            | Ownership::RejectedCopy { owner } => Err(ArchiveError::Permanent(format!(
-                "the archive belongs to another server, of cluster {owner:016x}"
-            ))),
+            | Ownership::RejectedCopy { owner } => Err(ArchiveError::NotOwner(owner)),
         }
     }
 
@@ -127,12 +125,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     pub(super) async fn check_archive(&self, archive: Option<ArchiveId>) -> ArchiveResult<()> {
         let Some(archive) = archive else { return Ok(()) };
         let found = self.identity().await?.id;
-        if found == archive {
-            return Ok(());
-        }
-        Err(ArchiveError::BadData(format!(
-            "the events are in archive {archive}; this one is {found}"
-        )))
+        if found == archive { Ok(()) } else { Err(ArchiveError::WrongArchive(archive, found)) }
     }
 
     /// The archive's identity, checked again if the last check is too old.
@@ -244,9 +237,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// Confirms that the data was read from this archive, which may have been replaced since the
     /// last check.
     pub(crate) async fn confirm_archive(&self, archive: ArchiveId) -> ArchiveResult<()> {
-        if self.identity_since(self.clock.now()).await?.id == archive {
-            return Ok(());
-        }
-        Err(ArchiveError::Transient("the archive was replaced meanwhile".to_owned()))
+        let found = self.identity_since(self.clock.now()).await?.id;
+        if found == archive { Ok(()) } else { Err(ArchiveError::Replaced) }
     }
 }

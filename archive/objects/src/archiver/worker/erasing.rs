@@ -32,7 +32,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             // This node may not know yet that another one writes packs.
             let moment = asked.saturating_sub(Duration::from_micros(waited_micros));
             if !self.are_packs_gone(moment).await? {
-                return Err(ArchiveError::Transient("packs may still hold the session".to_owned()));
+                return Err(ArchiveError::PacksRemain("the session"));
             }
         }
         self.change(async |_| forgetting::forget(&*self.store, life, what.clone()).await).await
@@ -69,7 +69,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 .are_packs_gone(asked.saturating_sub(Duration::from_micros(waited_micros)))
                 .await?
         {
-            return Err(ArchiveError::Transient("packs may still hold the text".to_owned()));
+            return Err(ArchiveError::PacksRemain("the text"));
         }
         let done =
             self.change(async |_| redacting::redact(&*self.store, life, redactions).await).await;

@@ -56,7 +56,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             let _permit = self.reads.acquire().await;
             self.check_archive(archive).await?;
             let events = self.read_cached(source, wanted.into_inner(), nearby).await;
-            if matches!(events, Err(ArchiveError::Conflict(_) | ArchiveError::BadData(_))) {
+            if events.as_ref().is_err_and(ArchiveError::is_of_session) {
                 self.board.is_unreadable(source.0);
             }
             let events = events?;
@@ -64,9 +64,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             self.check_archive(archive).await.map(|()| events)
         });
         let read = self.clock.timeout(Duration::from_secs(ARCHIVE_READ_SECONDS), read).await;
-        read.ok_or_else(|| {
-            ArchiveError::Transient("timeout while reading from the archive".to_owned())
-        })?
+        read.ok_or(ArchiveError::ReadTimeout)?
     }
 
     async fn read_cached(
@@ -173,8 +171,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         };
         let mut lines: Vec<Line> = self.attempt_read(source, first, read).await?;
         if lines.is_empty() {
-            let text = format!("the archive lacks event {first} of session {}", life.session());
-            return Err(ArchiveError::BadData(text));
+            return Err(ArchiveError::MissingEvent(life.session().clone(), first));
         }
         // Packed objects repeat events of their predecessors.
         lines.sort_by_key(|line| line.seq);

@@ -185,7 +185,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     /// A write that exceeds the whole bound is accepted while it is the only one.
     fn reserve(&self, bytes: usize) -> ArchiveResult<SemaphorePermit<'_>> {
         let bytes = u32::try_from(bytes.min(ARCHIVE_JOBS_BYTES_MAX)).expect("it is some megabytes");
-        self.write_bytes.try_acquire_many(bytes).map_err(|_| ArchiveError::queue_full())
+        self.write_bytes.try_acquire_many(bytes).map_err(|_| ArchiveError::QueueFull)
     }
 
     /// Runs a write of the layout `v1` or of PostgreSQL, after the session's earlier writes.
@@ -196,7 +196,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     ) -> ArchiveResult<T> {
         let _turn = self.turn(life.session()).write().await;
         if self.deleted.borrow().has(life) {
-            return Err(ArchiveError::BadData("the session was deleted".to_owned()));
+            return Err(ArchiveError::SessionDeleted);
         }
         let mut written = self.change(&write).await;
         if matches!(written, Err(ArchiveError::Conflict(_))) {
