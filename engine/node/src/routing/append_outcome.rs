@@ -125,45 +125,36 @@ fn as_answered(first: Appended, events: usize) -> Appended {
 
 /// The answer to a request, made from what a leader has found; `None` if it has found nothing.
 fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
-    if let (What::Do(Command::AppendWith(with)), Reply::Appended(first)) = (&ask.what, &found)
-        && let Appends::Lines(lines) = &with.events
-    {
-        let (count, first) = (lines.lines.len() as u64, first.seq);
-        let last = Seq(first.0 + count.max(1) - 1);
-        return Some(Reply::Lines(LinesReply { count, first, last, stops: false }));
-    }
-    if let (What::Do(Command::AppendWith(with)), Reply::Appended(first)) = (&ask.what, &found)
-        && let Appends::Stream(append) = &with.events
-    {
-        return Some(Reply::Stream(StreamReply {
+    let Reply::Appended(first) = found else {
+        return matches!(found, Reply::Context(_)).then_some(found);
+    };
+    let of_batch = |batch: &AppendBatch| {
+        let first = as_answered(first, batch.events.len());
+        let seqs = (first.seq.0..).take(batch.events.len());
+        Reply::AppendedBatch(seqs.map(|seq| Appended { seq: Seq(seq), ..first }).collect())
+    };
+    let with = match &ask.what {
+        What::Do(Command::AppendWith(with)) => with,
+        What::Do(Command::AppendBatch(batch)) => return Some(of_batch(batch)),
+        What::Do(_) | What::See(_) => return Some(Reply::Appended(as_answered(first, 1))),
+    };
+    Some(match &with.events {
+        Appends::One(_) => Reply::Appended(as_answered(first, 1)),
+        Appends::Batch(batch) => of_batch(batch),
+        Appends::Lines(lines) => {
+            let count = lines.lines.len() as u64;
+            let last = as_answered(first, lines.lines.len()).last_seq;
+            Reply::Lines(LinesReply { count, first: first.seq, last, stops: false })
+        }
+        Appends::Stream(append) => Reply::Stream(StreamReply {
             outcome: StreamOutcome::Taken,
             created_at: ask.created_at,
-            last_seq: as_answered(*first, append.messages.len()).last_seq,
+            last_seq: as_answered(first, append.messages.len()).last_seq,
             closed: with.closes,
             epoch: 0,
             number: None,
-        }));
-    }
-    let batch = match &ask.what {
-        What::Do(Command::AppendBatch(batch)) => Some(&**batch),
-        What::Do(Command::AppendWith(with)) => match &with.events {
-            Appends::One(_) | Appends::Lines(_) | Appends::Stream(_) => None,
-            Appends::Batch(batch) => Some(batch),
-        },
-        What::Do(_) | What::See(_) => None,
-    };
-    match (batch, found) {
-        (Some(batch), Reply::Appended(first)) => {
-            let first = as_answered(first, batch.events.len());
-            let seqs = (first.seq.0..).take(batch.events.len());
-            Some(Reply::AppendedBatch(
-                seqs.map(|seq| Appended { seq: Seq(seq), ..first }).collect(),
-            ))
-        }
-        (None, Reply::Appended(one)) => Some(Reply::Appended(as_answered(one, 1))),
-        (_, found @ Reply::Context(_)) => Some(found),
-        _ => None,
-    }
+        }),
+    })
 }
 
 impl Gateway {
