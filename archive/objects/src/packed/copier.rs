@@ -31,6 +31,8 @@ const SESSIONS_PER_BATCH: usize = 1_024;
 const PARTS_PER_SLICE: usize = 64;
 /// Lets the archive's thread serve reads.
 const SLICE_PAUSE: Duration = Duration::from_millis(1);
+/// The longest time between the turns of two sessions.
+const SESSION_PACE: Duration = Duration::from_millis(10);
 /// Objects of one session before the other sessions have their turn.
 const OBJECTS_PER_TURN: usize = 16;
 
@@ -53,6 +55,11 @@ impl Pace {
         // A session that is written all the time has news once an interval.
         let idle = Duration::from_secs(2 * 60).max(2 * interval).min(age);
         Pace { interval, idle, age, late: Duration::from_secs(10).min(erase_within / 12) }
+    }
+
+    /// The time over which the sessions of a pack or a batch take their turns.
+    fn spread(&self) -> Duration {
+        self.interval.min(self.late) / 4
     }
 
     /// The age at which any node adopts a pack.
@@ -94,7 +101,8 @@ impl Copier {
         let (bytes, has_failed) = (Cell::new(0), Cell::new(false));
         while !round.is_over() && !has_failed.get() {
             let rows = in_turns(round.take(self.unarchived(node).await));
-            each(rows, async |session| {
+            let time = round.share(self.pace.spread(), rows.len());
+            each(node, rows, time, async |session| {
                 if has_failed.get() {
                     return;
                 }
@@ -199,19 +207,23 @@ impl Copier {
         let (stored, is_full) = (RefCell::new(Vec::new()), sessions.len() == SESSIONS_PER_BATCH);
         let retry =
             |life, news, pause| self.waiting.borrow_mut().retry(life, news, due.now + pause);
-        each(sessions.into(), async |(life, news)| match self.store(node, &life, news).await {
-            Storing::Covered => {}
-            Storing::Stored(mark) => {
-                marks.borrow_mut().push(mark);
-                stored.borrow_mut().push((life, news));
+        let is_urgent = is_full || needs_room || sessions.iter().any(|(_, news)| news.is_urgent);
+        let time = if is_urgent { Duration::ZERO } else { self.pace.spread() };
+        each(node, sessions.into(), time, async |(life, news)| {
+            match self.store(node, &life, news).await {
+                Storing::Covered => {}
+                Storing::Stored(mark) => {
+                    marks.borrow_mut().push(mark);
+                    stored.borrow_mut().push((life, news));
+                }
+                Storing::Cut(mark) => {
+                    marks.borrow_mut().push(mark);
+                    is_cut.set(true);
+                    self.waiting.borrow_mut().hurry(life.clone(), due.now, true);
+                    retry(life, news, Duration::ZERO);
+                }
+                Storing::Failed => retry(life, news, self.pace.idle / 4),
             }
-            Storing::Cut(mark) => {
-                marks.borrow_mut().push(mark);
-                is_cut.set(true);
-                self.waiting.borrow_mut().hurry(life.clone(), due.now, true);
-                retry(life, news, Duration::ZERO);
-            }
-            Storing::Failed => retry(life, news, self.pace.idle / 4),
         })
         .await;
         let are_marked = self.confirm_and_mark(node, marks.take()).await;
@@ -225,7 +237,7 @@ impl Copier {
         let covered = self.waiting.borrow_mut().take_covered(abandoned);
         // A pack that cannot be removed now becomes an orphan.
         let remove = async |key: String| drop(node.writer().remove_pack(self.archive, &key).await);
-        each(covered.into(), remove).await;
+        each(node, covered.into(), time, remove).await;
         self.adopt_orphans(node).await || (are_marked && (is_full || is_cut.get()))
     }
 
@@ -406,11 +418,19 @@ async fn read_with_overlap(
     Some(lines)
 }
 
-/// Does some work for each item, for several items at a time.
-async fn each<T>(items: VecDeque<T>, work: impl AsyncFn(T)) {
-    let (workers, items) = (REQUESTS_AT_ONCE.min(items.len()), RefCell::new(items));
+/// Does some work for each item, for several items at a time. It spreads the starts over `time`,
+/// because a burst would take the cores and the disk from appends. Late work does not pause.
+async fn each<T>(node: &impl Node, items: VecDeque<T>, time: Duration, work: impl AsyncFn(T)) {
+    let workers = REQUESTS_AT_ONCE.min(items.len());
+    let pace = SESSION_PACE.min(time / u32::try_from(items.len().max(1)).unwrap_or(u32::MAX));
+    let starts = std::iter::successors(Some(node.now()), |start| Some(*start + pace));
+    let items = RefCell::new(starts.zip(items));
     let worker = async || loop {
-        let Some(item) = items.borrow_mut().pop_front() else { break };
+        let Some((start, item)) = items.borrow_mut().next() else { break };
+        let pause = start.saturating_sub(node.now());
+        if !pause.is_zero() {
+            node.sleep(pause).await;
+        }
         work(item).await;
     };
     join_all((0..workers).map(|_| worker())).await;

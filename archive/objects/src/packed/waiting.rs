@@ -34,7 +34,7 @@ pub(super) struct News {
     bytes: usize,
     /// The first and the last pack with a part of them.
     packs: Option<(u64, u64)>,
-    is_urgent: bool,
+    pub(super) is_urgent: bool,
     /// Whether they are too many for a pack.
     is_large: bool,
     /// After a failure, the time of the next attempt.

@@ -50,8 +50,10 @@ struct Node {
     sessions: RefCell<BTreeMap<SessionId, Session>>,
     /// Seconds for which the node hangs after its next read.
     hang: Cell<u64>,
-    /// The number of further pauses in which all known sessions get their objects.
-    slow_pauses: Cell<u32>,
+    /// The copier's pauses. They do not advance the clock.
+    pauses: RefCell<Vec<Duration>>,
+    /// The number of the pause in which all known sessions get their objects.
+    slow_pause: Cell<usize>,
     /// Microseconds by which its new events are later than those of other nodes.
     delay: u64,
     worker: MemoryWorker,
@@ -65,14 +67,15 @@ impl Node {
         let day = Duration::from_secs(24 * HOUR);
         let copier = Copier::new(ARCHIVE, Pace::new(Duration::from_secs(5), day));
         let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
-        let (sessions, hang, slow_pauses) = Default::default();
+        let (sessions, hang, pauses, slow_pause) = Default::default();
         Node {
             bucket: bucket.clone(),
             objects,
             copier,
             sessions,
             hang,
-            slow_pauses,
+            pauses,
+            slow_pause,
             delay: 0,
             worker: bucket.worker(directory, day, day),
         }
@@ -227,11 +230,11 @@ impl archiver::Node for Node {
 }
 
 impl Clock for Node {
-    async fn sleep(&self, _: Duration) {
-        if 0 < self.slow_pauses.get() {
-            self.slow_pauses.update(|left| left - 1);
+    async fn sleep(&self, time: Duration) {
+        self.pauses.borrow_mut().push(time);
+        if self.pauses.borrow().len() == self.slow_pause.get() {
             self.bucket.now.update(|now| now + Duration::from_secs(2 * MINUTE));
-            self.copier.write_objects(self, false).await;
+            Box::pin(self.copier.write_objects(self, false)).await;
         }
     }
 
@@ -307,13 +310,29 @@ fn a_pack_stays_while_its_sessions_are_being_recorded() {
     let node = Node::on(&Memory::default());
     let stored = || (node.bucket.keys(keys::PACKS).len(), node.bucket.keys(keys::PACKED).len());
     (0..100).for_each(|chat| node.append(&format!("chat {chat}"), 3, "token"));
-    node.slow_pauses.set(1);
+    // The earlier pauses are between the reads of the sessions.
+    node.slow_pause.set(100);
     done(node.copier.write_packs(&node));
     assert_eq!(stored(), (1, 64));
     assert_whole(&node);
     node.flush(0);
     assert_eq!(stored(), (0, 100));
     assert_whole(&node);
+}
+
+#[test]
+fn sessions_take_turns_over_a_quarter_of_the_interval_unless_the_disk_needs_room() {
+    let last_start = Some(Duration::from_millis(1_245));
+    for (needs_room, last_object) in [(false, last_start), (true, None)] {
+        let node = Node::on(&Memory::default());
+        (0..250).for_each(|id| node.append(&id.to_string(), 1, "token"));
+        done(node.copier.write_packs(&node));
+        assert_eq!(node.pauses.take().into_iter().max(), last_start);
+        node.bucket.now.update(|now| now + Duration::from_secs(2 * MINUTE));
+        done(node.copier.write_objects(&node, needs_room));
+        assert_eq!(node.pauses.take().into_iter().max(), last_object);
+        assert_whole(&node);
+    }
 }
 
 #[test]
