@@ -7,7 +7,7 @@
 //! * `has_work` is a cheap check, which spares an idle turn the lending of the parts.
 //! * `poll` does one bounded slice of work, and returns when the job wants the [`Next`].
 //! * `tick` checks deadlines.
-//! * `receive` takes a notice with `Break`, or passes it on with `Continue`.
+//! * `receive` is [offered](Offered) each notice that no earlier job has taken.
 
 pub(super) mod cleanup;
 pub(super) mod compaction;
@@ -24,7 +24,7 @@ pub(super) mod snapshot_install;
 pub(super) mod table_merges;
 pub(super) mod unloading;
 
-use std::ops::{BitOr, BitOrAssign};
+use std::ops::{BitOr, BitOrAssign, ControlFlow};
 
 use model::aligned::AlignedBuffer;
 use model::ids::{GroupId, Seq};
@@ -79,6 +79,9 @@ impl BitOrAssign for Next {
         *self = *self | other;
     }
 }
+
+/// A job takes a notice with `Break`, or passes it on with `Continue`.
+pub(crate) type Offered = ControlFlow<Next, Notice>;
 
 /// An event or a request for whichever job handles it.
 #[derive(Debug)]

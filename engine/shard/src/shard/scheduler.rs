@@ -16,7 +16,7 @@ use std::ops::ControlFlow;
 use model::ids::Now;
 use model::limits::{CHECKPOINT_BYTES_PER_TURN, SLICE_BYTES_MIN};
 
-use crate::shard::jobs::{self, Next, Notice, RECORD_COST_BYTES};
+use crate::shard::jobs::{self, Next, Offered, RECORD_COST_BYTES};
 use crate::shard::{Options, Shard};
 
 /// Turns with output in a row that have no slice.
@@ -179,7 +179,7 @@ impl Shard {
 
     /// A notice that no job takes is a response to work that has ended.
     #[inline(never)]
-    fn deliver_notice(&mut self, now: Now) -> ControlFlow<Next, Notice> {
+    fn deliver_notice(&mut self, now: Now) -> Offered {
         let notice = self.turn.notices.pop_front().expect("a notice waits");
         let notice = offer!(self, snapshot_install, notice, now)?;
         // A lost block must wake the scrub, which checks the ends of its chunk.

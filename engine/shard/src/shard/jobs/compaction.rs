@@ -19,7 +19,7 @@ mod sweep;
 mod visit;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::ControlFlow::{Break, Continue};
 
 use model::aligned::AlignedBuffer;
 use model::ids::{GroupId, Now};
@@ -31,7 +31,7 @@ use self::rule::{Mismatched, Rule};
 use self::survey::{Shares, Survey};
 use self::sweep::{Progress, Sweep};
 use self::visit::Visit;
-use super::{Next, Notice};
+use super::{Next, Notice, Offered};
 use crate::effect::{DiskOp, EvictionOrder, Facts, FileName};
 use crate::files::block_reads::{Purpose, Reads};
 use crate::files::chunk::Format;
@@ -190,12 +190,7 @@ impl Compaction {
         Next::Idle
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        parts: &mut Parts,
-        notice: Notice,
-        _: Now,
-    ) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, _: Now) -> Offered {
         match (notice, &mut self.stage) {
             // During a compaction, the measured size does not show how much will be left.
             (Notice::Evict(order), Stage::Idle) if !parts.files.has_obsolete_chunks() => {

@@ -18,7 +18,7 @@ use raft::{Index, NodeId};
 
 use self::deletions::Deletions;
 use self::marks::Marks;
-use super::{Next, Notice};
+use super::{Next, Notice, Offered};
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::files::file_set::FileSet;
 use crate::readers::tails::Tails;
@@ -84,12 +84,7 @@ impl EarlyChanges {
         Next::Idle
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        parts: &mut Parts,
-        notice: Notice,
-        _: Now,
-    ) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, _: Now) -> Offered {
         let Notice::EarlyChange { from, slot, step } = notice else {
             return ControlFlow::Continue(notice);
         };

@@ -40,7 +40,7 @@ use raft::{Index, Role};
 use self::records::RecordErasure;
 use self::rewriting::Redacted;
 use self::selection::{IDS_PER_RECORD, Selection};
-use super::{Next, Notice};
+use super::{Next, Notice, Offered};
 use crate::effect::{
     BatchNumber, DiskOp, EraseBlocks, EraseError, Facts, FileName, Forget, SegmentNumber,
 };
@@ -210,12 +210,7 @@ impl Erasure {
         Next::Idle
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        parts: &mut Parts,
-        notice: Notice,
-        now: Now,
-    ) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, now: Now) -> Offered {
         let State::Passing(pass) = &mut self.state else { return ControlFlow::Continue(notice) };
         match notice {
             Notice::BlocksErased(file, erased) => pass.blocks_erased(parts, file, erased),

@@ -12,7 +12,7 @@ use model::limits::{KEEPER_COPIES_PER_SHARD, SNAPSHOT_PART_BYTES};
 use model::packed::Block;
 use raft::Index;
 
-use super::{Next, Notice};
+use super::{Next, Notice, Offered};
 use crate::effect::Facts;
 use crate::files::block_reads::{Purpose, Reads};
 use crate::shard::Options;
@@ -112,7 +112,7 @@ impl KeeperCopies {
         self.running.get_mut(&born).expect("its copy runs").1 = Stage::Proposed(group, index);
     }
 
-    pub(crate) fn receive(&mut self, notice: Notice) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, notice: Notice) -> Offered {
         let Notice::BlockRead(Purpose::Keeper(born), block) = notice else {
             return ControlFlow::Continue(notice);
         };

@@ -14,7 +14,7 @@ use model::redaction::{Redaction, TextStep};
 use raft::{Index, NodeId};
 
 use self::deletions::Cursors;
-use super::{Next, Notice, SOON_MICROS};
+use super::{Next, Notice, Offered, SOON_MICROS};
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
 use crate::cluster::peer::PeerMessage;
@@ -140,12 +140,7 @@ impl Receipts {
         Next::again_if(!self.unchecked.is_empty())
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        parts: &mut Parts,
-        notice: Notice,
-        now: Now,
-    ) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, now: Now) -> Offered {
         match notice {
             Notice::ArchiveForgot { number, is_done } => self.end_step(parts, number, is_done, now),
             // Some of its deletions go to another group. The leaders begin again.

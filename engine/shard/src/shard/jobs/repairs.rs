@@ -13,7 +13,7 @@
 //! session and retries by itself. The member with the last copy keeps its files meanwhile.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::ControlFlow::{Break, Continue};
 
 use model::api::Event;
 use model::ids::{ArchiveId, Now, Seq, SessionId};
@@ -21,7 +21,7 @@ use model::limits::{REPAIR_TIMEOUT_MS, REPAIRS_PER_SHARD, SNAPSHOT_SILENCE_MS};
 use model::packed::Block;
 use raft::NodeId;
 
-use super::{Next, Notice};
+use super::{Next, Notice, Offered};
 use crate::cluster::peer::{PeerMessage, Run, SnapshotStep, Want};
 use crate::effect::Facts;
 use crate::files::block_reads::{PendingRead, Purpose, Reads};
@@ -177,12 +177,7 @@ impl Repairs {
         Next::again_if(self.lost.front_mut().and_then(|lost| lost.request.take_if(late)).is_some())
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        parts: &mut Parts,
-        notice: Notice,
-        now: Now,
-    ) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, now: Now) -> Offered {
         match notice {
             Notice::BlockLost(read, damage) => {
                 return Break(self.block_lost(parts, *read, damage, now));

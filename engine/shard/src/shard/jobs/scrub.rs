@@ -13,7 +13,7 @@
 mod circle;
 mod file_check;
 
-use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::ControlFlow::{Break, Continue};
 
 use model::aligned::AlignedBuffer;
 use model::doubling::HashRange;
@@ -21,7 +21,7 @@ use model::ids::{GroupId, Now, Placement};
 
 use self::circle::{Circle, Step};
 use self::file_check::{FileCheck, Progress};
-use super::{Next, Notice};
+use super::{Next, Notice, Offered};
 use crate::effect::{BatchNumber, FileName};
 use crate::files::block_reads::{Purpose, Reads};
 use crate::files::file_set::{Barrier, FileSet};
@@ -125,12 +125,7 @@ impl Scrub {
         Next::Idle
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        parts: &mut Parts,
-        notice: Notice,
-        now: Now,
-    ) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, now: Now) -> Offered {
         match notice {
             // Its read ends after a repair, if the block was damaged.
             Notice::BlockRead(Purpose::Scrub, block) => {

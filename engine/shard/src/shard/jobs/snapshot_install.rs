@@ -25,7 +25,7 @@ mod replacement;
 mod spill;
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::ControlFlow::{Break, Continue};
 
 use model::aligned::AlignedBuffer;
 use model::doubling::HashRange;
@@ -36,7 +36,7 @@ use raft::{Index, NodeId, Snapshot, Term};
 use self::download::Download;
 use self::fetch::Fetch;
 use self::replacement::Replacement;
-use super::{Next, Notice};
+use super::{Next, Notice, Offered};
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{Facts, FileName};
 use crate::files::block_reads::Reads;
@@ -199,12 +199,7 @@ impl SnapshotInstall {
         next
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        parts: &mut Parts,
-        notice: Notice,
-        now: Now,
-    ) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, now: Now) -> Offered {
         let end = match (notice, &mut self.running) {
             (Notice::Snapshot { from, slot, step }, running) => match (*step, running) {
                 (SnapshotStep::Offer { number, last }, _) => {

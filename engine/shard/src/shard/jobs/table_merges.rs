@@ -7,7 +7,7 @@ use std::sync::Arc;
 use model::aligned::AlignedBuffer;
 use model::ids::Now;
 
-use super::{Next, Notice};
+use super::{Next, Notice, Offered};
 use crate::effect::{DiskOp, Facts, FileName};
 use crate::files::file_set::locks::{Lock, Token};
 use crate::files::file_set::{FileSet, MergedTables};
@@ -109,12 +109,7 @@ impl TableMerges {
         Next::again_if(progress == Ok(true))
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        parts: &mut Parts,
-        notice: Notice,
-        now: Now,
-    ) -> ControlFlow<Next, Notice> {
+    pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, now: Now) -> Offered {
         if let (Notice::FileRead(read, bytes), Some((Running::Merge(merge), _))) =
             (&notice, &mut self.running)
             && let Err(damage) = merge.done(*read, bytes.as_ref().map(AlignedBuffer::as_slice))
