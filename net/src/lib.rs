@@ -50,9 +50,9 @@ pub use contexts::ContextSockets;
 pub use http::meters::exposition::{Exposition, ExpositionError};
 pub use operator::startup_listener::{StartingNode, StartupListener};
 pub use operator::{
-    ArchiveBacklog, ArchiveLookup, ArchiveOwnership, ArchiveState, ArchiveWatch, Bounds,
-    FoundSession, IMPORT_BATCH_SESSIONS_MAX, Lookup, MarkedLife, MarkedRange, Operator,
-    OperatorConfig, Position, PositionQuery, Reconciliation, Startup,
+    ArchiveBacklog, ArchiveLookup, ArchiveState, ArchiveWatch, Bounds, FoundSession,
+    IMPORT_BATCH_SESSIONS_MAX, Lookup, MarkedLife, MarkedRange, Operator, OperatorConfig, Position,
+    PositionQuery, Reconciliation, Startup,
 };
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
 pub use sessions::Notices;

@@ -50,7 +50,7 @@ use serde_json::{Map, Value, json};
 use sessions::Notices;
 use sessions::auth::Auth;
 
-pub use archive::{ArchiveBacklog, ArchiveOwnership, ArchiveState, ArchiveWatch};
+pub use archive::{ArchiveBacklog, ArchiveState, ArchiveWatch};
 pub(crate) use follow::follow;
 pub(crate) use gauges::{follow_other_archive, measure};
 pub use import::{

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+pub use model::archived::Ownership;
 use model::ids::ArchiveId;
 pub use note::{Holder, OwnerNote, Seat};
 
@@ -22,29 +23,6 @@ use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// The longest time between two checks of a node.
 pub const CHECK_MAX: Duration = Duration::from_secs(10);
-
-/// A server's relation to its archive.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Ownership {
-    /// The server has not checked yet.
-    #[default]
-    Unknown,
-    Owner,
-    /// The server waits for the cluster `owner` to reject its claim. Here and below, `owner` is
-    /// the server's own cluster if another directory has the seat.
-    Claiming {
-        owner: u64,
-    },
-    /// The cluster `owner` runs, or has taken the archive over. The server claims again only after
-    /// a restart: otherwise a drill would take the archive while the owner restarts.
-    Rejected {
-        owner: u64,
-    },
-    /// The same for a copy of a directory. It never claims again, also after a restart.
-    RejectedCopy {
-        owner: u64,
-    },
-}
 
 /// The data directory of a node.
 #[derive(Debug, Clone)]

@@ -22,6 +22,7 @@ use runtime::rt;
 use shard::effect::EvictionOrder;
 use tokio::sync::mpsc;
 
+use crate::backlog::Backlog;
 use crate::disk_budget::DiskBudget;
 use reconciling::Reconciling;
 
@@ -29,6 +30,7 @@ use reconciling::Reconciling;
 #[derive(Debug, Clone)]
 pub(crate) struct Archiving {
     pub(crate) archiver: Archiver,
+    pub(crate) backlog: Backlog,
     pub(crate) schedule: Schedule,
     /// The limit of the node's disk usage.
     pub(crate) budget: DiskBudget,
@@ -50,7 +52,8 @@ struct Core<'a> {
 impl Archiving {
     /// Starts the tasks for the calling core, and serves their requests until the server stops.
     pub(crate) async fn run(self, gateway: Gateway) {
-        let Archiving { archiver, schedule, budget, reconciling } = self;
+        let Archiving { archiver, backlog, schedule, budget, reconciling } = self;
+        rt::spawn_local(backlog.count(gateway.clone()));
         let (calls, mut received) = mpsc::channel::<Call<Gateway>>(ARCHIVE_CALLS_PER_CORE);
         let number = gateway.core();
         let shards = gateway.placement().shards();

@@ -4,10 +4,10 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::{Archiver, Clock, Ownership, SystemClock};
+use archive::{Archiver, Clock, SystemClock};
 use model::api::Unarchived;
-use net::{ArchiveBacklog, ArchiveOwnership, ArchiveState, ArchiveWatch};
-use node::{Gateway, ListenerTask};
+use net::{ArchiveBacklog, ArchiveState, ArchiveWatch};
+use node::Gateway;
 use runtime::rt;
 
 /// The time between two counts, each of which visits all sessions with unarchived events.
@@ -42,13 +42,7 @@ impl Backlog {
             id: status.id,
             layout: status.layout.map(|layout| layout.name()),
             cluster: status.cluster,
-            ownership: match status.ownership {
-                Ownership::Unknown => ArchiveOwnership::Unknown,
-                Ownership::Owner => ArchiveOwnership::Owner,
-                Ownership::Claiming { owner } => ArchiveOwnership::Claiming { owner },
-                Ownership::Rejected { owner } => ArchiveOwnership::Rejected { owner },
-                Ownership::RejectedCopy { owner } => ArchiveOwnership::RejectedCopy { owner },
-            },
+            ownership: status.ownership,
             holder: serde_json::json!(status.holder),
             unrestored: status.unrestored,
             error: status.error,
@@ -69,15 +63,8 @@ impl Backlog {
         })
     }
 
-    /// The same task, with a counter on each core.
-    pub(crate) fn counted_beside(self, task: ListenerTask) -> ListenerTask {
-        Arc::new(move |gateway| {
-            rt::spawn_local(self.clone().count(gateway.clone()));
-            task(gateway)
-        })
-    }
-
-    async fn count(self, gateway: Gateway) {
+    /// Counts for the calling core, until the server stops.
+    pub(crate) async fn count(self, gateway: Gateway) {
         let board = self.archiver.board();
         while !gateway.stopping() {
             let archive = board.wait_for(|| board.status().id).await;

@@ -141,8 +141,7 @@ fn serve(
     let cluster = membership.for_shards(&config, &intent);
     let place = (membership.cluster(), cluster.is_alone());
     let reconciling = Reconciling::prepare(&config, &data_dir, place, memory, &mut shards);
-    let archiving =
-        start_archiver(&config, data_dir.path(), membership.cluster(), is_copy, &reconciling)?;
+    let archiving = start_archiver(&config, cores, membership.cluster(), is_copy, &reconciling)?;
     let archive = archiving.as_ref().map(|archiving| archiving.archiver.clone());
     let access = archive.clone().map(|archiver| Arc::new(ArchiveAccess(archiver)));
     let settings = Settings {
@@ -166,7 +165,6 @@ fn serve(
         links: links.clone(),
         keeper: Some(SettingsFile::start(data_dir.path()).map_err(Failure::failed)?),
     });
-    let backlog = archiving.as_ref().map(|archiving| Backlog::new(&archiving.archiver, cores));
     let notices = certificates::watch(&config, tls.clone(), membership.credentials());
     let notices = notices.map_err(Failure::failed)?;
     let (own_tokens, rate) = (config.own_tokens.as_ref(), config.rates);
@@ -176,7 +174,7 @@ fn serve(
     let disk_watch = disk_watch(&config, data_dir.path(), archiving.as_ref())?;
     let disk_notices = disk_watch.as_ref().map(|watch| watch.notices.clone()).unwrap_or_default();
     let operator = operator
-        .with_archive(backlog.as_ref().map(Backlog::watch))
+        .with_archive(archiving.as_ref().map(|it| it.backlog.watch()))
         .with_archive_lookup(access.map(|it| it as Arc<dyn ArchiveLookup>))
         .with_reconciliation(reconciling.operator)
         .with_bounds(Bounds {
@@ -194,10 +192,6 @@ fn serve(
     let services =
         Services { tls, auth, exposition, operator, links, archiving, disk_watch, webhooks };
     let (task, opened, serving) = listeners::of(&config, audience, cores, services);
-    let task = match backlog {
-        Some(backlog) => backlog.counted_beside(task),
-        None => task,
-    };
     let node = Cores::start_on(threads, &settings, shards, task)?;
     node.stopper().status().set_provenance(provenance);
     guard.watch(node.stopper());
@@ -275,7 +269,7 @@ fn startup_listener(
 /// Starts archiving, if an archive is configured.
 fn start_archiver(
     config: &ServeConfig,
-    data_dir: &Path,
+    cores: u32,
     cluster: u64,
     is_copy: bool,
     reconciling: &Reconciling,
@@ -291,16 +285,12 @@ fn start_archiver(
     let schedule = Schedule {
         pace: Pace::new(Duration::from_millis(settings.flush_interval_ms), config.erase_within),
         linger: Duration::from_millis(settings.linger_ms),
-        wants_packed: settings.layout == config::ArchiveLayout::Packed
-            && !matches!(settings.adapter, Adapter::Postgres(_)),
         erase_within: config.erase_within,
     };
-    Ok(Some(Archiving {
-        archiver,
-        schedule,
-        budget: DiskBudget::start(data_dir, settings.disk_max_bytes).map_err(Failure::failed)?,
-        reconciling: reconciling.clone(),
-    }))
+    let backlog = Backlog::new(&archiver, cores);
+    let budget =
+        DiskBudget::start(&config.data_dir, settings.disk_max_bytes).map_err(Failure::failed)?;
+    Ok(Some(Archiving { archiver, backlog, schedule, budget, reconciling: reconciling.clone() }))
 }
 
 /// Watches the bound of the data directory. Without an archive there is none, unless it is set.

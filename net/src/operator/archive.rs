@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::archived::Ownership;
 use model::health::Cause;
 use model::ids::{ArchiveId, SessionId};
 use serde_json::{Value, json};
@@ -25,7 +26,7 @@ pub struct ArchiveState {
     pub layout: Option<&'static str>,
     /// The id by which the archive knows this cluster.
     pub cluster: u64,
-    pub ownership: ArchiveOwnership,
+    pub ownership: Ownership,
     /// How the archive knows this node and its directory. `archive take-over` needs it.
     pub holder: Value,
     /// Some sessions of a former owner that this cluster has not restored.
@@ -45,27 +46,6 @@ pub struct ArchiveState {
     pub refused: Vec<SessionId>,
 }
 
-/// Whether this cluster may write to its archive. `owner` is the id of another cluster, or of this
-/// one if two servers run on copies of one data directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ArchiveOwnership {
-    /// The archive was not reached yet, or some nodes run a version without owners.
-    Unknown,
-    Owner,
-    /// This cluster becomes the owner unless the present owner responds.
-    Claiming {
-        owner: u64,
-    },
-    /// The owner is running, and has rejected this cluster's claim.
-    Rejected {
-        owner: u64,
-    },
-    /// The same for a copy of a data directory, which never claims again.
-    RejectedCopy {
-        owner: u64,
-    },
-}
-
 /// What is not archived yet.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ArchiveBacklog {
@@ -76,7 +56,7 @@ pub struct ArchiveBacklog {
 
 impl ArchiveState {
     pub(super) fn owns(&self, archive: ArchiveId) -> bool {
-        self.id == Some(archive) && self.ownership == ArchiveOwnership::Owner
+        self.id == Some(archive) && self.ownership == Ownership::Owner
     }
 
     /// The JSON for other nodes and for operators.
@@ -84,10 +64,10 @@ impl ArchiveState {
         let refused: Vec<&str> =
             self.refused.iter().take(NAMED_MAX).map(SessionId::as_str).collect();
         let (ownership, owner) = match self.ownership {
-            ArchiveOwnership::Unknown => ("unknown", None),
-            ArchiveOwnership::Owner => ("owner", Some(self.cluster)),
-            ArchiveOwnership::Claiming { owner } => ("claiming", Some(owner)),
-            ArchiveOwnership::Rejected { owner } | ArchiveOwnership::RejectedCopy { owner } => {
+            Ownership::Unknown => ("unknown", None),
+            Ownership::Owner => ("owner", Some(self.cluster)),
+            Ownership::Claiming { owner } => ("claiming", Some(owner)),
+            Ownership::Rejected { owner } | Ownership::RejectedCopy { owner } => {
                 ("rejected", Some(owner))
             }
         };
@@ -96,7 +76,7 @@ impl ArchiveState {
             "place": self.place,
             "layout": self.layout,
             "ownership": ownership,
-            "is_rejected_copy": matches!(self.ownership, ArchiveOwnership::RejectedCopy { .. }),
+            "is_rejected_copy": matches!(self.ownership, Ownership::RejectedCopy { .. }),
             "holder": self.holder,
             "unrestored": self.unrestored.iter().map(SessionId::as_str).collect::<Vec<_>>(),
             "owner": owner.map(hex),

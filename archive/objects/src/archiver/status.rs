@@ -22,7 +22,7 @@ const THROTTLED_MAX: Duration = Duration::from_secs(10 * 60);
 /// A failed write that is not retried for this long is no longer needed, or is another node's now.
 const WRITE_RETRY_MAX: Duration = Duration::from_secs(3 * 60);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
     /// `local`, `s3` or `postgres`.
     pub kind: &'static str,
@@ -108,15 +108,15 @@ impl Status {
 /// The status, updated by the archiver's thread.
 #[derive(Debug)]
 pub struct StatusBoard {
+    pub(crate) directory: NodeDirectory,
     inner: Mutex<Inner>,
     /// Unlike a `watch`, it wakes in a fixed order, which the simulator needs.
     changed: Notify,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
     status: Status,
-    directory: NodeDirectory,
     /// The last error of each operation, if its last attempt failed.
     errors: BTreeMap<ArchiveOperation, String>,
     write_failed_at: Duration,
@@ -168,43 +168,9 @@ impl StatusBoard {
         cluster: u64,
         directory: NodeDirectory,
     ) -> StatusBoard {
-        let status = Status {
-            kind,
-            place,
-            id: None,
-            conditional: None,
-            layout: None,
-            cluster,
-            ownership: Ownership::Unknown,
-            holder: directory.holder,
-            is_inherited: false,
-            unrestored: Vec::new(),
-            error: None,
-            refuses_writes: false,
-            refuses_reads: false,
-            advice: None,
-            since: Duration::ZERO,
-            conflicts: Vec::new(),
-            permit: None,
-        };
-        let (errors, conflicts) = (BTreeMap::new(), BTreeSet::new());
-        let (differing, rejected) = (BTreeSet::new(), BTreeSet::new());
-        let inner = Mutex::new(Inner {
-            status,
-            directory,
-            errors,
-            write_failed_at: Duration::ZERO,
-            throttled: None,
-            is_throttling_logged: false,
-            conflicts,
-            differing,
-            rejected,
-            has_new_difference: false,
-            lacks_identity: false,
-            loss_accepted_at: Micros(0),
-            changes: 0,
-        });
-        StatusBoard { inner, changed: Notify::new() }
+        let status = Status { kind, place, cluster, holder: directory.holder, ..Status::default() };
+        let inner = Mutex::new(Inner { status, ..Inner::default() });
+        StatusBoard { directory, inner, changed: Notify::new() }
     }
 
     /// Waits until `find` returns a value. It runs again after each failure or conflict, and after
@@ -368,10 +334,6 @@ impl StatusBoard {
             tracing::warn!(archive = inner.status.place, "{advice}");
         }
         inner.status.advice = advice;
-    }
-
-    pub(crate) fn directory(&self) -> NodeDirectory {
-        self.inner().directory.clone()
     }
 
     pub(crate) fn set_unrestored(&self, sessions: Vec<SessionId>) {

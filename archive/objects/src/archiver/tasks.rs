@@ -29,8 +29,6 @@ pub struct Schedule {
     /// How long a session's events wait for more events before they are archived.
     pub linger: Duration,
     pub erase_within: Duration,
-    /// Whether the settings ask for the layout `packed`, of an archive that can have it.
-    pub wants_packed: bool,
 }
 
 /// Runs the tasks for one core, and never returns. Those of the whole node use the first core.

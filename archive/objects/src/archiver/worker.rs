@@ -55,7 +55,7 @@ pub struct WorkerSettings {
 pub struct Worker<S, C> {
     store: Rc<S>,
     clock: C,
-    settings: WorkerSettings,
+    pub(super) settings: WorkerSettings,
     board: Arc<StatusBoard>,
     /// The last read of events that has failed.
     failed_read: RefCell<Option<(NumberedLife, Option<Point>, Seq)>>,

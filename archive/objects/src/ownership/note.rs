@@ -36,7 +36,7 @@ pub struct OwnerNote {
 }
 
 /// A node, and the data directory that it runs on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
     /// The tag of the node's name.
     pub node: u32,

@@ -131,3 +131,26 @@ pub fn mark_packed(archive: ArchiveId, marks: Vec<PackedMark>) -> Command {
 pub fn whole_objects(seq: Seq) -> Seq {
     Seq(seq.0.div_ceil(ARCHIVE_OBJECT_EVENTS) * ARCHIVE_OBJECT_EVENTS)
 }
+
+/// A server's relation to its archive.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Ownership {
+    /// The server has not checked yet.
+    #[default]
+    Unknown,
+    Owner,
+    /// The server waits for the cluster `owner` to reject its claim. Here and below, `owner` is
+    /// the server's own cluster if another directory has the seat.
+    Claiming {
+        owner: u64,
+    },
+    /// The cluster `owner` runs, or has taken the archive over. The server claims again only after
+    /// a restart: otherwise a drill would take the archive while the owner restarts.
+    Rejected {
+        owner: u64,
+    },
+    /// The same for a copy of a directory. It never claims again, also after a restart.
+    RejectedCopy {
+        owner: u64,
+    },
+}

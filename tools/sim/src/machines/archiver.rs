@@ -93,10 +93,9 @@ impl Archiver {
             pace: Pace { interval: Duration::from_micros(setup.interval), idle, age, late },
             linger: Duration::ZERO,
             erase_within: Duration::from_secs(6),
-            wants_packed: setup.is_packed && setup.is_upgraded,
         };
-        let (worker, board) =
-            worker(&way, schedule.wants_packed, READ_CACHE.bytes_max, setup.holder);
+        let wants_packed = setup.is_packed && setup.is_upgraded;
+        let (worker, board) = worker(&way, wants_packed, READ_CACHE.bytes_max, setup.holder);
         let is_upgraded = Cell::new(setup.is_upgraded);
         let checks = Checks::default();
         let archiver = Rc::new(Archiver { way, setup, worker, board, is_upgraded, checks });
@@ -122,7 +121,7 @@ impl Archiver {
         tasks.begin(Rc::clone(&archiver).read_earlier_lives());
         if archiver.setup.is_packed {
             tasks.begin(Rc::clone(&archiver).restore_promised());
-            if !schedule.wants_packed {
+            if !wants_packed {
                 tasks.begin(Rc::clone(&archiver).switch_with_upgrade());
             }
         }

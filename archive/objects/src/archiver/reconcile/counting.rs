@@ -80,7 +80,7 @@ impl<H: Host> Reconciler<'_, H> {
         if !is_candidate {
             return Ok(false);
         }
-        let own = board.directory().holder;
+        let own = board.directory.holder;
         let note = self.inspect(archive, async |store| match store.owner().await {
             // A damaged note must not stop the comparison.
             Err(ArchiveError::Permanent(_)) => Ok(None),

@@ -162,7 +162,7 @@ impl<N: Node> Rounds<'_, N> {
     /// The archive that takes this core's rounds now, if there is one.
     fn archive(&self) -> Option<ArchiveId> {
         let status = self.node.status();
-        let is_v1 = !self.schedule.wants_packed && status.layout == Some(Layout::V1);
+        let is_v1 = !self.node.worker().settings.wants_packed && status.layout == Some(Layout::V1);
         status.id.filter(|_| is_v1 && status.may_write())
     }
 }

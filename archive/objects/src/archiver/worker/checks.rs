@@ -97,12 +97,11 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let check_ms =
             u64::try_from(self.settings.check_pause.as_millis()).expect("it is some seconds");
         let cluster = self.board.cluster();
-        let directory = self.board.directory();
         let first_attempt = Cell::new(*known);
         *known = known.map(|(archive, claim, at)| (archive, claim.interrupted(), at));
         let check = async |archive| {
             let random = self.clock.random().max(1);
-            let own = Claimant { cluster, check_ms, random, directory: &directory };
+            let own = Claimant { cluster, check_ms, random, directory: &self.board.directory };
             let known = first_attempt.take().or(*known);
             let claim = known.filter(|known| known.0 == archive).map(|known| known.1);
             let claim = claim.unwrap_or_else(|| Claim::new(own, archive));
@@ -176,7 +175,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             }
         }
         let is_rejected = self.board.is_rejected();
-        let has_archived = self.board.directory().has_archived || known.is_some();
+        let has_archived = self.board.directory.has_archived || known.is_some();
         if (is_rejected || has_archived)
             && self.store.id().await?.is_none()
             && (is_rejected || self.store.remains().await? != Remains::NoSession)
