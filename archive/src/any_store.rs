@@ -20,7 +20,7 @@ use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
 use objects::store::evidence::{Counted, Counter, Holding, Remains};
-use objects::store::{ArchiveResult, Identity, Listed, Store, Stored};
+use objects::store::{ArchiveResult, Identity, Listed, MarkPage, Store, Stored};
 
 use crate::directory::Directory;
 use crate::postgres::Postgres;
@@ -132,8 +132,7 @@ impl Store for AnyStore {
         remains() -> Remains;
         create_identity(proven: Option<ArchiveId>) -> ();
         write(life: &NumberedLife, row: &SessionRow, lines: &[Line]) -> Stored;
-        write_session(life: &NumberedLife, row: &SessionRow) -> ();
-        write_context(life: &NumberedLife, row: &SessionRow, state: &ContextState) -> ();
+        write_session(life: &NumberedLife, row: &SessionRow, context: Option<&ContextState>) -> ();
         write_record(record: &RecordDocument) -> ();
         read(life: &NumberedLife, stored: Option<Point>, first: Seq, last: Seq) -> Vec<Line>;
         mark_deleted(mark: &DeletionMark) -> ();
@@ -147,9 +146,9 @@ impl Store for AnyStore {
         owner() -> Option<OwnerNote>;
         id() -> Option<ArchiveId>;
         deletions(session: &SessionId) -> Vec<DeletionMark>;
-        all_deletions(after: Option<&str>) -> (Vec<DeletionMark>, Option<String>);
+        all_deletions(after: Option<&str>) -> MarkPage<DeletionMark>;
         redactions(session: &SessionId) -> Vec<RedactionMark>;
-        all_redactions(after: Option<&str>) -> (Vec<RedactionMark>, Option<String>);
+        all_redactions(after: Option<&str>) -> MarkPage<RedactionMark>;
         session(session: &SessionId) -> Option<SessionDocument>;
         context(session: &SessionId) -> Option<ContextDocument>;
         record(session: &SessionId) -> Option<RecordDocument>;

@@ -37,7 +37,9 @@ use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
 use objects::store::evidence::{Counted, Counter, Holding, Remains};
-use objects::store::{ArchiveError, ArchiveResult, Identity, Layout, Listed, Store, Stored};
+use objects::store::{
+    ArchiveError, ArchiveResult, Identity, Layout, Listed, MarkPage, Store, Stored,
+};
 use pool::Pool;
 use schema::Schema;
 use sessions::DocumentColumn;
@@ -172,17 +174,14 @@ impl Store for Postgres {
         Ok(Stored { last: lines[lines.len() - 1].seq, inserted })
     }
 
-    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> ArchiveResult<()> {
-        self.upsert_session(life, row).await.map(drop)
-    }
-
-    async fn write_context(
+    async fn write_session(
         &self,
         life: &NumberedLife,
         row: &SessionRow,
-        state: &ContextState,
+        context: Option<&ContextState>,
     ) -> ArchiveResult<()> {
         self.upsert_session(life, row).await?;
+        let Some(state) = context else { return Ok(()) };
         if !self.schema().await?.has_contexts {
             if !self.lacks_contexts.replace(true) {
                 tracing::warn!(
@@ -289,10 +288,7 @@ impl Store for Postgres {
         self.select_marks(&key(session)).await
     }
 
-    async fn all_deletions(
-        &self,
-        after: Option<&str>,
-    ) -> ArchiveResult<(Vec<DeletionMark>, Option<String>)> {
+    async fn all_deletions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<DeletionMark>> {
         let (rows, next) = self.select_mark_page(after).await?;
         let marks: ArchiveResult<Vec<DeletionMark>> =
             rows.into_iter().map(|row| row.mark).collect();
@@ -303,10 +299,7 @@ impl Store for Postgres {
         self.select_redactions(&key(session)).await
     }
 
-    async fn all_redactions(
-        &self,
-        after: Option<&str>,
-    ) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)> {
+    async fn all_redactions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<RedactionMark>> {
         self.select_redaction_page(after).await
     }
 

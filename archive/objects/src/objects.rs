@@ -41,7 +41,9 @@ use crate::record::RecordDocument;
 use crate::redaction::{RedactionMark, Redactions};
 use crate::session::SessionDocument;
 use crate::store::evidence::{Counted, Counter, Holding, Remains};
-use crate::store::{ArchiveError, ArchiveResult, Identity, Layout, Listed, Store, Stored};
+use crate::store::{
+    ArchiveError, ArchiveResult, Identity, Layout, Listed, MarkPage, Store, Stored,
+};
 use crate::{keys, marks, packed};
 
 /// Listings that are kept for further reads.
@@ -221,22 +223,19 @@ impl<B: Bucket> Store for Objects<B> {
         self.write_events(life, lines).await
     }
 
-    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> ArchiveResult<()> {
-        self.must_not_be_deleted(life).await?;
-        sessions::write(&self.bucket, (row, life.generation), self.conditional()).await?;
-        self.open.borrow_mut().put_row(life);
-        Ok(())
-    }
-
-    async fn write_context(
+    async fn write_session(
         &self,
         life: &NumberedLife,
         row: &SessionRow,
-        state: &ContextState,
+        context: Option<&ContextState>,
     ) -> ArchiveResult<()> {
         self.must_not_be_deleted(life).await?;
         let session = (row, life.generation);
-        sessions::write_context(&self.bucket, session, state, self.conditional()).await?;
+        let is_conditional = self.conditional();
+        match context {
+            Some(it) => sessions::write_context(&self.bucket, session, it, is_conditional).await?,
+            None => sessions::write(&self.bucket, session, is_conditional).await?,
+        }
         self.open.borrow_mut().put_row(life);
         Ok(())
     }
@@ -351,10 +350,7 @@ impl<B: Bucket> Store for Objects<B> {
         marks::of_id(&self.bucket, session).await
     }
 
-    async fn all_deletions(
-        &self,
-        after: Option<&str>,
-    ) -> ArchiveResult<(Vec<DeletionMark>, Option<String>)> {
+    async fn all_deletions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<DeletionMark>> {
         let mut page = self.bucket.list(keys::MARKS, after).await?;
         let marks = marks::read_all(&self.bucket, &page.keys).await?;
         Ok((marks, page.keys.pop().filter(|_| page.more)))
@@ -364,10 +360,7 @@ impl<B: Bucket> Store for Objects<B> {
         marks::redactions::of_id(&self.bucket, session).await
     }
 
-    async fn all_redactions(
-        &self,
-        after: Option<&str>,
-    ) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)> {
+    async fn all_redactions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<RedactionMark>> {
         marks::redactions::page(&self.bucket, after).await
     }
 

@@ -36,7 +36,7 @@ pub trait Store {
     ///
     /// # Errors
     /// [`ArchiveError::Conflict`] at seq 0 if the archive holds another life of the id, or an
-    /// erasable mark of this life, here and in the next three methods.
+    /// erasable mark of this life, here and in the next two methods.
     async fn write(
         &self,
         life: &NumberedLife,
@@ -45,15 +45,12 @@ pub trait Store {
     ) -> ArchiveResult<Stored>;
 
     /// Stores a session's current state, unless the archive has a newer one.
-    async fn write_session(&self, life: &NumberedLife, row: &SessionRow) -> ArchiveResult<()>;
-
-    /// Stores the current state of a context or a conversation and its session, unless the archive
-    /// has a newer one.
-    async fn write_context(
+    /// A context or a conversation also has a `context`.
+    async fn write_session(
         &self,
         life: &NumberedLife,
         row: &SessionRow,
-        state: &ContextState,
+        context: Option<&ContextState>,
     ) -> ArchiveResult<()>;
 
     /// Stores the record of a session that the archive has, unless it has a newer record.
@@ -116,20 +113,13 @@ pub trait Store {
     /// The deletion marks of all lives of an id.
     async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionMark>>;
 
-    /// A page of all deletion marks, and where the next page begins.
-    async fn all_deletions(
-        &self,
-        after: Option<&str>,
-    ) -> ArchiveResult<(Vec<DeletionMark>, Option<String>)>;
+    async fn all_deletions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<DeletionMark>>;
 
     /// The redaction marks of all lives of an id.
     async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionMark>>;
 
-    /// A page of all redaction marks, in the order of their lives, and where the next page begins.
-    async fn all_redactions(
-        &self,
-        after: Option<&str>,
-    ) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)>;
+    /// The marks are in the order of their lives.
+    async fn all_redactions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<RedactionMark>>;
 
     /// The current state of the session that has an id in the archive. This method and the
     /// following ones do not look at marks, nor at the layout `packed`.
@@ -198,6 +188,9 @@ pub struct Stored {
     /// How many events were new.
     pub inserted: usize,
 }
+
+/// Some marks, and where the next page begins; `None` after the last.
+pub type MarkPage<M> = (Vec<M>, Option<String>);
 
 /// A page of sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -18,7 +18,7 @@ use objects::packed::catalog::{Catalog, Histories, Marked, must_follow};
 use objects::packed::history::History;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::session::SessionDocument;
-use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, Store};
+use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, MarkPage, Store};
 use tokio::sync::Mutex;
 
 use super::{Attachment, Attachments, Packed, Record, Refused};
@@ -95,27 +95,11 @@ impl Reader {
     }
 
     pub async fn all_deletions(&self) -> ArchiveResult<Vec<DeletionMark>> {
-        let (mut all, mut after) = (Vec::new(), None);
-        loop {
-            let (marks, next) = self.store.all_deletions(after.as_deref()).await?;
-            all.extend(marks);
-            after = next;
-            if after.is_none() {
-                return Ok(all);
-            }
-        }
+        all_pages(async |after| self.store.all_deletions(after).await).await
     }
 
     pub async fn all_redactions(&self) -> ArchiveResult<Vec<RedactionMark>> {
-        let (mut all, mut after) = (Vec::new(), None);
-        loop {
-            let (marks, next) = self.store.all_redactions(after.as_deref()).await?;
-            all.extend(marks);
-            after = next;
-            if after.is_none() {
-                return Ok(all);
-            }
-        }
+        all_pages(async |after| self.store.all_redactions(after).await).await
     }
 
     async fn place(&self, session: &SessionId) -> ArchiveResult<Rc<Place>> {
@@ -410,6 +394,18 @@ impl Reader {
             Place::Deleted => Ok(Vec::new()),
         }
     }
+}
+
+async fn all_pages<M>(
+    page: impl AsyncFn(Option<&str>) -> ArchiveResult<MarkPage<M>>,
+) -> ArchiveResult<Vec<M>> {
+    let (mut all, mut after) = page(None).await?;
+    while after.is_some() {
+        let (marks, next) = page(after.as_deref()).await?;
+        all.extend(marks);
+        after = next;
+    }
+    Ok(all)
 }
 
 fn hash(session: &SessionId) -> u64 {

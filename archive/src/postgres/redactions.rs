@@ -5,7 +5,7 @@ use model::ids::Seq;
 use objects::event::Line;
 use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
-use objects::store::{ArchiveError, ArchiveResult};
+use objects::store::{ArchiveError, ArchiveResult, MarkPage};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -42,7 +42,7 @@ impl Postgres {
     pub(super) async fn select_redaction_page(
         &self,
         after: Option<&str>,
-    ) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)> {
+    ) -> ArchiveResult<MarkPage<RedactionMark>> {
         if !self.schema().await?.has_lives {
             return Ok((Vec::new(), None));
         }

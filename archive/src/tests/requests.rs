@@ -140,7 +140,7 @@ fn each_kind_of_write_has_its_cost() {
         assert_eq!(archive.write(&life(&row), &row, &lines(1, 260)).await.unwrap().inserted, 0);
         cost();
         let quick = self::row("quick");
-        archive.write_session(&life(&quick), &quick).await.unwrap();
+        archive.write_session(&life(&quick), &quick, None).await.unwrap();
         archive.write(&life(&quick), &quick, &lines(1, 10)).await.unwrap();
         assert_eq!(cost(), [2, 2, 0], "a new session whose first events follow");
         let other = open();
@@ -149,7 +149,7 @@ fn each_kind_of_write_has_its_cost() {
         assert_eq!(other.write(&life(&row), &row, &lines(257, 270)).await.unwrap().inserted, 10);
         assert_eq!(cost(), [4, 3, 0], "a session that another node wrote before");
         (row.version, row.updated_at) = (2, Micros(6));
-        other.write_session(&life(&row), &row).await.unwrap();
+        other.write_session(&life(&row), &row, None).await.unwrap();
         assert_eq!(cost(), [3, 2, 0], "the first change of a session");
         other.read(&life(&row), None, Seq(1), Seq(256)).await.unwrap();
         assert_eq!(cost(), [2, 0, 0], "an object and its checksum");
@@ -165,12 +165,12 @@ fn each_kind_of_write_has_its_cost() {
         };
         row.id = SessionId::new("talk").unwrap();
         (row.version, row.updated_at) = (1, row.created_at);
-        other.write_context(&life(&row), &row, &talk).await.unwrap();
+        other.write_session(&life(&row), &row, Some(&talk)).await.unwrap();
         assert_eq!(cost(), [2, 2, 0], "a new conversation");
-        other.write_context(&life(&row), &row, &talk).await.unwrap();
+        other.write_session(&life(&row), &row, Some(&talk)).await.unwrap();
         assert_eq!(cost(), [2, 0, 0], "the start of a node that leads it");
         (talk.context.tombstoned, row.updated_at) = (true, Micros(9));
-        other.write_context(&life(&row), &row, &talk).await.unwrap();
+        other.write_session(&life(&row), &row, Some(&talk)).await.unwrap();
         assert_eq!(cost(), [4, 3, 0], "its first change");
     });
 }

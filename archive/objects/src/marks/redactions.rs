@@ -7,7 +7,7 @@ use model::redaction::Redaction;
 use crate::bucket::{Bucket, Only, delete_all, list_all};
 use crate::keys;
 use crate::redaction::{RedactionMark, Redactions};
-use crate::store::ArchiveResult;
+use crate::store::{ArchiveResult, MarkPage};
 
 pub(crate) async fn write(bucket: &impl Bucket, mark: &RedactionMark) -> ArchiveResult<()> {
     let Redaction { from, to, at } = mark.redaction;
@@ -40,7 +40,7 @@ pub(crate) async fn of_id(
 pub(crate) async fn page(
     bucket: &impl Bucket,
     after: Option<&str>,
-) -> ArchiveResult<(Vec<RedactionMark>, Option<String>)> {
+) -> ArchiveResult<MarkPage<RedactionMark>> {
     let (mut page, mut marks) = (bucket.list(keys::REDACTIONS, after).await?, Vec::new());
     for key in &page.keys {
         let Some((name, life, redaction)) = parse_key(key) else { continue };

@@ -215,7 +215,7 @@ impl Rival {
         let row = SessionRow { created_at: at, updated_at: at, ..row };
         let life = NumberedLife::of(&row, 0);
         if identity.layout == Layout::V1 {
-            let written = self.objects.write_session(&life, &row).await;
+            let written = self.objects.write_session(&life, &row, None).await;
             assert!(written.is_err(), "a stray has replaced a session");
         } else {
             let document = SessionDocument::of(&row, 0);

@@ -59,13 +59,13 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         context: Option<&ContextState>,
     ) -> ArchiveResult<()> {
         let _room = self.reserve(row.bytes() + context.map_or(0, ContextState::bytes))?;
-        let write = async |_| match context.cloned() {
-            Some(mut context) => {
+        let write = async |_| {
+            let mut context = context.cloned();
+            if let Some(context) = &mut context {
                 let later = self.redactions(life).after_state(row.last_seq, row.updated_at);
                 later.mask_window(&mut context.window);
-                self.store.write_context(life, row, &context).await
             }
-            None => self.store.write_session(life, row).await,
+            self.store.write_session(life, row, context.as_ref()).await
         };
         self.in_turn(life, write).await.inspect(|()| self.board.count_change())
     }
