@@ -40,7 +40,7 @@ pub use crate::wal::format::{HardState, LogFloor, LogIdentity, LogPlace, Record,
 pub use crate::wal::recover::{Corruption, Image, Recovered, Recovery, is_foreign};
 pub use crate::wal::segments::Segment;
 
-use crate::effect::{BatchNumber, DiskOp, LogWrite, SegmentNumber};
+use crate::effect::{BatchNumber, LogWrite};
 use crate::wal::format::{Builder, Seal};
 pub(crate) use crate::wal::format::{entry_payload, record_bytes};
 use crate::wal::segments::Segments;
@@ -275,18 +275,6 @@ impl Wal {
         Some(LogWrite { segment, offset, buffer, batch })
     }
 
-    /// From now on, old segments are removed in place of being recycled, up to the one that is
-    /// returned: their content must not stay in files. Also returns the operations for those that
-    /// wait to be recycled.
-    pub fn renew(&mut self) -> (SegmentNumber, Vec<DiskOp>) {
-        self.segments.renew()
-    }
-
-    /// Removes the segments that wait to be recycled. New ones must then be filled with zeros.
-    pub fn shrink(&mut self) -> Vec<DiskOp> {
-        self.segments.shrink()
-    }
-
     /// A batch without records that begins the next segment. `None` while a batch is in flight or
     /// records wait: those fill the segment in time, or can be moved on later.
     pub fn begin_segment(&mut self) -> Option<LogWrite> {
@@ -297,11 +285,6 @@ impl Wal {
         let building = self.building();
         self.batches.push_back(building);
         self.submit()
-    }
-
-    /// The oldest segment that holds batches.
-    pub fn oldest_segment(&self) -> Option<SegmentNumber> {
-        self.segments.oldest()
     }
 
     /// The newest batch that takes records or was written.
@@ -326,42 +309,6 @@ impl Wal {
         }
     }
 
-    /// Segments that hold batches.
-    pub fn segments_in_use(&self) -> usize {
-        self.segments.in_use()
-    }
-
-    /// Whether there is a spare segment, or one can still be made. If not, new appends are refused,
-    /// so that the rest of the current segment is left for votes.
-    pub fn has_room(&self) -> bool {
-        self.segments.has_room()
-    }
-
-    /// Whether anything could be written since the log was opened: the disk first has to make a
-    /// segment.
-    pub fn has_begun(&self) -> bool {
-        self.segments.has_begun()
-    }
-
-    /// The disk operation that prepares the next spare segment in time, if one is needed. After a
-    /// failure it is returned again, so the caller decides when to retry. `frees` means that
-    /// accepted records will allow old segments to be released once they are durable: a full log
-    /// accepts those all the same.
-    pub fn segments_wanted(&mut self, frees: bool) -> Option<DiskOp> {
-        let next_bytes = self.batches.front().map_or(0, |batch| batch.builder.bytes());
-        self.segments.wanted(frees, next_bytes.next_multiple_of(BLOCK_BYTES))
-    }
-
-    /// Notes that a requested segment can be written to.
-    pub fn segment_ready(&mut self, number: SegmentNumber) {
-        self.segments.ready(number);
-    }
-
-    /// Notes that there was no room for a requested segment.
-    pub fn prepare_failed(&mut self, number: SegmentNumber) {
-        self.segments.failed(number);
-    }
-
     /// Where a scan must begin once a checkpoint covers each group's entries up to
     /// `covered(group)`. The checkpoint stores this floor.
     ///
@@ -375,31 +322,6 @@ impl Wal {
     /// Whether a checkpoint that covers each group up to `covered(group)` would release a segment.
     pub fn would_release(&self, covered: impl Fn(GroupId) -> u64) -> bool {
         let floor = self.segments.floor_after(covered, self.durable);
-        floor.is_some_and(|floor| self.segments.oldest() < Some(floor.segment))
-    }
-
-    /// The groups that would keep the oldest segment if a checkpoint covered each group up to
-    /// `covered(group)`.
-    pub fn pinning(&self, covered: impl Fn(GroupId) -> u64) -> Vec<GroupId> {
-        self.segments.pinning(covered)
-    }
-
-    /// The current segment. The next batch goes there, or to the spare if it does not fit.
-    pub fn current_segment(&self) -> Option<SegmentNumber> {
-        self.segments.current()
-    }
-
-    /// Notes that all entries of a group that no checkpoint covers were rewritten since `from` was
-    /// the current segment, and are durable.
-    pub fn note_rewritten(&mut self, group: GroupId, from: SegmentNumber) {
-        self.segments.note_rewritten(group, from);
-    }
-
-    /// Releases the segments before `floor`. This must be the floor stored in a checkpoint that is
-    /// already durable: recovery needs every segment from there on, and a newly computed floor
-    /// could be later than the stored one. Returns the operations for the disk.
-    pub fn release(&mut self, floor: LogFloor) -> Vec<DiskOp> {
-        assert!(floor.batch <= self.durable, "the floor is durable");
-        self.segments.release(floor)
+        floor.is_some_and(|floor| self.oldest_segment() < Some(floor.segment))
     }
 }

@@ -8,56 +8,35 @@ use crate::wal::format::{Batch, Damage, Header, LogIdentity};
 use crate::wal::recover::LogDamage;
 
 /// The batches of one segment from its start, each with its offset. The last item is the place
-/// where no further batch follows, unless the segment is completely full.
-#[derive(Debug, Clone)]
-pub struct Batches<'a> {
+/// where no further batch follows, unless the segment is completely full. Any bytes are accepted.
+pub fn batches(
     identity: LogIdentity,
     segment: SegmentNumber,
-    image: &'a [u8],
-    offset: usize,
-    newest: Option<Batch<'a>>,
-}
-
-/// Iterates over the `image` of a segment's file. Any bytes are accepted.
-pub fn batches(identity: LogIdentity, segment: SegmentNumber, image: &[u8]) -> Batches<'_> {
-    Batches { identity, segment, image, offset: 0, newest: None }
-}
-
-impl<'a> Iterator for Batches<'a> {
-    type Item = Result<(usize, Batch<'a>), LogDamage>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (segment, offset) = (self.segment, self.offset);
-        if self.image.len() <= offset {
+    image: &[u8],
+) -> impl Iterator<Item = Result<(usize, Batch<'_>), LogDamage>> {
+    let (mut next, mut newest) = (0, None);
+    std::iter::from_fn(move || {
+        let offset = next;
+        if image.len() <= offset {
             return None;
         }
-        let batch = Batch::read(self.identity, segment, self.image, offset);
-        match batch.and_then(|batch| self.follows(batch)) {
-            Ok(batch) => {
-                self.newest = Some(batch);
-                self.offset += batch.bytes;
-                Some(Ok((offset, batch)))
-            }
-            Err(found) => {
-                self.offset = self.image.len();
-                Some(Err(LogDamage { segment, offset, found }))
-            }
-        }
-    }
+        let batch = Batch::read(identity, segment, image, offset).and_then(|it| after(newest, it));
+        newest = batch.ok();
+        next = batch.map_or(image.len(), |batch| offset + batch.bytes);
+        Some(batch.map(|it| (offset, it)).map_err(|found| LogDamage { segment, offset, found }))
+    })
 }
 
-impl<'a> Batches<'a> {
-    /// The batch, if it follows the one before it.
-    fn follows(&self, batch: Batch<'a>) -> Result<Batch<'a>, Damage> {
-        let Some(newest) = &self.newest else { return Ok(batch) };
-        if newest.header.batch.0.checked_add(1) != Some(batch.header.batch.0) {
-            return Err(Damage::Number(batch.header.batch));
-        }
-        if newest.chain != batch.header.previous {
-            return Err(Damage::Chain);
-        }
-        Ok(batch)
+/// The batch, if it follows the one before it.
+fn after<'a>(newest: Option<Batch<'a>>, batch: Batch<'a>) -> Result<Batch<'a>, Damage> {
+    let Some(newest) = newest else { return Ok(batch) };
+    if newest.header.batch.0.checked_add(1) != Some(batch.header.batch.0) {
+        return Err(Damage::Number(batch.header.batch));
     }
+    if newest.chain != batch.header.previous {
+        return Err(Damage::Chain);
+    }
+    Ok(batch)
 }
 
 /// Every header with a correct checksum at a multiple of `BLOCK_BYTES` of `image`, with its offset,

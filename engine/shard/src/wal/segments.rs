@@ -12,9 +12,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use model::ids::GroupId;
-use model::limits::SEGMENTS_MAX;
+use model::limits::{BLOCK_BYTES, SEGMENTS_MAX};
 
 use crate::effect::{BatchNumber, DiskOp, SegmentNumber};
+use crate::wal::Wal;
 use crate::wal::format::LogFloor;
 
 /// A segment that holds batches.
@@ -65,6 +66,130 @@ pub(super) struct Segments {
     rewritten: BTreeMap<GroupId, SegmentNumber>,
 }
 
+impl Wal {
+    /// Segments that hold batches.
+    pub fn segments_in_use(&self) -> usize {
+        self.segments.used.len()
+    }
+
+    /// The oldest segment that holds batches.
+    pub fn oldest_segment(&self) -> Option<SegmentNumber> {
+        self.segments.used.front().map(|segment| segment.start.segment)
+    }
+
+    /// The current segment. The next batch goes there, or to the spare if it does not fit.
+    pub fn current_segment(&self) -> Option<SegmentNumber> {
+        self.segments.used.back().map(|segment| segment.start.segment)
+    }
+
+    /// Whether there is a spare segment, or one can still be made. If not, new appends are refused,
+    /// so that the rest of the current segment is left for votes.
+    pub fn has_room(&self) -> bool {
+        let segments = &self.segments;
+        if SEGMENTS_MAX <= segments.used.len() {
+            return false;
+        }
+        match segments.spare {
+            Spare::Ready => true,
+            Spare::Preparing | Spare::Missing => !segments.no_space,
+        }
+    }
+
+    /// Whether anything could be written since the log was opened: the disk first has to make a
+    /// segment.
+    pub fn has_begun(&self) -> bool {
+        let segments = &self.segments;
+        segments.own_from < segments.spare_number || segments.can_rotate()
+    }
+
+    /// The disk operation that prepares the next spare segment in time, if one is needed. After a
+    /// failure it is returned again, so the caller decides when to retry. `frees` means that
+    /// accepted records will allow old segments to be released once they are durable: a full log
+    /// accepts those all the same, and the only bound is the disk's.
+    pub fn segments_wanted(&mut self, frees: bool) -> Option<DiskOp> {
+        let segments = &mut self.segments;
+        if segments.spare != Spare::Missing || !(frees || segments.may_prepare()) {
+            return None;
+        }
+        segments.spare = Spare::Preparing;
+        let recycle = segments.recyclable.pop_front();
+        let next_bytes = self.batches.front().map_or(0, |batch| batch.builder.bytes());
+        let fits = segments.fits(next_bytes.next_multiple_of(BLOCK_BYTES));
+        let has_ended = recycle.is_none() && segments.used.len() == 1 && !fits;
+        Some(DiskOp::SegmentPrepare { number: segments.spare_number, recycle, has_ended })
+    }
+
+    /// Notes that a requested segment can be written to.
+    pub fn segment_ready(&mut self, number: SegmentNumber) {
+        let segments = &mut self.segments;
+        assert_eq!(segments.spare, Spare::Preparing, "a segment is ready after it was asked for");
+        assert_eq!(segments.spare_number, number, "one segment is prepared at a time");
+        segments.spare = Spare::Ready;
+        segments.no_space = false;
+    }
+
+    /// Notes that there was no room for a requested segment.
+    pub fn prepare_failed(&mut self, number: SegmentNumber) {
+        let segments = &mut self.segments;
+        assert_eq!(segments.spare, Spare::Preparing, "a segment fails after it was asked for");
+        assert_eq!(segments.spare_number, number, "one segment is prepared at a time");
+        segments.spare = Spare::Missing;
+        segments.no_space = true;
+    }
+
+    /// The groups that would keep the oldest segment if a checkpoint covered each group up to
+    /// `covered(group)`.
+    pub fn pinning(&self, covered: impl Fn(GroupId) -> u64) -> Vec<GroupId> {
+        let oldest = self.segments.used.front();
+        oldest.map_or_else(Vec::new, |oldest| self.segments.pinned_by(oldest, &covered).collect())
+    }
+
+    /// Notes that all entries of a group that a checkpoint does not cover are durable from this
+    /// segment on. A scan may read only a part of the older ones: the first may be gone, and the
+    /// last may have been replaced.
+    pub fn note_rewritten(&mut self, group: GroupId, from: SegmentNumber) {
+        let known = self.segments.rewritten.entry(group).or_insert(from);
+        *known = from.max(*known);
+    }
+
+    /// From now on, old segments are removed in place of being recycled, up to the one that is
+    /// returned: their content must not stay in files. Also returns the operations for those that
+    /// wait to be recycled.
+    pub fn renew(&mut self) -> (SegmentNumber, Vec<DiskOp>) {
+        self.segments.recycled_from = SegmentNumber(self.segments.spare_number.0 + 1);
+        (self.segments.spare_number, self.shrink())
+    }
+
+    /// Removes the segments that wait to be recycled. New ones must then be filled with zeros.
+    pub fn shrink(&mut self) -> Vec<DiskOp> {
+        self.segments.recyclable.drain(..).map(|number| DiskOp::SegmentRemove { number }).collect()
+    }
+
+    /// Releases the segments before `floor`. This must be the floor stored in a checkpoint that is
+    /// already durable: recovery needs every segment from there on, and a newly computed floor
+    /// could be later than the stored one. Returns the operations for the disk.
+    pub fn release(&mut self, floor: LogFloor) -> Vec<DiskOp> {
+        assert!(floor.batch <= self.durable, "the floor is durable");
+        let segments = &mut self.segments;
+        let mut ops = Vec::new();
+        while let Some(oldest) =
+            segments.used.pop_front_if(|used| used.start.segment < floor.segment)
+        {
+            let number = oldest.start.segment;
+            // A late write of a process that was killed may still reach one of its files, so such a
+            // file is never written to again.
+            if segments.recycled_from <= number {
+                segments.recyclable.push_back(number);
+            } else {
+                ops.push(DiskOp::SegmentRemove { number });
+            }
+        }
+        let oldest = segments.used.front().expect("the floor is in a segment used");
+        assert_eq!(oldest.start, floor, "the floor is the start of a segment used");
+        ops
+    }
+}
+
 impl Segments {
     /// Begins with the recovered segments, none of which is ever written to again.
     pub(super) fn new(
@@ -84,10 +209,6 @@ impl Segments {
             recycled_from: spare_number,
             rewritten: BTreeMap::new(),
         }
-    }
-
-    pub(super) fn in_use(&self) -> usize {
-        self.used.len()
     }
 
     /// Whether `bytes` fit after the newest batch.
@@ -134,34 +255,6 @@ impl Segments {
         self.offset = self.segment_bytes;
     }
 
-    /// Has all present segments removed in time, the spare included. Returns the last of them, and
-    /// the operations for those that could be recycled.
-    pub(super) fn renew(&mut self) -> (SegmentNumber, Vec<DiskOp>) {
-        self.recycled_from = SegmentNumber(self.spare_number.0 + 1);
-        (self.spare_number, self.shrink())
-    }
-
-    /// Removes the files that wait to be recycled.
-    pub(super) fn shrink(&mut self) -> Vec<DiskOp> {
-        self.recyclable.drain(..).map(|number| DiskOp::SegmentRemove { number }).collect()
-    }
-
-    /// Whether there is a spare, or one can still be made.
-    pub(super) fn has_room(&self) -> bool {
-        if SEGMENTS_MAX <= self.used.len() {
-            return false;
-        }
-        match self.spare {
-            Spare::Ready => true,
-            Spare::Preparing | Spare::Missing => !self.no_space,
-        }
-    }
-
-    /// Whether there was a segment to write to since the log was opened.
-    pub(super) fn has_begun(&self) -> bool {
-        self.own_from < self.spare_number || self.can_rotate()
-    }
-
     fn may_prepare(&self) -> bool {
         // After an open, the log continues in a new segment however many it has. Otherwise nothing
         // could be committed that would allow the old ones to be released.
@@ -169,35 +262,6 @@ impl Segments {
         // Appends stop at a quarter of this bound. So there is always room for what Raft itself
         // must write: votes, and entries that commit or replace old ones.
         !self.recyclable.is_empty() || self.used.len() < 4 * SEGMENTS_MAX || is_first
-    }
-
-    /// The disk operation that prepares a spare, if one is needed. `frees` means that pending
-    /// records will allow old segments to be released once they are durable. Then the only bound is
-    /// the disk's. `next_bytes` is the size of the batch that waits.
-    pub(super) fn wanted(&mut self, frees: bool, next_bytes: usize) -> Option<DiskOp> {
-        if self.spare != Spare::Missing || !(frees || self.may_prepare()) {
-            return None;
-        }
-        self.spare = Spare::Preparing;
-        let recycle = self.recyclable.pop_front();
-        let has_ended = recycle.is_none() && self.used.len() == 1 && !self.fits(next_bytes);
-        Some(DiskOp::SegmentPrepare { number: self.spare_number, recycle, has_ended })
-    }
-
-    /// Notes that the spare is on disk.
-    pub(super) fn ready(&mut self, number: SegmentNumber) {
-        assert_eq!(self.spare, Spare::Preparing, "a segment is ready after it was asked for");
-        assert_eq!(self.spare_number, number, "one segment is prepared at a time");
-        self.spare = Spare::Ready;
-        self.no_space = false;
-    }
-
-    /// Notes that there was no room for the spare.
-    pub(super) fn failed(&mut self, number: SegmentNumber) {
-        assert_eq!(self.spare, Spare::Preparing, "a segment fails after it was asked for");
-        assert_eq!(self.spare_number, number, "one segment is prepared at a time");
-        self.spare = Spare::Missing;
-        self.no_space = true;
     }
 
     /// Where a scan must begin once a checkpoint covers each group up to `covered`. This is the
@@ -228,46 +292,5 @@ impl Segments {
             !moved && covered(*group) < *index
         };
         segment.highest.iter().filter(needed).map(|(group, _)| *group)
-    }
-
-    /// The groups that keep the oldest segment.
-    pub(super) fn pinning(&self, covered: impl Fn(GroupId) -> u64) -> Vec<GroupId> {
-        let oldest = self.used.front();
-        oldest.map_or_else(Vec::new, |oldest| self.pinned_by(oldest, &covered).collect())
-    }
-
-    /// The oldest segment that holds batches.
-    pub(super) fn oldest(&self) -> Option<SegmentNumber> {
-        self.used.front().map(|segment| segment.start.segment)
-    }
-
-    /// The current segment. The next batch goes there, or to the spare if it does not fit.
-    pub(super) fn current(&self) -> Option<SegmentNumber> {
-        self.used.back().map(|segment| segment.start.segment)
-    }
-
-    /// Notes that all entries of a group that a checkpoint does not cover are durable from this
-    /// segment on. A scan may read only a part of the older ones: the first may be gone, and the
-    /// last may have been replaced.
-    pub(super) fn note_rewritten(&mut self, group: GroupId, from: SegmentNumber) {
-        self.rewritten.entry(group).and_modify(|known| *known = from.max(*known)).or_insert(from);
-    }
-
-    /// Releases the segments before `floor`. Returns those to remove; the others are recycled.
-    pub(super) fn release(&mut self, floor: LogFloor) -> Vec<DiskOp> {
-        let mut ops = Vec::new();
-        while let Some(oldest) = self.used.pop_front_if(|used| used.start.segment < floor.segment) {
-            let number = oldest.start.segment;
-            // A late write of a process that was killed may still reach one of its files, so such a
-            // file is never written to again.
-            if self.recycled_from <= number {
-                self.recyclable.push_back(number);
-            } else {
-                ops.push(DiskOp::SegmentRemove { number });
-            }
-        }
-        let oldest = self.used.front().expect("the floor is in a segment used");
-        assert_eq!(oldest.start, floor, "the floor is the start of a segment used");
-        ops
     }
 }
