@@ -355,15 +355,19 @@ impl Group {
     /// Reads that can be answered now.
     pub(crate) fn ready_reads(&mut self) -> Vec<Read> {
         let applied = self.applied.1;
-        let mut ready_reads = Vec::new();
+        self.take_reads(|round| round.index.is_some_and(|index| index <= applied))
+    }
+
+    fn take_reads(&mut self, is_taken: impl Fn(&Round) -> bool) -> Vec<Read> {
+        let mut reads = Vec::new();
         self.rounds.retain_mut(|round| {
-            let is_ready = round.index.is_some_and(|index| index <= applied);
-            if is_ready {
-                ready_reads.append(&mut round.reads);
+            let is_taken = is_taken(round);
+            if is_taken {
+                reads.append(&mut round.reads);
             }
-            !is_ready
+            !is_taken
         });
-        ready_reads
+        reads
     }
 
     /// Removes reads whose rounds started before `at`: their leader is gone, or the entries that
@@ -380,15 +384,7 @@ impl Group {
     /// Removes the reads whose rounds were asked for before `at` and have ended: they wait for
     /// entries that are yet to be applied here.
     pub(crate) fn reads_behind(&mut self, at: u64) -> Vec<Read> {
-        let mut behind = Vec::new();
-        self.rounds.retain_mut(|round| {
-            let is_behind = round.at < at && round.index.is_some();
-            if is_behind {
-                behind.append(&mut round.reads);
-            }
-            !is_behind
-        });
-        behind
+        self.take_reads(|round| round.at < at && round.index.is_some())
     }
 
     /// Removes all reads whose rounds are in flight.

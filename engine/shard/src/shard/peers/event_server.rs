@@ -43,8 +43,6 @@ struct EventRequest {
     number: u64,
     /// In the order of the request.
     pieces: Vec<Piece>,
-    /// Pieces whose reads are in flight.
-    missing: usize,
 }
 
 #[derive(Debug)]
@@ -155,7 +153,7 @@ impl Shard {
             }
         }
         let Plan { pieces, reads, .. } = plan;
-        let request = EventRequest { to, group, number, pieces, missing: reads.len() };
+        let request = EventRequest { to, group, number, pieces };
         if reads.is_empty() {
             return self.send_events(request);
         }
@@ -201,8 +199,7 @@ impl Shard {
         if let Ok(block) = block {
             request.pieces[place] = Piece::of(session, block, Seq(1)..=last);
         }
-        request.missing -= 1;
-        if request.missing == 0
+        if !request.pieces.iter().any(|piece| matches!(piece, Piece::Read(..)))
             && let Some(request) = self.event_server.running.remove(&id)
         {
             self.send_events(request);

@@ -51,7 +51,7 @@ pub(crate) struct Neighbours {
     pub(crate) full: FullMembers,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Neighbour {
     linked: bool,
     /// When it was last connected, or last sent a pulse.
@@ -347,18 +347,8 @@ impl Shard {
     }
 
     fn nodes_entry(&mut self, node: NodeId, now: Now) -> &mut Neighbour {
-        let fresh = || Neighbour {
-            linked: false,
-            seen: now.monotonic,
-            shards: 0,
-            watched: BTreeMap::new(),
-            since: now.monotonic,
-            intent: 0,
-            vitals: None,
-            resigned_under: None,
-            clock: None,
-            pace: PulsePace::default(),
-        };
+        let fresh =
+            || Neighbour { seen: now.monotonic, since: now.monotonic, ..Neighbour::default() };
         self.neighbours.nodes.entry(node).or_insert_with(fresh)
     }
 

@@ -193,6 +193,11 @@ impl Exports {
 }
 
 impl Export {
+    fn offer(&self, number: u64) -> (NodeId, PeerMessage) {
+        let step = SnapshotStep::Offer { number, last: self.offered };
+        (self.to, PeerMessage::Snapshot { group: self.group, step })
+    }
+
     /// Whether a request continues at this offset: after the last part, or at its beginning, for a
     /// retry.
     fn is_asked(&self, offset: u64) -> bool {
@@ -325,7 +330,7 @@ impl Shard {
                 rest: Bytes::new(),
                 is_encoding: false,
             };
-            self.offer(self.exports.newest, &export);
+            self.turn.sends.push(export.offer(self.exports.newest));
             self.exports.running.insert(self.exports.newest, export);
         }
     }
@@ -345,11 +350,6 @@ impl Shard {
         self.exports.waiting.remove(place)
     }
 
-    fn offer(&mut self, number: u64, export: &Export) {
-        let step = SnapshotStep::Offer { number, last: export.offered };
-        self.turn.sends.push((export.to, PeerMessage::Snapshot { group: export.group, step }));
-    }
-
     /// Repeats offers without an answer, and ends snapshots whose receivers have stopped asking.
     pub(crate) fn check_exports(&mut self, now: Now) {
         let is_over = |at: u64| SNAPSHOT_SILENCE_MS * 1_000 <= now.monotonic.saturating_sub(at);
@@ -358,16 +358,14 @@ impl Shard {
         for number in over.map(|(number, _)| *number).collect::<Vec<_>>() {
             self.end_export(number, now);
         }
-        let mut running = std::mem::take(&mut self.exports.running);
-        for (number, export) in &mut running {
+        for (number, export) in &mut self.exports.running {
             let quiet =
                 SNAPSHOT_RETRY_MS * 1_000 <= now.monotonic.saturating_sub(export.offered_at);
             if export.head.is_none() && quiet {
                 export.offered_at = now.monotonic;
-                self.offer(*number, export);
+                self.turn.sends.push(export.offer(*number));
             }
         }
-        self.exports.running = running;
         self.exports.backoff.retain(|_, until| now.monotonic < *until);
         self.exports.requesters.retain(|_, until| now.monotonic < *until);
         self.look_at_catching_up(now);
@@ -479,48 +477,38 @@ impl Shard {
         if !had_begun && self.exports.has_begun(number) {
             self.facts.learner_waits += u64::from(self.exports.wait_for(slot, from, now));
         }
-        let step = match part {
-            Part::Bytes(bytes) => SnapshotStep::Frames { number, offset, bytes },
-            Part::End(head) => SnapshotStep::FramesEnd { number, offset, head },
-            Part::Nothing => return,
-            Part::Gone => {
-                self.end_export_to(from, number, now);
-                SnapshotStep::Gone { number }
-            }
-        };
+        let Some(step) = part else { return };
+        let is_known = self.exports.running.get(&number).is_some_and(|export| export.to == from);
+        if is_known && matches!(step, SnapshotStep::Gone { .. }) {
+            self.end_export(number, now);
+        }
         self.turn.sends.push((from, PeerMessage::Snapshot { group, step }));
     }
 
-    fn end_export_to(&mut self, to: NodeId, number: u64, now: Now) {
-        if self.exports.running.get(&number).is_some_and(|export| export.to == to) {
-            self.end_export(number, now);
-        }
-    }
-
+    /// `None` if the receiver has this part already, or the part is being encoded.
     fn next_part(
         &mut self,
         (from, slot): (NodeId, usize),
         number: u64,
         offset: u64,
         now: Now,
-    ) -> Part {
+    ) -> Option<SnapshotStep> {
         let known = self.exports.running.get_mut(&number);
         let group = &self.groups[slot];
         let is_whole =
             self.machine.divisions.is_whole(group.id) && !group.replica.has_early_changes();
         let known = known.filter(|export| export.to == from && export.slot == slot);
         let Some(export) = known.filter(|_| is_whole) else {
-            return Part::Gone;
+            return Some(SnapshotStep::Gone { number });
         };
         if !export.is_asked(offset) {
             // A receiver repeats its newest request. If only others arrive, it has restarted and
             // taken a late offer, and the parts that it asks for are gone.
             let silence = now.monotonic.saturating_sub(export.heard_at);
             let has_restarted = 2 * SNAPSHOT_RETRY_MS * 1_000 < silence;
-            return if has_restarted { Part::Gone } else { Part::Nothing };
+            return has_restarted.then_some(SnapshotStep::Gone { number });
         }
         if export.head.is_none() {
-            let group = &self.groups[slot];
             let membership = group.node.membership_applied();
             export.head = Some(Snapshot { last: group.applied(), membership });
             export.begun_at = now.monotonic;
@@ -541,17 +529,18 @@ impl Shard {
                 self.turn.next |= Next::again_if(next == NextFrames::Again);
                 match next {
                     NextFrames::Part(frames) => export.rest = frames.into(),
-                    NextFrames::Again | NextFrames::Pending => return Part::Nothing,
-                    NextFrames::Lost => return Part::Gone,
+                    NextFrames::Again | NextFrames::Pending => return None,
+                    NextFrames::Lost => return Some(SnapshotStep::Gone { number }),
                 }
             }
             let length = export.rest.len().min(SNAPSHOT_PART_BYTES);
             export.part = (offset, export.rest.split_to(length));
         }
         if export.part.1.is_empty() {
-            return Part::End(export.head.clone().expect("it was taken when the first part was"));
+            let head = export.head.clone().expect("it was taken when the first part was");
+            return Some(SnapshotStep::FramesEnd { number, offset, head });
         }
-        Part::Bytes(export.part.1.clone())
+        Some(SnapshotStep::Frames { number, offset, bytes: export.part.1.clone() })
     }
 
     /// Ends a snapshot that the receiver has installed, or refused.
@@ -574,14 +563,4 @@ impl Shard {
         }
         self.end_export(number, now);
     }
-}
-
-/// The answer to a request for frames.
-enum Part {
-    Bytes(Bytes),
-    End(Snapshot),
-    /// Nothing is sent: the receiver has this part already, or the part is being encoded.
-    Nothing,
-    /// The snapshot no longer exists.
-    Gone,
 }
