@@ -14,12 +14,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::cluster::{MemberId, NameTag};
+use model::command::owned;
 use model::config::NODES_MAX;
-use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId, ShardId};
+use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
 use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
 use rkyv::rancor::Error;
 use rkyv::with::InlineAsBox;
-use rkyv::{Archive, Serialize};
+use rkyv::{Archive, Archived, Serialize};
 use shard::cluster::vitals::Vitals;
 use shard::peer::{DeletedLife, EarlyMark, PeerMessage, Pulse, Run, SnapshotStep, Want};
 
@@ -36,47 +37,34 @@ struct WireBatch<'a> {
 #[derive(Debug, Archive, Serialize)]
 enum WireMessage<'a> {
     Raft {
-        group: u32,
+        group: GroupId,
         term: u64,
         body: WireBody<'a>,
     },
-    Pulse {
-        shard: u32,
-        shards: u32,
-        intent: u64,
-        ready: bool,
-        draining: bool,
-    },
+    Pulse(WirePulse),
     Snapshot {
-        group: u32,
+        group: GroupId,
         step: WireStep<'a>,
     },
     Erased {
-        group: u32,
+        group: GroupId,
         index: u64,
     },
     Clock(Micros),
-    /// A pulse whose successor comes later than in the next round.
-    SlowPulse {
-        shard: u32,
-        shards: u32,
-        intent: u64,
-        ready: bool,
-        draining: bool,
-        rounds: u8,
-    },
+    /// A pulse whose successor comes within so many rounds, and not in the next one.
+    SlowPulse(WirePulse, u8),
     LinkReport {
         unheard: Vec<u32>,
     },
     Leader {
-        group: u32,
+        group: GroupId,
         leader: u32,
     },
     NoRoom {
-        group: u32,
+        group: GroupId,
     },
     /// From protocol 7.
-    PulseWithVitals(WirePulse),
+    PulseWithVitals(WirePulse, u8, Vitals),
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -86,29 +74,19 @@ struct WirePulse {
     intent: u64,
     ready: bool,
     draining: bool,
-    rounds: u8,
-    sent_at: u64,
-    echo: Option<u64>,
-    round_trip: u64,
-    sync: u64,
 }
 
 impl ArchivedWirePulse {
-    fn to_pulse(&self) -> Pulse {
-        Pulse {
+    fn message(&self, rounds: u8, vitals: Option<Vitals>) -> PeerMessage {
+        PeerMessage::Pulse(Pulse {
             shard: ShardId(self.shard.to_native()),
             shards: self.shards.to_native(),
             intent: self.intent.to_native(),
             ready: self.ready,
             draining: self.draining,
-            rounds: self.rounds,
-            vitals: Some(Vitals {
-                sent_at: self.sent_at.to_native(),
-                echo: self.echo.as_ref().map(|echo| echo.to_native()),
-                round_trip: self.round_trip.to_native(),
-                sync: self.sync.to_native(),
-            }),
-        }
+            rounds,
+            vitals,
+        })
     }
 }
 
@@ -182,7 +160,7 @@ enum WireStep<'a> {
     },
     PullEvents {
         number: u64,
-        wants: Vec<WireWant<'a>>,
+        wants: Vec<Want>,
     },
     #[expect(dead_code, reason = "it keeps the numbers of the later variants")]
     RetiredEvents,
@@ -195,7 +173,7 @@ enum WireStep<'a> {
     },
     PullLives {
         number: u64,
-        wants: Vec<WireLifeWant<'a>>,
+        wants: Vec<WireLifeWant>,
     },
     Request,
     Blocks {
@@ -211,21 +189,12 @@ enum WireStep<'a> {
     },
     PullMarks {
         after: u64,
-        sessions: Vec<Box<str>>,
+        sessions: Vec<SessionId>,
     },
     Marks {
         applied: u64,
-        marks: Vec<WireEarlyMark<'a>>,
+        marks: Vec<EarlyMark>,
     },
-}
-
-#[derive(Debug, Archive, Serialize)]
-struct WireEarlyMark<'a> {
-    #[rkyv(with = InlineAsBox)]
-    session: &'a str,
-    life: u64,
-    archive: u64,
-    seq: u64,
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -236,18 +205,10 @@ struct WireDeletedLife<'a> {
     life: u64,
 }
 
+/// A want with the life of the session's id.
 #[derive(Debug, Archive, Serialize)]
-struct WireWant<'a> {
-    #[rkyv(with = InlineAsBox)]
-    session: &'a str,
-    after: u64,
-    last: u64,
-}
-
-/// The same with the life of the session's id.
-#[derive(Debug, Archive, Serialize)]
-struct WireLifeWant<'a> {
-    want: WireWant<'a>,
+struct WireLifeWant {
+    want: Want,
     life: u64,
 }
 
@@ -278,9 +239,8 @@ pub(crate) fn decode(
     mut each: impl FnMut(PeerMessage) -> Result<(), &'static str>,
 ) -> Result<(), &'static str> {
     let batch = rkyv::access::<ArchivedWireBatch<'_>, Error>(archive).map_err(|_| DAMAGED)?;
-    let ends = Ends { from: NodeId(from.0), to: NodeId(to.0) };
-    for message in batch.messages.iter() {
-        each(ends.message(message).ok_or(DAMAGED)?)?;
+    for wire in batch.messages.iter() {
+        each(message(wire, NodeId(from.0), NodeId(to.0)).ok_or(DAMAGED)?)?;
     }
     Ok(())
 }
@@ -289,48 +249,36 @@ impl<'a> WireMessage<'a> {
     fn of_pulse(pulse: Pulse) -> WireMessage<'a> {
         let Pulse { shard: ShardId(shard), shards, intent, ready, draining, rounds, vitals } =
             pulse;
+        let pulse = WirePulse { shard, shards, intent, ready, draining };
         match vitals {
-            Some(Vitals { sent_at, echo, round_trip, sync }) => {
-                WireMessage::PulseWithVitals(WirePulse {
-                    shard,
-                    shards,
-                    intent,
-                    ready,
-                    draining,
-                    rounds,
-                    sent_at,
-                    echo,
-                    round_trip,
-                    sync,
-                })
-            }
-            None if rounds == 1 => WireMessage::Pulse { shard, shards, intent, ready, draining },
-            None => WireMessage::SlowPulse { shard, shards, intent, ready, draining, rounds },
+            Some(vitals) => WireMessage::PulseWithVitals(pulse, rounds, vitals),
+            None if rounds == 1 => WireMessage::Pulse(pulse),
+            None => WireMessage::SlowPulse(pulse, rounds),
         }
     }
 
     fn new(message: &'a PeerMessage) -> WireMessage<'a> {
         match message {
             PeerMessage::Raft { group, message } => WireMessage::Raft {
-                group: group.0,
+                group: *group,
                 term: message.term.0,
                 body: WireBody::from(&message.body),
             },
             PeerMessage::Pulse(pulse) => WireMessage::of_pulse(*pulse),
             PeerMessage::Snapshot { group, step } => {
-                WireMessage::Snapshot { group: group.0, step: WireStep::new(step) }
+                WireMessage::Snapshot { group: *group, step: WireStep::new(step) }
             }
             PeerMessage::Erased { group, index } => {
-                WireMessage::Erased { group: group.0, index: index.0 }
+                WireMessage::Erased { group: *group, index: index.0 }
             }
             PeerMessage::Clock(wall) => WireMessage::Clock(*wall),
             PeerMessage::LinkReport { unheard } => {
                 let unheard = unheard.iter().take(NODES_MAX).map(|name| name.0).collect();
                 WireMessage::LinkReport { unheard }
             }
-            PeerMessage::NoRoom { group } => WireMessage::NoRoom { group: group.0 },
+            PeerMessage::NoRoom { group } => WireMessage::NoRoom { group: *group },
             PeerMessage::Leader { group, leader } => {
-                WireMessage::Leader { group: group.0, leader: leader.0 }
+                WireMessage::Leader { group: *group, leader: leader.0 }
             }
         }
     }
@@ -430,13 +378,12 @@ impl<'a> WireStep<'a> {
                 if wants.iter().any(|want| want.life != 0) =>
             {
                 let wants =
-                    wants.iter().map(|want| WireLifeWant { want: want.into(), life: want.life });
+                    wants.iter().map(|want| WireLifeWant { want: want.clone(), life: want.life });
                 WireStep::PullLives { number: *number, wants: wants.collect() }
             }
-            SnapshotStep::PullEvents { number, wants } => WireStep::PullEvents {
-                number: *number,
-                wants: wants.iter().map(WireWant::from).collect(),
-            },
+            SnapshotStep::PullEvents { number, wants } => {
+                WireStep::PullEvents { number: *number, wants: wants.clone() }
+            }
             SnapshotStep::Events { number, runs } => {
                 let run = |Run { session, first, block }: &'a Run| WireBlockRun {
                     session: session.as_str(),
@@ -459,95 +406,42 @@ impl<'a> WireStep<'a> {
                 WireStep::Deletions { applied: applied.0, deleted }
             }
             SnapshotStep::PullMarks { after, sessions } => {
-                let sessions = sessions.iter().map(|id| id.as_str().into()).collect();
-                WireStep::PullMarks { after: after.0, sessions }
+                WireStep::PullMarks { after: after.0, sessions: sessions.clone() }
             }
             SnapshotStep::Marks { applied, marks } => {
-                let mark = |it: &'a EarlyMark| WireEarlyMark {
-                    session: it.session.as_str(),
-                    life: it.life,
-                    archive: it.archive.0,
-                    seq: it.seq.0,
-                };
-                WireStep::Marks { applied: applied.0, marks: marks.iter().map(mark).collect() }
+                WireStep::Marks { applied: applied.0, marks: marks.clone() }
             }
         }
     }
 }
 
-impl<'a> From<&'a Want> for WireWant<'a> {
-    fn from(want: &'a Want) -> WireWant<'a> {
-        let Want { session, after, last, .. } = want;
-        WireWant { session: session.as_str(), after: after.0, last: last.0 }
-    }
-}
-
-/// The two ends of the connection. They are taken from the handshake, not from the messages.
-#[derive(Debug, Clone, Copy)]
-struct Ends {
-    from: NodeId,
-    to: NodeId,
-}
-
-impl Ends {
-    fn message(self, wire: &ArchivedWireMessage<'_>) -> Option<PeerMessage> {
-        Some(match wire {
-            ArchivedWireMessage::Raft { group, term, body } => PeerMessage::Raft {
-                group: GroupId(group.to_native()),
-                message: Message {
-                    from: self.from,
-                    to: self.to,
-                    term: Term(term.to_native()),
-                    body: raft_body(body),
-                },
-            },
-            ArchivedWireMessage::Pulse { shard, shards, intent, ready, draining } => {
-                PeerMessage::Pulse(Pulse {
-                    shard: ShardId(shard.to_native()),
-                    shards: shards.to_native(),
-                    intent: intent.to_native(),
-                    ready: *ready,
-                    draining: *draining,
-                    rounds: 1,
-                    vitals: None,
-                })
-            }
-            ArchivedWireMessage::SlowPulse { shard, shards, intent, ready, draining, rounds } => {
-                PeerMessage::Pulse(Pulse {
-                    shard: ShardId(shard.to_native()),
-                    shards: shards.to_native(),
-                    intent: intent.to_native(),
-                    ready: *ready,
-                    draining: *draining,
-                    rounds: *rounds,
-                    vitals: None,
-                })
-            }
-            ArchivedWireMessage::PulseWithVitals(pulse) => PeerMessage::Pulse(pulse.to_pulse()),
-            ArchivedWireMessage::Clock(wall) => PeerMessage::Clock(Micros(wall.0.to_native())),
-            ArchivedWireMessage::LinkReport { unheard } if NODES_MAX < unheard.len() => {
-                return None;
-            }
-            ArchivedWireMessage::LinkReport { unheard } => PeerMessage::LinkReport {
-                unheard: unheard.iter().map(|name| NameTag(name.to_native())).collect(),
-            },
-            ArchivedWireMessage::NoRoom { group } => {
-                PeerMessage::NoRoom { group: GroupId(group.to_native()) }
-            }
-            ArchivedWireMessage::Leader { group, leader } => PeerMessage::Leader {
-                group: GroupId(group.to_native()),
-                leader: NameTag(leader.to_native()),
-            },
-            ArchivedWireMessage::Erased { group, index } => PeerMessage::Erased {
-                group: GroupId(group.to_native()),
-                index: Index(index.to_native()),
-            },
-            ArchivedWireMessage::Snapshot { group, step } => PeerMessage::Snapshot {
-                group: GroupId(group.to_native()),
-                step: snapshot_step(step)?,
-            },
-        })
-    }
+/// The two ends of the connection are taken from the handshake, not from the messages.
+fn message(wire: &ArchivedWireMessage<'_>, from: NodeId, to: NodeId) -> Option<PeerMessage> {
+    use ArchivedWireMessage as W;
+    Some(match wire {
+        W::Raft { group, term, body } => PeerMessage::Raft {
+            group: owned(group),
+            message: Message { from, to, term: Term(term.to_native()), body: raft_body(body) },
+        },
+        W::Pulse(pulse) => pulse.message(1, None),
+        W::SlowPulse(pulse, rounds) => pulse.message(*rounds, None),
+        W::PulseWithVitals(pulse, rounds, vitals) => pulse.message(*rounds, Some(owned(vitals))),
+        W::Clock(wall) => PeerMessage::Clock(owned(wall)),
+        W::LinkReport { unheard } if NODES_MAX < unheard.len() => return None,
+        W::LinkReport { unheard } => PeerMessage::LinkReport {
+            unheard: unheard.iter().map(|name| NameTag(name.to_native())).collect(),
+        },
+        W::NoRoom { group } => PeerMessage::NoRoom { group: owned(group) },
+        W::Leader { group, leader } => {
+            PeerMessage::Leader { group: owned(group), leader: NameTag(leader.to_native()) }
+        }
+        W::Erased { group, index } => {
+            PeerMessage::Erased { group: owned(group), index: Index(index.to_native()) }
+        }
+        W::Snapshot { group, step } => {
+            PeerMessage::Snapshot { group: owned(group), step: snapshot_step(step)? }
+        }
+    })
 }
 
 fn place(wire: &ArchivedWirePlace) -> (Term, Index) {
@@ -668,7 +562,10 @@ fn snapshot_step(wire: &ArchivedWireStep<'_>) -> Option<SnapshotStep> {
         },
         W::PullMarks { after, sessions } => SnapshotStep::PullMarks {
             after: Index(after.to_native()),
-            sessions: sessions.iter().map(|id| SessionId::new(&**id)).collect::<Option<_>>()?,
+            sessions: sessions
+                .iter()
+                .map(|id| SessionId::new(id.as_str()))
+                .collect::<Option<_>>()?,
         },
         W::Marks { applied, marks } => SnapshotStep::Marks {
             applied: Index(applied.to_native()),
@@ -677,13 +574,8 @@ fn snapshot_step(wire: &ArchivedWireStep<'_>) -> Option<SnapshotStep> {
     })
 }
 
-fn early_mark(wire: &ArchivedWireEarlyMark<'_>) -> Option<EarlyMark> {
-    Some(EarlyMark {
-        session: SessionId::new(&*wire.session)?,
-        life: wire.life.to_native(),
-        archive: ArchiveId(wire.archive.to_native()),
-        seq: Seq(wire.seq.to_native()),
-    })
+fn early_mark(wire: &Archived<EarlyMark>) -> Option<EarlyMark> {
+    (!wire.session.as_str().is_empty()).then(|| owned(wire))
 }
 
 fn deleted_life(wire: &ArchivedWireDeletedLife<'_>) -> Option<DeletedLife> {
@@ -691,13 +583,8 @@ fn deleted_life(wire: &ArchivedWireDeletedLife<'_>) -> Option<DeletedLife> {
     Some(DeletedLife { index, session: SessionId::new(&*wire.session)?, life })
 }
 
-fn want(wire: &ArchivedWireWant<'_>) -> Option<Want> {
-    Some(Want {
-        session: SessionId::new(&*wire.session)?,
-        life: 0,
-        after: Seq(wire.after.to_native()),
-        last: Seq(wire.last.to_native()),
-    })
+fn want(wire: &Archived<Want>) -> Option<Want> {
+    (!wire.session.as_str().is_empty()).then(|| owned(wire))
 }
 
 fn block_run(wire: &ArchivedWireBlockRun<'_>) -> Option<Run> {

@@ -1,11 +1,13 @@
 //! Messages between shards of different nodes. Any message may be lost, duplicated, delayed or
 //! reordered. If a connection is full, messages are dropped; the sender does not wait.
+//! The fields of the archived types are the wire format.
 
 use bytes::Bytes;
 use model::cluster::NameTag;
 use model::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId, ShardId};
 use model::packed::Block;
 use raft::{Index, NodeId, Snapshot, Term};
+use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cluster::vitals::Vitals;
 
@@ -166,7 +168,7 @@ pub enum SnapshotStep {
 }
 
 /// The last event of a session that committed marks allow a node to evict.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct EarlyMark {
     pub session: SessionId,
     /// The life of its id.
@@ -185,10 +187,11 @@ pub struct DeletedLife {
 }
 
 /// A request for events `(after, last]` of a session.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct Want {
     pub session: SessionId,
-    /// The life of its id.
+    /// The life of its id. It travels beside the archive.
+    #[rkyv(with = rkyv::with::Skip)]
     pub life: u64,
     /// The last seq that the requester has.
     pub after: Seq,

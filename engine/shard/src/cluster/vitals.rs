@@ -1,12 +1,15 @@
 //! The response times that nodes exchange in their pulses, and how a shard measures them. Times are
 //! monotonic microseconds.
 
+use rkyv::{Archive, Deserialize, Serialize};
+
 /// A larger batch counts by its time for this many bytes, because it takes long on any disk.
 const SYNC_BYTES: usize = 1024 * 1024;
 /// How long the last sync says something about the disk.
 const SYNC_VALID_MICROS: u64 = 3_000_000;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The order of the fields is the wire format.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Vitals {
     /// The sender's clock.
     pub sent_at: u64,
