@@ -208,7 +208,6 @@ pub(crate) struct RemoteNode {
 #[derive(Debug)]
 pub(crate) struct Dialer {
     local: LocalNode,
-    lane: Lane,
     hello: Vec<u8>,
     challenge: Vec<u8>,
     introduction: Vec<u8>,
@@ -228,7 +227,7 @@ impl Dialer {
         hello.extend_from_slice(&core.to_le_bytes());
         hello.extend_from_slice(&nonce);
         let body = hello.clone();
-        (Dialer { local, lane, hello, challenge: Vec::new(), introduction: Vec::new() }, body)
+        (Dialer { local, hello, challenge: Vec::new(), introduction: Vec::new() }, body)
     }
 
     /// Processes the body of the Challenge, and returns that of the Introduction.
@@ -279,7 +278,6 @@ impl Dialer {
         if !(first..=last).contains(&version) {
             return Err(Failure::Malformed);
         }
-        assert!(self.lane.number() == self.hello[0], "the lane was said first");
         Ok(PeerSession {
             other,
             sending: key.seal(Side::Dialing, &said),

@@ -82,9 +82,19 @@ struct Waiting {
     state: CallState,
 }
 
+impl Waiting {
+    /// `None` means that there will be no answer.
+    fn resolve(&mut self, reply: Option<Box<Reply>>) {
+        if let CallState::Pending(waker) = &self.state {
+            waker.wake_by_ref();
+            self.state = CallState::Done(reply);
+        }
+    }
+}
+
 #[derive(Debug)]
 enum CallState {
-    Pending(Option<Waker>),
+    Pending(Waker),
     Done(Option<Box<Reply>>),
 }
 
@@ -181,7 +191,7 @@ impl ClientQueues {
     pub(crate) fn begin_call(&self, to: MemberId) -> u64 {
         let number = self.0.next_call.get();
         self.0.next_call.set(number + 1);
-        let waiting = Waiting { to, state: CallState::Pending(None) };
+        let waiting = Waiting { to, state: CallState::Pending(Waker::noop().clone()) };
         self.0.calls.borrow_mut().insert(number, waiting);
         number
     }
@@ -193,7 +203,7 @@ impl ClientQueues {
             let Some(waiting) = calls.get_mut(&number) else { return Poll::Ready(None) };
             match &mut waiting.state {
                 CallState::Pending(waker) => {
-                    *waker = Some(cx.waker().clone());
+                    waker.clone_from(cx.waker());
                     Poll::Pending
                 }
                 CallState::Done(reply) => Poll::Ready(reply.take().map(|reply| *reply)),
@@ -207,22 +217,11 @@ impl ClientQueues {
         self.0.calls.borrow_mut().remove(&number);
     }
 
-    /// Completes a call with its answer, or with `None` if there will be none. If the call has
-    /// ended, the answer is dropped.
-    fn resolve(&self, number: u64, reply: Option<Box<Reply>>) {
-        if let Some(waiting) = self.0.calls.borrow_mut().get_mut(&number)
-            && let CallState::Pending(waker) = &mut waiting.state
-        {
-            let waker = waker.take();
-            waiting.state = CallState::Done(reply);
-            if let Some(waker) = waker {
-                waker.wake();
-            }
-        }
-    }
-
+    /// Completes a call. If the call has ended, the answer is dropped.
     pub(crate) fn answered(&self, number: u64, reply: Reply) {
-        self.resolve(number, Some(Box::new(reply)));
+        if let Some(waiting) = self.0.calls.borrow_mut().get_mut(&number) {
+            waiting.resolve(Some(Box::new(reply)));
+        }
     }
 
     fn report_loss(&self, member: MemberId) {
@@ -233,12 +232,7 @@ impl ClientQueues {
 
     /// Ends all calls to a node whose answers may be lost.
     pub(crate) fn lost(&self, member: MemberId) {
-        let calls = self.0.calls.borrow();
-        let lost: Vec<u64> =
-            calls.iter().filter(|(_, call)| call.to == member).map(|(number, _)| *number).collect();
-        drop(calls);
-        for number in lost {
-            self.resolve(number, None);
-        }
+        let mut calls = self.0.calls.borrow_mut();
+        calls.values_mut().filter(|call| call.to == member).for_each(|call| call.resolve(None));
     }
 }

@@ -332,12 +332,9 @@ impl Gateway {
         loop {
             *row = None;
             let tail = match step {
-                Step::Here => Some(self.tail(what.clone())),
-                Step::There(node) => self.tail_there(node, what.clone()),
-                Step::Anyone(nth) => match self.nth_without_replica(group, nth) {
-                    Some(node) => self.tail_there(node, what.clone()),
-                    None => None,
-                },
+                Step::Here | Step::There(_) | Step::Anyone(_) => {
+                    self.node_of(group, step).and_then(|node| self.tail_there(node, what.clone()))
+                }
                 Step::Wait(micros) => {
                     rt::sleep(Duration::from_micros(micros)).await;
                     step = route.next(StepOutcome::Waited, micros_since(began));
@@ -535,8 +532,7 @@ impl Gateway {
     /// from it is up.
     pub fn link(&self, member: MemberId, protocol: Option<u16>) {
         self.0.heard.set(member, protocol);
-        let others = self.0.outboxes().iter().enumerate().filter(|(core, _)| *core != self.0.core);
-        others.for_each(|(_, outbox)| outbox.post(Mail::Link { member }));
+        self.0.post_to_other_cores(|| Mail::Link { member });
         self.0.link(member);
     }
 

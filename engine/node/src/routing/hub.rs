@@ -349,20 +349,20 @@ impl Hub {
     /// Handles the loss of a connection with a node. Its answers may have been for any core: on all
     /// of them, calls to that node fail, and its tails end, since they may have a gap.
     pub(crate) fn lost_node(&self, member: MemberId) {
-        let others = self.outboxes.iter().enumerate().filter(|(core, _)| *core != self.core);
-        others.for_each(|(_, outbox)| outbox.post(Mail::Lost { member }));
+        self.post_to_other_cores(|| Mail::Lost { member });
         self.lost_here(member);
+    }
+
+    pub(crate) fn post_to_other_cores(&self, mail: impl Fn() -> Mail) {
+        let others = self.outboxes.iter().enumerate().filter(|(core, _)| *core != self.core);
+        others.for_each(|(_, outbox)| outbox.post(mail()));
     }
 
     fn lost_here(&self, member: MemberId) {
         self.clients.lost(member);
-        let remote = self.remote_tails.borrow();
-        let lost: Vec<TailId> =
-            remote.iter().filter(|(_, at)| **at == member).map(|(tail, _)| *tail).collect();
-        drop(remote);
-        let queues = self.tails.borrow();
-        lost.iter().filter_map(|tail| queues.get(tail)).for_each(|queue| queue.end());
-        drop(queues);
+        for (tail, _) in self.remote_tails.borrow().iter().filter(|(_, at)| **at == member) {
+            self.tails.borrow()[tail].end();
+        }
         let served = self.served.borrow();
         let over: Vec<u64> =
             served.keys().filter(|(from, _)| *from == member).map(|(_, tail)| *tail).collect();

@@ -106,7 +106,7 @@ pub(crate) struct Outbox {
     carrier: RefCell<Option<Waker>>,
     /// Requests and tail openings in `queue`.
     asks: Cell<usize>,
-    /// Bytes of those requests.
+    /// Bytes of those requests. Tail openings are small, and bounded by their number.
     ask_bytes: Cell<usize>,
     /// Other nodes' messages in `queue`.
     peers: Cell<usize>,
@@ -153,7 +153,8 @@ impl Outbox {
 
     /// Queues a message that belongs to admitted work, and so is never refused.
     pub(crate) fn post(&self, mail: Mail) {
-        assert!(!mail.asks(), "what asks for work can be refused");
+        let asks = matches!(&mail, Mail::ToShard { asked, .. } if asked.is_refusable());
+        assert!(!asks, "what asks for work can be refused");
         self.push(mail);
     }
 
@@ -183,31 +184,20 @@ impl Outbox {
         if queue.is_empty() {
             queue.shrink_to(QUEUE_SLOTS_KEPT);
         }
-        let asks = batch.iter().filter(|mail| mail.asks()).count();
-        self.asks.set(self.asks.get() - asks);
-        let bytes: usize = batch.iter().map(Mail::ask_bytes).sum();
-        self.ask_bytes.set(self.ask_bytes.get() - bytes);
         for mail in &batch {
-            if let Mail::Peer { message, .. } = mail {
-                self.peers.set(self.peers.get() - 1);
-                self.peer_bytes.set(self.peer_bytes.get() - message.bytes());
+            match mail {
+                Mail::ToShard { asked, .. } => {
+                    self.asks.set(self.asks.get() - usize::from(asked.is_refusable()));
+                    self.ask_bytes.set(self.ask_bytes.get() - asked.bytes());
+                }
+                Mail::Peer { message, .. } => {
+                    self.peers.set(self.peers.get() - 1);
+                    self.peer_bytes.set(self.peer_bytes.get() - message.bytes());
+                }
+                _ => {}
             }
         }
         batch
-    }
-}
-
-impl Mail {
-    fn asks(&self) -> bool {
-        matches!(self, Mail::ToShard { asked, .. } if asked.is_refusable())
-    }
-
-    /// Memory that a request uses. Tail openings are small, and bounded by their number.
-    fn ask_bytes(&self) -> usize {
-        match self {
-            Mail::ToShard { asked, .. } => asked.bytes(),
-            _ => 0,
-        }
     }
 }
 

@@ -25,8 +25,7 @@ impl Gateway {
 
     /// The status report of one other node; `None` if it is not connected or does not respond.
     pub async fn report_of(&self, node: NameTag) -> Option<Bytes> {
-        let member = self.hub().clients.members().into_iter().find(|it| it.tag() == node)?;
-        self.member_report(member).await
+        self.member_report(self.hub().clients.member(node)?).await
     }
 
     async fn member_report(&self, member: MemberId) -> Option<Bytes> {
