@@ -59,28 +59,6 @@ impl Pages {
         !self.paused.is_empty()
     }
 
-    /// Begins a page. Returns its reply at once when it is short and memory holds all of it.
-    pub(crate) fn open(
-        &mut self,
-        ticket: Ticket,
-        ask: EventsPage,
-        machine: &Machine,
-        reads: &mut Reads,
-    ) -> Option<Reply> {
-        self.begin((ticket, ask), Retention::UntilPassed, machine, reads)
-    }
-
-    /// The same for a reader that comes from the session's end, as one that opens a chat does.
-    pub(crate) fn open_backward(
-        &mut self,
-        ticket: Ticket,
-        ask: EventsPage,
-        machine: &Machine,
-        reads: &mut Reads,
-    ) -> Option<Reply> {
-        self.begin((ticket, ask), Retention::UntilDisplaced, machine, reads)
-    }
-
     /// Continues the pages that have paused longest, and returns the replies of complete ones.
     pub(crate) fn resume(&mut self, machine: &Machine, reads: &mut Reads) -> Vec<(Ticket, Reply)> {
         let mut replies = Vec::new();
@@ -96,14 +74,15 @@ impl Pages {
         replies
     }
 
-    fn begin(
+    /// Begins a page. Returns its reply at once when it is short and memory holds all of it.
+    pub(crate) fn open(
         &mut self,
         (ticket, ask): (Ticket, EventsPage),
         retention: Retention,
         machine: &Machine,
         reads: &mut Reads,
     ) -> Option<Reply> {
-        if PAGES_PER_SHARD <= self.pages.len() {
+        if 0 < ask.limit && PAGES_PER_SHARD <= self.pages.len() {
             return Some(Reply::from(Refusal::from(Code::EventStoreBackpressure)));
         }
         let slot = machine.sessions.find(ask.session.as_str()).expect("the caller has found it");

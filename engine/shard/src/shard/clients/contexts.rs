@@ -11,6 +11,7 @@ use model::error::Refusal;
 use model::ids::SessionId;
 
 use crate::effect::Ticket;
+use crate::files::kept_blocks::Retention::UntilPassed;
 use crate::readers::watches::Subject;
 use crate::shard::{Options, Shard};
 use crate::state::context::{not_found, record};
@@ -41,10 +42,7 @@ impl Shard {
             ContextQuery::Messages(_, page) => page,
             ContextQuery::Newest(_, page) => page.in_log(session.last_seq),
         };
-        if page.limit == 0 {
-            return Some(Reply::Events { events: Vec::new(), last_seq: session.last_seq });
-        }
-        self.queries.pages.open(ticket, page, &self.machine, &mut self.reads)
+        self.queries.pages.open((ticket, page), UntilPassed, &self.machine, &mut self.reads)
     }
 
     /// The present progress of a watched context or conversation. It is empty for a group's

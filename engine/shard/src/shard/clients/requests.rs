@@ -21,6 +21,7 @@ use raft::NodeId;
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
 use crate::effect::{TailId, Ticket};
+use crate::files::kept_blocks::Retention::{UntilDisplaced, UntilPassed};
 use crate::readers::block_pages::BlockPages;
 use crate::readers::lists::Lists;
 use crate::readers::pages::Pages;
@@ -573,23 +574,18 @@ impl Shard {
                 None => Refusal::from(Code::SessionNotFound).into(),
             }),
             Query::Events(page) => match self.machine.find(page.session.as_str(), None) {
-                Some(_) => self.queries.pages.open(ticket, page, &self.machine, &mut self.reads),
+                Some(_) => {
+                    let pages = &mut self.queries.pages;
+                    pages.open((ticket, page), UntilPassed, &self.machine, &mut self.reads)
+                }
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },
             Query::EventsBefore(page) => match self.machine.find(page.session.as_str(), None) {
                 Some(place) => {
-                    let last_seq = self.machine.sessions.get(place).last_seq;
-                    let page = page.in_log(last_seq);
-                    if page.limit == 0 {
-                        Some(Reply::Events { events: Vec::new(), last_seq })
-                    } else {
-                        self.queries.pages.open_backward(
-                            ticket,
-                            page,
-                            &self.machine,
-                            &mut self.reads,
-                        )
-                    }
+                    let page = page.in_log(self.machine.sessions.get(place).last_seq);
+                    let pages = &mut self.queries.pages;
+                    // A reader that comes from the session's end is opening a chat.
+                    pages.open((ticket, page), UntilDisplaced, &self.machine, &mut self.reads)
                 }
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },
