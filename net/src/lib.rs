@@ -47,7 +47,7 @@ use sessions::Shared;
 use subscriptions::Subscriptions;
 
 pub use contexts::ContextSockets;
-pub use http::meters::exposition::{Exposition, ExpositionError};
+pub use http::meters::exposition::Exposition;
 pub use operator::startup_listener::{StartingNode, StartupListener};
 pub use operator::{
     ArchiveBacklog, ArchiveLookup, ArchiveState, ArchiveWatch, Bounds, FoundSession,

@@ -12,7 +12,7 @@ use model::api::Reply;
 use model::command::{Append, Command, Create, Dedupe, Principal};
 use model::ids::{Micros, Now, Placement, SessionId, ShardId};
 use model::limits::GROUPS_DEFAULT;
-use net::{AppendMeters, Exposition, ExpositionError};
+use net::{AppendMeters, Exposition};
 use shard::NodeId;
 use shard::cluster::Cluster;
 use shard::effect::{Clients, Effect, FromShard, Input, NoPeers, Ticket, ToShard, perform};
@@ -32,8 +32,7 @@ const SESSIONS: usize = 64;
 const HOT_BYTES: u64 = 16 * 1024 * 1024;
 
 /// A process has one recorder of metrics.
-static EXPOSITION: LazyLock<Result<Exposition, ExpositionError>> =
-    LazyLock::new(Exposition::install);
+static EXPOSITION: LazyLock<Result<Exposition, String>> = LazyLock::new(Exposition::install);
 
 /// Runs the scenario.
 ///
@@ -42,7 +41,7 @@ static EXPOSITION: LazyLock<Result<Exposition, ExpositionError>> =
 pub(crate) fn run(options: &Cores, common: &Common) -> Result<Report, String> {
     let mut report = Report::new("cores");
     report.set("payload_bytes", options.bytes);
-    let exposition = EXPOSITION.as_ref().map_err(ExpositionError::to_string)?;
+    let exposition = EXPOSITION.as_ref().map_err(String::clone)?;
     let (time, cpus) = (seconds(options.seconds)?, thread::available_parallelism());
     let most = options.threads.or(cpus.ok()).map_or(1, usize::from);
     let counts =

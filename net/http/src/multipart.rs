@@ -112,14 +112,6 @@ fn unquote(quoted: &str) -> Option<(String, &str)> {
 
 /// The bytes before and after the first `mark`.
 fn split<'a>(bytes: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let first = *mark.first()?;
-    let mut from = 0;
-    while let Some(at) = bytes[from..].iter().position(|byte| *byte == first) {
-        let at = from + at;
-        if bytes[at..].starts_with(mark) {
-            return Some((&bytes[..at], &bytes[at + mark.len()..]));
-        }
-        from = at + 1;
-    }
-    None
+    let at = memchr::memmem::find(bytes, mark)?;
+    Some((&bytes[..at], &bytes[at + mark.len()..]))
 }

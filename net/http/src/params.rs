@@ -3,6 +3,7 @@
 //! value is a string.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 
 use model::error::Code;
 use model::limits::{JSON_DEPTH_MAX, PARAMETERS_MAX};
@@ -28,6 +29,31 @@ pub fn decode(text: &str) -> Result<Params, Problem> {
         insert(&mut params, &form_decode(name)?, form_decode(value)?.into_owned())?;
     }
     Ok(params)
+}
+
+/// A parameter, if it is given. `rule` says which texts `parse` accepts.
+///
+/// # Errors
+/// `code` for any other value.
+pub fn parsed<'a, T>(
+    params: &'a Params,
+    name: &str,
+    code: Code,
+    rule: impl Display,
+    parse: impl FnOnce(&'a str) -> Option<T>,
+) -> Result<Option<T>, Problem> {
+    let Some(value) = params.get(name) else { return Ok(None) };
+    let wrong = || Problem::field(code, name, Some(&value.to_string()), &rule.to_string());
+    value.as_str().and_then(parse).map(Some).ok_or_else(wrong)
+}
+
+/// Whether a parameter is `true`.
+///
+/// # Errors
+/// `InvalidParameter` unless it is that, `false` or absent.
+pub fn flag(params: &Params, name: &str) -> Result<bool, Problem> {
+    let rule = "`true` or `false`";
+    Ok(parsed(params, name, Code::InvalidParameter, rule, |it| it.parse().ok())?.unwrap_or(false))
 }
 
 /// The error for too many parameters.

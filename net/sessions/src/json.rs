@@ -302,10 +302,6 @@ pub fn integer(text: &str) -> Result<Option<i64>, Code> {
 
 /// A decimal integer: an optional sign and at least one digit.
 pub fn digits(text: &str) -> Option<i64> {
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    if unsigned.is_empty() || !unsigned.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
     text.parse().ok()
 }
 

@@ -10,6 +10,12 @@ pub use chat::PlainChat;
 pub use filters::list_params;
 pub use removal::removed_keys;
 
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::params::parsed;
 use http::{Params, Problem};
 use model::api::{List, ListOrder, RecentPlace, SessionRow, TailStart, Visibility};
 use model::canonical::canonicalize;
@@ -24,7 +30,6 @@ use model::limits::{
     EXPIRY_SECONDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX,
     SESSION_ID_URL_BYTES_MAX, TAIL_BATCH_MAX,
 };
-use serde_json::Value;
 
 use crate::client::{AsksShards, Reading};
 use crate::events_page::{PageQuery, PageRequest, Place};
@@ -37,6 +42,7 @@ use crate::view::View;
 
 /// Sessions of a list that shows their events.
 const LAST_EVENTS_MAX: u32 = 100;
+const SEQ_MAX: u64 = i64::MAX.cast_unsigned();
 /// Random bytes of a generated id.
 pub const ID_BYTES: usize = 12;
 
@@ -135,14 +141,7 @@ pub fn metadata(json: &str) -> Result<&str, Problem> {
 
 /// `ses_` and the bytes in URL-safe base64.
 pub fn generated_id(random: [u8; ID_BYTES]) -> SessionId {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut id = String::from("ses_");
-    for three in random.chunks_exact(3) {
-        let bits = three.iter().fold(0_usize, |bits, byte| bits << 8 | usize::from(*byte));
-        for shift in [18, 12, 6, 0] {
-            id.push(char::from(ALPHABET[bits >> shift & 63]));
-        }
-    }
+    let id = format!("ses_{}", URL_SAFE_NO_PAD.encode(random));
     SessionId::new(id).expect("it begins with a prefix")
 }
 
@@ -222,64 +221,34 @@ pub(crate) fn time(text: &str) -> Option<Micros> {
 /// # Errors
 /// `InvalidLimit`, `InvalidCursor`, `InvalidListQuery`, or `InvalidMetadata`.
 pub fn list(params: &Params) -> Result<List, Problem> {
-    let limit = limit(params, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX)?;
-    let by_activity = match params.get("order") {
-        None => false,
-        Some(value) if value.as_str() == Some("id") => false,
-        Some(value) if value.as_str() == Some("recent") => true,
-        Some(value) => {
-            return Err(parameter(Code::InvalidListQuery, "order", value, "`id` or `recent`"));
-        }
+    let code = Code::InvalidListQuery;
+    let id = |text: &str| (!text.is_empty()).then(|| Box::<str>::from(text));
+    let limit = number(params, "limit", Code::InvalidLimit, 1..=LIST_LIMIT_MAX)?;
+    let order = word(params, "order", &["id", "recent"], "`id` or `recent`")?;
+    let forked_from = parsed(params, "forked_from", code, "a session's id", SessionId::new)?;
+    let (cursor, order) = if order == Some("recent") {
+        let rule = "the `next_cursor` of a page in this order";
+        let place = parsed(params, "cursor", Code::InvalidCursor, rule, read_place)?;
+        (None, ListOrder::Recent(place.map(Box::new)))
+    } else {
+        let rule = "the last id of a page";
+        (parsed(params, "cursor", Code::InvalidCursor, rule, id)?, ListOrder::ById)
     };
-    let forked_from = match params.get("forked_from") {
-        None => None,
-        Some(value) => {
-            let session = value.as_str().and_then(SessionId::new);
-            let wrong =
-                || parameter(Code::InvalidListQuery, "forked_from", value, "a session's id");
-            Some(session.ok_or_else(wrong)?)
-        }
+    let rule = "`false`, `true` or `all`";
+    let visibility = match word(params, "archived", &["false", "true", "all"], rule)? {
+        Some("true") => Visibility::Hidden,
+        Some("all") => Visibility::All,
+        Some(_) | None => Visibility::Active,
     };
-    let (cursor, order) = match params.get("cursor") {
-        None if by_activity => (None, ListOrder::Recent(None)),
-        None => (None, ListOrder::ById),
-        Some(value) if by_activity => {
-            let place = value.as_str().and_then(read_place);
-            let rule = "the `next_cursor` of a page in this order";
-            let place =
-                place.ok_or_else(|| parameter(Code::InvalidCursor, "cursor", value, rule))?;
-            (None, ListOrder::Recent(Some(Box::new(place))))
-        }
-        Some(Value::String(id)) if !id.is_empty() => (Some(id.as_str().into()), ListOrder::ById),
-        Some(value) => {
-            return Err(parameter(Code::InvalidCursor, "cursor", value, "the last id of a page"));
-        }
-    };
-    let visibility = match params.get("archived") {
-        None => Visibility::Active,
-        Some(value) => match value.as_str() {
-            Some("false") => Visibility::Active,
-            Some("true") => Visibility::Hidden,
-            Some("all") => Visibility::All,
-            Some(_) | None => {
-                let rule = "`false`, `true` or `all`";
-                return Err(parameter(Code::InvalidListQuery, "archived", value, rule));
-            }
-        },
-    };
-    let passes_damage = match params.get("damaged") {
-        None => false,
-        Some(value) if value.as_str() == Some("skip") => true,
-        Some(value) => return Err(parameter(Code::InvalidListQuery, "damaged", value, "`skip`")),
-    };
+    let passes_damage = word(params, "damaged", &["skip"], "`skip`")?.is_some();
     let metadata = filters::filters(params)?;
     let creators = filters::owner(params)?.map(Box::new);
     Ok(List {
         cursor,
-        limit,
+        limit: limit.unwrap_or(LIST_LIMIT_DEFAULT),
         visibility,
         metadata,
-        tenant: filters::owner_tenant(params)?,
+        tenant: parsed(params, "owner_tenant", code, "a tenant's id", id)?,
         creators,
         forked_from,
         order,
@@ -293,18 +262,12 @@ pub fn list(params: &Params) -> Result<List, Problem> {
 /// # Errors
 /// `InvalidListQuery`, or `InvalidLimit` for a list of too many with their events.
 pub fn includes_last_event(params: &Params, limit: u32) -> Result<bool, Problem> {
-    match params.get("include") {
-        None => return Ok(false),
-        Some(value) if value.as_str() == Some("last_event") => {}
-        Some(value) => {
-            return Err(parameter(Code::InvalidListQuery, "include", value, "`last_event`"));
-        }
-    }
-    if LAST_EVENTS_MAX < limit {
+    let includes = word(params, "include", &["last_event"], "`last_event`")?.is_some();
+    if includes && LAST_EVENTS_MAX < limit {
         let cause = format!("with `include=last_event` it is {LAST_EVENTS_MAX} at most");
         return Err(Problem::because(Code::InvalidLimit, &cause));
     }
-    Ok(true)
+    Ok(includes)
 }
 
 /// Where a list by activity continues after a session.
@@ -318,9 +281,14 @@ fn read_place(cursor: &str) -> Option<RecentPlace> {
     (!session.is_empty()).then(|| RecentPlace { active_at, session: session.into() })
 }
 
-/// A parameter that holds what it must not.
-fn parameter(code: Code, name: &str, value: &Value, must_be: &str) -> Problem {
-    Problem::field(code, name, Some(&value.to_string()), must_be)
+/// A list's parameter that is one of some words.
+fn word<'a>(
+    params: &'a Params,
+    name: &str,
+    words: &[&str],
+    rule: &str,
+) -> Result<Option<&'a str>, Problem> {
+    parsed(params, name, Code::InvalidListQuery, rule, |text| words.contains(&text).then_some(text))
 }
 
 /// Reads the query of a page of events.
@@ -329,33 +297,19 @@ fn parameter(code: Code, name: &str, value: &Value, must_be: &str) -> Problem {
 /// `InvalidCursor`, `InvalidLimit` or `InvalidParameter`.
 pub fn events(params: &Params) -> Result<PageQuery, Problem> {
     one_place(params, &["cursor", "before", "last"])?;
-    let limit = limit(params, PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX)?;
+    let code = Code::InvalidParameter;
+    let limit = number(params, "limit", Code::InvalidLimit, 1..=PAGE_LIMIT_MAX)?;
     let view = View::read(|name| params.get(name))?;
-    let (place, wanted) = if let Some(value) = params.get("last") {
-        let last = counted("last", value, PAGE_LIMIT_MAX, Code::InvalidParameter)?;
-        (Place::Newest, last)
-    } else if let Some(value) = params.get("before") {
-        let rule = format!("an integer from 1 to {}", i64::MAX);
-        let before = value.as_str().and_then(digits).and_then(|seq| u64::try_from(seq).ok());
-        let before = before.filter(|seq| 0 < *seq);
-        let refused = || parameter(Code::InvalidParameter, "before", value, &rule);
-        (Place::Before(Seq(before.ok_or_else(refused)?)), limit)
-    } else {
-        (Place::After(cursor(params)?), limit)
+    let last = number(params, "last", code, 1..=PAGE_LIMIT_MAX)?;
+    let place = match number(params, "before", code, 1..=SEQ_MAX)? {
+        Some(before) => Place::Before(Seq(before)),
+        None if last.is_some() => Place::Newest,
+        None => Place::After(cursor(params)?),
     };
-    let shown = if params.contains_key("limit") { limit } else { wanted };
-    let bytes_max = match params.get("max_bytes") {
-        Some(value) => counted("max_bytes", value, u32::MAX, Code::InvalidParameter)? as usize,
-        None => usize::MAX,
-    };
-    Ok(PageQuery {
-        place,
-        wanted,
-        shown: shown as usize,
-        bytes_max,
-        view,
-        created_at: created_at(params)?,
-    })
+    let wanted = last.or(limit).unwrap_or(PAGE_LIMIT_DEFAULT);
+    let shown = limit.unwrap_or(wanted) as usize;
+    let bytes_max = number(params, "max_bytes", code, 1..=u32::MAX as usize)?.unwrap_or(usize::MAX);
+    Ok(PageQuery { place, wanted, shown, bytes_max, view, created_at: created_at(params)? })
 }
 
 /// Refuses a request that names more than one place to begin at, of those that its route knows.
@@ -411,10 +365,8 @@ impl Start {
 /// `InvalidCursor` or `InvalidParameter`.
 pub fn start(params: &Params) -> Result<Start, Problem> {
     one_place(params, &["cursor", "last"])?;
-    let Some(value) = params.get("last") else { return Ok(Start::After(cursor(params)?)) };
-    let last = value.as_str().and_then(digits).and_then(|last| u32::try_from(last).ok());
-    let rule = format!("an integer from 0 to {}", u32::MAX);
-    last.map(Start::Last).ok_or_else(|| parameter(Code::InvalidParameter, "last", value, &rule))
+    let last = number(params, "last", Code::InvalidParameter, 0..=u32::MAX)?;
+    Ok(last.map_or(Start::After(cursor(params)?), Start::Last))
 }
 
 /// The time at which the session was created that a request is about; `None` for the present one.
@@ -422,10 +374,7 @@ pub fn start(params: &Params) -> Result<Start, Problem> {
 /// # Errors
 /// `InvalidParameter`.
 pub fn created_at(params: &Params) -> Result<Option<Micros>, Problem> {
-    let Some(value) = params.get("created_at") else { return Ok(None) };
-    let time = value.as_str().and_then(self::time);
-    let rule = "the `created_at` of a session";
-    time.map(Some).ok_or_else(|| parameter(Code::InvalidParameter, "created_at", value, rule))
+    parsed(params, "created_at", Code::InvalidParameter, "the `created_at` of a session", time)
 }
 
 /// The place a tail or a page starts after; the session's start if none is named.
@@ -433,10 +382,7 @@ pub fn created_at(params: &Params) -> Result<Option<Micros>, Problem> {
 /// # Errors
 /// `InvalidCursor`.
 pub(crate) fn cursor(params: &Params) -> Result<Seq, Problem> {
-    let Some(value) = params.get("cursor") else { return Ok(Seq(0)) };
-    let seq = value.as_str().and_then(digits).and_then(|seq| u64::try_from(seq).ok());
-    let rule = format!("an integer from 0 to {}", i64::MAX);
-    seq.map(Seq).ok_or_else(|| parameter(Code::InvalidCursor, "cursor", value, &rule))
+    Ok(Seq(number(params, "cursor", Code::InvalidCursor, 0..=SEQ_MAX)?.unwrap_or(0)))
 }
 
 /// Events per frame of a tail; 1 if no number is named.
@@ -444,19 +390,17 @@ pub(crate) fn cursor(params: &Params) -> Result<Seq, Problem> {
 /// # Errors
 /// `InvalidTailBatchSize`.
 pub fn batch_size(params: &Params) -> Result<u32, Problem> {
-    let Some(value) = params.get("batch_size") else { return Ok(1) };
-    counted("batch_size", value, TAIL_BATCH_MAX, Code::InvalidTailBatchSize)
+    Ok(number(params, "batch_size", Code::InvalidTailBatchSize, 1..=TAIL_BATCH_MAX)?.unwrap_or(1))
 }
 
-fn limit(params: &Params, default: u32, max: u32) -> Result<u32, Problem> {
-    let Some(value) = params.get("limit") else { return Ok(default) };
-    counted("limit", value, max, Code::InvalidLimit)
-}
-
-/// An integer in `[1, max]`.
-fn counted(name: &str, value: &Value, max: u32, refusal: Code) -> Result<u32, Problem> {
-    let number = value.as_str().and_then(digits).and_then(|number| u32::try_from(number).ok());
-    number
-        .filter(|number| (1..=max).contains(number))
-        .ok_or_else(|| parameter(refusal, name, value, &format!("an integer from 1 to {max}")))
+/// A parameter that is an integer within a range.
+fn number<T: TryFrom<i64> + PartialOrd + Display>(
+    params: &Params,
+    name: &str,
+    code: Code,
+    range: RangeInclusive<T>,
+) -> Result<Option<T>, Problem> {
+    let parse = |text: &str| T::try_from(digits(text)?).ok().filter(|it| range.contains(it));
+    let least = range.start();
+    parsed(params, name, code, format_args!("an integer from {least} to {}", range.end()), parse)
 }

@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use http::params::{flag, parsed};
 use http::{Challenge, Handled, Params, Problem, Reply, Request, RequestBody, body, reply};
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, StatusCode};
@@ -71,22 +72,14 @@ struct Options {
 
 impl Options {
     fn read(params: &Params) -> Result<Options, Problem> {
-        let wrong = |name: &str, value: &Value, rule: &str| {
-            Problem::field(Code::InvalidParameter, name, Some(&value.to_string()), rule)
-        };
-        let text = |name: &str| -> Result<Option<String>, Problem> {
-            match params.get(name) {
-                None => Ok(None),
-                Some(Value::String(text)) if !text.is_empty() => Ok(Some(text.clone())),
-                Some(other) => Err(wrong(name, other, "a text that is not empty")),
-            }
+        let text = |name: &str| {
+            let parse = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+            parsed(params, name, Code::InvalidParameter, "a text that is not empty", parse)
         };
         let json = |text: Option<String>| text.map(|text| Value::from(text).to_string());
-        let number = |name: &str, max: u64, rule: &str| -> Result<Option<u64>, Problem> {
-            let Some(value) = params.get(name) else { return Ok(None) };
-            let number = value.as_str().and_then(|text| text.parse().ok());
-            let number = number.filter(|number| (1..=max).contains(number));
-            number.map(Some).ok_or_else(|| wrong(name, value, rule))
+        let number = |name: &str, max: u64, rule: &str| {
+            let parse = |text: &str| text.parse::<u64>().ok().filter(|it| (1..=max).contains(it));
+            parsed(params, name, Code::InvalidParameter, rule, parse)
         };
         let run = number("run", RunId::MAX, "the number of a run")?.map(RunId);
         let producer = text("producer_id")?.map(StreamProducer::new);
@@ -96,11 +89,7 @@ impl Options {
             let cause = "`producer_seq` needs a `producer_id`";
             return Err(Problem::because(Code::InvalidParameter, cause));
         }
-        let closes = match params.get("close").map(|value| (value, value.as_str())) {
-            None | Some((_, Some("false"))) => false,
-            Some((_, Some("true"))) => true,
-            Some((value, _)) => return Err(wrong("close", value, "`true` or `false`")),
-        };
+        let closes = flag(params, "close")?;
         Ok(Options {
             kind: json(text("type")?),
             source: json(text("source")?),

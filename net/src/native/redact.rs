@@ -1,7 +1,7 @@
 //! Handlers for redacting events, and for the receipt.
 
 use bytes::Bytes;
-use http::{Handled, Problem, Request, reply};
+use http::{Handled, Problem, Request, params, reply};
 use hyper::StatusCode;
 use model::error::Code;
 use model::ids::{Seq, SessionId};
@@ -23,14 +23,7 @@ pub(super) async fn redact(
 ) -> Handled {
     let params = input::query(&request)?;
     let created_at = session::created_at(&params)?;
-    let has_forks = match params.get("forks").map(|value| (value, value.as_str())) {
-        None | Some((_, Some("false"))) => false,
-        Some((_, Some("true"))) => true,
-        Some((value, _)) => {
-            let (value, rule) = (value.to_string(), "`true` or `false`");
-            return Err(Problem::field(Code::InvalidParameter, "forks", Some(&value), rule));
-        }
-    };
+    let has_forks = params::flag(&params, "forks")?;
     let input = Input::read(client.connection, request).await?;
     let fields = Fields::parse(input.body())?;
     if fields.has("forks") {

@@ -35,30 +35,18 @@ pub struct Exposition {
     history: History,
 }
 
-/// Why metrics cannot be collected.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExpositionError(String);
-
-impl std::fmt::Display for ExpositionError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for ExpositionError {}
-
 impl Exposition {
     /// Installs the recorder of the process and starts its thread. Must be called before the first
     /// metric handle is made: earlier handles count nothing.
     ///
     /// # Errors
     /// If there is a recorder already, or no thread can be started.
-    pub fn install() -> Result<Exposition, ExpositionError> {
+    pub fn install() -> Result<Exposition, String> {
         let recorder = builder()?.build_recorder();
         let handle = recorder.handle();
         let tenants = TenantLabels::default();
         metrics::set_global_recorder(TenantRecorder { recorder, labels: tenants.clone() })
-            .map_err(|_| ExpositionError("a metrics recorder is installed already".to_owned()))?;
+            .map_err(|_| "a metrics recorder is installed already".to_owned())?;
         describe();
         let (asks, pages) = sync_channel(WAITING_MAX);
         let (history, cells) = (History::default(), CoreCells::new());
@@ -66,7 +54,7 @@ impl Exposition {
         std::thread::Builder::new()
             .name("metrics".to_owned())
             .spawn(move || serve(&handle, &collected, &pages, &kept))
-            .map_err(|error| ExpositionError(format!("start the metrics thread: {error}")))?;
+            .map_err(|error| format!("start the metrics thread: {error}"))?;
         Ok(Exposition { asks: Some(asks), tenants, cells, history })
     }
 
@@ -105,13 +93,13 @@ impl Exposition {
 }
 
 /// A recorder that is configured with the buckets of every histogram.
-fn builder() -> Result<PrometheusBuilder, ExpositionError> {
+fn builder() -> Result<PrometheusBuilder, String> {
     let mut builder = PrometheusBuilder::new();
     for metric in Metric::ALL {
         if let Kind::Histogram(edges) = metric.kind() {
             builder = builder
                 .set_buckets_for_metric(Matcher::Full(metric.name().to_owned()), edges)
-                .map_err(|error| ExpositionError(format!("{}: {error}", metric.name())))?;
+                .map_err(|error| format!("{}: {error}", metric.name()))?;
         }
     }
     Ok(builder)

@@ -79,19 +79,7 @@ pub(super) fn owner(params: &Params) -> Result<Option<Creators>, Problem> {
         let cause = format!("`{}` is not a filter; use `owner=TYPE:ID`", Excerpt(name));
         return Err(Problem::because(Code::InvalidListQuery, cause));
     }
-    let Some(value) = params.get("owner") else { return Ok(None) };
-    let wrong = || super::parameter(Code::InvalidListQuery, "owner", value, Creators::OWNER_RULE);
-    value.as_str().and_then(Creators::owner).map(Some).ok_or_else(wrong)
-}
-
-/// Reads `owner_tenant`.
-///
-/// # Errors
-/// `InvalidListQuery`.
-pub(super) fn owner_tenant(params: &Params) -> Result<Option<Box<str>>, Problem> {
-    let Some(value) = params.get("owner_tenant") else { return Ok(None) };
-    let wrong = || super::parameter(Code::InvalidListQuery, "owner_tenant", value, "a tenant's id");
-    value.as_str().filter(|id| !id.is_empty()).map(|id| Some(id.into())).ok_or_else(wrong)
+    params::parsed(params, "owner", Code::InvalidListQuery, Creators::OWNER_RULE, Creators::owner)
 }
 
 fn unusable(name: &str, value: &Value) -> Problem {
