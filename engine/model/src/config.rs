@@ -204,10 +204,6 @@ pub enum Audit {
 pub struct Problem(String);
 
 impl Problem {
-    fn new(text: String) -> Problem {
-        Problem(text)
-    }
-
     /// Adds the permitted values.
     fn permitting(self, values: &str) -> Problem {
         Problem(format!("{self} ({values})"))
@@ -329,12 +325,14 @@ pub fn harmless(environment: &Environment) -> Vec<String> {
 /// Reads the environment by the table of variables.
 struct Reader<'a>(&'a Environment);
 
+type Parser<T> = fn(&Variable, &str) -> Result<T, Problem>;
+
 /// Parses the time for a pass over all files.
 fn pass_interval(variable: &Variable, text: &str, examples: &str) -> Result<Duration, Problem> {
     let read = humantime::parse_duration(text).ok().filter(|time| PASS_INTERVAL_MIN <= *time);
     read.ok_or_else(|| {
         let name = variable.name;
-        Problem::new(format!(
+        Problem(format!(
             "{name} must be a duration of at least a second, such as {examples}: {text:?}"
         ))
     })
@@ -358,7 +356,11 @@ impl<'a> Reader<'a> {
 
     /// A switch that is on by default.
     fn is_on(&self, variable: &Variable) -> Result<bool, Problem> {
-        self.get(variable).map_or(Ok(true), |value| parse::boolean(variable, value))
+        Ok(self.parsed(variable, parse::boolean)?.unwrap_or(true))
+    }
+
+    fn parsed<T>(&self, variable: &Variable, parse: Parser<T>) -> Result<Option<T>, Problem> {
+        self.get(variable).map(|value| parse(variable, value)).transpose()
     }
 
     /// A variable's value. An empty text counts as not set. For other kinds, an empty value is
@@ -409,10 +411,10 @@ impl<'a> Reader<'a> {
     }
 
     fn ops_listen(&self, bind: IpAddr, port: Option<u16>) -> Result<Option<SocketAddr>, Problem> {
-        let own = self.get(&OPS_BIND).map(|value| parse::address(&OPS_BIND, value)).transpose()?;
+        let own = self.parsed(&OPS_BIND, parse::address)?;
         // The public port would serve what the operator wants to keep private.
         if own.is_some() && port.is_none() {
-            return Err(Problem::new(format!("{} needs {}", OPS_BIND.name, OPS_PORT.name)));
+            return Err(Problem(format!("{} needs {}", OPS_BIND.name, OPS_PORT.name)));
         }
         Ok(port.map(|port| SocketAddr::new(own.unwrap_or(bind), port)))
     }
@@ -422,7 +424,7 @@ impl<'a> Reader<'a> {
             if let Some(ops_port) = self.bounded(&variable, 1, u16::MAX)? {
                 if ops_port == port {
                     let text = format!("{} and {} are both {port}", variable.name, PORT.name);
-                    return Err(Problem::new(text));
+                    return Err(Problem(text));
                 }
                 return Ok(Some(ops_port));
             }
@@ -432,7 +434,7 @@ impl<'a> Reader<'a> {
 
     fn data_dir(&self) -> Result<PathBuf, Problem> {
         match (self.get(&DATA_DIR), self.get(&RAFT_DATA_DIR)) {
-            (Some(ours), Some(older)) if ours != older => Err(Problem::new(format!(
+            (Some(ours), Some(older)) if ours != older => Err(Problem(format!(
                 "{} is {ours:?}, but {} is {older:?}; set one of them",
                 DATA_DIR.name, RAFT_DATA_DIR.name
             ))),
@@ -446,7 +448,7 @@ impl<'a> Reader<'a> {
         if let Some(shards) = shards.filter(|shards| groups < *shards) {
             let (ours, theirs) = (SHARDS.name, NUM_GROUPS.name);
             let text = format!("{ours} is {shards}, more than the {groups} groups of {theirs}");
-            return Err(Problem::new(text));
+            return Err(Problem(text));
         }
         Ok(shards)
     }

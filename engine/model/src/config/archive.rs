@@ -169,15 +169,9 @@ impl ArchiveSettings {
     }
 }
 
-/// The choice of an adapter, before its settings are read.
-struct Choice {
-    adapter: &'static str,
-    reason: String,
-}
-
 impl Reader<'_> {
     pub(super) fn archive(&self, memory: Option<u64>) -> Result<ArchiveSettings, Problem> {
-        let Choice { adapter, reason } = self.archive_choice()?;
+        let (adapter, reason) = self.archive_choice()?;
         let subject = format!("the archive is {adapter}");
         let needed = Needed { reader: self, subject, reason: &reason };
         let adapter = match adapter {
@@ -195,43 +189,38 @@ impl Reader<'_> {
             lost: self.lost_archives()?,
             reason: reason.into(),
             flush_interval_ms: match interval {
-                Some(variable) => self.milliseconds(variable, 1, FLUSH_INTERVAL_MS_MAX)?,
+                Some(variable) => self.bounded(variable, 1, FLUSH_INTERVAL_MS_MAX)?,
                 None => None,
             }
             .unwrap_or(FLUSH_INTERVAL_MS_DEFAULT),
-            linger_ms: self
-                .milliseconds(&ARCHIVE_LINGER_MS, 0, FLUSH_INTERVAL_MS_MAX)?
-                .unwrap_or(0),
+            linger_ms: self.bounded(&ARCHIVE_LINGER_MS, 0, FLUSH_INTERVAL_MS_MAX)?.unwrap_or(0),
             read_cache: self.read_cache(memory)?,
-            disk_max_bytes: self.size(&DISK_MAX_SIZE)?,
+            disk_max_bytes: self.parsed(&DISK_MAX_SIZE, parse::size)?,
             kept_events: self.bounded(&FASTPACA_TAIL_KEEP, 1, u64::MAX)?.unwrap_or(0),
         })
     }
 
     fn lost_archives(&self) -> Result<Vec<ArchiveId>, Problem> {
-        let ids = self.get(&LOST_ARCHIVES).unwrap_or_default().split(',').map(str::trim);
         let read = |id: &str| {
             let is_id = id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
             let number = u64::from_str_radix(id, 16).ok().filter(|_| is_id);
             let kind = "archive id (16 hexadecimal digits)";
             number.map(ArchiveId).ok_or_else(|| parse::invalid(kind, &LOST_ARCHIVES, id))
         };
-        ids.filter(|id| !id.is_empty()).map(read).collect()
+        self.list(&LOST_ARCHIVES).map(read).collect()
     }
 
-    fn archive_choice(&self) -> Result<Choice, Problem> {
+    /// The name of the adapter, and why it is chosen.
+    fn archive_choice(&self) -> Result<(&'static str, String), Problem> {
         let set = |variable: &Variable| format!("{} is set", variable.name);
         if self.get(&ARCHIVE_ADAPTER).is_some_and(|value| !value.trim().is_empty()) {
             let adapter = self.word(&ARCHIVE_ADAPTER, "none")?;
-            return Ok(Choice { adapter, reason: set(&ARCHIVE_ADAPTER) });
+            return Ok((adapter, set(&ARCHIVE_ADAPTER)));
         }
         if self.get(&S3_BUCKET).is_some() {
-            return Ok(Choice { adapter: "s3", reason: set(&S3_BUCKET) });
+            return Ok(("s3", set(&S3_BUCKET)));
         }
-        let enabled = match self.get(&ARCHIVER_ENABLED) {
-            Some(value) => parse::boolean(&ARCHIVER_ENABLED, value)?,
-            None => false,
-        };
+        let enabled = self.parsed(&ARCHIVER_ENABLED, parse::boolean)?.unwrap_or(false);
         // The oldest versions took every other word for a yes.
         let off = ["", "0", "false", "no", "off"];
         let enabled_of_old = self.get(&FASTPACA_ARCHIVER_ENABLED);
@@ -242,45 +231,26 @@ impl Reader<'_> {
         {
             if enabled {
                 let reason = format!("{} is on", variable.name);
-                return Ok(Choice { adapter: "postgres", reason });
+                return Ok(("postgres", reason));
             }
         }
         let reason = format!("neither {} nor a bucket is named", ARCHIVE_ADAPTER.name);
-        Ok(Choice { adapter: "none", reason })
-    }
-
-    fn milliseconds(
-        &self,
-        variable: &Variable,
-        min: u64,
-        max: u64,
-    ) -> Result<Option<u64>, Problem> {
-        self.bounded(variable, min, max)
-    }
-
-    fn size(&self, variable: &Variable) -> Result<Option<u64>, Problem> {
-        self.get(variable).map(|value| parse::size(variable, value)).transpose()
+        Ok(("none", reason))
     }
 
     fn read_cache(&self, memory: Option<u64>) -> Result<ReadCacheSettings, Problem> {
         let events = self.event_store_bytes(memory)?;
-        let reclaim = self.get(&ARCHIVE_READ_CACHE_RECLAIM_FRACTION);
-        let reclaim = reclaim
-            .map(|value| parse::fraction(&ARCHIVE_READ_CACHE_RECLAIM_FRACTION, value))
-            .transpose()?;
-        let compressed = self.get(&ARCHIVE_READ_CACHE_COMPRESSED);
-        let compressed = compressed
-            .map(|value| parse::boolean(&ARCHIVE_READ_CACHE_COMPRESSED, value))
-            .transpose()?;
-        let ttl = self.milliseconds(&ARCHIVE_READ_CACHE_TTL_MS, 1, READ_CACHE_MS_MAX)?;
+        let reclaim = self.parsed(&ARCHIVE_READ_CACHE_RECLAIM_FRACTION, parse::fraction)?;
+        let compressed = self.is_on(&ARCHIVE_READ_CACHE_COMPRESSED)?;
+        let ttl = self.bounded(&ARCHIVE_READ_CACHE_TTL_MS, 1, READ_CACHE_MS_MAX)?;
         let cleanup =
-            self.milliseconds(&ARCHIVE_READ_CACHE_CLEANUP_INTERVAL_MS, 1, READ_CACHE_MS_MAX)?;
+            self.bounded(&ARCHIVE_READ_CACHE_CLEANUP_INTERVAL_MS, 1, READ_CACHE_MS_MAX)?;
         Ok(ReadCacheSettings {
             bytes_max: self
-                .size(&ARCHIVE_READ_CACHE_MAX_SIZE)?
+                .parsed(&ARCHIVE_READ_CACHE_MAX_SIZE, parse::size)?
                 .unwrap_or(READ_CACHE_BYTES_DEFAULT.min(events / 4)),
             reclaim_permille: reclaim.map_or(RECLAIM_PERMILLE_DEFAULT, permille),
-            compressed: compressed.unwrap_or(true),
+            compressed,
             ttl_ms: ttl.unwrap_or(READ_CACHE_TTL_MS_DEFAULT),
             cleanup_interval_ms: cleanup.unwrap_or(READ_CACHE_CLEANUP_MS_DEFAULT),
         })
@@ -368,7 +338,7 @@ impl<'a> Needed<'a> {
             }
         }
         let names: Vec<&str> = variables.iter().map(|variable| variable.name).collect();
-        Err(Problem::new(format!(
+        Err(Problem(format!(
             "{} because {}, but {} is not set",
             self.subject,
             self.reason,
@@ -385,7 +355,6 @@ impl<'a> Needed<'a> {
         let (credentials, credentials_reason) = self.s3_credentials()?;
         let prefix = self.optional(&[S3_PREFIX]).unwrap_or(S3_PREFIX_DEFAULT);
         let retries = self.reader.bounded(&S3_MAX_WRITE_RETRIES, 1, S3_WRITE_RETRIES_MAX)?;
-        let path_style = self.reader.get(&S3_PATH_STYLE);
         Ok(S3Settings {
             bucket,
             region: self.optional(&[S3_REGION, AWS_REGION]).unwrap_or(S3_REGION_DEFAULT).into(),
@@ -393,8 +362,7 @@ impl<'a> Needed<'a> {
             credentials,
             credentials_reason,
             prefix: prefix.trim_matches('/').into(),
-            path_style: path_style
-                .map_or(Ok(true), |value| parse::boolean(&S3_PATH_STYLE, value))?,
+            path_style: self.reader.is_on(&S3_PATH_STYLE)?,
             write_retries: retries.unwrap_or(S3_WRITE_RETRIES_DEFAULT),
         })
     }
@@ -403,12 +371,11 @@ impl<'a> Needed<'a> {
         let (url_variable, url) =
             self.text(&[DATABASE_URL, POSTGRES_URL, FASTPACA_POSTGRES_URL])?;
         let (database, other_options) =
-            Database::parse(url).map_err(|why| Problem::new(format!("{url_variable}: {why}")))?;
+            Database::parse(url).map_err(|why| Problem(format!("{url_variable}: {why}")))?;
         let rows = |variable: &Variable| -> Result<u32, Problem> {
             let rows = self.reader.bounded(variable, 1, u32::MAX)?;
             Ok(rows.unwrap_or(DB_BATCH_ROWS_DEFAULT).min(DB_BATCH_ROWS_MAX))
         };
-        let migrate = self.reader.get(&MIGRATE_ON_BOOT);
         Ok(PostgresSettings {
             database,
             url_variable,
@@ -419,7 +386,7 @@ impl<'a> Needed<'a> {
                 .unwrap_or(DB_POOL_SIZE_DEFAULT),
             write_batch_rows: rows(&ARCHIVE_DB_WRITE_BATCH_SIZE)?,
             read_batch_rows: rows(&ARCHIVE_DB_READ_BATCH_SIZE)?,
-            migrate: migrate.map_or(Ok(true), |value| parse::boolean(&MIGRATE_ON_BOOT, value))?,
+            migrate: self.reader.is_on(&MIGRATE_ON_BOOT)?,
         })
     }
 }
@@ -438,7 +405,5 @@ fn endpoint(value: &str) -> Result<Box<str>, Problem> {
         return Ok(value.into());
     }
     let name = S3_ENDPOINT.name;
-    Err(Problem::new(format!(
-        "{name} must be http://HOST[:PORT] or https://HOST[:PORT], nothing else"
-    )))
+    Err(Problem(format!("{name} must be http://HOST[:PORT] or https://HOST[:PORT], nothing else")))
 }

@@ -110,13 +110,13 @@ impl Reader<'_> {
                 "{} is {ttl_seconds}, more than the {ttl_seconds_max} of {}",
                 usual.name, most.name
             );
-            return Err(Problem::new(text));
+            return Err(Problem(text));
         }
         let secret = self.get(&SECRET_KEY_BASE).map(str::trim);
         let has_backend_tokens = self.has_backend_tokens()?;
         let Some(secret) = secret.filter(|_| self.weak_secret().is_none()) else {
             if has_backend_tokens {
-                return Err(Problem::new(format!(
+                return Err(Problem(format!(
                     "{} needs a {} of {SIGNING_SECRET_BYTES_MIN} bytes or more that is not from an \
                      example; generate one with `openssl rand -hex 32`",
                     AUTH_BACKEND_TOKENS.name, SECRET_KEY_BASE.name
@@ -130,8 +130,7 @@ impl Reader<'_> {
     }
 
     fn has_backend_tokens(&self) -> Result<bool, Problem> {
-        let value = self.get(&AUTH_BACKEND_TOKENS);
-        value.map_or(Ok(false), |value| parse::boolean(&AUTH_BACKEND_TOKENS, value))
+        Ok(self.parsed(&AUTH_BACKEND_TOKENS, parse::boolean)?.unwrap_or(false))
     }
 
     /// Why the server signs no tokens although there is a secret.
@@ -155,7 +154,7 @@ impl Reader<'_> {
         let given = self.get(&AUTH_MODE).filter(|value| !value.trim().is_empty());
         let why = match given.map(|value| parse::word(&AUTH_MODE, value, &["none", "jwt"])) {
             Some(Ok("none")) if has_backend_tokens => {
-                return Err(Problem::new(format!("{backend} needs {name}=jwt, not none")));
+                return Err(Problem(format!("{backend} needs {name}=jwt, not none")));
             }
             Some(Ok("none")) => return Ok(AuthMode::None),
             Some(Err(problem)) => return Err(problem),
@@ -178,7 +177,7 @@ impl Reader<'_> {
                 return Ok(AuthMode::OwnTokens { leeway_seconds });
             }
             let missing = missing.join(" and ");
-            return Err(Problem::new(if has_backend_tokens {
+            return Err(Problem(if has_backend_tokens {
                 format!("the settings of the issuer lack {missing}")
             } else {
                 format!(
@@ -190,7 +189,7 @@ impl Reader<'_> {
         };
         if !["http://", "https://"].iter().any(|scheme| jwks_url.starts_with(scheme)) {
             let name = AUTH_JWKS_URL.name;
-            return Err(Problem::new(format!("{name} must begin with http:// or https://")));
+            return Err(Problem(format!("{name} must begin with http:// or https://")));
         }
         let refresh_ms = self.bounded(&AUTH_JWKS_REFRESH_MS, 1, REFRESH_MS_MAX)?;
         let refresh_ms = refresh_ms.unwrap_or(REFRESH_MS_DEFAULT);
@@ -200,7 +199,7 @@ impl Reader<'_> {
             let (hard, refresh) = (AUTH_JWKS_HARD_EXPIRY_MS.name, AUTH_JWKS_REFRESH_MS.name);
             let text =
                 format!("{hard} is {hard_expiry_ms}, less than the {refresh_ms} of {refresh}");
-            return Err(Problem::new(text));
+            return Err(Problem(text));
         }
         Ok(AuthMode::Jwt(Box::new(JwtSettings {
             issuer: issuer.into(),

@@ -4,6 +4,7 @@
 //! Otherwise it is the whole entry without its port. Nodes that are found by DNS have no configured
 //! names: there a name is a base name, `@` and the node's address.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -119,7 +120,14 @@ impl fmt::Display for Host {
 impl Host {
     /// Parses a host as it is displayed; `None` if it is invalid.
     pub fn parse(text: &str) -> Option<Host> {
-        host(text)
+        if let Some(inner) = text.strip_prefix('[') {
+            let address: Ipv6Addr = inner.strip_suffix(']')?.parse().ok()?;
+            return Some(Host::Address(address.into()));
+        }
+        if let Ok(address) = text.parse::<IpAddr>() {
+            return address.is_ipv4().then_some(Host::Address(address));
+        }
+        is_name(text).then(|| Host::Name(text.to_ascii_lowercase().into()))
     }
 }
 
@@ -176,7 +184,7 @@ impl ClusterConfig {
         }
         let basename = &*self.discovery.as_ref()?.basename;
         let place = name.as_str().strip_prefix(basename)?.strip_prefix('@')?;
-        host(place).filter(|host| matches!(host, Host::Address(_)))
+        Host::parse(place).filter(|host| matches!(host, Host::Address(_)))
     }
 
     /// The same cluster, if it was founded by nodes that were found: these hold data unless
@@ -209,12 +217,9 @@ impl ClusterConfig {
         let port =
             port.unwrap_or_else(|| self.discovery.as_ref().map_or(PEER_PORT_DEFAULT, |d| d.port));
         let called = match &self.discovery {
-            Some(discovery) => match host {
-                Host::Address(address) if name == discovery.basename => {
-                    discovery.entry(address).name
-                }
-                Host::Address(_) | Host::Name(_) => return None,
-            },
+            Some(discovery) => {
+                found(discovery, &Reference { name, host: Some(host.clone()) })?.name
+            }
             None if self.nodes.iter().any(|node| node.name.as_str().contains('@')) => {
                 NodeName::new(whole)?
             }
@@ -263,13 +268,6 @@ struct ParsedNode {
     port: Option<u16>,
 }
 
-impl ParsedNode {
-    /// The name and host, without the port.
-    fn whole(&self) -> String {
-        format!("{}@{}", self.name, self.host)
-    }
-}
-
 /// A node in a list that may omit the host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Reference {
@@ -295,7 +293,7 @@ impl Reader<'_> {
         // The number of nodes is not known yet.
         let factor = self.factor(if founds { usize::MAX } else { write.len() })?;
         if founds && factor == 1 {
-            return Err(Problem::new(format!(
+            return Err(Problem(format!(
                 "{} is 1, with which {} cannot tell one cluster from several; name the nodes that hold \
                  data in {}",
                 WRITE_REPLICATION_FACTOR.name, DNS_CLUSTER_QUERY.name, WRITE_NODE_IDS.name
@@ -309,7 +307,7 @@ impl Reader<'_> {
                 .transpose()?,
             secret: if alone { None } else { Some(self.secret()?) },
             tls: self.tls()?.filter(|_| !alone),
-            zone: self.zone()?,
+            zone: self.name(&ZONE)?.map(Box::from),
             own: name,
             nodes,
             write,
@@ -323,10 +321,15 @@ impl Reader<'_> {
         let entries: Result<Vec<ParsedNode>, Problem> =
             self.list(&CLUSTER_NODES).map(|text| entry(&CLUSTER_NODES, text)).collect();
         let (entries, port) = (entries?, self.entry_port()?);
-        let short = distinct(entries.iter().map(|entry| &*entry.name));
+        let distinct: BTreeSet<&str> = entries.iter().map(|entry| &*entry.name).collect();
+        let short = distinct.len() == entries.len();
         let mut nodes = Vec::new();
         for entry in entries {
-            let name = if short { entry.name.to_string() } else { entry.whole() };
+            let name = if short {
+                entry.name.to_string()
+            } else {
+                format!("{}@{}", entry.name, entry.host)
+            };
             let name = NodeName::new(name).expect("an entry's name is not empty");
             nodes.push(NodeEntry { name, host: entry.host, port: entry.port.unwrap_or(port) });
         }
@@ -345,7 +348,7 @@ impl Reader<'_> {
             let node = reference(&WRITE_NODE_IDS, text)?;
             nodes.push(found(discovery, &node).ok_or_else(|| {
                 let (name, base) = (WRITE_NODE_IDS.name, &discovery.basename);
-                Problem::new(format!(
+                Problem(format!(
                     "{name} names {text:?}; with {query} a node is called {base}@address"
                 ))
             })?);
@@ -353,7 +356,7 @@ impl Reader<'_> {
         let nodes = in_order(&WRITE_NODE_IDS, nodes)?;
         let own = own.and_then(|own| found(discovery, own)).ok_or_else(|| {
             let (ours, theirs, base) = (NODE_NAME.name, RELEASE_NODE.name, &discovery.basename);
-            Problem::new(format!("{ours} or {theirs} must be {base}@address with {query}"))
+            Problem(format!("{ours} or {theirs} must be {base}@address with {query}"))
         })?;
         let known = nodes.iter().any(|node| node.name == own.name);
         in_order(&WRITE_NODE_IDS, if known { nodes } else { [nodes, vec![own]].concat() })
@@ -361,14 +364,9 @@ impl Reader<'_> {
 
     fn discovery(&self, query: &str) -> Result<Discovery, Problem> {
         let query = query.trim();
-        let basename = self.get(&DNS_CLUSTER_NODE_BASENAME).map_or(DNS_BASENAME_DEFAULT, str::trim);
-        if !is_name(basename) {
-            return Err(
-                parse::invalid("name", &DNS_CLUSTER_NODE_BASENAME, basename).permitting(NAME_RULE)
-            );
-        }
+        let basename = self.name(&DNS_CLUSTER_NODE_BASENAME)?.unwrap_or(DNS_BASENAME_DEFAULT);
         Ok(Discovery {
-            query: host(query).map(|_| query.into()).ok_or_else(|| {
+            query: Host::parse(query).map(|_| query.into()).ok_or_else(|| {
                 parse::invalid("name", &DNS_CLUSTER_QUERY, query).permitting(NAME_RULE)
             })?,
             basename: basename.into(),
@@ -390,13 +388,12 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    /// Where this node stands.
-    fn zone(&self) -> Result<Option<Box<str>>, Problem> {
-        let Some(zone) = self.get(&ZONE).map(str::trim) else { return Ok(None) };
-        if !is_name(zone) {
-            return Err(parse::invalid("name", &ZONE, zone).permitting(NAME_RULE));
+    fn name(&self, variable: &Variable) -> Result<Option<&str>, Problem> {
+        let Some(name) = self.get(variable).map(str::trim) else { return Ok(None) };
+        if !is_name(name) {
+            return Err(parse::invalid("name", variable, name).permitting(NAME_RULE));
         }
-        Ok(Some(zone.into()))
+        Ok(Some(name))
     }
 
     fn own_name(&self, own: Option<&Reference>, nodes: &[NodeEntry]) -> Result<NodeName, Problem> {
@@ -404,7 +401,7 @@ impl Reader<'_> {
         match (own, nodes) {
             (None, []) => Ok(NodeName::new(NAME_ALONE).expect("a name")),
             (None, [node]) => Ok(node.name.clone()),
-            (None, _) => Err(Problem::new(format!(
+            (None, _) => Err(Problem(format!(
                 "{} names {} nodes; {} or {} must say which of them this is",
                 CLUSTER_NODES.name,
                 nodes.len(),
@@ -415,7 +412,7 @@ impl Reader<'_> {
             (Some(own), _) => choose(own, nodes).map(|node| node.name.clone()).ok_or_else(|| {
                 let given = self.get(&variable).unwrap_or_default().trim();
                 let text = format!("{} is {given:?}, which is none of", variable.name);
-                Problem::new(format!("{text} {}", names(nodes.iter().map(|node| &node.name))))
+                Problem(format!("{text} {}", names(nodes.iter().map(|node| &node.name))))
             }),
         }
     }
@@ -433,11 +430,11 @@ impl Reader<'_> {
                 let known = names(nodes.iter().map(|node| &node.name));
                 let known = if known.is_empty() { own.as_str() } else { &known };
                 let text = format!("{} names {text:?}, which is none of", WRITE_NODE_IDS.name);
-                Problem::new(format!("{text} {known}"))
+                Problem(format!("{text} {known}"))
             })?;
             if write.contains(&name) {
                 let text = format!("{} names {name} twice", WRITE_NODE_IDS.name);
-                return Err(Problem::new(text));
+                return Err(Problem(text));
             }
             write.push(name);
         }
@@ -457,7 +454,7 @@ impl Reader<'_> {
         let given = match (read(&ours)?, read(&newer)?) {
             (Some(a), Some(b)) if a != b => {
                 let text = format!("{} is {a}, but {} is {b}", ours.name, newer.name);
-                return Err(Problem::new(format!("{text}; set one of them")));
+                return Err(Problem(format!("{text}; set one of them")));
             }
             (given, other) => given.or(other),
         };
@@ -470,7 +467,7 @@ impl Reader<'_> {
             let name = if read(&ours)?.is_none() && given.is_some() { newer } else { ours }.name;
             let nodes = if write == 1 { "is one node" } else { "are not that many nodes" };
             let unless = if given.is_some() { "" } else { " unless it is set" };
-            return Err(Problem::new(format!(
+            return Err(Problem(format!(
                 "{name} is {factor}{unless}, but there {nodes} to hold data ({write})"
             )));
         }
@@ -503,20 +500,20 @@ impl Reader<'_> {
         let name = SECRET_KEY_BASE.name;
         let secret = self.get(&SECRET_KEY_BASE).unwrap_or_default().trim();
         if secret.is_empty() {
-            return Err(Problem::new(format!(
+            return Err(Problem(format!(
                 "{name} is required and must be the same on every node; generate one with \
                  `openssl rand -hex 32`"
             )));
         }
         if secret.len() < SECRET_BYTES_MIN {
             let text = format!("{name} is too short for a secret; {SECRET_BYTES_MIN} bytes");
-            return Err(Problem::new(format!("{text} are the minimum")));
+            return Err(Problem(format!("{text} are the minimum")));
         }
         Ok(Secret::new(secret.as_bytes()))
     }
 
     /// The parts of a list that are not empty.
-    fn list(&self, variable: &Variable) -> impl Iterator<Item = &str> {
+    pub(super) fn list(&self, variable: &Variable) -> impl Iterator<Item = &str> {
         let parts = self.get(variable).unwrap_or_default().split(',');
         parts.map(str::trim).filter(|part| !part.is_empty())
     }
@@ -544,11 +541,11 @@ fn in_order(variable: &Variable, mut nodes: Vec<NodeEntry>) -> Result<Vec<NodeEn
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     if let Some(twins) = nodes.windows(2).find(|pair| pair[0].name == pair[1].name) {
         let text = format!("{} names {} twice", variable.name, twins[0].name);
-        return Err(Problem::new(text));
+        return Err(Problem(text));
     }
     if NODES_MAX < nodes.len() {
         let text = format!("{} names {} nodes", variable.name, nodes.len());
-        return Err(Problem::new(format!("{text}; at most {NODES_MAX} form a cluster")));
+        return Err(Problem(format!("{text}; at most {NODES_MAX} form a cluster")));
     }
     Ok(nodes)
 }
@@ -559,7 +556,7 @@ fn distinct_tags(nodes: &[NodeEntry]) -> Result<(), Problem> {
         let twin = nodes[..place].iter().find(|other| other.name.tag() == node.name.tag());
         if let Some(twin) = twin {
             let text = format!("the nodes {} and {} share a number", twin.name, node.name);
-            return Err(Problem::new(format!("{text}; rename one of them")));
+            return Err(Problem(format!("{text}; rename one of them")));
         }
     }
     Ok(())
@@ -568,7 +565,7 @@ fn distinct_tags(nodes: &[NodeEntry]) -> Result<(), Problem> {
 fn differs(listen: SocketAddr, ports: &[u16]) -> Result<SocketAddr, Problem> {
     if ports.contains(&listen.port()) {
         let text = format!("the peer port is {}, which serves clients", listen.port());
-        return Err(Problem::new(format!("{text}; set {} to another", PEER_PORT.name)));
+        return Err(Problem(format!("{text}; set {} to another", PEER_PORT.name)));
     }
     Ok(listen)
 }
@@ -576,14 +573,14 @@ fn differs(listen: SocketAddr, ports: &[u16]) -> Result<SocketAddr, Problem> {
 fn entry(variable: &Variable, text: &str) -> Result<ParsedNode, Problem> {
     parse_entry(text).ok_or_else(|| {
         let form = "not name@host or name@host:port, an IPv6 host in brackets";
-        Problem::new(format!("{} holds {text:?}, which is {form}", variable.name))
+        Problem(format!("{} holds {text:?}, which is {form}", variable.name))
     })
 }
 
 fn parse_entry(text: &str) -> Option<ParsedNode> {
     let (name, place) = text.split_once('@')?;
     let (place, port) = split_port(place)?;
-    Some(ParsedNode { name: is_name(name).then(|| name.into())?, host: host(place)?, port })
+    Some(ParsedNode { name: is_name(name).then(|| name.into())?, host: Host::parse(place)?, port })
 }
 
 /// Parses `name` or `name@host`. A port after the host is ignored.
@@ -596,19 +593,11 @@ fn reference(variable: &Variable, text: &str) -> Result<Reference, Problem> {
     // it.
     let read = |place: &str| match place.parse::<IpAddr>() {
         Ok(address) => Some(Host::Address(address)),
-        Err(_) => split_port(place).and_then(|(place, _)| host(place)),
+        Err(_) => split_port(place).and_then(|(place, _)| Host::parse(place)),
     };
-    let host = match place {
-        Some(place) => Some(
-            read(place)
-                .ok_or_else(|| parse::invalid("node", variable, text).permitting(NODE_RULE))?,
-        ),
-        None => None,
-    };
-    if !is_name(name) {
-        return Err(parse::invalid("node", variable, text).permitting(NODE_RULE));
-    }
-    Ok(Reference { name: name.into(), host })
+    let invalid = || parse::invalid("node", variable, text).permitting(NODE_RULE);
+    let host = place.map(|place| read(place).ok_or_else(invalid)).transpose()?;
+    if is_name(name) { Ok(Reference { name: name.into(), host }) } else { Err(invalid()) }
 }
 
 /// Splits the port from a host, if there is one. Brackets stay.
@@ -628,27 +617,10 @@ fn split_port(place: &str) -> Option<(&str, Option<u16>)> {
     }
 }
 
-fn host(text: &str) -> Option<Host> {
-    if let Some(inner) = text.strip_prefix('[') {
-        let address: Ipv6Addr = inner.strip_suffix(']')?.parse().ok()?;
-        return Some(Host::Address(address.into()));
-    }
-    if let Ok(address) = text.parse::<IpAddr>() {
-        return address.is_ipv4().then_some(Host::Address(address));
-    }
-    is_name(text).then(|| Host::Name(text.to_ascii_lowercase().into()))
-}
-
 /// Whether a text is valid as the name of a node or a host.
 fn is_name(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     (1..=WORD_BYTES_MAX).contains(&text.len()) && text.bytes().all(plain)
-}
-
-fn distinct<'a>(words: impl Iterator<Item = &'a str>) -> bool {
-    let mut words: Vec<&str> = words.collect();
-    words.sort_unstable();
-    words.windows(2).all(|pair| pair[0] != pair[1])
 }
 
 fn names<'a>(names: impl Iterator<Item = &'a NodeName>) -> String {

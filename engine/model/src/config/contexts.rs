@@ -85,7 +85,7 @@ impl Reader<'_> {
         let chosen = match self.get(variable) {
             None => None,
             Some(value) => Some(Estimator::read(value.trim(), file_tokens).ok_or_else(|| {
-                Problem::new(format!(
+                Problem(format!(
                     "{} is {value:?}; it must be tiktoken: and a model of OpenAI or an encoding \
                      (o200k_base, cl100k_base), chars4 or bytes4",
                     variable.name

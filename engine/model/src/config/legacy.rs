@@ -89,7 +89,7 @@ fn seeded(seed: &str) -> Result<(Variable, String), Problem> {
     let entries = seed.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     let hosts: Vec<String> = entries.map(without_port).collect();
     match &hosts[..] {
-        [] => Err(Problem::new(format!("{OLD_SEED} is {seed:?}, which names no node"))),
+        [] => Err(Problem(format!("{OLD_SEED} is {seed:?}, which names no node"))),
         [host] => Ok((DNS_CLUSTER_QUERY, host.clone())),
         hosts => {
             let nodes: Vec<String> = hosts.iter().map(|host| format!("{host}@{host}")).collect();

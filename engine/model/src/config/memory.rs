@@ -15,10 +15,7 @@ pub fn event_store_default(memory: Option<u64>) -> u64 {
 
 impl Reader<'_> {
     pub(super) fn event_store_bytes(&self, memory: Option<u64>) -> Result<u64, Problem> {
-        let set = self.get(&EVENT_STORE_MAX_SIZE);
-        set.map_or(Ok(event_store_default(memory)), |value| {
-            parse::size(&EVENT_STORE_MAX_SIZE, value)
-        })
+        Ok(self.parsed(&EVENT_STORE_MAX_SIZE, parse::size)?.unwrap_or(event_store_default(memory)))
     }
 
     /// Bytes that sessions may hold in memory beside their events.

@@ -31,7 +31,7 @@ where
         Ok(fitting) if number <= max.into() => Ok(fitting),
         Ok(_) | Err(_) => {
             let name = variable.name;
-            Err(Problem::new(format!("{name} must be at most {}, not {number}", max.into())))
+            Err(Problem(format!("{name} must be at most {}, not {number}", max.into())))
         }
     }
 }
@@ -111,5 +111,5 @@ pub(super) fn address(variable: &Variable, value: &str) -> Result<IpAddr, Proble
 
 /// The error text for an invalid value, as the public API defines it.
 pub(super) fn invalid(kind: &str, variable: &Variable, value: &str) -> Problem {
-    Problem::new(format!("invalid {kind} for {}: {value:?}", variable.name))
+    Problem(format!("invalid {kind} for {}: {value:?}", variable.name))
 }

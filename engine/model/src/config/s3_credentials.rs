@@ -130,7 +130,7 @@ impl Needed<'_> {
             Some((*source, format!("{name} is set")))
         });
         detected.ok_or_else(|| {
-            Problem::new(format!(
+            Problem(format!(
                 "{} because {}, but no source of credentials is set: set {} and {}, or set {} to \
                  web-identity, container, file or instance",
                 self.subject,
@@ -277,5 +277,5 @@ fn url(name: &str, value: &str) -> Result<ServiceUrl, Problem> {
 
 /// Does not repeat the value, which may be a secret.
 fn must_be(name: &str, allowed: &str) -> Problem {
-    Problem::new(format!("{name} must be {allowed}"))
+    Problem(format!("{name} must be {allowed}"))
 }

@@ -53,6 +53,6 @@ impl Reader<'_> {
             return Ok(Some(files.map(Option::unwrap_or_default)));
         }
         let text = format!("{} is set, but not {}", variables[given].name, missing.join(" and "));
-        Err(Problem::new(format!("{text}; {why}")))
+        Err(Problem(format!("{text}; {why}")))
     }
 }

@@ -85,7 +85,7 @@ impl Reader<'_> {
     pub(super) fn webhook_allow(&self) -> Result<WebhookAllow, Problem> {
         let text = self.get(&WEBHOOK_ALLOW).unwrap_or_default();
         WebhookAllow::parse(text).map_err(|part| {
-            Problem::new(format!(
+            Problem(format!(
                 "{} has {part:?}; it must name addresses, networks and hosts, as in \
                  127.0.0.1,10.1.0.0/16,worker.internal",
                 WEBHOOK_ALLOW.name

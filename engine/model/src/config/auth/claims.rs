@@ -28,10 +28,7 @@ impl Reader<'_> {
             None => usual.session,
             Some(name) => Some(name).filter(|name| !name.eq_ignore_ascii_case("none")),
         };
-        let principal = match self.get(&AUTH_JWT_PRINCIPAL) {
-            None => None,
-            Some(_) => Some(self.word(&AUTH_JWT_PRINCIPAL, "")?),
-        };
+        let principal = Some(self.word(&AUTH_JWT_PRINCIPAL, "")?).filter(|word| !word.is_empty());
         let reach = match self.word(&AUTH_JWT_REACH, "")? {
             "own" => Some(Reach::Own),
             "tenant" => Some(Reach::Tenant),
@@ -52,7 +49,7 @@ impl Reader<'_> {
             return Ok(());
         }
         let (always, claim) = (always.name, claim.name);
-        Err(Problem::new(format!("{always} holds for all tokens, so {claim} must not be set")))
+        Err(Problem(format!("{always} holds for all tokens, so {claim} must not be set")))
     }
 }
 
@@ -62,7 +59,7 @@ fn scope_map(text: &str) -> Result<ScopeMap, Problem> {
     let entry = |entry: &str| -> Result<(Box<str>, Vec<Scope>), Problem> {
         let (name, allowed) = entry.rsplit_once('=').ok_or_else(|| {
             let variable = AUTH_JWT_SCOPE_MAP.name;
-            Problem::new(format!("{variable} holds {entry:?}, which is not NAME=SCOPE+SCOPE"))
+            Problem(format!("{variable} holds {entry:?}, which is not NAME=SCOPE+SCOPE"))
         })?;
         Ok((name.trim().into(), scopes(&AUTH_JWT_SCOPE_MAP, allowed)?))
     };
@@ -81,5 +78,5 @@ fn scopes(variable: &Variable, text: &str) -> Result<Vec<Scope>, Problem> {
         Err(name) => name,
     };
     let known = Scope::ALL.map(Scope::name).join(", ");
-    Err(Problem::new(format!("{} names the scope {wrong:?}; there are {known}", variable.name)))
+    Err(Problem(format!("{} names the scope {wrong:?}; there are {known}", variable.name)))
 }
