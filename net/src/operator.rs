@@ -32,10 +32,12 @@ mod upgrade;
 mod zone;
 
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gauges::OtherArchive;
+use http::Connection;
 use model::api::GroupRow;
 use model::cluster::{MemberId, NameTag, NodeName, replicas};
 use model::config::{ClusterConfig, Secret};
@@ -142,6 +144,14 @@ pub struct Operator {
     other_archive: OtherArchive,
     pub(crate) core_threads: CoreThreads,
     reconciliation: Reconciliation,
+}
+
+/// What the handler of an operator's request works with.
+#[derive(Clone, Copy)]
+pub(crate) struct OpsClient<'a> {
+    connection: &'a Connection,
+    shared: &'a Rc<sessions::Shared>,
+    operator: &'a Operator,
 }
 
 impl Operator {

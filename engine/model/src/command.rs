@@ -161,6 +161,12 @@ pub struct Patch {
 }
 
 impl Patch {
+    /// A patch that changes only metadata.
+    pub fn of_metadata(session: SessionId, metadata: Box<str>, version: Option<u64>) -> Patch {
+        let title = TitleChange::Keep;
+        Patch { session, title, metadata: Some(metadata), expected_version: version, at: 0 }
+    }
+
     fn text_bytes(&self) -> usize {
         let title = if let TitleChange::Set(title) = &self.title { title.len() } else { 0 };
         title + self.metadata.as_ref().map_or(0, |metadata| metadata.len())

@@ -7,7 +7,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::api::EventsPage;
+use crate::api::{EventsBefore, EventsPage};
 use crate::ids::{Micros, Seq, SessionId};
 use crate::json::may_be_object;
 
@@ -284,10 +284,8 @@ pub struct NewestPage {
 impl NewestPage {
     /// The same page by its first seq, in a log of this length.
     pub fn in_log(self, last_seq: Seq) -> EventsPage {
-        let last = last_seq.0.saturating_sub(self.offset);
-        let cursor = last.saturating_sub(u64::from(self.limit));
-        let limit = u32::try_from(last - cursor).expect("no more than the limit");
-        EventsPage { session: self.session, cursor: Seq(cursor), limit }
+        let end = Seq(last_seq.0.saturating_sub(self.offset));
+        EventsBefore { session: self.session, before: None, limit: self.limit }.in_log(end)
     }
 }
 

@@ -6,7 +6,7 @@ use http::{Excerpt, Handled, Params, Problem, Reply, Request, reply};
 use hyper::StatusCode;
 use model::api::SessionRow;
 use model::call;
-use model::command::{Patch, TitleChange};
+use model::command::Patch;
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::limits::BATCH_EVENTS_MAX;
@@ -114,13 +114,7 @@ impl Conversation<'_> {
             return self.read().await;
         };
         let metadata = session::metadata(metadata)?;
-        let patch = Patch {
-            session: self.session.clone(),
-            title: TitleChange::Keep,
-            metadata: Some(metadata.into()),
-            expected_version: None,
-            at: 0,
-        };
+        let patch = Patch::of_metadata(self.session.clone(), metadata.into(), None);
         Ok(shown(&*self.client.ask(patch).await?))
     }
 

@@ -13,52 +13,40 @@ use model::limits::{
 use node::Gateway;
 use runtime::rt;
 use serde_json::{Value, json};
-use sessions::Shared;
 use sessions::audit::{self, Action, Actor, Entry};
 use sessions::auth::BackendTokens;
 use sessions::system::now;
 
-use super::Operator;
 use super::commands::say;
+use super::{Operator, OpsClient};
 
 const LIMIT_DEFAULT: usize = 20;
 const LIMIT_MAX: usize = 1_000;
 const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-pub(super) fn list(
-    shared: &Shared,
-    operator: &Operator,
-    params: &Params,
-) -> Result<Value, Problem> {
+pub(super) fn list(ops: OpsClient<'_>, params: &Params) -> Result<Value, Problem> {
     let limit = params.get("limit").map_or(Some(LIMIT_DEFAULT), |it| it.as_str()?.parse().ok());
     let limit = limit.filter(|limit| (1..=LIMIT_MAX).contains(limit));
     let limit = limit.ok_or_else(|| invalid(params, "limit", &format!("from 1 to {LIMIT_MAX}")))?;
-    let mut report = shared.gate.callers.node.report(limit);
-    report["node"] = operator.config.cluster.own.as_str().into();
+    let mut report = ops.shared.gate.callers.node.report(limit);
+    report["node"] = ops.operator.config.cluster.own.as_str().into();
     Ok(report)
 }
 
 /// Suspends or resumes a caller, as `action` says, and returns all suspensions.
 pub(super) async fn change(
-    connection: &Connection,
-    shared: &Shared,
-    operator: &Operator,
+    ops: OpsClient<'_>,
     action: Action,
     params: &Params,
 ) -> Result<Value, Problem> {
     let action =
         if action == Action::OpsResume { CallerAction::Resume } else { CallerAction::Suspend };
-    audited(connection, operator, new_order(shared, action, name(params)?)).await?;
-    Ok(json!({"suspended": shared.gate.callers.node.suspensions()}))
+    audited(ops, new_order(ops, action, name(params)?)).await?;
+    Ok(json!({"suspended": ops.shared.gate.callers.node.suspensions()}))
 }
 
 /// Revokes a backend's earlier tokens, and returns the revocation that is in force.
-pub(super) async fn revoke(
-    connection: &Connection,
-    shared: &Shared,
-    operator: &Operator,
-    params: &Params,
-) -> Result<Value, Problem> {
+pub(super) async fn revoke(ops: OpsClient<'_>, params: &Params) -> Result<Value, Problem> {
     // A misspelt `before` would revoke the replacement.
     allow_only(params, &["tenant", "name", "before"])?;
     let text = |key: &str| params.get(key).and_then(Value::as_str).unwrap_or_default();
@@ -66,60 +54,52 @@ pub(super) async fn revoke(
         BackendTokens::name(text(key))
             .map_err(|rule| Problem::because(Code::InvalidParameter, format!("`{key}` {rule}")))
     });
-    let mut order = new_order(shared, CallerAction::Revoke, CallerName::service(&tenant?, &name?));
+    let mut order = new_order(ops, CallerAction::Revoke, CallerName::service(&tenant?, &name?));
     if params.contains_key("before") {
         // Nothing undoes a revocation, so one in the future would block the name.
         let before = text("before").parse::<Micros>().ok().filter(|before| *before <= order.at);
         let rule = format!("an RFC 3339 time up to now, {}", order.at);
         order.at = before.ok_or_else(|| invalid(params, "before", &rule))?;
     }
-    audited(connection, operator, order.clone()).await?;
-    let in_force = shared.gate.callers.node.restrictions().latest(order.action, &order.name);
-    let is_seen = shared.gate.callers.node.has_seen(&order.name);
+    audited(ops, order.clone()).await?;
+    let in_force = ops.shared.gate.callers.node.restrictions().latest(order.action, &order.name);
+    let is_seen = ops.shared.gate.callers.node.has_seen(&order.name);
     let mut response = CallerOrder { at: in_force.unwrap_or(order.at), ..order }.to_json();
     response["seen"] = is_seen.into();
     Ok(response)
 }
 
 /// Records those orders of an export or an archive that are newer than the cluster's.
-pub(super) async fn import(
-    connection: &Connection,
-    shared: &Shared,
-    operator: &Operator,
-    request: Request,
-) -> Result<Value, Problem> {
-    let Connection { server, link, .. } = connection;
+pub(super) async fn import(ops: OpsClient<'_>, request: Request) -> Result<Value, Problem> {
+    let Connection { server, link, .. } = ops.connection;
     let body = body::read(request.into_body(), link, &server.bodies, BODY_BYTES_MAX).await?;
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let cause = "the body must be the `restrictions` of an export";
     let imported = Restrictions::from_json(&body);
     let imported = imported.ok_or_else(|| Problem::because(Code::InvalidParameter, cause))?;
-    if !imported.is_empty() && !shared.gateway.stopper().status().is_up_to_date() {
+    if !imported.is_empty() && !ops.shared.gateway.stopper().status().is_up_to_date() {
         return Err(Code::RaftUnavailable.into());
     }
-    let known = shared.gate.callers.node.restrictions();
+    let known = ops.shared.gate.callers.node.restrictions();
     let mut resumed = Vec::new();
     for order in imported.orders().filter(|order| known.lacks(order)) {
         let is_suspended = known.callers(CallerAction::Suspend).contains_key(&order.name);
         if is_suspended && order.action == CallerAction::Resume {
             resumed.push(order.name.to_json());
         }
-        audited(connection, operator, order).await?;
+        audited(ops, order).await?;
     }
-    Ok(json!({"takes_tokens": shared.gate.takes_tokens(), "resumed": resumed}))
+    Ok(json!({"takes_tokens": ops.shared.gate.takes_tokens(), "resumed": resumed}))
 }
 
 /// An order that is later than the one it replaces, whatever the nodes' clocks say.
-fn new_order(shared: &Shared, action: CallerAction, name: CallerName) -> CallerOrder {
-    let latest = shared.gate.callers.node.restrictions().latest(action, &name).unwrap_or_default();
+fn new_order(ops: OpsClient<'_>, action: CallerAction, name: CallerName) -> CallerOrder {
+    let latest =
+        ops.shared.gate.callers.node.restrictions().latest(action, &name).unwrap_or_default();
     CallerOrder { action, name, at: now().max(Micros(latest.0 + 1)) }
 }
 
-async fn audited(
-    connection: &Connection,
-    operator: &Operator,
-    order: CallerOrder,
-) -> Result<(), Problem> {
+async fn audited(ops: OpsClient<'_>, order: CallerOrder) -> Result<(), Problem> {
     let (action, before) = match order.action {
         CallerAction::Suspend => (Action::OpsSuspend, None),
         CallerAction::Resume => (Action::OpsResume, None),
@@ -128,8 +108,8 @@ async fn audited(
     let tenant = Some(order.name.tenant_id.to_string());
     let subject = order.name.principal.as_deref().map(str::to_owned);
     let entry = Entry { action, tenant, subject, before, ..Entry::default() };
-    let change = entry.begin(Actor::operator(connection));
-    let recorded = record(&connection.server.gateway, operator, order).await;
+    let change = entry.begin(Actor::operator(ops.connection));
+    let recorded = record(&ops.shared.gateway, ops.operator, order).await;
     change.end(audit::outcome(&recorded));
     recorded
 }
@@ -189,7 +169,7 @@ fn name(params: &Params) -> Result<CallerName, Problem> {
     Ok(CallerName { tenant_id: tenant.into(), principal: principal.map(Box::from) })
 }
 
-fn invalid(params: &Params, name: &str, must_be: &str) -> Problem {
+pub(super) fn invalid(params: &Params, name: &str, must_be: &str) -> Problem {
     let value = params.get(name).map(Value::to_string);
     Problem::field(Code::InvalidParameter, name, value.as_deref(), must_be)
 }

@@ -1,32 +1,30 @@
 //! Deletes and redacts in any tenant, for `starcite repeat`.
 
-use std::rc::Rc;
-
-use http::{Connection, Params, Problem, Request};
+use http::{Params, Problem, Request};
 use model::command::Principal;
-use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use serde_json::{Value, json};
 use sessions::deletion::{delete_session, redaction};
-use sessions::{Client, Shared, input, session};
+use sessions::{Client, input, session};
+
+use super::OpsClient;
+use super::callers::invalid;
 
 pub(super) async fn delete(
-    connection: &Connection,
-    shared: &Rc<Shared>,
+    ops: OpsClient<'_>,
     id: SessionId,
     request: &Request,
 ) -> Result<Value, Problem> {
     let created_at = created_at(&input::query(request)?)?;
-    let client = Client { connection, shared, caller: shared.gate.operator(Principal::SERVICE) };
+    let client = client(ops, Principal::SERVICE);
     let deletion = delete_session(&client, id, Some(created_at)).await?;
     Ok(json!({"deleted_at": deletion.deleted_at.to_string()}))
 }
 
 /// Responds with the sessions that still show some of the session's redacted text.
 pub(super) async fn redact(
-    connection: &Connection,
-    shared: &Rc<Shared>,
+    ops: OpsClient<'_>,
     id: SessionId,
     request: &Request,
 ) -> Result<Value, Problem> {
@@ -36,15 +34,18 @@ pub(super) async fn redact(
     let range = (from, seq(&params, "to", from)?);
     let has_forks = params.get("forks").map_or(Some(false), |it| it.as_str()?.parse().ok());
     let has_forks = has_forks.ok_or_else(|| invalid(&params, "forks", "`true` or `false`"))?;
-    let known = redaction::receipt(&shared.gateway, id, Some(life.created_at)).await?;
-    let caller = shared.gate.operator(&known.creator.tenant_id);
-    let client = Client { connection, shared, caller };
+    let known = redaction::receipt(&ops.shared.gateway, id, Some(life.created_at)).await?;
+    let client = client(ops, &known.creator.tenant_id);
     if has_forks {
         redaction::redact_forks(&client, &life, range).await?;
     }
     let receipt = redaction::redact(&client, &life, range, None).await?;
     let kept_by = redaction::report(&client, receipt).await?.kept_by;
     Ok(json!({"kept_by": Value::from_iter(kept_by.iter().map(SessionId::as_str))}))
+}
+
+fn client<'a>(OpsClient { connection, shared, .. }: OpsClient<'a>, tenant: &str) -> Client<'a> {
+    Client { connection, shared, caller: shared.gate.operator(tenant) }
 }
 
 /// It is required, because another tenant may have taken the id.
@@ -57,9 +58,4 @@ fn seq(params: &Params, name: &str, least: Seq) -> Result<Seq, Problem> {
     let seq = params.get(name).and_then(|value| value.as_str()?.parse().ok()).map(Seq);
     seq.filter(|seq| least <= *seq)
         .ok_or_else(|| invalid(params, name, &format!("the seq of an event, at least {least}")))
-}
-
-fn invalid(params: &Params, name: &str, rule: &str) -> Problem {
-    let given = params.get(name).map(Value::to_string);
-    Problem::field(Code::InvalidParameter, name, given.as_deref(), rule)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::GroupRow;
 use model::cluster::{DataNode, MemberId, NameTag, NodeName, replicas};
-use model::config::{ClusterConfig, NodeEntry};
+use model::config::ClusterConfig;
 use model::ids::GroupId;
 use model::intent::Intent;
 use node::{Gateway, NodeStatus};
@@ -70,11 +70,10 @@ pub(crate) async fn members(operator: &Operator, gateway: &Gateway) -> Value {
     let share = |tag: NameTag| shares.get(&tag).copied().unwrap_or_default();
     let listed = known.iter().filter(|name| operator.is_listed(status, name, &shares));
     let node = |name: &NodeName| {
-        let place = place(cluster, &intent, name);
         let Share { votes, leads, learns, leaves } = share(name.tag());
         json!({
             "node": name.as_str(),
-            "address": place.map(|place| format!("{}:{}", place.host, place.port)),
+            "address": address(cluster, &intent, name),
             "zone": intent.zone(name),
             "status": operator.word(status, name),
             "data": write.contains(name),
@@ -113,11 +112,8 @@ impl Operator {
     }
 }
 
-/// The host of a node, if it is known. An order overrides the settings.
-pub(super) fn place<'a>(
-    cluster: &'a ClusterConfig,
-    intent: &'a Intent,
-    name: &NodeName,
-) -> Option<&'a NodeEntry> {
-    intent.places().chain(&cluster.nodes).find(|node| node.name == *name)
+/// The address of a node, if it is known. An order overrides the settings.
+pub(super) fn address(cluster: &ClusterConfig, intent: &Intent, name: &NodeName) -> Option<String> {
+    let node = intent.places().chain(&cluster.nodes).find(|node| node.name == *name)?;
+    Some(format!("{}:{}", node.host, node.port))
 }

@@ -15,7 +15,7 @@ use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, StartStep};
 use serde_json::{Value, json};
 
 use super::archive::archives;
-use super::members::{Share, place, shares};
+use super::members::{Share, address, shares};
 use super::problems::{find, judge};
 use super::session_store::SessionStore;
 use super::start::start;
@@ -152,7 +152,7 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
         };
         json!({
             "node": name.as_str(),
-            "address": place(cluster, &intent, name).map(|at| format!("{}:{}", at.host, at.port)),
+            "address": address(cluster, &intent, name),
             "zone": intent.zone(name),
             "state": state,
             "data": write.contains(name),

@@ -9,7 +9,7 @@ use futures_lite::future::or;
 use model::api::SessionRow;
 use model::call;
 use model::cluster::PROTOCOL_7;
-use model::command::{Patch, Principal, TitleChange};
+use model::command::{Patch, Principal};
 use model::error::{Code, Refusal};
 use model::history::{Import, ImportWith, ImportedSession};
 use model::ids::{Seq, SessionId};
@@ -91,13 +91,7 @@ async fn update(
     if merged == stored {
         return Ok(());
     }
-    let patch = Patch {
-        session: row.id.clone(),
-        title: TitleChange::Keep,
-        metadata: Some(encode(&merged)?),
-        expected_version: Some(row.version),
-        at: 0,
-    };
+    let patch = Patch::of_metadata(row.id.clone(), encode(&merged)?, Some(row.version));
     gateway.request(patch).await.map(drop)
 }
 

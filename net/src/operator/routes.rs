@@ -22,7 +22,9 @@ use sessions::{AsksShards, Route, Shared, audit, input, render, session};
 
 use crate::operator::health::{detail, live, ready};
 use crate::operator::import::routes as import;
-use crate::operator::{self, Operator, callers, commands, erasures, members, pages, tenants};
+use crate::operator::{
+    self, Operator, OpsClient, callers, commands, erasures, members, pages, tenants,
+};
 use crate::subscriptions;
 
 /// The header with the operators' token.
@@ -162,20 +164,16 @@ async fn asked(
         audit::rejected(connection, Code::Unauthorized, || Entry::of_route(route));
         return Err(Code::Unauthorized.into());
     }
-    let reply = handle(connection, &ops.shared, operator, route, request).await;
+    let reply =
+        handle(OpsClient { connection, shared: &ops.shared, operator }, route, request).await;
     audit::answered(audit::outcome(&reply), || {
         (Actor::operator(connection), Entry::of_route(route))
     });
     reply
 }
 
-async fn handle(
-    connection: &Connection,
-    shared: &Rc<Shared>,
-    operator: &Operator,
-    route: &Route<Operation>,
-    request: Request,
-) -> Handled {
+async fn handle(ops: OpsClient<'_>, route: &Route<Operation>, request: Request) -> Handled {
+    let OpsClient { connection, shared, operator } = ops;
     let stopper = shared.gateway.stopper();
     let (status, own) = (stopper.status(), stopper.readiness());
     let answer = match route.operation {
@@ -193,18 +191,13 @@ async fn handle(
         Operation::AnyEvents => return events(connection, route.session()?, &request).await,
         Operation::AnySessions => return sessions(shared, &request).await,
         Operation::Overview => operator::overview(operator, &shared.gateway).await,
-        Operation::Callers => callers::list(shared, operator, &input::query(&request)?)?,
+        Operation::Callers => callers::list(ops, &input::query(&request)?)?,
         Operation::Feeds => subscriptions::list_all(shared).await?,
         Operation::Suspend | Operation::Resume => {
-            callers::change(connection, shared, operator, route.action, &input::query(&request)?)
-                .await?
+            callers::change(ops, route.action, &input::query(&request)?).await?
         }
-        Operation::Revoke => {
-            callers::revoke(connection, shared, operator, &input::query(&request)?).await?
-        }
-        Operation::ImportRestrictions => {
-            callers::import(connection, shared, operator, request).await?
-        }
+        Operation::Revoke => callers::revoke(ops, &input::query(&request)?).await?,
+        Operation::ImportRestrictions => callers::import(ops, request).await?,
         Operation::Members => members::members(operator, &shared.gateway).await,
         Operation::Replication => operator::replication::progress(operator, &shared.gateway).await,
         Operation::Token => {
@@ -212,43 +205,40 @@ async fn handle(
             audit::token_issued(Actor::operator(connection), &issued);
             issued?
         }
-        Operation::Import => import::part(connection, operator, request).await?,
-        Operation::ImportBatch => import::batch(connection, operator, request).await?,
-        Operation::ImportPositions => import::positions(connection, request).await?,
-        Operation::DeleteAny => {
-            erasures::delete(connection, shared, route.session()?, &request).await?
-        }
-        Operation::RedactAny => {
-            erasures::redact(connection, shared, route.session()?, &request).await?
-        }
+        Operation::Import => import::part(ops, request).await?,
+        Operation::ImportBatch => import::batch(ops, request).await?,
+        Operation::ImportPositions => import::positions(ops, request).await?,
+        Operation::DeleteAny => erasures::delete(ops, route.session()?, &request).await?,
+        Operation::RedactAny => erasures::redact(ops, route.session()?, &request).await?,
         Operation::ImportMarks => import::marks(operator).await?,
-        Operation::ImportDamaged => import::damaged(connection, route.session()?, &request).await?,
+        Operation::ImportDamaged => import::damaged(ops, route.session()?, &request).await?,
         Operation::ImportRedactions => import::redactions(operator).await?,
-        _ => command(connection, operator, route, &input::query(&request)?).await?,
+        _ => command(ops, route, &input::query(&request)?).await?,
     };
-    let mut reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));
-    if matches!(route.operation, Operation::Overview | Operation::Callers | Operation::Feeds) {
-        reply::end_connection(&mut reply);
+    let reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));
+    match route.operation {
+        Operation::Overview | Operation::Callers | Operation::Feeds => Ok(closing(reply)),
+        _ => Ok(reply),
     }
-    Ok(reply)
 }
 
-/// A page of a session's events. The connection is closed after the response, as with the overview:
-/// open browser tabs poll both again and again, and their connections count towards the same limit
-/// as those of health checks.
+/// Closes the connection after the response. Open browser tabs poll again and again, and their
+/// connections count towards the same limit as those of health checks.
+fn closing(mut reply: reply::Reply) -> reply::Reply {
+    reply::end_connection(&mut reply);
+    reply
+}
+
+/// A page of a session's events.
 async fn events(connection: &Connection, id: SessionId, request: &Request) -> Handled {
     let query = session::events(&input::query(request)?)?;
     let (page, _) = query.read(&connection.server.gateway, id).await?;
-    let mut reply = reply::json(StatusCode::OK, render::events(&page));
-    reply::end_connection(&mut reply);
-    Ok(reply)
+    Ok(closing(reply::json(StatusCode::OK, render::events(&page))))
 }
 
 async fn one_session(shared: &Shared, id: SessionId) -> Handled {
     let row = shared.gateway.ask(call::session(id)).await?;
-    let mut reply = reply::json(StatusCode::OK, render::session(&row));
-    reply::end_connection(&mut reply);
-    Ok(reply)
+    Ok(closing(reply::json(StatusCode::OK, render::session(&row))))
 }
 
 /// A page of sessions, as clients get them of their own tenant.
@@ -256,9 +246,7 @@ async fn sessions(shared: &Shared, request: &Request) -> Handled {
     let list = session::list(&session::list_params(request.uri().query().unwrap_or_default())?)?;
     let order = list.order.clone();
     let call::Sessions { rows, more, .. } = shared.gateway.ask(list).await?;
-    let mut reply = reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order).await);
-    reply::end_connection(&mut reply);
-    Ok(reply)
+    Ok(closing(reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order).await)))
 }
 
 fn backend_token(shared: &Shared, params: &Params) -> Result<Value, Problem> {
@@ -276,8 +264,7 @@ fn backend_token(shared: &Shared, params: &Params) -> Result<Value, Problem> {
 
 /// Carries out an operator's command that changes the cluster, and writes its audit line.
 async fn command(
-    connection: &Connection,
-    operator: &Operator,
+    ops: OpsClient<'_>,
     route: &Route<Operation>,
     params: &Params,
 ) -> Result<Value, Problem> {
@@ -285,19 +272,19 @@ async fn command(
     let [session, node, group, from, to] = ["session", "node", "group", "from", "to"].map(param);
     let Route { operation, action, .. } = *route;
     let entry = Entry { action, session, node, group, from, to, ..Entry::default() };
-    let audited = entry.begin(Actor::operator(connection));
-    let changed = change(connection, operator, operation, params).await;
+    let audited = entry.begin(Actor::operator(ops.connection));
+    let changed = change(ops, operation, params).await;
     audited.end(audit::outcome(&changed));
     changed
 }
 
 async fn change(
-    connection: &Connection,
-    operator: &Operator,
+    ops: OpsClient<'_>,
     operation: Operation,
     params: &Params,
 ) -> Result<Value, Problem> {
-    let gateway = &connection.server.gateway;
+    let gateway = &ops.shared.gateway;
+    let operator = ops.operator;
     let param = |name: &str| params.get(name).and_then(Value::as_str);
     let (node, name) = (param("node"), param("node").unwrap_or_default());
     let group = || operator.group(gateway.stopper().status(), param("group").unwrap_or_default());
@@ -328,7 +315,7 @@ async fn change(
         // The callers have handled all other routes.
         _ => return Err(Code::NotFound.into()),
     };
-    Ok(changed.map_err(Box::new)?)
+    Ok(changed?)
 }
 
 /// Whether a probe wants clients to be sent to a full node if no other is ready. Released versions

@@ -13,7 +13,7 @@ use http::link::Denial;
 use model::api::{EventsBefore, List, Reply, SessionRow, Visibility};
 use model::ask::Ask;
 use model::call::{self, IntoCall, Sessions};
-use model::command::{Patch, Principal, TitleChange};
+use model::command::{Patch, Principal};
 use model::doubling::HashRange;
 use model::ending::Delete;
 use model::error::Code;
@@ -265,13 +265,7 @@ impl Store {
 
     /// Stores the next state; `None` if the present one is no longer what was read.
     async fn replace(&self, read: &Record, next: Subscription) -> Result<Option<Record>, Problem> {
-        let patch = Patch {
-            session: session(&read.id),
-            title: TitleChange::Keep,
-            metadata: Some(encode(&next)),
-            expected_version: Some(read.version),
-            at: 0,
-        };
+        let patch = Patch::of_metadata(session(&read.id), encode(&next), Some(read.version));
         let stored = Record { subscription: next, version: read.version + 1, ..read.clone() };
         let created_at = stored.subscription.feed.is_some().then_some(read.created_at);
         match self.ask(patch.of_life(created_at)).await {

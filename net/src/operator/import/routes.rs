@@ -9,7 +9,7 @@ use sessions::audit::{Action, Actor, Entry};
 use sessions::input;
 
 use super::{IMPORT_BATCH_SESSIONS_MAX, ImportRequest, Imported, import, parse, position};
-use crate::operator::Operator;
+use crate::operator::{Operator, OpsClient};
 use model::command::Principal;
 use model::ids::{Seq, SessionId};
 use model::reconcile::{KnownSession, Remedy};
@@ -20,40 +20,32 @@ use sessions::session;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// Imports a part of a session.
-pub(crate) async fn part(
-    connection: &Connection,
-    operator: &Operator,
-    request: Request,
-) -> Result<Value, Problem> {
-    let Connection { server, link, .. } = connection;
+pub(crate) async fn part(ops: OpsClient<'_>, request: Request) -> Result<Value, Problem> {
+    let Connection { server, link, .. } = ops.connection;
     let takes_deleted = input::query(&request)?.get("deleted").is_some_and(|value| value == "true");
     let body = body::read(request.into_body(), link, &server.bodies, RECORD_BYTES_MAX).await?;
-    let part = parse(&body).map_err(Box::new)?;
+    let part = parse(&body)?;
     drop(body);
-    Ok(audited(connection, operator, part, takes_deleted).await.map_err(Box::new)?)
+    Ok(audited(ops, part, takes_deleted).await?)
 }
 
 /// Imports parts of different sessions concurrently. Each part has its own outcome.
-pub(crate) async fn batch(
-    connection: &Connection,
-    operator: &Operator,
-    request: Request,
-) -> Result<Value, Problem> {
-    let Connection { server, link, .. } = connection;
+pub(crate) async fn batch(ops: OpsClient<'_>, request: Request) -> Result<Value, Problem> {
+    let Connection { server, link, .. } = ops.connection;
     let bytes_max = RECORD_BYTES_MAX + LENGTH_BYTES;
     let body = body::read(request.into_body(), link, &server.bodies, bytes_max).await?;
-    let parts = parse_batch(&body).map_err(Box::new)?;
+    let parts = parse_batch(&body)?;
     drop(body);
-    let each = parts.into_iter().map(|part| audited(connection, operator, part, false));
+    let each = parts.into_iter().map(|part| audited(ops, part, false));
     let refused = |it: Refusal| json!({"status": it.code.status(), "error": it.code.name(), "message": &*it.message});
     Ok(join_all(each).await.into_iter().map(|outcome| outcome.unwrap_or_else(refused)).collect())
 }
 
 /// How much the cluster has of some sessions.
-pub(crate) async fn positions(connection: &Connection, request: Request) -> Result<Value, Problem> {
-    let Connection { server, link, .. } = connection;
+pub(crate) async fn positions(ops: OpsClient<'_>, request: Request) -> Result<Value, Problem> {
+    let Connection { server, link, .. } = ops.connection;
     let body = body::read(request.into_body(), link, &server.bodies, RECORD_BYTES_MAX).await?;
-    Ok(json!(position::positions(&server.gateway, &body).await.map_err(Box::new)?))
+    Ok(json!(position::positions(&server.gateway, &body).await?))
 }
 
 /// The lives that have a deletion mark in the node's archive.
@@ -73,11 +65,11 @@ pub(crate) async fn redactions(operator: &Operator) -> Result<Value, Problem> {
 /// Whether a single node cannot read a session's record. With the archive's `created_at`,
 /// `generation` and `last_seq` of the session, the node gives that record up.
 pub(crate) async fn damaged(
-    connection: &Connection,
+    ops: OpsClient<'_>,
     id: SessionId,
     request: &Request,
 ) -> Result<Value, Problem> {
-    let (gateway, params) = (&connection.server.gateway, input::query(request)?);
+    let (gateway, params) = (&ops.shared.gateway, input::query(request)?);
     let number = |name| {
         let number = params.get(name).and_then(Value::as_str).and_then(|text| text.parse().ok());
         number.ok_or_else(|| Problem::field(Code::InvalidParameter, name, None, "a number"))
@@ -88,7 +80,7 @@ pub(crate) async fn damaged(
     let (generation, last_seq) = (number("generation")?, Seq(number("last_seq")?));
     let known = KnownSession { created_at, generation, creator: Principal::service(), last_seq };
     let change =
-        Entry::new(Action::OpsImport, Some(id.as_str())).begin(Actor::operator(connection));
+        Entry::new(Action::OpsImport, Some(id.as_str())).begin(Actor::operator(ops.connection));
     let outcome = discard(gateway, &id, Some(Remedy::Restore(known))).await;
     change.end(outcome.as_ref().map(drop).map_err(|refusal| refusal.code));
     Ok(json!({"damaged": outcome?}))
@@ -115,14 +107,13 @@ fn parse_batch(mut body: &[u8]) -> Result<Vec<ImportRequest>, Refusal> {
 }
 
 async fn audited(
-    connection: &Connection,
-    operator: &Operator,
+    ops: OpsClient<'_>,
     part: ImportRequest,
     takes_deleted: bool,
 ) -> Result<Value, Refusal> {
     let entry = Entry::new(Action::OpsImport, Some(part.session().as_str()));
-    let change = entry.begin(Actor::operator(connection));
-    let imported = import(&connection.server.gateway, operator, part, takes_deleted).await;
+    let change = entry.begin(Actor::operator(ops.connection));
+    let imported = import(&ops.shared.gateway, ops.operator, part, takes_deleted).await;
     change.end(match &imported {
         // The import skips a session that was deleted.
         Ok(Imported::Deleted) => Err(Code::SessionNotFound),

@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use http::Problem;
 use metrics::counter;
 use model::call::IntoCall;
-use model::command::{Patch, Principal, TitleChange};
+use model::command::{Patch, Principal};
 use model::error::Code;
 use model::history::{Import, ImportWith, ImportedSession};
 use model::ids::{Seq, SessionId};
@@ -301,13 +301,9 @@ impl Positions {
         count_bytes("written", &metadata);
         let session = self.session(&leaf.name);
         let ask = match &leaf.stored {
-            Some((life, version)) => life.call(Patch {
-                session,
-                title: TitleChange::Keep,
-                metadata: Some(metadata),
-                expected_version: Some(*version),
-                at: 0,
-            }),
+            Some((life, version)) => {
+                life.call(Patch::of_metadata(session, metadata, Some(*version)))
+            }
             None => {
                 let plain = plain_session(self.creator.clone());
                 let made = Some(Box::new(ImportedSession { metadata, hidden: true, ..plain }));
