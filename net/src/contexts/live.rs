@@ -84,20 +84,14 @@ impl Live {
             if let Some((reading, until)) = &mut self.reading {
                 let (events, until) = (ready!(reading.as_mut().poll(cx)), *until);
                 self.reading = None;
-                match events {
-                    Ok(events) => self.read(events, until),
-                    Err(refusal) => return Poll::Ready(Err(refusal)),
-                }
+                self.read(events?, until);
                 continue;
             }
             if let Some(notice) = self.pending.pop_front() {
                 return Poll::Ready(Ok(notice));
             }
             match &mut self.watch {
-                Err(opening) => match ready!(opening.as_mut().poll(cx)) {
-                    Ok(tail) => self.watch = Ok(tail),
-                    Err(refusal) => return Poll::Ready(Err(refusal)),
-                },
+                Err(opening) => self.watch = Ok(ready!(opening.as_mut().poll(cx))?),
                 Ok(tail) => {
                     let message = ready!(pin!(tail.next()).poll(cx));
                     tail.written(message.as_ref().map_or(0, TailMessage::window_bytes));

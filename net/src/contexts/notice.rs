@@ -9,13 +9,21 @@ use super::log::{Payload, Stored};
 /// The events of the topic of a context or conversation: names and payloads.
 pub(crate) fn pushes(kind: Kind, notice: &Notice) -> Vec<(&'static str, Bytes)> {
     match (kind, notice) {
-        (Kind::Context, Notice::Added(seq, json)) => {
+        (_, Notice::Added(seq, json)) => {
             let Ok(Stored { seq, payload, metadata, inserted_at, .. }) =
                 Stored::read(*seq, json.as_bytes())
             else {
                 return Vec::new();
             };
             let Payload { role, parts, token_count, version, window_tokens, .. } = payload;
+            if kind == Kind::Conversation {
+                let message = format!(
+                    "{{\"type\":\"message\",\"seq\":{seq},\"version\":{version},\
+                     \"message\":{{\"role\":{role},\"parts\":{parts},\
+                     \"metadata\":{metadata},\"token_count\":{token_count}}}}}"
+                );
+                return vec![("message", message.into())];
+            }
             let message = format!(
                 "{{\"seq\":{seq},\"role\":{role},\"parts\":{parts},\"metadata\":{metadata},\
                  \"token_count\":{token_count},\"inserted_at\":\"{inserted_at}\",\"version\":{version}}}"
@@ -25,18 +33,6 @@ pub(crate) fn pushes(kind: Kind, notice: &Notice) -> Vec<(&'static str, Bytes)> 
                 pushes.push(compaction(version, window_tokens));
             }
             pushes
-        }
-        (Kind::Conversation, Notice::Added(seq, json)) => {
-            let Ok(Stored { seq, payload, metadata, .. }) = Stored::read(*seq, json.as_bytes())
-            else {
-                return Vec::new();
-            };
-            let Payload { role, parts, token_count, version, .. } = payload;
-            let message = format!(
-                "{{\"type\":\"message\",\"seq\":{seq},\"version\":{version},\"message\":{{\"role\":{role},\
-                 \"parts\":{parts},\"metadata\":{metadata},\"token_count\":{token_count}}}}}"
-            );
-            vec![("message", message.into())]
         }
         (Kind::Context, Notice::Compacted(Progress { version, tokens, .. })) => {
             vec![compaction(*version, *tokens)]

@@ -106,8 +106,9 @@ impl Encoding {
     }
 
     async fn count(&'static self, text: &str) -> u64 {
-        if !self.is_there.load(Ordering::Acquire) {
-            self.load().await;
+        while !self.is_there.load(Ordering::Acquire) {
+            self.begin();
+            rt::sleep(TABLES_POLL_INTERVAL).await;
         }
         let tables = (self.tables)();
         let (mut tokens, mut encoded) = (0, 0);
@@ -138,13 +139,6 @@ impl Encoding {
         if let Err(error) = thread.spawn(work) {
             tracing::warn!(%error, "no thread for the tokenizer: a core loads its tables");
             load();
-        }
-    }
-
-    async fn load(&'static self) {
-        self.begin();
-        while !self.is_there.load(Ordering::Acquire) {
-            rt::sleep(TABLES_POLL_INTERVAL).await;
         }
     }
 }

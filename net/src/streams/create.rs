@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::{Handled, Problem, Reply, Request, reply};
+use http::{Handled, Problem, Request};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
 use model::api::SessionRow;
@@ -19,7 +19,7 @@ use sessions::{Scope, View, audit};
 
 use super::head::{self, describe};
 use super::message::{self, Kind, common, events};
-use super::offset::{self, Offset, Offsets, Position};
+use super::offset::{self, Offset, Position};
 use super::{Found, Stream, content_type, origin};
 
 const FORKED_FROM: HeaderName = HeaderName::from_static("stream-forked-from");
@@ -118,11 +118,7 @@ impl Stream<'_> {
                 && row.closed == closed
                 && (is_any_lifetime || expiry == head::expiry_of(row))
                 && is_same_fork(row, source.as_ref(), &beginning);
-            if is_same {
-                Ok(self.made(StatusCode::OK, row))
-            } else {
-                Err(Code::StreamExists.into())
-            }
+            if is_same { Ok(describe(StatusCode::OK, row)) } else { Err(Code::StreamExists.into()) }
         };
         if let Some(row) = found {
             return confirm(&row);
@@ -156,7 +152,7 @@ impl Stream<'_> {
             row => row?,
         };
         self.client.meters().created();
-        let mut reply = self.made(StatusCode::CREATED, &row);
+        let mut reply = describe(StatusCode::CREATED, &row);
         let location = origin(&headers, self.client.shared) + &path;
         if let Ok(location) = HeaderValue::from_str(&location) {
             reply.headers_mut().insert(LOCATION, location);
@@ -174,12 +170,6 @@ impl Stream<'_> {
             }
         }
         Err(Code::StreamExists.into())
-    }
-
-    fn made(&self, status: StatusCode, row: &SessionRow) -> Reply {
-        let mut reply = reply::empty(status);
-        describe(&mut reply, Offsets::of(row.created_at), row);
-        reply
     }
 
     /// Looks at the source of a fork.

@@ -23,16 +23,16 @@ impl Stream<'_> {
     /// Answers `HEAD`.
     pub(super) async fn head(&self) -> Handled {
         let row = self.row().await?;
-        let mut reply = reply::empty(StatusCode::OK);
-        describe(&mut reply, Offsets::of(row.created_at), &row);
+        let mut reply = describe(StatusCode::OK, &row);
         no_store(&mut reply);
         Ok(reply)
     }
 }
 
 /// Tells a stream's type, end and lifetime.
-pub(super) fn describe(reply: &mut Reply, offsets: Offsets, row: &SessionRow) {
-    tell_end(reply, offsets, row.last_seq, row.closed);
+pub(super) fn describe(status: StatusCode, row: &SessionRow) -> Reply {
+    let mut reply = reply::empty(status);
+    tell_end(&mut reply, Offsets::of(row.created_at), row.last_seq, row.closed);
     let headers = reply.headers_mut();
     if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
         headers.insert(CONTENT_TYPE, kind);
@@ -41,6 +41,7 @@ pub(super) fn describe(reply: &mut Reply, offsets: Offsets, row: &SessionRow) {
         Expiry::After(seconds) => (TTL, HeaderValue::from(seconds)),
         Expiry::At(time) => (EXPIRES_AT, header(&time.to_string())),
     }));
+    reply
 }
 
 /// The text of a header; `None` if it is absent.
