@@ -1,8 +1,5 @@
 //! The status of a node, and its reasons for refusals.
 
-use std::error::Error;
-use std::fmt;
-
 use crate::message::{Index, NodeId, Term};
 
 /// The node is not the leader, or is transferring leadership.
@@ -11,17 +8,6 @@ pub struct NotLeader {
     /// The leader or the transferee, if known.
     pub leader: Option<NodeId>,
 }
-
-impl fmt::Display for NotLeader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.leader {
-            Some(leader) => write!(f, "node {leader} is the leader"),
-            None => f.write_str("the leader is unknown"),
-        }
-    }
-}
-
-impl Error for NotLeader {}
 
 /// Why a membership change was not started. Nothing was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,18 +21,6 @@ pub enum ChangeRefused {
     Pointless,
 }
 
-impl fmt::Display for ChangeRefused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ChangeRefused::NotLeader(not) => not.fmt(f),
-            ChangeRefused::Busy => f.write_str("another membership change is in progress"),
-            ChangeRefused::Pointless => f.write_str("the change has no effect or leaves no voters"),
-        }
-    }
-}
-
-impl Error for ChangeRefused {}
-
 /// Why a leadership transfer was not started. Nothing was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TransferRefused {
@@ -57,18 +31,6 @@ pub enum TransferRefused {
     /// Another transfer is in progress.
     Busy,
 }
-
-impl fmt::Display for TransferRefused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            TransferRefused::NotLeader(not) => not.fmt(f),
-            TransferRefused::InvalidTransferee => f.write_str("that node cannot become the leader"),
-            TransferRefused::Busy => f.write_str("another leadership transfer is in progress"),
-        }
-    }
-}
-
-impl Error for TransferRefused {}
 
 /// The role of a node in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

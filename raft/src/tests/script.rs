@@ -306,13 +306,13 @@ impl Interpreter {
         let changed = self.cluster.with(words.id(), |node| node.change(voters, learners));
         self.say(match changed {
             Ok(position) => format!("changes {}", print::position(position)),
-            Err(refusal) => refusal.to_string(),
+            Err(refusal) => format!("{refusal:?}"),
         });
     }
 
     fn transfer(&mut self, id: NodeId, to: NodeId) {
         if let Err(refusal) = self.cluster.with(id, |node| node.transfer(to)) {
-            self.say(refusal.to_string());
+            self.say(format!("{refusal:?}"));
         }
     }
 
@@ -345,7 +345,7 @@ impl Interpreter {
         let proposed = self.cluster.with(id, |node| node.propose(payload.as_bytes().into()));
         self.say(match proposed {
             Ok(position) => format!("proposed {}", print::position(position)),
-            Err(refusal) => refusal.to_string(),
+            Err(refusal) => format!("{refusal:?}"),
         });
     }
 
