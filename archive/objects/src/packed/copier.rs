@@ -100,13 +100,14 @@ impl Copier {
         let (mut round, pack, began) = (Round::default(), RefCell::new(Vec::new()), node.now());
         let (bytes, has_failed) = (Cell::new(0), Cell::new(false));
         while !round.is_over() && !has_failed.get() {
+            let captured_at = node.wall();
             let rows = in_turns(round.take(self.unarchived(node).await));
             let time = round.share(self.pace.spread(), rows.len());
             each(node, rows, time, async |session| {
                 if has_failed.get() {
                     return;
                 }
-                let Some(part) = self.encode_news(node, session).await else { return };
+                let Some(part) = self.encode_news(node, session, captured_at).await else { return };
                 bytes.set(bytes.get() + part.frame.bytes.len() + size_of_val(&part.sizes[..]));
                 pack.borrow_mut().push(part);
                 if ARCHIVE_PACK_BYTES <= bytes.get() {
@@ -121,7 +122,12 @@ impl Copier {
     }
 
     /// The part with a session's news. Much news goes to the session's own objects at once.
-    async fn encode_news(&self, node: &impl Node, session: UnarchivedRow) -> Option<Encoded> {
+    async fn encode_news(
+        &self,
+        node: &impl Node,
+        session: UnarchivedRow,
+        captured_at: Micros,
+    ) -> Option<Encoded> {
         let (life, last) = (session.numbered_life(), session.row.last_seq);
         let base = progress(&session).packed;
         let has_news = session.row_changed || base.seq < last;
@@ -142,7 +148,7 @@ impl Copier {
             return None;
         }
         let sizes = lines.iter().map(|line| line.json.len()).collect();
-        let (state, captured_at) = (State::of(&session), node.wall());
+        let state = State::of(&session);
         let part = Part { life, state, captured_at, base, lines, marks: None };
         let frame = node.worker().encode(part).await.ok()?;
         Some(Encoded { frame, tenant: session.row.creator.tenant_id, sizes })
