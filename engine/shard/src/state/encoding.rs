@@ -47,10 +47,7 @@ pub(crate) fn put_session(out: &mut Vec<u8>, id: &str, session: &Session, extent
         out.put_u16(u16::from(session.title.is_some()));
         out.put_bytes(session.title.as_deref().unwrap_or("").as_bytes());
         out.put_bytes(session.metadata.as_bytes());
-        out.put_u16(u16::from(session.creator.is_some()));
-        if let Some(creator) = &session.creator {
-            put_principal(out, creator);
-        }
+        put_creator(out, session.creator.as_deref());
         out.put_u64(session.created_at.0);
         out.put_u64(session.updated_at.0);
         out.put_u64(session.last_at.0);
@@ -67,35 +64,23 @@ pub(crate) fn put_session(out: &mut Vec<u8>, id: &str, session: &Session, extent
 
 /// Appends a frame that says that a snapshot's group numbers the lives of ids.
 pub(crate) fn put_numbers_lives(out: &mut Vec<u8>) {
-    put_frame(out, |out| {
-        out.put_bytes(&[]);
-        out.put_u16(NUMBERS_LIVES);
-    });
+    put_other(out, NUMBERS_LIVES, |_| {});
 }
 
 /// Appends the frame with the lineage of a snapshot's group.
 pub(crate) fn put_lineage_frame(out: &mut Vec<u8>, lineage: &[(Term, Index)]) {
-    put_frame(out, |out| {
-        out.put_bytes(&[]);
-        out.put_u16(LINEAGE);
-        put_lineage(out, lineage);
-    });
+    put_other(out, LINEAGE, |out| put_lineage(out, lineage));
 }
 
 /// Appends the frame of a deletion.
 pub(crate) fn put_deletion(out: &mut Vec<u8>, key: &deletions::Key, record: &Record) {
     let (group, session, life) = key;
-    put_frame(out, |out| {
-        out.put_bytes(&[]);
-        out.put_u16(DELETION);
+    put_other(out, DELETION, |out| {
         out.put_u32(group.0);
         out.put_bytes(session.as_str().as_bytes());
         out.put_u64(*life);
         out.put_u64(record.index.0);
-        out.put_u16(u16::from(record.creator.is_some()));
-        if let Some(creator) = &record.creator {
-            put_principal(out, creator);
-        }
+        put_creator(out, record.creator.as_deref());
         out.put_u64(record.created_at.0);
         out.put_u64(record.deleted_at.0);
         put_optional(out, record.erased_at.map(|at| at.0));
@@ -110,10 +95,14 @@ pub(crate) fn put_deletion(out: &mut Vec<u8>, key: &deletions::Key, record: &Rec
 
 /// Appends the frame of a deleted session that this node has yet to erase.
 pub(crate) fn put_unerased(out: &mut Vec<u8>, session: &SessionId) {
+    put_other(out, UNERASED, |out| out.put_bytes(session.as_str().as_bytes()));
+}
+
+fn put_other(out: &mut Vec<u8>, kind: u16, fill: impl FnOnce(&mut Vec<u8>)) {
     put_frame(out, |out| {
         out.put_bytes(&[]);
-        out.put_u16(UNERASED);
-        out.put_bytes(session.as_str().as_bytes());
+        out.put_u16(kind);
+        fill(out);
     });
 }
 
@@ -130,7 +119,9 @@ pub(crate) fn put_optional(out: &mut Vec<u8>, value: Option<u64>) {
     out.put_u64(value.unwrap_or(0));
 }
 
-fn put_principal(out: &mut Vec<u8>, principal: &Principal) {
+fn put_creator(out: &mut Vec<u8>, creator: Option<&Principal>) {
+    out.put_u16(u16::from(creator.is_some()));
+    let Some(principal) = creator else { return };
     out.put_bytes(principal.tenant_id.as_bytes());
     out.put_bytes(principal.id.as_bytes());
     out.put_bytes(principal.kind.as_bytes());
