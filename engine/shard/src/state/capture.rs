@@ -30,12 +30,6 @@ pub(crate) struct Run {
 }
 
 impl Capture {
-    /// The number of the running flush. A session that is created while it runs is marked with it,
-    /// and so is not captured.
-    pub(crate) fn number(&self) -> u64 {
-        self.number
-    }
-
     /// Captures a session's state, once per flush.
     pub(crate) fn take(&mut self, id: &str, slot: Slot, session: &mut Session) {
         if self.number == 0 || session.captured == self.number {

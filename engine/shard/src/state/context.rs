@@ -7,7 +7,6 @@
 
 mod apply;
 mod codec;
-mod policy;
 mod replay;
 mod window;
 
@@ -82,7 +81,7 @@ impl Context {
     pub(crate) fn imported(kind: Kind, context: &ImportedContext) -> Context {
         let ImportedContext { tombstoned, version, config, compacted } = context;
         let mut window = Window::default();
-        window.set_compacted(*compacted);
+        window.compacted = *compacted;
         let config = config.clone();
         Context { kind, tombstoned: *tombstoned, version: *version, config, window }
     }
@@ -90,7 +89,7 @@ impl Context {
     /// Its state for an export.
     pub(crate) fn exported(&self) -> ImportedContext {
         let Context { tombstoned, version, config, window, .. } = self;
-        let (config, compacted) = (config.clone(), window.compacted());
+        let (config, compacted) = (config.clone(), window.compacted);
         ImportedContext { tombstoned: *tombstoned, version: *version, config, compacted }
     }
 
@@ -149,7 +148,7 @@ impl Context {
         let window = self.config.as_ref().map(|config| {
             self.window.push(seq, message);
             let is_compacted = self.window.compact_if_due(config);
-            let left = self.window.take_left();
+            let left = self.window.left.take();
             let tokens = self.window.tokens();
             Outlook {
                 tokens,
@@ -164,10 +163,12 @@ impl Context {
         Pushed { version: self.version, window }
     }
 
-    pub(crate) fn compact(&mut self, compact: &Compact, at: Micros) {
+    /// Returns the new version.
+    pub(crate) fn compact(&mut self, compact: &Compact, at: Micros) -> u64 {
         assert_eq!(self.kind, Kind::Context, "conversations have no window");
         self.version += 1;
         self.window.replace(&compact.replacements, at);
+        self.version
     }
 
     /// The window as the HTTP layer reads it.
@@ -178,7 +179,7 @@ impl Context {
             tokens: self.window.tokens(),
             trigger_ratio: config.trigger_ratio.clone(),
             trigger: config.trigger,
-            compacted: self.window.compacted(),
+            compacted: self.window.compacted,
             entries: self.window.view(),
         }
     }

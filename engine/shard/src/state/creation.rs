@@ -49,7 +49,6 @@ impl Machine {
         session.title = title;
         session.set_metadata(&metadata);
         session.set_creator(creator);
-        session.captured = self.capture.number();
         let slot = self.insert_new(id.clone(), session);
         self.note_row_to_archive(id.as_str(), slot);
         Applied::Session(slot)

@@ -257,8 +257,8 @@ impl Machine {
 
     /// Forgets the deletions of a group. They must all be in memory.
     pub(crate) fn forget_deletions(&mut self, group: GroupId) {
-        let keys = self.deletions.of_group(group, None).map(|(key, _)| key.clone()).collect();
-        self.forget_these(keys);
+        let keys: Vec<Key> = self.deletions.of_group(group, None).map(|it| it.0.clone()).collect();
+        keys.iter().for_each(|key| self.forget_receipt(key));
     }
 
     /// Forgets some deletions that are remembered for long enough, after the last one that was
@@ -270,12 +270,8 @@ impl Machine {
         most: usize,
     ) -> Option<Key> {
         let (old, next) = self.deletions.old(after, now, most);
-        self.forget_these(old);
+        old.iter().for_each(|key| self.forget_receipt(key));
         next
-    }
-
-    fn forget_these(&mut self, keys: Vec<Key>) {
-        keys.iter().for_each(|key| self.forget_receipt(key));
     }
 }
 

@@ -9,7 +9,6 @@ use model::archived::{PackedProgress, Point};
 use model::expiry::Expiry;
 use model::fork::ForkOrigin;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
-use model::limits::PRODUCERS_PER_SESSION;
 use model::run::{RunId, RunStatus};
 use model::stream::{StreamFork, StreamSettings, Turn};
 
@@ -24,7 +23,7 @@ use crate::state::redaction::{Redactions, put_redactions, take_redactions};
 use crate::state::session::{DedupeTable, Session};
 
 /// Fields that few sessions need.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Extras {
     /// The archive that `archived_seq` refers to.
     pub archive: Option<u64>,
@@ -58,118 +57,93 @@ pub struct Extras {
 }
 
 /// The content of a section. A number is never reused for another content.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Tag {
-    Archive = 1,
-    Batches = 2,
-    Importing = 3,
-    Context = 4,
-    Life = 5,
-    Closed = 6,
+mod tag {
+    pub(super) const ARCHIVE: u16 = 1;
+    pub(super) const BATCHES: u16 = 2;
+    pub(super) const IMPORTING: u16 = 3;
+    pub(super) const CONTEXT: u16 = 4;
+    pub(super) const LIFE: u16 = 5;
+    pub(super) const CLOSED: u16 = 6;
     /// A run that the session remembers; the active one is last.
-    Run = 7,
-    Expiry = 8,
-    ForkedFrom = 9,
-    Epochs = 11,
-    Stream = 12,
-    Sharing = 13,
-    Generation = 14,
-    Progress = 15,
-    RowArchived = 16,
-    Archives = 17,
-    Redactions = 18,
-}
-
-impl Default for Extras {
-    fn default() -> Extras {
-        let (batches, epochs) =
-            (DedupeTable::new(PRODUCERS_PER_SESSION), DedupeTable::new(PRODUCERS_PER_SESSION));
-        Extras {
-            archive: None,
-            progress: None,
-            is_row_archived: false,
-            archives: Box::default(),
-            generation: 0,
-            batches,
-            importing: false,
-            context: None,
-            runs: None,
-            expiry: None,
-            forked_from: None,
-            sharing: None,
-            epochs,
-            stream: None,
-            redactions: None,
-        }
-    }
+    pub(super) const RUN: u16 = 7;
+    pub(super) const EXPIRY: u16 = 8;
+    pub(super) const FORKED_FROM: u16 = 9;
+    pub(super) const EPOCHS: u16 = 11;
+    pub(super) const STREAM: u16 = 12;
+    pub(super) const SHARING: u16 = 13;
+    pub(super) const GENERATION: u16 = 14;
+    pub(super) const PROGRESS: u16 = 15;
+    pub(super) const ROW_ARCHIVED: u16 = 16;
+    pub(super) const ARCHIVES: u16 = 17;
+    pub(super) const REDACTIONS: u16 = 18;
 }
 
 /// Appends a section for each field that is set.
 pub(crate) fn put_sections(out: &mut Vec<u8>, session: &Session) {
-    let mut section = |tag: Tag, fill: &dyn Fn(&mut Vec<u8>)| {
+    let mut section = |tag: u16, fill: &dyn Fn(&mut Vec<u8>)| {
         let mut bytes = Vec::new();
         fill(&mut bytes);
-        out.put_u16(tag as u16);
+        out.put_u16(tag);
         out.put_bytes(&bytes);
     };
     if session.life != 0 {
-        section(Tag::Life, &|out| out.put_u64(session.life));
+        section(tag::LIFE, &|out| out.put_u64(session.life));
     }
     if session.closed {
-        section(Tag::Closed, &|_| {});
+        section(tag::CLOSED, &|_| {});
     }
     let Some(extras) = &session.extras else { return };
     if let Some(archive) = extras.archive {
-        section(Tag::Archive, &|out| out.put_u64(archive));
+        section(tag::ARCHIVE, &|out| out.put_u64(archive));
     }
     if 0 < extras.batches.iter().len() {
-        section(Tag::Batches, &|out| put_dedupe_table(out, &extras.batches));
+        section(tag::BATCHES, &|out| put_dedupe_table(out, &extras.batches));
     }
     if extras.importing {
-        section(Tag::Importing, &|_| {});
+        section(tag::IMPORTING, &|_| {});
     }
     if let Some(context) = &extras.context {
-        section(Tag::Context, &|out| put_context(out, context));
+        section(tag::CONTEXT, &|out| put_context(out, context));
     }
     if let Some(runs) = &extras.runs {
         for run in [&runs.ended, &runs.active].into_iter().flatten() {
-            section(Tag::Run, &|out| put_run(out, run));
+            section(tag::RUN, &|out| put_run(out, run));
         }
     }
     if let Some(expiry) = &extras.expiry {
-        section(Tag::Expiry, &|out| put_expiry(out, expiry));
+        section(tag::EXPIRY, &|out| put_expiry(out, expiry));
     }
     if let Some(ForkOrigin { session, created_at, seq }) = &extras.forked_from {
-        section(Tag::ForkedFrom, &|out| {
+        section(tag::FORKED_FROM, &|out| {
             out.put_bytes(session.as_str().as_bytes());
             out.put_u64(created_at.0);
             out.put_u64(seq.0);
         });
     }
     if 0 < extras.epochs.iter().len() {
-        section(Tag::Epochs, &|out| put_dedupe_table(out, &extras.epochs));
+        section(tag::EPOCHS, &|out| put_dedupe_table(out, &extras.epochs));
     }
     if let Some(stream) = &extras.stream {
-        section(Tag::Stream, &|out| put_stream(out, stream));
+        section(tag::STREAM, &|out| put_stream(out, stream));
     }
     if let Some(sharing) = &extras.sharing {
-        section(Tag::Sharing, &|out| put_sharing(out, sharing));
+        section(tag::SHARING, &|out| put_sharing(out, sharing));
     }
     if extras.generation != 0 {
-        section(Tag::Generation, &|out| out.put_u64(extras.generation));
+        section(tag::GENERATION, &|out| out.put_u64(extras.generation));
     }
     if let Some(PackedProgress { packed, stored }) = extras.progress {
         let numbers = [packed.seq.0, packed.digest, stored.seq.0, stored.digest];
-        section(Tag::Progress, &|out| numbers.iter().for_each(|number| out.put_u64(*number)));
+        section(tag::PROGRESS, &|out| numbers.iter().for_each(|number| out.put_u64(*number)));
     }
     if extras.is_row_archived {
-        section(Tag::RowArchived, &|_| {});
+        section(tag::ROW_ARCHIVED, &|_| {});
     }
     if !extras.archives.is_empty() {
-        section(Tag::Archives, &|out| extras.archives.iter().for_each(|it| out.put_u64(it.0)));
+        section(tag::ARCHIVES, &|out| extras.archives.iter().for_each(|it| out.put_u64(it.0)));
     }
     if let Some(redactions) = &extras.redactions {
-        section(Tag::Redactions, &|out| put_redactions(out, redactions));
+        section(tag::REDACTIONS, &|out| put_redactions(out, redactions));
     }
 }
 
@@ -294,8 +268,8 @@ fn take_run(take: &mut Take<'_>) -> Option<Run> {
             0 => None,
             number => Some(*RunStatus::ALL.get(usize::from(number) - 1)?),
         },
-        producers: DedupeTable::new(PRODUCERS_PER_SESSION),
-        batches: DedupeTable::new(PRODUCERS_PER_SESSION),
+        producers: DedupeTable::default(),
+        batches: DedupeTable::default(),
         seen_at: 0,
     };
     take_dedupe_table(take, &mut run.producers)?;
@@ -330,28 +304,20 @@ pub(crate) fn take_sections(take: &mut Take<'_>, session: &mut Session) -> Optio
     while !take.0.is_empty() {
         let (tag, mut bytes) = (take.u16()?, Take(take.bytes()?));
         match tag {
-            tag if tag == Tag::Life as u16 => session.life = bytes.u64()?,
-            tag if tag == Tag::Closed as u16 => session.closed = true,
-            tag if tag == Tag::Archive as u16 => {
-                session.extras_mut().archive = Some(bytes.u64()?);
-            }
-            tag if tag == Tag::Batches as u16 => {
-                take_dedupe_table(&mut bytes, &mut session.extras_mut().batches)?;
-            }
-            tag if tag == Tag::Importing as u16 => session.extras_mut().importing = true,
-            tag if tag == Tag::Context as u16 => {
-                session.set_context(take_context(&mut bytes)?);
-            }
-            tag if tag == Tag::Run as u16 => {
+            tag::LIFE => session.life = bytes.u64()?,
+            tag::CLOSED => session.closed = true,
+            tag::ARCHIVE => session.extras_mut().archive = Some(bytes.u64()?),
+            tag::BATCHES => take_dedupe_table(&mut bytes, &mut session.extras_mut().batches)?,
+            tag::IMPORTING => session.extras_mut().importing = true,
+            tag::CONTEXT => session.set_context(take_context(&mut bytes)?),
+            tag::RUN => {
                 let run = take_run(&mut bytes)?;
                 let runs = session.extras_mut().runs.get_or_insert_default();
                 let place = if run.status.is_some() { &mut runs.ended } else { &mut runs.active };
                 *place = Some(Box::new(run));
             }
-            tag if tag == Tag::Expiry as u16 => {
-                session.extras_mut().expiry = Some(take_expiry(&mut bytes)?);
-            }
-            tag if tag == Tag::ForkedFrom as u16 => {
+            tag::EXPIRY => session.extras_mut().expiry = Some(take_expiry(&mut bytes)?),
+            tag::FORKED_FROM => {
                 let origin = ForkOrigin {
                     session: SessionId::new(bytes.str()?)?,
                     created_at: Micros(bytes.u64()?),
@@ -359,28 +325,22 @@ pub(crate) fn take_sections(take: &mut Take<'_>, session: &mut Session) -> Optio
                 };
                 session.extras_mut().forked_from = Some(origin);
             }
-            tag if tag == Tag::Sharing as u16 => {
+            tag::SHARING => {
                 session.extras_mut().sharing = Some(Box::new(take_sharing(&mut bytes)?));
             }
-            tag if tag == Tag::Epochs as u16 => {
-                take_dedupe_table(&mut bytes, &mut session.extras_mut().epochs)?;
-            }
-            tag if tag == Tag::Stream as u16 => {
-                session.extras_mut().stream = Some(Box::new(take_stream(&mut bytes)?));
-            }
-            tag if tag == Tag::Generation as u16 => {
-                session.extras_mut().generation = bytes.u64()?;
-            }
-            tag if tag == Tag::Progress as u16 => {
+            tag::EPOCHS => take_dedupe_table(&mut bytes, &mut session.extras_mut().epochs)?,
+            tag::STREAM => session.extras_mut().stream = Some(Box::new(take_stream(&mut bytes)?)),
+            tag::GENERATION => session.extras_mut().generation = bytes.u64()?,
+            tag::PROGRESS => {
                 let (packed, stored) = (take_point(&mut bytes)?, take_point(&mut bytes)?);
                 session.extras_mut().progress = Some(PackedProgress { packed, stored });
             }
-            tag if tag == Tag::RowArchived as u16 => session.extras_mut().is_row_archived = true,
-            tag if tag == Tag::Archives as u16 => {
+            tag::ROW_ARCHIVED => session.extras_mut().is_row_archived = true,
+            tag::ARCHIVES => {
                 let archives = std::iter::from_fn(|| bytes.u64().map(ArchiveId));
                 session.extras_mut().archives = archives.collect();
             }
-            tag if tag == Tag::Redactions as u16 => {
+            tag::REDACTIONS => {
                 session.extras_mut().redactions = Some(Box::new(take_redactions(&mut bytes)?));
             }
             _ => return None,

@@ -22,7 +22,6 @@ impl Machine {
                 let mut session = Session::new(group, Micros(made.created_at));
                 session.extras_mut().importing = true;
                 session.extras_mut().generation = generation;
-                session.captured = self.capture.number();
                 self.insert_new(part.session.clone(), session)
             }
             (None, _) => return Code::SessionNotFound.into(),

@@ -63,7 +63,9 @@ impl KeyIndex {
                 runs.push(run);
                 continue;
             }
-            let merged = merge(&run, here);
+            // A stable sort merges the two, with the pairs of `run` first under each key.
+            let mut merged = [&run[..], here].concat();
+            merged.sort_by_key(|(key, _)| *key);
             if merged.len() < RUN {
                 runs.push(merged);
             } else {
@@ -187,18 +189,4 @@ impl KeyIndex {
     fn run_of(&self, is_before: impl Fn(&Pair) -> bool) -> usize {
         self.firsts.partition_point(is_before).saturating_sub(1)
     }
-}
-
-/// Merges two sorted runs. Among pairs with the same key, those of `run` come first.
-fn merge(run: &[Pair], others: &[Pair]) -> Vec<Pair> {
-    let mut merged = Vec::with_capacity(run.len() + others.len());
-    let mut rest = run;
-    for pair in others {
-        let (before, behind) = rest.split_at(rest.partition_point(|(key, _)| *key <= pair.0));
-        merged.extend_from_slice(before);
-        merged.push(*pair);
-        rest = behind;
-    }
-    merged.extend_from_slice(rest);
-    merged
 }

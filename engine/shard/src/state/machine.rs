@@ -277,9 +277,9 @@ impl Machine {
         session
     }
 
-    /// Adds a session that a command makes: a new life of its id.
+    /// Adds a session that a command makes: a new life of its id. A running flush omits it.
     pub(crate) fn insert_new(&mut self, id: SessionId, session: Session) -> Slot {
-        self.insert(id, Session { life: self.life, ..session })
+        self.insert(id, Session { life: self.life, captured: self.capture.number, ..session })
     }
 
     /// The number of sessions, in memory or not.
@@ -311,7 +311,7 @@ impl Machine {
     /// Installs a session from another replica's snapshot, in place of an earlier state of the same
     /// session. Its tails continue.
     pub(crate) fn install(&mut self, id: SessionId, mut session: Session) -> Slot {
-        assert!(self.capture.number() == 0, "no flush looks at sessions that are replaced");
+        assert!(self.capture.number == 0, "no flush looks at sessions that are replaced");
         let sent = self.frames.values().any(|frames| frames.group() == session.group);
         assert!(!sent, "no snapshot is made of sessions that are replaced");
         assert!(session.hot.is_none(), "what is taken over is on disk");

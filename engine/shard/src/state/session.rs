@@ -431,14 +431,9 @@ impl Session {
     #[cfg(feature = "sabotage")]
     pub(crate) fn without_memory(&self) -> Session {
         let mut bare = Session::new(self.group, self.created_at);
-        bare.title.clone_from(&self.title);
-        bare.metadata.clone_from(&self.metadata);
-        bare.creator.clone_from(&self.creator);
-        (bare.updated_at, bare.last_at) = (self.updated_at, self.last_at);
-        (bare.version, bare.hidden) = (self.version, self.hidden);
-        (bare.last_seq, bare.archived_seq) = (self.last_seq, self.archived_seq);
-        (bare.closed, bare.life) = (self.closed, self.life);
-        bare
+        bare.copy_row(self);
+        let Session { last_at, last_seq, archived_seq, closed, life, .. } = *self;
+        Session { last_at, last_seq, archived_seq, closed, life, ..bare }
     }
 
     /// Appends the event that [`Self::decide`] accepted.
@@ -462,6 +457,13 @@ impl Session {
             DedupeRef::Key(key) => self.keys.set(key, memory(0)),
             DedupeRef::Nothing => {}
         }
+    }
+
+    /// Appends an event that no retry can repeat.
+    pub(crate) fn push_unnamed(&mut self, at: Micros, fragment: &str) {
+        let (dedupe, fingerprint) = (DedupeRef::Nothing, [0; 16]);
+        let attempt = Attempt { expected_seq: None, dedupe, epoch: 0, fingerprint, run: None };
+        self.push(&attempt, at, fragment.into());
     }
 
     /// The reply to an append that was accepted or deduplicated.
@@ -560,6 +562,13 @@ pub struct DedupeTable {
     /// Bytes of the names.
     bytes: usize,
     limit: usize,
+}
+
+impl Default for DedupeTable {
+    /// An empty table of producers.
+    fn default() -> DedupeTable {
+        DedupeTable::new(PRODUCERS_PER_SESSION)
+    }
 }
 
 impl DedupeTable {

@@ -385,7 +385,7 @@ impl Sessions {
                 self.entries_after(cursor).map(move |(_, entry)| candidate(entry.slot)),
             );
         }
-        let found = self.keys.with_any(rarest.found_by(), cursor, &self.names);
+        let found = self.keys.with_any(&rarest.found_by, cursor, &self.names);
         Box::new(found.map(candidate))
     }
 
@@ -412,6 +412,6 @@ impl Sessions {
 
     /// About how many sessions meet a condition.
     fn count(&self, wanted: &Wanted) -> usize {
-        wanted.found_by().iter().map(|key| self.keys.count(*key)).sum()
+        wanted.found_by.iter().map(|key| self.keys.count(*key)).sum()
     }
 }

@@ -1,11 +1,9 @@
 //! Runs in the state machine: begin, renew, stop and end them. Every change that others should see
 //! is an event of the session.
 
-use model::command::view::DedupeRef;
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::json;
-use model::limits::PRODUCERS_PER_SESSION;
 use model::run::{
     ChangeRun, EndRun, RunAuthor, RunChange, RunId, RunRecord, RunReply, RunStatus, StartRun,
     StopRun,
@@ -13,7 +11,7 @@ use model::run::{
 
 use crate::base::allocation::allocated;
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Attempt, DedupeTable, Session};
+use crate::state::session::{DedupeTable, Session};
 use crate::state::sessions::Slot;
 use crate::tables::keys::Section;
 
@@ -72,22 +70,21 @@ struct End<'a> {
 }
 
 impl Run {
-    fn new(start: &StartRun, first: Seq, at: Micros) -> Run {
-        let StartRun { run, worker, ttl_seconds, key, on_lost, takes_over: _ } = start;
+    pub(crate) fn new(id: RunId, first: Seq, at: Micros) -> Run {
         Run {
-            id: *run,
-            worker: worker.clone(),
-            key: key.clone(),
-            on_lost: on_lost.clone(),
-            ttl_seconds: *ttl_seconds,
+            id,
+            worker: None,
+            key: None,
+            on_lost: None,
+            ttl_seconds: 0,
             first,
             started_at: at,
             renewed_at: at,
             renewals: 0,
             stops: false,
             status: None,
-            producers: DedupeTable::new(PRODUCERS_PER_SESSION),
-            batches: DedupeTable::new(PRODUCERS_PER_SESSION),
+            producers: DedupeTable::default(),
+            batches: DedupeTable::default(),
             seen_at: 0,
         }
     }
@@ -213,15 +210,12 @@ impl Machine {
             let end = End { status: RunStatus::Lost, reason: Some("\"takeover\""), by };
             self.end_run((id, slot), active, &end, at);
         }
-        let mut payload = format!("{{\"run\":{}", start.run);
-        if let Some(worker) = &start.worker {
-            payload += &format!(",\"worker\":{worker}");
-        }
-        payload.push('}');
-        let (first, at) = self.append_event((id, slot), start.run, "run.started", &payload, by, at);
-        let clock = self.clock;
-        let run = Run { seen_at: clock, ..Run::new(start, first, at) };
-        self.times.set(slot, clock + run.ttl_micros());
+        let session = self.sessions.get(slot);
+        let StartRun { run, worker, ttl_seconds, key, on_lost, takes_over: _ } = start.clone();
+        let new = Run::new(run, session.last_seq.next(), later(session.last_at, at));
+        let run = Run { worker, key, on_lost, ttl_seconds, seen_at: self.clock, ..new };
+        self.append_event((id, slot), run.id, "run.started", &members(&run, None, None), by, at);
+        self.times.set(slot, self.clock + run.ttl_micros());
         let record = run.record();
         self.change(id.as_str(), slot).runs_mut().active = Some(Box::new(run));
         Ok(RunReply::Started(record))
@@ -279,7 +273,7 @@ impl Machine {
         let payload = members(active, Some(end.status), end.reason);
         let on_lost = active.on_lost.clone().filter(|_| end.status == RunStatus::Lost);
         if let Some(event) = on_lost {
-            self.append_event_with((id, slot), run, &event, None, at);
+            self.append_own((id, slot), &mark(run), &event, None, at);
         }
         self.append_event((id, slot), run, "run.ended", &payload, end.by, at);
         let runs = self.change(id.as_str(), slot).runs_mut();
@@ -302,7 +296,7 @@ impl Machine {
         self.end_run((&id, slot), active, &end, at);
     }
 
-    /// Appends an event about a run. Returns its seq and its time.
+    /// Appends an event about a run.
     fn append_event(
         &mut self,
         whose: (&SessionId, Slot),
@@ -311,21 +305,9 @@ impl Machine {
         payload: &str,
         by: Option<&RunAuthor>,
         at: u64,
-    ) -> (Seq, Micros) {
+    ) {
         let event = format!("\"type\":\"{kind}\",\"payload\":{payload}");
-        self.append_event_with(whose, run, &event, by, at)
-    }
-
-    /// The same with type and payload as members of a JSON object.
-    fn append_event_with(
-        &mut self,
-        whose: (&SessionId, Slot),
-        run: RunId,
-        event: &str,
-        by: Option<&RunAuthor>,
-        at: u64,
-    ) -> (Seq, Micros) {
-        self.append_own(whose, &format!("\"starcite_run\":{run}}}"), event, by, at)
+        self.append_own(whose, &mark(run), &event, by, at);
     }
 
     /// Appends an event of the server. `mark` is how its metadata ends.
@@ -336,7 +318,7 @@ impl Machine {
         event: &str,
         by: Option<&RunAuthor>,
         at: u64,
-    ) -> (Seq, Micros) {
+    ) {
         let session = self.sessions.get(slot);
         let own = || RunAuthor {
             actor: "\"service:service\"".into(),
@@ -352,13 +334,9 @@ impl Machine {
             "{event},\"actor\":{actor},\"tenant_id\":{tenant},\
              \"metadata\":{metadata}{mark},\"refs\":{{}},\"idempotency_key\":null"
         );
-        let (seq, at) = (session.last_seq.next(), later(session.last_at, at));
-        let dedupe = DedupeRef::Nothing;
-        let attempt =
-            Attempt { expected_seq: None, dedupe, epoch: 0, fingerprint: [0; 16], run: None };
-        self.change(id.as_str(), slot).push(&attempt, at, fragment.as_str().into());
+        let at = later(session.last_at, at);
+        self.change(id.as_str(), slot).push_unnamed(at, &fragment);
         self.note_events(id.as_str(), slot);
-        (seq, at)
     }
 
     /// Notes when a session must be looked at that came from a file or from another node.
@@ -380,6 +358,11 @@ impl Machine {
             || !self.times.is_empty()
             || self.residency.tables.have_section(Section::Due)
     }
+}
+
+/// How the metadata of an event about a run ends.
+fn mark(run: RunId) -> String {
+    format!("\"starcite_run\":{run}}}")
 }
 
 /// The payload of an event about a run.

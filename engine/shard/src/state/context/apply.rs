@@ -3,14 +3,13 @@
 
 use std::fmt::Write as _;
 
-use model::command::view::DedupeRef;
 use model::context::{Action, Appended, Change, Compact, ContextReply, Kind, Message, Put};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Micros, Seq, SessionId};
 
 use crate::state::context::{Compaction, Context, Left, Outlook, Pushed, record};
 use crate::state::machine::{Applied, Machine, later};
-use crate::state::session::{Attempt, Session};
+use crate::state::session::Session;
 use crate::state::sessions::Slot;
 
 impl Machine {
@@ -56,7 +55,6 @@ impl Machine {
             let context = Context::new(*kind, put);
             session.set_context(context);
             session.set_metadata(&put.metadata);
-            session.captured = self.capture.number();
             let slot = self.insert_new(id.clone(), session);
             self.note_row_to_archive(id.as_str(), slot);
             return self.record_of(id, slot);
@@ -70,11 +68,7 @@ impl Machine {
         let session = self.change(id.as_str(), slot);
         session.set_metadata(&put.metadata);
         session.updated_at = later(session.updated_at, *at);
-        let context = context_of(session);
-        let before = context.bytes();
-        context.put(put);
-        let after = context.bytes();
-        self.context_bytes = self.context_bytes - before + after;
+        self.change_context(slot, |context| context.put(put));
         self.note_row(id.as_str(), slot);
         self.record_of(id, slot)
     }
@@ -86,24 +80,12 @@ impl Machine {
             return Applied::Refused(Box::new(refusal));
         }
         let at = later(session.last_at, change.at);
-        let session = self.change(change.session.as_str(), slot);
-        let seq = session.last_seq.next();
-        let context = context_of(session);
-        let before = context.bytes();
-        let pushed = context.push(seq.0, message);
-        let after = context.bytes();
-        let fragment = message_fragment(message, pushed);
+        let seq = self.change(change.session.as_str(), slot).last_seq.next();
+        let pushed = self.change_context(slot, |context| context.push(seq.0, message));
+        let session = self.sessions.get_mut(slot);
         session.updated_at = session.updated_at.max(at);
-        let attempt = Attempt {
-            expected_seq: None,
-            dedupe: DedupeRef::Nothing,
-            epoch: 0,
-            fingerprint: [0; 16],
-            run: None,
-        };
-        session.push(&attempt, at, fragment.as_str().into());
+        session.push_unnamed(at, &message_fragment(message, pushed));
         self.note_events(change.session.as_str(), slot);
-        self.context_bytes = self.context_bytes - before + after;
         Applied::Context(
             slot,
             Box::new(ContextReply::Appended(Appended { seq, version: pushed.version })),
@@ -132,13 +114,18 @@ impl Machine {
         let session = self.change(change.session.as_str(), slot);
         session.updated_at = later(session.updated_at, change.at);
         let at = session.updated_at;
-        let context = context_of(session);
-        let before = context.bytes();
-        context.compact(compact, at);
-        let (after, version) = (context.bytes(), context.version);
-        self.context_bytes = self.context_bytes - before + after;
+        let version = self.change_context(slot, |context| context.compact(compact, at));
         self.note_row(change.session.as_str(), slot);
         Applied::Context(slot, Box::new(ContextReply::Compacted(version)))
+    }
+
+    /// Changes the context of a session after [`Machine::change`], and counts its bytes again.
+    fn change_context<T>(&mut self, slot: Slot, change: impl FnOnce(&mut Context) -> T) -> T {
+        let context = context_of(self.sessions.get_mut(slot));
+        self.context_bytes -= context.bytes();
+        let result = change(context);
+        self.context_bytes += context.bytes();
+        result
     }
 
     fn record_of(&self, id: &SessionId, slot: Slot) -> Applied {

@@ -34,8 +34,8 @@ pub(crate) fn put_context(out: &mut Vec<u8>, context: &Context) {
         put_config(out, config);
     }
     let window = &context.window;
-    out.put_u16(u16::from(window.compacted().is_some()));
-    if let Some(Compacted { limit, skipped }) = window.compacted() {
+    out.put_u16(u16::from(window.compacted.is_some()));
+    if let Some(Compacted { limit, skipped }) = window.compacted {
         out.put_u32(limit);
         put_optional(out, skipped);
     }
@@ -107,7 +107,7 @@ pub(crate) fn take_context(take: &mut Take<'_>) -> Option<Context> {
     }
     let mut window = Window::default();
     if take_flag(take)? {
-        window.set_compacted(Some(Compacted { limit: take.u32()?, skipped: take_optional(take)? }));
+        window.compacted = Some(Compacted { limit: take.u32()?, skipped: take_optional(take)? });
     }
     for _ in 0..take.u32()? {
         window.add(take_entry(take)?);
@@ -133,11 +133,7 @@ fn take_config(take: &mut Take<'_>) -> Option<Config> {
 }
 
 fn take_texts(take: &mut Take<'_>) -> Option<Vec<Box<str>>> {
-    let mut texts = Vec::new();
-    for _ in 0..take.u32()? {
-        texts.push(take.str()?.into());
-    }
-    Some(texts)
+    (0..take.u32()?).map(|_| take.str().map(Box::from)).collect()
 }
 
 fn take_entry(take: &mut Take<'_>) -> Option<WindowMessage> {

@@ -8,14 +8,12 @@
 use std::collections::VecDeque;
 
 use model::context::{
-    Compacted, Config, Message, MessagePlace, PartTypes, Replaced, Replacement, ViewEntry,
+    Compacted, Config, Message, MessagePlace, PartTypes, Policy, Replaced, Replacement, ViewEntry,
 };
 use model::history::{ImportedWindow, WindowEntry};
 use model::ids::{Micros, Seq};
 use model::limits::{WINDOW_BYTES_MAX, WINDOW_ENTRIES_MAX, WINDOW_OWN_BYTES_MAX};
 use model::redaction::Ranges;
-
-use crate::state::context::policy;
 
 /// The messages in order, and the sums over them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -26,9 +24,10 @@ pub(crate) struct Window {
     text_bytes: u64,
     /// Of those, bytes that are stored here.
     own_bytes: u64,
-    compacted: Option<Compacted>,
-    /// Messages that the last compaction removed, until [`Window::take_left`] returns them.
-    left: Option<Left>,
+    /// The result of the last policy that compacted the window.
+    pub(super) compacted: Option<Compacted>,
+    /// Messages that the last compaction removed, until the context takes them.
+    pub(super) left: Option<Left>,
 }
 
 /// Messages of the log that have left a window, by the first and the last of them.
@@ -128,11 +127,6 @@ impl Window {
         self.entries.len()
     }
 
-    /// The result of the last policy that compacted the window.
-    pub(crate) fn compacted(&self) -> Option<Compacted> {
-        self.compacted
-    }
-
     /// Bytes of memory that it uses, at most.
     pub(crate) fn held_bytes(&self) -> u64 {
         self.own_bytes + (self.len() * (size_of::<WindowMessage>() + size_of::<More>())) as u64
@@ -146,11 +140,6 @@ impl Window {
     /// The oldest message of the log that it shows.
     pub(crate) fn first_logged(&self) -> Option<u64> {
         self.entries.iter().map(|entry| entry.seq).find(|seq| *seq != 0)
-    }
-
-    /// The messages of the log that the last compaction removed. Later calls return `None`.
-    pub(crate) fn take_left(&mut self) -> Option<Left> {
-        self.left.take()
     }
 
     /// Appends a message of the log.
@@ -171,7 +160,7 @@ impl Window {
     /// Returns whether either compacted the window.
     pub(crate) fn compact_if_due(&mut self, config: &Config) -> bool {
         self.left = None;
-        let by_policy = config.trigger < self.tokens && policy::run(self, &config.policy);
+        let by_policy = config.trigger < self.tokens && self.run_policy(&config.policy);
         let is_over = self.is_over();
         if is_over {
             while self.is_over() {
@@ -202,23 +191,31 @@ impl Window {
         self.own_bytes -= entry.own_bytes();
     }
 
-    /// Keeps the newest messages, `limit` at most.
-    pub(crate) fn keep_newest(&mut self, limit: usize) {
-        while limit < self.len() {
+    /// Runs a policy once for an append, so the rest may still exceed the budget. Returns whether
+    /// the policy compacts at all, even if no message had to leave.
+    fn run_policy(&mut self, policy: &Policy) -> bool {
+        let (limit, skipped) = match policy {
+            Policy::Manual => return false,
+            Policy::LastN(limit) => (*limit, None),
+            Policy::SkipParts(skip) => {
+                let gone = self.remove(|entry| entry.has_part_of(&skip.prefixes));
+                self.left = gone.iter().fold(self.left, Left::and);
+                (skip.limit, Some(gone.len() as u64))
+            }
+        };
+        while (limit as usize) < self.len() {
             self.drop_oldest();
         }
+        self.compacted = Some(Compacted { limit, skipped });
+        true
     }
 
-    /// Removes all messages with a part of one of these types. Returns their number.
-    pub(crate) fn skip(&mut self, prefixes: &[Box<str>]) -> u64 {
-        let before = self.len();
-        let (gone, kept) = std::mem::take(&mut self.entries)
-            .into_iter()
-            .partition::<VecDeque<WindowMessage>, _>(|entry| entry.has_part_of(prefixes));
+    fn remove(&mut self, is_gone: impl Fn(&WindowMessage) -> bool) -> VecDeque<WindowMessage> {
+        let entries = std::mem::take(&mut self.entries).into_iter();
+        let (gone, kept): (VecDeque<_>, _) = entries.partition(is_gone);
         self.entries = kept;
         gone.iter().for_each(|entry| self.forget(entry));
-        self.left = gone.iter().fold(self.left, Left::and);
-        (before - self.len()) as u64
+        gone
     }
 
     /// Removes redacted messages, and replacements with their seqs. Returns whether it had any.
@@ -227,24 +224,12 @@ impl Window {
             let replaced = entry.more.as_ref().and_then(|more| more.replaced.as_ref()?.seq);
             ranges.contains(Seq(replaced.unwrap_or(entry.seq)))
         };
-        let (gone, kept) = std::mem::take(&mut self.entries)
-            .into_iter()
-            .partition::<VecDeque<WindowMessage>, _>(is_redacted);
-        self.entries = kept;
-        gone.iter().for_each(|entry| self.forget(entry));
-        !gone.is_empty()
-    }
-
-    /// Records the result of a policy.
-    pub(crate) fn set_compacted(&mut self, compacted: Option<Compacted>) {
-        self.compacted = compacted;
+        !self.remove(is_redacted).is_empty()
     }
 
     /// Replaces all messages. The result of the last policy is kept.
     pub(crate) fn replace(&mut self, replacements: &[Replacement], at: Micros) {
-        let compacted = self.compacted;
-        *self = Window::default();
-        self.compacted = compacted;
+        *self = Window { compacted: self.compacted, ..Window::default() };
         replacements
             .iter()
             .for_each(|replacement| self.add(WindowMessage::replaced(replacement, at)));

@@ -130,7 +130,7 @@ impl Machine {
         let session = self.sessions.get(slot);
         let sharing = Sharing { role: Role::Keeper, ..session.sharing()?.clone() };
         let mut keeper = Session::new(session.group, later(session.last_at, step.at.to_native()));
-        (keeper.last_seq, keeper.captured) = (sharing.shared, self.capture.number());
+        keeper.last_seq = sharing.shared;
         keeper.extras_mut().importing = true;
         keeper.extras_mut().sharing = Some(Box::new(sharing));
         let keeper = self.insert_new(id.clone(), keeper);

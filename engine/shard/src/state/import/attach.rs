@@ -76,7 +76,6 @@ impl Machine {
                 .extend((Seq(0) < point.seq).then(|| Extent::in_archive(Seq(1), archive)));
             session.mark_packed(archive, point, true);
         }
-        session.captured = self.capture.number();
         let extras = session.extras_mut();
         (extras.importing, extras.generation) = (true, attach.generation);
         self.insert_new(attach.session.clone(), session)

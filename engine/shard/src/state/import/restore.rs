@@ -6,7 +6,6 @@ use model::history::{
     RestoredPart,
 };
 use model::ids::{GroupId, Seq};
-use model::limits::PRODUCERS_PER_SESSION;
 use model::run::{ChangeRun, RunChange};
 
 use super::fill;
@@ -131,22 +130,12 @@ impl Machine {
         }
         // Only a record has the run's producers. An export has `on_lost` too.
         let known = active.filter(|it| it.id == run);
-        let empty = || DedupeTable::new(PRODUCERS_PER_SESSION);
         let cut = Run {
-            id: run,
             worker,
-            key: None,
             on_lost: on_lost.or_else(|| known?.on_lost.clone()),
-            ttl_seconds: 0,
-            first,
-            started_at: session.last_at,
-            renewed_at: session.last_at,
-            renewals: 0,
-            stops: false,
-            status: None,
-            producers: known.map_or_else(empty, |known| known.producers.clone()),
-            batches: known.map_or_else(empty, |known| known.batches.clone()),
-            seen_at: 0,
+            producers: known.map(|known| known.producers.clone()).unwrap_or_default(),
+            batches: known.map(|known| known.batches.clone()).unwrap_or_default(),
+            ..Run::new(run, first, session.last_at)
         };
         self.restore_run(slot, cut, wait_seconds, at);
         Applied::Session(slot)

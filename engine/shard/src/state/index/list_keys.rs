@@ -188,15 +188,8 @@ pub(crate) struct Wanted {
     /// A session that meets it has one of these keys.
     keys: Vec<Key>,
     /// The index has such a session under one of these keys.
-    found_by: Vec<Key>,
+    pub(crate) found_by: Vec<Key>,
     is_tenant: bool,
-}
-
-impl Wanted {
-    /// The keys under which the index has all sessions that may meet it.
-    pub(crate) fn found_by(&self) -> &[Key] {
-        &self.found_by
-    }
 }
 
 impl ListFilter {

@@ -14,7 +14,7 @@ impl Machine {
     /// Each of its resident records must be replaced or removed before the next flush. No flush and
     /// no merge may be running.
     pub(crate) fn supersede(&mut self, range: HashRange) {
-        assert_eq!(self.capture.number(), 0, "no flush looks at records that are superseded");
+        assert_eq!(self.capture.number, 0, "no flush looks at records that are superseded");
         let (divisions, placement) = (&self.divisions, self.divisions.placement);
         let (holder, doublings) = (divisions.nearest(range.group.0), divisions.most());
         let doublings = doublings.max(range.doublings);
