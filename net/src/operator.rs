@@ -237,7 +237,7 @@ impl Operator {
         called(name).or_else(|| called(short)).ok_or(Code::InvalidWriteNode)
     }
 
-    /// The number of groups. A doubling counts once all groups have divided.
+    /// The number of groups. A doubling counts once all groups have split.
     fn groups(&self, status: &NodeStatus) -> u32 {
         self.config.groups << status.intent().doublings().complete
     }

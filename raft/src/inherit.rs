@@ -1,4 +1,4 @@
-//! Groups that are divided from another one. An entry of the parent's log makes the child, whose
+//! Groups that are split from another one. An entry of the parent's log makes the child, whose
 //! log begins after that entry, with the parent's members at that position.
 //!
 //! Until a node has applied that entry, its node of the child has no members and an empty log. It
@@ -12,7 +12,7 @@ use crate::message::{Index, Snapshot, Term};
 use crate::node::Node;
 
 impl Node {
-    /// Begins the log after the entry that divided this group from its parent. The driver has the
+    /// Begins the log after the entry that split this group from its parent. The driver has the
     /// state as of that entry. It must have submitted the parent's entry for writing before
     /// anything that this node writes from here on.
     ///

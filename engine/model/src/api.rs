@@ -592,7 +592,7 @@ impl From<Watch> for Follow {
 /// ends.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Watch {
-    /// Changes of the sessions of a group. If the group divides, the watch goes on for both halves.
+    /// Changes of the sessions of a group. If the group splits, the watch goes on for both halves.
     Group(HashRange),
     /// Changes of a context or a conversation, whether or not it exists yet.
     Context(Kind, SessionId),

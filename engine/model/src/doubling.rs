@@ -1,7 +1,7 @@
 //! Doubling the groups of a running cluster.
 //!
 //! A cluster is founded with some number of groups, N. After `d` doublings it has N * 2^d, and a
-//! session belongs to the group that is the remainder of its hash. So each doubling *divides* each
+//! session belongs to the group that is the remainder of its hash. So each doubling *splits* each
 //! group g: a session stays in g, or goes to the *child* g + N * 2^d. Both have the shard of their
 //! founding group.
 //!
@@ -13,7 +13,7 @@
 //!                            +--- 10
 //! ```
 //!
-//! Groups divide one by one, and each replica at its own moment. Whatever names the sessions of a
+//! Groups split one by one, and each replica at its own moment. Whatever names the sessions of a
 //! group must therefore say after how many doublings: a [`HashRange`].
 
 mod range_set;
@@ -25,9 +25,9 @@ use crate::limits::{GROUPS_DEFAULT, GROUPS_DEFAULT_MAX, GROUPS_MAX, GROUPS_PER_F
 
 pub use range_set::RangeSet;
 
-/// Divides the group in whose log it stands.
+/// Splits the group in whose log it stands.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Divide {
+pub struct Split {
     /// The doubling that it belongs to, from 1.
     pub doubling: u8,
 }
@@ -42,7 +42,7 @@ pub struct HashRange {
 }
 
 impl From<GroupId> for HashRange {
-    /// The sessions of a group that has never divided.
+    /// The sessions of a group that has never split.
     fn from(group: GroupId) -> HashRange {
         HashRange { group, doublings: 0 }
     }
@@ -52,12 +52,12 @@ impl From<GroupId> for HashRange {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Doublings {
     pub ordered: u8,
-    /// Of those, the doublings in which all groups have divided: all of them, or all but the last.
+    /// Of those, the doublings in which all groups have split: all of them, or all but the last.
     pub complete: u8,
 }
 
 impl Doublings {
-    /// Whether groups are dividing.
+    /// Whether groups are splitting.
     pub fn is_running(self) -> bool {
         self.complete < self.ordered
     }
@@ -94,12 +94,12 @@ impl Placement {
         if group.0 < self.groups() { 0 } else { doublings_between(self.groups(), group.0) + 1 }
     }
 
-    /// The group whose division makes this one.
+    /// The group whose split makes this one.
     pub fn parent(&self, group: GroupId) -> Option<GroupId> {
         self.made_by(group).checked_sub(1).map(|before| self.ancestor(group, before))
     }
 
-    /// The group that a doubling divides from this one.
+    /// The group that a doubling splits from this one.
     pub fn child(&self, group: GroupId, doubling: u8) -> GroupId {
         GroupId(group.0 + self.groups_after(doubling - 1))
     }

@@ -80,9 +80,9 @@ pub enum OperatorCommand {
     Remove(NodeName),
     /// Records where a node stands, or that it has no zone. Each node says this of itself.
     Zone(NodeName, Option<Box<str>>),
-    /// Has each of so many groups divide.
+    /// Has each of so many groups split.
     Double(u32),
-    /// Records that all groups have divided, so that there are so many. A node says this once it
+    /// Records that all groups have split, so that there are so many. A node says this once it
     /// sees it.
     Doubled(u32),
     /// Records that all nodes speak this peer protocol. A node says this once it sees it.

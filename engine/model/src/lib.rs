@@ -8,7 +8,7 @@
 //! belongs to which request, and [`exchange`] the messages between connections and shards.
 //! [`fence`] limits the sessions that a client reaches, [`context`] has the types of the two older
 //! APIs, [`canonical`] the canonical JSON behind fingerprints, and [`json`] checks and merges
-//! metadata. [`cluster`] computes which nodes hold a group, [`doubling`] how groups divide,
+//! metadata. [`cluster`] computes which nodes hold a group, [`doubling`] how groups split,
 //! [`config`] turns environment variables into validated settings, [`metric`] lists every metric,
 //! and [`claims`] describes the claims in tokens. [`health`] lists what can be wrong with a
 //! cluster, and [`audit`] the classes of audit lines. [`packed`] is the stored form of events.

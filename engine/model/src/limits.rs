@@ -587,10 +587,10 @@ pub const GROUPS_PER_FOUNDER: u32 = 80;
 pub const GROUPS_PER_CORE: u32 = 8;
 /// Most Raft groups in one cluster.
 pub const GROUPS_MAX: u32 = 65_536;
-/// Groups that a shard divides at the same time. Requests for the sessions that move wait
+/// Groups that a shard splits at the same time. Requests for the sessions that move wait
 /// meanwhile.
-pub const DIVISIONS_PER_SHARD: usize = 4;
-/// Messages that a shard keeps for a group until its parent has divided there: one of each member.
+pub const SPLITS_PER_SHARD: usize = 4;
+/// Messages that a shard keeps for a group until its parent has split there: one of each member.
 pub const EARLY_MESSAGES_PER_GROUP: usize = 8;
 /// Groups in one reply: with a few members each, it stays far smaller than a frame.
 pub const GROUPS_PAGE_MAX: u32 = 1_024;

@@ -51,7 +51,7 @@ pub use raft::NodeId;
 pub use shard::peers::neighbours;
 pub use start::{offline, opening, recovery};
 pub use state::context::ContextReplay;
-pub use state::divisions::Lineage;
+pub use state::splits::Lineage;
 pub use state::{extras, record, session};
 pub use tables::{Loss, TableDamage};
 

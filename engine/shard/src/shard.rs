@@ -42,8 +42,8 @@ use crate::shard::disk::log_reads::LogReads;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::disk::recycling::Recycling;
 use crate::shard::groups::active_groups::ActiveGroups;
-use crate::shard::groups::dividing::Dividing;
 use crate::shard::groups::group::Group;
+use crate::shard::groups::splitting::Splitting;
 use crate::shard::jobs::{Next, Notice};
 use crate::shard::peers::event_server::EventServer;
 use crate::shard::peers::health::Health;
@@ -51,9 +51,9 @@ use crate::shard::peers::neighbours::{NeighbourStatus, Neighbours};
 use crate::shard::peers::snapshot_export::Exports;
 use crate::shard::scheduler::Jobs;
 use crate::shard::turn::Turn;
-use crate::state::divisions::Lineage;
 use crate::state::machine::Machine;
 use crate::state::session::Extent;
+use crate::state::splits::Lineage;
 use crate::tables::cache::PageCache;
 use crate::wal::{LogIdentity, Wal};
 
@@ -167,7 +167,7 @@ impl Options {
 
     /// The slot of the group that holds a session.
     pub(crate) fn home(&self, machine: &Machine, session: &str) -> usize {
-        self.slot_of(machine.divisions.home(session))
+        self.slot_of(machine.splits.home(session))
     }
 
     /// The identity that the log's files carry.
@@ -184,7 +184,7 @@ pub struct Shard {
     /// yet.
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
-    dividing: Dividing,
+    splitting: Splitting,
     pub(crate) machine: Machine,
 
     // What clients ask for.
@@ -222,7 +222,7 @@ impl Shard {
         machine: Machine,
         wal: Wal,
         files: FileSet,
-        dividing: Dividing,
+        splitting: Splitting,
     ) -> Shard {
         let newest = wal.durable_batch();
         #[cfg(feature = "sabotage")]
@@ -232,7 +232,7 @@ impl Shard {
         };
         let mut shard = Shard {
             active_groups: ActiveGroups::new(&groups, options.cluster.own),
-            dividing,
+            splitting,
             machine,
             proposals: Proposals::default(),
             waiting: Waiting::default(),
@@ -260,7 +260,7 @@ impl Shard {
         };
         shard.pages.damage = shard.machine.residency.tables.damaged_indexes().next();
         shard.files.damage.wants_rebuild = shard.pages.damage.is_some();
-        shard.resume_divisions();
+        shard.resume_splits();
         shard
     }
 
@@ -312,7 +312,7 @@ impl Shard {
         }
         self.turn.next = Next::again_if(!has_slice);
         self.resume_exports(now);
-        self.end_divisions(now);
+        self.end_splits(now);
         self.look_at_id_waiters(now);
         self.deliver_notices(now);
         if has_slice {
@@ -458,10 +458,10 @@ impl Shard {
             .map(move |group| (group.id, group.node.status().leader, group.is_hosted(own)))
     }
 
-    /// The groups that have divided on this node or were made by a division, with the entries that
+    /// The groups that have split on this node or were made by a split, with the entries that
     /// did so.
     pub fn lineages(&self) -> impl Iterator<Item = (GroupId, &Lineage)> {
-        self.machine.divisions.lineages()
+        self.machine.splits.lineages()
     }
 
     /// The groups that have left this node, and whose sessions it has dropped.
@@ -608,7 +608,7 @@ impl Shard {
             self.look_at_waiting(now);
             self.check_exports(now);
             self.look_at_hosting(now);
-            self.order_divisions(now);
+            self.order_splits(now);
         }
         let stalled = self.drop_leaderships_if_stalled(now);
         if self.neighbours.pulse_at <= now.monotonic && !stalled {

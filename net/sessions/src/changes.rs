@@ -283,7 +283,7 @@ async fn read(gateway: Gateway, state: Rc<RefCell<State>>, watch: fn(HashRange) 
         let doublings = gateway.doublings().ordered;
         let mut reader = Reader::new(&gateway, watch);
         poll_fn(|cx| reader.poll(cx, &state)).await;
-        // Open watches go on when their groups divide. The others need the new groups, and no
+        // Open watches go on when their groups split. The others need the new groups, and no
         // listener has begun yet.
         let mut state = state.borrow_mut();
         if state.stage != Stage::Opening || doublings == gateway.doublings().ordered {

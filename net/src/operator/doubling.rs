@@ -1,4 +1,4 @@
-//! Doubles the groups of the cluster. An operator's command has each group divide. Once all have, a
+//! Doubles the groups of the cluster. An operator's command has each group split. Once all have, a
 //! node records that, and the new groups move to their own nodes.
 
 use std::time::Duration;
@@ -17,11 +17,11 @@ use shard::cluster::tag;
 use super::Operator;
 use super::commands::{decided, say};
 
-/// The pause between two checks whether all groups have divided.
+/// The pause between two checks whether all groups have split.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Has each group divide. `from` is the number of groups that the operator has seen: a command that
-/// is repeated, or comes while groups are dividing, does not double them again.
+/// Has each group split. `from` is the number of groups that the operator has seen: a command that
+/// is repeated, or comes while groups are splitting, does not double them again.
 ///
 /// # Errors
 /// If there would be too many groups, or a node is not connected.
@@ -102,7 +102,7 @@ async fn complete(gateway: &Gateway) {
     if !doublings.is_running() || !leads_commands(stopper.status(), placement) {
         return;
     }
-    // A new group has a leader only if its parent's division is committed.
+    // A new group has a leader only if its parent's split is committed.
     let rows = gateway.groups(doublings.ordered).await;
     if rows[rows.len() / 2..].iter().all(Option::is_some) {
         let doubled = OperatorCommand::Doubled(placement.groups_after(doublings.ordered));

@@ -400,7 +400,7 @@ impl World {
         perform(&mut effects, &mut Ops(ops), &mut Answers(replies, tails), &mut Wires(messages));
         self.effects = effects;
         self.check_budget(node, shard);
-        self.note_divisions(node, shard);
+        self.note_splits(node, shard);
         self.note_dropped_groups(node, shard);
         self.count_upkeep(node, shard);
         self.note_damaged_table(node, shard);

@@ -16,7 +16,7 @@ use crate::ask::{FIXED_BYTES, Properties, RetrySafety};
 use crate::cluster::PROTOCOL_6;
 use crate::context::{Change, NumberedChange};
 use crate::creation::CreateSession;
-use crate::doubling::Divide;
+use crate::doubling::Split;
 use crate::ending::{Close, Delete, MarkErased, MarkLives};
 use crate::expiry::Expire;
 use crate::fork::KeepShared;
@@ -128,7 +128,7 @@ macro_rules! commands {
                 match self { $(Self::$name(_) => $format,)* }
             }
 
-            /// The session that it changes; the first one of several. Empty for a division.
+            /// The session that it changes; the first one of several. Empty for a split.
             pub fn session(&self) -> &str {
                 match self { $(Self::$name($c) => {
                     or!($($session.as_str())? $($marks[0].$by.as_str())?, "")
@@ -298,7 +298,7 @@ commands! { c, id;
         shown: ("keep {} events of {id:?} for forks", c.events.len()),
     }
     /// Gives half of the group's sessions to a new group.
-    Divide(Box<Divide>) {
+    Split(Box<Split>) {
         format: 3, needs_session: false, idempotent: true, sound: false,
         shown: ("divide the group for doubling {}", c.doubling),
     }
@@ -357,15 +357,15 @@ impl Command {
     /// The session that it changes; the first one if there are several.
     ///
     /// # Panics
-    /// For a division.
+    /// For a split.
     pub fn session(&self) -> &SessionId {
         self.properties().session.expect("a command is about a session")
     }
 }
 
 impl ArchivedCommand {
-    /// Whether it is a mark or a division, and so is not about one session.
+    /// Whether it is a mark or a split, and so is not about one session.
     pub fn names_several(&self) -> bool {
-        self.mark_count().is_some() || matches!(self, ArchivedCommand::Divide(_))
+        self.mark_count().is_some() || matches!(self, ArchivedCommand::Split(_))
     }
 }

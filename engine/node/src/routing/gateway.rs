@@ -411,7 +411,7 @@ impl Gateway {
         self.0.doublings()
     }
 
-    /// The sessions of each Raft group, once all groups have divided.
+    /// The sessions of each Raft group, once all groups have split.
     pub fn all_ranges(&self) -> impl Iterator<Item = HashRange> + use<> {
         let doublings = self.doublings().ordered;
         let groups = (0..self.0.placement.groups_after(doublings)).map(GroupId);

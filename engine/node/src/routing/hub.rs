@@ -261,13 +261,13 @@ impl Hub {
         self.doublings.get()
     }
 
-    /// The group of a hash slot, once all groups have divided.
+    /// The group of a hash slot, once all groups have split.
     pub(crate) fn group_of(&self, hash_slot: u32) -> GroupId {
         self.placement.group_of_slot(hash_slot, self.doublings().ordered)
     }
 
     /// The nodes that should hold a group, the preferred leader first. A new group stays on the
-    /// nodes of its parent until all groups have divided.
+    /// nodes of its parent until all groups have split.
     pub(crate) fn replicas(&self, group: GroupId) -> Vec<NameTag> {
         let placed_as = self.placement.ancestor(group, self.doublings().complete);
         replicas(placed_as, &self.write.borrow(), self.cluster.factor)

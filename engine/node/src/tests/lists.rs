@@ -1,4 +1,4 @@
-//! Pages of a list whose parts come from before and after a division.
+//! Pages of a list whose parts come from before and after a split.
 
 use model::api::{List, Reply, SessionRow};
 use model::command::Principal;
@@ -49,7 +49,7 @@ fn each_session_is_listed_once_in_any_order_of_parts() {
 }
 
 #[test]
-fn a_group_that_has_divided_does_not_answer_for_its_child() {
+fn a_group_that_has_split_does_not_answer_for_its_child() {
     let mut parts = Parts::new(placement(), &List::default());
     add(&mut parts, 0, 0);
     add(&mut parts, 1, 1);

@@ -20,12 +20,12 @@ use raft::{Index, Membership, NodeId, Term};
 
 use crate::base::codec::{Put, Take, put_frame};
 use crate::cluster::membership::{put_membership, take_membership};
-use crate::state::divisions::Lineage;
 use crate::state::encoding::{
     Frame, Loaded, put_lineage, put_optional, take_frame, take_lineage, take_optional,
 };
 use crate::state::ending::deletions::{self, Record};
 use crate::state::ending::leftovers::Leftover;
+use crate::state::splits::Lineage;
 use crate::tables::Superseded;
 use crate::tables::keys::KeyRange;
 use crate::tables::table::TableMark;
@@ -41,9 +41,9 @@ const FORMAT_LATER: u16 = 3;
 /// The same with deletions, each in a frame of its own. Used as soon as a group numbers the lives
 /// of ids.
 const FORMAT_ENDING: u16 = 4;
-/// The same with the lineage of each group, and with leftovers. Used as soon as a group has divided
+/// The same with the lineage of each group, and with leftovers. Used as soon as a group has split
 /// or was dropped.
-const FORMAT_DIVIDED: u16 = 5;
+const FORMAT_SPLIT: u16 = 5;
 /// The same with tables in place of the frames of sessions and deletions.
 const FORMAT_TABLES: u16 = 6;
 /// The same with superseded ranges. Used only while the tables have some.
@@ -113,7 +113,7 @@ pub struct GroupMark {
     /// Whether the group has deletions or marks of entries after `index`. Those entries must not be
     /// applied then.
     pub has_early_changes: bool,
-    /// It decides which sessions the group has. Their frames may name a group that was divided from
+    /// It decides which sessions the group has. Their frames may name a group that was split from
     /// it later.
     pub lineage: Lineage,
 }
@@ -123,9 +123,9 @@ impl GroupMark {
     fn format(&self) -> u16 {
         match self {
             GroupMark { lineage, is_dropped, .. } if *is_dropped || !lineage.is_empty() => {
-                FORMAT_DIVIDED
+                FORMAT_SPLIT
             }
-            GroupMark { has_early_changes: true, .. } => FORMAT_DIVIDED,
+            GroupMark { has_early_changes: true, .. } => FORMAT_SPLIT,
             GroupMark { numbers_lives: true, .. } => FORMAT_ENDING,
             GroupMark { has_later_commands: true, .. } => FORMAT_LATER,
             GroupMark { .. } => FORMAT,
@@ -144,7 +144,7 @@ pub(crate) fn mark_of(marks: &[GroupMark], group: GroupId) -> Option<&GroupMark>
 
 pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
     put_frame(out, |out| {
-        let least = if head.leftovers.is_empty() { FORMAT } else { FORMAT_DIVIDED };
+        let least = if head.leftovers.is_empty() { FORMAT } else { FORMAT_SPLIT };
         let least = match &head.stored {
             Some(stored) if stored.replacing.is_some() => FORMAT_REPLACING,
             Some(stored) if stored.superseded.is_empty() => FORMAT_TABLES,
@@ -176,7 +176,7 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
                         | u16::from(mark.has_early_changes) << 3,
                 );
             }
-            if FORMAT_DIVIDED <= format {
+            if FORMAT_SPLIT <= format {
                 put_lineage(out, &mark.lineage);
             }
         }
@@ -185,7 +185,7 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
         for chunk in &head.chunks {
             out.put_u64(*chunk);
         }
-        if FORMAT_DIVIDED <= format {
+        if FORMAT_SPLIT <= format {
             out.put_u32(u32::try_from(head.leftovers.len()).expect("a shard's groups are few"));
             for (range, chunk) in &head.leftovers {
                 out.put_u32(range.group.0);
@@ -351,11 +351,11 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
         let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
         (mark.has_later_commands, mark.numbers_lives) = (flags & 1 != 0, flags & 2 != 0);
         (mark.is_dropped, mark.has_early_changes) = (flags & 4 != 0, flags & 8 != 0);
-        let known = if FORMAT_DIVIDED <= format { 0b1111 } else { 0b11 };
+        let known = if FORMAT_SPLIT <= format { 0b1111 } else { 0b11 };
         if known < flags {
             return None;
         }
-        if FORMAT_DIVIDED <= format {
+        if FORMAT_SPLIT <= format {
             mark.lineage = take_lineage(take)?;
         }
     }
@@ -365,7 +365,7 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
         chunks.push(take.u64()?);
     }
     let mut leftovers = Vec::new();
-    let count = if FORMAT_DIVIDED <= format { take.u32()? } else { 0 };
+    let count = if FORMAT_SPLIT <= format { take.u32()? } else { 0 };
     for _ in 0..count {
         let group = GroupId(take.u32()?);
         let doublings = take.u16()?.try_into().ok()?;

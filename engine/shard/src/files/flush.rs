@@ -223,7 +223,7 @@ impl Flush {
             }
             // A group that began after that moment is covered as far as the ancestor that had its
             // sessions.
-            let parent = |group: &GroupId| machine.divisions.placement.parent(*group);
+            let parent = |group: &GroupId| machine.splits.placement.parent(*group);
             let mut groups = std::iter::successors(Some(key.0), parent);
             let mark = groups.find_map(|group| mark_of(&self.head.groups, group));
             if mark.is_some_and(|mark| record.index <= mark.index) {

@@ -211,7 +211,7 @@ impl Lists {
     }
 
     /// Has the lists of a group's sessions go on with both of its halves.
-    pub(crate) fn divide(&mut self, parent: GroupId, child: GroupId) {
+    pub(crate) fn split(&mut self, parent: GroupId, child: GroupId) {
         for Scan { groups, .. } in self.scans.iter_mut().chain(&mut self.waiting) {
             if groups.has(parent) {
                 Arc::make_mut(groups).ids.put(child.0 as usize, true);
@@ -324,7 +324,7 @@ impl Scan {
         self.rows.sort_unstable_by(|one, other| self.list.order.compare(one, other));
         let mut groups = turn.groups.ranges.clone();
         if !Arc::ptr_eq(&self.groups, turn.groups) {
-            let placement = turn.machine.divisions.placement;
+            let placement = turn.machine.splits.placement;
             groups = turn.groups.ranges.iter().filter(|it| self.groups.has(it.group)).collect();
             self.rows
                 .retain(|row| groups.contains(placement, placement.hash_slot(row.id.as_str())));

@@ -180,7 +180,7 @@ impl Page {
             return None;
         }
         // Without a deletion it may live on in a group that this node lacks.
-        let group = machine.divisions.home(self.session.as_str());
+        let group = machine.splits.home(self.session.as_str());
         if machine.deletions.of(group, &self.session).next().is_none() {
             return Some(Reply::NotLeader { leader: None });
         }

@@ -33,7 +33,7 @@ pub(crate) enum Subject {
 struct OpenWatch {
     watch: Watch,
     placement: Placement,
-    /// The groups that have its sessions here: one, until that divides.
+    /// The groups that have its sessions here: one, until that splits.
     groups: Vec<GroupId>,
     /// Bytes sent to its connection that the connection has not written yet.
     owed: u64,
@@ -49,7 +49,7 @@ impl OpenWatch {
     }
 
     /// Whether a message of its subject is for it. It may watch one half of a group that has yet to
-    /// divide.
+    /// split.
     fn wants(&self, message: &TailMessage) -> bool {
         let (Some(range), TailMessage::Change(change)) = (self.watch.range(), message) else {
             return true;
@@ -126,9 +126,9 @@ impl Tails {
         self.watches.insert(id, OpenWatch { watch, placement, groups: vec![group], owed: 0 });
     }
 
-    /// Has the watches of a group go on, from the entry that divides it, with the halves that have
+    /// Has the watches of a group go on, from the entry that splits it, with the halves that have
     /// their sessions.
-    pub(crate) fn divide_watches(&mut self, parent: GroupId, child: HashRange) {
+    pub(crate) fn split_watches(&mut self, parent: GroupId, child: HashRange) {
         for id in self.watches.find(|watch| watch.groups.contains(&parent)) {
             let mut open = self.watches.remove(id).expect("it was just found");
             if open.watch.range().is_some_and(|range| range.doublings < child.doublings) {

@@ -28,7 +28,7 @@ impl Shard {
             add(sessions.id(slot), sessions.get(slot));
         }
         let placement = self.options.placement;
-        let range = KeyRange::records(placement, machine.divisions.range(group));
+        let range = KeyRange::records(placement, machine.splits.range(group));
         visit_sessions(&machine.residency.tables, source, range, |id, mut session| {
             session.group = machine.group_of_receipts(&id);
             if session.group == group

@@ -1,10 +1,10 @@
-//! The Raft groups of a shard: their entries, members and leaders, and how they divide.
+//! The Raft groups of a shard: their entries, members and leaders, and how they split.
 
 pub(crate) mod active_groups;
 mod apply;
 mod commit;
-pub(crate) mod dividing;
 pub(crate) mod group;
 mod leadership;
 mod members;
 pub(crate) mod replica;
+pub(crate) mod splitting;

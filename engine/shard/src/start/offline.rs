@@ -28,11 +28,11 @@ use crate::shard::Options;
 use crate::start::opening::History;
 use crate::start::records::{BlockingPages, damaged_pages};
 use crate::start::recovery::Files;
-use crate::state::divisions::Divided;
 use crate::state::ending::deletion;
 use crate::state::forks::{Role, Source};
 use crate::state::machine::{Applied, Machine, Place};
 use crate::state::session::{Extent, Session};
+use crate::state::splits::SplitOutcome;
 use crate::tables::keys::KeyRange;
 use crate::tables::{Loss, PageSource, TableDamage, Unread};
 use crate::wal::LogFloor;
@@ -107,10 +107,10 @@ fn origin_of(command: &Decoded<'_>) -> Option<SessionId> {
 impl StoredSessions {
     fn replay(&mut self, history: History, pages: &mut dyn PageSource) -> Result<(), String> {
         let History { group, numbers_lives, floor, entries } = history;
-        let division = self.machine.divisions.lineage(group).last().map(|(_, index)| *index);
-        let mut numbers_lives = numbers_lives || division.is_some();
-        // A child's entries follow the entry that has divided its parent.
-        let mut last = floor.max(division.unwrap_or_default());
+        let split = self.machine.splits.lineage(group).last().map(|(_, index)| *index);
+        let mut numbers_lives = numbers_lives || split.is_some();
+        // A child's entries follow the entry that has split its parent.
+        let mut last = floor.max(split.unwrap_or_default());
         let mut decoder = Decoder::default();
         for Entry { term, index, content } in &entries {
             if !self.gaps.is_empty()
@@ -139,11 +139,11 @@ impl StoredSessions {
     }
 
     fn apply(&mut self, at: Place, command: &Decoded<'_>) {
-        let divides = matches!(command, Decoded::Other(ArchivedCommand::Divide(_)));
+        let is_split = matches!(command, Decoded::Other(ArchivedCommand::Split(_)));
         match self.after_gap.get_mut(&at.group) {
             None => _ = self.machine.apply(at, command),
-            Some(group) if divides => {
-                if let Applied::Divided(Divided::Made(child)) = self.machine.apply(at, command) {
+            Some(group) if is_split => {
+                if let Applied::Split(SplitOutcome::Made(child)) = self.machine.apply(at, command) {
                     let inherited = group.clone();
                     self.after_gap.insert(child, inherited);
                 }
@@ -214,7 +214,7 @@ impl StoredSessions {
     }
 
     fn is_wanted(&self, group: GroupId) -> bool {
-        self.groups.contains(&self.machine.divisions.placement.ancestor(group, 0))
+        self.groups.contains(&self.machine.splits.placement.ancestor(group, 0))
     }
 
     /// All of them, in byte order of their ids.

@@ -19,15 +19,15 @@ use crate::files::checkpoint::{GroupMark, Head, Reader};
 use crate::files::chunk::{self, Trailer};
 use crate::files::file_set::chunks::{ChunkMeta, Chunks};
 use crate::files::file_set::{FileSet, Found};
-use crate::shard::groups::dividing::{Dividing, ParkedLog};
 use crate::shard::groups::group::Group;
 use crate::shard::groups::replica::Replica;
+use crate::shard::groups::splitting::{ParkedLog, Splitting};
 use crate::shard::{Options, Shard};
-use crate::state::divisions::doublings;
 use crate::state::ending::Doubts;
 use crate::state::ending::leftovers::{Leftover, Leftovers};
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
+use crate::state::splits::doublings;
 use crate::wal::{self, LogFloor, LogPlace, Record, RecordKind, Recovered, Wal};
 
 /// A shard that is being recovered.
@@ -113,7 +113,7 @@ impl Opening {
         let (head, mut reader) = Reader::open(bytes, self.options.identity())?;
         for mark in &head.groups {
             let GroupMark { group, term, index, current_term, vote, membership, .. } = mark;
-            let is_possible = self.machine.divisions.is_possible(*group, &mark.lineage);
+            let is_possible = self.machine.splits.is_possible(*group, &mark.lineage);
             let log = self.log_of(*group).filter(|_| is_possible);
             let log = log.ok_or("checkpoint names a foreign group")?;
             log.hard_state = HardState { term: *current_term, vote: *vote };
@@ -122,7 +122,7 @@ impl Opening {
             log.has_later_commands = mark.has_later_commands;
             log.numbers_lives = mark.numbers_lives;
             (log.is_dropped, log.has_early_changes) = (mark.is_dropped, mark.has_early_changes);
-            self.machine.divisions.set(*group, mark.lineage.clone());
+            self.machine.splits.set(*group, mark.lineage.clone());
         }
         if let Some((group, file)) = head.stored.as_ref().and_then(|stored| stored.replacing) {
             self.log_of(group).ok_or("checkpoint names a foreign group")?.snapshot = Some(file);
@@ -137,9 +137,9 @@ impl Opening {
         self.machine.leftovers = Leftovers::of(&head.leftovers);
         while let Some((id, mut session)) = reader.next_session()? {
             let named = session.group;
-            session.group = self.machine.divisions.home(id.as_str());
+            session.group = self.machine.splits.home(id.as_str());
             let is_related = placement.ancestor(named, 0) == placement.ancestor(session.group, 0);
-            if !is_related || !self.machine.divisions.exists(session.group) {
+            if !is_related || !self.machine.splits.exists(session.group) {
                 return Err(format!("checkpoint holds session {id}, which lives elsewhere"));
             }
             if self.machine.sessions.find(id.as_str()).is_some() {
@@ -148,7 +148,7 @@ impl Opening {
             self.machine.insert(id, session);
         }
         for ((_, id, life), record) in reader.deletions {
-            let group = self.machine.divisions.home(id.as_str());
+            let group = self.machine.splits.home(id.as_str());
             self.machine.touch(id.as_str());
             self.machine.deletions.add((group, id, life), record);
         }
@@ -286,7 +286,7 @@ impl Opening {
         let found = self.groups.iter().find(|(_, log)| log.snapshot == Some(file));
         let group = *found.expect("the log names the file").0;
         let made_by = self.options.placement.made_by(group);
-        HashRange { group, doublings: self.machine.divisions.range(group).doublings.max(made_by) }
+        HashRange { group, doublings: self.machine.splits.range(group).doublings.max(made_by) }
     }
 
     /// Loads a snapshot file. Returns the chunks that it names, which must exist. `heals` is set if
@@ -307,7 +307,7 @@ impl Opening {
         log.has_later_commands |= mark.has_later_commands;
         log.numbers_lives |= mark.numbers_lives;
         let (group, placement) = (mark.group, self.options.placement);
-        if !self.machine.divisions.is_possible(group, &mark.lineage) {
+        if !self.machine.splits.is_possible(group, &mark.lineage) {
             return Err("snapshot names a foreign group".to_owned());
         }
         if heals {
@@ -328,7 +328,7 @@ impl Opening {
             }
             self.machine.install(id, session);
         }
-        // They were deleted while this node was away, or went to a group that was divided from this
+        // They were deleted while this node was away, or went to a group that was split from this
         // one.
         for id in missing.keys() {
             self.machine.remove_missing(id);
@@ -406,9 +406,9 @@ impl Opening {
     /// The sessions as of the checkpoint and the snapshots, and each group's entries after them.
     /// With `has_gaps`, the entries continue after a missing index.
     pub(super) fn into_history(self, has_gaps: bool) -> (Machine, Vec<History>) {
-        let divisions = &self.machine.divisions;
+        let splits = &self.machine.splits;
         let history = |(group, mut log): (GroupId, GroupLog)| {
-            let entries = log.history_across(divisions.exists(group), has_gaps);
+            let entries = log.history_across(splits.exists(group), has_gaps);
             History { group, numbers_lives: log.numbers_lives, floor: log.floor.1, entries }
         };
         let logs = self.groups.into_iter().map(history).collect();
@@ -427,17 +427,17 @@ impl Opening {
         let mut snapshots = BTreeMap::new();
         let placement = self.options.placement;
         let named = self.groups.keys().next_back().map_or(0, |last| placement.made_by(*last));
-        for group in self.options.groups_after(named.max(self.machine.divisions.most())) {
+        for group in self.options.groups_after(named.max(self.machine.splits.most())) {
             self.log_of(group);
         }
         let mut groups = Vec::with_capacity(self.groups.len());
-        let mut dividing = Dividing::default();
+        let mut splitting = Splitting::default();
         for (id, mut log) in self.groups {
-            let exists = self.machine.divisions.exists(id);
+            let exists = self.machine.splits.exists(id);
             let mut entries = log.history(exists);
             if !exists && !entries.is_empty() {
                 let entries = std::mem::take(&mut entries);
-                dividing.park(groups.len(), ParkedLog { entries, commit: log.commit });
+                splitting.park(groups.len(), ParkedLog { entries, commit: log.commit });
             }
             if let Some(file) = log.snapshot {
                 snapshots.insert(file, (id, log.floor.1));
@@ -458,7 +458,7 @@ impl Opening {
         let found = Found { checkpoint, chunks: self.opened, snapshots, unnamed, newest };
         let files = FileSet::new(identity, segment_bytes, found);
         let wal = Wal::new(identity, segment_bytes, recovered);
-        Shard::assemble(self.options, groups, self.machine, wal, files, dividing)
+        Shard::assemble(self.options, groups, self.machine, wal, files, splitting)
     }
 }
 

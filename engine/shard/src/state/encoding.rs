@@ -6,10 +6,10 @@ use model::limits::SESSION_FRAME_BYTES_MAX;
 use raft::{Index, Term};
 
 use crate::base::codec::{FRAME_HEAD_BYTES, Put, Take, put_frame};
-use crate::state::divisions::{Lineage, doublings};
 use crate::state::ending::deletions::{self, InArchive, Record};
 use crate::state::extras::{put_sections, take_sections};
 use crate::state::session::{DedupeEntry, DedupeTable, Extent, Session};
+use crate::state::splits::{Lineage, doublings};
 
 /// A frame that is no session's begins with an empty id and one of these numbers.
 const NUMBERS_LIVES: u16 = 1;

@@ -216,10 +216,10 @@ impl Machine {
     }
 
     /// Removes a session that a snapshot lacks. Returns its slot, and whether it was deleted. If
-    /// not, it belongs to a group that was divided from the snapshot's.
+    /// not, it belongs to a group that was split from the snapshot's.
     pub(crate) fn remove_missing(&mut self, id: &SessionId) -> (Slot, bool) {
         let slot = self.remove(id.as_str());
-        let is_deleted = self.divisions.home(id.as_str()) == self.sessions.get(slot).group;
+        let is_deleted = self.splits.home(id.as_str()) == self.sessions.get(slot).group;
         if is_deleted {
             self.unerased.add(id.clone());
         }

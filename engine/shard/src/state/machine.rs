@@ -17,7 +17,6 @@ use raft::{Index, Term};
 use crate::state::append::outcome::RecentAppends;
 use crate::state::capture::Capture;
 use crate::state::context::Context;
-use crate::state::divisions::{Divided, Divisions};
 use crate::state::ending::deletions::Deletions;
 use crate::state::ending::leftovers::Leftovers;
 use crate::state::ending::unerased::Unerased;
@@ -33,6 +32,7 @@ use crate::state::session::Session;
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::{Sessions, Slot};
 use crate::state::snapshot_frames::Frames;
+use crate::state::splits::{SplitOutcome, Splits};
 use crate::state::timetable::Timetable;
 use crate::state::unarchived::Archiving;
 
@@ -41,7 +41,7 @@ use crate::state::unarchived::Archiving;
 pub(crate) struct Machine {
     pub(crate) sessions: Sessions,
     pub(crate) by_group: GroupLists,
-    pub(crate) divisions: Divisions,
+    pub(crate) splits: Splits,
     /// Whether other nodes may ask what became of an append.
     pub(crate) is_shared: bool,
     pub(crate) hot_bytes: HotBytes,
@@ -130,8 +130,8 @@ pub(crate) enum Applied {
     Expired(Slot),
     /// Something was recorded that no client waits for.
     Noted,
-    /// The group has divided.
-    Divided(Divided),
+    /// The group has split.
+    Split(SplitOutcome),
     /// The command is not carried out: an earlier entry gave its session to another group.
     Moved,
     Refused(Box<Refusal>),
@@ -146,7 +146,7 @@ impl From<Code> for Applied {
 impl Machine {
     /// A machine without sessions.
     pub(crate) fn new(placement: Placement, is_shared: bool) -> Machine {
-        Machine { divisions: Divisions::new(placement), is_shared, ..Machine::default() }
+        Machine { splits: Splits::new(placement), is_shared, ..Machine::default() }
     }
 
     /// Applies the command of an entry.
@@ -171,27 +171,25 @@ impl Machine {
             | Applied::Expired(slot)
             | Applied::Context(slot, _) => self.recount(*slot),
             Applied::Deleted(..) | Applied::Noted | Applied::Refused(_) => {}
-            Applied::Divided(_) | Applied::Moved => {}
+            Applied::Split(_) | Applied::Moved => {}
         }
         outcome
     }
 
     /// The outcome of a command whose session belongs to another group.
     fn skip_foreign(&self, group: GroupId, command: &Decoded<'_>) -> Option<Applied> {
-        let divisions = &self.divisions;
+        let splits = &self.splits;
         // Marks skip foreign sessions one by one.
-        if divisions.most() == 0
-            || matches!(command, Decoded::Other(other) if other.names_several())
-        {
+        if splits.most() == 0 || matches!(command, Decoded::Other(other) if other.names_several()) {
             return None;
         }
-        let hash_slot = divisions.placement.hash_slot(command.session());
-        if !divisions.placement.contains(divisions.range(group), hash_slot) {
+        let hash_slot = splits.placement.hash_slot(command.session());
+        if !splits.placement.contains(splits.range(group), hash_slot) {
             return Some(Applied::Moved);
         }
         // The session lies in a gap. Other replicas have carried the command out, and a snapshot
         // has brought the result.
-        (divisions.nearest(hash_slot) != group).then(|| UNKNOWN.into())
+        (splits.nearest(hash_slot) != group).then(|| UNKNOWN.into())
     }
 
     fn carry_out(&mut self, at: Place, command: &ArchivedCommand) -> Applied {
@@ -245,8 +243,8 @@ impl Machine {
             C::KeepShared(step) => self.keep_shared((group, at.index), step),
             C::Redact(redact) => self.redact(&owned(&**redact)),
             C::MarkRedacted(marks) => self.mark_redacted(group, &owned(&**marks)),
-            C::Divide(divide) => {
-                Applied::Divided(self.divide(group, divide.doubling, (at.term, at.index)))
+            C::Split(split) => {
+                Applied::Split(self.split(group, split.doubling, (at.term, at.index)))
             }
             C::Expire(expire) => self.expire((group, at.index), &owned(&**expire)),
         }

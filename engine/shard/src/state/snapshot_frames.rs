@@ -52,7 +52,7 @@ pub(crate) enum NextFrames {
 impl Machine {
     /// Begins to encode the present state of a group's sessions for a snapshot.
     pub(crate) fn begin_frames(&mut self, number: u64, at: Place) -> &mut Frames {
-        let (placement, lineage) = (self.divisions.placement, self.divisions.lineage(at.group));
+        let (placement, lineage) = (self.splits.placement, self.splits.lineage(at.group));
         let mut ahead = Vec::new();
         if !lineage.is_empty() {
             put_lineage_frame(&mut ahead, lineage);
@@ -63,7 +63,7 @@ impl Machine {
         let frames = Frames {
             at,
             placement,
-            walk: Walk::over(KeyRange::records(placement, self.divisions.range(at.group))),
+            walk: Walk::over(KeyRange::records(placement, self.splits.range(at.group))),
             early: BTreeSet::new(),
             ahead,
             is_lost: false,

@@ -204,7 +204,7 @@ impl Machine {
             let is_stale = session.is_filed_unarchived && !known.has(*slot, session);
             look.stale += usize::from(is_stale && look.is_walking() && !look.is_repeated);
         }
-        let is_complete = slots.is_ok() && look.end_step(known, self.divisions.placement, clock);
+        let is_complete = slots.is_ok() && look.end_step(known, self.splits.placement, clock);
         // One step for each request lets the scan end also if the shard stays crowded.
         let pauses = is_crowded && look.is_walking();
         // Only a session that leaves memory after the first scan is taken off the tables' list.
@@ -261,7 +261,7 @@ impl Machine {
     pub(crate) fn unload_from_backlog(&mut self, slot: Slot) {
         let session = self.sessions.get(slot);
         if let Some(known) = self.archiving.as_mut().filter(|known| known.has(slot, session)) {
-            let key = keys::record(self.divisions.placement, self.sessions.id(slot).as_str());
+            let key = keys::record(self.splits.placement, self.sessions.id(slot).as_str());
             known.count_on_disk(&key, session, u64::saturating_add);
             known.surplus = known.surplus.saturating_sub(known.leads(session.group).into());
             known.forget(slot, session);
@@ -278,7 +278,7 @@ impl Machine {
             self.note_events(id.as_str(), slot);
             let session = self.sessions.get(slot);
             if let Some(known) = self.archiving.as_mut().filter(|it| it.has(slot, session)) {
-                let key = keys::record(self.divisions.placement, id.as_str());
+                let key = keys::record(self.splits.placement, id.as_str());
                 known.count_on_disk(&key, session, u64::saturating_sub);
             }
         }
@@ -520,7 +520,7 @@ impl Archiving {
     }
 
     /// Notes that a group has taken half of another one's sessions, also of those on disk.
-    pub(crate) fn divide(&mut self, parent: GroupId, child: GroupId) {
+    pub(crate) fn split(&mut self, parent: GroupId, child: GroupId) {
         if let Some(unloaded) = self.unloaded.as_mut().filter(|it| it.contains(&parent)) {
             unloaded.insert(child);
         }

@@ -131,7 +131,7 @@ names! {
         TableRefusal "request refused for an unreadable table",
         AllDownAtOnce "all nodes down at once",
         LearnerOutrun "clients wait for a learner",
-        GroupsDoubled "all groups divided",
+        GroupsDoubled "all groups split",
         DeletedDuringWrite "deletions during a write of their session to the archive",
         ArchiveRead "events read from the archive",
         CopyRejected "servers on a copy that the original rejected",

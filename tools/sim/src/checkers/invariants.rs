@@ -34,7 +34,7 @@ pub(crate) const UNKNOWN: u64 = 0;
 pub(crate) struct RaftChecker {
     /// The first members of each group.
     first: Vec<Arc<Membership>>,
-    /// For each group that a division has made, the entry of its parent that did so, and the
+    /// For each group that a split has made, the entry of its parent that did so, and the
     /// members at that entry.
     children: BTreeMap<u32, ((Term, Index), Arc<Membership>)>,
     groups: BTreeMap<u32, Group>,

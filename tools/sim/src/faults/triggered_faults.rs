@@ -25,8 +25,8 @@ pub(crate) enum Trigger {
     Vote,
     /// A leader sends commands to a follower.
     Commands,
-    /// A leader sends the entry that divides its group.
-    Divide,
+    /// A leader sends the entry that splits its group.
+    Split,
 }
 
 impl Trigger {

@@ -334,7 +334,7 @@ impl FoundLog {
     }
 
     /// Removes entries that do not continue the log from the floor: their term is older, or the
-    /// entries before them are missing. A group that a division has made begins without a floor,
+    /// entries before them are missing. A group that a split has made begins without a floor,
     /// after an entry of its parent.
     fn cut(&mut self, is_child: bool) {
         let first = self.log.keys().next().filter(|_| is_child && self.floor == Index(0));

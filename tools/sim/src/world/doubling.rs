@@ -1,5 +1,5 @@
 //! An operator who doubles the groups while faults happen, and the node that records when all have
-//! divided.
+//! split.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::options::Options;
 use crate::world::World;
 use crate::world::event::Event;
 
-/// Microseconds between two checks whether all groups have divided.
+/// Microseconds between two checks whether all groups have split.
 const PAUSE: u64 = 100 * MILLI;
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl World {
         (0..self.options.groups).chain(self.checker.children())
     }
 
-    /// The group of a session, once all groups have divided.
+    /// The group of a session, once all groups have split.
     pub(crate) fn group_of(&self, session: &str) -> GroupId {
         self.group_placement().group_after(session, self.doubler.doublings.ordered)
     }
@@ -64,9 +64,9 @@ impl World {
             return self.order_doubling();
         }
         let all = self.group_placement().groups_after(self.doubler.doublings.ordered);
-        let have_divided = (all / 2..all).all(|group| self.checker.has_been_led(group));
+        let have_split = (all / 2..all).all(|group| self.checker.has_been_led(group));
         // Groups must not move to nodes that have lost data.
-        if !have_divided || (!self.healed && self.damage.damaged().next().is_some()) {
+        if !have_split || (!self.healed && self.damage.damaged().next().is_some()) {
             return self.queue.plan(self.now() + PAUSE, Event::Double);
         }
         self.doubler.doublings.complete += 1;
@@ -83,17 +83,17 @@ impl World {
         self.doubler.doublings.ordered += 1;
         self.spread_intent();
         self.queue.plan(self.now() + PAUSE, Event::Double);
-        // A division takes milliseconds, so faults at random times would rarely meet one.
+        // A split takes milliseconds, so faults at random times would rarely meet one.
         let dice = &mut self.doubler.dice;
         if !self.options.acts.is_empty() && dice.permille(700) {
             let lasts = dice.spread(10 * MILLI, 12 * self.options.election());
-            let fault = TriggeredFault::draw(dice, &[Trigger::Divide], Strike::ALL, lasts);
+            let fault = TriggeredFault::draw(dice, &[Trigger::Split], Strike::ALL, lasts);
             self.operation(&Operation::TriggeredFault(fault));
         }
     }
 
     /// Shows the checker the groups that have begun on a shard in its last turn.
-    pub(crate) fn note_divisions(&mut self, node: usize, shard: u32) {
+    pub(crate) fn note_splits(&mut self, node: usize, shard: u32) {
         let placement = self.group_placement();
         let this = &self.nodes[node];
         let Some(process) = &this.process else { return };

@@ -96,7 +96,7 @@ pub(crate) enum Event {
     CutAudit {
         left: u64,
     },
-    /// An operator doubles the groups, or a node checks whether all have divided.
+    /// An operator doubles the groups, or a node checks whether all have split.
     Double,
     /// The cluster records the newest protocol.
     Upgrade,

@@ -323,7 +323,7 @@ impl World {
             self.findings.add(kind, client.describe());
         }
         if self.doubler.doublings.is_running() {
-            self.findings.add(Kind::NotSettled, "not all groups have divided".to_owned());
+            self.findings.add(Kind::NotSettled, "not all groups have split".to_owned());
         }
         for group in self.unled() {
             let text = format!("group {group}{}", self.describe_group(group));

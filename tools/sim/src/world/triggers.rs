@@ -210,8 +210,8 @@ fn is_said(trigger: Trigger, message: &PeerMessage) -> bool {
         }
         (Body::Append { entries, .. }, _) => entries.iter().any(|entry| match entry.content {
             Content::Membership(_) => false,
-            Content::Command(ref payload) if trigger == Trigger::Divide => {
-                matches!(decode(payload), Ok(ArchivedCommand::Divide(_)))
+            Content::Command(ref payload) if trigger == Trigger::Split => {
+                matches!(decode(payload), Ok(ArchivedCommand::Split(_)))
             }
             Content::NoOp => trigger == Trigger::Lead && entry.term == message.term,
             Content::Command(_) | Content::Stored { .. } => trigger == Trigger::Commands,

@@ -136,7 +136,7 @@ impl Scan {
             allowance.charge(CHECKS_PER_LOOKUP + part.items.len(), 0);
             for key in part.items {
                 let id = keys::id_text_of(&key);
-                if !self.groups.has(turn.machine.divisions.home(id))
+                if !self.groups.has(turn.machine.splits.home(id))
                     || stored.seen.contains(&SortKey::new(id))
                 {
                     continue;

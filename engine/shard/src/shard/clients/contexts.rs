@@ -18,7 +18,7 @@ use crate::state::context::{not_found, record};
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
 
-/// Contexts and conversations may use memory beside their events: the limit for events, divided by
+/// Contexts and conversations may use memory beside their events: the limit for events, split by
 /// this.
 const MEMORY_SHARE: u64 = 4;
 

@@ -1,4 +1,4 @@
-//! Requests that wait while their sessions move to a new group: from the proposal of a division
+//! Requests that wait while their sessions move to a new group: from the proposal of a split
 //! until the new group has a leader. That takes a few writes of the log. A node that is alone has
 //! no other node to send them to.
 
@@ -29,13 +29,13 @@ pub(super) fn reserved(request: &Read) -> Reserved {
 }
 
 impl Shard {
-    /// Whether a command must wait. Behind the entry of a division it would not be carried out.
+    /// Whether a command must wait. Behind the entry of a split it would not be carried out.
     pub(crate) fn holds_command(&self, slot: usize, session: &str) -> bool {
         let moves = || {
-            let range = self.machine.divisions.range(self.groups[slot].id);
+            let range = self.machine.splits.range(self.groups[slot].id);
             self.options.placement.group_after(session, range.doublings + 1) != range.group
         };
-        self.dividing.campaigns_in(slot) || (self.dividing.is_proposed(slot) && moves())
+        self.splitting.campaigns_in(slot) || (self.splitting.is_proposed(slot) && moves())
     }
 
     pub(crate) fn hold(&mut self, request: Read, now: Now) {
@@ -52,7 +52,7 @@ impl Shard {
         }
     }
 
-    /// Carries out the requests that need not wait any more. `has_ended` is set if a division has
+    /// Carries out the requests that need not wait any more. `has_ended` is set if a split has
     /// ended in this turn.
     pub(crate) fn release_held(&mut self, has_ended: bool, now: Now) {
         let is_late = |(until, _): &(u64, Read)| *until <= now.monotonic;
@@ -66,7 +66,7 @@ impl Shard {
                     ask.session().is_some_and(|id| self.holds_command(slot, id.as_str()))
                 }
                 Read::Ask(..) | Read::Tail(..) | Read::Watch(..) => {
-                    self.dividing.campaigns_in(slot)
+                    self.splitting.campaigns_in(slot)
                 }
             };
             if waits && !is_late(&held) {

@@ -1,5 +1,5 @@
 //! Gives [lists](crate::readers::lists) their share of a turn, and the groups that they cover. The
-//! shard visits its groups only after a change of leadership or a division.
+//! shard visits its groups only after a change of leadership or a split.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::shard::clients::deadlines::Clocks;
 pub(super) struct Listing {
     groups: Arc<ListedGroups>,
     showing_changes: u64,
-    division_changes: u64,
+    split_changes: u64,
     campaigns: Vec<usize>,
 }
 
@@ -60,10 +60,10 @@ impl Shard {
     fn update_listing(&mut self) {
         let known = &self.queries.listing;
         let showing_changes = self.active_groups.showing_changes;
-        let division_changes = self.machine.divisions.changes;
+        let split_changes = self.machine.splits.changes;
         if known.showing_changes == showing_changes
-            && known.division_changes == division_changes
-            && self.dividing.campaigns().eq(known.campaigns.iter().copied())
+            && known.split_changes == split_changes
+            && self.splitting.campaigns().eq(known.campaigns.iter().copied())
         {
             if cfg!(any(test, debug_assertions)) {
                 assert_eq!(known.groups.ranges, self.listed_ranges(), "each change is counted");
@@ -71,19 +71,19 @@ impl Shard {
             return;
         }
         let groups = Arc::new(ListedGroups::new(self.listed_ranges()));
-        let campaigns = self.dividing.campaigns().collect();
-        self.queries.listing = Listing { groups, showing_changes, division_changes, campaigns };
+        let campaigns = self.splitting.campaigns().collect();
+        self.queries.listing = Listing { groups, showing_changes, split_changes, campaigns };
     }
 
     fn listed_ranges(&self) -> RangeSet {
         let listed = self.involved().filter(|group| self.is_listed(group.id));
-        listed.map(|group| self.machine.divisions.range(group.id)).collect()
+        listed.map(|group| self.machine.splits.range(group.id)).collect()
     }
 
     /// Whether lists take a group's sessions from this node.
     fn is_listed(&self, group: GroupId) -> bool {
         let slot = self.slot_of(group);
-        (self.groups[slot].shows_all() || self.dividing.campaigns_in(slot))
-            && self.machine.divisions.is_whole(group)
+        (self.groups[slot].shows_all() || self.splitting.campaigns_in(slot))
+            && self.machine.splits.is_whole(group)
     }
 }

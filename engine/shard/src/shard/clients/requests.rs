@@ -289,9 +289,9 @@ impl Shard {
 
     /// Opens a watch of sessions that all lie in this group.
     fn open_watch(&mut self, slot: usize, tail: TailId, watch: Watch) {
-        let (group, divisions) = (self.groups[slot].id, &self.machine.divisions);
+        let (group, splits) = (self.groups[slot].id, &self.machine.splits);
         let is_wider = |range: HashRange| {
-            range.doublings < divisions.range(group).doublings || divisions.has_gap(range)
+            range.doublings < splits.range(group).doublings || splits.has_gap(range)
         };
         if !watch.range().is_some_and(is_wider) {
             let (progress, placement) = (self.progress_of(&watch), self.options.placement);
@@ -305,7 +305,7 @@ impl Shard {
     /// The slot of the group that a request is for.
     pub(crate) fn home_of(&self, request: &Read) -> usize {
         let hash_slot = request.hash_slot(self.options.placement);
-        self.slot_of(self.machine.divisions.home_of_slot(hash_slot))
+        self.slot_of(self.machine.splits.home_of_slot(hash_slot))
     }
 
     /// Handles a request from its beginning, since its session has moved to this group.
@@ -458,7 +458,7 @@ impl Shard {
         let group = &self.groups[slot];
         let has_state = group.is_hosted(self.options.cluster.own)
             && group.replica == Replica::Running(Contents::Applied)
-            && self.machine.divisions.is_whole(group.id);
+            && self.machine.splits.is_whole(group.id);
         if has_state && group.hears_leader() {
             self.answer_read(slot, read, now);
         } else {
@@ -468,7 +468,7 @@ impl Shard {
 
     /// Has a read wait for a heartbeat round.
     fn read(&mut self, slot: usize, read: Read, now: Now) {
-        if self.dividing.campaigns_in(slot) {
+        if self.splitting.campaigns_in(slot) {
             return self.hold(read, now);
         }
         let own = self.options.cluster.own;
@@ -522,8 +522,8 @@ impl Shard {
 
     /// Answers a read once the applied state is new enough.
     pub(crate) fn answer_read(&mut self, slot: usize, read: Read, now: Now) {
-        if 0 < self.machine.divisions.most() && self.home_of(&read) != slot {
-            // The group has divided since. The round says nothing about the writes of the other
+        if 0 < self.machine.splits.most() && self.home_of(&read) != slot {
+            // The group has split since. The round says nothing about the writes of the other
             // half.
             return self.ask_again(self.home_of(&read), read, now);
         }

@@ -150,7 +150,7 @@ impl Shard {
     fn rewrite(&mut self, group: GroupId) {
         let slot = self.slot_of(group);
         let Some(from) = self.wal.current_segment() else { return };
-        if self.dividing.is_parked(slot) || self.reads_all_of(slot) {
+        if self.splitting.is_parked(slot) || self.reads_all_of(slot) {
             return;
         }
         let entries = self.groups[slot].node.unapplied();

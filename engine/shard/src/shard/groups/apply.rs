@@ -14,9 +14,9 @@ use crate::base::sabotage::Sabotage;
 use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 use crate::shard::jobs::{Notice, SOON_MICROS};
-use crate::state::divisions::Divided;
 use crate::state::machine::{Applied, Place};
 use crate::state::sessions::Slot;
+use crate::state::splits::SplitOutcome;
 use crate::tables::PageSource;
 
 /// Entries whose sessions are read while an earlier entry of their group waits for the disk.
@@ -114,7 +114,7 @@ impl Shard {
         let texts = match &outcome {
             Some(Applied::Session(place)) => self.machine.searched_bytes(*place),
             // It has hashed the id of each session.
-            Some(Applied::Divided(Divided::Made(child))) => self.machine.by_group.len(*child),
+            Some(Applied::Split(SplitOutcome::Made(child))) => self.machine.by_group.len(*child),
             _ => 0,
         };
         // A new leader's first entry has no outcome, so the replaced request waits for a command.
@@ -242,13 +242,13 @@ impl Shard {
     ) -> Applied {
         let group = at.group;
         let change = if self.tails.is_watched(group) { self.change_of(command) } else { None };
-        if matches!(command, ArchivedCommand::Divide(_)) {
+        if matches!(command, ArchivedCommand::Split(_)) {
             self.drop_exports(slot, now);
         }
         let outcome = self.machine.apply(at, &Decoded::Other(command));
         // A refused patch has not used its merge.
         self.machine.merges.remove(&group);
-        if let Applied::Divided(Divided::Made(child)) = outcome {
+        if let Applied::Split(SplitOutcome::Made(child)) = outcome {
             self.begin_child(slot, child, counts, now);
         }
         if let (Applied::Session(place), Some(change)) = (&outcome, change) {
@@ -354,7 +354,7 @@ impl Shard {
             Applied::Redacted { slot, .. } => {
                 Reply::Redactions(Box::new(self.redaction_receipt(slot)))
             }
-            Applied::Expired(_) | Applied::Noted | Applied::Divided(_) => {
+            Applied::Expired(_) | Applied::Noted | Applied::Split(_) => {
                 unreachable!("no client waits for it")
             }
             Applied::Moved => unreachable!("the caller answers that"),

@@ -19,7 +19,7 @@ use crate::effect::{Lack, TailId, Ticket};
 use crate::files::checkpoint::GroupMark;
 use crate::shard::Options;
 use crate::shard::groups::replica::{Contents, Replica};
-use crate::state::divisions::Lineage;
+use crate::state::splits::Lineage;
 
 #[derive(Debug)]
 pub(crate) struct Group {

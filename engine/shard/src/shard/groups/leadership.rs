@@ -48,7 +48,7 @@ impl Shard {
     }
 
     /// The nodes that should hold a group. A new group stays on the nodes of its parent until all
-    /// groups have divided.
+    /// groups have split.
     pub(crate) fn wanted(&self, group: GroupId) -> Vec<NameTag> {
         let placed_as = self.options.placement.ancestor(group, self.targets.doublings.complete);
         replicas(placed_as, &self.targets.write, self.options.cluster.factor)

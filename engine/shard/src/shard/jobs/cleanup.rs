@@ -22,9 +22,9 @@ use crate::readers::tails::Tails;
 use crate::shard::Options;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::groups::group::{Group, open_node};
-use crate::state::divisions::Lineage;
 use crate::state::machine::Machine;
 use crate::state::residency::holds::Hold;
+use crate::state::splits::Lineage;
 use crate::tables::cache::PageCache;
 
 const SESSIONS_PER_TURN: usize = 256;
@@ -114,7 +114,7 @@ impl Cleanup {
         if parts.machine.residency.tables.files.is_empty() {
             return true;
         }
-        let range = parts.machine.divisions.range(parts.groups[slot].id);
+        let range = parts.machine.splits.range(parts.groups[slot].id);
         let new = || (slot, applied, parts.machine.hold(range));
         let (held, _, hold) = self.held.get_or_insert_with(new);
         if *held != slot || !hold.is_loaded() {
@@ -124,7 +124,7 @@ impl Cleanup {
         if supersedes {
             parts.machine.supersede(range);
         }
-        // A group that only waits for a read must not skip a division.
+        // A group that only waits for a read must not skip a split.
         supersedes || !(hold.has_losses() || parts.groups[slot].is_loading())
     }
 
@@ -151,7 +151,7 @@ impl Cleanup {
         };
         group.node = open_node(parts.options, group.id, restored);
         group.note_dropped();
-        parts.machine.leftovers.add(parts.machine.divisions.range(group.id));
+        parts.machine.leftovers.add(parts.machine.splits.range(group.id));
         parts.machine.forget_deletions(group.id);
         parts.machine.recent.forget(group.id);
         parts.notices.push_back(Notice::GroupChanged(group.id));
@@ -167,14 +167,14 @@ fn last_committed(group: &Group) -> (Term, Index) {
     group.committed().last().map_or(group.applied(), Entry::position)
 }
 
-/// A group's lineage, with the divisions that it waits to apply.
+/// A group's lineage, with the splits that it waits to apply.
 fn committed_lineage(parts: &Parts, slot: usize) -> Lineage {
     let (group, mut decoder) = (&parts.groups[slot], Decoder::default());
-    let mut lineage = parts.machine.divisions.lineage(group.id).to_vec();
+    let mut lineage = parts.machine.splits.lineage(group.id).to_vec();
     for entry in group.committed() {
         if let Content::Command(payload) = &entry.content
-            && let Ok(Decoded::Other(ArchivedCommand::Divide(divide))) = decoder.decode(payload)
-            && usize::from(divide.doubling) == lineage.len() + 1
+            && let Ok(Decoded::Other(ArchivedCommand::Split(split))) = decoder.decode(payload)
+            && usize::from(split.doubling) == lineage.len() + 1
         {
             lineage.push(entry.position());
         }

@@ -117,10 +117,10 @@ impl Behind {
     }
 }
 
-/// Whether a group has divided after an entry. A member whose log has the division must apply it,
+/// Whether a group has split after an entry. A member whose log has the split must apply it,
 /// or the new group would lack its copy.
-fn has_divided(parts: &Parts, slot: usize, after: Index) -> bool {
-    parts.machine.divisions.lineage(parts.groups[slot].id).iter().any(|it| after < it.1)
+fn has_split(parts: &Parts, slot: usize, after: Index) -> bool {
+    parts.machine.splits.lineage(parts.groups[slot].id).iter().any(|it| after < it.1)
 }
 
 /// Notes that a group's state is ahead of its log.

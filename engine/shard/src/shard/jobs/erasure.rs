@@ -279,7 +279,7 @@ impl Erasure {
         let redacted: Vec<Redacted> = redacted.collect();
         // The group that a session would belong to now may not exist here.
         let hash_slots = completed.iter().map(|id| parts.options.placement.hash_slot(id.as_str()));
-        let homes: BTreeSet<_> = hash_slots.map(|it| parts.machine.divisions.nearest(it)).collect();
+        let homes: BTreeSet<_> = hash_slots.map(|it| parts.machine.splits.nearest(it)).collect();
         selection.add(parts, redacted.iter().map(|it| it.id.clone()).chain(completed));
         let Selection { up_to, sessions, to_forget, is_partial, .. } = selection;
         if sessions.is_empty() && !parts.machine.leftovers.are_due() {
@@ -523,10 +523,10 @@ impl Pass {
         if !is_state_logged(parts) {
             return Next::Idle;
         }
-        let (placement, divisions) = (parts.options.placement, &parts.machine.divisions);
+        let (placement, splits) = (parts.options.placement, &parts.machine.splits);
         let hash_slots = self.sessions.iter().map(|id| placement.hash_slot(id.as_str()));
-        // A deletion may precede a division.
-        let lineage = |it| successors(Some(divisions.nearest(it)), |it| placement.parent(*it));
+        // A deletion may precede a split.
+        let lineage = |it| successors(Some(splits.nearest(it)), |it| placement.parent(*it));
         for group in hash_slots.flat_map(lineage).collect::<BTreeSet<_>>() {
             let (term, index) = parts.group(group).applied();
             if index != Index(0) {
@@ -613,11 +613,11 @@ fn lives_since_pass_began(parts: &Parts) -> Vec<(SessionId, u64)> {
 /// Drops entries of a group from memory. Returns whether that is done: a follower that answers
 /// may still need them. One that is down gets a snapshot.
 fn forget_entries(parts: &mut Parts, group: GroupId, up_to: Index) -> bool {
-    // The entries before a division are those of the parent.
+    // The entries before a split are those of the parent.
     let placement = parts.options.placement;
-    if let Some(parent) = placement.parent(group).filter(|it| parts.machine.divisions.exists(*it)) {
+    if let Some(parent) = placement.parent(group).filter(|it| parts.machine.splits.exists(*it)) {
         let made_by =
-            parts.machine.divisions.lineage(group)[usize::from(placement.made_by(group)) - 1];
+            parts.machine.splits.lineage(group)[usize::from(placement.made_by(group)) - 1];
         let applied = parts.group(parent).applied().1;
         if !forget_entries(parts, parent, up_to.min(made_by.1).min(applied)) {
             return false;

@@ -141,9 +141,9 @@ fn may_begin(parts: &Parts, now: Now) -> bool {
 }
 
 fn group_marks(parts: &Parts, unreplaced: Option<Unreplaced>) -> Vec<GroupMark> {
-    let divisions = &parts.machine.divisions;
-    let groups = parts.groups.iter().filter(|group| divisions.exists(group.id));
-    let marks = groups.map(|group| group.mark(divisions.lineage(group.id).to_vec()));
+    let splits = &parts.machine.splits;
+    let groups = parts.groups.iter().filter(|group| splits.exists(group.id));
+    let marks = groups.map(|group| group.mark(splits.lineage(group.id).to_vec()));
     let in_file = |mark: GroupMark| match unreplaced.filter(|it| it.group == mark.group) {
         Some(Unreplaced { last: (term, index), .. }) => GroupMark { term, index, ..mark },
         None => mark,
@@ -152,14 +152,14 @@ fn group_marks(parts: &Parts, unreplaced: Option<Unreplaced>) -> Vec<GroupMark> 
 }
 
 fn leftovers(parts: &mut Parts) -> Vec<Leftover> {
-    let Machine { leftovers, divisions, .. } = &mut *parts.machine;
+    let Machine { leftovers, splits, .. } = &mut *parts.machine;
     let is_absent = |part: &HashRange| {
-        let home = divisions.home_of_slot(part.group.0);
-        !divisions.exists(home) || parts.groups[parts.options.slot_of(home)].replica.is_dropped()
+        let home = splits.home_of_slot(part.group.0);
+        !splits.exists(home) || parts.groups[parts.options.slot_of(home)].replica.is_dropped()
     };
     leftovers.begin_checkpoint(parts.files.first_chunk_for_newcomers(), |range| {
-        let doublings = divisions.most();
-        let groups = divisions.placement.parts(range, doublings);
+        let doublings = splits.most();
+        let groups = splits.placement.parts(range, doublings);
         groups.map(|group| HashRange { group, doublings }).filter(is_absent).collect()
     })
 }

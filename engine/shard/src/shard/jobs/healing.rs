@@ -188,10 +188,10 @@ impl Healing {
     }
 
     fn publish(&self, parts: &mut Parts) {
-        let (divisions, damage) = (&parts.machine.divisions, &mut parts.files.damage);
+        let (splits, damage) = (&parts.machine.splits, &mut parts.files.damage);
         let lost = self.findings.iter().flat_map(|(_, finding)| &finding.lost);
-        let homes = lost.map(|range| divisions.home_of_slot(range.group.0));
-        damage.groups = homes.filter(|home| divisions.exists(*home)).collect();
+        let homes = lost.map(|range| splits.home_of_slot(range.group.0));
+        damage.groups = homes.filter(|home| splits.exists(*home)).collect();
         damage.lacks_keys = self.findings.iter().any(|(_, finding)| finding.has_shared_keys);
     }
 
@@ -211,8 +211,8 @@ impl Healing {
     /// Requests a snapshot for a range, unless this node has no state of it. A group that has left
     /// the node is dropped anyway.
     fn replace_records(&mut self, parts: &mut Parts, range: HashRange) {
-        let home = parts.machine.divisions.home_of_slot(range.group.0);
-        let slot = parts.machine.divisions.exists(home).then(|| parts.options.slot_of(home));
+        let home = parts.machine.splits.home_of_slot(range.group.0);
+        let slot = parts.machine.splits.exists(home).then(|| parts.options.slot_of(home));
         let has_state = |slot: &usize| {
             !parts.groups[*slot].replica.is_dropped() && Index(0) < parts.groups[*slot].applied().1
         };
@@ -252,7 +252,7 @@ fn try_supersede(parts: &mut Parts) -> bool {
 /// Fails only while pages are being read.
 fn examine(parts: &mut Parts, damage: TableDamage) -> Result<Finding, Unread> {
     let (machine, placement) = (&parts.machine, parts.options.placement);
-    let (tables, doublings) = (&machine.residency.tables, machine.divisions.most());
+    let (tables, doublings) = (&machine.residency.tables, machine.splits.most());
     let rebuild = Finding { remedy: Remedy::Rebuild, ..Finding::default() };
     let Some(age) = tables.files.iter().position(|table| table.file() == damage.file) else {
         // A merge may have copied a damaged value.

@@ -47,13 +47,13 @@ use crate::files::file_writer::FileState;
 use crate::readers::tails::Tails;
 use crate::shard::Options;
 use crate::shard::groups::active_groups::ActiveGroups;
-use crate::shard::groups::dividing::Dividing;
 use crate::shard::groups::group::Group;
 use crate::shard::groups::replica::Replica;
+use crate::shard::groups::splitting::Splitting;
 use crate::shard::peers::neighbours::Neighbours;
-use crate::state::divisions::Lineage;
 use crate::state::machine::Machine;
 use crate::state::residency::holds::Hold;
+use crate::state::splits::Lineage;
 use crate::tables::cache::PageCache;
 
 /// Monotonic microseconds after a snapshot without room in which no such group is tried again. An
@@ -75,7 +75,7 @@ struct Offer {
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
     pub(crate) neighbours: &'a Neighbours,
-    pub(crate) dividing: &'a Dividing,
+    pub(crate) splitting: &'a Splitting,
     pub(crate) groups: &'a mut [Group],
     pub(crate) active_groups: &'a mut ActiveGroups,
     pub(crate) machine: &'a mut Machine,
@@ -347,7 +347,7 @@ impl Incoming {
         let made_by = parts.options.placement.made_by(group);
         let range = HashRange {
             group,
-            doublings: parts.machine.divisions.range(group).doublings.max(made_by),
+            doublings: parts.machine.splits.range(group).doublings.max(made_by),
         };
         // A healing must know of damage from the beginning.
         let has_damage = parts.has_table_damage || parts.groups[slot].needs_healing;

@@ -180,8 +180,8 @@ impl Shard {
 
     /// Whether this node knows that a session was deleted.
     fn is_deleted(&self, want: &Want) -> bool {
-        // The node that asks may be before or behind a division.
-        let group = self.machine.divisions.home(want.session.as_str());
+        // The node that asks may be before or behind a split.
+        let group = self.machine.splits.home(want.session.as_str());
         let key = (group, want.session.clone(), want.life);
         self.machine.deletions.get(&key).is_some()
     }

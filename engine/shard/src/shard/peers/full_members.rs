@@ -51,9 +51,9 @@ impl Shard {
         };
         self.files.space.reserve.is_short()
             && self.options.has_archive
-            // Only entries or a snapshot bring a removal or a division.
+            // Only entries or a snapshot bring a removal or a split.
             && group.wanted.contains(&tag(own))
-            && self.targets.doublings.ordered <= self.machine.divisions.range(group.id).doublings
+            && self.targets.doublings.ordered <= self.machine.splits.range(group.id).doublings
             && !members.is_joint()
             && members.voters.len() < 2 * members.voters.iter().filter(continues).count()
     }

@@ -233,7 +233,7 @@ impl Shard {
                 {
                     return;
                 }
-                if self.machine.divisions.exists(group) {
+                if self.machine.splits.exists(group) {
                     if matches!(message.body, Body::VoteRequest { transferred: true, .. }) {
                         self.note_transfer(slot);
                         if self.groups[slot].node.status().term <= message.term {
@@ -244,7 +244,7 @@ impl Shard {
                     }
                     self.raft_message(slot, message);
                 } else {
-                    self.message_before_division(slot, message);
+                    self.message_before_split(slot, message);
                 }
             }
             PeerMessage::Pulse(pulse) => self.pulse(from, pulse, now),

@@ -223,7 +223,7 @@ impl Shard {
             SnapshotStep::PullFrames { number, offset } => {
                 self.pull_frames(from, slot, (number, offset), now);
             }
-            SnapshotStep::PullEvents { .. } if self.dividing.is_parked(slot) => {}
+            SnapshotStep::PullEvents { .. } if self.splitting.is_parked(slot) => {}
             SnapshotStep::PullEvents { number, wants } => {
                 self.serve_events(from, self.groups[slot].id, number, &wants);
             }
@@ -344,7 +344,7 @@ impl Shard {
                 self.is_alive(*to, *slot) && !self.exports.backoff.contains_key(&(*slot, *to));
             let group = &self.groups[*slot];
             group.replica.is_running()
-                && self.machine.divisions.is_whole(group.id)
+                && self.machine.splits.is_whole(group.id)
                 && (reached || !group.node.status().role.leads())
         })?;
         self.exports.waiting.remove(place)
@@ -495,8 +495,7 @@ impl Shard {
     ) -> Option<SnapshotStep> {
         let known = self.exports.running.get_mut(&number);
         let group = &self.groups[slot];
-        let is_whole =
-            self.machine.divisions.is_whole(group.id) && !group.replica.has_early_changes();
+        let is_whole = self.machine.splits.is_whole(group.id) && !group.replica.has_early_changes();
         let known = known.filter(|export| export.to == from && export.slot == slot);
         let Some(export) = known.filter(|_| is_whole) else {
             return Some(SnapshotStep::Gone { number });

@@ -21,7 +21,7 @@ impl Shard {
             restarted: None,
             options: &self.options,
             neighbours: &self.neighbours,
-            dividing: &self.dividing,
+            splitting: &self.splitting,
             groups: &mut self.groups,
             active_groups: &mut self.active_groups,
             machine: &mut self.machine,

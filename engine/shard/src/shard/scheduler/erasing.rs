@@ -71,7 +71,7 @@ impl Shard {
             tails: &mut self.tails,
             locks: &mut self.files.locks,
             notices: &mut self.turn.notices,
-            has_parked_entries: self.dividing.has_parked(),
+            has_parked_entries: self.splitting.has_parked(),
             are_targets_complete: self.targets.complete,
         };
         call(&mut self.jobs.cleanup.job, &mut parts)

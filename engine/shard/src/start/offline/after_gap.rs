@@ -45,8 +45,8 @@ impl AfterGap {
             return;
         }
         let Some(id) = SessionId::new(command.session()) else { return };
-        let home = machine.divisions.home(id.as_str());
-        if machine.divisions.exists(at.group) && home != at.group {
+        let home = machine.splits.home(id.as_str());
+        if machine.splits.exists(at.group) && home != at.group {
             return;
         }
         // If the entry that creates this group is lost, its parent still has the sessions.

@@ -84,9 +84,9 @@ impl Machine {
     fn waits_for_keepers(&self, slot: Slot) -> bool {
         let session = self.sessions.get(slot);
         let mut keepers = self.forks.leaving_keepers.get(&session.tree()).into_iter().flatten();
-        // Replicas agree only on the sessions of the same hash slot: their groups may divide at
+        // Replicas agree only on the sessions of the same hash slot: their groups may split at
         // different moments.
-        let hash_slot = |slot| self.divisions.placement.hash_slot(self.sessions.id(slot).as_str());
+        let hash_slot = |slot| self.splits.placement.hash_slot(self.sessions.id(slot).as_str());
         matches!(session.role(), Role::Deleted(_))
             && keepers.any(|it| hash_slot(*it) == hash_slot(slot))
     }

@@ -110,7 +110,7 @@ impl Changes {
 impl Machine {
     /// Makes a loaded record dirty. Must be called before it changes.
     pub(crate) fn touch(&mut self, id: &str) {
-        let bytes = keys::record(self.divisions.placement, id);
+        let bytes = keys::record(self.splits.placement, id);
         let (key, changes) = (SortKey::new(&bytes), &mut self.residency.changes);
         if changes.dirty.touch(&key) {
             return;
@@ -135,7 +135,7 @@ impl Machine {
 
     /// Adds a session that no table has.
     pub(crate) fn insert(&mut self, id: SessionId, session: Session) -> Slot {
-        let key = keys::record(self.divisions.placement, id.as_str());
+        let key = keys::record(self.splits.placement, id.as_str());
         let session = Session { dirty_until: self.residency.changes.flushes + 1, ..session };
         let list_keys = Keys::of(&session);
         for frames in self.frames.values_mut() {

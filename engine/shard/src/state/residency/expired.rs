@@ -113,7 +113,7 @@ impl Machine {
     /// Leaves a pinned record on disk at the start, if it only awaits its deletion. Returns whether
     /// it does. The shard looks at it soon, also if a wrong clock has marked it before its time.
     pub(crate) fn leave_if_expired(&mut self, source: &mut dyn PageSource, id: &SessionId) -> bool {
-        let key = keys::record(self.divisions.placement, id.as_str());
+        let key = keys::record(self.splits.placement, id.as_str());
         let record = self.residency.tables.get(source, &key, |it| StoredRecord::decode(id, it));
         let Ok(Some(StoredRecord { session: Some(session), receipts })) = record else {
             return false;

@@ -79,7 +79,7 @@ impl Session {
 impl Machine {
     /// The group under which memory has an id's receipts.
     pub(crate) fn group_of_receipts(&self, id: &SessionId) -> GroupId {
-        self.divisions.nearest(self.divisions.placement.hash_slot(id.as_str()))
+        self.splits.nearest(self.splits.placement.hash_slot(id.as_str()))
     }
 
     pub(crate) fn receipts(&self, id: &SessionId) -> impl Iterator<Item = (&ReceiptKey, &Record)> {

@@ -63,7 +63,7 @@ impl Machine {
 
     /// Holds the records of a range that are in memory, and loads no others.
     pub(crate) fn hold_resident(&mut self, range: HashRange) -> Hold {
-        let range = KeyRange::records(self.divisions.placement, range);
+        let range = KeyRange::records(self.splits.placement, range);
         self.residency.holds.ranges.push(range.clone());
         Hold { range, walk: Walk::listed() }
     }

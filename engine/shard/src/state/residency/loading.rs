@@ -92,7 +92,7 @@ impl Machine {
             return Ok(());
         }
         let mut found = self.sessions.resident(id);
-        let (tables, placement) = (&self.residency.tables, self.divisions.placement);
+        let (tables, placement) = (&self.residency.tables, self.splits.placement);
         let may_be_stored = || tables.may_have(&keys::record(placement, id));
         if found.map_or_else(may_be_stored, |slot| self.lacks(slot, reach)) {
             self.load_relatives(source, id, reach)?;
@@ -147,12 +147,12 @@ impl Machine {
         if let Some(slot) = self.sessions.resident(id.as_str()) {
             return Ok(Some(inspect(self.sessions.get(slot))));
         }
-        let key = keys::record(self.divisions.placement, id.as_str());
+        let key = keys::record(self.splits.placement, id.as_str());
         if self.is_loaded(id, &key) {
             return Ok(None);
         }
         let record = self.residency.tables.get(source, &key, |it| StoredRecord::decode(id, it))?;
-        // The group may have divided since the record was written.
+        // The group may have split since the record was written.
         let in_group = |session| Session { group: self.group_of_receipts(id), ..session };
         Ok(record.and_then(|record| record.session).map(|session| inspect(&in_group(session))))
     }
@@ -176,7 +176,7 @@ impl Machine {
             Decoded::Other(command) => *command,
         };
         let others: Vec<&str> = match command {
-            C::Divide(_) => return Ok(()),
+            C::Split(_) => return Ok(()),
             C::KeepShared(step) => {
                 self.load_keepers_beside(source, command.session())?;
                 step.keeper.iter().map(|id| id.as_str()).collect()
@@ -207,7 +207,7 @@ impl Machine {
                 }
                 continue;
             }
-            let key = keys::record(self.divisions.placement, id.as_str());
+            let key = keys::record(self.splits.placement, id.as_str());
             if found.contains_key(&id) || self.is_loaded(&id, &key) {
                 continue;
             }
@@ -263,7 +263,7 @@ impl Machine {
             range.start = next;
         }
         all(forks.iter().map(|id| {
-            let key = keys::record(self.divisions.placement, id.as_str());
+            let key = keys::record(self.splits.placement, id.as_str());
             if self.is_loaded(id, &key) {
                 return Ok(());
             }
@@ -302,7 +302,7 @@ impl Machine {
             self.deletions.add((group, id, life), receipt);
         }
         let Some(mut session) = record.session else { return };
-        // The group may have divided since the record was written.
+        // The group may have split since the record was written.
         session.group = group;
         self.residency.unloaded -= 1;
         // Lists find a clean record by its keys in the tables. `touch` adds it to their index.

@@ -60,7 +60,7 @@ impl Machine {
         source: &mut dyn PageSource,
         id: &str,
     ) -> Result<(), Unread> {
-        let placement = self.divisions.placement;
+        let placement = self.splits.placement;
         let mut rest = self.lacks_pinned().then(|| KeyRange::pinned_beside(placement, id));
         while let Some(range) = rest {
             rest = self.load_first_pinned(source, range)?;

@@ -15,11 +15,10 @@ impl Machine {
     /// no merge may be running.
     pub(crate) fn supersede(&mut self, range: HashRange) {
         assert_eq!(self.capture.number, 0, "no flush looks at records that are superseded");
-        let (divisions, placement) = (&self.divisions, self.divisions.placement);
-        let (holder, doublings) = (divisions.nearest(range.group.0), divisions.most());
+        let (splits, placement) = (&self.splits, self.splits.placement);
+        let (holder, doublings) = (splits.nearest(range.group.0), splits.most());
         let doublings = doublings.max(range.doublings);
-        let parts =
-            placement.parts(range, doublings).filter(|it| divisions.nearest(it.0) == holder);
+        let parts = placement.parts(range, doublings).filter(|it| splits.nearest(it.0) == holder);
         let parts: Vec<KeyRange> = parts
             .map(|group| KeyRange::records(placement, HashRange { group, doublings }))
             .collect();
@@ -40,7 +39,7 @@ impl Machine {
 
     /// The same for one id that is not in memory.
     pub(crate) fn supersede_record(&mut self, id: &SessionId) {
-        let key = keys::record(self.divisions.placement, id.as_str());
+        let key = keys::record(self.splits.placement, id.as_str());
         let range = KeyRange { hash: None, ..KeyRange::only(key) };
         let tables = &mut self.residency.tables;
         tables.superseded.push(Superseded { range, tables: tables.files.len() });

@@ -74,7 +74,7 @@ impl Machine {
         let mut members = vec![root];
         while let Some(slot) = members.pop() {
             let id = self.sessions.id(slot);
-            let key = keys::record(self.divisions.placement, id.as_str());
+            let key = keys::record(self.splits.placement, id.as_str());
             let is_held = self.residency.holds.has(id, &key) || is_needed(id, None);
             if self.sessions.get(slot).is_ending() || is_held {
                 return true;
@@ -106,7 +106,7 @@ impl Machine {
     }
 
     fn is_record_idle(&self, id: &SessionId, slot: Option<Slot>, is_needed: IsNeeded<'_>) -> bool {
-        let key = keys::record(self.divisions.placement, id.as_str());
+        let key = keys::record(self.splits.placement, id.as_str());
         let has_duties = self.has_duties(id, slot.map(|slot| self.sessions.get(slot)))
             && !slot.is_some_and(|slot| self.may_wait_on_disk(slot));
         !(self.residency.changes.has_touched(&key)

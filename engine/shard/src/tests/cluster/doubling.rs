@@ -1,4 +1,4 @@
-//! Groups that divide: on a node that is alone, in a cluster, and with members that miss the
+//! Groups that split: on a node that is alone, in a cluster, and with members that miss the
 //! moment.
 
 use histories::stored_text;
@@ -72,7 +72,7 @@ fn cluster(hot_bytes_max: u64) -> Net {
 }
 
 #[test]
-fn commands_behind_a_division_are_carried_out_once_and_in_order() {
+fn commands_behind_a_split_are_carried_out_once_and_in_order() {
     let mut world = World::new(1, 1 << 20);
     let names = two_sessions();
     for name in &names {
@@ -135,7 +135,7 @@ fn a_crash_at_any_step_of_two_doublings_keeps_what_was_acknowledged() {
 }
 
 #[test]
-fn a_watch_from_before_a_division_sees_both_halves() {
+fn a_watch_from_before_a_split_sees_both_halves() {
     let mut world = World::new(1, 1 << 20);
     let before = world.watch(1);
     world.order_doubling(1);
@@ -151,7 +151,7 @@ fn a_watch_from_before_a_division_sees_both_halves() {
 }
 
 #[test]
-fn a_list_shows_each_session_once_while_its_group_divides() {
+fn a_list_shows_each_session_once_while_its_group_splits() {
     for steps in 0..8 {
         let mut world = World::new(1, 1 << 20);
         two_sessions().iter().for_each(|name| drop(world.create(name)));
@@ -204,7 +204,7 @@ fn the_childs_next_leader_knows_what_became_of_an_append_to_the_parent() {
 }
 
 #[test]
-fn members_that_missed_the_division_cannot_begin_the_child() {
+fn members_that_missed_the_split_cannot_begin_the_child() {
     let mut net = cluster(1 << 30);
     let (leader, behind) = (net.leaders()[&0], net.follower());
     net.cut.insert(behind);
@@ -242,7 +242,7 @@ fn a_member_far_behind_gets_both_halves_by_snapshots() {
 }
 
 #[test]
-fn a_snapshot_that_skips_a_division_erases_the_unapplied_text_of_the_child() {
+fn a_snapshot_that_skips_a_split_erases_the_unapplied_text_of_the_child() {
     let mut net = cluster(64 * 1024);
     let behind = net.follower();
     net.append(&session_of(1, 0), "<of the child>");
@@ -265,7 +265,7 @@ fn a_leader_with_a_gap_brings_up_the_member_that_its_quorum_needs() {
     net.kill(behind);
     let heir = net.alive().find(|node| *node != leader).unwrap();
     (0..200).for_each(|number| _ = net.append(&stays, &format!("{number:0500}")));
-    // The heir stores the division, but never hears that it is committed.
+    // The heir stores the split, but never hears that it is committed.
     net.holds = |message| match message {
         PeerMessage::Raft { group: GroupId(0), message } => match &message.body {
             Body::Append { entries, .. } => entries.is_empty(),
@@ -275,7 +275,7 @@ fn a_leader_with_a_gap_brings_up_the_member_that_its_quorum_needs() {
     };
     net.double();
     net.pass(8_000);
-    assert!(!net.shard(heir).machine.divisions.is_whole(GroupId(0)));
+    assert!(!net.shard(heir).machine.splits.is_whole(GroupId(0)));
     net.kill(leader);
     net.holds = |_| false;
     net.restart(behind);
@@ -284,7 +284,7 @@ fn a_leader_with_a_gap_brings_up_the_member_that_its_quorum_needs() {
 }
 
 #[test]
-fn copies_move_only_when_all_groups_have_divided() {
+fn copies_move_only_when_all_groups_have_split() {
     const GROUPS: u32 = 8;
     let mut net = Net::new(GROUPS, 1 << 30);
     net.add(options(node(4, 1), GROUPS, 1 << 30), FakeDisk::default());
@@ -321,7 +321,7 @@ fn a_pass_erases_a_session_of_a_child_that_the_node_lacks() {
     net.pass(3_000);
     let shard = net.nodes.get_mut(&behind).unwrap().shard.as_mut().unwrap();
     assert_eq!(shard.facts().snapshots_installed, 1);
-    assert!(!shard.machine.divisions.exists(GroupId(1)));
+    assert!(!shard.machine.splits.exists(GroupId(1)));
     shard.machine.unerased.add(id(&moves));
     net.now.monotonic += shard.options.erase_pause_micros;
     net.pass(5_000);

@@ -373,11 +373,11 @@ fn one_sweep_salvages_the_damaged_blocks_of_many_idle_sessions() {
 }
 
 #[test]
-fn a_damaged_node_far_behind_first_applies_the_division_in_its_log() {
+fn a_damaged_node_far_behind_first_applies_the_split_in_its_log() {
     let (mut net, own) = with_tables();
     net.restart(own);
     net.pass(1_500);
-    // An entry of a child would prove to the next start that the division is committed.
+    // An entry of a child would prove to the next start that the split is committed.
     net.holds = |it| matches!(it, PeerMessage::Raft { group, .. } if GROUPS <= group.0);
     net.double();
     net.kill(own);
@@ -436,13 +436,13 @@ fn a_stalled_group_that_leaves_the_node_is_dropped() {
 }
 
 /// A node that has restarted with entries of a child in its log, and whose parent stalls before the
-/// division. Its requests for snapshots are held.
+/// split. Its requests for snapshots are held.
 fn with_parked_child() -> (Net, NodeId) {
     let (mut net, own) = with_tables();
     net.restart(own);
     net.pass(1_500);
     net.disk(own).full_for_checkpoints = true;
-    net.append(&chat(7), "before the division");
+    net.append(&chat(7), "before the split");
     net.double();
     (0..CHATS).for_each(|number| _ = net.append(&chat(number), "<text of a child>"));
     net.pass(200);
@@ -458,7 +458,7 @@ fn with_parked_child() -> (Net, NodeId) {
 }
 
 #[test]
-fn a_child_heals_whose_entries_wait_for_a_stalled_division() {
+fn a_child_heals_whose_entries_wait_for_a_stalled_split() {
     for restarts in [false, true] {
         let (mut net, own) = with_parked_child();
         net.holds = |it| {

@@ -58,7 +58,7 @@ fn with_varied_log() -> World {
             let alone = OperatorTargets::of(&world.options.cluster);
             world.shard.step(Input::Targets(OperatorTargets { doublings, ..alone }), world.now);
             (0..2).for_each(|_| world.pass(world.options.cluster.timing.tick_micros));
-            assert_eq!(world.shard.machine.divisions.most(), 1);
+            assert_eq!(world.shard.machine.splits.most(), 1);
         }
         for group in 0..GROUPS {
             world.create(&name(group, round));

@@ -1,4 +1,4 @@
-//! Groups that are divided from others. For the checker, all entries up to the one that made such a
+//! Groups that are split from others. For the checker, all entries up to the one that made such a
 //! group are committed and have left its log.
 
 use std::sync::Arc;
@@ -35,12 +35,12 @@ impl RaftChecker {
         node.floor_ever = node.floor_ever.max(index);
     }
 
-    /// The groups that divisions have made, ascending.
+    /// The groups that splits have made, ascending.
     pub(crate) fn children(&self) -> impl Iterator<Item = u32> {
         self.children.keys().copied()
     }
 
-    /// Whether a group that a division has made has had a leader. A group of one sends no message
+    /// Whether a group that a split has made has had a leader. A group of one sends no message
     /// that would show it.
     pub(crate) fn has_been_led(&self, group: u32) -> bool {
         self.children.get(&group).is_some_and(|((_, index), members)| {

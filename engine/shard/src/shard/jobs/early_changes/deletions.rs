@@ -7,7 +7,7 @@ use model::ids::SessionId;
 use model::limits::EARLY_CHANGES_PER_MESSAGE;
 use raft::{Index, NodeId};
 
-use super::{Behind, Next, Parts, has_divided, note_change, send};
+use super::{Behind, Next, Parts, has_split, note_change, send};
 use crate::cluster::peer::{DeletedLife, SnapshotStep};
 use crate::state::residency::loading::Reach;
 use crate::tables::Unread;
@@ -92,7 +92,7 @@ impl Deletions {
 pub(super) fn respond(parts: &mut Parts, to: NodeId, slot: usize, after: Index) {
     let (group, applied) = (parts.groups[slot].id, parts.groups[slot].applied().1);
     let pending = parts.machine.deletions.pending_of(group, Index(after.0.saturating_add(1)));
-    let has_gaps = has_divided(parts, slot, after) || parts.machine.lacks_pinned();
+    let has_gaps = has_split(parts, slot, after) || parts.machine.lacks_pinned();
     let count = if has_gaps { 0 } else { EARLY_CHANGES_PER_MESSAGE };
     let deleted = pending.take(count).map(|(index, (_, session, life))| DeletedLife {
         index,

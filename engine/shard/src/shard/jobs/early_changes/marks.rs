@@ -7,7 +7,7 @@ use model::ids::{Now, SessionId};
 use model::limits::EARLY_CHANGES_PER_MESSAGE;
 use raft::{Index, NodeId};
 
-use super::{Behind, CHECK_MICROS, Next, Parts, has_divided, note_change, send};
+use super::{Behind, CHECK_MICROS, Next, Parts, has_split, note_change, send};
 use crate::cluster::peer::{EarlyMark, SnapshotStep};
 use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
@@ -120,7 +120,7 @@ impl Marks {
 
     /// Requests the marks of the next sessions.
     fn list(&mut self, parts: &mut Parts, slot: usize, behind: &Behind, now: Now) -> Option<Next> {
-        let range = parts.machine.divisions.range(parts.groups[slot].id);
+        let range = parts.machine.splits.range(parts.groups[slot].id);
         let all = || Walk::over(KeyRange::records(parts.options.placement, range)).past_damage();
         let walk = self.walk.get_or_insert_with(all);
         // The reserve must have room to flush the marked sessions.
@@ -150,7 +150,7 @@ impl Request {
     /// Returns whether it has responded, or else waits for pages.
     fn respond(&self, parts: &mut Parts, to: NodeId) -> bool {
         let (mut marks, mut is_pending) = (Vec::new(), false);
-        let is_refused = has_divided(parts, self.slot, self.after);
+        let is_refused = has_split(parts, self.slot, self.after);
         for id in self.sessions.iter().filter(|_| !is_refused) {
             let mark = |session: &Session| {
                 let archive = session.marked_in().filter(|_| !session.has_ended())?;

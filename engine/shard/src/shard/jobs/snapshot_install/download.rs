@@ -12,9 +12,9 @@ use crate::cluster::peer::SnapshotStep;
 use crate::effect::FileName;
 use crate::files::file_set::Origin;
 use crate::files::file_writer::FileState;
-use crate::state::divisions::{Lineage, doublings};
 use crate::state::encoding::{Contents, take_contents};
 use crate::state::session::Session;
+use crate::state::splits::{Lineage, doublings};
 
 #[derive(Debug, Default)]
 pub(super) struct Download {

@@ -12,17 +12,17 @@ use crate::state::residency::holds::Hold;
 
 impl Incoming {
     /// Whether a group must not wait for the installation that heals it: this node leads it, or its
-    /// log has a division. Only a stalled group skips that, and loses the child's sessions.
+    /// log has a split. Only a stalled group skips that, and loses the child's sessions.
     pub(super) fn must_apply(&self, parts: &mut Parts) -> bool {
         let Some(heals) = self.heals else { return false };
         let group = &mut parts.groups[self.slot];
-        // The leader may no longer have the entries with which it would commit the division.
-        let mut divisions = self.download.lineage.iter().filter(|_| heals == Heals::Running);
-        divisions.any(|division| group.applied().1 < division.1 && group.commit_known(*division))
+        // The leader may no longer have the entries with which it would commit the split.
+        let mut splits = self.download.lineage.iter().filter(|_| heals == Heals::Running);
+        splits.any(|split| group.applied().1 < split.1 && group.commit_known(*split))
             || group.node.status().role.leads()
     }
 
-    /// When to try again, if the installation must wait. It replaces the group's log. So divisions
+    /// When to try again, if the installation must wait. It replaces the group's log. So splits
     /// in that log are applied first, and the groups that they have made are put into a checkpoint.
     fn must_wait(&self, parts: &mut Parts) -> Option<Next> {
         if self.hold.as_ref().is_some_and(|hold| !hold.is_loaded()) {
@@ -30,19 +30,19 @@ impl Incoming {
         }
         let (group, files) = (&mut parts.groups[self.slot], &mut parts.files);
         let (applied, last) = (group.applied().1, self.head().last.1);
-        let mut divisions = self.download.lineage.iter().rev().filter(|it| applied < it.1);
+        let mut splits = self.download.lineage.iter().rev().filter(|it| applied < it.1);
         let may_install = if self.heals.is_some() {
             let handed = Index(applied.0 + group.committed().len() as u64);
             (last <= handed || group.node.status().committed < last)
                 && files.locks.try_supersede()
-                && files.require(parts.dividing.last_begun)
+                && files.require(parts.splitting.last_begun)
         } else if files.locks.is_held(Lock::Checkpoint) || group.delay.is_some() {
             false
-        } else if divisions.any(|entry| group.commit_known(*entry)) {
+        } else if splits.any(|entry| group.commit_known(*entry)) {
             parts.active_groups.wake(parts.groups, self.slot);
             return Some(Next::again_if(parts.groups[self.slot].node.has_ready()));
         } else {
-            files.require(parts.dividing.last_begun)
+            files.require(parts.splitting.last_begun)
                 && (!self.hold.as_ref().is_some_and(Hold::has_losses)
                     || files.locks.try_supersede())
         };
@@ -51,7 +51,7 @@ impl Incoming {
 
     /// Restarts the group's Raft node after the snapshot.
     pub(super) fn install(&mut self, parts: &mut Parts) -> Result<Next, End> {
-        // A snapshot that skips a division leaves leftovers, if the group has any session here.
+        // A snapshot that skips a split leaves leftovers, if the group has any session here.
         let holds = self.hold.is_none() && self.range.doublings < self.snapshot_range().doublings;
         if holds {
             self.hold = Some(parts.machine.hold(self.range));
@@ -59,8 +59,8 @@ impl Incoming {
         if let Some(next) = self.must_wait(parts) {
             return Ok(next | Next::again_if(holds));
         }
-        // It is older than a division that this node has seen the result of. The next one is newer.
-        if parts.machine.divisions.has_gap(self.snapshot_range()) {
+        // It is older than a split that this node has seen the result of. The next one is newer.
+        if parts.machine.splits.has_gap(self.snapshot_range()) {
             return Err(End::Failed);
         }
         let is_durable = self.files().all(|file| parts.files.state(file) == FileState::Durable);
@@ -69,9 +69,9 @@ impl Incoming {
         parts.active_groups.wake(parts.groups, slot);
         let group = &mut parts.groups[slot];
         let skips_entries =
-            group.applied().1 < group.node.status().last || parts.dividing.is_parked(slot);
+            group.applied().1 < group.node.status().last || parts.splitting.is_parked(slot);
         // The entries of an ancestor may hold text of a group that begins here.
-        let has_skipped_entries = skips_entries || !parts.machine.divisions.exists(self.group);
+        let has_skipped_entries = skips_entries || !parts.machine.splits.exists(self.group);
         let is_in_log = self.heals.is_none() || group.node.status().committed < head.last.1;
         if is_in_log {
             group.node.restore(head.clone()).then_some(()).ok_or(End::Needless)?;

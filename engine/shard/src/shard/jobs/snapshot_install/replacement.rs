@@ -78,7 +78,7 @@ impl Incoming {
         let frames = Some(self.fetch.body.reader());
         self.replacement = Replacement { frames, ..Replacement::new(is_in_log, doubts) };
         if self.hold.is_none() {
-            let range = KeyRange::records(machine.divisions.placement, self.range);
+            let range = KeyRange::records(machine.splits.placement, self.range);
             self.replacement.listing = Walk::over(range).with(Reach::Family);
             return;
         }
@@ -283,7 +283,7 @@ impl Incoming {
 }
 
 fn key_of(machine: &Machine, id: &SessionId) -> SortKey {
-    SortKey::new(keys::record(machine.divisions.placement, id.as_str()))
+    SortKey::new(keys::record(machine.splits.placement, id.as_str()))
 }
 
 /// Returns the work that took, in bytes of entries.

@@ -69,7 +69,7 @@ proptest! {
     fn residency_changes_no_response(
         steps in prop::collection::vec((0..16_u8, 0..CHATS, 0..CHATS), 300),
     ) {
-        // Forks that share events need one hash slot, or one group that never divides.
+        // Forks that share events need one hash slot, or one group that never splits.
         let mut worlds = [World::new(1, 1 << 20), World::new(1, 1 << 20).unloading()];
         for (number, next) in steps.into_iter().enumerate() {
             if next.0 == 15 {

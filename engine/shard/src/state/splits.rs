@@ -1,7 +1,7 @@
 //! Which groups exist on this shard, and which sessions each of them has. See [`model::doubling`].
 //!
 //! A group that is not a founding one begins here in one of two ways: its parent applies the entry
-//! that divides it, or its snapshot is installed. In the second case the parent may still be before
+//! that splits it, or its snapshot is installed. In the second case the parent may still be before
 //! that entry. The parent then has a *gap*: the child's sessions are newer than its own, and it
 //! skips its entries for them.
 
@@ -14,13 +14,13 @@ use raft::{Index, Term};
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 
-/// The entries that divided a group and its ancestors, one for each doubling.
+/// The entries that split a group and its ancestors, one for each doubling.
 pub type Lineage = Vec<(Term, Index)>;
 
 #[derive(Debug)]
-pub(crate) struct Divisions {
+pub(crate) struct Splits {
     pub(crate) placement: Placement,
-    /// The groups that have divided here, and all that exist here and are no founding groups.
+    /// The groups that have split here, and all that exist here and are no founding groups.
     lineages: BTreeMap<GroupId, Lineage>,
     /// The length of the longest lineage.
     most: u8,
@@ -28,9 +28,9 @@ pub(crate) struct Divisions {
     pub(crate) changes: u64,
 }
 
-impl Default for Divisions {
-    fn default() -> Divisions {
-        Divisions::new(Placement::new(1, 1))
+impl Default for Splits {
+    fn default() -> Splits {
+        Splits::new(Placement::new(1, 1))
     }
 }
 
@@ -39,9 +39,9 @@ pub(crate) fn doublings(lineage: &[(Term, Index)]) -> u8 {
     u8::try_from(lineage.len()).unwrap_or(u8::MAX)
 }
 
-impl Divisions {
-    pub(crate) fn new(placement: Placement) -> Divisions {
-        Divisions { placement, lineages: BTreeMap::new(), most: 0, changes: 0 }
+impl Splits {
+    pub(crate) fn new(placement: Placement) -> Splits {
+        Splits { placement, lineages: BTreeMap::new(), most: 0, changes: 0 }
     }
 
     /// The most doublings that any group here has behind it.
@@ -78,7 +78,7 @@ impl Divisions {
     }
 
     /// The group that has a hash slot, as far as this shard knows. It may not exist here: a
-    /// snapshot of its parent has shown the division.
+    /// snapshot of its parent has shown the split.
     pub(crate) fn home_of_slot(&self, hash_slot: u32) -> GroupId {
         self.placement.group_of_slot(hash_slot, self.range(self.nearest(hash_slot)).doublings)
     }
@@ -97,8 +97,8 @@ impl Divisions {
             && self.placement.parts(range, self.most).skip(1).any(|part| self.exists(part))
     }
 
-    /// The entry that divides a group with a gap next, as a descendant's lineage shows it.
-    pub(crate) fn next_division(&self, group: GroupId) -> Option<(Term, Index)> {
+    /// The entry that splits a group with a gap next, as a descendant's lineage shows it.
+    pub(crate) fn next_split(&self, group: GroupId) -> Option<(Term, Index)> {
         let range = Some(self.range(group)).filter(|it| self.exists(group) && self.has_gap(*it))?;
         let mut descendants = self.placement.parts(range, self.most).skip(1);
         descendants.find_map(|it| self.lineage(it).get(usize::from(range.doublings)).copied())
@@ -119,9 +119,9 @@ impl Divisions {
     }
 }
 
-/// What a division did on this replica.
+/// What a split did on this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Divided {
+pub(crate) enum SplitOutcome {
     /// The child begins, with its half of the sessions.
     Made(GroupId),
     /// Nothing moved: a snapshot has brought the child before, or the entry repeats an earlier one.
@@ -129,45 +129,49 @@ pub(crate) enum Divided {
 }
 
 impl Machine {
-    /// Applies the entry that divides a group.
-    pub(crate) fn divide(&mut self, group: GroupId, doubling: u8, entry: (Term, Index)) -> Divided {
-        let mut lineage = self.divisions.lineage(group).to_vec();
+    /// Applies the entry that splits a group.
+    pub(crate) fn split(
+        &mut self,
+        group: GroupId,
+        doubling: u8,
+        entry: (Term, Index),
+    ) -> SplitOutcome {
+        let mut lineage = self.splits.lineage(group).to_vec();
         lineage.push(entry);
-        if doublings(&lineage) != doubling || !self.divisions.is_possible(group, &lineage) {
-            return Divided::Nothing;
+        if doublings(&lineage) != doubling || !self.splits.is_possible(group, &lineage) {
+            return SplitOutcome::Nothing;
         }
-        self.divisions.set(group, lineage.clone());
-        let child = self.divisions.placement.child(group, doubling);
-        if self.divisions.exists(child) {
-            return Divided::Nothing;
+        self.splits.set(group, lineage.clone());
+        let child = self.splits.placement.child(group, doubling);
+        if self.splits.exists(child) {
+            return SplitOutcome::Nothing;
         }
         self.recent.share(group, child);
         self.take_range(child, lineage, false);
-        Divided::Made(child)
+        SplitOutcome::Made(child)
     }
 
     /// Gives a group the lineage that an entry or a snapshot shows. If the group begins by that, it
     /// takes its sessions and deletions from the ancestor that had them here. Skipped entries may
     /// hold text of sessions that never existed here.
     pub(crate) fn take_range(&mut self, group: GroupId, lineage: Lineage, skips_entries: bool) {
-        let placement = self.divisions.placement;
-        let ancestor = (!self.divisions.exists(group)).then(|| self.divisions.nearest(group.0));
-        let before = self.divisions.range(group).doublings.max(placement.made_by(group));
-        self.divisions.set(group, lineage);
+        let placement = self.splits.placement;
+        let ancestor = (!self.splits.exists(group)).then(|| self.splits.nearest(group.0));
+        let before = self.splits.range(group).doublings.max(placement.made_by(group));
+        self.splits.set(group, lineage);
         if let Some(ancestor) = ancestor {
             self.take_from(ancestor, group);
         }
         // The snapshot lacks the sessions that went to the children of these doublings.
         let had_state =
             skips_entries || 0 < self.by_group.len(group) || self.deletions.has_group(group);
-        for doublings in (before + 1..=self.divisions.range(group).doublings).filter(|_| had_state)
-        {
+        for doublings in (before + 1..=self.splits.range(group).doublings).filter(|_| had_state) {
             self.leftovers.add(HashRange { group: placement.child(group, doublings), doublings });
         }
     }
 
     fn take_from(&mut self, ancestor: GroupId, group: GroupId) {
-        let placement = self.divisions.placement;
+        let placement = self.splits.placement;
         assert!(self.frames.values().all(|it| it.group() != ancestor), "no snapshot lists them");
         let range = HashRange { group, doublings: placement.made_by(group) };
         let moves = |id: &str| placement.contains(range, placement.hash_slot(id));
@@ -187,7 +191,7 @@ impl Machine {
                 archiving.move_session(*slot, ancestor, group);
             }
         }
-        self.archiving.iter_mut().for_each(|archiving| archiving.divide(ancestor, group));
+        self.archiving.iter_mut().for_each(|archiving| archiving.split(ancestor, group));
         self.deletions.move_some(ancestor, group, moves);
     }
 }

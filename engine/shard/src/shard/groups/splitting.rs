@@ -1,7 +1,7 @@
-//! Divides groups when operators double them. [`crate::state::divisions`] has what that does to the
+//! Splits groups when operators double them. [`crate::state::splits`] has what that does to the
 //! sessions.
 //!
-//! 1. The leader of a group proposes a division. From then on it
+//! 1. The leader of a group proposes a split. From then on it
 //!    [holds](crate::shard::clients::held) commands for the sessions that move.
 //! 2. Each member applies the entry. The child's log begins after it, with the parent's members.
 //!    Nothing is written for that: the entry is in the log before all records of the child, and
@@ -20,26 +20,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::command::Command;
-use model::doubling::{Divide, HashRange};
+use model::doubling::{HashRange, Split};
 use model::ids::{GroupId, Now};
-use model::limits::{DIVISIONS_PER_SHARD, EARLY_MESSAGES_PER_GROUP};
+use model::limits::{EARLY_MESSAGES_PER_GROUP, SPLITS_PER_SHARD};
 use raft::{Body, Entry, Index, Life, Message, NodeId, Restored, Role, Snapshot, Term};
 
 use crate::files::file_set::Barrier;
 use crate::shard::Shard;
 use crate::shard::groups::group::{Group, open_node};
 use crate::shard::jobs::{Next, Notice};
-use crate::state::divisions::Lineage;
+use crate::state::splits::Lineage;
 
-/// Divisions that are under way. Groups are named by their slots.
+/// Splits that are under way. Groups are named by their slots.
 #[derive(Debug, Default)]
-pub(crate) struct Dividing {
-    /// Groups whose division this node has proposed and not applied yet, with the entry.
+pub(crate) struct Splitting {
+    /// Groups whose split this node has proposed and not applied yet, with the entry.
     proposed: BTreeMap<usize, Index>,
     /// New groups in which this node campaigns as the leader of their parents, and until when it
     /// expects to win.
     campaigns: BTreeMap<usize, u64>,
-    /// Messages for groups whose parents are about to divide here, the newest of each sender.
+    /// Messages for groups whose parents are about to split here, the newest of each sender.
     early: BTreeMap<usize, BTreeMap<NodeId, Message>>,
     /// Entries that the log held at the start for groups that their parents have yet to make again.
     parked: BTreeMap<usize, ParkedLog>,
@@ -57,7 +57,7 @@ pub(crate) struct ParkedLog {
     pub(crate) commit: Option<(Term, Index)>,
 }
 
-impl Dividing {
+impl Splitting {
     /// Keeps entries of a group until it exists again.
     pub(crate) fn park(&mut self, slot: usize, log: ParkedLog) {
         self.parked.insert(slot, log);
@@ -115,45 +115,45 @@ impl Shard {
         })
     }
 
-    /// Proposes the divisions that are due in groups that this node leads, a few at a time. A
+    /// Proposes the splits that are due in groups that this node leads, a few at a time. A
     /// doubling is ordered only once all nodes can read that command, so a member may be away.
-    pub(crate) fn order_divisions(&mut self, now: Now) {
+    pub(crate) fn order_splits(&mut self, now: Now) {
         let doublings = self.targets.doublings;
         if !doublings.is_running() {
             return;
         }
         for slot in self.active_groups.involved.to_vec() {
-            if DIVISIONS_PER_SHARD <= self.dividing.running() {
+            if SPLITS_PER_SHARD <= self.splitting.running() {
                 return;
             }
             let group = &self.groups[slot];
             if !group.is_serving() {
                 continue;
             }
-            let is_due = self.machine.divisions.range(group.id).doublings + 1 == doublings.ordered
-                && !self.dividing.is_proposed(slot)
+            let is_due = self.machine.splits.range(group.id).doublings + 1 == doublings.ordered
+                && !self.splitting.is_proposed(slot)
                 && !group.node.membership().is_joint();
             if is_due {
                 let index = group.node.status().last.next();
-                let divide = Divide { doubling: doublings.ordered };
-                self.propose_own(slot, Command::Divide(Box::new(divide)), now);
+                let split = Split { doubling: doublings.ordered };
+                self.propose_own(slot, Command::Split(Box::new(split)), now);
                 if self.groups[slot].node.status().last == index {
-                    self.dividing.proposed.insert(slot, index);
+                    self.splitting.proposed.insert(slot, index);
                     self.turn.next = Next::Again;
                 }
             }
         }
     }
 
-    /// Ends the divisions that are complete or have failed, and carries out what has waited for
+    /// Ends the splits that are complete or have failed, and carries out what has waited for
     /// them.
-    pub(crate) fn end_divisions(&mut self, now: Now) {
+    pub(crate) fn end_splits(&mut self, now: Now) {
         let (groups, own) = (&self.groups, self.options.cluster.own);
-        let before = self.dividing.running();
-        self.dividing
+        let before = self.splitting.running();
+        self.splitting
             .proposed
             .retain(|slot, index| groups[*slot].is_serving() && groups[*slot].applied().1 < *index);
-        self.dividing.campaigns.retain(|slot, until| {
+        self.splitting.campaigns.retain(|slot, until| {
             let group = &groups[*slot];
             let may_win = match group.node.status().leader {
                 Some(leader) if leader != own => false,
@@ -162,10 +162,10 @@ impl Shard {
             };
             may_win && !group.is_serving()
         });
-        let has_ended = self.dividing.running() < before;
+        let has_ended = self.splitting.running() < before;
         self.release_held(has_ended, now);
         if has_ended {
-            self.order_divisions(now);
+            self.order_splits(now);
         }
     }
 
@@ -189,7 +189,7 @@ impl Shard {
         // be lost.
         let is_first_time = of_parent.rejoined_at.is_some_and(|index| index < last.1);
         let (leads, parent) = (of_parent.node.status().role == Role::Leader, of_parent.id);
-        if let Some(log) = self.dividing.parked.remove(&slot) {
+        if let Some(log) = self.splitting.parked.remove(&slot) {
             self.unpark(slot, &start, log);
         } else {
             self.groups[slot].node.inherit(&start);
@@ -197,8 +197,8 @@ impl Shard {
                 self.ask_members_once(slot, None);
             }
         }
-        self.dividing.asked.remove(&slot);
-        self.dividing.last_begun = self.files.barrier();
+        self.splitting.asked.remove(&slot);
+        self.splitting.last_begun = self.files.barrier();
         let group = &mut self.groups[slot];
         group.note_begun();
         group.note_installed(&start);
@@ -210,12 +210,12 @@ impl Shard {
         }
         if was_serving || group.node.membership().voters == [self.options.cluster.own] {
             let until = now.monotonic + self.options.cluster.timing.election_micros();
-            self.dividing.campaigns.insert(slot, until);
+            self.splitting.campaigns.insert(slot, until);
         }
-        self.tails.divide_watches(parent, HashRange { group: child, doublings });
-        self.queries.lists.divide(parent, child);
+        self.tails.split_watches(parent, HashRange { group: child, doublings });
+        self.queries.lists.split(parent, child);
         self.turn.notices.push_back(Notice::GroupChanged(parent));
-        for message in self.dividing.early.remove(&slot).unwrap_or_default().into_values() {
+        for message in self.splitting.early.remove(&slot).unwrap_or_default().into_values() {
             self.raft_message(slot, message);
         }
         self.wake(slot);
@@ -239,19 +239,20 @@ impl Shard {
         self.log_reads.add(slot, group);
         let (placement, id) = (self.options.placement, group.id);
         for doubling in placement.made_by(id) + 1..=placement.doublings_max() {
-            self.resume_division(self.slot_of(placement.child(id, doubling)));
+            self.resume_split(self.slot_of(placement.child(id, doubling)));
         }
     }
 
     /// Commits the entries that made the groups whose entries are parked. A group's records prove
     /// that its parent's entry was committed, so no leader is needed for that.
-    pub(crate) fn resume_divisions(&mut self) {
-        let parked: Vec<usize> = self.dividing.parked.keys().copied().collect();
-        parked.into_iter().for_each(|slot| self.resume_division(slot));
+    pub(crate) fn resume_splits(&mut self) {
+        let parked: Vec<usize> = self.splitting.parked.keys().copied().collect();
+        parked.into_iter().for_each(|slot| self.resume_split(slot));
     }
 
-    fn resume_division(&mut self, child: usize) {
-        let Some(first) = self.dividing.parked.get(&child).and_then(|it| it.entries.first()) else {
+    fn resume_split(&mut self, child: usize) {
+        let Some(first) = self.splitting.parked.get(&child).and_then(|it| it.entries.first())
+        else {
             return;
         };
         let Some(parent) = self.options.placement.parent(self.groups[child].id) else { return };
@@ -263,23 +264,22 @@ impl Shard {
         }
     }
 
-    /// Whether a group's entries are parked, and its ancestor here has skipped the division.
+    /// Whether a group's entries are parked, and its ancestor here has skipped the split.
     fn is_detached(&self, slot: usize) -> bool {
-        let (divisions, group) = (&self.machine.divisions, self.groups[slot].id);
-        self.dividing.is_parked(slot)
-            && divisions.home_of_slot(group.0) != divisions.nearest(group.0)
+        let (splits, group) = (&self.machine.splits, self.groups[slot].id);
+        self.splitting.is_parked(slot) && splits.home_of_slot(group.0) != splits.nearest(group.0)
     }
 
     /// Whether a group may take a snapshot that ends at this entry or later.
     pub(crate) fn accepts_snapshot(&self, slot: usize, last: (Term, Index)) -> bool {
-        let parked = self.dividing.parked.get(&slot).and_then(|log| log.entries.last());
+        let parked = self.splitting.parked.get(&slot).and_then(|log| log.entries.last());
         parked.is_none_or(|entry| self.is_detached(slot) && entry.position() <= last)
     }
 
     /// Has the leaders of detached children contact this node, even if they are quiet or have
     /// removed it. The entries of such a child keep the log from being recycled.
     pub(crate) fn ask_for_detached(&mut self) {
-        let parked = self.dividing.parked.keys().copied();
+        let parked = self.splitting.parked.keys().copied();
         for slot in parked.filter(|slot| self.is_detached(*slot)).collect::<Vec<_>>() {
             let linked: Vec<NodeId> = self.neighbours.linked().collect();
             self.groups[slot].node.ask_others_whether_member(&linked);
@@ -287,11 +287,11 @@ impl Shard {
         }
     }
 
-    /// Commits the division that a descendant's snapshot has proved. A leader with a gap sends no
+    /// Commits the split that a descendant's snapshot has proved. A leader with a gap sends no
     /// snapshot, so it could wait for ever for a quorum that needs one.
     pub(crate) fn close_gap(&mut self, slot: usize) {
         let group = &mut self.groups[slot];
-        if let Some(entry) = self.machine.divisions.next_division(group.id)
+        if let Some(entry) = self.machine.splits.next_split(group.id)
             && group.replica.is_running()
             && group.commit_known(entry)
         {
@@ -302,7 +302,7 @@ impl Shard {
     /// Has a group that did not exist at the start ask its members what this node may have lost,
     /// before it votes.
     fn ask_members_once(&mut self, slot: usize, contact: Option<NodeId>) {
-        if self.dividing.asked.insert(slot) {
+        if self.splitting.asked.insert(slot) {
             let node = &mut self.groups[slot].node;
             node.begin_rejoin(Life(self.options.life), contact);
             if self.options.cluster.is_copy {
@@ -312,10 +312,10 @@ impl Shard {
     }
 
     /// Handles a message for a group that does not exist on this node.
-    pub(crate) fn message_before_division(&mut self, slot: usize, message: Message) {
+    pub(crate) fn message_before_split(&mut self, slot: usize, message: Message) {
         let group = self.groups[slot].id;
         let is_question = matches!(message.body, Body::Rejoin { .. } | Body::RejoinReply { .. });
-        if self.dividing.is_parked(slot) {
+        if self.splitting.is_parked(slot) {
             // The empty node knows nothing of the entries that this one has acknowledged.
             if self.is_detached(slot)
                 && matches!(message.body, Body::Append { .. } | Body::Quiesce { .. })
@@ -324,9 +324,9 @@ impl Shard {
             }
         } else if is_question {
             self.raft_message(slot, message);
-        } else if self.is_about_to_divide(group) {
+        } else if self.is_about_to_split(group) {
             // An answer now would make a leader send a snapshot, or delay an election.
-            let early = self.dividing.early.entry(slot).or_default();
+            let early = self.splitting.early.entry(slot).or_default();
             if early.len() < EARLY_MESSAGES_PER_GROUP && message.bytes() <= SMALL_MESSAGE_BYTES {
                 early.insert(message.from, message);
             }
@@ -345,12 +345,12 @@ impl Shard {
     }
 
     /// Whether the ancestor that has a group's sessions here follows a leader, and so will come to
-    /// the division.
-    fn is_about_to_divide(&self, group: GroupId) -> bool {
-        let divisions = &self.machine.divisions;
-        let nearest = divisions.nearest(group.0);
+    /// the split.
+    fn is_about_to_split(&self, group: GroupId) -> bool {
+        let splits = &self.machine.splits;
+        let nearest = splits.nearest(group.0);
         let ancestor = &self.groups[self.slot_of(nearest)];
-        divisions.home_of_slot(group.0) == nearest
+        splits.home_of_slot(group.0) == nearest
             && ancestor.is_hosted(self.options.cluster.own)
             && ancestor.node.status().leader.is_some()
     }
@@ -365,23 +365,23 @@ impl Shard {
         skips_entries: bool,
         now: Now,
     ) {
-        let (group, divisions) = (self.groups[slot].id, &self.machine.divisions);
-        if !divisions.exists(group) {
-            let ancestor = divisions.nearest(group.0);
+        let (group, splits) = (self.groups[slot].id, &self.machine.splits);
+        if !splits.exists(group) {
+            let ancestor = splits.nearest(group.0);
             self.drop_exports(self.slot_of(ancestor), now);
             self.tails.end_watches(ancestor);
             self.turn.notices.push_back(Notice::GroupChanged(ancestor));
             self.groups[slot].note_begun();
             self.ask_members_once(slot, None);
-            self.dividing.asked.remove(&slot);
-            self.dividing.early.remove(&slot);
-            self.dividing.parked.remove(&slot);
+            self.splitting.asked.remove(&slot);
+            self.splitting.early.remove(&slot);
+            self.splitting.parked.remove(&slot);
         }
         self.machine.take_range(group, lineage, skips_entries);
-        self.grow(self.machine.divisions.most());
+        self.grow(self.machine.splits.most());
     }
 }
 
-/// Bytes of a message that is kept until a division is applied. Votes and a new leader's first
+/// Bytes of a message that is kept until a split is applied. Votes and a new leader's first
 /// append fit.
 const SMALL_MESSAGE_BYTES: usize = 4096;
