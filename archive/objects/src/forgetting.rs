@@ -1,6 +1,6 @@
 //! The steps of a deletion in any archive, and the undoing of writes that came after them.
 
-use model::archived::Forget;
+use model::archived::EraseStep;
 use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
 use model::redaction::TextStep;
@@ -12,15 +12,15 @@ use crate::store::{ArchiveError, ArchiveResult, Store};
 
 /// Marks a deleted life, and then erases it. A writer writes, and then looks for the mark, so one
 /// of the two always sees the other. For a redaction it does the same with some events.
-pub async fn forget(store: &impl Store, life: &NumberedLife, what: Forget) -> ArchiveResult<()> {
+pub async fn forget(store: &impl Store, life: &NumberedLife, what: EraseStep) -> ArchiveResult<()> {
     let (deleted_at, is_erasable) = match what {
-        Forget::Writes | Forget::Text { step: TextStep::Writes, .. } => return Ok(()),
-        Forget::Text { redactions, .. } => {
+        EraseStep::Writes | EraseStep::Text { step: TextStep::Writes, .. } => return Ok(()),
+        EraseStep::Text { redactions, .. } => {
             return redacting::redact(store, life, &redactions).await;
         }
-        Forget::Mark { deleted_at, .. } => (Some(deleted_at), false),
-        Forget::Objects { deleted_at, .. } => (Some(deleted_at), true),
-        Forget::All { deleted_at, .. } => (deleted_at, true),
+        EraseStep::Mark { deleted_at, .. } => (Some(deleted_at), false),
+        EraseStep::Objects { deleted_at, .. } => (Some(deleted_at), true),
+        EraseStep::All { deleted_at, .. } => (deleted_at, true),
     };
     if let Some(deleted_at) = deleted_at {
         store.mark_deleted(&DeletionMark { life: life.clone(), deleted_at, is_erasable }).await?;

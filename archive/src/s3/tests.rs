@@ -5,7 +5,7 @@ use std::thread;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use model::api::SessionRow;
-use model::archived::Forget;
+use model::archived::EraseStep;
 use model::command::Principal;
 use model::config::{Adapter, ArchiveSettings, Environment};
 use model::ending::NumberedLife;
@@ -199,7 +199,7 @@ fn put_session(archiver: &Archiver, row: SessionRow) -> ArchiveResult<()> {
 
 fn erase(archiver: &Archiver, row: &SessionRow) {
     let (life, archive) = (NumberedLife::of(row, 0), archiver.status().id.unwrap());
-    let what = Forget::All { archive, deleted_at: None, waited_micros: 0 };
+    let what = EraseStep::All { archive, deleted_at: None, waited_micros: 0 };
     assert_eq!(perform(archiver, async move |it| it.forget(&life, &what).await), Ok(()));
 }
 

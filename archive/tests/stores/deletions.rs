@@ -2,7 +2,7 @@
 
 use archive::{ArchiveError, RecordDocument};
 use model::api::SessionRow;
-use model::archived::Forget;
+use model::archived::EraseStep;
 use model::ids::{Micros, Seq};
 
 use crate::place::{
@@ -89,7 +89,7 @@ fn events_that_forks_need_are_hidden_and_kept(place: &TestArchive) {
     let (leader, row) = (place.open(), row("base"));
     let archive = leader.write(&row, 1, &events(1, 3)).0;
     let mark = || {
-        let what = Forget::Mark { archive, deleted_at: DELETED_AT };
+        let what = EraseStep::Mark { archive, deleted_at: DELETED_AT };
         assert_eq!(leader.forget(life(&row), what), Ok(()));
     };
     mark();
@@ -115,7 +115,7 @@ fn a_mark_goes_after_thirty_days(place: &TestArchive) {
 fn an_erasure_without_a_mark_lets_the_life_return(place: &TestArchive) {
     let (leader, row) = (place.open(), row("chat"));
     let archive = leader.write(&row, 1, &events(1, 300)).0;
-    let what = Forget::All { archive, deleted_at: None, waited_micros: 0 };
+    let what = EraseStep::All { archive, deleted_at: None, waited_micros: 0 };
     assert_eq!(leader.forget(life(&row), what), Ok(()));
     assert_eq!(place.browse().all_deletions(), Ok(Vec::new()));
     assert_eq!(place.browse().bounds(&row.id), Ok(None));

@@ -1,7 +1,7 @@
 //! Only the cluster that owns an archive changes it.
 
 use archive::{ArchiveError, Ownership};
-use model::archived::Forget;
+use model::archived::EraseStep;
 
 use crate::place::{CLUSTER, DELETED_AT, TestArchive, check, events, life, row, until, write};
 
@@ -16,7 +16,7 @@ fn another_cluster_only_reads_until_it_is_given_the_archive(place: &TestArchive)
     place.browse().give_to(CLUSTER, None).unwrap();
     let other = place.start(2);
     until("it is rejected", || other.status().ownership == Ownership::Rejected { owner: CLUSTER });
-    let what = Forget::Objects { archive, deleted_at: DELETED_AT };
+    let what = EraseStep::Objects { archive, deleted_at: DELETED_AT };
     let written = other.perform(write(&row, 4, &events(4, 6))).map(drop);
     for outcome in [written, other.forget(life(&crate::place::row("deleted")), what)] {
         assert!(matches!(outcome, Err(ArchiveError::NotOwner(_))), "{outcome:?}");

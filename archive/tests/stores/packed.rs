@@ -4,7 +4,7 @@ use archive::packed::part::{Part, State};
 use archive::{ArchiveError, ArchiveResult, Layout, Writer};
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
-use model::archived::{Forget, Point};
+use model::archived::{EraseStep, Point};
 use model::ids::{Micros, Seq};
 use objects::event::Line;
 use objects::session::SessionDocument;
@@ -125,7 +125,7 @@ fn an_erasure_waits_for_the_packs(place: &TestArchive) {
     assert_eq!(place.browse().sessions(None).unwrap().rows, std::slice::from_ref(&living));
     let finish = || {
         let (archive, deleted_at) = (client.archive(), Some(DELETED_AT));
-        let what = Forget::All { archive, deleted_at, waited_micros: 0 };
+        let what = EraseStep::All { archive, deleted_at, waited_micros: 0 };
         client.forget(life(&deleted), what)
     };
     assert!(matches!(finish(), Err(ArchiveError::PacksRemain(_))));

@@ -15,7 +15,7 @@ use archive::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use model::api::{Event, SessionRow};
-use model::archived::{Forget, Point};
+use model::archived::{EraseStep, Point};
 use model::command::Principal;
 use model::config::{ArchiveSettings, Environment};
 use model::ending::NumberedLife;
@@ -233,7 +233,7 @@ impl Client {
         })
     }
 
-    pub(crate) fn forget(&self, life: NumberedLife, what: Forget) -> ArchiveResult<()> {
+    pub(crate) fn forget(&self, life: NumberedLife, what: EraseStep) -> ArchiveResult<()> {
         self.perform(async move |worker| worker.forget(&life, &what).await)
     }
 
@@ -296,7 +296,7 @@ impl Client {
 
     /// Marks a life as deleted, and erases it.
     pub(crate) fn erase(&self, life: NumberedLife) {
-        let what = Forget::Objects { archive: self.archive(), deleted_at: DELETED_AT };
+        let what = EraseStep::Objects { archive: self.archive(), deleted_at: DELETED_AT };
         assert_eq!(self.forget(life, what), Ok(()));
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
 use model::api::Event;
-pub use model::archived::Forget;
+pub use model::archived::EraseStep;
 use model::archived::Point;
 use model::doubling::HashRange;
 use model::ending::NumberedLife;
@@ -184,8 +184,8 @@ pub enum DiskOp {
     /// Waits for all earlier removals; answered by [`Completion::RemovalsDone`].
     AwaitRemovals,
     /// Has the archiver write nothing more of a deleted session; answered by
-    /// [`Completion::ArchiveForgot`].
-    ArchiveForget(ArchiveForget),
+    /// [`Completion::ArchiveErased`].
+    ArchiveErase(ArchiveErase),
 }
 
 /// Blocks in a chunk whose sessions were deleted or have left the node. They are overwritten with
@@ -226,11 +226,11 @@ impl EraseBlocks {
 
 /// A deleted session that the archiver must forget.
 #[derive(Debug)]
-pub struct ArchiveForget {
+pub struct ArchiveErase {
     /// Identifies the request in its completion.
     pub number: u64,
     pub life: NumberedLife,
-    pub what: Forget,
+    pub what: EraseStep,
 }
 
 #[derive(Debug)]
@@ -344,7 +344,7 @@ pub enum Completion {
     /// The files whose removal was requested before [`DiskOp::AwaitRemovals`] are gone.
     RemovalsDone,
     /// The archiver has forgotten a deleted session.
-    ArchiveForgot {
+    ArchiveErased {
         number: u64,
         /// Whether that is done. If not, it can be tried later.
         is_done: bool,

@@ -1,7 +1,7 @@
 //! The operations that change the sessions of an archive.
 
 use model::api::SessionRow;
-use model::archived::{Forget, Point};
+use model::archived::{EraseStep, Point};
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
@@ -73,5 +73,5 @@ pub trait Writer {
     async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>>;
 
     /// Takes a step in a deletion or a redaction.
-    async fn forget(&self, life: &NumberedLife, what: &Forget) -> ArchiveResult<()>;
+    async fn forget(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()>;
 }

@@ -1,6 +1,6 @@
 //! Deletion marks, late writers and checksums in the layout `v1`.
 
-use model::archived::Forget;
+use model::archived::EraseStep;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq};
 
@@ -15,7 +15,7 @@ const DELETED_AT: Micros = Micros(20_000_000);
 const DAY: u64 = 24 * 60 * 60 * 1_000_000;
 
 fn delete(node: &Objects<Memory>, life: &NumberedLife) {
-    let what = Forget::Objects { archive: ArchiveId(7), deleted_at: DELETED_AT };
+    let what = EraseStep::Objects { archive: ArchiveId(7), deleted_at: DELETED_AT };
     done(forget(node, life, what)).unwrap();
 }
 
@@ -64,7 +64,7 @@ fn a_mark_keeps_events_that_forks_need_and_goes_after_thirty_days() {
     let bucket = Memory::default();
     let (node, (life, row)) = (bucket.node(), session("a", 10));
     done(node.write(&life, &row, &lines(&life, 1, 5, "shared"))).unwrap();
-    let what = Forget::Mark { archive: ArchiveId(7), deleted_at: DELETED_AT };
+    let what = EraseStep::Mark { archive: ArchiveId(7), deleted_at: DELETED_AT };
     done(forget(&node, &life, what)).unwrap();
     let sweep = |days| done(node.sweep(Micros(DELETED_AT.0 + days * DAY), None)).unwrap();
     sweep(31);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived, UnarchivedPage, UnarchivedRow};
-use model::archived::{Forget, PackedMark, PackedProgress, Point};
+use model::archived::{EraseStep, PackedMark, PackedProgress, Point};
 use model::ask::{Ask, Query, What};
 use model::context::Kind;
 use model::ending::{LifeMark, NumberedLife};
@@ -108,7 +108,7 @@ impl Node {
 
     fn delete(&self, id: &str) {
         self.sessions.borrow_mut().remove(life(id).session());
-        let what = Forget::Objects { archive: ARCHIVE, deleted_at: self.wall() };
+        let what = EraseStep::Objects { archive: ARCHIVE, deleted_at: self.wall() };
         done(forget(&self.objects, &life(id), what)).unwrap();
     }
 
@@ -782,7 +782,7 @@ fn a_late_writer_leaves_no_redacted_text() {
         let redaction = node.redact("a", 1, 5);
         done(redacting::redact(&node.objects, &life("a"), &[redaction])).unwrap();
         if is_member {
-            let what = Forget::Text { redactions: vec![redaction], step: TextStep::Writes };
+            let what = EraseStep::Text { redactions: vec![redaction], step: TextStep::Writes };
             done(late.worker.forget(&life("a"), &what)).unwrap();
         }
         for seconds in [5, 2 * MINUTE] {

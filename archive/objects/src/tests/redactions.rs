@@ -1,6 +1,6 @@
 //! Redactions in the layout `v1`.
 
-use model::archived::Forget;
+use model::archived::EraseStep;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq};
 use model::redaction::Redaction;
@@ -102,7 +102,8 @@ fn a_mark_spares_younger_events_and_outlasts_the_deletion_by_thirty_days() {
     done(redacting::sweep(&node, AT, None)).unwrap();
     assert_eq!((bucket.with_text("secret").len(), bucket.with_text("new").len()), (0, 1));
 
-    done(forget(&node, &life, Forget::Objects { archive: ArchiveId(7), deleted_at: AT })).unwrap();
+    done(forget(&node, &life, EraseStep::Objects { archive: ArchiveId(7), deleted_at: AT }))
+        .unwrap();
     for (days, marks) in [(29, 1), (31, 0)] {
         done(redacting::sweep(&node, Micros(AT.0 + days * DAY), None)).unwrap();
         assert_eq!(bucket.keys(keys::REDACTIONS).len(), marks);

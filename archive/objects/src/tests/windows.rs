@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{FutureExt, join};
-use model::archived::{Forget, Point};
+use model::archived::{EraseStep, Point};
 use model::config::ReadCacheSettings;
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
@@ -125,7 +125,7 @@ fn a_slow_store_gets_no_window() {
 #[test]
 fn a_deletion_during_a_read_leaves_nothing_in_the_cache() {
     let chat = Chat::in_v1(2, "token");
-    let deletion = async { chat.worker.forget(&life(), &Forget::Writes).await };
+    let deletion = async { chat.worker.forget(&life(), &EraseStep::Writes).await };
     chat.round_trips(join(chat.read(1, 256), deletion));
     assert_eq!(chat.round_trips(chat.read(1, 1)), 2);
 }

@@ -77,7 +77,7 @@ pub struct Attach {
 /// A step in forgetting a deleted session, or redacted text. Each step also stops the archiver's
 /// writes of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Forget {
+pub enum EraseStep {
     /// Leaves archives as they are.
     Writes,
     /// Writes the deletion mark. The objects stay, since events are still being copied for forks.
@@ -98,15 +98,15 @@ pub enum Forget {
     Text { redactions: Vec<Redaction>, step: TextStep },
 }
 
-impl Forget {
+impl EraseStep {
     /// The archive that the step changes.
     pub fn archive(&self) -> Option<ArchiveId> {
         match *self {
-            Forget::Writes => None,
-            Forget::Text { step, .. } => step.archive(),
-            Forget::Mark { archive, .. }
-            | Forget::Objects { archive, .. }
-            | Forget::All { archive, .. } => Some(archive),
+            EraseStep::Writes => None,
+            EraseStep::Text { step, .. } => step.archive(),
+            EraseStep::Mark { archive, .. }
+            | EraseStep::Objects { archive, .. }
+            | EraseStep::All { archive, .. } => Some(archive),
         }
     }
 }

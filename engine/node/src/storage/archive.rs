@@ -4,7 +4,7 @@ use std::fmt;
 use std::future::ready;
 use std::pin::Pin;
 
-use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion};
+use shard::effect::{ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion};
 
 pub type PendingCompletion = Pin<Box<dyn Future<Output = Completion>>>;
 
@@ -17,7 +17,7 @@ pub trait Archive: fmt::Debug + Send + Sync {
     fn compare(&self, ask: ArchiveCompare) -> PendingCompletion;
 
     /// Takes a step in a deletion or a redaction.
-    fn forget(&self, ask: ArchiveForget) -> PendingCompletion;
+    fn forget(&self, ask: ArchiveErase) -> PendingCompletion;
 }
 
 #[derive(Debug)]
@@ -36,8 +36,8 @@ impl Archive for NoArchive {
     }
 
     /// Without an archiver nothing is written, and nothing can be deleted.
-    fn forget(&self, ask: ArchiveForget) -> PendingCompletion {
+    fn forget(&self, ask: ArchiveErase) -> PendingCompletion {
         let is_done = ask.what.archive().is_none();
-        Box::pin(ready(Completion::ArchiveForgot { number: ask.number, is_done }))
+        Box::pin(ready(Completion::ArchiveErased { number: ask.number, is_done }))
     }
 }

@@ -351,7 +351,7 @@ impl Disk for ShardDisk {
             // Not counted as jobs: a stopping node need not wait for them.
             DiskOp::ArchiveRead(ask) => return self.deliver(self.0.archive.read(ask)),
             DiskOp::ArchiveCompare(ask) => return self.deliver(self.0.archive.compare(ask)),
-            DiskOp::ArchiveForget(ask) => return self.deliver(self.0.archive.forget(ask)),
+            DiskOp::ArchiveErase(ask) => return self.deliver(self.0.archive.forget(ask)),
             DiskOp::EraseBlocks(blocks) => Work::Erase(Box::new(blocks)),
             DiskOp::AwaitRemovals => Work::Barrier(Arc::default()),
         };

@@ -96,7 +96,7 @@ pub(crate) enum Notice {
     BlocksErased(FileName, Result<u64, EraseError>),
     RemovalsDone,
     Compared(u64, Compared),
-    ArchiveForgot {
+    ArchiveErased {
         number: u64,
         is_done: bool,
     },

@@ -18,8 +18,8 @@ use crate::cluster::Cluster;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{
     ArchiveCompare, ArchiveRead, Clients, Compared, Completion, Disk, DiskOp, Effect, EraseError,
-    FileName, Forget, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket, ToShard,
-    perform,
+    EraseStep, FileName, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket,
+    ToShard, perform,
 };
 use crate::files::chunk::erase_blocks;
 use crate::shard::{Options, Shard};
@@ -72,7 +72,7 @@ pub(super) struct FakeDisk {
     pub(super) archive: Option<FakeArchive>,
     pub(super) archive_is_away: bool,
     /// What the archiver was asked to forget.
-    pub(super) forgets: Vec<(NumberedLife, Forget)>,
+    pub(super) forgets: Vec<(NumberedLife, EraseStep)>,
     /// Sessions that the archive still has in packs.
     pub(super) in_packs: BTreeSet<SessionId>,
 }
@@ -277,14 +277,14 @@ impl Disk for FakeDisk {
                 }
                 done
             }
-            DiskOp::ArchiveForget(ask) => {
-                let is_request = |it: &&Completion| matches!(it, Completion::ArchiveForgot { .. });
+            DiskOp::ArchiveErase(ask) => {
+                let is_request = |it: &&Completion| matches!(it, Completion::ArchiveErased { .. });
                 let waiting = self.done.iter().filter(is_request).count();
-                let waits = matches!(ask.what, Forget::All { .. })
+                let waits = matches!(ask.what, EraseStep::All { .. })
                     && self.in_packs.contains(ask.life.session());
                 let is_done = waiting < ARCHIVER_QUEUE && !self.archive_is_away && !waits;
                 self.forgets.push((ask.life, ask.what));
-                Completion::ArchiveForgot { number: ask.number, is_done }
+                Completion::ArchiveErased { number: ask.number, is_done }
             }
             DiskOp::FileRemove { file } => {
                 self.files.remove(&file);

@@ -5,7 +5,7 @@ use model::ids::SessionId;
 use model::reconcile::KnownSession;
 use net::{ArchiveLookup, Lookup, MarkedLife, MarkedRange};
 use node::storage::archive::{Archive, PendingCompletion};
-use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion};
+use shard::effect::{ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion};
 
 #[derive(Debug)]
 pub(crate) struct ArchiveAccess(pub(crate) Archiver);
@@ -40,10 +40,10 @@ impl Archive for ArchiveAccess {
         })
     }
 
-    fn forget(&self, ask: ArchiveForget) -> PendingCompletion {
-        let ArchiveForget { number, life, what } = ask;
+    fn forget(&self, ask: ArchiveErase) -> PendingCompletion {
+        let ArchiveErase { number, life, what } = ask;
         let step = self.0.call(0, async move |worker| worker.forget(&life, &what).await);
-        Box::pin(async move { Completion::ArchiveForgot { number, is_done: step.await.is_ok() } })
+        Box::pin(async move { Completion::ArchiveErased { number, is_done: step.await.is_ok() } })
     }
 }
 

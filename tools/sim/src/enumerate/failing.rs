@@ -44,7 +44,7 @@ impl Operation {
             DiskOp::FileRead { .. } => Operation::FileRead,
             DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
-            | DiskOp::ArchiveForget(_)
+            | DiskOp::ArchiveErase(_)
             | DiskOp::AwaitRemovals
             | DiskOp::EraseBlocks(_) => {
                 unreachable!("nothing leaves the disk without an archive")

@@ -33,7 +33,7 @@ impl Files {
             | DiskOp::Reserve { .. }
             | DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
-            | DiskOp::ArchiveForget(_)
+            | DiskOp::ArchiveErase(_)
             | DiskOp::AwaitRemovals
             | DiskOp::EraseBlocks(_) => {}
         }
@@ -131,7 +131,7 @@ impl Store {
             }
             DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
-            | DiskOp::ArchiveForget(_)
+            | DiskOp::ArchiveErase(_)
             | DiskOp::AwaitRemovals
             | DiskOp::EraseBlocks(_) => {
                 unreachable!("nothing leaves the disk without an archive")

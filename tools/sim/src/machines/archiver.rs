@@ -20,7 +20,7 @@ use objects::archiver::{StatusBoard, Worker, WorkerSettings, Writer};
 use objects::ownership::{Holder, NodeDirectory};
 use objects::packed::copier::Pace;
 use objects::store::{ArchiveError, Layout};
-use shard::effect::{ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion};
+use shard::effect::{ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion};
 
 use crate::base::queue::MILLI;
 use crate::machines::rival::{CLUSTER, Contest};
@@ -172,10 +172,10 @@ impl Archiver {
         self.complete(shard, Completion::ArchiveCompared { number, outcome });
     }
 
-    pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveForget) {
-        let ArchiveForget { number, life, what } = ask;
+    pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveErase) {
+        let ArchiveErase { number, life, what } = ask;
         let is_done = Writer::forget(&*self, &life, &what).await.is_ok();
-        self.complete(shard, Completion::ArchiveForgot { number, is_done });
+        self.complete(shard, Completion::ArchiveErased { number, is_done });
     }
 
     fn complete(&self, shard: u32, completion: Completion) {

@@ -18,7 +18,7 @@ use model::limits::BLOCK_BYTES;
 use shard::chunk::erase_blocks;
 use shard::chunk::{TRAILER_BYTES, read_trailer};
 use shard::effect::{
-    ArchiveCompare, ArchiveForget, ArchiveRead, Compared, Completion, DiskOp, EraseError, FileName,
+    ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion, DiskOp, EraseError, FileName,
     LogWrite, NoSpace, SegmentNumber,
 };
 
@@ -290,8 +290,8 @@ impl Disk {
             DiskOp::ArchiveCompare(ArchiveCompare { number, .. }) => {
                 Completion::ArchiveCompared { number, outcome: Compared::Unavailable }
             }
-            DiskOp::ArchiveForget(ArchiveForget { number, what, .. }) => {
-                Completion::ArchiveForgot { number, is_done: what.archive().is_none() }
+            DiskOp::ArchiveErase(ArchiveErase { number, what, .. }) => {
+                Completion::ArchiveErased { number, is_done: what.archive().is_none() }
             }
             DiskOp::AwaitRemovals => Completion::RemovalsDone,
             DiskOp::EraseBlocks(blocks) => {

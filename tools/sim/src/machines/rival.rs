@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use model::api::SessionRow;
-use model::archived::{Forget, Point};
+use model::archived::{EraseStep, Point};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 use objects::event::Line;
@@ -227,7 +227,7 @@ impl Rival {
             }
         }
         self.reach(Reached::StrayReusedId);
-        let what = Forget::Objects { archive: identity.id, deleted_at: at };
+        let what = EraseStep::Objects { archive: identity.id, deleted_at: at };
         while forgetting::forget(&self.objects, &life, what.clone()).await.is_err() {
             self.desk.rest(50 * MILLI).await;
         }

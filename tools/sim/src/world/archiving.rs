@@ -77,7 +77,7 @@ impl World {
                 process.tasks.begin(archiver.read(shard, ask));
             }
             DiskOp::ArchiveCompare(ask) => process.tasks.begin(archiver.compare(shard, ask)),
-            DiskOp::ArchiveForget(ask) => process.tasks.begin(archiver.forget(shard, ask)),
+            DiskOp::ArchiveErase(ask) => process.tasks.begin(archiver.forget(shard, ask)),
             op => return Some(op),
         }
         self.go_on(node);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use model::api::{EventsPage, UnarchivedRow};
-use model::archived::{Forget, Point, whole_objects};
+use model::archived::{EraseStep, Point, whole_objects};
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq};
 use model::limits::ARCHIVE_PART_BYTES;
@@ -65,7 +65,7 @@ impl<H: Host> Reconciler<'_, H> {
         if !(is_needed || depth == Depth::Full) || self.serves(archive, life).await? {
             return Ok(false);
         }
-        let what = Forget::Objects { archive, deleted_at };
+        let what = EraseStep::Objects { archive, deleted_at };
         self.change(async || self.host.writer().forget(life, &what).await).await.map(|_| is_needed)
     }
 
@@ -162,7 +162,7 @@ impl<H: Host> Reconciler<'_, H> {
         let at = session.row.updated_at;
         redactions.extend(unmarked.iter().map(|(from, to)| Redaction { from, to, at }));
         if !unmarked.is_empty() || depth == Depth::Full {
-            let what = Forget::Text { redactions, step: TextStep::Objects { archive } };
+            let what = EraseStep::Text { redactions, step: TextStep::Objects { archive } };
             self.change(async || self.host.writer().forget(&life, &what).await).await?;
         }
         Ok(!unmarked.is_empty())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::archived::Forget;
+use model::archived::EraseStep;
 use model::ending::NumberedLife;
 use model::redaction::{Redaction, TextStep};
 
@@ -17,10 +17,11 @@ use crate::{forgetting, redacting};
 impl<S: Backend, C: Clock> Worker<S, C> {
     /// Refuses all later writes of a deleted session, after those that have begun, and then takes a
     /// step of its deletion.
-    pub(super) async fn delete(&self, life: &NumberedLife, what: &Forget) -> ArchiveResult<()> {
+    pub(super) async fn delete(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
         let asked = self.clock.now();
         let _turn = self.turn(life.session()).read().await;
-        if self.deleted.borrow_mut().add(life.clone(), self.clock.now()) || *what == Forget::Writes
+        if self.deleted.borrow_mut().add(life.clone(), self.clock.now())
+            || *what == EraseStep::Writes
         {
             drop(self.packing.write().await);
             self.cache.borrow_mut().forget(life);
@@ -28,7 +29,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         }
         let Some(archive) = what.archive() else { return Ok(()) };
         self.check_archive(Some(archive)).await?;
-        if let Forget::All { waited_micros, deleted_at: Some(_), .. } = *what {
+        if let EraseStep::All { waited_micros, deleted_at: Some(_), .. } = *what {
             // This node may not know yet that another one writes packs.
             let moment = asked.saturating_sub(Duration::from_micros(waited_micros));
             if !self.are_packs_gone(moment).await? {

@@ -2,7 +2,7 @@
 //! that it has redacted. A write that a mark or a receipt may rely on counts as a change.
 
 use model::api::SessionRow;
-use model::archived::{Forget, Point};
+use model::archived::{EraseStep, Point};
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
@@ -157,9 +157,9 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         self.as_writer(ArchiveOperation::Cleanup, sweep).await
     }
 
-    async fn forget(&self, life: &NumberedLife, what: &Forget) -> ArchiveResult<()> {
+    async fn forget(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
         match what {
-            Forget::Text { redactions, step } => self.redact(life, redactions, *step).await?,
+            EraseStep::Text { redactions, step } => self.redact(life, redactions, *step).await?,
             _ => self.delete(life, what).await?,
         }
         if what.archive().is_some() {

@@ -2,7 +2,7 @@
 
 use model::ending::NumberedLife;
 
-use crate::effect::{ArchiveForget, DiskOp, Forget};
+use crate::effect::{ArchiveErase, DiskOp, EraseStep};
 use crate::files::block_reads::Reads;
 
 /// Sessions that the archiver forgets at the same time for one job. Its queue also serves reads and
@@ -10,13 +10,13 @@ use crate::files::block_reads::Reads;
 pub(crate) const ARCHIVER_REQUESTS: usize = 256;
 
 /// Sends a request to the archiver, and returns its number.
-pub(crate) fn request_forget(
+pub(crate) fn request_erase_step(
     reads: &mut Reads,
     life: NumberedLife,
-    what: Forget,
+    what: EraseStep,
     ops: &mut Vec<DiskOp>,
 ) -> u64 {
     let number = reads.take_number();
-    ops.push(DiskOp::ArchiveForget(ArchiveForget { number, life, what }));
+    ops.push(DiskOp::ArchiveErase(ArchiveErase { number, life, what }));
     number
 }

@@ -76,8 +76,8 @@ impl Shard {
                 self.turn.notices.push_back(Notice::BlocksErased(file, erased));
             }
             Completion::RemovalsDone => self.turn.notices.push_back(Notice::RemovalsDone),
-            Completion::ArchiveForgot { number, is_done } => {
-                self.turn.notices.push_back(Notice::ArchiveForgot { number, is_done });
+            Completion::ArchiveErased { number, is_done } => {
+                self.turn.notices.push_back(Notice::ArchiveErased { number, is_done });
             }
         }
     }

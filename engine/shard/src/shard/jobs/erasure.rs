@@ -42,13 +42,13 @@ use self::rewriting::Redacted;
 use self::selection::{IDS_PER_RECORD, Selection};
 use super::{Next, Notice, Offered};
 use crate::effect::{
-    BatchNumber, DiskOp, EraseBlocks, EraseError, Facts, FileName, Forget, SegmentNumber,
+    BatchNumber, DiskOp, EraseBlocks, EraseError, EraseStep, Facts, FileName, SegmentNumber,
 };
 use crate::files::block_reads::Reads;
 use crate::files::file_set::locks::{Lock, Token};
 use crate::files::file_set::{Barrier, FileSet};
 use crate::shard::Options;
-use crate::shard::disk::archiver::{ARCHIVER_REQUESTS, request_forget};
+use crate::shard::disk::archiver::{ARCHIVER_REQUESTS, request_erase_step};
 use crate::shard::groups::group::Group;
 use crate::shard::peers::snapshot_export::Exports;
 use crate::state::machine::Machine;
@@ -97,7 +97,7 @@ struct Pass {
     /// The living sessions among them that have redacted text.
     redacted: Vec<Redacted>,
     /// Sessions and text that the archiver has yet to forget.
-    to_forget: Vec<(NumberedLife, Forget)>,
+    to_forget: Vec<(NumberedLife, EraseStep)>,
     /// The numbers of requests that it has not answered.
     asked: BTreeSet<u64>,
     /// The batch that makes the deletions durable.
@@ -218,7 +218,7 @@ impl Erasure {
                 assert_eq!(pass.step, Step::Removals, "the pass waits for them");
                 pass.step = Step::Archiver;
             }
-            Notice::ArchiveForgot { number, is_done } if pass.asked.remove(&number) => {
+            Notice::ArchiveErased { number, is_done } if pass.asked.remove(&number) => {
                 if !is_done {
                     // The next pass asks again.
                     self.take_pass(parts);
@@ -574,7 +574,7 @@ impl Pass {
             && self.asked.len() < ARCHIVER_REQUESTS
             && let Some((life, what)) = self.to_forget.pop()
         {
-            self.asked.insert(request_forget(parts.reads, life, what, parts.ops));
+            self.asked.insert(request_erase_step(parts.reads, life, what, parts.ops));
         }
         if !self.asked.is_empty() {
             return Next::Idle;

@@ -18,10 +18,10 @@ use super::{Next, Notice, Offered, SOON_MICROS};
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
 use crate::cluster::peer::PeerMessage;
-use crate::effect::{DiskOp, Forget};
+use crate::effect::{DiskOp, EraseStep};
 use crate::files::block_reads::Reads;
 use crate::shard::Options;
-use crate::shard::disk::archiver::request_forget;
+use crate::shard::disk::archiver::request_erase_step;
 use crate::shard::groups::group::Group;
 use crate::state::ending::deletions::{InArchive, Key};
 use crate::state::machine::Machine;
@@ -142,7 +142,7 @@ impl Receipts {
 
     pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, now: Now) -> Offered {
         match notice {
-            Notice::ArchiveForgot { number, is_done } => self.end_step(parts, number, is_done, now),
+            Notice::ArchiveErased { number, is_done } => self.end_step(parts, number, is_done, now),
             // Some of its deletions go to another group. The leaders begin again.
             Notice::GroupChanged(group) => {
                 self.emptied.retain(|key| key.0 != group);
@@ -199,20 +199,22 @@ impl Receipts {
         group: GroupId,
         subject: Subject,
         life: NumberedLife,
-        what: Forget,
+        what: EraseStep,
     ) {
         assert!(parts.group(group).is_serving(), "only a leader erases in the archive");
         let archive = what.archive().expect("a leader's step changes an archive");
         let step = match what {
-            Forget::All { .. } | Forget::Text { step: TextStep::All { .. }, .. } => Step::Empty,
+            EraseStep::All { .. } | EraseStep::Text { step: TextStep::All { .. }, .. } => {
+                Step::Empty
+            }
             _ => Step::Remove,
         };
         #[cfg(feature = "sabotage")]
         let what = match (&subject, parts.options.sabotage) {
-            (Subject::Deletion(_), Some(Sabotage::KeepDeletedObjects)) => Forget::Writes,
+            (Subject::Deletion(_), Some(Sabotage::KeepDeletedObjects)) => EraseStep::Writes,
             _ => what,
         };
-        let number = request_forget(parts.reads, life, what, parts.ops);
+        let number = request_erase_step(parts.reads, life, what, parts.ops);
         self.requests.insert(number, (subject, step, archive));
     }
 

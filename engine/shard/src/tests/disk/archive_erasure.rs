@@ -9,7 +9,7 @@ use model::history::RestoreStep;
 use model::ids::ArchiveId;
 use model::limits::ERASURES_IN_ARCHIVE;
 
-use crate::effect::Forget;
+use crate::effect::EraseStep;
 use crate::tests::state::ending::delete;
 use crate::tests::state::records::{ARCHIVE, attachment, restore};
 use crate::tests::state::restore::part;
@@ -48,10 +48,10 @@ fn awaited(world: &mut World, name: &str) -> Option<Vec<Holder>> {
 fn steps(world: &World, name: &str) -> Vec<(&'static str, bool)> {
     let asked = world.disk.forgets.iter().filter(|(life, _)| *life.session() == id(name));
     let steps = asked.filter_map(|(_, what)| match what {
-        Forget::Writes | Forget::Text { .. } => None,
-        Forget::Mark { .. } => Some(("mark", true)),
-        Forget::Objects { .. } => Some(("objects", true)),
-        Forget::All { deleted_at, .. } => Some(("all", deleted_at.is_some())),
+        EraseStep::Writes | EraseStep::Text { .. } => None,
+        EraseStep::Mark { .. } => Some(("mark", true)),
+        EraseStep::Objects { .. } => Some(("objects", true)),
+        EraseStep::All { deleted_at, .. } => Some(("all", deleted_at.is_some())),
     });
     let mut steps: Vec<_> = steps.collect();
     steps.dedup();
@@ -72,7 +72,7 @@ fn the_next_life_is_archived_once_the_objects_are_removed() {
     assert_eq!(awaited(&mut world, "s"), Some(vec![Holder::Archive(ARCHIVE)]));
     assert_eq!(world.backlog(ARCHIVE).len(), 1);
     let last = world.disk.forgets.last().unwrap().1.clone();
-    assert!(matches!(last, Forget::All { waited_micros, .. } if 5 * SECOND < waited_micros));
+    assert!(matches!(last, EraseStep::All { waited_micros, .. } if 5 * SECOND < waited_micros));
     world.disk.in_packs.clear();
     assert_eq!(awaited(&mut world, "s"), None);
     assert_eq!(steps(&world, "s"), [("objects", true), ("all", true)]);
@@ -186,7 +186,7 @@ fn a_deletion_reaches_each_archive_when_that_is_configured() {
         assert_eq!(awaited(&mut world, "s"), None);
         assert_eq!(world.shard.erasure_obstacle(), None);
         for archive in [first, second] {
-            let is_it = |what| matches!(what, Forget::All { archive: it, .. } if it == archive);
+            let is_it = |what| matches!(what, EraseStep::All { archive: it, .. } if it == archive);
             assert!(world.disk.forgets.iter().any(|(_, what)| is_it(what.clone())));
         }
     }

@@ -8,7 +8,7 @@ use model::ids::{ArchiveId, Seq};
 use model::redaction::TextStep;
 
 use super::{EVENTS, SECOND, command, masked, on_disk, ranges, text, with_chat};
-use crate::effect::Forget;
+use crate::effect::EraseStep;
 use crate::tests::state::ending::delete;
 use crate::tests::state::records::{ARCHIVE, attachment, restore};
 use crate::tests::world::{World, append, create, id};
@@ -95,9 +95,9 @@ fn with_archive(mut world: World, archive: ArchiveId) -> World {
 /// The steps that the archiver was given, without repetitions.
 fn steps(world: &mut World) -> Vec<&'static str> {
     let steps = world.disk.forgets.drain(..).map(|(_, what)| match what {
-        Forget::Text { step: TextStep::Writes, .. } => "writes",
-        Forget::Text { step: TextStep::Objects { .. }, .. } => "objects",
-        Forget::Text { step: TextStep::All { .. }, .. } => "all",
+        EraseStep::Text { step: TextStep::Writes, .. } => "writes",
+        EraseStep::Text { step: TextStep::Objects { .. }, .. } => "objects",
+        EraseStep::Text { step: TextStep::All { .. }, .. } => "all",
         other => panic!("{other:?}"),
     });
     let mut steps: Vec<_> = steps.collect();

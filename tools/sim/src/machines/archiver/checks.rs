@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use model::api::SessionRow;
-use model::archived::{Forget, Point};
+use model::archived::{EraseStep, Point};
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
@@ -213,15 +213,15 @@ impl Writer for Archiver {
         self.as_owner(self.worker.sweep(now, after), Result::is_ok).await
     }
 
-    async fn forget(&self, life: &NumberedLife, what: &Forget) -> ArchiveResult<()> {
+    async fn forget(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
         let checks = &self.checks;
         let number = checks.begin();
-        let is_deletion = !matches!(what, Forget::Text { .. });
+        let is_deletion = !matches!(what, EraseStep::Text { .. });
         if is_deletion {
             checks.deleted.borrow_mut().entry(life.clone()).or_default();
         }
         // This step sends no request, so only the lock can make it wait.
-        if *what == Forget::Writes && checks.has_write_before(life, number) {
+        if *what == EraseStep::Writes && checks.has_write_before(life, number) {
             checks.races.set(checks.races.get() + 1);
         }
         let forget = self.worker.forget(life, what);

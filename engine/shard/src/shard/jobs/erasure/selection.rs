@@ -13,7 +13,7 @@ use model::redaction::{Ranges, TextStep};
 use raft::Index;
 
 use super::{Next, Parts, life_of};
-use crate::effect::Forget;
+use crate::effect::EraseStep;
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 
@@ -29,7 +29,7 @@ pub(super) struct Selection {
     /// The last selected entry of each group.
     pub(super) up_to: BTreeMap<GroupId, Index>,
     pub(super) sessions: Arc<BTreeSet<SessionId>>,
-    pub(super) to_forget: Vec<(NumberedLife, Forget)>,
+    pub(super) to_forget: Vec<(NumberedLife, EraseStep)>,
     /// Whether damage may hide some entries. The pass then reports nothing, and leaves redactions
     /// to a later one. It still frees the room that healing needs.
     pub(super) is_partial: bool,
@@ -79,7 +79,7 @@ impl Selection {
             for (_, key) in deletions.pending_of(group, from).take_while(|it| it.0 <= last) {
                 if parts.options.has_archive {
                     let record = deletions.get(key).expect("what is pending is there");
-                    self.to_forget.push((record.life(key), Forget::Writes));
+                    self.to_forget.push((record.life(key), EraseStep::Writes));
                 }
                 ids.push(key.1.clone());
             }
@@ -118,7 +118,7 @@ impl Selection {
                 let texts = texts.filter(|it| (from..=last).contains(&it.index));
                 let redactions: Vec<_> = texts.map(|it| it.redaction).collect();
                 ranges.insert(*slot, redactions.iter().map(|it| (it.from, it.to)).collect());
-                self.to_forget.push((life, Forget::Text { redactions, step: TextStep::Writes }));
+                self.to_forget.push((life, EraseStep::Text { redactions, step: TextStep::Writes }));
             }
         }
         ranges

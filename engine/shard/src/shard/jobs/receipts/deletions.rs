@@ -18,7 +18,7 @@ use model::limits::ERASURES_IN_ARCHIVE;
 use raft::{Index, Term};
 
 use super::{Check, Parts, Receipts, SOON_MICROS, Subject, VISITED_PER_CHECK};
-use crate::effect::Forget;
+use crate::effect::EraseStep;
 use crate::shard::disk::archiver::ARCHIVER_REQUESTS;
 use crate::state::ending::deletions::{Key, Record};
 use crate::state::forks::Role;
@@ -87,7 +87,7 @@ impl Receipts {
             if record.in_archive.removed != Some(archive)
                 && let Some(deleted_at) = mark_time(parts, &key, record)
             {
-                let what = Forget::Objects { archive, deleted_at };
+                let what = EraseStep::Objects { archive, deleted_at };
                 let life = record.life(&key);
                 self.request(parts, group, Subject::Deletion(key), life, what);
                 self.removing += 1;
@@ -114,7 +114,7 @@ impl Receipts {
             let (id, session) = (parts.machine.sessions.id(slot), parts.machine.sessions.get(slot));
             let (life, group) = (session.numbered_life(id.clone()), session.group);
             self.marked.insert(slot, (session.born, archive));
-            let what = Forget::Mark { archive, deleted_at };
+            let what = EraseStep::Mark { archive, deleted_at };
             self.request(parts, group, Subject::Leaving(slot), life, what);
             self.removing += 1;
         }
@@ -191,7 +191,7 @@ impl Receipts {
         let since = *record.in_archive.erased_by_all_at.get_or_insert(now.monotonic);
         let record = parts.machine.deletions.get(&key).expect("it was just found");
         let (deleted_at, waited_micros) = (mark_time(parts, &key, record), now.monotonic - since);
-        let what = Forget::All { archive, deleted_at, waited_micros };
+        let what = EraseStep::All { archive, deleted_at, waited_micros };
         let life = record.life(&key);
         self.emptying.insert(key.clone());
         self.request(parts, key.0, Subject::Deletion(key), life, what);

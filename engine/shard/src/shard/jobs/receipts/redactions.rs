@@ -9,7 +9,7 @@ use model::redaction::{MarkRedacted, RedactedMark, TextStep};
 use raft::Index;
 
 use super::{Check, Parts, Receipts, Subject, VISITED_PER_CHECK};
-use crate::effect::Forget;
+use crate::effect::EraseStep;
 use crate::shard::disk::archiver::ARCHIVER_REQUESTS;
 use crate::state::ending::deletions::InArchive;
 use crate::state::forks::Role;
@@ -113,7 +113,7 @@ impl Receipts {
         let sessions = &parts.machine.sessions;
         let life = sessions.get(slot).numbered_life(sessions.id(slot).clone());
         let subject = Subject::Texts { slot, born, texts };
-        self.request(parts, group, subject, life, Forget::Text { redactions, step });
+        self.request(parts, group, subject, life, EraseStep::Text { redactions, step });
         self.redacting.insert(born);
     }
 }
