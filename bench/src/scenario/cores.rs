@@ -157,8 +157,8 @@ impl Core {
         let micros = u64::try_from(self.began.elapsed().as_micros()).expect("a round is short");
         let now = Now { monotonic: micros, wall: Micros(micros) };
         for (command, number) in commands.zip(0..) {
-            let ask = ToShard::Ask { ticket: Ticket(number), ask: command.into() };
-            self.shard.step(Input::Client(ask), now);
+            let request = ToShard::Request { ticket: Ticket(number), request: command.into() };
+            self.shard.step(Input::Client(request), now);
         }
         loop {
             self.shard.settle(now, &mut self.effects);

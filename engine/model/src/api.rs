@@ -9,7 +9,6 @@ use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::archived::PackedProgress;
-use crate::ask::{AttemptState, LeaderTerm};
 use crate::cluster::MemberId;
 use crate::command::{Dedupe, Principal};
 use crate::context::{ContextReply, Kind, Notice};
@@ -24,6 +23,7 @@ use crate::limits::LIST_LIMIT_DEFAULT;
 use crate::packed::Block;
 use crate::reconcile::Inventory;
 use crate::redaction::{Ranges, Receipt};
+use crate::request::{AttemptState, LeaderTerm};
 use crate::run::{LinesReply, RunRecord, RunReply};
 use crate::stream::{StreamReply, StreamSettings};
 
@@ -545,7 +545,7 @@ pub enum Follow {
     Events(TailOpen),
     /// Changes of sessions, from now on.
     Changes(Watch),
-    /// A session's events, as a [later step](crate::ask::Ask::is_confirmed) of a read. It never
+    /// A session's events, as a [later step](crate::request::Request::is_confirmed) of a read. It never
     /// leaves its node.
     Confirmed(TailOpen),
     /// Protocol 7: a session's [row](TailMessage::Row), and then its events. The box keeps the size

@@ -2,7 +2,7 @@
 //! nodes.
 
 use crate::api::{Follow, Reply, TailMessage};
-use crate::ask::Ask;
+use crate::request::Request;
 
 /// Identifies one request until its reply. Unique among the requests in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,7 +16,7 @@ pub struct TailId(pub u64);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ToShard {
     /// A request of a client. The reply has the same ticket.
-    Ask { ticket: Ticket, ask: Ask },
+    Request { ticket: Ticket, request: Request },
     /// A client opens a tail of a session, or a watch.
     Open {
         /// The id that its messages will have.
@@ -52,13 +52,13 @@ impl ToShard {
     /// Whether it begins new work, which may be refused. All other messages belong to work that was
     /// accepted.
     pub fn is_refusable(&self) -> bool {
-        matches!(self, ToShard::Ask { .. } | ToShard::Open { .. })
+        matches!(self, ToShard::Request { .. } | ToShard::Open { .. })
     }
 
     /// About how many bytes of memory it uses besides its fixed part.
     pub fn bytes(&self) -> usize {
         match self {
-            ToShard::Ask { ask, .. } => ask.bytes(),
+            ToShard::Request { request, .. } => request.bytes(),
             ToShard::Open { what, .. } => what.bytes(),
             ToShard::Credit { .. } | ToShard::Close { .. } | ToShard::Cancel { .. } => 0,
         }

@@ -4,7 +4,7 @@
 //! In reading order: [`ids`] has identifiers, [`limits`] all bounds, and [`error`] the codes of
 //! refused requests. [`command`] is what Raft replicates ([`creation`], [`history`] for imports,
 //! [`run`], [`fork`], [`stream`], [`life`], [`ending`], [`expiry`], [`redaction`] and
-//! [`archived`]), [`ask`] what clients ask of shards, [`api`] the replies, [`call`] which reply
+//! [`archived`]), [`request`] what clients ask of shards, [`api`] the replies, [`call`] which reply
 //! belongs to which request, and [`exchange`] the messages between connections and shards.
 //! [`fence`] limits the sessions that a client reaches, [`context`] has the types of the two older
 //! APIs, [`canonical`] the canonical JSON behind fingerprints, and [`json`] checks and merges
@@ -17,7 +17,6 @@
 
 pub mod aligned;
 pub mod api;
-pub mod ask;
 pub mod audit;
 pub mod canonical;
 pub mod claims;
@@ -37,12 +36,13 @@ pub mod json;
 pub mod limits;
 pub mod metric;
 pub mod packed;
+pub mod request;
 mod session;
 
 #[cfg(test)]
 mod tests;
 
-pub use ask::call;
+pub use request::call;
 pub use session::{
     archived, ending, expiry, fork, history, life, reconcile, redaction, run, stream,
 };

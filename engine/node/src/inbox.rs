@@ -38,10 +38,10 @@ impl Rejected {
     pub(crate) fn answer(self, asked: &ToShard) -> FromShard {
         let refusal = || Refusal::from(Code::EventStoreBackpressure);
         match (asked, self) {
-            (ToShard::Ask { ticket, .. }, Rejected::Busy) => {
+            (ToShard::Request { ticket, .. }, Rejected::Busy) => {
                 FromShard::Reply { ticket: *ticket, reply: refusal().into() }
             }
-            (ToShard::Ask { ticket, .. }, Rejected::Ended) => {
+            (ToShard::Request { ticket, .. }, Rejected::Ended) => {
                 FromShard::Reply { ticket: *ticket, reply: Reply::NotLeader { leader: None } }
             }
             (ToShard::Open { tail, .. }, Rejected::Busy) => {
@@ -112,7 +112,7 @@ impl Inbox {
         match asked {
             ToShard::Credit { tail, bytes } => self.credit(tail, bytes),
             ToShard::Close { .. } | ToShard::Cancel { .. } => self.0.borrow_mut().end_work(asked),
-            ToShard::Ask { .. } | ToShard::Open { .. } => {
+            ToShard::Request { .. } | ToShard::Open { .. } => {
                 let state = &mut *self.0.borrow_mut();
                 if let Err(rejected) = state.admit(&asked) {
                     return Err(rejected.answer(&asked));
@@ -335,8 +335,8 @@ impl State {
             return Err(Rejected::Ended);
         }
         match asked {
-            ToShard::Ask { ticket, ask } => {
-                let bytes = ask.bytes();
+            ToShard::Request { ticket, request } => {
+                let bytes = request.bytes();
                 if REQUESTS_PER_SHARD <= self.admitted.len()
                     || REQUEST_BYTES_PER_SHARD < self.admitted_bytes + bytes
                 {

@@ -267,7 +267,7 @@ impl Shard {
     /// Handles one input. Changes state and has no effects.
     pub fn step(&mut self, input: Input, now: Now) {
         match input {
-            Input::Client(ToShard::Ask { ticket, ask }) => self.ask(ticket, ask, now),
+            Input::Client(ToShard::Request { ticket, request }) => self.ask(ticket, request, now),
             Input::Client(ToShard::Open { tail, what }) => self.follow(tail, what, now),
             Input::Client(ToShard::Credit { tail, bytes }) => self.tails.credit(tail, bytes),
             Input::Client(ToShard::Close { tail }) => {

@@ -13,10 +13,10 @@ use archive::tasks::{self, Schedule};
 use archive::{AnyStore, Archiver, Clock, Node, SystemClock, Worker, reconcile};
 use model::api::{Reply, Unarchived, UnarchivedPage};
 use model::archived::PackedMark;
-use model::ask::Ask;
 use model::ending::LifeMark;
 use model::ids::{ArchiveId, Micros};
 use model::limits::{ARCHIVE_CALLS_PER_CORE, SEGMENT_BYTES};
+use model::request::Request;
 use node::{Gateway, Stopper};
 use runtime::rt;
 use shard::effect::EvictionOrder;
@@ -131,16 +131,16 @@ impl Node for Core<'_> {
         self.worker
     }
 
-    async fn call(&self, ask: Ask) -> Reply {
-        self.on_core(async move |gateway| gateway.call(ask).await).await
+    async fn call(&self, request: Request) -> Reply {
+        self.on_core(async move |gateway| gateway.call(request).await).await
     }
 
-    async fn unarchived(&self, ask: Unarchived) -> UnarchivedPage {
-        self.on_core(async move |gateway| gateway.unarchived(ask).await).await
+    async fn unarchived(&self, request: Unarchived) -> UnarchivedPage {
+        self.on_core(async move |gateway| gateway.unarchived(request).await).await
     }
 
-    async fn unarchived_of_node(&self, ask: Unarchived) -> UnarchivedPage {
-        self.on_core(async move |gateway| gateway.unarchived_of_node(ask).await).await
+    async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
+        self.on_core(async move |gateway| gateway.unarchived_of_node(request).await).await
     }
 
     async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {

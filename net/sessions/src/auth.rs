@@ -42,7 +42,6 @@ use callers::{Account, CoreCallers, Credential, Origin, Permit, Pool, Reason};
 use claims::Claims;
 use futures_util::future::Either;
 use model::api::{Reply, SessionRow, TailOpen};
-use model::ask::{Ask, Query, What};
 use model::call::IntoCall;
 use model::claims::Reach;
 use model::command::{Command, Principal};
@@ -51,6 +50,7 @@ use model::fence::{Creators, Fence};
 use model::ids::{Seq, SessionId};
 use model::intent::CallerName;
 use model::life::Life;
+use model::request::{Query, Request, What};
 use node::{Confirmation, Gateway, Tail};
 use principal::Grant;
 use refusals::{Digest, Refusals};
@@ -274,26 +274,30 @@ impl Caller {
 
     /// The same as [`Gateway::start`] does it.
     #[inline]
-    pub(crate) fn start(&self, gateway: &Gateway, ask: Ask) -> impl Future<Output = Reply> + Unpin {
+    pub(crate) fn start(
+        &self,
+        gateway: &Gateway,
+        request: Request,
+    ) -> impl Future<Output = Reply> + Unpin {
         match &self.fence {
-            None => Either::Left(gateway.start(ask)),
+            None => Either::Left(gateway.start(request)),
             // No rule of `call_within` is about appends, so they need no room for its future.
             Some(fence)
                 if matches!(
-                    ask.what,
+                    request.what,
                     What::Do(Command::Append(_) | Command::AppendBatch(_) | Command::AppendWith(_))
                 ) =>
             {
-                Either::Right(Either::Left(self.reach(gateway, fence, ask)))
+                Either::Right(Either::Left(self.reach(gateway, fence, request)))
             }
             Some(fence) => {
-                Either::Right(Either::Right(Box::pin(self.call_within(gateway, fence, ask))))
+                Either::Right(Either::Right(Box::pin(self.call_within(gateway, fence, request))))
             }
         }
     }
 
-    async fn call_within(&self, gateway: &Gateway, fence: &Fence, ask: Ask) -> Reply {
-        match ask.what {
+    async fn call_within(&self, gateway: &Gateway, fence: &Fence, request: Request) -> Reply {
+        match request.what {
             What::See(Query::List(list)) => {
                 Box::pin(fence::list(gateway, fence, &self.only, list)).await
             }
@@ -313,8 +317,8 @@ impl Caller {
             }
             // The id of an existing session is refused with `session_exists`, also if another
             // client created the session.
-            What::Do(Command::CreateSession(_)) => gateway.start(ask).await,
-            What::Do(_) | What::See(_) => self.reach(gateway, fence, ask).await,
+            What::Do(Command::CreateSession(_)) => gateway.start(request).await,
+            What::Do(_) | What::See(_) => self.reach(gateway, fence, request).await,
         }
     }
 
@@ -324,11 +328,11 @@ impl Caller {
         &self,
         gateway: &Gateway,
         fence: &Fence,
-        ask: Ask,
+        request: Request,
     ) -> impl Future<Output = Reply> + Unpin {
-        let mut started = ask.session().cloned().ok_or(Code::Forbidden).and_then(|session| {
+        let mut started = request.session().cloned().ok_or(Code::Forbidden).and_then(|session| {
             self.refusals.check(&self.token, session.as_str().as_bytes())?;
-            Ok((session, gateway.start(ask.within(fence.clone()))))
+            Ok((session, gateway.start(request.within(fence.clone()))))
         });
         poll_fn(move |cx| {
             let (session, call) = match &mut started {
@@ -347,7 +351,7 @@ impl Caller {
     pub(crate) async fn read(
         &self,
         gateway: &Gateway,
-        query: Ask,
+        query: Request,
         confirmation: &Confirmation,
     ) -> Reply {
         let Some(fence) = &self.fence else { return gateway.read(query, confirmation).await };

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use http::{Connection, Problem};
 use model::api::Reply;
-use model::ask::Ask;
 use model::call::{FromReply, IntoCall};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::life::Life;
 use model::limits::ANSWER_SECONDS;
+use model::request::Request;
 use node::{Confirmation, Gateway, Tail};
 
 use crate::auth::Caller;
@@ -44,11 +44,11 @@ impl Client<'_> {
         &self,
         call: C,
     ) -> impl Future<Output = Result<C::Reply, Problem>> + Unpin {
-        let ask: Ask = call.into();
+        let request: Request = call.into();
         let (shared, link) = (self.shared, &self.connection.link);
         let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
-        let is_read = ask.is_read();
-        let mut call = self.caller.start(&shared.gateway, ask);
+        let is_read = request.is_read();
+        let mut call = self.caller.start(&shared.gateway, request);
         link.look_at(Some(deadline));
         poll_fn(move |cx| {
             let answer = ready!(link.poll_until(cx, deadline, Pin::new(&mut call)));
@@ -116,11 +116,11 @@ impl Reading<'_, Client<'_>> {
 /// Asks a shard on behalf of a client.
 pub trait AsksShards {
     /// Carries a query to its shard. The steps of a [`Reading`] have a confirmation.
-    fn send(&self, query: Ask, step: Option<&Confirmation>) -> impl Future<Output = Reply>;
+    fn send(&self, query: Request, step: Option<&Confirmation>) -> impl Future<Output = Reply>;
 
     /// The reply to a request that changes nothing.
     fn ask<C: IntoCall>(&self, query: C) -> impl Future<Output = Result<C::Reply, Problem>> {
-        let query: Ask = query.into();
+        let query: Request = query.into();
         async move { read_result(self.send(query, None).await) }
     }
 
@@ -132,7 +132,7 @@ pub trait AsksShards {
 
 /// A read that is part of this one uses this confirmation, and not its own.
 impl<S: AsksShards> AsksShards for Reading<'_, S> {
-    fn send(&self, query: Ask, _: Option<&Confirmation>) -> impl Future<Output = Reply> {
+    fn send(&self, query: Request, _: Option<&Confirmation>) -> impl Future<Output = Reply> {
         self.shards.send(query, Some(&self.confirmation))
     }
 
@@ -142,7 +142,7 @@ impl<S: AsksShards> AsksShards for Reading<'_, S> {
 }
 
 impl AsksShards for Client<'_> {
-    async fn send(&self, query: Ask, step: Option<&Confirmation>) -> Reply {
+    async fn send(&self, query: Request, step: Option<&Confirmation>) -> Reply {
         let link = &self.connection.link;
         let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
         let shards = (&self.shared.gateway, &*self.caller);
@@ -157,7 +157,7 @@ impl AsksShards for Client<'_> {
 
 /// Without a connection that gives up waiting: its caller does.
 impl AsksShards for (&Gateway, &Caller) {
-    async fn send(&self, query: Ask, step: Option<&Confirmation>) -> Reply {
+    async fn send(&self, query: Request, step: Option<&Confirmation>) -> Reply {
         let (gateway, caller) = self;
         match step {
             Some(confirmation) => caller.read(gateway, query, confirmation).await,
@@ -172,7 +172,7 @@ impl AsksShards for (&Gateway, &Caller) {
 
 /// On behalf of an operator, who reaches all sessions.
 impl AsksShards for Gateway {
-    async fn send(&self, query: Ask, step: Option<&Confirmation>) -> Reply {
+    async fn send(&self, query: Request, step: Option<&Confirmation>) -> Reply {
         match step {
             Some(confirmation) => self.read(query, confirmation).await,
             None => self.start(query).await,

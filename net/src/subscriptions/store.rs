@@ -11,7 +11,6 @@ use futures_util::future::join_all;
 use http::Problem;
 use http::link::Denial;
 use model::api::{EventsBefore, List, Reply, SessionRow, Visibility};
-use model::ask::Ask;
 use model::call::{self, IntoCall, Sessions};
 use model::command::{Patch, Principal};
 use model::doubling::HashRange;
@@ -20,6 +19,7 @@ use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::{CallerName, SUBSCRIPTION_STATE, is_private};
 use model::limits::{ANSWER_SECONDS, LIST_LIMIT_MAX, PAGE_LIMIT_MAX};
+use model::request::Request;
 use node::{Confirmation, Gateway};
 use runtime::rt;
 use serde::{Deserialize, Serialize};
@@ -398,8 +398,9 @@ impl Store {
 }
 
 impl AsksShards for Store {
-    async fn send(&self, ask: Ask, _: Option<&Confirmation>) -> Reply {
-        let reply = rt::timeout(Duration::from_secs(ANSWER_SECONDS), self.gateway.call(ask)).await;
+    async fn send(&self, request: Request, _: Option<&Confirmation>) -> Reply {
+        let reply =
+            rt::timeout(Duration::from_secs(ANSWER_SECONDS), self.gateway.call(request)).await;
         reply.unwrap_or_else(|| Reply::Refused(Box::new(Code::RaftTimeout.into())))
     }
 }

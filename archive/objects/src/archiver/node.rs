@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use model::api::{Event, EventsPage, Reply, Unarchived, UnarchivedPage};
 use model::archived::PackedMark;
-use model::ask::Ask;
 use model::call::{self, IntoCall};
 use model::context::Kind;
 use model::ending::LifeMark;
 use model::error::Refusal;
 use model::ids::ArchiveId;
 use model::life::Life;
+use model::request::Request;
 
 use super::{Backend, Clock, Status, StatusBoard, Worker, Writer};
 
@@ -28,13 +28,13 @@ pub trait Node: Clock {
     fn worker(&self) -> &Worker<Self::Store, Self::Time>;
 
     /// Sends a request to the group of its session.
-    async fn call(&self, ask: Ask) -> Reply;
+    async fn call(&self, request: Request) -> Reply;
 
     /// The next sessions that the archive lacks, of the groups that this core leads.
-    async fn unarchived(&self, ask: Unarchived) -> UnarchivedPage;
+    async fn unarchived(&self, request: Unarchived) -> UnarchivedPage;
 
     /// The same for all cores.
-    async fn unarchived_of_node(&self, ask: Unarchived) -> UnarchivedPage;
+    async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage;
 
     /// Has marks replicated, and returns whether all of them were.
     async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use model::api::{Event, EventsPage, Reply, Unarchived, UnarchivedPage};
 use model::archived::PackedMark;
-use model::ask::Ask;
 use model::context::Kind;
 use model::ending::{LifeMark, NumberedLife};
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, Micros};
 use model::life::Life;
+use model::request::Request;
 
 use super::memory::{Memory, MemoryWorker, lines};
 use crate::Objects;
@@ -72,9 +72,9 @@ impl Node for TestNode {
         &self.worker
     }
 
-    async fn unarchived_of_node(&self, ask: Unarchived) -> UnarchivedPage {
+    async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
         self.was_asked.set(true);
-        self.unarchived(ask).await
+        self.unarchived(request).await
     }
 
     async fn read_events(
@@ -106,7 +106,7 @@ impl Node for TestNode {
         0
     }
 
-    async fn call(&self, _: Ask) -> Reply {
+    async fn call(&self, _: Request) -> Reply {
         Refusal::from(Code::SessionNotFound).into()
     }
 

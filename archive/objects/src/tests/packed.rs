@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use model::api::{Event, EventsPage, Reply, SessionRow, Unarchived, UnarchivedPage, UnarchivedRow};
 use model::archived::{EraseStep, PackedMark, PackedProgress, Point};
-use model::ask::{Ask, Query, What};
 use model::context::Kind;
 use model::ending::{LifeMark, NumberedLife};
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::life::Life;
 use model::redaction::{Redaction, TextStep};
+use model::request::{Query, Request, What};
 
 use super::memory::{Memory, MemoryWorker, done, lines, session};
 use crate::archiver::{self, Clock, Writer};
@@ -174,8 +174,8 @@ impl archiver::Node for Node {
         UnarchivedPage { sessions: rows.len() as u64, events: 0, rows }
     }
 
-    async fn call(&self, ask: Ask) -> Reply {
-        let What::See(Query::Record(_, id)) = &ask.what else { unreachable!("{ask:?}") };
+    async fn call(&self, request: Request) -> Reply {
+        let What::See(Query::Record(_, id)) = &request.what else { unreachable!("{request:?}") };
         let Some(row) = self.sessions.borrow().get(id).map(unarchived) else {
             return Refusal::from(Code::SessionNotFound).into();
         };

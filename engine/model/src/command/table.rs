@@ -12,7 +12,6 @@ use super::{Append, AppendBatch, Create, MoveTenant, Patch, PatchRemoving, SetHi
 use crate::api::SessionChange::{self, Created, Hidden, Updated};
 use crate::api::SessionRow;
 use crate::archived::{LivesInArchive, MarkPacked};
-use crate::ask::{FIXED_BYTES, Properties, RetrySafety};
 use crate::cluster::PROTOCOL_6;
 use crate::context::{Change, NumberedChange};
 use crate::creation::CreateSession;
@@ -24,6 +23,7 @@ use crate::history::{Import, ImportWith, Restore};
 use crate::ids::SessionId;
 use crate::json::may_be_object;
 use crate::redaction::{MarkRedacted, Redact};
+use crate::request::{FIXED_BYTES, Properties, RetrySafety};
 use crate::run::{AppendWith, ChangeRun};
 
 /// The peer protocol that each format of commands needs, from format 1 on.

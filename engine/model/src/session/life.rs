@@ -4,10 +4,10 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::SessionRow;
-use crate::ask::Ask;
 use crate::call::{Call, IntoCall};
 use crate::fork::ForkOrigin;
 use crate::ids::{Micros, SessionId};
+use crate::request::Request;
 
 /// One session among all that have had its id.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,10 +25,10 @@ impl Life {
     }
 
     /// The same for a request of any kind.
-    pub fn ask(&self, ask: impl Into<Ask>) -> Ask {
-        let ask = ask.into();
-        assert_eq!(ask.session(), Some(&self.session), "a request is about its life's id");
-        ask.of_life(self.created_at)
+    pub fn ask(&self, request: impl Into<Request>) -> Request {
+        let request = request.into();
+        assert_eq!(request.session(), Some(&self.session), "a request is about its life's id");
+        request.of_life(self.created_at)
     }
 }
 

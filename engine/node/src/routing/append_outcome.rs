@@ -5,12 +5,12 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use model::api::{Appended, Reply, SentAppend};
-use model::ask::{Ask, Query, RetrySafety, What};
 use model::command::{Append, AppendBatch, Command, Dedupe};
 use model::context::NumberedChange;
 use model::error::Code;
 use model::ids::Seq;
 use model::limits::{ANSWER_SECONDS, FATE_PAUSE_MS_MAX, FATE_PAUSE_MS_MIN};
+use model::request::{Query, Request, RetrySafety, What};
 use model::run::{Appends, LinesReply};
 use model::stream::{StreamOutcome, StreamReply};
 use runtime::rt;
@@ -32,8 +32,8 @@ impl AppendNumbers {
     }
 
     /// Numbers a command that could not be recognized otherwise.
-    pub(crate) fn number(&self, mut ask: Ask) -> Ask {
-        match &mut ask.what {
+    pub(crate) fn number(&self, mut request: Request) -> Request {
+        match &mut request.what {
             What::Do(Command::Append(append)) if append.dedupe == Dedupe::Nothing => {
                 append.fingerprint = self.draw();
             }
@@ -54,17 +54,17 @@ impl AppendNumbers {
             },
             What::Do(_) | What::See(_) => {}
         }
-        let what = match ask.what {
+        let what = match request.what {
             What::Do(Command::Context(change)) => {
                 let numbered = NumberedChange { number: self.draw(), change: *change };
                 What::Do(Command::NumberedContext(Box::new(numbered)))
             }
             what => what,
         };
-        Ask { what, ..ask }
+        Request { what, ..request }
     }
 
-    /// The number of an [attempt](model::ask::Attempt).
+    /// The number of an [attempt](model::request::Attempt).
     pub(crate) fn draw_short(&self) -> u64 {
         self.core.wrapping_add(self.next.replace(self.next.get() + 1))
     }
@@ -88,18 +88,18 @@ fn last_producer(batch: &AppendBatch) -> Dedupe {
 }
 
 /// Whether a leader can find out if a request was carried out.
-pub(crate) fn has_outcome(ask: &Ask) -> bool {
+pub(crate) fn has_outcome(request: &Request) -> bool {
     use Command as C;
-    let What::Do(command) = &ask.what else { return false };
+    let What::Do(command) = &request.what else { return false };
     matches!(command, C::Append(_) | C::AppendBatch(_) | C::NumberedContext(_) | C::AppendWith(_))
 }
 
 /// What a leader needs to find a request.
-fn sent(ask: &Ask) -> Option<SentAppend> {
+fn sent(request: &Request) -> Option<SentAppend> {
     let one = |append: &Append| (append.session.clone(), append.dedupe.clone(), append.fingerprint);
     let several =
         |batch: &AppendBatch| (batch.session.clone(), last_producer(batch), batch.fingerprint);
-    let (session, dedupe, fingerprint) = match &ask.what {
+    let (session, dedupe, fingerprint) = match &request.what {
         What::Do(Command::Append(append)) => one(append),
         What::Do(Command::AppendBatch(batch)) => several(batch),
         What::Do(Command::AppendWith(with)) => match &with.events {
@@ -124,7 +124,7 @@ fn as_answered(first: Appended, events: usize) -> Appended {
 }
 
 /// The answer to a request, made from what a leader has found; `None` if it has found nothing.
-fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
+fn answer(request: &Request, found: Reply) -> Option<Reply> {
     let Reply::Appended(first) = found else {
         return matches!(found, Reply::Context(_)).then_some(found);
     };
@@ -133,7 +133,7 @@ fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
         let seqs = (first.seq.0..).take(batch.events.len());
         Reply::AppendedBatch(seqs.map(|seq| Appended { seq: Seq(seq), ..first }).collect())
     };
-    let with = match &ask.what {
+    let with = match &request.what {
         What::Do(Command::AppendWith(with)) => with,
         What::Do(Command::AppendBatch(batch)) => return Some(of_batch(batch)),
         What::Do(_) | What::See(_) => return Some(Reply::Appended(as_answered(first, 1))),
@@ -148,7 +148,7 @@ fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
         }
         Appends::Stream(append) => Reply::Stream(StreamReply {
             outcome: StreamOutcome::Taken,
-            created_at: ask.created_at,
+            created_at: request.created_at,
             last_seq: as_answered(first, append.messages.len()).last_seq,
             closed: with.closes,
             epoch: 0,
@@ -160,19 +160,19 @@ fn answer(ask: &Ask, found: Reply) -> Option<Reply> {
 impl Gateway {
     /// Resolves a reply that leaves it unknown whether the request was carried out. If a leader
     /// finds the request's effect, the client gets the regular answer.
-    pub(crate) async fn settle(&self, ask: &Ask, reply: Reply, began: Instant) -> Reply {
+    pub(crate) async fn settle(&self, request: &Request, reply: Reply, began: Instant) -> Reply {
         let is_lost =
             matches!(&reply, Reply::Refused(refusal) if refusal.code == Code::RaftTimeout);
         // Requests that sessions recognize were already retried until the timeout.
-        let is_unsafe = ask.retry_safety() == RetrySafety::Unsafe;
-        if !(is_lost && is_unsafe && has_outcome(ask)) {
+        let is_unsafe = request.retry_safety() == RetrySafety::Unsafe;
+        if !(is_lost && is_unsafe && has_outcome(request)) {
             return reply;
         }
         let mut pause = FATE_PAUSE_MS_MIN;
         while began.elapsed() < Duration::from_secs(ANSWER_SECONDS) {
             rt::sleep(Duration::from_millis(pause)).await;
             pause = FATE_PAUSE_MS_MAX.min(2 * pause);
-            if let Some(answer) = self.find_append(ask).await {
+            if let Some(answer) = self.find_append(request).await {
                 return answer;
             }
         }
@@ -180,17 +180,17 @@ impl Gateway {
     }
 
     /// The regular answer to a request, if a member finds its effect. `None` proves nothing.
-    pub(crate) async fn find_append(&self, ask: &Ask) -> Option<Reply> {
-        let sent = Box::new(sent(ask)?);
-        let run = match &ask.what {
+    pub(crate) async fn find_append(&self, request: &Request) -> Option<Reply> {
+        let sent = Box::new(sent(request)?);
+        let run = match &request.what {
             What::Do(Command::AppendWith(with)) => with.run,
             What::Do(_) | What::See(_) => None,
         };
-        let outcome = Ask::from(match run {
+        let outcome = Request::from(match run {
             Some(run) => Query::RunAppendOutcome(run, sent),
             None => Query::AppendOutcome(sent),
         });
-        let outcome = Ask { created_at: ask.created_at, ..outcome };
-        answer(ask, self.carry(&outcome, None).await)
+        let outcome = Request { created_at: request.created_at, ..outcome };
+        answer(request, self.carry(&outcome, None).await)
     }
 }

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
 use model::api::Reply;
-use model::ask::{Ask, Attempt, AttemptState, LeaderTerm, Query};
 use model::cluster::{NameTag, PROTOCOL_7};
 use model::error::Code;
 use model::ids::GroupId;
 use model::limits::{ANSWER_SECONDS, FATE_PAUSE_MS_MAX, FATE_PAUSE_MS_MIN};
+use model::request::{Attempt, AttemptState, LeaderTerm, Query, Request};
 use runtime::rt;
 use shard::route::StepOutcome;
 
@@ -37,14 +37,14 @@ impl Gateway {
         group: GroupId,
         node: NameTag,
         term: Option<LeaderTerm>,
-        ask: &Ask,
+        request: &Request,
     ) -> Tried {
         // Nodes of 0.4.0 would propose in any term, and an only replica has no successor.
         let binds = PROTOCOL_7 <= self.protocol() && 1 < self.hub().cluster.factor;
         let term = match term {
             _ if !binds => None,
             Some(term) => Some(term),
-            None => match Box::pin(self.request_term(group, node, ask)).await? {
+            None => match Box::pin(self.request_term(group, node, request)).await? {
                 Reply::Term(term) => Some(term),
                 refusal => return Ok(refusal),
             },
@@ -52,17 +52,17 @@ impl Gateway {
         let attempt =
             term.map(|bound_to| Attempt { bound_to, number: self.hub().appends.draw_short() });
         let mut response = pin!(async {
-            let bound = Ask { attempt: attempt.map(Box::new), ..ask.clone() };
+            let bound = Request { attempt: attempt.map(Box::new), ..request.clone() };
             Some(self.call_there(node, bound).await).filter(|tried| !is_unknown(tried))
         });
         let log = async {
             self.next_leader(group, node).await;
-            First::Log(Box::pin(self.consult_log(ask, attempt)).await)
+            First::Log(Box::pin(self.consult_log(request, attempt)).await)
         };
         // After a transfer the former leader still responds, and knows more than the log does.
         let first = or(async { First::Response(response.as_mut().await) }, log).await;
         let tried = match first {
-            First::Response(None) => Box::pin(self.consult_log(ask, attempt)).await.map(Ok),
+            First::Response(None) => Box::pin(self.consult_log(request, attempt)).await.map(Ok),
             First::Log(None) => response.await,
             First::Response(tried) => tried,
             First::Log(reply) => reply.map(Ok),
@@ -71,8 +71,8 @@ impl Gateway {
     }
 
     /// Asks a node for its term. Whatever the outcome, the command has not been sent.
-    async fn request_term(&self, group: GroupId, node: NameTag, ask: &Ask) -> Tried {
-        let session = ask.session().expect("a forwarded command has a session").clone();
+    async fn request_term(&self, group: GroupId, node: NameTag, request: &Request) -> Tried {
+        let session = request.session().expect("a forwarded command has a session").clone();
         match self.call_until_replaced(group, node, Query::Term(session).into()).await {
             Ok(Reply::Term(term)) => {
                 self.hub().leaders.note_term(group, node, term);
@@ -85,10 +85,10 @@ impl Gateway {
     }
 
     /// What stands in for the missing response; `None` if the outcome stays unknown.
-    async fn consult_log(&self, ask: &Ask, attempt: Option<Attempt>) -> Option<Reply> {
-        let Some(attempt) = attempt else { return self.find_append(ask).await };
-        let query = Query::Attempt(ask.session()?.clone(), Box::new(attempt));
-        let query = Ask { fence: ask.fence.clone(), ..query.into() };
+    async fn consult_log(&self, request: &Request, attempt: Option<Attempt>) -> Option<Reply> {
+        let Some(attempt) = attempt else { return self.find_append(request).await };
+        let query = Query::Attempt(request.session()?.clone(), Box::new(attempt));
+        let query = Request { fence: request.fence.clone(), ..query.into() };
         let began = Instant::now();
         let mut pause = FATE_PAUSE_MS_MIN;
         while began.elapsed() < Duration::from_secs(ANSWER_SECONDS) {
@@ -99,7 +99,7 @@ impl Gateway {
                 created @ Reply::Session(_) => return Some(created),
                 Reply::Attempt(AttemptState::Open) => {}
                 Reply::Refused(refusal) if refusal.code == Code::EventStoreBackpressure => {}
-                _ => return self.find_append(ask).await,
+                _ => return self.find_append(request).await,
             }
             rt::sleep(Duration::from_millis(pause)).await;
             pause = FATE_PAUSE_MS_MAX.min(2 * pause);

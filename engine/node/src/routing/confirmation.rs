@@ -13,10 +13,10 @@
 use std::cell::{Cell, RefCell};
 
 use model::api::{Follow, Reply, SessionRow, TailOpen, TailStart};
-use model::ask::{Ask, Query, What};
 use model::cluster::PROTOCOL_7;
 use model::error::Refusal;
 use model::ids::SessionId;
+use model::request::{Query, Request, What};
 
 use crate::routing::gateway::{Gateway, Home, Tail};
 
@@ -68,7 +68,7 @@ impl Confirmation {
     }
 
     /// Answers a query for the row as the shard would have when it opened the tail.
-    fn row_for(&self, query: &Ask) -> Option<Reply> {
+    fn row_for(&self, query: &Request) -> Option<Reply> {
         let row = self.opening.borrow().as_ref()?.row.clone();
         let admitted = query.fence.as_ref().map_or(Ok(()), |fence| fence.admits(&row.creator));
         Some(match admitted.and(query.admits_life(row.created_at)) {
@@ -80,7 +80,7 @@ impl Confirmation {
 
 impl Gateway {
     /// [`Gateway::call`] for one step of a read.
-    pub async fn read(&self, mut query: Ask, confirmation: &Confirmation) -> Reply {
+    pub async fn read(&self, mut query: Request, confirmation: &Confirmation) -> Reply {
         assert!(query.is_read(), "a command goes to the leader");
         query.is_confirmed = confirmation.take(query.session());
         if self.hub().cluster.is_alone() {

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-use model::ask::LeaderTerm;
 use model::cluster::NameTag;
 use model::ids::{GroupId, Placement};
+use model::request::LeaderTerm;
 
 /// No name has this tag.
 const NONE: u32 = 0;

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
 use model::api::{Follow, Reply, SessionRow, TailMessage, TailStart};
-use model::ask::{Ask, Query, RetrySafety, What};
 use model::call::IntoCall;
 use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
 use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Placement, Seq, ShardId};
 use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS, TAIL_CREDIT_BYTES};
+use model::request::{Query, Request, RetrySafety, What};
 use runtime::rt;
 use shard::cluster::tag;
 use shard::effect::{TailId, Ticket, ToShard};
@@ -84,20 +84,20 @@ impl Gateway {
     }
 
     /// The same for a layer that passes on requests of any kind.
-    pub async fn call(&self, ask: impl Into<Ask>) -> Reply {
-        self.start(ask.into()).await
+    pub async fn call(&self, request: impl Into<Request>) -> Reply {
+        self.start(request.into()).await
     }
 
     /// The same, but the request may be sent before the future is polled. The future is then small,
     /// and does not hold the request.
     #[inline]
-    pub fn start(&self, ask: Ask) -> impl Future<Output = Reply> + Unpin {
+    pub fn start(&self, request: Request) -> impl Future<Output = Reply> + Unpin {
         // A list waits for every group, also on a single node: its groups elect after a start.
-        match ask.session() {
+        match request.session() {
             Some(session) if self.0.cluster.is_alone() && !self.0.stopper.status().is_divided() => {
-                Started::Here(self.0.start(self.0.placement.shard_of(session.as_str()), ask))
+                Started::Here(self.0.start(self.0.placement.shard_of(session.as_str()), request))
             }
-            Some(_) | None => Started::Anywhere(self.boxed_call(ask)),
+            Some(_) | None => Started::Anywhere(self.boxed_call(request)),
         }
     }
 
@@ -109,34 +109,38 @@ impl Gateway {
 
     /// Not inlined, because the future of a call between nodes would enlarge each caller's stack.
     #[inline(never)]
-    fn boxed_call(&self, ask: Ask) -> Pin<Box<dyn Future<Output = Reply> + '_>> {
-        Box::pin(self.call_anywhere(ask))
+    fn boxed_call(&self, request: Request) -> Pin<Box<dyn Future<Output = Reply> + '_>> {
+        Box::pin(self.call_anywhere(request))
     }
 
     /// [`Gateway::call`] in a cluster of several nodes, or for a request to all shards.
-    async fn call_anywhere(&self, ask: Ask) -> Reply {
-        if self.0.stopper.status().is_divided() && !ask.is_read() {
+    async fn call_anywhere(&self, request: Request) -> Reply {
+        if self.0.stopper.status().is_divided() && !request.is_read() {
             return Refusal::from(Code::ClusterDivided).into();
         }
-        if ask.session().is_none() {
-            return match ask.what {
+        if request.session().is_none() {
+            return match request.what {
                 What::See(Query::List(list)) => self.list(list).await,
-                _ => self.call_here(ask).await,
+                _ => self.call_here(request).await,
             };
         }
         let began = Instant::now();
-        let ask = self.0.appends.number(ask);
-        let reply = self.carry(&ask, None).await;
-        self.settle(&ask, reply, began).await
+        let request = self.0.appends.number(request);
+        let reply = self.carry(&request, None).await;
+        self.settle(&request, reply, began).await
     }
 
     /// Tries the nodes that may lead the request's session, one after the other.
-    pub(crate) async fn carry(&self, ask: &Ask, confirmation: Option<&Confirmation>) -> Reply {
-        let session = ask.session().expect("what is about no session goes to every shard");
+    pub(crate) async fn carry(
+        &self,
+        request: &Request,
+        confirmation: Option<&Confirmation>,
+    ) -> Reply {
+        let session = request.session().expect("what is about no session goes to every shard");
         let group = self.0.group_of(self.0.placement.hash_slot(session.as_str()));
-        let safety = ask.retry_safety();
+        let safety = request.retry_safety();
         let (began, mut route) = self.route(group, safety);
-        let mut step = match self.0.followed.of(group).filter(|_| !ask.is_read()) {
+        let mut step = match self.0.followed.of(group).filter(|_| !request.is_read()) {
             Some(leader) => route.ask(leader),
             None => route.first(),
         };
@@ -144,7 +148,7 @@ impl Gateway {
         // A node may refuse the known term, so each later step requests the present one.
         let mut is_first_step = true;
         loop {
-            let attempt = || Ask { is_retry, ..ask.clone() };
+            let attempt = || Request { is_retry, ..request.clone() };
             let tried = match step {
                 Step::Here | Step::There(_) | Step::Anyone(_) => match self.node_of(group, step) {
                     None => Err(StepOutcome::Unreached),
@@ -153,7 +157,7 @@ impl Gateway {
                     }
                     Some(node) if safety == RetrySafety::Unsafe => {
                         let term = self.known_term(group, node).filter(|_| is_first_step);
-                        self.call_once(group, node, term, ask).await
+                        self.call_once(group, node, term, request).await
                     }
                     Some(node) => self.call_until_replaced(group, node, attempt()).await,
                 },
@@ -173,7 +177,7 @@ impl Gateway {
                 }
                 Ok(Reply::Refused(refusal))
                     if refusal.code == Code::ClusterUpgrading
-                        && self.awaits_news(began, ask.properties().since) =>
+                        && self.awaits_news(began, request.properties().since) =>
                 {
                     rt::sleep(NEWS_PAUSE).await;
                     StepOutcome::Waited
@@ -187,7 +191,7 @@ impl Gateway {
                 Ok(reply) => {
                     // Any replica may answer a read, and any node may refuse. Only a leader carries
                     // out commands.
-                    let is_led = !ask.is_read() && !matches!(reply, Reply::Refused(_));
+                    let is_led = !request.is_read() && !matches!(reply, Reply::Refused(_));
                     if let (Step::There(node), true) = (step, is_led) {
                         self.0.leaders.note(group, node);
                     }
@@ -224,25 +228,29 @@ impl Gateway {
     }
 
     /// Sends a request to this node's own shards.
-    pub(crate) async fn call_here(&self, ask: Ask) -> Reply {
-        match ask.what {
+    pub(crate) async fn call_here(&self, request: Request) -> Reply {
+        match request.what {
             What::See(Query::List(list)) => Box::pin(self.list_here(list)).await,
             What::See(Query::Groups(page)) => Box::pin(self.groups_here(page)).await,
             What::Do(_) | What::See(_) => {
-                let session = ask.session().expect("all others name a session");
+                let session = request.session().expect("all others name a session");
                 let shard = self.0.placement.shard_of(session.as_str());
-                self.0.start(shard, ask).await
+                self.0.start(shard, request).await
             }
         }
     }
 
     /// Sends a request to another node's shards.
-    pub(crate) async fn call_there(&self, node: NameTag, ask: Ask) -> Result<Reply, StepOutcome> {
+    pub(crate) async fn call_there(
+        &self,
+        node: NameTag,
+        request: Request,
+    ) -> Result<Reply, StepOutcome> {
         if node == tag(self.0.cluster.own) {
-            return Ok(self.call_here(ask).await);
+            return Ok(self.call_here(request).await);
         }
         let Some(member) = self.0.clients.member(node) else { return Err(StepOutcome::Unreached) };
-        self.call_member(member, ask).await
+        self.call_member(member, request).await
     }
 
     /// Whether another node speaks a peer protocol. Every connected node speaks the oldest of
@@ -266,21 +274,21 @@ impl Gateway {
     pub(crate) async fn call_member(
         &self,
         member: MemberId,
-        ask: impl Into<Ask>,
+        request: impl Into<Request>,
     ) -> Result<Reply, StepOutcome> {
-        let ask = ask.into();
-        let since = ask.properties().since;
+        let request = request.into();
+        let since = request.properties().since;
         if self.protocol() < since && !self.speaks(member, since) {
             return Ok(Refusal::from(Code::ClusterUpgrading).into());
         }
-        let timeout = timeout_for(&ask);
+        let timeout = timeout_for(&request);
         let clients = &self.0.clients;
         let mut call = Away { clients, number: clients.begin_call(member), cancels: None };
         let ticket = Ticket(hub::label(self.0.core, call.number));
-        if matches!(ask.what, What::See(Query::List(_))) {
+        if matches!(request.what, What::See(Query::List(_))) {
             call.cancels = Some((member, ticket));
         }
-        let message = ClientMessage::ToShard(ToShard::Ask { ticket, ask });
+        let message = ClientMessage::ToShard(ToShard::Request { ticket, request });
         if !clients.push(member, message) {
             return Err(StepOutcome::Unreached);
         }
@@ -503,7 +511,9 @@ impl Gateway {
     /// one of ours.
     pub fn receive_client(&self, from: MemberId, message: ClientMessage) {
         match message {
-            ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => self.serve(from, ticket, ask),
+            ClientMessage::ToShard(ToShard::Request { ticket, request }) => {
+                self.serve(from, ticket, request)
+            }
             ClientMessage::ToShard(ToShard::Open { tail, what }) => {
                 // Nodes of one cluster were founded with the same groups.
                 let is_possible = |range| self.0.placement.can_have_range(range);
@@ -599,12 +609,12 @@ impl Drop for Away<'_> {
 }
 
 /// The timeout for another node's answer.
-pub(crate) fn timeout_for(ask: &Ask) -> Duration {
-    let has_other_way = match ask.retry_safety() {
+pub(crate) fn timeout_for(request: &Request) -> Duration {
+    let has_other_way = match request.retry_safety() {
         RetrySafety::ReadOnly => true,
         // `find_leader` checks meanwhile whether another node leads.
         RetrySafety::Idempotent => false,
-        RetrySafety::Unsafe => has_outcome(ask),
+        RetrySafety::Unsafe => has_outcome(request),
     };
     if has_other_way { FORWARD } else { ANSWER }
 }

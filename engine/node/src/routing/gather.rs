@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use model::api::{GroupRow, GroupsPage, Reply, Unarchived, UnarchivedPage};
 use model::archived::{PackedMark, mark_packed};
-use model::ask::Query;
 use model::ending::{LifeMark, mark_archived};
 use model::error::Code;
 use model::ids::{ArchiveId, GroupId, ShardId};
 use model::limits::GROUPS_PAGE_MAX;
 use model::reconcile::Reconcile;
+use model::request::Query;
 use runtime::rt;
 use shard::effect::EvictionOrder;
 
@@ -88,20 +88,22 @@ impl Gateway {
     }
 
     /// Sessions with events that the archive lacks, from the groups that this core's shards lead.
-    pub async fn unarchived(&self, ask: Unarchived) -> UnarchivedPage {
-        self.unarchived_of(self.hub().own_shards().collect(), ask).await
+    pub async fn unarchived(&self, request: Unarchived) -> UnarchivedPage {
+        self.unarchived_of(self.hub().own_shards().collect(), request).await
     }
 
     /// The same for all shards of the node. The limit applies to each shard.
-    pub async fn unarchived_of_node(&self, ask: Unarchived) -> UnarchivedPage {
-        self.unarchived_of((0..self.hub().placement.shards()).map(ShardId).collect(), ask).await
+    pub async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
+        self.unarchived_of((0..self.hub().placement.shards()).map(ShardId).collect(), request).await
     }
 
-    async fn unarchived_of(&self, shards: Vec<ShardId>, ask: Unarchived) -> UnarchivedPage {
+    async fn unarchived_of(&self, shards: Vec<ShardId>, request: Unarchived) -> UnarchivedPage {
         let mut all = UnarchivedPage::default();
         for shard in shards {
             // A shard that has ended or is overloaded is asked again next time.
-            if let Reply::Unarchived(page) = self.hub().start(shard, Query::Unarchived(ask)).await {
+            if let Reply::Unarchived(page) =
+                self.hub().start(shard, Query::Unarchived(request)).await
+            {
                 all.sessions += page.sessions;
                 all.events += page.events;
                 // The rows of a page take megabytes.

@@ -11,10 +11,10 @@ use std::time::SystemTime;
 
 use foldhash::fast::FixedState;
 use model::api::{List, Reply};
-use model::ask::{Ask, Query};
 use model::cluster::{DataNode, MemberId, NameTag, replicas};
 use model::doubling::Doublings;
 use model::ids::{GroupId, Placement, SessionId, ShardId};
+use model::request::{Query, Request};
 use shard::cluster::Cluster;
 use shard::effect::{FromShard, TailId, Ticket, ToShard};
 use shard::peer::PeerMessage;
@@ -298,10 +298,10 @@ impl Hub {
     }
 
     /// Sends a request to a shard.
-    pub(crate) fn start(self: &Rc<Hub>, shard: ShardId, ask: impl Into<Ask>) -> Call {
+    pub(crate) fn start(self: &Rc<Hub>, shard: ShardId, request: impl Into<Request>) -> Call {
         let slot = self.pending.reserve();
         let ticket = Ticket(label(self.core, u64::from(slot)));
-        self.ask(shard, ToShard::Ask { ticket, ask: ask.into() });
+        self.ask(shard, ToShard::Request { ticket, request: request.into() });
         Call { hub: Rc::clone(self), slot, done: false, cancels_at: None }
     }
 

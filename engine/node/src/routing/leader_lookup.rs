@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future;
 use model::api::{GroupRow, GroupsPage, Reply};
-use model::ask::{Ask, Query};
 use model::cluster::{MemberId, NameTag};
 use model::ids::GroupId;
 use model::limits::{FORWARD_SILENCE_MS, LEADER_LOOKUP_MS};
+use model::request::{Query, Request};
 use runtime::rt;
 use shard::route::StepOutcome;
 use shard::timing::Timing;
@@ -31,9 +31,9 @@ impl Gateway {
         &self,
         group: GroupId,
         node: NameTag,
-        ask: Ask,
+        request: Request,
     ) -> Result<Reply, StepOutcome> {
-        let is_read = ask.is_read();
+        let is_read = request.is_read();
         let replaced = async {
             Err(StepOutcome::Replaced(if is_read {
                 self.leader_beside_silent(group, node).await
@@ -41,7 +41,7 @@ impl Gateway {
                 self.next_leader(group, node).await
             }))
         };
-        future::or(self.call_there(node, ask), replaced).await
+        future::or(self.call_there(node, request), replaced).await
     }
 
     /// The leader that takes over a read. A follower serves reads too, and may only be waiting for

@@ -5,10 +5,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use model::ask::LeaderTerm;
 use model::cluster::{MemberId, NameTag};
 use model::ids::GroupId;
 use model::limits::LEADER_TERM_KEPT_MS;
+use model::request::LeaderTerm;
 
 /// The leader that was found in place of a silent node, if any, and the time of that lookup.
 pub(crate) type FoundLeader = (Instant, Option<MemberId>);

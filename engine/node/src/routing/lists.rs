@@ -9,11 +9,11 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use model::api::{List, Reply};
-use model::ask::Query;
 use model::cluster::{MemberId, NameTag};
 use model::error::{Code, Refusal};
 use model::ids::ShardId;
 use model::limits::FORWARD_SILENCE_MS;
+use model::request::Query;
 use runtime::rt;
 use shard::route::{TIMEOUT_WITH_QUORUM_MICROS, TIMEOUT_WITHOUT_QUORUM_MICROS};
 

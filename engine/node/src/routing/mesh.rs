@@ -107,7 +107,7 @@ pub(crate) struct Outbox {
     /// Requests and tail openings in `queue`.
     asks: Cell<usize>,
     /// Bytes of those requests. Tail openings are small, and bounded by their number.
-    ask_bytes: Cell<usize>,
+    request_bytes: Cell<usize>,
     /// Other nodes' messages in `queue`.
     peers: Cell<usize>,
     /// Bytes of those messages.
@@ -121,14 +121,14 @@ impl Outbox {
     /// the other core is gone.
     pub(crate) fn ask(&self, shard: ShardId, asked: ToShard) -> Result<(), FromShard> {
         assert!(asked.is_refusable(), "what belongs to a tail is never refused");
-        let bytes = self.ask_bytes.get() + asked.bytes();
+        let bytes = self.request_bytes.get() + asked.bytes();
         let rejected = if self.closed.get() {
             Rejected::Ended
         } else if MESH_SLOTS <= self.asks.get() || REQUEST_BYTES_PER_SHARD < bytes {
             Rejected::Busy
         } else {
             self.asks.set(self.asks.get() + 1);
-            self.ask_bytes.set(bytes);
+            self.request_bytes.set(bytes);
             self.push(Mail::ToShard { shard, asked });
             return Ok(());
         };
@@ -188,7 +188,7 @@ impl Outbox {
             match mail {
                 Mail::ToShard { asked, .. } => {
                     self.asks.set(self.asks.get() - usize::from(asked.is_refusable()));
-                    self.ask_bytes.set(self.ask_bytes.get() - asked.bytes());
+                    self.request_bytes.set(self.request_bytes.get() - asked.bytes());
                 }
                 Mail::Peer { message, .. } => {
                     self.peers.set(self.peers.get() - 1);

@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use model::api::{Event, EventsPage, Reply};
-use model::ask::{Ask, Query, What};
 use model::cluster::{MemberId, NameTag};
 use model::ids::{Seq, SessionId};
 use model::intent::REPORT_SESSION;
+use model::request::{Query, Request, What};
 use runtime::rt;
 use shard::cluster::tag;
 
@@ -39,8 +39,8 @@ impl Gateway {
 
     /// This node's status report if another node's request asks for it; `None` for any other
     /// request.
-    pub(crate) fn report_for(&self, ask: &Ask) -> Option<Reply> {
-        let What::See(Query::Events(page)) = &ask.what else { return None };
+    pub(crate) fn report_for(&self, request: &Request) -> Option<Reply> {
+        let What::See(Query::Events(page)) = &request.what else { return None };
         if page.session.as_str() != REPORT_SESSION {
             return None;
         }

@@ -7,11 +7,11 @@ use std::task::{Poll, Waker};
 
 use futures_lite::future::or;
 use model::api::{Follow, Reply, TailMessage};
-use model::ask::{Ask, Query, What};
 use model::cluster::MemberId;
 use model::error::{Code, Refusal};
 use model::ids::ShardId;
 use model::limits::CLIENT_TAILS_MAX;
+use model::request::{Query, Request, What};
 use runtime::rt;
 use shard::effect::{FromShard, TailId, Ticket, ToShard};
 
@@ -117,7 +117,7 @@ fn tail_message(tail: u64, message: TailMessage) -> ClientMessage {
 
 impl Gateway {
     /// Answers a request of another node's client.
-    pub(crate) fn serve(&self, from: MemberId, ticket: Ticket, ask: Ask) {
+    pub(crate) fn serve(&self, from: MemberId, ticket: Ticket, request: Request) {
         let hub = Rc::clone(self.hub());
         let Some(mut answer) = hub.reply_quota.owe(from) else {
             let reply = Refusal::from(Code::EventStoreBackpressure).into();
@@ -129,20 +129,20 @@ impl Gateway {
         // A request is lost with a way back that closes later. The responses to a node that has
         // died would otherwise use up the quota of its first requests after the restart.
         let (gateway, is_early) = (self.clone(), !hub.clients.is_open(from));
-        let is_list = matches!(ask.what, What::See(Query::List(_)));
+        let is_list = matches!(request.what, What::See(Query::List(_)));
         if is_list {
             // Registered at once, since the next message may cancel it.
             hub.served_lists.borrow_mut().insert((from, ticket), Waker::noop().clone());
         }
         rt::spawn_local(async move {
-            let is_read = ask.is_read();
-            let found = match gateway.report_for(&ask) {
+            let is_read = request.is_read();
+            let found = match gateway.report_for(&request) {
                 Some(report) => report,
                 None if !is_read && hub.stopper.status().is_divided() => {
                     Refusal::from(Code::RaftUnavailable).into()
                 }
-                None if is_list => Box::pin(gateway.serve_list(from, ticket, ask)).await,
-                None => gateway.call_here(ask).await,
+                None if is_list => Box::pin(gateway.serve_list(from, ticket, request)).await,
+                None => gateway.call_here(request).await,
             };
             let reply = answer.settle(found, is_read).unwrap_or_else(|code| {
                 hub.refused_client();
@@ -156,7 +156,7 @@ impl Gateway {
     }
 
     /// Runs another node's list until it is complete or cancelled.
-    async fn serve_list(&self, from: MemberId, ticket: Ticket, ask: Ask) -> Reply {
+    async fn serve_list(&self, from: MemberId, ticket: Ticket, request: Request) -> Reply {
         let lists = &self.hub().served_lists;
         let cancelled = poll_fn(|cx| match lists.borrow_mut().get_mut(&(from, ticket)) {
             Some(task) => {
@@ -165,7 +165,7 @@ impl Gateway {
             }
             None => Poll::Ready(Refusal::from(Code::RequestTimeout).into()),
         });
-        let reply = or(cancelled, self.call_here(ask)).await;
+        let reply = or(cancelled, self.call_here(request)).await;
         lists.borrow_mut().remove(&(from, ticket));
         reply
     }

@@ -11,33 +11,33 @@ pub type PendingCompletion = Pin<Box<dyn Future<Output = Completion>>>;
 /// Starts the shards' requests in their order. Its methods must not block.
 pub trait Archive: fmt::Debug + Send + Sync {
     /// Reads events from the start of a range.
-    fn read(&self, ask: ArchiveRead) -> PendingCompletion;
+    fn read(&self, request: ArchiveRead) -> PendingCompletion;
 
     /// Compares events with those that the archive holds.
-    fn compare(&self, ask: ArchiveCompare) -> PendingCompletion;
+    fn compare(&self, request: ArchiveCompare) -> PendingCompletion;
 
     /// Takes a step in a deletion or a redaction.
-    fn forget(&self, ask: ArchiveErase) -> PendingCompletion;
+    fn forget(&self, request: ArchiveErase) -> PendingCompletion;
 }
 
 #[derive(Debug)]
 pub(crate) struct NoArchive;
 
 impl Archive for NoArchive {
-    fn read(&self, ask: ArchiveRead) -> PendingCompletion {
-        tracing::debug!(archive = %ask.archive, "events are in an archive, and none is configured");
+    fn read(&self, request: ArchiveRead) -> PendingCompletion {
+        tracing::debug!(archive = %request.archive, "events are in an archive, and none is configured");
         let result = Err("no archive is configured".to_owned());
-        Box::pin(ready(Completion::ArchiveRead { read: ask.read, result }))
+        Box::pin(ready(Completion::ArchiveRead { read: request.read, result }))
     }
 
-    fn compare(&self, ask: ArchiveCompare) -> PendingCompletion {
+    fn compare(&self, request: ArchiveCompare) -> PendingCompletion {
         let outcome = Compared::Unavailable;
-        Box::pin(ready(Completion::ArchiveCompared { number: ask.number, outcome }))
+        Box::pin(ready(Completion::ArchiveCompared { number: request.number, outcome }))
     }
 
     /// Without an archiver nothing is written, and nothing can be deleted.
-    fn forget(&self, ask: ArchiveErase) -> PendingCompletion {
-        let is_done = ask.what.archive().is_none();
-        Box::pin(ready(Completion::ArchiveErased { number: ask.number, is_done }))
+    fn forget(&self, request: ArchiveErase) -> PendingCompletion {
+        let is_done = request.what.archive().is_none();
+        Box::pin(ready(Completion::ArchiveErased { number: request.number, is_done }))
     }
 }

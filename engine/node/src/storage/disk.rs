@@ -349,9 +349,11 @@ impl Disk for ShardDisk {
                 Work::Read { read, file, offset, bytes }
             }
             // Not counted as jobs: a stopping node need not wait for them.
-            DiskOp::ArchiveRead(ask) => return self.deliver(self.0.archive.read(ask)),
-            DiskOp::ArchiveCompare(ask) => return self.deliver(self.0.archive.compare(ask)),
-            DiskOp::ArchiveErase(ask) => return self.deliver(self.0.archive.forget(ask)),
+            DiskOp::ArchiveRead(request) => return self.deliver(self.0.archive.read(request)),
+            DiskOp::ArchiveCompare(request) => {
+                return self.deliver(self.0.archive.compare(request));
+            }
+            DiskOp::ArchiveErase(request) => return self.deliver(self.0.archive.forget(request)),
             DiskOp::EraseBlocks(blocks) => Work::Erase(Box::new(blocks)),
             DiskOp::AwaitRemovals => Work::Barrier(Arc::default()),
         };

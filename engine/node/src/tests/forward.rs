@@ -9,7 +9,6 @@ use model::api::{
     Appended, Event, EventsPage, Follow, Reply, SessionRow, TailEnd, TailMessage, TailOpen,
     TailStart,
 };
-use model::ask::{Ask, Query};
 use model::cluster::MemberId;
 use model::command::Principal;
 use model::error::{Code, Refusal};
@@ -17,6 +16,7 @@ use model::fence::Fence;
 use model::ids::{Micros, Seq};
 use model::intent::Intent;
 use model::limits::CLIENT_QUEUE_MESSAGES;
+use model::request::{Query, Request};
 use runtime::rt;
 use shard::NodeId;
 use shard::cluster::Cluster;
@@ -76,7 +76,7 @@ pub(super) fn replied(ticket: Ticket, reply: Reply) -> ClientMessage {
 
 fn ticket_of(message: ClientMessage) -> Ticket {
     match message {
-        ClientMessage::ToShard(ToShard::Ask { ticket, .. }) => ticket,
+        ClientMessage::ToShard(ToShard::Request { ticket, .. }) => ticket,
         other => panic!("{other:?}"),
     }
 }
@@ -94,7 +94,7 @@ fn responses_wait_for_the_connection_to_a_restarted_node() {
     let temp = TempDir::new();
     run(&settings(temp.path(), 1, Some(1)), |gateway| async move {
         gateway.call(create("s")).await;
-        let request = ToShard::Ask { ticket: Ticket(7), ask: create("t") };
+        let request = ToShard::Request { ticket: Ticket(7), request: create("t") };
         gateway.receive_client(OTHER, ClientMessage::ToShard(request));
         follow(&gateway, 1, "s");
         // The shard has responded to both before it completes two later commands.
@@ -115,7 +115,7 @@ fn responses_to_a_lost_node_release_their_quota() {
     let temp = TempDir::new();
     run(&settings(temp.path(), 1, Some(1)), |gateway| async move {
         let connection = gateway.clients().open(OTHER);
-        let request = ToShard::Ask { ticket: Ticket(7), ask: create("t") };
+        let request = ToShard::Request { ticket: Ticket(7), request: create("t") };
         gateway.receive_client(OTHER, ClientMessage::ToShard(request));
         drop(connection);
         gateway.call(create("u")).await;
@@ -301,7 +301,7 @@ fn only_a_node_that_accepts_the_request_is_taken_for_the_leader() {
             })
         };
         let cases = [
-            (Ask::from(Query::Events(page.clone())), read(), None),
+            (Request::from(Query::Events(page.clone())), read(), None),
             (Query::Events(page).into(), refused(), None),
             (append("s", 1), refused(), None),
             (append("s", 1), appended(), Some(OTHER.tag())),
@@ -370,7 +370,7 @@ fn the_row_that_comes_with_a_tail_decides_about_fence_and_life() {
         };
         let read = async {
             let confirmation = &Confirmation::new(id("s"));
-            let query = || Ask::from(Query::Session(id("s"))).of_life(Micros(1));
+            let query = || Request::from(Query::Session(id("s"))).of_life(Micros(1));
             let open = || TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false };
             confirmation.expect_tail(TailStart::Last(2));
             assert_eq!(gateway.read(query(), confirmation).await, Reply::Session(row(1)));

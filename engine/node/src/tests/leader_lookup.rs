@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use model::api::{Appended, GroupRow, List, Reply};
-use model::ask::{Ask, LeaderTerm, Query, What};
 use model::cluster::{MemberId, PROTOCOL_6};
 use model::command::{Append, AppendBatch, BatchEvent, Command, Dedupe, Producer};
 use model::context::{Action, Change, ContextReply, Kind};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS};
+use model::request::{LeaderTerm, Query, Request, What};
 use runtime::rt;
 use shard::NodeId;
 use shard::cluster::Cluster;
@@ -66,13 +66,13 @@ struct Peer {
 
 impl Peer {
     /// The next request it gets.
-    async fn asked(&self) -> (Ticket, Ask) {
+    async fn asked(&self) -> (Ticket, Request) {
         let asked = rt::timeout(TIMEOUT, self.connection.waiting()).await;
         asked.expect("it is asked something");
         let mut batch = Vec::new();
         self.connection.take(1, &mut batch);
         match batch.pop() {
-            Some(ClientMessage::ToShard(ToShard::Ask { ticket, ask })) => (ticket, ask),
+            Some(ClientMessage::ToShard(ToShard::Request { ticket, request })) => (ticket, request),
             other => panic!("{other:?}"),
         }
     }
@@ -121,7 +121,7 @@ fn a_recognizable_append_goes_to_the_next_leader() {
             next.claim(&gateway, silent.member).await;
             next.claim(&gateway, next.member).await;
             let again = next.asked().await;
-            assert_eq!(Ask { is_retry: true, ..asked.1 }, again.1);
+            assert_eq!(Request { is_retry: true, ..asked.1 }, again.1);
             next.say(&gateway, again.0, appended());
             // The late answer is dropped.
             silent.say(&gateway, asked.0, Refusal::from(Code::RaftTimeout).into());

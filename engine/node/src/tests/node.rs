@@ -8,11 +8,11 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
 use model::api::{Appended, List, Reply, TailMessage, TailOpen, Visibility};
-use model::ask::{Ask, Query};
 use model::command::{Append, Create, Dedupe, Principal};
 use model::error::{Code, Fatal};
 use model::ids::{Placement, Seq, SessionId, ShardId};
 use model::intent::Intent;
+use model::request::{Query, Request};
 use runtime::SyncStrategy;
 use runtime::fatal::fatal;
 use runtime::rt;
@@ -44,8 +44,8 @@ fn name(number: u32) -> String {
     format!("session-{number:03}")
 }
 
-pub(super) fn create(session: &str) -> Ask {
-    Ask::from(Create {
+pub(super) fn create(session: &str) -> Request {
+    Request::from(Create {
         session: id(session),
         title: None,
         metadata: "{}".into(),
@@ -54,10 +54,10 @@ pub(super) fn create(session: &str) -> Ask {
     })
 }
 
-pub(super) fn append(session: &str, number: u64) -> Ask {
+pub(super) fn append(session: &str, number: u64) -> Request {
     let mut fingerprint = [0; 16];
     fingerprint[..8].copy_from_slice(&number.to_le_bytes());
-    Ask::from(Append {
+    Request::from(Append {
         session: id(session),
         fragment: format!(r#""type":"t","payload":{number}"#).into(),
         dedupe: Dedupe::Nothing,

@@ -10,11 +10,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use bytes::Bytes;
 use model::aligned::AlignedBuffer;
 use model::api::{Event, Follow, Reply, TailEnd, TailMessage, TailOpen};
-use model::ask::Ask;
 use model::command::{Append, Command, Dedupe};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Placement, Seq, SessionId, ShardId};
 use model::limits::{INPUTS_PER_TURN, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
+use model::request::Request;
 use shard::NodeId;
 use shard::cluster::Cluster;
 use shard::effect::{
@@ -57,7 +57,7 @@ fn id(name: &str) -> SessionId {
     SessionId::new(name).unwrap()
 }
 
-fn append(bytes: usize) -> Ask {
+fn append(bytes: usize) -> Request {
     Command::Append(Append {
         session: id("s"),
         fragment: "x".repeat(bytes).into(),
@@ -69,8 +69,8 @@ fn append(bytes: usize) -> Ask {
     .into()
 }
 
-fn ask(ticket: u64, ask: Ask) -> ToShard {
-    ToShard::Ask { ticket: Ticket(ticket), ask }
+fn ask(ticket: u64, request: Request) -> ToShard {
+    ToShard::Request { ticket: Ticket(ticket), request }
 }
 
 fn busy(ticket: u64) -> Result<(), FromShard> {
@@ -160,7 +160,7 @@ fn an_inbox_refuses_what_is_too_much_until_replies_make_room() {
     assert_eq!(inbox.take(ask(1, large.clone())), busy(1));
     let mut turn = Vec::new();
     inbox.take_turn(&mut turn);
-    assert!(matches!(turn[..], [Input::Client(ToShard::Ask { ticket: Ticket(0), .. })]));
+    assert!(matches!(turn[..], [Input::Client(ToShard::Request { ticket: Ticket(0), .. })]));
     assert_eq!(inbox.take(ask(1, large.clone())), busy(1));
     inbox.replied(Ticket(0));
     assert_eq!((inbox.outstanding(), inbox.outstanding_bytes()), (0, 0));

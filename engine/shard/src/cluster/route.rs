@@ -5,13 +5,13 @@
 //! A request that was surely not carried out may be retried on another node. One that may have been
 //! carried out may not, or it could take effect twice. The exceptions are reads, and appends that
 //! the session recognizes as duplicates. For other commands, the caller may learn from the log that
-//! an [attempt](model::ask::Attempt) is lost, which counts as not carried out.
+//! an [attempt](model::request::Attempt) is lost, which counts as not carried out.
 
 use model::api::Reply;
-use model::ask::RetrySafety;
 use model::cluster::{MemberId, NameTag};
 use model::error::{Code, Refusal};
 use model::limits::ANSWER_SECONDS;
+use model::request::RetrySafety;
 
 use crate::cluster::timing::Timing;
 

@@ -63,7 +63,7 @@ impl BlockPages {
     /// Begins a page. Returns its reply at once when memory holds all of it.
     pub(crate) fn open(
         &mut self,
-        (ticket, ask): (Ticket, BlocksPage),
+        (ticket, request): (Ticket, BlocksPage),
         (machine, slot): (&Machine, Slot),
         reads: &mut Reads,
     ) -> Option<Reply> {
@@ -73,14 +73,14 @@ impl BlockPages {
         let session = machine.sessions.get(slot);
         let last_seq = session.last_seq;
         let created_at = (!session.is_unfinished_copy()).then_some(session.created_at);
-        let (mut next, is_forward) = match ask.place {
+        let (mut next, is_forward) = match request.place {
             Place::After(cursor) => (Seq(cursor.0.saturating_add(1)), true),
             Place::Before(before) => (Seq(before.0.saturating_sub(1)).min(last_seq), false),
             Place::Newest => (last_seq, false),
         };
         let (mut page, mut bytes) =
             (Page { parts: Vec::new(), is_forward, last_seq, created_at, missing: 0 }, 0);
-        while page.parts.len() < ask.limit as usize
+        while page.parts.len() < request.limit as usize
             && (Seq(1)..=last_seq).contains(&next)
             && let Some(source) = machine.source(slot, next)
         {

@@ -77,24 +77,25 @@ impl Pages {
     /// Begins a page. Returns its reply at once when it is short and memory holds all of it.
     pub(crate) fn open(
         &mut self,
-        (ticket, ask): (Ticket, EventsPage),
+        (ticket, request): (Ticket, EventsPage),
         retention: Retention,
         machine: &Machine,
         reads: &mut Reads,
     ) -> Option<Reply> {
-        if 0 < ask.limit && PAGES_PER_SHARD <= self.pages.len() {
+        if 0 < request.limit && PAGES_PER_SHARD <= self.pages.len() {
             return Some(Reply::from(Refusal::from(Code::EventStoreBackpressure)));
         }
-        let slot = machine.sessions.find(ask.session.as_str()).expect("the caller has found it");
+        let slot =
+            machine.sessions.find(request.session.as_str()).expect("the caller has found it");
         let session = machine.sessions.get(slot);
-        let count = session.last_seq.0.saturating_sub(ask.cursor.0).min(ask.limit.into());
+        let count = session.last_seq.0.saturating_sub(request.cursor.0).min(request.limit.into());
         let page = Page {
-            session: ask.session,
+            session: request.session,
             slot,
             born: session.born,
             source_born: 0,
-            cursor: ask.cursor,
-            limit: ask.limit as usize,
+            cursor: request.cursor,
+            limit: request.limit as usize,
             bytes: 0,
             events: Vec::new(),
             pause_at: if count <= AT_ONCE_EVENTS { READ_SLICE_BYTES / 2 } else { 0 },

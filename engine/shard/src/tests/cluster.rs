@@ -25,10 +25,10 @@ use std::fmt::Debug;
 
 use histories::dice::noise;
 use model::api::{Appended, Reply, TailMessage, TailOpen};
-use model::ask::{Ask, Query};
 use model::cluster::{MemberId, NameTag, PEER_PROTOCOLS};
 use model::command::Command;
 use model::ids::{Micros, Now, Placement, Seq, ShardId};
+use model::request::{Query, Request};
 use raft::{Body, NodeId, Role};
 
 use super::world::{
@@ -301,16 +301,16 @@ impl Net {
         wanted.into_iter().find_map(|group| lacks(&group))
     }
 
-    pub(super) fn ask(&mut self, at: NodeId, ask: impl Into<Ask>) -> Option<Reply> {
+    pub(super) fn ask(&mut self, at: NodeId, request: impl Into<Request>) -> Option<Reply> {
         let ticket = Ticket(self.next);
         self.next += 1;
-        self.give(at, Input::Client(ToShard::Ask { ticket, ask: ask.into() }));
+        self.give(at, Input::Client(ToShard::Request { ticket, request: request.into() }));
         self.settle();
         self.nodes.get_mut(&at).unwrap().clients.replies.remove(&ticket)
     }
 
     /// Asks any node, and goes where it says.
-    pub(super) fn call<A: Clone + Debug + Into<Ask>>(&mut self, request: &A) -> Reply {
+    pub(super) fn call<A: Clone + Debug + Into<Request>>(&mut self, request: &A) -> Reply {
         let mut at = self.alive().find(|node| !self.cut.contains(node)).unwrap();
         for _ in 0..400 {
             match self.ask(at, request.clone()) {

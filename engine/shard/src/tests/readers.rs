@@ -2,10 +2,10 @@
 
 use histories::dice::noise;
 use model::api::{EventsPage, Gap, GapReason, Reply, TailEnd, TailMessage};
-use model::ask::Query;
 use model::error::Code;
 use model::ids::{ArchiveId, GroupId, Micros, Seq};
 use model::limits::{READ_SLICE_BYTES, READ_SLICE_EVENTS, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES};
+use model::request::Query;
 
 use super::world::{World, append, id};
 use crate::effect::{Effect, Input, ToShard};
@@ -211,8 +211,8 @@ fn pages_and_tails_cross_from_disk_to_memory() {
 fn what_cannot_be_read_is_said() {
     let mut world = filled(60, 1_000, 60_000);
     world.disk.unreadable = true;
-    let ask = EventsPage { session: id("s"), cursor: Seq(0), limit: 10 };
-    match world.answer(Query::Events(ask)) {
+    let request = EventsPage { session: id("s"), cursor: Seq(0), limit: 10 };
+    match world.answer(Query::Events(request)) {
         Reply::Refused(refusal) => assert_eq!(refusal.code, Code::ArchiveReadUnavailable),
         other => panic!("{other:?}"),
     }

@@ -7,13 +7,13 @@ mod replicas;
 
 use histories::stored_text;
 use model::api::{BlocksPage, Event, EventsPage, Place, Reply};
-use model::ask::{Ask, Query};
 use model::ending::Close;
 use model::error::Code;
 use model::fence::Fence;
 use model::ids::Seq;
 use model::limits::REDACTED_RANGES_MAX;
 use model::redaction::{NOTICE_MARK, Ranges, Receipt, Redact, redact};
+use model::request::{Query, Request};
 use model::run::RunAuthor;
 
 use crate::tests::world::{FakeDisk, World, append, id};
@@ -76,7 +76,7 @@ fn with_chat() -> (World, Vec<Event>) {
 }
 
 impl World {
-    fn receipt(&mut self, request: impl Into<Ask>) -> Result<Receipt, Code> {
+    fn receipt(&mut self, request: impl Into<Request>) -> Result<Receipt, Code> {
         match self.answer(request) {
             Reply::Redactions(receipt) => Ok(*receipt),
             Reply::Refused(refusal) => Err(refusal.code),
@@ -154,7 +154,7 @@ fn impossible_redactions_are_refused() {
     }
     assert_eq!(world.receipt(command("other", 1, 1)), Err(Code::SessionNotFound));
     let fence = Fence { tenant_id: "other".into(), creators: None };
-    let fenced = Ask::from(command("s", 1, 1)).within(fence);
+    let fenced = Request::from(command("s", 1, 1)).within(fence);
     assert_eq!(world.receipt(fenced), Err(Code::ForbiddenTenant));
     assert!(world.read_all("s") == chat);
 }

@@ -7,11 +7,11 @@ use std::ops::Range;
 
 use model::aligned::AlignedBuffer;
 use model::api::{Appended, Event, Reply, TailMessage, TailOpen};
-use model::ask::Ask;
 use model::command::{Append, Command, Create, Dedupe, Principal, Producer};
 use model::ending::NumberedLife;
 use model::error::Code;
 use model::ids::{GroupId, Micros, Now, Placement, Seq, SessionId, ShardId};
+use model::request::Request;
 use raft::NodeId;
 
 use crate::cluster::Cluster;
@@ -85,19 +85,19 @@ pub(super) struct FakeArchive {
 }
 
 impl FakeArchive {
-    fn read(&self, ask: &ArchiveRead) -> Result<Vec<Event>, String> {
-        let known = self.events.get(ask.life.session()).ok_or("it has no such session")?;
+    fn read(&self, request: &ArchiveRead) -> Result<Vec<Event>, String> {
+        let known = self.events.get(request.life.session()).ok_or("it has no such session")?;
         // No more than an object at a time.
-        let last = ask.last.0.min((ask.first.0 - 1) / 256 * 256 + 256);
+        let last = request.last.0.min((request.first.0 - 1) / 256 * 256 + 256);
         let events: Vec<Event> =
-            (ask.first.0..=last).map_while(|seq| known.get(&Seq(seq)).cloned()).collect();
+            (request.first.0..=last).map_while(|seq| known.get(&Seq(seq)).cloned()).collect();
         if events.is_empty() { Err("it lacks the event".to_owned()) } else { Ok(events) }
     }
 
-    fn compare(&self, ask: &ArchiveCompare) -> Compared {
-        let known = self.events.get(ask.life.session());
+    fn compare(&self, request: &ArchiveCompare) -> Compared {
+        let known = self.events.get(request.life.session());
         let has = |event: &Event| known.and_then(|known| known.get(&event.seq)) == Some(event);
-        if ask.events.iter().all(has) { Compared::Same } else { Compared::Different }
+        if request.events.iter().all(has) { Compared::Same } else { Compared::Different }
     }
 }
 
@@ -251,17 +251,17 @@ impl Disk for FakeDisk {
                 }
                 Completion::FileRead { read, result }
             }
-            DiskOp::ArchiveRead(ask) => {
-                let archive = self.archive.as_ref().filter(|it| it.id == ask.archive.0);
+            DiskOp::ArchiveRead(request) => {
+                let archive = self.archive.as_ref().filter(|it| it.id == request.archive.0);
                 let archive = archive.filter(|_| !self.archive_is_away);
-                let result = archive.ok_or("away".to_owned()).and_then(|it| it.read(&ask));
-                Completion::ArchiveRead { read: ask.read, result }
+                let result = archive.ok_or("away".to_owned()).and_then(|it| it.read(&request));
+                Completion::ArchiveRead { read: request.read, result }
             }
-            DiskOp::ArchiveCompare(ask) => {
-                let archive = self.archive.as_ref().filter(|it| it.id == ask.archive.0);
+            DiskOp::ArchiveCompare(request) => {
+                let archive = self.archive.as_ref().filter(|it| it.id == request.archive.0);
                 let archive = archive.filter(|_| !self.archive_is_away);
-                let outcome = archive.map_or(Compared::Unavailable, |it| it.compare(&ask));
-                Completion::ArchiveCompared { number: ask.number, outcome }
+                let outcome = archive.map_or(Compared::Unavailable, |it| it.compare(&request));
+                Completion::ArchiveCompared { number: request.number, outcome }
             }
             DiskOp::AwaitRemovals if self.hold_removals => {
                 return self.held.push(Completion::RemovalsDone);
@@ -277,14 +277,14 @@ impl Disk for FakeDisk {
                 }
                 done
             }
-            DiskOp::ArchiveErase(ask) => {
+            DiskOp::ArchiveErase(request) => {
                 let is_request = |it: &&Completion| matches!(it, Completion::ArchiveErased { .. });
                 let waiting = self.done.iter().filter(is_request).count();
-                let waits = matches!(ask.what, EraseStep::All { .. })
-                    && self.in_packs.contains(ask.life.session());
+                let waits = matches!(request.what, EraseStep::All { .. })
+                    && self.in_packs.contains(request.life.session());
                 let is_done = waiting < ARCHIVER_QUEUE && !self.archive_is_away && !waits;
-                self.forgets.push((ask.life, ask.what));
-                Completion::ArchiveErased { number: ask.number, is_done }
+                self.forgets.push((request.life, request.what));
+                Completion::ArchiveErased { number: request.number, is_done }
             }
             DiskOp::FileRemove { file } => {
                 self.files.remove(&file);
@@ -452,15 +452,15 @@ impl World {
     }
 
     /// Asks without waiting.
-    pub(super) fn ask(&mut self, ask: impl Into<Ask>) -> Ticket {
-        let ask = ask.into();
+    pub(super) fn ask(&mut self, request: impl Into<Request>) -> Ticket {
+        let request = request.into();
         let ticket = Ticket(self.next);
         self.next += 1;
-        self.shard.step(Input::Client(ToShard::Ask { ticket, ask }), self.now);
+        self.shard.step(Input::Client(ToShard::Request { ticket, request }), self.now);
         ticket
     }
 
-    pub(super) fn answer(&mut self, request: impl Into<Ask>) -> Reply {
+    pub(super) fn answer(&mut self, request: impl Into<Request>) -> Reply {
         let ticket = self.ask(request);
         self.run();
         self.clients.replies.remove(&ticket).expect("every request is answered")

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::api::{Event, EventsPage, List, Reply, TailEnd, TailMessage, TailOpen, Visibility};
-use model::ask::{Query, What};
 use model::cluster::PROTOCOL_6;
 use model::doubling::RangeSet;
 use model::error::{Code, Refusal};
 use model::exchange::{TailId, Ticket};
 use model::ids::{Seq, SessionId};
 use model::limits::CLIENT_ANSWERS_MAX;
+use model::request::{Query, What};
 use node::ClientMessage;
 use runtime::rt;
 use shard::effect::{FromShard, ToShard};
@@ -194,8 +194,8 @@ fn serve(both: &mut Both, seen: &Receiver<Seen>) -> u64 {
     let page = || Reply::Events { events: vec![event(1), event(2)], last_seq: Seq(2) };
     loop {
         match both.receive() {
-            ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => {
-                let What::See(Query::Events(EventsPage { session: of, .. })) = ask.what else {
+            ClientMessage::ToShard(ToShard::Request { ticket, request }) => {
+                let What::See(Query::Events(EventsPage { session: of, .. })) = request.what else {
                     panic!("the client asked for events");
                 };
                 assert_eq!(of, session());

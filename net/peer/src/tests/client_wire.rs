@@ -6,7 +6,6 @@ use model::api::{
     UnarchivedPage, UnarchivedRow, Visibility, Watch,
 };
 use model::archived::{PackedMark, PackedProgress, Point, mark_packed};
-use model::ask::{Ask, Attempt, AttemptState, LeaderTerm, Query, What};
 use model::cluster::{MemberId, PROTOCOL_6, PROTOCOL_7};
 use model::command::legacy::Fork;
 use model::command::{
@@ -26,6 +25,7 @@ use model::limits::{
     PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
 };
 use model::redaction::{Ranges, Receipt, Redact};
+use model::request::{Attempt, AttemptState, LeaderTerm, Query, Request, What};
 use model::stream::{StreamOutcome, StreamReply};
 use node::ClientMessage;
 use proptest::collection::vec;
@@ -97,7 +97,7 @@ fn append(dedupe: Dedupe) -> Append {
     }
 }
 
-fn requests() -> Vec<Ask> {
+fn requests() -> Vec<Request> {
     let producer = Producer { id: "writer".into(), seq: 1 };
     vec![
         Command::Create(Create {
@@ -176,7 +176,7 @@ fn samples() -> Vec<ClientMessage> {
     let (ticket, tail) = (1 << 48 | 5, 2 << 48 | 6);
     let open = TailOpen { session: session("ses_1"), cursor: Seq(4), wants_payloads: false };
     let mut samples: Vec<ClientMessage> =
-        requests().into_iter().map(|ask| asked(ticket, ask)).collect();
+        requests().into_iter().map(|request| asked(ticket, request)).collect();
     samples.extend(replies().into_iter().map(|reply| replied(ticket, reply)));
     samples.push(opened(tail, open.into()));
     let messages = tail_messages().into_iter();
@@ -186,7 +186,7 @@ fn samples() -> Vec<ClientMessage> {
     samples
 }
 
-fn fork(metadata: &str) -> Ask {
+fn fork(metadata: &str) -> Request {
     let (title, metadata, creator) = (None, metadata.into(), Principal::service());
     let create = Create { session: session("ses_2"), title, metadata, creator, at: 0 };
     let origin = ForkOrigin { session: session("ses_1"), created_at: Micros(5), seq: Seq(0) };
@@ -376,7 +376,7 @@ fn what_makes_no_sense_is_refused() {
         let outcome = decoded(&encoded(std::slice::from_ref(&message)));
         assert!(outcome.is_err(), "{message:?}");
     };
-    let request = |ask: Ask| bad(asked(1, ask));
+    let request = |request: Request| bad(asked(1, request));
     let producer = |id: &str, seq| Dedupe::Producer(Producer { id: id.into(), seq });
     request(fork("[]"));
     request(Command::Append(append(producer("", 1))).into());
@@ -436,13 +436,13 @@ fn what_makes_no_sense_is_refused() {
 
 #[test]
 fn requests_and_replies_name_a_life() {
-    let get = || Ask::from(Query::Session(session("ses_1")));
+    let get = || Request::from(Query::Session(session("ses_1")));
     let reply = |created_at| Reply::Stream(StreamReply { created_at, ..stream_reply() });
     let with = [asked(1, get().of_life(Micros(7))), replied(2, reply(Some(Micros(7))))];
     let archive = encoded(&with);
     assert_eq!(decoded(&archive).as_deref(), Ok(&with[..]));
     expect!["81ad1b29cb645b06"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
-    let list = Ask::from(Query::List(List::default())).of_life(Micros(7));
+    let list = Request::from(Query::List(List::default())).of_life(Micros(7));
     assert!(decoded(&encoded(&[asked(1, list)])).is_err(), "a list has no life");
 }
 
@@ -538,7 +538,7 @@ fn the_layout_does_not_change() {
 
 #[test]
 fn blocks_and_packed_appends_keep_their_layout() {
-    let append = Ask::from(Command::Append(append(Dedupe::Key("key".into()))));
+    let append = Request::from(Command::Append(append(Dedupe::Key("key".into()))));
     let appends = [asked(3, append.clone().of_life(Micros(4))), fenced(append)];
     let messages: Vec<ClientMessage> = block_samples().into_iter().chain(appends).collect();
     let archive = encoded(&messages);
@@ -596,7 +596,7 @@ fn blocks_name_their_life_from_protocol_7_on() {
 fn attempts_keep_their_layout() {
     let bound_to = LeaderTerm { group: GroupId(1), term: 2, committed: 3 };
     let attempt = Box::new(Attempt { bound_to, number: 4 });
-    let bound = |command: Command| Ask { attempt: Some(attempt.clone()), ..command.into() };
+    let bound = |command: Command| Request { attempt: Some(attempt.clone()), ..command.into() };
     let hide = SetHidden { session: session("s"), hidden: true, at: 0 };
     let mut messages = vec![
         asked(1, bound(Command::Append(append(Dedupe::Key("key".into())))).of_life(Micros(5))),
@@ -674,16 +674,16 @@ fn the_layout_of_later_requests_does_not_change() {
 }
 
 /// A request of a caller that may not reach all sessions.
-fn fenced(ask: Ask) -> ClientMessage {
+fn fenced(request: Request) -> ClientMessage {
     let others = vec!["agent-7".into()];
     let creators = Some(Creators { kind: "user".into(), id: "u1".into(), others });
     let fence = Fence { creators, ..Fence::tenant("acme") };
-    asked(5, ask.within(fence))
+    asked(5, request.within(fence))
 }
 
 #[test]
 fn a_fence_goes_with_what_is_about_one_session() {
-    let get = || Ask::from(Query::Session(session("ses_1")));
+    let get = || Request::from(Query::Session(session("ses_1")));
     let good = [get(), append(Dedupe::Nothing).into()].map(fenced);
     assert_eq!(decoded(&encoded(&good)).as_deref(), Ok(&good[..]));
     let hex: String = encoded(&[fenced(get())]).iter().map(|byte| format!("{byte:02x}")).collect();
@@ -730,7 +730,7 @@ fn principal() -> impl Strategy<Value = Principal> {
     (text(), text(), text()).prop_map(|(tenant_id, id, kind)| Principal { tenant_id, id, kind })
 }
 
-fn any_append() -> impl Strategy<Value = Ask> {
+fn any_append() -> impl Strategy<Value = Request> {
     let dedupe = prop_oneof![
         ("\\PC{1,12}", 1..=u64::MAX)
             .prop_map(|(id, seq)| Dedupe::Producer(Producer { id: id.into(), seq })),
@@ -744,7 +744,7 @@ fn any_append() -> impl Strategy<Value = Ask> {
     })
 }
 
-fn any_patch() -> impl Strategy<Value = Ask> {
+fn any_patch() -> impl Strategy<Value = Request> {
     let title = prop_oneof![
         Just(TitleChange::Keep),
         Just(TitleChange::Clear),
@@ -756,7 +756,7 @@ fn any_patch() -> impl Strategy<Value = Ask> {
     })
 }
 
-fn any_list() -> impl Strategy<Value = Ask> {
+fn any_list() -> impl Strategy<Value = Request> {
     let visibility =
         prop_oneof![Just(Visibility::Active), Just(Visibility::Hidden), Just(Visibility::All)];
     let cursor = option::of("\\PC{1,12}".prop_map(Box::from));
@@ -767,7 +767,7 @@ fn any_list() -> impl Strategy<Value = Ask> {
 }
 
 /// Each combination of the fields of a new session.
-fn any_creation() -> impl Strategy<Value = Ask> {
+fn any_creation() -> impl Strategy<Value = Request> {
     let create = (name(), option::of(text()), object(), principal(), any::<u64>());
     let fields = (any::<bool>(), option::of(any::<u32>()), option::of((name(), any::<u64>())));
     (create, fields).prop_map(|((session, title, metadata, creator, at), (closed, ttl, origin))| {
@@ -783,15 +783,15 @@ fn any_creation() -> impl Strategy<Value = Ask> {
     })
 }
 
-fn any_request() -> impl Strategy<Value = Ask> {
+fn any_request() -> impl Strategy<Value = Request> {
     prop_oneof![
         any_creation(),
-        any_creation().prop_map(|ask| match &ask.what {
+        any_creation().prop_map(|request| match &request.what {
             What::Do(Command::CreateSession(new)) => match &new.start {
                 Start::Empty(create) => Command::Create(create.clone()).into(),
-                Start::Part(..) => ask,
+                Start::Part(..) => request,
             },
-            What::Do(_) | What::See(_) => ask,
+            What::Do(_) | What::See(_) => request,
         }),
         any_append(),
         any_patch(),
@@ -904,7 +904,7 @@ fn any_tail_message() -> impl Strategy<Value = TailMessage> {
 fn any_message() -> impl Strategy<Value = ClientMessage> {
     prop_oneof![
         3 => (any::<u64>(), any_request())
-            .prop_map(|(ticket, ask)| asked(ticket, ask)),
+            .prop_map(|(ticket, request)| asked(ticket, request)),
         3 => (any::<u64>(), any_reply())
             .prop_map(|(ticket, reply)| replied(ticket, reply)),
         1 => (any::<u64>(), name(), any::<u64>()).prop_map(|(tail, session, cursor)| {

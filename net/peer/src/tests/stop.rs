@@ -7,9 +7,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use model::api::{Reply, TailMessage, TailOpen};
-use model::ask::Query;
 use model::cluster::MemberId;
 use model::ids::{GroupId, Seq, SessionId};
+use model::request::Query;
 use node::{ClientMessage, Gateway, PeerLane};
 use raft::{Body, Content, Entry, Index, Life, Message, NodeId, Term};
 use runtime::rt;

@@ -9,7 +9,6 @@ use model::api::{
     Appended, ArchivedAppended, ArchivedGroupRow, ArchivedSessionChange, ArchivedSessionRow, Event,
     Gap, GroupRow, Reply, SessionChange, SessionRow, TailEnd, TailMessage, UnarchivedPage,
 };
-use model::ask::{AttemptState, LeaderTerm};
 use model::cluster::{MemberId, PROTOCOL_7};
 use model::command::owned;
 use model::context::{ContextReply, Notice};
@@ -24,6 +23,7 @@ use model::limits::{
 };
 use model::packed::Block;
 use model::redaction::{Ranges, Receipt};
+use model::request::{AttemptState, LeaderTerm};
 use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
 use rkyv::with::{InlineAsBox, Map};

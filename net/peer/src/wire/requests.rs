@@ -6,7 +6,6 @@
 //! protocol.
 
 use model::api::Follow;
-use model::ask::{Ask, Attempt, What};
 use model::command::{Encoder, decode_owned, owned, unpack};
 use model::exchange::{FromShard, TailId, Ticket, ToShard};
 use model::fence::Fence;
@@ -15,6 +14,7 @@ use model::limits::{
     LIST_LIMIT_MAX, PAGE_BYTES_MAX, PAGE_LIMIT_MAX, PEER_FRAME_BYTES_MAX, RECORD_BYTES_MAX,
     TAIL_WINDOW_BYTES,
 };
+use model::request::{Attempt, Request, What};
 use node::ClientMessage;
 use rkyv::rancor::Error;
 use rkyv::with::{Inline, InlineAsBox};
@@ -46,10 +46,10 @@ struct WireBatch<'a> {
 
 #[derive(Debug, Archive, Serialize)]
 enum WireMessage<'a> {
-    Ask {
+    Request {
         ticket: u64,
         #[rkyv(with = Inline)]
-        ask: &'a Ask,
+        request: &'a Request,
     },
     Open {
         tail: u64,
@@ -72,14 +72,14 @@ enum WireMessage<'a> {
         message: WireTail<'a>,
     },
     /// Protocol 5.
-    AskOfLife {
+    RequestOfLife {
         ticket: u64,
         #[rkyv(with = InlineAsBox)]
-        ask: &'a Ask,
+        request: &'a Request,
         created_at: Micros,
     },
     /// Protocol 5: an append, with its command as the log has it.
-    PackedAsk {
+    PackedRequest {
         ticket: u64,
         #[rkyv(with = Inline)]
         fence: &'a Option<Box<Fence>>,
@@ -93,7 +93,7 @@ enum WireMessage<'a> {
     },
     /// Protocol 7: a command that is bound to a term, as the log has it. No earlier attempt has
     /// been carried out.
-    BoundAsk {
+    BoundRequest {
         ticket: u64,
         #[rkyv(with = Inline)]
         fence: &'a Option<Box<Fence>>,
@@ -145,7 +145,7 @@ pub(crate) fn decode(
 /// Whether a correct node could have sent this message.
 fn is_sound(message: &ClientMessage) -> bool {
     match message {
-        ClientMessage::ToShard(ToShard::Ask { ask, .. }) => validation::is_sound(ask),
+        ClientMessage::ToShard(ToShard::Request { request, .. }) => validation::is_sound(request),
         ClientMessage::ToShard(ToShard::Open { what, .. }) => validation::can_be_followed(what),
         ClientMessage::ToShard(ToShard::Credit { bytes, .. }) => {
             (1..=CREDIT_BYTES_MAX).contains(bytes)
@@ -158,14 +158,17 @@ fn is_sound(message: &ClientMessage) -> bool {
 
 impl<'a> WireMessage<'a> {
     fn packed(message: &'a ClientMessage, encoder: &mut Encoder) -> Option<WireMessage<'a>> {
-        let ClientMessage::ToShard(ToShard::Ask { ticket, ask }) = message else { return None };
-        let Ask { ref fence, what: What::Do(ref command), is_retry, created_at, .. } = *ask else {
+        let ClientMessage::ToShard(ToShard::Request { ticket, request }) = message else {
+            return None;
+        };
+        let Request { ref fence, what: What::Do(ref command), is_retry, created_at, .. } = *request
+        else {
             return None;
         };
         let ticket = ticket.0;
         let packed: Option<Box<[u8]>> = encoder.packed(command).map(Box::from);
-        let Some(&attempt) = ask.attempt.as_deref() else {
-            return Some(WireMessage::PackedAsk {
+        let Some(&attempt) = request.attempt.as_deref() else {
+            return Some(WireMessage::PackedRequest {
                 ticket,
                 fence,
                 is_retry,
@@ -174,15 +177,19 @@ impl<'a> WireMessage<'a> {
             });
         };
         let command = packed.unwrap_or_else(|| encoder.plain(command).into());
-        Some(WireMessage::BoundAsk { ticket, fence, created_at, attempt, command })
+        Some(WireMessage::BoundRequest { ticket, fence, created_at, attempt, command })
     }
 
     fn new(message: &'a ClientMessage, protocol: u16) -> WireMessage<'a> {
         match message {
-            ClientMessage::ToShard(ToShard::Ask { ticket, ask }) => match ask.created_at {
-                Some(created_at) => WireMessage::AskOfLife { ticket: ticket.0, ask, created_at },
-                None => WireMessage::Ask { ticket: ticket.0, ask },
-            },
+            ClientMessage::ToShard(ToShard::Request { ticket, request }) => {
+                match request.created_at {
+                    Some(created_at) => {
+                        WireMessage::RequestOfLife { ticket: ticket.0, request, created_at }
+                    }
+                    None => WireMessage::Request { ticket: ticket.0, request },
+                }
+            }
             ClientMessage::ToShard(ToShard::Open { tail, what }) => {
                 WireMessage::Open { tail: tail.0, what }
             }
@@ -206,27 +213,27 @@ impl<'a> WireMessage<'a> {
 fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
     use ArchivedWireMessage as W;
     Some(match wire {
-        W::Ask { ticket, ask } => asked(ticket.to_native(), owned(ask)),
-        W::AskOfLife { ticket, ask, created_at } => {
-            asked(ticket.to_native(), owned::<Ask>(&**ask).of_life(owned(created_at)))
+        W::Request { ticket, request } => asked(ticket.to_native(), owned(request)),
+        W::RequestOfLife { ticket, request, created_at } => {
+            asked(ticket.to_native(), owned::<Request>(&**request).of_life(owned(created_at)))
         }
-        W::PackedAsk { ticket, fence, is_retry, created_at, command } => {
-            let ask = Ask {
+        W::PackedRequest { ticket, fence, is_retry, created_at, command } => {
+            let request = Request {
                 fence: owned(fence),
                 is_retry: *is_retry,
                 created_at: owned(created_at),
-                ..Ask::from(unpack(command).ok()??)
+                ..Request::from(unpack(command).ok()??)
             };
-            asked(ticket.to_native(), ask)
+            asked(ticket.to_native(), request)
         }
-        W::BoundAsk { ticket, fence, created_at, attempt, command } => {
-            let ask = Ask {
+        W::BoundRequest { ticket, fence, created_at, attempt, command } => {
+            let request = Request {
                 fence: owned(fence),
                 created_at: owned(created_at),
                 attempt: Some(Box::new(owned::<Attempt>(attempt))),
-                ..Ask::from(decode_owned(command).ok()?)
+                ..Request::from(decode_owned(command).ok()?)
             };
-            asked(ticket.to_native(), ask)
+            asked(ticket.to_native(), request)
         }
         W::Open { tail, what } => opened(tail.to_native(), owned(what)),
         W::Credit { tail, bytes } => credited(tail.to_native(), bytes.to_native()),
@@ -239,8 +246,8 @@ fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
     })
 }
 
-pub(crate) fn asked(ticket: u64, ask: Ask) -> ClientMessage {
-    ClientMessage::ToShard(ToShard::Ask { ticket: Ticket(ticket), ask })
+pub(crate) fn asked(ticket: u64, request: Request) -> ClientMessage {
+    ClientMessage::ToShard(ToShard::Request { ticket: Ticket(ticket), request })
 }
 
 pub(crate) fn opened(tail: u64, what: Follow) -> ClientMessage {

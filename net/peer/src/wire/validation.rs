@@ -2,19 +2,22 @@
 //! clients. Shards do not rely on this check alone.
 
 use model::api::{EventsPage, Follow, GroupsPage, List, Watch};
-use model::ask::{Ask, ContextQuery, Query, What};
 use model::ids::SessionId;
 use model::limits::{
     BLOCKS_PER_REPLY, GROUPS_MAX, GROUPS_PAGE_MAX, LIST_LIMIT_MAX, PAGE_LIMIT_MAX,
 };
+use model::request::{ContextQuery, Query, Request, What};
 
-pub(crate) fn is_sound(ask: &Ask) -> bool {
-    let is_sound = match &ask.what {
+pub(crate) fn is_sound(request: &Request) -> bool {
+    let is_sound = match &request.what {
         What::Do(command) => command.is_sound(),
         What::See(query) => is_query(query),
     };
     // Only a sound command is sure to have a session.
-    is_sound && ask.session().map_or(ask.fence.is_none() && ask.created_at.is_none(), is_named)
+    is_sound
+        && request
+            .session()
+            .map_or(request.fence.is_none() && request.created_at.is_none(), is_named)
 }
 
 /// Whether a tail or watch may have this subject.

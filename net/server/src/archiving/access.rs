@@ -11,8 +11,8 @@ use shard::effect::{ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Complet
 pub(crate) struct ArchiveAccess(pub(crate) Archiver);
 
 impl Archive for ArchiveAccess {
-    fn read(&self, ask: ArchiveRead) -> PendingCompletion {
-        let ArchiveRead { read, archive, life, stored, first, last, nearby } = ask;
+    fn read(&self, request: ArchiveRead) -> PendingCompletion {
+        let ArchiveRead { read, archive, life, stored, first, last, nearby } = request;
         let events = self.0.call(0, async move |worker| {
             worker.read(Some(archive), (&life, stored), first..=last, nearby).await
         });
@@ -25,8 +25,8 @@ impl Archive for ArchiveAccess {
         })
     }
 
-    fn compare(&self, ask: ArchiveCompare) -> PendingCompletion {
-        let ArchiveCompare { number, archive, life, stored, events } = ask;
+    fn compare(&self, request: ArchiveCompare) -> PendingCompletion {
+        let ArchiveCompare { number, archive, life, stored, events } = request;
         let bytes = events.iter().map(|event| size_of_val(event) + event.json.len()).sum();
         let compared =
             self.0.call(bytes, async move |it| it.compare(archive, &life, stored, events).await);
@@ -40,8 +40,8 @@ impl Archive for ArchiveAccess {
         })
     }
 
-    fn forget(&self, ask: ArchiveErase) -> PendingCompletion {
-        let ArchiveErase { number, life, what } = ask;
+    fn forget(&self, request: ArchiveErase) -> PendingCompletion {
+        let ArchiveErase { number, life, what } = request;
         let step = self.0.call(0, async move |worker| worker.forget(&life, &what).await);
         Box::pin(async move { Completion::ArchiveErased { number, is_done: step.await.is_ok() } })
     }

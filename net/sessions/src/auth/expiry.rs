@@ -6,13 +6,13 @@
 //! has the life, the creator and, for an extension, the version that the decision was based on.
 
 use model::api::SessionRow;
-use model::ask::Query;
 use model::command::legacy::PatchView;
 use model::command::{Command, PatchRemoving};
 use model::error::{Code, Refusal};
 use model::expiry::Expiry;
 use model::fence::Fence;
 use model::ids::Micros;
+use model::request::Query;
 use node::Gateway;
 
 use super::{Caller, created_by};

@@ -2,12 +2,12 @@
 //! fence to the shard that holds the session.
 
 use model::api::{List, ListOrder, Reply, SessionRow, Visibility};
-use model::ask::Query;
 use model::call;
 use model::doubling::RangeSet;
 use model::fence::Fence;
 use model::ids::SessionId;
 use model::json::has_members;
+use model::request::Query;
 use node::Gateway;
 
 /// Lists the sessions within a fence. If the token is limited to certain sessions, which are

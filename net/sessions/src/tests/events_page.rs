@@ -6,9 +6,9 @@ use std::ops::Range;
 
 use futures_lite::future::block_on;
 use model::api::{Event, EventsBefore, Reply};
-use model::ask::{Ask, Query, What};
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
+use model::request::{Query, Request, What};
 
 use crate::client::AsksShards;
 use crate::events_page::{PageRequest, Place, newest};
@@ -22,12 +22,13 @@ type Page = (Option<u64>, u32, Range<u64>, u64);
 struct Script(RefCell<VecDeque<Page>>);
 
 impl AsksShards for Script {
-    async fn send(&self, ask: Ask, _: Option<&node::Confirmation>) -> Reply {
+    async fn send(&self, request: Request, _: Option<&node::Confirmation>) -> Reply {
         let (place, count, seqs, last_seq) = self.0.borrow_mut().pop_front().expect("another page");
-        let What::See(Query::EventsBefore(EventsBefore { before, limit, .. })) = ask.what else {
-            panic!("it asks for {ask:?}");
+        let What::See(Query::EventsBefore(EventsBefore { before, limit, .. })) = request.what
+        else {
+            panic!("it asks for {request:?}");
         };
-        assert_eq!((before, limit, ask.created_at), (place.map(Seq), count, Some(Micros(7))));
+        assert_eq!((before, limit, request.created_at), (place.map(Seq), count, Some(Micros(7))));
         let events = seqs.map(|seq| Event::new(Seq(seq), "{}".into())).collect();
         Reply::Events { events, last_seq: Seq(last_seq) }
     }

@@ -3,11 +3,11 @@
 
 use histories::history::{AttemptOutcome, Page, Read, Stored, stored};
 use model::api::{Appended, BlocksPage, EventsPage, Place, Reply, TailOpen, Visibility};
-use model::ask::{Ask, Query};
 use model::cluster::MemberId;
 use model::error::{CarriedOut, Code, Refusal};
 use model::ids::Seq;
 use model::limits::BLOCKS_PER_REPLY;
+use model::request::{Query, Request};
 
 use crate::base::count::Reached;
 use crate::base::dice::Dice;
@@ -43,7 +43,7 @@ pub(crate) enum Move {
     /// Tell it that a call has timed out.
     Timeout { after: u64, number: u64 },
     /// Deliver a request to a node.
-    Ask { after: u64, node: usize, number: u64, request: Ask },
+    Request { after: u64, node: usize, number: u64, request: Request },
     /// Open a tail at a node.
     Follow { after: u64, node: usize, number: u64, open: TailOpen },
     /// Report to the node that bytes of a tail were written.
@@ -86,7 +86,7 @@ pub(crate) enum What {
 #[derive(Debug)]
 struct Call {
     what: What,
-    request: Ask,
+    request: Request,
     start: Time,
     deadline: Time,
     /// The node that may have received the request.
@@ -194,7 +194,7 @@ impl Client {
             let wake = Move::Wake { after: 20 * MILLI };
             return if ground.stopped { Vec::new() } else { vec![wake] };
         };
-        let mut request: Ask = match &what {
+        let mut request: Request = match &what {
             What::Create => ground.create(self.session, now).into(),
             What::Append { place } => {
                 ground.attempt(self.session, *place, self.role == Role::Keyed, now).into()
@@ -225,7 +225,7 @@ impl Client {
         let asked = Some(node);
         self.call = Some(Call { what, request: request.clone(), start, deadline, asked });
         vec![
-            Move::Ask { after: 0, node, number, request },
+            Move::Request { after: 0, node, number, request },
             Move::Timeout { after: timeout, number },
         ]
     }
@@ -337,7 +337,7 @@ impl Client {
         }
         call.asked = Some(node);
         let moves =
-            vec![Move::Ask { after, node, number: self.number, request: call.request.clone() }];
+            vec![Move::Request { after, node, number: self.number, request: call.request.clone() }];
         self.call = Some(call);
         moves
     }

@@ -3,7 +3,6 @@
 
 use histories::dice::noise;
 use model::api::{Event, EventsPage, Reply, SessionRow};
-use model::ask::{Ask, Query};
 use model::cluster::MemberId;
 use model::command::legacy::PatchExpiry;
 use model::command::{Append, Command, Create, Dedupe, Patch, Principal, Producer, TitleChange};
@@ -11,6 +10,7 @@ use model::ending::{Close, Delete};
 use model::error::{CarriedOut, Code, Refusal};
 use model::expiry::Expiry;
 use model::ids::{Seq, SessionId};
+use model::request::{Query, Request};
 use model::run::{AppendWith, Appends};
 
 use crate::base::count::Reached;
@@ -134,10 +134,10 @@ impl Eraser {
     }
 
     fn ask(&mut self, after: u64) -> Move {
-        Move::Ask { after, node: self.node, number: self.number, request: self.request() }
+        Move::Request { after, node: self.node, number: self.number, request: self.request() }
     }
 
-    fn request(&mut self) -> Ask {
+    fn request(&mut self) -> Request {
         let session = self.session.clone();
         match self.step {
             Step::Create => {

@@ -3,13 +3,13 @@
 //! that it shares them with.
 
 use model::api::{Event, EventsPage, Reply};
-use model::ask::{Ask, Query};
 use model::command::legacy::Fork;
 use model::command::{AppendBatch, BatchEvent, Create, Dedupe, Principal};
 use model::ending::Delete;
 use model::error::{CarriedOut, Code};
 use model::fork::ForkOrigin;
 use model::ids::{Micros, Placement, Seq, SessionId};
+use model::request::{Query, Request};
 
 use crate::base::count::Reached;
 use crate::base::dice::{Concern, Dice};
@@ -115,7 +115,7 @@ impl Forker {
     fn ask(&mut self, after: u64) -> Vec<Move> {
         let Some((place, step)) = self.step else { return Vec::new() };
         self.number += 1;
-        vec![Move::Ask {
+        vec![Move::Request {
             after,
             node: self.node,
             number: self.number,
@@ -127,7 +127,7 @@ impl Forker {
         self.chats[place].as_ref().expect("a step is chosen for it")
     }
 
-    fn request(&self, place: usize, step: Step) -> Ask {
+    fn request(&self, place: usize, step: Step) -> Request {
         let session = self.ids[place].clone();
         match step {
             Step::Make(from) => {

@@ -1,9 +1,9 @@
 //! Clients that change, archive and list sessions.
 
 use model::api::{List, Reply, SessionRow, Visibility};
-use model::ask::{Ask, Query};
 use model::command::{Command, Patch, PatchRemoving, SetHidden, TitleChange};
 use model::error::{CarriedOut, Code};
+use model::request::{Query, Request};
 
 use crate::base::count::Reached;
 use crate::base::marks;
@@ -42,7 +42,7 @@ impl Client {
         self.dice.pick(&[Visibility::Active, Visibility::Hidden, Visibility::All])
     }
 
-    pub(crate) fn admin_request(&self, what: &What, ground: &mut Ground, now: Time) -> Ask {
+    pub(crate) fn admin_request(&self, what: &What, ground: &mut Ground, now: Time) -> Request {
         let session = ground.names[self.session].clone();
         match *what {
             What::Patch { place } => {

@@ -18,7 +18,7 @@ use std::task::{Context, Poll, Waker};
 
 use histories::verdict::Kind;
 use model::api::Reply;
-use model::ask::Ask;
+use model::request::Request;
 
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::MILLI;
@@ -38,7 +38,7 @@ pub(crate) struct Script {
     /// `None` once it has ended.
     task: Option<Pin<Box<dyn Future<Output = Checked>>>>,
     /// The request that is being delivered.
-    request: Option<Ask>,
+    request: Option<Request>,
     /// Identifies the present attempt to deliver it.
     number: u64,
     node: usize,
@@ -97,7 +97,7 @@ impl Script {
     }
 
     /// The script's last reads, each with its response.
-    pub(crate) fn take_last_reads(&self) -> Vec<(Ask, Reply)> {
+    pub(crate) fn take_last_reads(&self) -> Vec<(Request, Reply)> {
         self.connection.take_last_reads()
     }
 
@@ -119,7 +119,7 @@ impl Script {
         if let Some((after, request)) = self.connection.take_unanswered()
             && !ground.hushed
         {
-            moves.push(Move::Ask { after, node: self.node, number: UNANSWERED, request });
+            moves.push(Move::Request { after, node: self.node, number: UNANSWERED, request });
         }
         self.node = self.connection.index(ground.tags.len());
         Ok(moves)
@@ -131,7 +131,7 @@ impl Script {
         }
         let request = self.request.clone().expect("a waiting script has a request");
         self.number += 1;
-        vec![Move::Ask { after: 0, node: self.node, number: self.number, request }]
+        vec![Move::Request { after: 0, node: self.node, number: self.number, request }]
     }
 
     /// Takes a response; `None` if the connection was lost.

@@ -8,11 +8,11 @@
 use std::collections::BTreeMap;
 
 use model::api::{Event, EventsPage, Reply};
-use model::ask::{Ask, Query};
 use model::cluster::MemberId;
 use model::command::{Append, Create, Dedupe, Principal, Producer};
 use model::error::{CarriedOut, Code, Refusal};
 use model::ids::{Seq, SessionId};
+use model::request::{Query, Request};
 use model::run::{
     AppendWith, Appends, ChangeRun, EndRun, Line, Lines, RunChange, RunId, RunReply, RunStatus,
     StartRun,
@@ -160,10 +160,10 @@ impl Worker {
     }
 
     fn ask(&mut self, after: u64) -> Move {
-        Move::Ask { after, node: self.node, number: self.number, request: self.request() }
+        Move::Request { after, node: self.node, number: self.number, request: self.request() }
     }
 
-    fn request(&mut self) -> Ask {
+    fn request(&mut self) -> Request {
         let session = self.session.clone();
         let change = |change| ChangeRun { session: session.clone(), change, by: None, at: 0 };
         match self.step {
@@ -212,7 +212,7 @@ impl Worker {
         format!("\"type\":\"t\",\"payload\":{payload}").into()
     }
 
-    fn write_message(&self) -> Ask {
+    fn write_message(&self) -> Request {
         let (epoch, number) = (self.run.0, self.written);
         let append = StreamAppend {
             session: self.session.clone(),
@@ -228,7 +228,7 @@ impl Worker {
         AppendWith { events, run: None, closes: false, epoch: 0 }.into()
     }
 
-    fn write(&mut self) -> Ask {
+    fn write(&mut self) -> Request {
         let (session, next) = (self.session.clone(), self.written + 1);
         let fingerprint = |number: u64| u128::from(number).to_le_bytes();
         let events = if self.is_stream {

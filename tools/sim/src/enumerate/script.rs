@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use histories::history::{Op, digest, fragment};
 use model::api::{EventsPage, Reply};
-use model::ask::{Ask, Query};
 use model::cluster::PEER_PROTOCOLS;
 use model::command::{Append, Create, Dedupe, Principal, Producer};
 use model::error::Code;
 use model::ids::{Placement, Seq, SessionId};
+use model::request::{Query, Request};
 use raft::NodeId;
 use shard::effect::{FileName, Ticket};
 use shard::shard::Options;
@@ -137,7 +137,7 @@ struct Lane {
 
 /// A request that must succeed.
 struct PendingRequest {
-    request: Ask,
+    request: Request,
     group: u32,
     digest: u64,
     asked: Option<(NodeId, Ticket)>,

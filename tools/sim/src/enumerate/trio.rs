@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::{Reply, TailMessage};
-use model::ask::Ask;
 use model::cluster::{MemberId, NameTag, PEER_PROTOCOLS};
 use model::ids::{Micros, Now, Placement, ShardId};
+use model::request::Request;
 use raft::{Body, NodeId, Role};
 use shard::cluster::Cluster;
 use shard::effect::{Completion, DiskOp, Effect, Facts, FromShard, Input, TailId, Ticket, ToShard};
@@ -497,10 +497,10 @@ impl<W: Watch> Trio<W> {
     }
 
     /// Sends a request to a node, and returns its ticket.
-    pub(crate) fn ask(&mut self, at: NodeId, request: Ask) -> Ticket {
+    pub(crate) fn ask(&mut self, at: NodeId, request: Request) -> Ticket {
         let ticket = Ticket(self.next);
         self.next += 1;
-        self.give(at, Input::Client(ToShard::Ask { ticket, ask: request }));
+        self.give(at, Input::Client(ToShard::Request { ticket, request }));
         ticket
     }
 

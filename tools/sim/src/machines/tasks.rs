@@ -17,8 +17,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use model::api::Reply;
-use model::ask::Ask;
 use model::ids::{Micros, Now};
+use model::request::Request;
 use objects::archiver::reconcile::Peer;
 use shard::effect::{Completion, EvictionOrder};
 
@@ -29,7 +29,7 @@ use crate::machines::archive_store::{Asked, StoreReply};
 pub(crate) enum TaskRequest {
     Sleep(u64),
     /// Send a request to a shard.
-    Shard(u32, Ask),
+    Shard(u32, Request),
     /// Send a request to the archive's store.
     Store(Asked),
     /// Return the bytes by which the node's disks exceed their limit.
@@ -106,7 +106,7 @@ impl Desk {
     }
 
     /// Sends a request to a shard of the same process.
-    pub(crate) async fn shard(&self, shard: u32, request: Ask) -> Reply {
+    pub(crate) async fn shard(&self, shard: u32, request: Request) -> Reply {
         match self.request(TaskRequest::Shard(shard, request)).await {
             TaskReply::Shard(reply) => reply,
             other => unreachable!("a shard was asked, not {other:?}"),

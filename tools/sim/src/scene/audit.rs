@@ -5,9 +5,9 @@
 use histories::history::{Stored, stored};
 use histories::verdict::Kind;
 use model::api::{EventsPage, List, Reply, Visibility};
-use model::ask::Query;
 use model::ids::{GroupId, Seq};
 use model::limits::{LIST_LIMIT_MAX, PAGES_PER_SHARD};
+use model::request::Query;
 
 use crate::base::queue::{MILLI, SECOND};
 use crate::machines::node::Caller;

@@ -8,10 +8,10 @@ use std::task::{Context, Poll, Waker};
 use histories::history::{Stored, stored};
 use histories::verdict::Kind;
 use model::api::{Reply, Unarchived};
-use model::ask::Query;
 use model::health::Cause;
 use model::ids::{ArchiveId, Seq};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
+use model::request::Query;
 use objects::archiver::reconcile::Peer;
 use objects::ownership::Holder;
 use objects::packed::catalog::{Catalog, Marked};
@@ -72,12 +72,14 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else { return Some(op) };
         let Some(archiver) = process.archiver.clone() else { return Some(op) };
         match op {
-            DiskOp::ArchiveRead(ask) => {
+            DiskOp::ArchiveRead(request) => {
                 self.counters.reach(Reached::ArchiveRead);
-                process.tasks.begin(archiver.read(shard, ask));
+                process.tasks.begin(archiver.read(shard, request));
             }
-            DiskOp::ArchiveCompare(ask) => process.tasks.begin(archiver.compare(shard, ask)),
-            DiskOp::ArchiveErase(ask) => process.tasks.begin(archiver.forget(shard, ask)),
+            DiskOp::ArchiveCompare(request) => {
+                process.tasks.begin(archiver.compare(shard, request))
+            }
+            DiskOp::ArchiveErase(request) => process.tasks.begin(archiver.forget(shard, request)),
             op => return Some(op),
         }
         self.go_on(node);
@@ -151,7 +153,7 @@ impl World {
                     if let Some(process) = &mut self.nodes[node].process {
                         process.tickets.insert(ticket, caller);
                     }
-                    self.input(node, shard, Input::Client(ToShard::Ask { ticket, ask: request }));
+                    self.input(node, shard, Input::Client(ToShard::Request { ticket, request }));
                 }
             }
         }
@@ -344,8 +346,8 @@ impl World {
         let mut text = String::new();
         for node in 0..self.nodes.len() {
             for _ in 0..self.nodes[node].shards {
-                let ask = Unarchived { archive: self.first_archive(), limit: 10 };
-                let reply = self.ask_one(node, Query::Unarchived(ask));
+                let request = Unarchived { archive: self.first_archive(), limit: 10 };
+                let reply = self.ask_one(node, Query::Unarchived(request));
                 if let Some(Reply::Unarchived(page)) = reply {
                     let rows = page.rows.iter().map(|row| {
                         (row.row.id.as_str().to_owned(), row.archived_seq, row.elsewhere)

@@ -2,7 +2,7 @@
 
 use histories::verdict::Kind;
 use model::api::{Reply, TailMessage, TailOpen};
-use model::ask::Ask;
+use model::request::Request;
 use shard::effect::{Input, TailId, Ticket, ToShard};
 
 use crate::base::count::Reached;
@@ -72,7 +72,7 @@ impl World {
             let (at, event) = match step {
                 Move::Wake { after } => (now + after, Event::Wake { client }),
                 Move::Timeout { after, number } => (now + after, Event::Timeout(caller(number))),
-                Move::Ask { after, node, number, request } => {
+                Move::Request { after, node, number, request } => {
                     let at = now + after + CLIENT_MICROS + self.turns.below(CLIENT_MICROS);
                     let node = request.session().map_or(node, |id| self.serving(node, id.as_str()));
                     (at, Event::Arrive { caller: caller(number), node, request })
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// Delivers a request to a node. If the node is down, it refuses the connection.
-    pub(crate) fn arrive(&mut self, caller: Caller, node: usize, request: Ask) {
+    pub(crate) fn arrive(&mut self, caller: Caller, node: usize, request: Request) {
         let shards = u64::from(self.nodes[node].shards);
         let shard = match request.session() {
             Some(session) => self.placement(node).shard_of(session.as_str()).0,
@@ -108,7 +108,7 @@ impl World {
         &mut self,
         caller: Caller,
         (node, shard): (usize, u32),
-        mut request: Ask,
+        mut request: Request,
     ) {
         self.next_name += 1;
         let ticket = Ticket(self.next_name);
@@ -122,7 +122,7 @@ impl World {
         request.is_confirmed &=
             previous.is_some_and(|it| caller.number.checked_sub(1) == Some(*it));
         self.counters.reach_times(Reached::ConfirmedStep, request.is_confirmed.into());
-        self.input(node, shard, Input::Client(ToShard::Ask { ticket, ask: request }));
+        self.input(node, shard, Input::Client(ToShard::Request { ticket, request }));
     }
 
     fn follow(&mut self, caller: Caller, node: usize, open: TailOpen) {

@@ -1,7 +1,7 @@
 //! The events of the world.
 
 use model::api::{Reply, TailMessage, TailOpen};
-use model::ask::Ask;
+use model::request::Request;
 use raft::NodeId;
 use shard::peer::PeerMessage;
 
@@ -66,7 +66,7 @@ pub(crate) enum Event {
     Arrive {
         caller: Caller,
         node: usize,
-        request: Ask,
+        request: Request,
     },
     /// An answer arrives at a client.
     Answer(Caller, Reply),

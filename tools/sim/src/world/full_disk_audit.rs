@@ -8,11 +8,11 @@ use std::fmt::Write;
 use histories::dice::noise;
 use histories::verdict::Kind;
 use model::api::Reply;
-use model::ask::{Ask, Query};
 use model::command::{Append, Command, Create, Dedupe, Principal};
 use model::ending::{Delete, Holder};
 use model::error::Code;
 use model::ids::SessionId;
+use model::request::{Query, Request};
 use shard::shard::Shard;
 
 use crate::base::count::{Fault, Reached};
@@ -125,7 +125,7 @@ impl World {
         Ok(())
     }
 
-    fn ask_leader(&mut self, request: impl Into<Ask>) -> Option<Reply> {
+    fn ask_leader(&mut self, request: impl Into<Request>) -> Option<Reply> {
         let leader = self.leader_with_quorum(self.group_of("filler"))?;
         self.ask_one(leader, request)
     }
@@ -133,7 +133,7 @@ impl World {
     /// Repeats a command until it is carried out.
     fn retry(&mut self, command: &Command) -> Result<(), String> {
         self.until(&format!("a command for {} succeeds", command.session()), |world| {
-            match world.ask_leader(Ask::from(command.clone())) {
+            match world.ask_leader(Request::from(command.clone())) {
                 Some(Reply::Refused(refusal)) => refusal.code == Code::SessionExists,
                 Some(Reply::NotLeader { .. }) | None => false,
                 Some(_) => true,

@@ -4,11 +4,11 @@
 use histories::verdict::Kind;
 use model::api::{Event, EventsPage, Reply, SessionRow, UnarchivedRow};
 use model::archived::Attach;
-use model::ask::{Ask, ContextQuery, Query};
 use model::command::Command;
 use model::error::Code;
 use model::history::{Restore, RestoreStep};
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::request::{ContextQuery, Query, Request};
 use objects::Objects;
 use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::history::History;
@@ -176,7 +176,7 @@ impl World {
     }
 
     /// The response of any node that has one; `None` if the session does not exist.
-    fn request_anywhere(&mut self, request: Ask) -> Result<Option<Reply>, String> {
+    fn request_anywhere(&mut self, request: Request) -> Result<Option<Reply>, String> {
         let (bound, mut last) = (self.now() + TIMEOUT, None);
         while self.now() < bound {
             for node in 0..self.nodes.len() {

@@ -4,12 +4,12 @@
 use histories::history::Stored;
 use histories::verdict::Kind;
 use model::api::Reply;
-use model::ask::Query;
 use model::command::{Append, Dedupe};
 use model::error::Code;
 use model::health::Cause;
 use model::ids::SessionId;
 use model::redaction::Ranges;
+use model::request::Query;
 use objects::store::{Layout, Store};
 use objects::{Objects, keys};
 

@@ -7,11 +7,11 @@ use histories::history::{Stored, stored};
 use histories::verdict::{Findings, Kind};
 use histories::{checker, tail_checker};
 use model::api::{EventsPage, List, Reply, SessionRow, Visibility};
-use model::ask::{Ask, Query};
 use model::cluster::{MemberId, name_tag};
 use model::error::Code;
 use model::ids::{GroupId, Seq, SessionId};
 use model::limits::LIST_LIMIT_MAX;
+use model::request::{Query, Request};
 use raft::{Index, NodeId};
 
 use crate::base::count::{Counters, Fault, Reached};
@@ -519,7 +519,7 @@ impl World {
     }
 
     /// Sends a request to a node and waits for the answer, until a timeout.
-    pub(crate) fn ask_one(&mut self, node: usize, request: impl Into<Ask>) -> Option<Reply> {
+    pub(crate) fn ask_one(&mut self, node: usize, request: impl Into<Request>) -> Option<Reply> {
         self.asked += 1;
         self.heard = None;
         self.arrive(Caller { client: HARNESS, number: self.asked }, node, request.into());

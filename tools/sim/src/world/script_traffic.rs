@@ -2,9 +2,9 @@
 
 use histories::verdict::Kind;
 use model::api::Reply;
-use model::ask::Ask;
 use model::context::ContextReply;
 use model::ids::Seq;
+use model::request::Request;
 
 use crate::base::count::Reached;
 use crate::base::queue::{MILLI, SECOND};
@@ -63,7 +63,7 @@ impl World {
         }
     }
 
-    fn compare_replica(&mut self, node: usize, request: &Ask, wanted: &Reply) {
+    fn compare_replica(&mut self, node: usize, request: &Request, wanted: &Reply) {
         let bound = self.now() + AUDIT;
         let found = loop {
             match self.ask_one(node, request.clone()) {

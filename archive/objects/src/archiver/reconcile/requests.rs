@@ -1,10 +1,10 @@
 //! What reconciliation asks of the worker and of the groups. An error is a text for the operator.
 
 use model::api::{Reply, UnarchivedRow};
-use model::ask::Ask;
 use model::call::{self, IntoCall};
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, SessionId};
+use model::request::Request;
 
 use super::{Host, Reconciler};
 use crate::deletion::DeletionMark;
@@ -36,8 +36,8 @@ impl<H: Host> Reconciler<'_, H> {
 
     /// Sends a request to its session's group; `None` if the group has no such session.
     pub(super) async fn call<C: IntoCall>(&self, call: C) -> Result<Option<C::Reply>, String> {
-        let ask: Ask = call.into();
-        self.with_retries(async || match self.host.call(ask.clone()).await {
+        let request: Request = call.into();
+        self.with_retries(async || match self.host.call(request.clone()).await {
             Reply::NotLeader { .. } => Err("a group has no leader".to_owned()),
             reply => call::found(reply.into_result()).map_err(|it| it.message.to_string()),
         })

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use model::api::Reply;
-use model::ask::{ContextQuery, Query};
 use model::context::Kind;
 use model::error::Code;
 use model::life::Life;
+use model::request::{ContextQuery, Query};
 
 use crate::archiver::node::Node;
 

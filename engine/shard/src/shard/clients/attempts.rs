@@ -1,12 +1,12 @@
-//! Commands that another node has [bound to a term](model::ask::Attempt). The leader enforces the
+//! Commands that another node has [bound to a term](model::request::Attempt). The leader enforces the
 //! bound, and any member reads the attempt's state from its log.
 
 use model::api::Reply;
-use model::ask::{Attempt, AttemptState, LeaderTerm};
 use model::command::{ArchivedCommand, decode};
 use model::creation::ArchivedStart;
 use model::ids::SessionId;
 use model::limits::ATTEMPT_SEARCH_ENTRIES;
+use model::request::{Attempt, AttemptState, LeaderTerm};
 use raft::{Content, Entry, Index};
 
 #[cfg(feature = "sabotage")]

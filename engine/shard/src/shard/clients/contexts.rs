@@ -2,13 +2,13 @@
 //! watches.
 
 use model::api::{Reply, TailMessage, Watch};
-use model::ask::ContextQuery;
 use model::command::Command;
 use model::context::{
     Action, ArchivedAction, ArchivedChange, Change, ContextReply, Notice, Progress, Replacement,
 };
 use model::error::Refusal;
 use model::ids::SessionId;
+use model::request::ContextQuery;
 
 use crate::effect::Ticket;
 use crate::files::kept_blocks::Retention::UntilPassed;

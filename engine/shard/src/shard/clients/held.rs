@@ -22,7 +22,7 @@ pub(crate) struct Held(VecDeque<(u64, Read)>);
 
 pub(super) fn reserved(request: &Read) -> Reserved {
     let bytes = match request {
-        Read::Ask(_, ask) => ask.bytes(),
+        Read::Request(_, request) => request.bytes(),
         Read::Tail(..) | Read::Watch(..) => 0,
     };
     Reserved { bytes, growth: 0 }
@@ -47,7 +47,7 @@ impl Shard {
             return self.waiting.held.0.push_back((now.monotonic + WAIT_MICROS, request));
         }
         match request {
-            Read::Ask(ticket, _) => self.refuse(ticket, Code::EventStoreBackpressure),
+            Read::Request(ticket, _) => self.refuse(ticket, Code::EventStoreBackpressure),
             Read::Tail(..) | Read::Watch(..) => self.redirect(request, None),
         }
     }
@@ -62,10 +62,10 @@ impl Shard {
         for held in std::mem::take(&mut self.waiting.held.0) {
             let slot = self.home_of(&held.1);
             let waits = match &held.1 {
-                Read::Ask(_, ask) if !ask.is_read() => {
-                    ask.session().is_some_and(|id| self.holds_command(slot, id.as_str()))
+                Read::Request(_, request) if !request.is_read() => {
+                    request.session().is_some_and(|id| self.holds_command(slot, id.as_str()))
                 }
-                Read::Ask(..) | Read::Tail(..) | Read::Watch(..) => {
+                Read::Request(..) | Read::Tail(..) | Read::Watch(..) => {
                     self.splitting.campaigns_in(slot)
                 }
             };

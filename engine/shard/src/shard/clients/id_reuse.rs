@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use model::ask::{Ask, What};
 use model::command::Command;
 use model::expiry::{Expire, ExpiryStep};
 use model::ids::{Now, SessionId};
 use model::limits::{ANSWER_SECONDS, ID_WAITERS_PER_SHARD};
+use model::request::{Request, What};
 use raft::Index;
 
 use crate::effect::Ticket;
@@ -29,7 +29,7 @@ pub(crate) struct IdReuse {
     /// the entry.
     ending: BTreeMap<SessionId, (usize, Index)>,
     /// The requests, and until when each waits.
-    waiters: Vec<(u64, Ticket, Ask)>,
+    waiters: Vec<(u64, Ticket, Request)>,
 }
 
 impl Shard {
@@ -42,8 +42,8 @@ impl Shard {
     }
 
     /// The session for whose id a request must wait.
-    pub(crate) fn holder_of_id(&self, ask: &Ask) -> Option<Slot> {
-        let What::Do(command) = &ask.what else { return None };
+    pub(crate) fn holder_of_id(&self, request: &Request) -> Option<Slot> {
+        let What::Do(command) = &request.what else { return None };
         let id = command.makes_session().then(|| command.session())?;
         // A session that is only on disk has not ended, and its end is not proposed.
         let slot = self.machine.sessions.resident(id.as_str())?;
@@ -52,25 +52,25 @@ impl Shard {
         (is_leaving || self.waiting.id_reuse.ending.contains_key(id)).then_some(slot)
     }
 
-    pub(crate) fn wait_for_id(&mut self, ticket: Ticket, ask: Ask, now: Now) {
+    pub(crate) fn wait_for_id(&mut self, ticket: Ticket, request: Request, now: Now) {
         if self.waiting.id_reuse.waiters.len() == ID_WAITERS_PER_SHARD {
             return self.turn.replies.push((ticket, id_is_not_free().into()));
         }
-        self.waiting.id_reuse.waiters.push((now.monotonic + WAIT_MICROS, ticket, ask));
+        self.waiting.id_reuse.waiters.push((now.monotonic + WAIT_MICROS, ticket, request));
     }
 
     pub(crate) fn look_at_id_waiters(&mut self, now: Now) {
         self.waiting.id_reuse.ending.retain(|_, (group, index)| {
             self.groups[*group].is_serving() && self.groups[*group].applied().1 < *index
         });
-        for (until, ticket, ask) in std::mem::take(&mut self.waiting.id_reuse.waiters) {
+        for (until, ticket, request) in std::mem::take(&mut self.waiting.id_reuse.waiters) {
             if until <= now.monotonic {
                 self.turn.replies.push((ticket, id_is_not_free().into()));
-            } else if let Some(holder) = self.holder_of_id(&ask) {
+            } else if let Some(holder) = self.holder_of_id(&request) {
                 self.delete_if_expired(holder, now);
-                self.waiting.id_reuse.waiters.push((until, ticket, ask));
+                self.waiting.id_reuse.waiters.push((until, ticket, request));
             } else {
-                self.ask(ticket, ask, now);
+                self.ask(ticket, request, now);
                 self.turn.next = Next::Again;
             }
         }

@@ -30,7 +30,7 @@ pub(crate) enum Resume {
 
 fn session_of(request: &Read) -> Option<&SessionId> {
     match request {
-        Read::Ask(_, ask) => ask.session(),
+        Read::Request(_, request) => request.session(),
         Read::Tail(_, open) => Some(&open.session),
         Read::Watch(_, Watch::Context(_, id)) => Some(id),
         Read::Watch(..) => None,
@@ -53,7 +53,8 @@ impl Shard {
 
     /// Returns a read if its session is in memory, and parks or refuses it otherwise.
     pub(crate) fn loaded(&mut self, slot: usize, read: Read) -> Option<Read> {
-        let reach = if let Read::Ask(_, ask) = &read { Reach::of(ask) } else { Reach::Bases };
+        let reach =
+            if let Read::Request(_, request) = &read { Reach::of(request) } else { Reach::Bases };
         let Err(unread) = self.load_requested(session_of(&read), reach) else { return Some(read) };
         self.park(read, Resume::Answer(slot), unread);
         None
@@ -84,7 +85,7 @@ impl Shard {
 
     pub(crate) fn refuse_read(&mut self, request: Read, refusal: Refusal) {
         match request {
-            Read::Ask(ticket, _) => self.turn.replies.push((ticket, refusal.into())),
+            Read::Request(ticket, _) => self.turn.replies.push((ticket, refusal.into())),
             Read::Tail(tail, _) | Read::Watch(tail, _) => {
                 if self.tails.opened(tail) {
                     self.tails.refuse(tail, refusal.code);

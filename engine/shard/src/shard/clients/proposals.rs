@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use model::api::Reply;
-use model::ask::Attempt;
 use model::cluster::{MemberId, PEER_PROTOCOLS};
 use model::command::{Command, Encoder};
 use model::context::{Action, Change};
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Now};
 use model::limits::{RECORD_BYTES_MAX, REQUEST_BYTES_PER_SHARD, REQUESTS_PER_SHARD};
+use model::request::Attempt;
 use model::run::Appends;
 
 use crate::effect::Ticket;

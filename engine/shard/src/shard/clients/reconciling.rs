@@ -2,13 +2,13 @@
 //! holds back what the archive may have a newer state of.
 
 use model::api::{Follow, Reply};
-use model::ask::{Ask, Query, What};
 use model::command::Command;
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, Now, Seq, SessionId};
 use model::intent::INTENT_SESSION;
 use model::life::Life;
 use model::reconcile::{Cursor, Hold, Inventory, Reconcile, Reliance};
+use model::request::{Query, Request, What};
 
 use crate::effect::Ticket;
 use crate::shard::Shard;
@@ -30,11 +30,11 @@ impl Shard {
     }
 
     /// The refusal of a request that must wait for the comparison.
-    pub(super) fn refusal_until_compared(&self, ask: &Ask) -> Option<Refusal> {
+    pub(super) fn refusal_until_compared(&self, request: &Request) -> Option<Refusal> {
         if !matches!(self.queries.hold, Hold::All) {
             return None;
         }
-        let shows_no_event = match &ask.what {
+        let shows_no_event = match &request.what {
             What::Do(command) => matches!(command, Command::Delete(_) | Command::Redact(_)),
             What::See(query) => matches!(
                 query,
@@ -46,7 +46,7 @@ impl Shard {
                     | Query::Attempt(..)
             ),
         };
-        let is_free = shows_no_event || ask.session().is_some_and(is_never_archived);
+        let is_free = shows_no_event || request.session().is_some_and(is_never_archived);
         (!is_free).then(|| Refusal::because(Code::ArchiveReadUnavailable, UNCOMPARED))
     }
 
@@ -60,11 +60,11 @@ impl Shard {
     }
 
     /// The refusal of a command that would begin a second history. Its session is loaded.
-    pub(super) fn refusal_while_behind(&self, ask: &Ask) -> Option<Refusal> {
+    pub(super) fn refusal_while_behind(&self, request: &Request) -> Option<Refusal> {
         if matches!(&self.queries.hold, Hold::Sessions(tips) if tips.is_empty()) {
             return None;
         }
-        let What::Do(command) = &ask.what else { return None };
+        let What::Do(command) = &request.what else { return None };
         let is_free = match command {
             Command::Restore(_) | Command::Delete(_) => true,
             // A restore asks with this command whether a session is complete.
@@ -73,7 +73,7 @@ impl Shard {
             Command::Redact(redact) => redact.notice.is_none(),
             _ => command.marks_archived(),
         };
-        (!is_free && self.is_behind_archive(ask.session()?))
+        (!is_free && self.is_behind_archive(request.session()?))
             .then(|| Refusal::because(Code::ArchiveReadUnavailable, BEHIND))
     }
 

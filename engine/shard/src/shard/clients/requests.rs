@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use model::api::{Follow, GroupRow, GroupsPage, Reply, TailOpen, Unarchived, UnarchivedRow, Watch};
 use model::archived::LivesInArchive;
-use model::ask::{Ask, Properties, Query, What};
 use model::cluster::MemberId;
 use model::command::{Command, Principal};
 use model::doubling::HashRange;
@@ -16,6 +15,7 @@ use model::ids::{ArchiveId, GroupId, Micros, Now, Seq, SessionId};
 use model::intent::is_reserved;
 use model::limits::{ANSWER_SECONDS, BLOCK_CACHE_SHARE};
 use model::reconcile::{Hold, Reconcile};
+use model::request::{Properties, Query, Request, What};
 use raft::NodeId;
 
 #[cfg(feature = "sabotage")]
@@ -127,7 +127,7 @@ impl Shard {
         for (ticket, step) in std::mem::take(&mut self.queries.inventories) {
             self.reconcile(ticket, step, now);
         }
-        while let Some((ticket, ask)) = self.queries.archivers.pop_front() {
+        while let Some((ticket, request)) = self.queries.archivers.pop_front() {
             let (is_crowded, records) = (self.is_crowded(), self.slice_records());
             let groups = self.groups_that(Group::is_serving);
             let knows = if self.queries.draft.is_some() {
@@ -135,7 +135,7 @@ impl Shard {
             } else {
                 self.options.limit_backlog(&mut self.machine);
                 self.machine.knows_unarchived(
-                    (ask.archive, &groups),
+                    (request.archive, &groups),
                     &mut self.pages,
                     is_crowded,
                     records,
@@ -148,16 +148,16 @@ impl Shard {
                 continue;
             }
             if knows != Ok(true) {
-                return self.queries.archivers.push_front((ticket, ask));
+                return self.queries.archivers.push_front((ticket, request));
             }
             let draft = self.queries.draft.take();
-            let mut draft = draft.unwrap_or_else(|| self.machine.begin_page(ask, &groups));
+            let mut draft = draft.unwrap_or_else(|| self.machine.begin_page(request, &groups));
             let earlier = draft.page.rows.len();
             let is_complete = self.machine.fill_page(&mut draft, &groups, records);
-            self.add_archive(ask.archive, &draft.page.rows[earlier..], now);
+            self.add_archive(request.archive, &draft.page.rows[earlier..], now);
             if !is_complete {
                 self.queries.draft = Some(draft);
-                return self.queries.archivers.push_front((ticket, ask));
+                return self.queries.archivers.push_front((ticket, request));
             }
             let page = draft.page;
             #[cfg(feature = "sabotage")]
@@ -189,11 +189,11 @@ impl Shard {
         }
     }
 
-    pub(crate) fn ask(&mut self, ticket: Ticket, ask: Ask, now: Now) {
-        if let Some(refusal) = self.refusal_until_compared(&ask) {
+    pub(crate) fn ask(&mut self, ticket: Ticket, request: Request, now: Now) {
+        if let Some(refusal) = self.refusal_until_compared(&request) {
             return self.turn.replies.push((ticket, refusal.into()));
         }
-        match ask.what {
+        match request.what {
             What::See(Query::Reconcile(step)) => self.reconcile(ticket, *step, now),
             What::See(Query::List(list)) => {
                 let reply = self.queries.lists.open(ticket, list);
@@ -211,20 +211,20 @@ impl Shard {
                 self.turn.replies.push((ticket, reply));
             }
             What::Do(_) | What::See(_) => {
-                let session = ask.session().expect("all others name a session");
+                let session = request.session().expect("all others name a session");
                 let slot = self.home(session.as_str());
                 #[cfg(feature = "sabotage")]
                 if self.options.sabotage == Some(Sabotage::AnswerWithoutRound)
-                    && matches!(ask.what, What::See(Query::Session(_) | Query::Events(_)))
+                    && matches!(request.what, What::See(Query::Session(_) | Query::Events(_)))
                 {
-                    return self.answer_read(slot, Read::Ask(ticket, Box::new(ask)), now);
+                    return self.answer_read(slot, Read::Request(ticket, Box::new(request)), now);
                 }
-                if !ask.is_read() {
-                    self.command(slot, ticket, ask, now);
-                } else if ask.is_confirmed {
-                    self.read_confirmed(slot, Read::Ask(ticket, Box::new(ask)), now);
+                if !request.is_read() {
+                    self.command(slot, ticket, request, now);
+                } else if request.is_confirmed {
+                    self.read_confirmed(slot, Read::Request(ticket, Box::new(request)), now);
                 } else {
-                    self.read(slot, Read::Ask(ticket, Box::new(ask)), now);
+                    self.read(slot, Read::Request(ticket, Box::new(request)), now);
                 }
             }
         }
@@ -311,16 +311,18 @@ impl Shard {
     /// Handles a request from its beginning, since its session has moved to this group.
     pub(crate) fn ask_again(&mut self, slot: usize, request: Read, now: Now) {
         match request {
-            Read::Ask(ticket, ask) if !ask.is_read() => self.command(slot, ticket, *ask, now),
+            Read::Request(ticket, request) if !request.is_read() => {
+                self.command(slot, ticket, *request, now)
+            }
             read => self.read(slot, read, now),
         }
     }
 
     /// Proposes a command if its session is known and within the client's fence. If not, a newer
     /// leader may have changed the session, so the applied state must first be proven new enough.
-    fn command(&mut self, slot: usize, ticket: Ticket, ask: Ask, now: Now) {
-        if ask.session().is_some_and(|session| self.holds_command(slot, session.as_str())) {
-            return self.hold(Read::Ask(ticket, Box::new(ask)), now);
+    fn command(&mut self, slot: usize, ticket: Ticket, request: Request, now: Now) {
+        if request.session().is_some_and(|session| self.holds_command(slot, session.as_str())) {
+            return self.hold(Read::Request(ticket, Box::new(request)), now);
         }
         let group = &self.groups[slot];
         if !group.is_serving() {
@@ -330,78 +332,82 @@ impl Shard {
             let leader = group.leader();
             return self.turn.replies.push((ticket, Reply::NotLeader { leader }));
         }
-        if let Err(unread) = self.load_requested(ask.session(), Reach::of(&ask)) {
-            return self.park(Read::Ask(ticket, Box::new(ask)), Resume::Command, unread);
+        if let Err(unread) = self.load_requested(request.session(), Reach::of(&request)) {
+            return self.park(Read::Request(ticket, Box::new(request)), Resume::Command, unread);
         }
-        if let Some(refusal) = self.refusal_while_behind(&ask) {
+        if let Some(refusal) = self.refusal_while_behind(&request) {
             return self.turn.replies.push((ticket, refusal.into()));
         }
         #[cfg(feature = "sabotage")]
         if self.options.sabotage == Some(Sabotage::RefuseWithoutRound)
-            && !self.is_possible(&ask, self.session_of(&ask))
+            && !self.is_possible(&request, self.session_of(&request))
         {
             return self.refuse(ticket, Code::SessionNotFound);
         }
-        if ask.is_retry && ask.created_at.is_none() && self.may_hit_another(slot, &ask, now) {
+        if request.is_retry
+            && request.created_at.is_none()
+            && self.may_hit_another(slot, &request, now)
+        {
             return self.refuse(ticket, UNKNOWN);
         }
-        if self.holder_of_id(&ask).is_some() {
-            return self.wait_for_id(ticket, ask, now);
+        if self.holder_of_id(&request).is_some() {
+            return self.wait_for_id(ticket, request, now);
         }
-        let session = self.session_of(&ask);
-        match ask.what {
+        let session = self.session_of(&request);
+        match request.what {
             What::Do(command)
-                if self.is_possible(&ask, session) && is_admitted(&ask, session).is_ok() =>
+                if self.is_possible(&request, session)
+                    && is_admitted(&request, session).is_ok() =>
             {
                 if session.is_some_and(|session| session.expiry().is_some()) {
                     self.expire_before(&command, now);
                 }
-                self.propose(slot, ticket, command, ask.attempt.as_deref(), now);
+                self.propose(slot, ticket, command, request.attempt.as_deref(), now);
             }
             what => {
-                let ask = Ask { what, ..ask };
-                self.read(slot, Read::Ask(ticket, Box::new(ask)), now);
+                let request = Request { what, ..request };
+                self.read(slot, Read::Request(ticket, Box::new(request)), now);
             }
         }
     }
 
     /// Whether the session that a command needs exists, in the life that the request names.
-    fn is_possible(&self, ask: &Ask, found: Option<&Session>) -> bool {
-        if let What::Do(Command::Delete(delete)) = &ask.what {
-            return self.to_delete(delete, ask.fence.is_some()).is_some();
+    fn is_possible(&self, request: &Request, found: Option<&Session>) -> bool {
+        if let What::Do(Command::Delete(delete)) = &request.what {
+            return self.to_delete(delete, request.fence.is_some()).is_some();
         }
-        if let What::Do(Command::Redact(redact)) = &ask.what
-            && self.to_redact(&redact.session, ask.fence.is_some()).is_none()
+        if let What::Do(Command::Redact(redact)) = &request.what
+            && self.to_redact(&redact.session, request.fence.is_some()).is_none()
         {
             return false;
         }
-        if let What::Do(Command::Import(part)) = &ask.what
+        if let What::Do(Command::Import(part)) = &request.what
             && self.machine.is_complete(&part.session)
         {
             return false;
         }
-        let Properties { session, needs_session, .. } = ask.properties();
-        if !needs_session && ask.created_at.is_none() {
+        let Properties { session, needs_session, .. } = request.properties();
+        if !needs_session && request.created_at.is_none() {
             return true;
         }
         // The successor of a session that has ended may be in the log already.
         session.is_none()
             || found.filter(|session| !session.has_ended()).is_some_and(|session| {
-                ask.admits_life(session.created_at).is_ok()
+                request.admits_life(session.created_at).is_ok()
                     && !(needs_session && session.is_unfinished_copy())
             })
     }
 
     /// The session that a request names, once that is loaded.
-    fn session_of(&self, ask: &Ask) -> Option<&Session> {
+    fn session_of(&self, request: &Request) -> Option<&Session> {
         let sessions = &self.machine.sessions;
-        sessions.find(ask.session()?.as_str()).map(|slot| sessions.get(slot))
+        sessions.find(request.session()?.as_str()).map(|slot| sessions.get(slot))
     }
 
     /// Whether a session with the same id was deleted so lately that an earlier attempt may have
     /// been for that one.
-    fn may_hit_another(&self, slot: usize, ask: &Ask, now: Now) -> bool {
-        let Some(session) = ask.session() else { return false };
+    fn may_hit_another(&self, slot: usize, request: &Request, now: Now) -> bool {
+        let Some(session) = request.session() else { return false };
         let newest = self.machine.deletion(self.groups[slot].id, session, None);
         let patience = 2 * ANSWER_SECONDS * 1_000_000;
         newest.is_some_and(|(_, record)| now.wall.0 < record.deleted_at.0 + patience)
@@ -496,7 +502,9 @@ impl Shard {
     /// Refuses a read that this node cannot answer, and names the leader.
     pub(crate) fn redirect(&mut self, read: Read, leader: Option<MemberId>) {
         match read {
-            Read::Ask(ticket, _) => self.turn.replies.push((ticket, Reply::NotLeader { leader })),
+            Read::Request(ticket, _) => {
+                self.turn.replies.push((ticket, Reply::NotLeader { leader }))
+            }
             Read::Tail(tail, _) | Read::Watch(tail, _) => self.tails.redirect(tail, leader),
         }
     }
@@ -505,13 +513,13 @@ impl Shard {
     fn reads_overdue(&self, read: &Read, now: Now) -> bool {
         let id = match read {
             Read::Tail(_, open) => Some(&open.session),
-            Read::Ask(_, ask) => match &ask.what {
+            Read::Request(_, request) => match &request.what {
                 What::See(
                     Query::Session(_)
                     | Query::Events(_)
                     | Query::EventsBefore(_)
                     | Query::Blocks(_),
-                ) => ask.session(),
+                ) => request.session(),
                 What::See(_) | What::Do(_) => None,
             },
             Read::Watch(..) => None,
@@ -531,23 +539,23 @@ impl Shard {
         if self.reads_overdue(&read, now) {
             return self.refuse_read(read, Code::SessionNotFound.into());
         }
-        let (ticket, ask) = match read {
+        let (ticket, request) = match read {
             Read::Tail(tail, open) => return self.tails.open(tail, open, &mut self.machine),
             Read::Watch(tail, watch) => return self.open_watch(slot, tail, watch),
-            Read::Ask(ticket, ask) => (ticket, *ask),
+            Read::Request(ticket, request) => (ticket, *request),
         };
-        let session = self.session_of(&ask);
-        if let Err(code) = is_admitted(&ask, session) {
+        let session = self.session_of(&request);
+        if let Err(code) = is_admitted(&request, session) {
             return self.refuse(ticket, code);
         }
         let living = session.filter(|session| !session.has_ended());
-        if let Some(Err(code)) = living.map(|session| ask.admits_life(session.created_at)) {
+        if let Some(Err(code)) = living.map(|session| request.admits_life(session.created_at)) {
             return self.refuse(ticket, code);
         }
-        if !ask.is_read() && self.is_possible(&ask, session) {
-            return self.command(slot, ticket, ask, now);
+        if !request.is_read() && self.is_possible(&request, session) {
+            return self.command(slot, ticket, request, now);
         }
-        let Ask { fence, what, .. } = ask;
+        let Request { fence, what, .. } = request;
         let query = match what {
             What::See(query) => query,
             What::Do(Command::Delete(delete)) => {
@@ -656,12 +664,12 @@ impl Shard {
 
 /// Checks that a session is within the client's fence, according to the applied state. An
 /// unknown session is refused for that reason.
-fn is_admitted(ask: &Ask, found: Option<&Session>) -> Result<(), Code> {
-    let Some(fence) = &ask.fence else { return Ok(()) };
+fn is_admitted(request: &Request, found: Option<&Session>) -> Result<(), Code> {
+    let Some(fence) = &request.fence else { return Ok(()) };
     match found.filter(|it| it.kind().is_none()) {
         Some(session) if !session.has_ended() => session.admits(fence),
         // A deletion alone still reaches a session that has ended.
-        Some(session) if matches!(ask.what, What::Do(Command::Delete(_))) => {
+        Some(session) if matches!(request.what, What::Do(Command::Delete(_))) => {
             session.admits(fence).map_err(|_| Code::SessionNotFound)
         }
         Some(_) | None => Ok(()),

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use model::ask::LeaderTerm;
 use model::cluster::NameTag;
 use model::ids::Now;
 use model::limits::{DEPOSED_WAIT_MS, FORWARD_SECONDS};
+use model::request::LeaderTerm;
 use raft::{Index, NodeId, Role};
 
 use crate::base::slot_set::SlotSet;

@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use model::api::{TailOpen, Watch};
-use model::ask::{Ask, RetrySafety};
 use model::cluster::{MemberId, NameTag};
 use model::ids::{GroupId, Placement};
 use model::limits::{APPEND_BYTES_MAX, APPENDS_IN_FLIGHT_MAX};
+use model::request::{Request, RetrySafety};
 use raft::{Body, Config, Entry, HardState, Index, Node, NodeId, Restored, Role, Snapshot, Term};
 
 #[cfg(feature = "sabotage")]
@@ -127,7 +127,7 @@ pub(crate) struct Reserved {
 #[derive(Debug)]
 pub(crate) enum Read {
     /// A read, or a command for an unknown session: the session is looked up again.
-    Ask(Ticket, Box<Ask>),
+    Request(Ticket, Box<Request>),
     Tail(TailId, TailOpen),
     Watch(TailId, Watch),
 }
@@ -136,8 +136,8 @@ impl Read {
     /// A hash slot of the sessions that it concerns.
     pub(crate) fn hash_slot(&self, placement: Placement) -> u32 {
         match self {
-            Read::Ask(_, ask) => {
-                placement.hash_slot(ask.session().expect("it went to one group").as_str())
+            Read::Request(_, request) => {
+                placement.hash_slot(request.session().expect("it went to one group").as_str())
             }
             Read::Tail(_, open) => placement.hash_slot(open.session.as_str()),
             Read::Watch(_, watch) => watch.hash_slot(placement),

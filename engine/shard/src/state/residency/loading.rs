@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use std::ops::RangeInclusive;
 
-use model::ask::{Ask, Query, What};
 use model::command::{ArchivedCommand, Command, Decoded};
 use model::ids::{Seq, SessionId};
+use model::request::{Query, Request, What};
 
 use super::stored_record::StoredRecord;
 use crate::state::forks::Sharing;
@@ -29,9 +29,9 @@ pub(crate) enum Reach {
 
 impl Reach {
     /// What a request needs before it is answered or proposed.
-    pub(crate) fn of(ask: &Ask) -> Reach {
+    pub(crate) fn of(request: &Request) -> Reach {
         use Command as C;
-        match &ask.what {
+        match &request.what {
             What::See(Query::Sharers(_)) => Reach::Family,
             What::See(_)
             | What::Do(C::Append(_) | C::AppendBatch(_) | C::AppendWith(_) | C::ChangeRun(_))

@@ -53,11 +53,11 @@ struct Quota {
 impl Machine {
     /// Begins a page of the sessions that are not completely archived. `led` is ascending. The
     /// first scan must be complete, or wait for memory.
-    pub(crate) fn begin_page(&mut self, ask: Unarchived, led: &[GroupId]) -> PageDraft {
-        let archiving = self.archiving.as_mut().filter(|known| known.archive == ask.archive);
+    pub(crate) fn begin_page(&mut self, request: Unarchived, led: &[GroupId]) -> PageDraft {
+        let archiving = self.archiving.as_mut().filter(|known| known.archive == request.archive);
         let archiving = archiving.expect("the first scan has begun");
         // A request with a limit of 0 only asks for the counts.
-        if 0 < ask.limit {
+        if 0 < request.limit {
             archiving.looks += 1;
             archiving.forget_written(|group| led.binary_search(&group).is_ok(), self.clock);
         }
@@ -74,7 +74,7 @@ impl Machine {
             with_events += backlog.events.len();
             with_rows += backlog.rows.len();
         }
-        let limit = ask.limit as usize;
+        let limit = request.limit as usize;
         page.rows.reserve_exact(limit.min(with_events + with_rows));
         let for_events = limit - (limit / SHARE_OF_ROWS).min(with_rows);
         let quota = |start, rows_max| Quota { visits: PASSED_PER_LOOK, start, wraps: 0, rows_max };

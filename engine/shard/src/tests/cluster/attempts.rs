@@ -1,10 +1,10 @@
 //! Forwarded commands that are bound to a term.
 
 use model::api::Reply;
-use model::ask::{Ask, Attempt, AttemptState, LeaderTerm, Query};
 use model::command::Command;
 use model::error::{Code, Refusal};
 use model::ids::GroupId;
+use model::request::{Attempt, AttemptState, LeaderTerm, Query, Request};
 
 use crate::tests::cluster::Net;
 use crate::tests::state::ending::delete;
@@ -22,8 +22,8 @@ fn next_attempt(net: &mut Net, number: u64) -> Attempt {
     Attempt { bound_to, number: !number }
 }
 
-fn bound(request: impl Into<Ask>, attempt: Attempt) -> Ask {
-    Ask { attempt: Some(Box::new(attempt)), ..request.into() }
+fn bound(request: impl Into<Request>, attempt: Attempt) -> Request {
+    Request { attempt: Some(Box::new(attempt)), ..request.into() }
 }
 
 fn state(net: &mut Net, session: &str, attempt: Attempt) -> Reply {
@@ -106,7 +106,7 @@ fn a_resent_change_does_not_reach_the_next_session_of_its_id() {
     let Command::Create(first) = create("t") else { panic!("a creation") };
     let [creation, unnumbered] = [1, 2].map(|it| next_attempt(&mut net, it));
     let Reply::Session(row) = net.call(&bound(first, creation)) else { panic!("the id is free") };
-    let numbered = Ask::from(append("t", Some(("p", 1)), "x"));
+    let numbered = Request::from(append("t", Some(("p", 1)), "x"));
     for request in [numbered.clone(), bound(append("t", None, "y"), unnumbered)] {
         assert!(matches!(net.call(&request), Reply::Appended(_)));
     }
@@ -117,7 +117,7 @@ fn a_resent_change_does_not_reach_the_next_session_of_its_id() {
     for attempt in [creation, unnumbered] {
         assert_eq!(state(&mut net, "t", attempt), Reply::Attempt(AttemptState::Committed));
     }
-    let resent = Ask { is_retry: true, ..numbered.clone() };
+    let resent = Request { is_retry: true, ..numbered.clone() };
     assert_eq!(net.call(&resent), Refusal::from(Code::RaftTimeout).into());
     let named = resent.of_life(row.created_at);
     assert_eq!(net.call(&named), Refusal::from(Code::SessionNotFound).into());

@@ -3,9 +3,9 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::Reply;
-use model::ask::Query;
 use model::cluster::{NameTag, replicas};
 use model::ids::GroupId;
+use model::request::Query;
 use raft::{Body, Index, Message, NodeId, Term};
 
 use crate::cluster::peer::PeerMessage;

@@ -3,11 +3,11 @@
 
 use histories::stored_text;
 use model::api::{List, Reply, SentAppend, TailMessage};
-use model::ask::Query;
 use model::cluster::{NameTag, replicas};
 use model::command::{Append, Command};
 use model::doubling::Doublings;
 use model::ids::{GroupId, Placement, Seq};
+use model::request::Query;
 use raft::Body;
 
 use crate::cluster::operator_targets::OperatorTargets;

@@ -3,11 +3,11 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::{List, Reply};
-use model::ask::Query;
 use model::cluster::{PROTOCOL_6, PROTOCOL_7};
 use model::doubling::Doublings;
 use model::ids::{GroupId, Micros};
 use model::life::Life;
+use model::request::Query;
 use raft::NodeId;
 
 use crate::cluster::operator_targets::OperatorTargets;

@@ -1,10 +1,10 @@
 //! The way of a request: a request that may have been carried out is not repeated.
 
 use model::api::{Appended, Reply};
-use model::ask::RetrySafety;
 use model::cluster::{MemberId, NameTag};
 use model::error::{Code, Refusal};
 use model::ids::Seq;
+use model::request::RetrySafety;
 
 use crate::cluster::route::{
     Route, Step, StepOutcome, TIMEOUT_WITH_QUORUM_MICROS, TIMEOUT_WITHOUT_QUORUM_MICROS,

@@ -3,8 +3,8 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::TailOpen;
-use model::ask::Query;
 use model::ids::Seq;
+use model::request::Query;
 use raft::NodeId;
 
 use crate::cluster::peer::{PeerMessage, SnapshotStep};

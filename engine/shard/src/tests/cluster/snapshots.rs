@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use histories::dice::noise;
 use model::api::{EventsPage, Reply, TailEnd, TailMessage, TailOpen};
-use model::ask::Query;
 use model::command::{Command, MoveTenant};
 use model::ids::{GroupId, Seq};
+use model::request::Query;
 use raft::{Body, Index, NodeId, Term};
 
 use crate::cluster::peer::{PeerMessage, SnapshotStep};

@@ -1,11 +1,11 @@
 //! Reads whose answer never comes, and groups that nothing happens to.
 
 use model::api::{Follow, Reply, TailEnd, TailMessage, TailOpen};
-use model::ask::{Ask, Query};
 use model::cluster::NameTag;
 use model::command::Command;
 use model::error::{Code, Refusal};
 use model::ids::Seq;
+use model::request::{Query, Request};
 use raft::{Body, NodeId};
 
 use crate::cluster::peer::PeerMessage;
@@ -41,8 +41,8 @@ fn only_a_later_step_of_a_read_needs_no_round() {
     net.pass(4_000);
     net.call(&create("s"));
     net.append("s", "one");
-    let first = Ask::from(Query::Session(id("s")));
-    let later = Ask { is_confirmed: true, ..first.clone() };
+    let first = Request::from(Query::Session(id("s")));
+    let later = Request { is_confirmed: true, ..first.clone() };
     let follower = net.follower();
     let row = net.ask(follower, first.clone());
     assert!(matches!(row, Some(Reply::Session(_))));
@@ -170,7 +170,7 @@ fn append_unheard(net: &mut Net) -> (NodeId, Ticket) {
     net.cut.insert(leader);
     let ticket = Ticket(1 << 40);
     let request = Command::Append(append("s", None, "unheard"));
-    net.give(leader, Input::Client(ToShard::Ask { ticket, ask: request.into() }));
+    net.give(leader, Input::Client(ToShard::Request { ticket, request: request.into() }));
     net.settle();
     (leader, ticket)
 }

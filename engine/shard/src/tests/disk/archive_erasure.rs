@@ -1,13 +1,13 @@
 //! What the leader has the archives do about a deleted session.
 
 use model::api::Reply;
-use model::ask::Query;
 use model::command::Command;
 use model::ending::{Holder, LifeMark, mark_archived};
 use model::error::Code;
 use model::history::RestoreStep;
 use model::ids::ArchiveId;
 use model::limits::ERASURES_IN_ARCHIVE;
+use model::request::Query;
 
 use crate::effect::EraseStep;
 use crate::tests::state::ending::delete;

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use histories::stored_text;
 use model::api::{EventsPage, Reply};
-use model::ask::Query;
 use model::command::Command;
 use model::ids::Seq;
+use model::request::Query;
 
 use crate::effect::{FileName, Input};
 use crate::files::chunk::{self, TRAILER_BYTES};

@@ -1,12 +1,12 @@
 //! Archived events leave the disk, and readers notice nothing.
 
 use model::api::{Event, EventsPage, Reply, TailEnd, TailMessage, Unarchived};
-use model::ask::Query;
 use model::command::Command;
 use model::command::legacy::{ArchivedMark, MarkArchived};
 use model::error::Code;
 use model::ids::{ArchiveId, Seq};
 use model::intent::INTENT_SESSION;
+use model::request::Query;
 use raft::NodeId;
 
 use crate::effect::{EvictionOrder, FileName, Input, TailId};

@@ -4,12 +4,12 @@ use expect_test::expect;
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::{BlocksPage, Event, EventsPage, Place, Reply};
-use model::ask::Query;
 use model::cluster::PROTOCOL_6;
 use model::error::Code;
 use model::ids::{ArchiveId, Seq};
 use model::limits::{BLOCKS_PER_REPLY, EVICTION_PAUSE_MS};
 use model::packed::{Block, Decompressor};
+use model::request::Query;
 
 use crate::base::codec::{Take, put_frame};
 use crate::effect::{EvictionOrder, FileName, Input};

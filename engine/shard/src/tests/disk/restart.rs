@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use histories::dice::noise;
 use model::api::{Reply, SessionRow};
-use model::ask::Query;
 use model::command::Command;
 use model::error::Code;
 use model::limits::SEGMENTS_MAX;
+use model::request::Query;
 use proptest::prelude::*;
 
 use crate::effect::{Disk, DiskOp, FileName, Ticket};

@@ -6,10 +6,10 @@ use std::fmt::Write as _;
 
 use histories::dice::{Dice, Salt};
 use model::api::{List, Reply, Visibility};
-use model::ask::Query;
 use model::command::Command;
 use model::ids::{GroupId, Micros, SessionId};
 use model::limits::LIST_TEXTS_PER_SESSION;
+use model::request::Query;
 
 use crate::state::index::list_keys::{Keys, ListFilter};
 use crate::state::session::Session;

@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 use histories::stored_text;
 use model::api::{EventsPage, List, ListOrder, Reply};
-use model::ask::Query;
 use model::command::legacy::CreateExpiring;
 use model::command::{Command, Create, Principal};
 use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::Seq;
+use model::request::Query;
 
 use crate::effect::{FileName, Ticket};
 use crate::files::file_set::locks::Lock;

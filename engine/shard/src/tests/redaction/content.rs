@@ -1,13 +1,13 @@
 //! Fingerprints, runs and windows keep nothing of redacted events.
 
 use model::api::Reply;
-use model::ask::{Ask, ContextQuery};
 use model::command::{Append, Dedupe, Principal};
 use model::context::{Action, Change, ContextReply, Kind, MessagePlace, Policy};
 use model::error::Code;
 use model::fence::Fence;
 use model::ids::Seq;
 use model::redaction::ANY_CONTENT;
+use model::request::{ContextQuery, Request};
 use model::run::{AppendWith, Appends, EndRun, Line, Lines, RunChange, RunId, RunStatus};
 
 use super::{command, on_disk};
@@ -83,7 +83,7 @@ fn a_window_loses_messages_and_their_replacements() {
     }
     let mut world = world.restart_from_checkpoint();
     let fence = Fence { tenant_id: Principal::service().tenant_id, creators: None };
-    let fenced = Ask::from(command("c", 1, 2)).within(fence);
+    let fenced = Request::from(command("c", 1, 2)).within(fence);
     assert_eq!(world.receipt(fenced), Err(Code::SessionNotFound));
     world.receipt(super::announced("c", 1, 2)).unwrap();
     let Reply::Context(reply) = world.answer(ContextQuery::Window(id("c"))) else { panic!() };

@@ -1,11 +1,11 @@
 //! The text leaves log, chunks, checkpoints and archives.
 
 use model::api::Reply;
-use model::ask::Query;
 use model::command::Command;
 use model::ending::Holder;
 use model::ids::{ArchiveId, Seq};
 use model::redaction::TextStep;
+use model::request::Query;
 
 use super::{EVENTS, SECOND, command, masked, on_disk, ranges, text, with_chat};
 use crate::effect::EraseStep;

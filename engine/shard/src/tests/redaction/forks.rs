@@ -1,8 +1,8 @@
 //! A text stays exactly as long as one session of a tree shows it.
 
 use model::api::Reply;
-use model::ask::Query;
 use model::error::Code;
+use model::request::Query;
 
 use super::{command, masked, on_disk, with_chat};
 use crate::tests::state::ending::delete;

@@ -1,9 +1,9 @@
 //! The text leaves every replica, and no replica brings it back.
 
 use model::api::Reply;
-use model::ask::Query;
 use model::ending::Holder;
 use model::redaction::Receipt;
+use model::request::Query;
 use raft::NodeId;
 
 use super::{command, on_disk, text};

@@ -1,13 +1,13 @@
 //! Appends and changes whose answers were lost with their leader.
 
 use model::api::{Reply, SentAppend};
-use model::ask::Query;
 use model::command::{Append, AppendBatch, BatchEvent, Command, Dedupe};
 use model::context::{
     Action, Appended, Change, ContextReply, Kind, Message, NumberedChange, PartTypes, Put,
 };
 use model::error::Code;
 use model::ids::Seq;
+use model::request::Query;
 
 use crate::tests::cluster::Net;
 use crate::tests::world::{append, create, id};

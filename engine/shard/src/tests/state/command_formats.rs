@@ -3,7 +3,6 @@
 
 use histories::dice::noise;
 use model::api::{Appended, Reply, TailEnd, TailMessage};
-use model::ask::{Ask, Query};
 use model::cluster::{PROTOCOL_6, PROTOCOL_7};
 use model::command::legacy::{ArchivedMark, MarkArchived};
 use model::command::{AppendBatch, BatchEvent, Command, Dedupe, MoveTenant, Principal, Producer};
@@ -11,6 +10,7 @@ use model::error::Code;
 use model::fence::{Creators, Fence};
 use model::history::{Import, ImportedDedupe, ImportedSession};
 use model::ids::{GroupId, Seq};
+use model::request::{Query, Request};
 use raft::Index;
 use rkyv::util::AlignedVec;
 
@@ -164,7 +164,7 @@ fn a_fence_is_compared_with_what_holds_now() {
     let mut world = World::new(4, 1 << 30);
     world.create("s");
     world.append(append("s", None, "a")).unwrap();
-    let fenced = |fence: &Fence, ask: Ask| ask.within(fence.clone());
+    let fenced = |fence: &Fence, request: Request| request.within(fence.clone());
     let reaches = |world: &mut World, fence: &Fence| {
         let append = append("s", None, "b").into();
         let answers = [Query::Session(id("s")).into(), append].map(|request| {
@@ -193,7 +193,7 @@ fn a_fence_is_compared_with_what_holds_now() {
     let tail = world.tail("s", 0);
     assert_eq!(world.drain(tail).len(), 4);
     let to = MoveTenant { session: id("s"), tenant_id: "acme".into(), at: 0 };
-    let to = Ask::from(to);
+    let to = Request::from(to);
     let refused = world.answer(fenced(&acme, to.clone()));
     assert!(matches!(refused, Reply::Refused(refusal) if refusal.code == Code::ForbiddenTenant));
     assert!(matches!(world.answer(fenced(&service, to)), Reply::Session(_)));

@@ -2,7 +2,6 @@
 //! survives a restart, and that the three APIs do not see each other's logs.
 
 use model::api::{EventsPage, Reply, Unarchived};
-use model::ask::{Ask, ContextQuery, Query};
 use model::context::{
     Action, Change, Compact, Compacted, Config, ContextReply, Kind, Message, MessagePlace,
     NewestPage, PartTypes, Policy, Put, Record, Replacement, SkipParts, ViewEntry, WindowView,
@@ -10,6 +9,7 @@ use model::context::{
 use model::error::Code;
 use model::ids::{ArchiveId, Seq};
 use model::limits::{BODY_BYTES_MAX, WINDOW_ENTRIES_MAX};
+use model::request::{ContextQuery, Query, Request};
 
 use crate::effect::FileName;
 use crate::state::context::Window;
@@ -65,8 +65,8 @@ fn large(bytes: usize) -> Action {
 struct Api<'a>(&'a mut World, Kind);
 
 impl Api<'_> {
-    fn ask(&mut self, ask: impl Into<Ask>) -> Result<ContextReply, Code> {
-        match self.0.answer(ask) {
+    fn ask(&mut self, request: impl Into<Request>) -> Result<ContextReply, Code> {
+        match self.0.answer(request) {
             Reply::Context(answer) => Ok(*answer),
             Reply::Refused(refusal) => Err(refusal.code),
             other => panic!("another kind of answer: {other:?}"),
@@ -241,8 +241,8 @@ fn pages_count_from_the_newest_end() {
         &[(0, &[8, 9, 10]), (3, &[5, 6, 7]), (6, &[2, 3, 4]), (9, &[1]), (12, &[])];
     for (offset, wanted) in cases {
         let page = NewestPage { session: id("c"), offset: *offset, limit: 3 };
-        let ask = ContextQuery::Newest(Kind::Conversation, page);
-        let Reply::Events { events, last_seq } = world.answer(ask) else {
+        let request = ContextQuery::Newest(Kind::Conversation, page);
+        let Reply::Events { events, last_seq } = world.answer(request) else {
             panic!("not a page");
         };
         assert_eq!(last_seq, Seq(10));

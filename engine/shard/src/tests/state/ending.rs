@@ -1,13 +1,13 @@
 //! Closed and deleted sessions, and later ones with the same ids.
 
 use model::api::{EventsPage, Reply, TailEnd, TailMessage};
-use model::ask::Query;
 use model::command::Command;
 use model::command::legacy::CreateExpiring;
 use model::ending::{Close, Delete, Holder};
 use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::Seq;
+use model::request::Query;
 
 use crate::tests::cluster::{Net, founders};
 use crate::tests::world::{World, append, create, id};

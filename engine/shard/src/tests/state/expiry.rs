@@ -1,12 +1,12 @@
 //! Sessions that expire.
 
 use model::api::{Reply, TailEnd, TailMessage};
-use model::ask::Query;
 use model::command::legacy::{CreateExpiring, PatchExpiry};
 use model::command::{Command, Create, Patch, Principal, TitleChange};
 use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::Micros;
+use model::request::Query;
 
 use crate::tests::world::{World, append, id};
 

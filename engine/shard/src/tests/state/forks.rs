@@ -3,7 +3,6 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::{Event, EventsPage, Reply};
-use model::ask::{Ask, Query};
 use model::command::legacy::{CreateExpiring, Fork};
 use model::command::{Command, Principal};
 use model::error::Code;
@@ -15,6 +14,7 @@ use model::ids::{Micros, Seq};
 use model::life::Life;
 use model::limits::FORK_DEPTH_MAX;
 use model::redaction::Redact;
+use model::request::{Query, Request};
 
 use crate::tests::cluster::{Net, founders};
 use crate::tests::state::ending::delete;
@@ -150,7 +150,7 @@ fn a_new_session_waits_for_the_id() {
     assert_eq!(world.answer(Query::Session(id("chat"))), refused(Code::SessionNotFound));
     let fence = Some(Fence { tenant_id: "other".into(), creators: None }.into());
     assert_eq!(
-        world.answer(Ask { fence, ..delete("chat").into() }),
+        world.answer(Request { fence, ..delete("chat").into() }),
         refused(Code::SessionNotFound)
     );
 

@@ -2,11 +2,11 @@
 
 use model::api::Reply;
 use model::archived::PackedProgress;
-use model::ask::Query;
 use model::ending::{LifeMark, mark_archived};
 use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::{ArchiveId, Seq};
+use model::request::Query;
 
 use super::durable_streams::{messages, send};
 use super::expiry::patch;

@@ -3,7 +3,6 @@
 use expect_test::expect;
 use model::api::{Event, Reply, SessionRow, Unarchived, UnarchivedRow};
 use model::archived::{Attach, PackedMark, PackedProgress, Point, mark_packed};
-use model::ask::{Ask, ContextQuery, Query};
 use model::command::{Command, SetHidden};
 use model::context::{Change, Kind, Policy};
 use model::ending::Close;
@@ -12,6 +11,7 @@ use model::expiry::Expiry;
 use model::history::{Restore, RestoreStep};
 use model::ids::{ArchiveId, Seq};
 use model::limits::SESSION_RECORD_BYTES_MAX;
+use model::request::{ContextQuery, Query, Request};
 use model::run::RunChange;
 use model::stream::{StreamAppend, StreamOutcome};
 
@@ -353,7 +353,7 @@ fn a_later_state_has_a_later_time_after_the_clock_was_set_back() {
     world.now.wall.0 -= 600 * SECOND;
     let mut before = world.archiver_row("s").row.updated_at;
     let hide = SetHidden { session: id("s"), hidden: true, at: 0 };
-    for change in [Ask::from(hide), Close { session: id("s"), at: 0 }.into()] {
+    for change in [Request::from(hide), Close { session: id("s"), at: 0 }.into()] {
         world.answer(change);
         let after = world.archiver_row("s").row.updated_at;
         assert!(before < after);

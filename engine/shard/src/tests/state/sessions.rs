@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use histories::dice::{Dice, Salt};
 use model::api::{Event, List, ListOrder, RecentPlace, Reply, SessionRow, Visibility};
-use model::ask::Query;
 use model::command::{Append, Command, Create, Dedupe, Patch, Principal, SetHidden, TitleChange};
 use model::error::Code;
 use model::fence::Creators;
 use model::ids::Seq;
+use model::request::Query;
 
 use crate::effect::{Effect, FromShard};
 use crate::state::index::list_keys::ListFilter;

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use model::api::{Reply, Unarchived, UnarchivedPage, UnarchivedRow};
-use model::ask::Query;
 use model::command::legacy::{ArchivedMark, CreateExpiring, MarkArchived};
 use model::command::{Command, Create, Decoder, Principal, SetHidden};
 use model::context::{Action, Change, Config, Kind, Policy, Put};
 use model::ending::{LifeMark, mark_archived};
 use model::expiry::Expiry;
 use model::ids::{ArchiveId, GroupId, Micros};
+use model::request::Query;
 use model::run::{AppendWith, Appends};
 use raft::{Index, NodeId};
 use rkyv::util::AlignedVec;
@@ -183,8 +183,8 @@ fn the_first_look_at_many_sessions_takes_many_turns() {
     for number in 0..1_500 {
         world.create(&format!("s{number}"));
     }
-    let ask = Query::Unarchived(Unarchived { archive: ARCHIVE, limit: 1_000 });
-    let ticket = world.ask(ask);
+    let request = Query::Unarchived(Unarchived { archive: ARCHIVE, limit: 1_000 });
+    let ticket = world.ask(request);
     world.run_some(3);
     assert!(!world.clients.replies.contains_key(&ticket), "others have their turns meanwhile");
     // What changes while it looks is not missed, wherever the session lies.
@@ -263,12 +263,12 @@ fn changes_that_came_by_a_snapshot_are_given() {
     net.nodes.remove(&lost);
     let new = NodeId(lost.0 + 1);
     net.add(options(new, 1, 64 * 1024), FakeDisk::default());
-    let ask = Unarchived { archive: ARCHIVE, limit: 9 };
-    assert!(net.ask(new, Query::Unarchived(ask)).is_some(), "the archiver asks from the start");
+    let request = Unarchived { archive: ARCHIVE, limit: 9 };
+    assert!(net.ask(new, Query::Unarchived(request)).is_some(), "the archiver asks from the start");
     net.pass_until_counted(10_000, new);
     let shard = net.nodes.get_mut(&new).unwrap().shard.as_mut().unwrap();
     assert!(0 < shard.facts().snapshots_installed);
-    let mut draft = shard.machine.begin_page(ask, &[GroupId(0)]);
+    let mut draft = shard.machine.begin_page(request, &[GroupId(0)]);
     assert!(shard.machine.fill_page(&mut draft, &[GroupId(0)], 64));
     let mut names = names(&draft.page.rows);
     names.sort_unstable();

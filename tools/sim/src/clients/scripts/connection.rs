@@ -7,12 +7,12 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use model::api::{Event, EventsPage, Reply, SessionRow};
-use model::ask::{Ask, ContextQuery, Query};
 use model::context::Kind;
 use model::ending::Delete;
 use model::error::{CarriedOut, Code};
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
+use model::request::{ContextQuery, Query, Request};
 
 use crate::base::count::Reached;
 use crate::base::dice::Dice;
@@ -39,15 +39,15 @@ pub(super) struct Connection(Rc<RefCell<State>>);
 struct State {
     dice: Dice,
     /// The next request, and the microseconds before it is sent.
-    request: Option<(u64, Ask)>,
+    request: Option<(u64, Request)>,
     /// The same for a request whose response is lost.
-    unanswered: Option<(u64, Ask)>,
+    unanswered: Option<(u64, Request)>,
     /// The inner `None` is a lost connection.
     response: Option<Option<Reply>>,
     is_ending: bool,
     reached: Vec<Reached>,
     /// The reads since the run began to end, which the audit repeats at every replica.
-    last_reads: Vec<(Ask, Reply)>,
+    last_reads: Vec<(Request, Reply)>,
 }
 
 impl Connection {
@@ -71,17 +71,17 @@ impl Connection {
         outcome
     }
 
-    pub(super) fn take_request(&self) -> (u64, Ask) {
+    pub(super) fn take_request(&self) -> (u64, Request) {
         self.0.borrow_mut().request.take().expect("a script waits only for responses")
     }
 
     /// Sends a request to the node that has just responded. It arrives after so many microseconds,
     /// while the script continues.
-    pub(super) fn send_without_response(&self, after: u64, request: Ask) {
+    pub(super) fn send_without_response(&self, after: u64, request: Request) {
         self.0.borrow_mut().unanswered = Some((after, request));
     }
 
-    pub(super) fn take_unanswered(&self) -> Option<(u64, Ask)> {
+    pub(super) fn take_unanswered(&self) -> Option<(u64, Request)> {
         self.0.borrow_mut().unanswered.take()
     }
 
@@ -89,7 +89,7 @@ impl Connection {
         self.0.borrow_mut().response = Some(reply);
     }
 
-    pub(super) fn take_last_reads(&self) -> Vec<(Ask, Reply)> {
+    pub(super) fn take_last_reads(&self) -> Vec<(Request, Reply)> {
         std::mem::take(&mut self.0.borrow_mut().last_reads)
     }
 
@@ -119,7 +119,7 @@ impl Connection {
     }
 
     /// Sends a request until it may have been carried out. `None` if its outcome is unknown.
-    pub(super) async fn attempt(&self, request: &Ask) -> Option<Outcome> {
+    pub(super) async fn attempt(&self, request: &Request) -> Option<Outcome> {
         loop {
             let after = 1 + self.below(40 * MILLI);
             self.0.borrow_mut().request = Some((after, request.clone()));
@@ -140,7 +140,7 @@ impl Connection {
     }
 
     /// Sends a request until its outcome is known.
-    pub(super) async fn request(&self, request: impl Into<Ask>) -> Response {
+    pub(super) async fn request(&self, request: impl Into<Request>) -> Response {
         let (request, mut is_retry) = (request.into(), false);
         loop {
             match self.attempt(&request).await {
@@ -151,14 +151,14 @@ impl Connection {
     }
 
     /// Checks that a request is refused with this code.
-    pub(super) async fn is_refused(&self, request: impl Into<Ask>, code: Code) -> Checked {
+    pub(super) async fn is_refused(&self, request: impl Into<Request>, code: Code) -> Checked {
         let request = request.into();
         let outcome = self.request(request.clone()).await.outcome;
         same(&format!("{request:?}"), &outcome, &Err(code))
     }
 
     /// Reads something that exists.
-    pub(super) async fn read(&self, request: impl Into<Ask>) -> Checked<Reply> {
+    pub(super) async fn read(&self, request: impl Into<Request>) -> Checked<Reply> {
         let request = request.into();
         let outcome = self.request(request.clone()).await.outcome;
         let reply = outcome.map_err(|code| format!("{request:?} is refused with {code:?}"))?;

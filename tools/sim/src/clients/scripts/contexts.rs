@@ -3,7 +3,6 @@
 //! end. Another is deleted again and again, and returns as either kind.
 
 use model::api::{Reply, SentAppend};
-use model::ask::{Ask, ContextQuery, Query};
 use model::command::{Command, Dedupe};
 use model::context::{
     Action, Appended, Change, Compact, Config, ContextReply, Kind, Message, MessagePlace,
@@ -11,6 +10,7 @@ use model::context::{
 };
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
+use model::request::{ContextQuery, Query, Request};
 
 use crate::base::count::Reached;
 use crate::base::marks::{MARK, NAME};
@@ -125,7 +125,7 @@ impl<'a> Chat<'a> {
         connection.reach(Reached::NumberedContextChanged);
         let number = u128::from(connection.below(u64::MAX)).to_le_bytes();
         let request = Command::NumberedContext(Box::new(NumberedChange { number, change }));
-        let request = Ask::from(request);
+        let request = Request::from(request);
         if let Some(outcome) = connection.attempt(&request).await {
             return Response { outcome, is_retry: false };
         }

@@ -2,11 +2,11 @@
 //! wall clock that jumps lets them expire too early, and a later leader takes that back. The
 //! sessions stay to the end, and the audit of a restore compares them with the archive.
 
-use model::ask::Ask;
 use model::command::legacy::{CreateExpiring, PatchExpiry};
 use model::command::{Append, Command, Create, Dedupe, Patch, Principal, TitleChange};
 use model::expiry::Expiry;
 use model::ids::SessionId;
+use model::request::Request;
 
 use crate::base::marks::EXPIRING;
 use crate::clients::scripts::connection::{Checked, Connection};
@@ -18,7 +18,7 @@ pub(super) async fn run(connection: Connection) -> Checked {
         let session = SessionId::new(format!("{EXPIRING}{}", connection.below(IDS)));
         let (session, at) = (session.expect("it is not empty"), 0);
         let expiry = Expiry::After(connection.pick(&[1, 2, 60, 600]));
-        let request: Ask = match connection.below(3) {
+        let request: Request = match connection.below(3) {
             0 => {
                 let (metadata, creator) = ("{}".into(), Principal::service());
                 let create = Create { session, title: None, metadata, creator, at };

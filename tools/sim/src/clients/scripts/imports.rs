@@ -3,7 +3,6 @@
 //! again and again.
 
 use model::api::Reply;
-use model::ask::{Ask, ContextQuery, Query, What};
 use model::command::{Append, Command, Dedupe, MoveTenant, Principal, Producer};
 use model::context::{ContextReply, Kind, MessagePlace, PartTypes};
 use model::error::Code;
@@ -13,6 +12,7 @@ use model::history::{
     OptionalFields, Restore, RestoreStep, RestoredPart, WindowEntry,
 };
 use model::ids::{Micros, Seq, SessionId};
+use model::request::{ContextQuery, Query, Request, What};
 
 use crate::base::count::Reached;
 use crate::base::marks::{MARK, NAME};
@@ -81,7 +81,7 @@ pub(super) fn part(session: &SessionId, first: u64, events: Vec<Box<str>>) -> Im
 }
 
 /// Sends a part until the session has it.
-pub(super) async fn send_part(connection: &Connection, request: Ask, is_last: bool) -> Checked {
+pub(super) async fn send_part(connection: &Connection, request: Request, is_last: bool) -> Checked {
     // A restore may continue a complete session, so only the position tells it of a repeat.
     let is_restore = matches!(request.what, What::Do(Command::Restore(_)));
     let response = connection.request(request).await;
@@ -223,7 +223,7 @@ impl<'a> History<'a> {
     }
 
     /// The producer's append of an event, with a token of the present tenant.
-    fn append(&self, seq: u64) -> Ask {
+    fn append(&self, seq: u64) -> Request {
         let append = Append {
             session: self.id.clone(),
             fragment: self.fragment(seq).into(),
@@ -232,13 +232,13 @@ impl<'a> History<'a> {
             fingerprint: u128::from(seq).to_le_bytes(),
             at: 0,
         };
-        Ask::from(append).within(Fence::tenant(&self.tenant_id()))
+        Request::from(append).within(Fence::tenant(&self.tenant_id()))
     }
 
     /// Moves the session. From then on every node must refuse the old tenant and serve the new.
     async fn move_tenant(&mut self) -> Checked {
         let (connection, seq) = (self.connection, self.events + 1);
-        let old_read = Ask::from(Query::Session(self.id.clone()));
+        let old_read = Request::from(Query::Session(self.id.clone()));
         let old_read = old_read.within(Fence::tenant(&self.tenant_id()));
         let old_append = self.append(seq);
         self.tenant += 1;

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use model::api::{Event, EventsPage, Reply, SessionRow};
-use model::ask::{Ask, Query};
 use model::command::{Create, Principal};
 use model::error::Code;
 use model::fork::ForkOrigin;
 use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
+use model::request::{Query, Request};
 use model::run::{AppendWith, Appends, Line, Lines};
 
 use crate::base::count::Reached;
@@ -138,7 +138,7 @@ impl<'a> Found<'a> {
 
     /// Sends a request for this life; `None` if the life has ended. Counts `reached` if the id
     /// belonged to the next life by then.
-    async fn request(&self, request: Ask, reached: Reached) -> Checked<Option<Reply>> {
+    async fn request(&self, request: Request, reached: Reached) -> Checked<Option<Reply>> {
         let was_deleted = self.number <= self.lives.deleted.get();
         let code = if request.is_read() { Code::ResumeInvalidated } else { Code::SessionNotFound };
         let response = self.connection.request(request.of_life(self.row.created_at)).await;
@@ -210,7 +210,7 @@ impl<'a> Found<'a> {
             part.made = (cursor == 0).then(|| imported_session(created_at));
             part.is_last = seq.0 < part.next();
             let is_last = part.is_last;
-            let mut request = Ask::from(ImportWith { part, extras: extras.clone(), at: 0 });
+            let mut request = Request::from(ImportWith { part, extras: extras.clone(), at: 0 });
             if 0 < cursor {
                 request = request.of_life(created_at);
                 if connection.below(8) == 0 {
@@ -247,7 +247,12 @@ fn imported_session(created_at: Micros) -> Box<ImportedSession> {
 
 /// Deletes a fork that has `count` events so far, and gives its id to an unfinished import with as
 /// many. The next part of the fork would fit there, and must be refused.
-async fn reuse_fork_id(connection: &Connection, fork: Micros, count: u64, next: Ask) -> Checked {
+async fn reuse_fork_id(
+    connection: &Connection,
+    fork: Micros,
+    count: u64,
+    next: Request,
+) -> Checked {
     let (id, created_at) = (fork_id(), Micros(fork.0 + SECOND));
     connection.delete(&id, fork).await?;
     let fragment = format!(r#""type":"t","payload":"{MARK}import-""#);

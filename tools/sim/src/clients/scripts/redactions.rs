@@ -6,7 +6,6 @@
 //! the sessions alive. The audit then searches all files for the secrets.
 
 use model::api::{Event, Reply};
-use model::ask::{Ask, Query};
 use model::command::legacy::Fork;
 use model::command::{AppendBatch, BatchEvent, Create, Dedupe, Principal, Producer};
 use model::error::Code;
@@ -14,6 +13,7 @@ use model::fork::ForkOrigin;
 use model::ids::{Placement, Seq, SessionId};
 use model::life::Life;
 use model::redaction::{EVENTS_REDACTED, Ranges, Receipt, Redact, is_redacted};
+use model::request::{Query, Request};
 use model::run::RunAuthor;
 
 use crate::base::count::Reached;
@@ -84,7 +84,7 @@ impl Chat {
         let create = Create { session: session.clone(), title: None, metadata, creator, at: 0 };
         let (mut texts, mut redacted) = (Vec::new(), Ranges::default());
         let request = match source {
-            None => Ask::from(create),
+            None => Request::from(create),
             Some(source) => {
                 let all = source.texts.len();
                 texts = source.texts[..connection.pick(&[all, connection.index(all + 1)])].to_vec();
@@ -191,7 +191,7 @@ impl Chat {
         same("whether the receipt is complete", &receipt.erased_at.is_some(), &is_erased)
     }
 
-    async fn receipt(&self, connection: &Connection, request: Ask) -> Checked<Box<Receipt>> {
+    async fn receipt(&self, connection: &Connection, request: Request) -> Checked<Box<Receipt>> {
         match connection.request(self.life.ask(request)).await.outcome {
             Ok(Reply::Redactions(receipt)) => {
                 same("the redacted ranges", &receipt.ranges, &self.redacted).map(|()| receipt)

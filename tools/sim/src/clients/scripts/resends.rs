@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use model::api::Reply;
-use model::ask::{Ask, Attempt, AttemptState, Query};
 use model::command::{Append, Create, Dedupe, Principal};
 use model::ids::{Seq, SessionId};
+use model::request::{Attempt, AttemptState, Query, Request};
 
 use crate::base::count::Reached;
 use crate::base::marks::RESENT;
@@ -69,8 +69,10 @@ async fn forward(connection: &Connection, session: &SessionId) -> Checked<Attemp
         at: 0,
     };
     let delay = connection.pick(&[0, 0, 20, 100, 400]) * MILLI;
-    connection
-        .send_without_response(delay, Ask { attempt: Some(Box::new(attempt)), ..append.into() });
+    connection.send_without_response(
+        delay,
+        Request { attempt: Some(Box::new(attempt)), ..append.into() },
+    );
     Ok(attempt)
 }
 

@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use model::api::Reply;
-use model::ask::Query;
 use model::health::Cause;
 use model::ids::{ArchiveId, Seq, SessionId, ShardId};
 use model::reconcile::{Order, Reconcile};
+use model::request::Query;
 use objects::archiver::reconcile::{Host, Memory, Peer, Report};
 
 use super::transport::Core;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use model::api::{Reply, Unarchived, UnarchivedPage};
 use model::archived::{PackedMark, mark_packed};
-use model::ask::{Ask, Query};
 use model::ending::{LifeMark, mark_archived};
 use model::error::Code;
 use model::ids::{ArchiveId, GroupId, Micros, SessionId};
+use model::request::{Query, Request};
 use objects::Objects;
 use objects::archiver::{Clock, Node, Worker, Writer};
 use shard::effect::EvictionOrder;
@@ -37,12 +37,12 @@ impl Core {
         self.archiver.setup.placement.shard_of(session.as_str()).0
     }
 
-    async fn unarchived_of(&self, shards: Range<u32>, ask: Unarchived) -> UnarchivedPage {
-        let ask = Unarchived { limit: ask.limit.min(PAGE_SESSIONS), ..ask };
+    async fn unarchived_of(&self, shards: Range<u32>, request: Unarchived) -> UnarchivedPage {
+        let request = Unarchived { limit: request.limit.min(PAGE_SESSIONS), ..request };
         let mut all = UnarchivedPage::default();
         for shard in shards {
             if let Reply::Unarchived(page) =
-                self.desk().shard(shard, Query::Unarchived(ask).into()).await
+                self.desk().shard(shard, Query::Unarchived(request).into()).await
             {
                 all.sessions += page.sessions;
                 all.events += page.events;
@@ -57,7 +57,7 @@ impl Core {
         &self,
         marks: Vec<M>,
         session: fn(&M) -> &SessionId,
-        request: impl Fn(Vec<M>) -> Ask,
+        request: impl Fn(Vec<M>) -> Request,
     ) -> bool {
         let Setup { placement, doublings, .. } = self.archiver.setup;
         let mut by_group: BTreeMap<GroupId, Vec<M>> = BTreeMap::new();
@@ -111,17 +111,17 @@ impl Node for Core {
         &*self.archiver
     }
 
-    async fn call(&self, ask: Ask) -> Reply {
-        let shard = self.shard_of(ask.session().expect("the request names a session"));
-        self.desk().shard(shard, ask).await
+    async fn call(&self, request: Request) -> Reply {
+        let shard = self.shard_of(request.session().expect("the request names a session"));
+        self.desk().shard(shard, request).await
     }
 
-    async fn unarchived(&self, ask: Unarchived) -> UnarchivedPage {
-        self.unarchived_of(self.shard..self.shard + 1, ask).await
+    async fn unarchived(&self, request: Unarchived) -> UnarchivedPage {
+        self.unarchived_of(self.shard..self.shard + 1, request).await
     }
 
-    async fn unarchived_of_node(&self, ask: Unarchived) -> UnarchivedPage {
-        self.unarchived_of(0..self.archiver.setup.placement.shards(), ask).await
+    async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
+        self.unarchived_of(0..self.archiver.setup.placement.shards(), request).await
     }
 
     async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use histories::history::AttemptOutcome;
 use model::api::{Appended, Reply};
-use model::ask::RetrySafety;
 use model::cluster::NameTag;
 use model::error::{CarriedOut, Code};
 use model::ids::GroupId;
 use model::limits::FORWARD_SILENCE_MS;
+use model::request::RetrySafety;
 use shard::route::{Route, Step, StepOutcome};
 
 use crate::base::dice::{Concern, Dice};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use histories::verdict::Kind;
-use model::ask::Query;
 use model::ids::SessionId;
+use model::request::Query;
 use shard::chunk::TRAILER_BYTES;
 use shard::effect::{FileName, Input};
 use shard::recovery;

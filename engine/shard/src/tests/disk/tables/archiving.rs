@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::api::{Reply, Unarchived};
-use model::ask::Query;
 use model::command::Command;
 use model::command::legacy::{ArchivedMark, MarkArchived};
 use model::ids::{ArchiveId, GroupId};
+use model::request::Query;
 
 use super::{SECOND, chat, with_chats};
 use crate::start::records::BlockingPages;
@@ -148,9 +148,9 @@ fn a_node_that_comes_to_lead_during_its_scan_reports_the_backlog_on_disk() {
     }
     let led: Vec<GroupId> = (0..world.options.placement.groups()).map(GroupId).collect();
     while !scan(&mut world, &led) {}
-    let ask = Unarchived { archive: ARCHIVE, limit: 0 };
+    let request = Unarchived { archive: ARCHIVE, limit: 0 };
     assert!(world.shard.gauges().sessions_resident < 2_000);
-    let reply = world.answer(Query::Unarchived(ask));
+    let reply = world.answer(Query::Unarchived(request));
     assert!(matches!(&reply, Reply::Unarchived(it) if it.sessions == 2_000), "{reply:?}");
 }
 

@@ -1,11 +1,11 @@
 //! A single node gives up a record that it cannot read.
 
 use model::api::{ListOrder, Reply};
-use model::ask::Query;
 use model::command::Principal;
 use model::error::Code;
 use model::ids::{Micros, Seq};
 use model::reconcile::{KnownSession, Reconcile, Remedy};
+use model::request::Query;
 
 use super::{SECOND, chat, with_chats};
 use crate::tests::world::{World, append, create, id};

@@ -1,8 +1,8 @@
 //! A shard with room for a few sessions responds like one that keeps all in memory.
 
 use model::api::{List, ListOrder, RecentPlace, Reply, Visibility};
-use model::ask::{Ask, Query};
 use model::command::{Command, Patch, SetHidden, TitleChange};
+use model::request::{Query, Request};
 use proptest::prelude::*;
 
 use super::{chat, titled};
@@ -30,7 +30,7 @@ fn pages(world: &mut World, mut list: List) -> Vec<Reply> {
 /// Carries out one step, and returns what the client sees of it.
 fn step(world: &mut World, (kind, one, other): (u8, usize, usize)) -> Vec<Reply> {
     let (name, user) = (chat(one), USERS[other % USERS.len()]);
-    let ask: Ask = match kind {
+    let request: Request = match kind {
         0..=2 => Command::Create(titled(&name, user)).into(),
         3..=5 => Command::Append(append(&name, None, "text")).into(),
         6 => {
@@ -54,7 +54,7 @@ fn step(world: &mut World, (kind, one, other): (u8, usize, usize)) -> Vec<Reply>
             return pages(world, List { order, visibility, metadata, limit: 3, ..List::default() });
         }
     };
-    let mut reply = world.answer(ask);
+    let mut reply = world.answer(request);
     // An erasure ends with a flush, and the two shards flush at different times.
     if let Reply::Deletion(deletion) = &mut reply {
         (deletion.erased_at, deletion.waiting_for) = (None, Vec::new());

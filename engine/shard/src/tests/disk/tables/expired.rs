@@ -1,12 +1,12 @@
 //! More sessions expire together than memory holds.
 
 use model::api::{ListOrder, Reply};
-use model::ask::Query;
 use model::command::Command;
 use model::command::legacy::CreateExpiring;
 use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::Micros;
+use model::request::Query;
 
 use super::{SECOND, chat, refused, titled};
 use crate::tests::world::{World, append, id};

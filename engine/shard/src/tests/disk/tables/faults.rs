@@ -1,13 +1,13 @@
 //! Crashes, deletions and full disks at each step of the work on tables, and damaged tables.
 
 use model::api::{List, ListOrder, Reply};
-use model::ask::Query;
 use model::cluster::PROTOCOL_6;
 use model::command::legacy::CreateExpiring;
 use model::command::{Command, Principal};
 use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::GroupId;
+use model::request::Query;
 
 use super::{SECOND, chat, titled, with_chats};
 use crate::effect::FileName;

@@ -1,9 +1,9 @@
 //! A fork on disk needs only its bases, until a command looks at the other forks.
 
 use model::api::{EventsPage, ListOrder, Reply};
-use model::ask::Query;
 use model::command::{Command, Patch, TitleChange};
 use model::ids::Seq;
+use model::request::Query;
 
 use super::{chat, with_chats};
 use crate::effect::{Input, NoPeers, perform};

@@ -1,9 +1,9 @@
 //! Lists read the sessions on disk a few at a time, and displace none in memory.
 
 use model::api::{List, ListOrder, RecentPlace, Reply};
-use model::ask::Query;
 use model::command::{Command, Create};
 use model::exchange::ToShard;
+use model::request::Query;
 
 use super::{chat, titled};
 use crate::effect::{Input, NoPeers, perform};

@@ -27,7 +27,7 @@ pub(crate) const FIXED_BYTES: usize = 256;
 
 /// A client's request to a shard.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
-pub struct Ask {
+pub struct Request {
     /// The sessions that the client reaches; `None` for all. The shard that holds the session
     /// checks it, and refuses with `ForbiddenTenant` or `ForbiddenSession`.
     pub fence: Option<Box<Fence>>,
@@ -143,7 +143,7 @@ pub enum RetrySafety {
     Unsafe,
 }
 
-impl Ask {
+impl Request {
     /// The properties of its kind.
     pub fn properties(&self) -> Properties<'_> {
         match &self.what {
@@ -180,14 +180,14 @@ impl Ask {
 
     /// The same request, limited to the sessions within a fence.
     #[must_use]
-    pub fn within(self, fence: Fence) -> Ask {
-        Ask { fence: Some(Box::new(fence)), ..self }
+    pub fn within(self, fence: Fence) -> Request {
+        Request { fence: Some(Box::new(fence)), ..self }
     }
 
     /// The same request, limited to the session that was created at this time.
     #[must_use]
-    pub fn of_life(self, created_at: Micros) -> Ask {
-        Ask { created_at: Some(created_at), ..self }
+    pub fn of_life(self, created_at: Micros) -> Request {
+        Request { created_at: Some(created_at), ..self }
     }
 
     /// Checks that the request may reach a session that was created at this time.
@@ -264,10 +264,10 @@ impl ContextQuery {
     }
 }
 
-impl From<What> for Ask {
+impl From<What> for Request {
     #[inline]
-    fn from(what: What) -> Ask {
-        Ask {
+    fn from(what: What) -> Request {
+        Request {
             fence: None,
             what,
             is_retry: false,
@@ -278,33 +278,33 @@ impl From<What> for Ask {
     }
 }
 
-impl From<Command> for Ask {
+impl From<Command> for Request {
     #[inline]
-    fn from(command: Command) -> Ask {
+    fn from(command: Command) -> Request {
         What::Do(command).into()
     }
 }
 
-impl From<Query> for Ask {
-    fn from(query: Query) -> Ask {
+impl From<Query> for Request {
+    fn from(query: Query) -> Request {
         What::See(query).into()
     }
 }
 
-impl From<ContextQuery> for Ask {
-    fn from(query: ContextQuery) -> Ask {
+impl From<ContextQuery> for Request {
+    fn from(query: ContextQuery) -> Request {
         Query::Context(query).into()
     }
 }
 
-impl From<AppendWith> for Ask {
-    fn from(append: AppendWith) -> Ask {
+impl From<AppendWith> for Request {
+    fn from(append: AppendWith) -> Request {
         Command::AppendWith(Box::new(append)).into()
     }
 }
 
-impl From<Change> for Ask {
-    fn from(change: Change) -> Ask {
+impl From<Change> for Request {
+    fn from(change: Change) -> Request {
         Command::Context(Box::new(change)).into()
     }
 }

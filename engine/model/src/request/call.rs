@@ -1,9 +1,9 @@
-//! Ties each request to the type of its reply. [`Ask`] and [`Reply`] carry all kinds between cores
+//! Ties each request to the type of its reply. [`Request`] and [`Reply`] carry all kinds between cores
 //! and nodes. Callers send an [`IntoCall`] instead, and get only the reply that belongs to it.
 
 use std::marker::PhantomData;
 
-use super::{Ask, ContextQuery, Query};
+use super::{ContextQuery, Query, Request};
 use crate::api::{
     Appended, BlocksPage, Event, EventsBefore, EventsPage, List, Reply, SessionRow, Unarchived,
     UnarchivedPage, UnarchivedRow,
@@ -32,21 +32,21 @@ use crate::stream::{StreamAppend, StreamReply};
 
 /// A request whose reply is an `R`.
 #[derive(Debug, Clone)]
-pub struct Call<R>(pub(crate) Ask, PhantomData<fn() -> R>);
+pub struct Call<R>(pub(crate) Request, PhantomData<fn() -> R>);
 
 /// A request that has one type of reply.
-pub trait IntoCall: Into<Ask> {
+pub trait IntoCall: Into<Request> {
     type Reply: FromReply;
 
-    /// Sets [`Ask::created_at`].
+    /// Sets [`Request::created_at`].
     #[inline]
     fn of_life(self, created_at: Option<Micros>) -> Call<Self::Reply> {
-        Call(Ask { created_at, ..self.into() }, PhantomData)
+        Call(Request { created_at, ..self.into() }, PhantomData)
     }
 
-    /// Sets [`Ask::fence`].
+    /// Sets [`Request::fence`].
     fn within(self, fence: Option<Fence>) -> Call<Self::Reply> {
-        Call(Ask { fence: fence.map(Box::new), ..self.into() }, PhantomData)
+        Call(Request { fence: fence.map(Box::new), ..self.into() }, PhantomData)
     }
 }
 
@@ -91,8 +91,8 @@ pub enum Receipts {
 /// A row is a payload, the type of its reply, and its command or query.
 macro_rules! payloads {
     ($it:ident; $($payload:ty => $reply:ty = $request:expr;)*) => {$(
-        impl From<$payload> for Ask {
-            fn from($it: $payload) -> Ask {
+        impl From<$payload> for Request {
+            fn from($it: $payload) -> Request {
                 $request.into()
             }
         }
@@ -229,15 +229,15 @@ replies! {
 }
 
 impl<R> Call<R> {
-    /// See [`Ask::bytes`].
+    /// See [`Request::bytes`].
     pub fn bytes(&self) -> usize {
         self.0.bytes()
     }
 }
 
-impl<R> From<Call<R>> for Ask {
+impl<R> From<Call<R>> for Request {
     #[inline]
-    fn from(call: Call<R>) -> Ask {
+    fn from(call: Call<R>) -> Request {
         call.0
     }
 }
