@@ -236,15 +236,15 @@ fn copy_chain(
 }
 
 /// Reads a segment that keeps its name during the read. The server renames an old segment before it
-/// overwrites it.
+/// overwrites it, and unlinks one before it truncates it.
 fn read_segment(path: &Path) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     // The server writes with direct IO, so the page cache may hold older data.
     fadvise(&file, 0, None, Advice::DontNeed)?;
     let mut image = vec![0; usize::try_from(file.metadata()?.len()).expect("a segment")];
-    file.read_exact_at(&mut image, 0)?;
+    let read = file.read_exact_at(&mut image, 0);
     fs::metadata(path)?;
-    Ok(image)
+    read.map(|()| image)
 }
 
 fn write_segment(path: &Path, batches: &[u8]) -> io::Result<()> {

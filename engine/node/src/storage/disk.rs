@@ -306,6 +306,7 @@ impl ShardDisk {
     /// Returns the batch in flight to the shard, since the disk has no room for it or for the end
     /// of the log.
     fn log_refused(&self, buffer: AlignedBuffer) {
+        self.0.segment_priority.set(true);
         let Place { batch, segment, offset } = self.0.batch.take().expect("a batch was under way");
         self.0.inbox.completion(Completion::LogRefused(LogWrite {
             segment,
