@@ -21,7 +21,7 @@ pub(crate) struct Turn {
     pub(super) decoder: Decoder,
     /// The jobs get them before the input or the turn ends.
     pub(super) notices: VecDeque<Notice>,
-    /// The soonest wish of all background work. With `Again`, the next turn needs no input.
+    /// When background work needs the next turn.
     pub(super) next: Next,
     /// How many of the last turns have all had output that a slice would delay, up to a bound.
     pub(super) outputs_in_a_row: usize,

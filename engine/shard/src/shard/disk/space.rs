@@ -24,7 +24,7 @@ pub(crate) fn frees_space(command: &Command) -> bool {
 }
 
 impl Shard {
-    /// Whether the disk lacks room for anything that the shard writes.
+    /// Whether the disk lacks room for one of the shard's files.
     pub fn no_space(&self) -> bool {
         self.files.space.no_space()
     }

@@ -76,7 +76,7 @@ impl Flushing {
             || (self.records_at <= now.monotonic && has_records())
     }
 
-    /// Continues the flush, or begins one.
+    /// Continues the flush, or begins one: the scheduler has checked that one is due.
     pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
         if self.running.is_none() && may_begin(parts, now) {
             self.begin(parts, now);

@@ -180,8 +180,8 @@ impl Unloading {
             return Next::Idle;
         }
         let crowding_before = crowding_bytes(parts.options, parts.machine);
-        // The end of a flush or a snapshot makes thousands idle at once, and appends wait for the
-        // turn.
+        // The end of a flush or a snapshot makes thousands of sessions idle at once, and appends
+        // wait for the turn.
         let least = if 0 < crowding_before { SLOTS_PER_TURN } else { UNLOADED_PER_TURN };
         let most = least + 2 * usize::try_from(new).expect("they were in memory together");
         parts.options.limit_backlog(parts.machine);
