@@ -17,7 +17,7 @@ use model::ending::LifeMark;
 use model::ids::{ArchiveId, Micros};
 use model::limits::{ARCHIVE_CALLS_PER_CORE, SEGMENT_BYTES};
 use model::request::Request;
-use node::{Gateway, Stopper};
+use node::{Gateway, ShardStatus, Stopper};
 use runtime::rt;
 use shard::effect::EvictionOrder;
 use tokio::sync::mpsc;
@@ -89,10 +89,15 @@ impl Core<'_> {
         result
     }
 
+    /// The shards report under the same locks, which a thread of low priority must not hold.
+    async fn shard_statuses(&self) -> Vec<Option<ShardStatus>> {
+        self.on_core(async |gateway| Vec::from_iter(gateway.stopper().status().shards())).await
+    }
+
     /// Bytes to evict because the disk is full. Other programs can fill it before the data
     /// directory reaches its limit.
-    fn missing_bytes(&self) -> u64 {
-        let shards = Vec::from_iter(self.stopper.status().shards().flatten());
+    async fn missing_bytes(&self) -> u64 {
+        let shards = Vec::from_iter(self.shard_statuses().await.into_iter().flatten());
         let is_full = shards.iter().any(|shard| shard.gauges.no_space);
         if is_full { shards.len() as u64 * SEGMENT_BYTES } else { 0 }
     }
@@ -152,11 +157,11 @@ impl Node for Core<'_> {
     }
 
     async fn needs_room(&self) -> bool {
-        0 < self.budget.measured().over.max(self.missing_bytes())
+        0 < self.budget.measured().over.max(self.missing_bytes().await)
     }
 
     async fn next_excess(&self) -> u64 {
-        self.budget.next().await.excess.max(self.missing_bytes())
+        self.budget.next().await.excess.max(self.missing_bytes().await)
     }
 
     async fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool) {

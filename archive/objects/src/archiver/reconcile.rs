@@ -49,7 +49,7 @@ pub trait Host: Node {
     fn shards(&self) -> u32;
 
     /// Whether the node's replicas have applied what their groups had at its start.
-    fn has_caught_up(&self) -> bool;
+    async fn has_caught_up(&self) -> bool;
 
     async fn ask_shard(&self, shard: ShardId, step: Reconcile) -> Reply;
 
@@ -140,7 +140,7 @@ impl<H: Host> Reconciler<'_, H> {
         let mut held = Some(self.findings.borrow().hold());
         let mut logged = Vec::new();
         loop {
-            let has_caught_up = self.host.has_caught_up();
+            let has_caught_up = self.host.has_caught_up().await;
             if self.findings.borrow().has_caught_up != has_caught_up {
                 self.findings_mut().has_caught_up = has_caught_up;
             }

@@ -158,10 +158,10 @@ impl Host for Core<'_> {
         self.shards
     }
 
-    fn has_caught_up(&self) -> bool {
+    async fn has_caught_up(&self) -> bool {
         // A node whose disk is full needs the archive most.
         let is_current = |it: ShardStatus| it.failing.is_none_or(|(_, lack)| lack == Lack::Room);
-        self.stopper.status().shards().all(|shard| shard.is_some_and(is_current))
+        self.shard_statuses().await.into_iter().all(|shard| shard.is_some_and(is_current))
     }
 
     async fn ask_shard(&self, shard: ShardId, step: Reconcile) -> Reply {

@@ -2,6 +2,7 @@
 //! otherwise a rare sample, which finds losses that leave the counter as it is.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use model::api::Reply;
@@ -117,6 +118,8 @@ impl<H: Host> Reconciler<'_, H> {
     /// Packs that have returned may hold erased text, and the only copy of evicted events.
     async fn adopt_packs(&self, archive: ArchiveId) -> Result<(), String> {
         while self.host.status().layout != Some(Layout::V1) {
+            // A stop halts the task here.
+            self.host.sleep(Duration::ZERO).await;
             let now = self.host.wall();
             let adopted = self.change(async || self.host.writer().adopt(archive, now, 0).await);
             if !adopted.await?.is_some_and(|it| it.has_more) {

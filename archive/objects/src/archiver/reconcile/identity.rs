@@ -34,7 +34,7 @@ impl<H: Host> Reconciler<'_, H> {
                 continue;
             }
             let mut is_last_attempt =
-                self.host.has_caught_up() && (self.start.is_alone || 2 * patience <= waited);
+                self.host.has_caught_up().await && (self.start.is_alone || 2 * patience <= waited);
             let mut evicted = Vec::new();
             for archive in self.start.archives().chain(status.id).collect::<BTreeSet<_>>() {
                 let replicas = self.some_evicted(archive).await;

@@ -21,8 +21,7 @@ pub(super) async fn run(node: &impl Node, erase_within: Duration) {
             continue;
         };
         after = next;
-        if after.is_none() {
-            node.sleep(period).await;
-        }
+        // A stop halts the task in a sleep, also between two pages.
+        node.sleep(if after.is_none() { period } else { Duration::ZERO }).await;
     }
 }

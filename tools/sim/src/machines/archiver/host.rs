@@ -35,7 +35,7 @@ impl Host for Core {
     }
 
     /// Even a replica that lags must do no harm.
-    fn has_caught_up(&self) -> bool {
+    async fn has_caught_up(&self) -> bool {
         true
     }
 
