@@ -130,7 +130,7 @@ impl Shard {
         poll!(self, cleanup, now);
         poll!(self, early_changes, now);
         self.free_deleted();
-        if self.jobs.erasure.job.has_work(&self.machine) {
+        if self.jobs.erasure.job.has_work(&self.machine, &self.files, now) {
             poll!(self, erasure, now);
         }
         if self.jobs.receipts.job.has_work(&self.machine) {

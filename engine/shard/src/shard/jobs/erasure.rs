@@ -178,11 +178,14 @@ impl Parts<'_> {
 
 impl Erasure {
     #[inline]
-    pub(crate) fn has_work(&self, machine: &Machine) -> bool {
+    pub(crate) fn has_work(&self, machine: &Machine, files: &FileSet, now: Now) -> bool {
         let Machine { deletions, pending_texts, leftovers, unerased, .. } = machine;
         let has_pending = deletions.has_pending() || !pending_texts.is_empty();
         match self.state {
-            State::Resting => has_pending || leftovers.are_due() || !unerased.is_empty(),
+            State::Resting => {
+                (has_pending || leftovers.are_due() || !unerased.is_empty())
+                    && (self.rests_until <= now.monotonic || files.space.no_space())
+            }
             State::NoneDue => false,
             State::Selecting(_) | State::Passing(_) => true,
         }
@@ -324,6 +327,7 @@ impl Erasure {
         let State::Passing(pass) = std::mem::take(&mut self.state) else {
             unreachable!("a pass is running")
         };
+        assert!(pass.lock.is_none(), "a pass leaves the tables before it ends");
         *pass
     }
 
@@ -407,6 +411,7 @@ impl Pass {
         if waits && parts.files.locks.is_held(Lock::Chunks) && self.waits_until <= now.monotonic {
             parts.notices.push_back(Notice::ChunksNeeded);
         }
+        // The write to a table ends with a notice.
         next | Next::again_if(self.step != before && self.step != Step::Table)
     }
 

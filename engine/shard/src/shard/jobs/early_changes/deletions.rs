@@ -64,7 +64,7 @@ impl Deletions {
             self.ask_next(parts, behind);
             return Next::ASLEEP;
         };
-        // An import relies on the blocks that it has found here.
+        // A snapshot relies on the blocks that it has found here.
         if parts.files.locks.is_group_locked() {
             return Next::Idle;
         }
