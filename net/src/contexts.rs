@@ -199,7 +199,7 @@ impl Api<'_> {
         let offset = number(query, "offset")?.unwrap_or(0).max(0).unsigned_abs();
         let limit = limit(query)?.unwrap_or(MESSAGES_LIMIT_DEFAULT);
         let events = or_none(self.log().newest(offset, limit).await)?;
-        let body = format!("{{\"messages\":{}}}", log::array(&events)?);
+        let body = format!("{{\"messages\":{}}}", log::array(&events).await?);
         Ok(reply::json(StatusCode::OK, Bytes::from(body)))
     }
 
@@ -237,7 +237,8 @@ impl Api<'_> {
         };
         let next = events.last().map_or(after, |event| event.seq.0);
         let next = if events.is_empty() && !self.exists().await? { 0 } else { next };
-        let body = format!("{{\"messages\":{},\"next_cursor\":{next}}}", log::array(&events)?);
+        let body =
+            format!("{{\"messages\":{},\"next_cursor\":{next}}}", log::array(&events).await?);
         Ok(reply::json(StatusCode::OK, Bytes::from(body)))
     }
 

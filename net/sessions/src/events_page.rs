@@ -209,9 +209,27 @@ pub async fn backlog(
 }
 
 /// Lets the appends that have arrived, and their readers, go first.
-pub async fn pause() {
+async fn pause() {
     reactor::look();
     rt::yield_to_all().await;
+}
+
+/// Splits the parsing of a page's events into slices.
+#[derive(Debug, Default)]
+pub struct Pacer {
+    bytes: usize,
+}
+
+impl Pacer {
+    /// Pauses if so many bytes do not fit into the present slice.
+    pub async fn count(&mut self, bytes: usize) {
+        const SLICE_BYTES: usize = 16 * 1024;
+        self.bytes += bytes;
+        if SLICE_BYTES < self.bytes {
+            self.bytes = bytes;
+            pause().await;
+        }
+    }
 }
 
 /// Where a page gets a session's events.

@@ -14,6 +14,7 @@ use model::redaction::is_redacted;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use sessions::Client;
+use sessions::events_page::Pacer;
 
 /// If at most this many unwanted messages lie between two wanted ones, they are read too: that is
 /// cheaper than another request.
@@ -225,10 +226,12 @@ impl Stored<'_> {
 }
 
 /// Messages as a JSON array.
-pub(super) fn array(events: &[Event]) -> Result<String, Problem> {
+pub(super) async fn array(events: &[Event]) -> Result<String, Problem> {
     let mut out = String::with_capacity(2 + bytes_of(events));
     out.push('[');
+    let mut pacer = Pacer::default();
     for event in events {
+        pacer.count(event.json.len()).await;
         if 1 < out.len() {
             out.push(',');
         }

@@ -9,14 +9,11 @@ mod tests;
 use http::Problem;
 use model::context::{Compacted, MessagePlace, ViewEntry, WindowView};
 use model::error::{Code, Refusal};
-use runtime::rt;
+use sessions::events_page::Pacer;
 use tools::{Calls, Shown};
 
 use crate::contexts::log::{MessageLog, Stored};
 use crate::contexts::settings::{ratio, trigger};
-
-/// Bytes of messages that are written before other tasks of this core get a turn.
-const BYTES_PER_SLICE: usize = 1024 * 1024;
 
 /// The error for a read that requires another version.
 pub(super) fn changed(version: u64) -> Problem {
@@ -56,7 +53,9 @@ pub(super) async fn write(
     let logged = log.at(&places).await?;
     let mut logged = logged.iter();
     let mut out = String::from("{\"messages\":[");
-    let (mut calls, mut shown, mut slice_end) = (Calls::default(), Vec::new(), BYTES_PER_SLICE);
+    let mut calls = Calls::default();
+    let mut shown = Vec::new();
+    let mut pacer = Pacer::default();
     for entry in entries {
         let before = out.len();
         if !shown.is_empty() {
@@ -79,10 +78,7 @@ pub(super) async fn write(
             }
             Shown::Nothing => out.truncate(before),
         }
-        if slice_end <= out.len() {
-            slice_end = out.len() + BYTES_PER_SLICE;
-            rt::yield_now().await;
-        }
+        pacer.count(out.len() - before).await;
     }
     let used: u64 = shown.iter().map(|entry| u64::from(entry.tokens)).sum();
     out.push_str(&format!(

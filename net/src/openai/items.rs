@@ -12,7 +12,7 @@ use model::life::Life;
 use model::limits::{PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::redaction::Ranges;
 use sessions::client::Reading;
-use sessions::events_page::{PageRequest, Place};
+use sessions::events_page::{Pacer, PageRequest, Place};
 use sessions::{Client, View};
 
 use super::ItemIndexes;
@@ -76,7 +76,7 @@ impl<'a> Items<'a> {
                 return Ok(items);
             }
             let events = items.read_from(next, last_seq).await?;
-            items.add(events.iter());
+            items.add(events.iter()).await;
         }
     }
 
@@ -94,6 +94,7 @@ impl<'a> Items<'a> {
         };
         let wanted = &seqs[..limit.min(seqs.len())];
         let (mut items, mut bytes, mut read) = (Vec::new(), 0, BTreeMap::new());
+        let mut pacer = Pacer::default();
         for (at, seq) in wanted.iter().enumerate() {
             if !read.contains_key(seq) {
                 let events = self.read_neighbours(&wanted[at..]).await?;
@@ -104,6 +105,7 @@ impl<'a> Items<'a> {
             if !items.is_empty() && PAGE_BYTES_MAX < bytes {
                 return Ok((items, true));
             }
+            pacer.count(event.json.len()).await;
             items.extend(Item::of(event)?);
         }
         Ok((items, limit < seqs.len()))
@@ -196,14 +198,18 @@ impl<'a> Items<'a> {
         let limit = self.next_read_events;
         self.next_read_events = (2 * limit).min(PAGE_LIMIT_MAX);
         let events = self.read_before(self.first_covered(), limit).await?;
-        self.add(events.iter().rev());
+        self.add(events.iter().rev()).await;
         Ok(())
     }
 
     /// Adds events to the index. A request that is cancelled leaves its progress to the next one.
-    fn add<'e>(&self, events: impl Iterator<Item = &'e Event>) {
-        events.for_each(|event| self.index.borrow_mut().add(event));
-        self.indexes.keep(&self.life, &self.index);
+    async fn add<'e>(&self, events: impl Iterator<Item = &'e Event>) {
+        let mut pacer = Pacer::default();
+        for event in events {
+            pacer.count(event.json.len()).await;
+            self.index.borrow_mut().add(event);
+            self.indexes.keep(&self.life, &self.index);
+        }
     }
 
     async fn item_at(&self, seq: Seq) -> Result<Option<Item>, Problem> {

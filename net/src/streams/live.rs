@@ -23,9 +23,11 @@ use sessions::meters::tenants::TenantMeters;
 use sessions::{Client, View};
 use whole_text::WholeText;
 
-use super::message::{Kind, SLICE_EVENTS, joined, of_event};
+use super::message::{Kind, joined, of_event};
 use super::offset::{Offsets, next_cursor};
 
+/// Stored events that are parsed in one turn. Live tokens wait that long.
+const SLICE_EVENTS: usize = 50;
 const CLOSED: Ending = Ending::Tail(TailEnd::SessionClosed);
 
 /// The body of a response that goes on.

@@ -20,8 +20,6 @@ use sessions::json::scan::{Scanner, scan};
 use sessions::json::{JsonFields, error, is_object, string};
 use sessions::view::RunEvent;
 
-/// Stored events that a reader parses in one turn. Live tokens wait that long.
-pub(super) const SLICE_EVENTS: usize = 50;
 /// The type of events whose message names none.
 const MESSAGE: &str = "\"message\"";
 /// The type of an event that hides an item of OpenAI's API. It is no message.

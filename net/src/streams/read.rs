@@ -17,10 +17,10 @@ use model::life::Life;
 use model::limits::{PAGE_LIMIT_MAX, STREAM_POLL_SECONDS};
 use node::Tail;
 use sessions::View;
-use sessions::events_page::{PageRequest, Place, pause};
+use sessions::events_page::{Pacer, PageRequest, Place};
 
 use super::live::MessageStream;
-use super::message::{Kind, SLICE_EVENTS, joined, of_event};
+use super::message::{Kind, joined, of_event};
 use super::offset::{self, Offset, Offsets, Position, next_cursor};
 use super::{CLOSED, Stream, TRUE, UP_TO_DATE, content_type, header, left, no_store, tell_end};
 
@@ -245,11 +245,10 @@ impl Stream<'_> {
 
 async fn whole(row: &SessionRow, events: &[Event]) -> Reply {
     let mut messages = Vec::with_capacity(events.len());
-    for slice in events.chunks(SLICE_EVENTS) {
-        if SLICE_EVENTS < events.len() {
-            pause().await;
-        }
-        messages.extend(slice.iter().filter_map(of_event));
+    let mut pacer = Pacer::default();
+    for event in events {
+        pacer.count(event.json.len()).await;
+        messages.extend(of_event(event));
     }
     let mut reply = Reply::new(Bytes::from(joined(Kind::of(content_type(row)), &messages)).into());
     if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
