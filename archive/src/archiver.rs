@@ -1,6 +1,5 @@
 //! The archive's thread, and its queue.
 
-use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +36,7 @@ pub type Worker = objects::archiver::Worker<AnyStore, SystemClock>;
 
 /// Runs a node's worker and tasks on an unpinned thread, so that neither a slow archive nor signing
 /// and compression delays a core. The thread ends after the last handle and the last task.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct Archiver {
     queue: UnboundedSender<Call<Worker>>,
     /// The bytes of the calls that are queued or running.
@@ -146,12 +145,6 @@ impl Archiver {
 
     pub fn board(&self) -> &StatusBoard {
         &self.board
-    }
-}
-
-impl fmt::Debug for Archiver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Archiver").field("status", &self.status()).finish_non_exhaustive()
     }
 }
 

@@ -114,6 +114,11 @@ fn parse_context(id: &SessionId, json: &str) -> ArchiveResult<ContextDocument> {
         .map_err(|why| ArchiveError::BadData(format!("context {id} is damaged: {why}")))
 }
 
+fn parse_record(id: &SessionId, json: &str) -> ArchiveResult<RecordDocument> {
+    RecordDocument::parse(json.as_bytes())
+        .map_err(|why| ArchiveError::BadData(format!("the record of {id} is damaged: {why}")))
+}
+
 impl Store for Postgres {
     async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity> {
         let mut schema = Schema::read(&self.pool).await?;
@@ -285,7 +290,8 @@ impl Store for Postgres {
     }
 
     async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionMark>> {
-        self.select_marks(&key(session)).await
+        let rows = self.select_marks("starcite_deletions", session).await?;
+        rows.iter().map(deletions::parse).collect()
     }
 
     async fn all_deletions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<DeletionMark>> {
@@ -296,7 +302,8 @@ impl Store for Postgres {
     }
 
     async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionMark>> {
-        self.select_redactions(&key(session)).await
+        let rows = self.select_marks("starcite_redactions", session).await?;
+        rows.iter().map(redactions::parse).collect()
     }
 
     async fn all_redactions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<RedactionMark>> {
@@ -311,21 +318,13 @@ impl Store for Postgres {
     }
 
     async fn context(&self, session: &SessionId) -> ArchiveResult<Option<ContextDocument>> {
-        if !self.schema().await?.has_contexts {
-            return Ok(None);
-        }
         let json = self.select_document(&key(session), DocumentColumn::Context).await?;
         json.map(|json| parse_context(session, &json)).transpose()
     }
 
     async fn record(&self, session: &SessionId) -> ArchiveResult<Option<RecordDocument>> {
-        if !self.schema().await?.has_lives {
-            return Ok(None);
-        }
         let json = self.select_document(&key(session), DocumentColumn::Record).await?;
-        let damaged =
-            |why| ArchiveError::BadData(format!("the record of {session} is damaged: {why}"));
-        let record = json.map(|json| RecordDocument::parse(json.as_bytes()).map_err(damaged));
+        let record = json.map(|json| parse_record(session, &json));
         Ok(record.transpose()?.filter(|it| !it.record.is_empty()))
     }
 

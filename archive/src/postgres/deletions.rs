@@ -1,7 +1,7 @@
 //! The table `starcite_deletions`, and the erasure of a life's rows.
 
 use model::ending::NumberedLife;
-use model::ids::Micros;
+use model::ids::{Micros, SessionId};
 use objects::deletion::DeletionMark;
 use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::Row;
@@ -44,13 +44,18 @@ impl Postgres {
         Ok(self.look_up(&Fence::new(life, None), None).await?.is_marked)
     }
 
-    pub(super) async fn select_marks(&self, id: &str) -> ArchiveResult<Vec<DeletionMark>> {
+    pub(super) async fn select_marks(
+        &self,
+        table: &str,
+        id: &SessionId,
+    ) -> ArchiveResult<Vec<Row>> {
         if !self.schema().await?.has_lives {
             return Ok(Vec::new());
         }
-        let select = "select session_id, mark_json from starcite_deletions
-            where session_id = $1::text order by life";
-        self.pool.query(select, &[(&id, Type::TEXT)]).await?.iter().map(parse).collect()
+        let select = format!(
+            "select session_id, mark_json from {table} where session_id = $1::text order by life"
+        );
+        self.pool.query(&select, &[(&key(id), Type::TEXT)]).await
     }
 
     /// A page of marks, and where the next page begins.
@@ -100,10 +105,11 @@ impl Postgres {
             self.delete_life(&mark.life).await?;
         }
         if mark.is_outdated(now) {
-            self.delete_redactions(&mark.life).await?;
-            let delete =
-                "delete from starcite_deletions where session_id = $1::text and life = $2::text";
-            self.pool.execute(delete, &Fence::new(&mark.life, None).and(&[])).await?;
+            for table in ["starcite_redactions", "starcite_deletions"] {
+                let delete =
+                    format!("delete from {table} where session_id = $1::text and life = $2::text");
+                self.pool.execute(&delete, &Fence::new(&mark.life, None).and(&[])).await?;
+            }
         }
         Ok(())
     }
@@ -159,7 +165,7 @@ impl Postgres {
 }
 
 /// The mark in a row that begins with `session_id` and `mark_json`.
-fn parse(row: &Row) -> ArchiveResult<DeletionMark> {
+pub(super) fn parse(row: &Row) -> ArchiveResult<DeletionMark> {
     let (id, json): (&str, &str) = (row.get(0), row.get(1));
     DeletionMark::parse(json.as_bytes())
         .map_err(|why| ArchiveError::BadData(format!("a deletion mark of {id} is damaged: {why}")))

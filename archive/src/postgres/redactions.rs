@@ -3,7 +3,6 @@
 use model::ending::NumberedLife;
 use model::ids::Seq;
 use objects::event::Line;
-use objects::record::RecordDocument;
 use objects::redaction::{RedactionMark, Redactions};
 use objects::store::{ArchiveError, ArchiveResult, MarkPage};
 use tokio_postgres::Row;
@@ -11,7 +10,7 @@ use tokio_postgres::types::Type;
 
 use super::columns::{Columns, GIVEN, Parameter, key, life_key};
 use super::sessions::{DocumentColumn, Fence, UNCHANGED};
-use super::{OTHER_LIFE, PAGE_ROWS, Postgres, TRIES, lost_races, parse_context};
+use super::{OTHER_LIFE, PAGE_ROWS, Postgres, TRIES, lost_races, parse_context, parse_record};
 
 const INSERT: &str = "
     insert into starcite_redactions (session_id, life, redaction, mark_json)
@@ -27,15 +26,6 @@ impl Postgres {
         let texts = [key(life.session()), life_key(life), name, mark.json()];
         let parameters = texts.each_ref().map(|text| -> Parameter<'_> { (text, Type::TEXT) });
         self.pool.execute(INSERT, &parameters).await.map(drop)
-    }
-
-    pub(super) async fn select_redactions(&self, id: &str) -> ArchiveResult<Vec<RedactionMark>> {
-        if !self.schema().await?.has_lives {
-            return Ok(Vec::new());
-        }
-        let select = "select session_id, mark_json from starcite_redactions
-            where session_id = $1::text order by life";
-        self.pool.query(select, &[(&id, Type::TEXT)]).await?.iter().map(parse).collect()
     }
 
     /// A page of marks, and where the next page begins.
@@ -59,12 +49,6 @@ impl Postgres {
         let next = rows.get(usize::from(PAGE_ROWS) - 1).map(|row| row.get(2));
         // One damaged mark must not hide the others. A read of its session reports it.
         Ok((rows.iter().filter_map(|row| parse(row).ok()).collect(), next))
-    }
-
-    pub(super) async fn delete_redactions(&self, life: &NumberedLife) -> ArchiveResult<()> {
-        let delete =
-            "delete from starcite_redactions where session_id = $1::text and life = $2::text";
-        self.pool.execute(delete, &Fence::new(life, None).and(&[])).await.map(drop)
     }
 
     pub(super) async fn replace_rows(
@@ -136,10 +120,8 @@ impl Postgres {
         life: &NumberedLife,
         redactions: &Redactions,
     ) -> ArchiveResult<()> {
-        let (id, schema) = (key(life.session()), self.schema().await?);
-        if schema.has_contexts
-            && let Some(old) = self.select_document(&id, DocumentColumn::Context).await?
-        {
+        let id = key(life.session());
+        if let Some(old) = self.select_document(&id, DocumentColumn::Context).await? {
             let mut context = parse_context(life.session(), &old)?;
             if context.is_of(&life.life) && context.mask(redactions) {
                 let is_old = |there: &str| Ok(there == old);
@@ -147,12 +129,8 @@ impl Postgres {
                     .await?;
             }
         }
-        if schema.has_lives
-            && let Some(old) = self.select_document(&id, DocumentColumn::Record).await?
-        {
-            let damaged =
-                |why| ArchiveError::BadData(format!("the record of {id} is damaged: {why}"));
-            let mut record = RecordDocument::parse(old.as_bytes()).map_err(damaged)?;
+        if let Some(old) = self.select_document(&id, DocumentColumn::Record).await? {
+            let mut record = parse_record(life.session(), &old)?;
             if record.is_of(life) && record.mask(redactions) {
                 let is_old = |there: &str| Ok(there == old);
                 self.update_document(life, DocumentColumn::Record, &record.json(), is_old).await?;
@@ -163,7 +141,7 @@ impl Postgres {
 }
 
 /// The mark in a row that begins with `session_id` and `mark_json`.
-fn parse(row: &Row) -> ArchiveResult<RedactionMark> {
+pub(super) fn parse(row: &Row) -> ArchiveResult<RedactionMark> {
     let (id, json): (&str, &str) = (row.get(0), row.get(1));
     RedactionMark::parse(json.as_bytes())
         .map_err(|why| ArchiveError::BadData(format!("a redaction mark of {id} is damaged: {why}")))

@@ -74,13 +74,6 @@ impl DocumentColumn {
 }
 
 impl Postgres {
-    async fn refuse_marked(&self, life: &NumberedLife) -> ArchiveResult<()> {
-        if self.schema().await?.has_lives && self.has_erasable_mark(life).await? {
-            return Err(OTHER_LIFE);
-        }
-        Ok(())
-    }
-
     pub(super) async fn select_session(&self, id: &str) -> ArchiveResult<Option<ArchivedSession>> {
         let schema = self.schema().await?;
         let (exact, erasing) = (schema.exact("session_json"), schema.erasing());
@@ -132,11 +125,9 @@ impl Postgres {
                 continue;
             }
             // An insert has no row to lock, so a whole erasure may have passed it.
-            if is_new && let Err(error) = self.refuse_marked(life).await {
-                if error == OTHER_LIFE {
-                    self.delete_life(life).await?;
-                }
-                return Err(error);
+            if is_new && self.has_erasable_mark(life).await? {
+                self.delete_life(life).await?;
+                return Err(OTHER_LIFE);
             }
             return Ok(Fence { exact: Some(json), ..fence });
         }
@@ -148,6 +139,13 @@ impl Postgres {
         id: &str,
         column: DocumentColumn,
     ) -> ArchiveResult<Option<String>> {
+        let has_column = match column {
+            DocumentColumn::Context => self.schema().await?.has_contexts,
+            DocumentColumn::Record => self.schema().await?.has_lives,
+        };
+        if !has_column {
+            return Ok(None);
+        }
         let select = format!("select {} from sessions where id = $1::text", column.name());
         let rows = self.pool.query(&select, &[(&id, Type::TEXT)]).await?;
         Ok(rows.first().and_then(|row| row.get(0)))
