@@ -545,8 +545,8 @@ pub enum Follow {
     Events(TailOpen),
     /// Changes of sessions, from now on.
     Changes(Watch),
-    /// A session's events, as a [later step](crate::request::Request::is_confirmed) of a read. It never
-    /// leaves its node.
+    /// A session's events, as a [later step](crate::request::Request::is_confirmed) of a read. It
+    /// never leaves its node.
     Confirmed(TailOpen),
     /// Protocol 7: a session's [row](TailMessage::Row), and then its events. The box keeps the size
     /// of the archive.

@@ -87,12 +87,9 @@ async fn carry_out(
 ) -> Result<(StatusCode, Box<SessionRow>), Problem> {
     let mut outcome = creation.send(client, members).await;
     // The source of a fork may have been deleted since the first request.
-    let may_exist = |problem: &Problem| match problem.code() {
-        Code::SessionExists => true,
-        Code::SessionNotFound => creation.has_key,
-        _ => false,
-    };
-    if outcome.as_ref().is_err_and(may_exist) {
+    let code = outcome.as_ref().err().map(Problem::code);
+    let is_taken = code == Some(Code::SessionExists);
+    if is_taken || (creation.has_key && code == Some(Code::SessionNotFound)) {
         match creation::holder(client, &creation.create.session).await? {
             Some(row) if row.is_unfinished_copy() => {
                 creation::replace(client, &row, &creation.create.creator).await?;
@@ -103,12 +100,7 @@ async fn carry_out(
                 return Ok((StatusCode::OK, row));
             }
             // An abandoned copy may have expired since it caused the conflict.
-            None if outcome
-                .as_ref()
-                .is_err_and(|problem| problem.code() == Code::SessionExists) =>
-            {
-                outcome = creation.send(client, members).await;
-            }
+            None if is_taken => outcome = creation.send(client, members).await,
             Some(_) | None => {}
         }
     }

@@ -136,8 +136,8 @@ struct Upload<'a> {
     arrivals: Option<(Instant, Instant)>,
     /// When the caller's token expires.
     expires_at: Option<Instant>,
-    /// The beginning of what the body had after `[DONE]`.
-    after_done: Option<String>,
+    /// Whether the body was read to its end.
+    is_complete: bool,
 }
 
 /// What happens next to an upload.
@@ -188,20 +188,18 @@ pub(super) async fn append(
         renewed_at: now,
         arrivals: None,
         expires_at: client.caller.deadline(),
-        after_done: None,
+        is_complete: false,
     };
-    let (outcome, is_complete) = upload.run().await;
+    let outcome = upload.run().await;
+    let after_done = upload.splitter.after_done.as_deref().filter(|_| upload.is_complete);
     let known = &upload.known;
     let streamed = upload.arrivals.map_or(Duration::ZERO, |(first, latest)| latest - first);
     let numbered = options.numbered(client, streamed);
     let mut answer = match outcome {
-        Ok(()) => reply::json(
-            StatusCode::OK,
-            render::piped(known, numbered, upload.after_done.as_deref()),
-        ),
+        Ok(()) => reply::json(StatusCode::OK, render::piped(known, numbered, after_done)),
         Err(problem) => refused(&problem, known, numbered, upload.count),
     };
-    if !is_complete {
+    if !upload.is_complete {
         reply::end_connection(&mut answer);
     }
     Ok(answer)
@@ -215,8 +213,7 @@ fn refused(problem: &Problem, known: &LinesReply, numbered: Option<Numbered>, co
 }
 
 impl Upload<'_> {
-    /// Returns the outcome, and whether the body was read to its end.
-    async fn run(&mut self) -> (Result<(), Problem>, bool) {
+    async fn run(&mut self) -> Result<(), Problem> {
         let bodies = &self.client.connection.server.bodies;
         let client = self.client.connection.link.client();
         let mut share = bodies.share(client);
@@ -225,24 +222,20 @@ impl Upload<'_> {
         let (mut arrived, mut joined_bytes) = (None, 0);
         loop {
             let next = match arrived.take() {
-                Some(next) => Ok(next),
-                None => self.next(&mut watch).await,
-            };
-            let next = match next {
-                Ok(next) => next,
-                Err(problem) => return (Err(problem), false),
+                Some(next) => next,
+                None => self.next(&mut watch).await?,
             };
             match next {
                 Next::Part(bytes) => {
                     watch = None;
                     let held = self.splitter.held();
                     if BODY_BYTES_MAX < held {
-                        return (Err(body::too_large(BODY_BYTES_MAX)), false);
+                        return Err(body::too_large(BODY_BYTES_MAX));
                     }
                     if held == 0 {
                         share = bodies.share(client);
-                    } else if let Err(refusal) = share.grow(held.saturating_sub(share.bytes())) {
-                        return (Err(refusal.into()), false);
+                    } else {
+                        share.grow(held.saturating_sub(share.bytes()))?;
                     }
                     joined_bytes += bytes;
                     if joined_bytes < JOINED_BYTES && self.pieces.len() < BATCH_EVENTS_MAX {
@@ -252,30 +245,28 @@ impl Upload<'_> {
                         }
                     }
                     joined_bytes = 0;
-                    if let Err(problem) = self.flush().await {
-                        return (Err(problem), false);
-                    }
+                    self.flush().await?;
                     if self.known.stops {
-                        return (Ok(()), false);
+                        return Ok(());
                     }
                 }
                 Next::End => {
                     self.splitter.end(&mut self.pieces);
-                    self.after_done = self.splitter.after_done.take();
-                    return (self.end().await, true);
+                    self.is_complete = true;
+                    return self.end().await;
                 }
-                Next::Broken(problem) => return (Err(problem), false),
+                Next::Broken(problem) => return Err(problem),
                 Next::Stop => {
-                    let outcome = self.send(Vec::new(), 0).await;
-                    if outcome.is_err() || self.known.stops {
-                        return (outcome, false);
+                    self.send(Vec::new(), 0).await?;
+                    if self.known.stops {
+                        return Ok(());
                     }
                     // The event was about another run.
                     watch = None;
                 }
                 Next::Draining => {
                     let cause = "the server stops; send the same stream again";
-                    return (Err(Problem::because(Code::RaftUnavailable, cause)), false);
+                    return Err(Problem::because(Code::RaftUnavailable, cause));
                 }
             }
         }

@@ -5,6 +5,8 @@ use http::body::EVENT_FORM_BYTES_MAX;
 use http::headers::Summary;
 use http::reply::Content;
 use http::{Handled, Request};
+use model::command::SetHidden;
+use model::ending::Close;
 use model::error::Code;
 use model::limits::{PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, TAIL_BATCH_MAX};
 use sessions::openapi::{Details, count, from_to, one_of, parameter};
@@ -130,9 +132,11 @@ async fn change(client: &Client<'_>, route: &Route<Operation>, request: Request)
     let session = route.session()?;
     let input = Input::read(client.connection, request).await;
     match route.operation {
-        Operation::HideSession => session::set_hidden(client, session, true, input).await,
-        Operation::ShowSession => session::set_hidden(client, session, false, input).await,
-        Operation::CloseSession => session::close(client, session, input).await,
+        Operation::HideSession | Operation::ShowSession => {
+            let hidden = route.operation == Operation::HideSession;
+            session::update(client, SetHidden { session, hidden, at: 0 }, input).await
+        }
+        Operation::CloseSession => session::update(client, Close { session, at: 0 }, input).await,
         Operation::ChangeSessionByForm if input.as_ref().is_ok_and(|form| !form.says_patch()) => {
             Err(Code::NotFound.into())
         }

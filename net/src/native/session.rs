@@ -4,8 +4,7 @@ use http::{Excerpt, Handled, Problem, Request, reply};
 use hyper::StatusCode;
 use model::api::SessionRow;
 use model::call::{self, IntoCall, Sessions};
-use model::command::{PatchRemoving, SetHidden};
-use model::ending::Close;
+use model::command::PatchRemoving;
 use model::error::Code;
 use model::expiry::Expiry;
 use model::ids::SessionId;
@@ -53,22 +52,8 @@ fn expiry_entry(session: &SessionId, expiry: Expiry) -> Entry {
     }
 }
 
-/// Hides a session from lists, or shows it again.
-pub(super) async fn set_hidden(
-    client: &Client<'_>,
-    session: SessionId,
-    hidden: bool,
-    input: Read,
-) -> Handled {
-    update(client, SetHidden { session, hidden, at: 0 }, input).await
-}
-
-pub(super) async fn close(client: &Client<'_>, session: SessionId, input: Read) -> Handled {
-    update(client, Close { session, at: 0 }, input).await
-}
-
 /// Sends a change that takes no parameters. The body is ignored, but must be valid.
-async fn update(
+pub(super) async fn update(
     client: &Client<'_>,
     change: impl IntoCall<Reply = Box<SessionRow>>,
     input: Read,

@@ -32,8 +32,7 @@ pub(super) async fn redact(
     let life = Life { session: id.clone(), created_at: created_at(&params)? };
     let from = seq(&params, "from", Seq(1))?;
     let range = (from, seq(&params, "to", from)?);
-    let has_forks = params.get("forks").map_or(Some(false), |it| it.as_str()?.parse().ok());
-    let has_forks = has_forks.ok_or_else(|| invalid(&params, "forks", "`true` or `false`"))?;
+    let has_forks = http::params::flag(&params, "forks")?;
     let known = redaction::receipt(&ops.shared.gateway, id, Some(life.created_at)).await?;
     let client = client(ops, &known.creator.tenant_id);
     if has_forks {

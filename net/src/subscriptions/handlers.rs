@@ -463,7 +463,7 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 /// The last change of a feed's batch that a worker acknowledges, if it names one.
 fn through(body: &Map<String, Value>) -> Result<Option<Cursor>, Refusal> {
-    let Some(value) = body.get("through").filter(|value| !value.is_null()) else { return Ok(None) };
+    let Some(value) = settings::given(body, "through") else { return Ok(None) };
     let cursor = value.as_str().and_then(|text| text.parse().ok());
     cursor.map(Some).ok_or_else(|| invalid("`through` must be the `cursor` of a change"))
 }
@@ -471,10 +471,8 @@ fn through(body: &Map<String, Value>) -> Result<Option<Cursor>, Refusal> {
 /// The messages that a worker acknowledges: streams, each with the last one.
 fn acks(body: &Map<String, Value>) -> Result<Vec<(Box<str>, Position)>, Refusal> {
     let wrong = || invalid("`acks` must be a list of objects with `stream` and `offset`");
-    let list = match body.get("acks") {
-        None | Some(Value::Null) => return Ok(Vec::new()),
-        Some(list) => list.as_array().ok_or_else(wrong)?,
-    };
+    let Some(list) = settings::given(body, "acks") else { return Ok(Vec::new()) };
+    let list = list.as_array().ok_or_else(wrong)?;
     let ack = |ack: &Value| {
         let path = ack["stream"].as_str().or(ack["path"].as_str()).ok_or_else(wrong)?;
         let text = ack["offset"].as_str().ok_or_else(wrong)?;

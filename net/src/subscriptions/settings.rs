@@ -51,19 +51,13 @@ pub(super) fn path(text: &str) -> Result<Box<str>, Refusal> {
 /// # Errors
 /// If it is no list of paths, or too long.
 pub(super) fn streams(body: &Map<String, Value>) -> Result<Option<Vec<Box<str>>>, Refusal> {
-    let list = match body.get("streams") {
-        None | Some(Value::Null) => return Ok(None),
-        Some(list) => {
-            list.as_array().ok_or_else(|| invalid("`streams` must be a list of paths"))?
-        }
-    };
+    let Some(list) = given(body, "streams") else { return Ok(None) };
+    let wrong = || invalid("`streams` must be a list of paths");
+    let list = list.as_array().ok_or_else(wrong)?;
     if SUBSCRIPTION_STREAMS_MAX < list.len() {
         return Err(super::too_many_streams());
     }
-    let path = |value: &Value| {
-        let text = value.as_str().ok_or_else(|| invalid("`streams` must be a list of paths"))?;
-        self::path(text)
-    };
+    let path = |value: &Value| self::path(value.as_str().ok_or_else(wrong)?);
     let mut paths = list.iter().map(path).collect::<Result<Vec<Box<str>>, Refusal>>()?;
     paths.sort_unstable();
     paths.dedup();
@@ -163,7 +157,7 @@ impl FeedSettings {
     }
 }
 
-fn given<'a>(body: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+pub(super) fn given<'a>(body: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     body.get(name).filter(|value| !value.is_null())
 }
 

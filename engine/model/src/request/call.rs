@@ -1,5 +1,5 @@
-//! Ties each request to the type of its reply. [`Request`] and [`Reply`] carry all kinds between cores
-//! and nodes. Callers send an [`IntoCall`] instead, and get only the reply that belongs to it.
+//! Ties each request to the type of its reply. [`Request`] and [`Reply`] carry all kinds between
+//! cores and nodes. Callers send an [`IntoCall`] instead, and get only its own reply.
 
 use std::marker::PhantomData;
 
