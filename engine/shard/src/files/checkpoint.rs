@@ -332,38 +332,9 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
         batch: crate::effect::BatchNumber(take.u64()?),
         chain: take.u64()?,
     };
-    let mut groups = Vec::new();
-    for _ in 0..take.u32()? {
-        groups.push(GroupMark {
-            group: GroupId(take.u32()?),
-            term: Term(take.u64()?),
-            index: Index(take.u64()?),
-            current_term: Term(take.u64()?),
-            vote: take_optional(take)?.map(NodeId),
-            membership: Arc::new(take_membership(take)?),
-            has_later_commands: false,
-            numbers_lives: false,
-            is_dropped: false,
-            has_early_changes: false,
-            lineage: Lineage::new(),
-        });
-        let mark = groups.last_mut().expect("it was just added");
-        let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
-        (mark.has_later_commands, mark.numbers_lives) = (flags & 1 != 0, flags & 2 != 0);
-        (mark.is_dropped, mark.has_early_changes) = (flags & 4 != 0, flags & 8 != 0);
-        let known = if FORMAT_SPLIT <= format { 0b1111 } else { 0b11 };
-        if known < flags {
-            return None;
-        }
-        if FORMAT_SPLIT <= format {
-            mark.lineage = take_lineage(take)?;
-        }
-    }
+    let groups = (0..take.u32()?).map(|_| take_mark(take, format)).collect::<Option<_>>()?;
     let newest_chunk = take_optional(take)?;
-    let mut chunks = Vec::new();
-    for _ in 0..take.u32()? {
-        chunks.push(take.u64()?);
-    }
+    let chunks = (0..take.u32()?).map(|_| take.u64()).collect::<Option<_>>()?;
     let mut leftovers = Vec::new();
     let count = if FORMAT_SPLIT <= format { take.u32()? } else { 0 };
     for _ in 0..count {
@@ -373,4 +344,26 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
     }
     let stored = if FORMAT_TABLES <= format { Some(take_stored(take, format)?) } else { None };
     Some(Head { number, floor, groups, newest_chunk, chunks, leftovers, stored })
+}
+
+fn take_mark(take: &mut Take<'_>, format: u16) -> Option<GroupMark> {
+    let (group, term, index) = (GroupId(take.u32()?), Term(take.u64()?), Index(take.u64()?));
+    let (current_term, vote) = (Term(take.u64()?), take_optional(take)?.map(NodeId));
+    let membership = Arc::new(take_membership(take)?);
+    let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
+    let known = if FORMAT_SPLIT <= format { 0b1111 } else { 0b11 };
+    let lineage = if FORMAT_SPLIT <= format { take_lineage(take)? } else { Lineage::new() };
+    (flags <= known).then_some(GroupMark {
+        group,
+        term,
+        index,
+        current_term,
+        vote,
+        membership,
+        has_later_commands: flags & 1 != 0,
+        numbers_lives: flags & 2 != 0,
+        is_dropped: flags & 4 != 0,
+        has_early_changes: flags & 8 != 0,
+        lineage,
+    })
 }

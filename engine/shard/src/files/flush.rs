@@ -86,8 +86,7 @@ enum Stage {
     Unerased,
     /// The rest of the captured data is being written.
     Drain,
-    PublishChunk,
-    PublishCheckpoint,
+    Publish,
     /// The sessions of the entries before this one have their new extents.
     Install(usize),
 }
@@ -144,7 +143,7 @@ impl Flush {
             return Progress::NoSpace;
         }
         match self.stage {
-            Stage::PublishChunk | Stage::PublishCheckpoint => return self.publish(files),
+            Stage::Publish => return self.publish(files),
             Stage::Install(next) => return self.install(machine, files, next),
             _ if self.is_full(files) => return Progress::Pending,
             Stage::Records => {
@@ -193,18 +192,16 @@ impl Flush {
         let Machine { sessions, capture, .. } = machine;
         let mut left = SESSIONS_PER_TURN;
         let mut last = None;
-        let mut ended = true;
         sessions.visit(self.cursor.as_ref().map(SessionId::as_str), |id, slot, session| {
             capture.take(id.as_str(), slot, session);
             left -= 1;
             if left == 0 || CHECKPOINT_BYTES_PER_TURN <= capture.frames.len() {
                 last = Some(id.clone());
-                ended = false;
                 return ControlFlow::Break(());
             }
             ControlFlow::Continue(())
         });
-        if ended {
+        if last.is_none() {
             capture.number = 0;
             self.stage = Stage::Deletions;
         } else {
@@ -300,7 +297,7 @@ impl Flush {
         put_end(&mut self.scratch, machine.capture.sessions + self.later_frames);
         files.writer(self.checkpoint()).put(&self.scratch);
         machine.capture = Capture::default();
-        self.stage = Stage::PublishChunk;
+        self.stage = Stage::Publish;
     }
 
     /// Publishes the chunk, and then the checkpoint.
@@ -310,7 +307,6 @@ impl Flush {
         {
             return if chunk.finish(files) { Progress::Again } else { Progress::Pending };
         }
-        self.stage = Stage::PublishCheckpoint;
         files.writer(self.checkpoint()).finish();
         if files.state(self.checkpoint()) != FileState::Durable {
             return Progress::Pending;

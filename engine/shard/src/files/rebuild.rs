@@ -23,7 +23,7 @@ const STEP_WORK: usize = 64;
 /// Decoding a record takes several times as long as copying it.
 const DECODING_WEIGHT: usize = 4;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Rebuild {
     /// Its earlier tables are the inputs.
     plan: TablePlan,
@@ -55,17 +55,7 @@ impl Rebuild {
         residency: &Residency,
     ) -> Rebuild {
         let (sessions, archives) = (residency.stored_sessions, residency.archives.clone());
-        Rebuild {
-            plan,
-            next: VecDeque::new(),
-            rest: ranges,
-            writer: None,
-            left_for_table: 0,
-            others: OtherKeys::default(),
-            outputs: Vec::new(),
-            stated: Counts { sessions, archives },
-            counted: Counts::default(),
-        }
+        Rebuild { plan, rest: ranges, stated: Counts { sessions, archives }, ..Rebuild::default() }
     }
 
     fn has_records_left(&self) -> bool {

@@ -38,7 +38,7 @@ use crate::tables::{Loss, PageSource, TableDamage, Unread};
 use crate::wal::LogFloor;
 
 /// The sessions of some groups, as of the end of the log.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct StoredSessions {
     machine: Machine,
     groups: BTreeSet<GroupId>,
@@ -76,16 +76,8 @@ pub fn read<F: Files<Error: Display>>(
     let log = FileName::Segment(opening.floor().unwrap_or_else(LogFloor::first).segment);
     let (machine, histories) = opening.into_history(!gaps.is_empty());
     let mut pages = BlockingPages::new(files);
-    let mut sessions = StoredSessions {
-        machine,
-        groups,
-        lost: BTreeMap::new(),
-        pages: Vec::new(),
-        damage,
-        gaps,
-        after_gap: BTreeMap::new(),
-        skipped: Skipped::default(),
-    };
+    let mut sessions =
+        StoredSessions { machine, groups, damage, gaps, ..StoredSessions::default() };
     for group in sessions.groups.clone() {
         let range = KeyRange::records(placement, group.into());
         let losses = pages.load_range(&mut sessions.machine, range);

@@ -33,7 +33,7 @@ use crate::wal::{self, LogFloor, LogPlace, Record, RecordKind, Recovered, Wal};
 /// A shard that is being recovered.
 #[derive(Debug)]
 pub struct Opening {
-    options: Options,
+    pub(super) options: Options,
     pub(super) machine: Machine,
     head: Option<Head>,
     groups: BTreeMap<GroupId, GroupLog>,
@@ -55,7 +55,7 @@ pub(super) struct History {
 }
 
 /// The recovered log of one group.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct GroupLog {
     hard_state: HardState,
     /// The last entry whose effect the sessions have, and the members as of it.
@@ -101,7 +101,7 @@ impl Opening {
     /// The log of a group; `None` if this shard cannot have the group.
     fn log_of(&mut self, group: GroupId) -> Option<&mut GroupLog> {
         let is_own = self.options.has(group);
-        is_own.then(|| self.groups.entry(group).or_insert_with(|| GroupLog::new(Arc::default())))
+        is_own.then(|| self.groups.entry(group).or_default())
     }
 
     /// Loads the newest checkpoint. Must be the first call, if there is a checkpoint.
@@ -228,35 +228,29 @@ impl Opening {
                     log.hard_state = hard_state;
                 }
                 log.promised(hard_state);
-                Ok(())
             }
             RecordKind::Commit { term, index } => {
                 log.commit = log.commit.max(Some((Term(term), Index(index))));
-                Ok(())
             }
             RecordKind::Entry { term, index, .. } => {
                 log.entry(Term(term), Index(index), content.expect("an entry has one"));
-                Ok(())
             }
             RecordKind::Membership { term, index, payload } => {
                 log.entry(Term(term), Index(index), members(payload)?);
-                Ok(())
             }
             RecordKind::EntryAgain { term, index, .. } => {
                 log.entry_again(Term(term), Index(index), content.expect("an entry has one"));
-                Ok(())
             }
             RecordKind::MembershipAgain { term, index, payload } => {
                 log.entry_again(Term(term), Index(index), members(payload)?);
-                Ok(())
             }
             RecordKind::Snapshot { term, index, payload } => {
                 let (file, members) =
                     read_snapshot_record(payload).ok_or("log holds an absurd snapshot")?;
                 log.restart((Term(term), Index(index)), file, members);
-                Ok(())
             }
         }
+        Ok(())
     }
 
     /// The content of an entry. If commands exceed a share of the memory for events, further ones
@@ -408,7 +402,7 @@ impl Opening {
     pub(super) fn into_history(self, has_gaps: bool) -> (Machine, Vec<History>) {
         let splits = &self.machine.splits;
         let history = |(group, mut log): (GroupId, GroupLog)| {
-            let entries = log.history_across(splits.exists(group), has_gaps);
+            let entries = log.history(splits.exists(group), has_gaps);
             History { group, numbers_lives: log.numbers_lives, floor: log.floor.1, entries }
         };
         let logs = self.groups.into_iter().map(history).collect();
@@ -434,7 +428,7 @@ impl Opening {
         let mut splitting = Splitting::default();
         for (id, mut log) in self.groups {
             let exists = self.machine.splits.exists(id);
-            let mut entries = log.history(exists);
+            let mut entries = log.history(exists, false);
             if !exists && !entries.is_empty() {
                 let entries = std::mem::take(&mut entries);
                 splitting.park(groups.len(), ParkedLog { entries, commit: log.commit });
@@ -494,19 +488,7 @@ fn members(payload: &[u8]) -> Result<Content, String> {
 
 impl GroupLog {
     fn new(membership: Arc<Membership>) -> GroupLog {
-        GroupLog {
-            hard_state: HardState::default(),
-            floor: (Term(0), Index(0)),
-            membership,
-            snapshot: None,
-            entries: BTreeMap::new(),
-            below: BTreeMap::new(),
-            commit: None,
-            has_later_commands: false,
-            numbers_lives: false,
-            is_dropped: false,
-            has_early_changes: false,
-        }
+        GroupLog { membership, ..GroupLog::default() }
     }
 
     /// Takes a hard state from the log. The checkpoint's may be newer: it has the accepted state,
@@ -551,11 +533,7 @@ impl GroupLog {
     ///
     /// A group that does not exist yet has no floor. Its entries begin after the one of its parent
     /// that makes it.
-    fn history(&mut self, exists: bool) -> Vec<Entry> {
-        self.history_across(exists, false)
-    }
-
-    fn history_across(&mut self, exists: bool, has_gaps: bool) -> Vec<Entry> {
+    fn history(&mut self, exists: bool, has_gaps: bool) -> Vec<Entry> {
         let first = self.entries.keys().next().filter(|_| !exists);
         let mut last = first.map_or(self.floor, |first| (Term(0), Index(first.0 - 1)));
         let mut history = Vec::new();

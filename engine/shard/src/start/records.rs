@@ -72,7 +72,7 @@ impl<'a, F: Files> BlockingPages<'a, F> {
         BlockingPages { files, last: BTreeMap::new(), error: None }
     }
 
-    fn error(&mut self, unread: Unread) -> F::Error {
+    pub(super) fn error(&mut self, unread: Unread) -> F::Error {
         let Unread::Damaged(damage) = unread else { unreachable!("these reads block") };
         let what = format!("the page at byte {} is damaged", damage.offset);
         self.error.take().unwrap_or_else(|| self.files.damaged(damage.file, &what))
@@ -85,11 +85,6 @@ impl<'a, F: Files> BlockingPages<'a, F> {
             machine.walk(self, &mut walk).expect("these reads block");
         }
         walk.losses
-    }
-
-    /// Fails if there are losses.
-    pub(crate) fn refuse(&mut self, losses: &[Loss]) -> Result<(), F::Error> {
-        losses.first().map_or(Ok(()), |loss| Err(self.error(Unread::Damaged(loss.damage))))
     }
 }
 

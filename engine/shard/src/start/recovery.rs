@@ -15,6 +15,7 @@ use crate::start::file_window::FileWindow;
 use crate::start::opening::Opening;
 use crate::start::records::{BlockingPages, OnDamage, open_tables};
 pub use crate::start::records::{verify_pages, visit_stored};
+use crate::tables::Unread;
 use crate::tables::keys::KeyRange;
 use crate::wal::{self, LogIdentity, Record, Recovered, Recovery};
 
@@ -142,24 +143,23 @@ fn read_with<F: Files>(
     is_wanted: impl Fn(GroupId) -> bool,
     mut see: impl FnMut(Seen<'_>),
 ) -> Result<Read, F::Error> {
-    let (identity, mut opening) = (options.identity(), Opening::new(options.clone()));
+    let mut opening = Opening::new(options.clone());
     let (segments, others) = list(files)?;
     if let Some(name) = newest_checkpoint(&others)
-        && let Some(chunk) =
-            load_checkpoint(files, name, identity, &mut opening, on_damage, &mut see)?
+        && let Some(chunk) = load_checkpoint(files, name, &mut opening, on_damage, &mut see)?
     {
-        let entries = read_directory(files, identity, chunk, &mut opening)?;
+        let entries = read_directory(files, chunk, &mut opening)?;
         let loaded = opening.newest_chunk(&entries);
         loaded.map_err(|what| files.damaged(FileName::Chunk(chunk), &what))?;
     }
     for chunk in opening.chunks().clone() {
-        open_chunk(files, identity, chunk, &mut opening)?;
+        open_chunk(files, chunk, &mut opening)?;
     }
     let is_wanted = |group| is_wanted(options.placement.ancestor(group, 0));
     let (recovered, records) = read_log(&options, files, &segments, &mut opening, is_wanted, see)?;
     for number in opening.snapshots() {
         for chunk in load_snapshot(&options, files, number, &mut opening, on_damage)? {
-            open_chunk(files, identity, chunk, &mut opening)?;
+            open_chunk(files, chunk, &mut opening)?;
         }
     }
     Ok(Read { opening, recovered, others, counts: (segments.len(), records) })
@@ -232,7 +232,7 @@ pub(super) fn load_snapshot<F: Files>(
     let losses =
         pages.load_range(&mut opening.machine, KeyRange::records(options.placement, range));
     if !losses.is_empty() && on_damage != OnDamage::Continue && !may_supersede(&bytes, identity) {
-        pages.refuse(&losses)?;
+        return Err(pages.error(Unread::Damaged(losses[0].damage)));
     }
     opening.snapshot(number, &bytes, !losses.is_empty()).map_err(|what| files.damaged(name, &what))
 }
@@ -323,7 +323,6 @@ fn whole<F: Files>(files: &F, name: FileName) -> Result<Cow<'_, [u8]>, F::Error>
 pub(super) fn load_checkpoint<F: Files>(
     files: &F,
     name: FileName,
-    identity: LogIdentity,
     opening: &mut Opening,
     on_damage: OnDamage,
     see: &mut impl FnMut(Seen<'_>),
@@ -340,18 +339,17 @@ pub(super) fn load_checkpoint<F: Files>(
     see(Seen::Checkpoint(head));
     let newest_chunk = head.newest_chunk;
     if let Some(stored) = head.stored.clone() {
-        open_tables(files, identity, &stored, &mut opening.machine, on_damage)?;
+        open_tables(files, opening.options.identity(), &stored, &mut opening.machine, on_damage)?;
     }
     Ok(newest_chunk)
 }
 
 pub(super) fn read_directory<F: Files>(
     files: &F,
-    identity: LogIdentity,
     number: u64,
     opening: &mut Opening,
 ) -> Result<Vec<chunk::Entry>, F::Error> {
-    let (name, trailer) = (FileName::Chunk(number), open_chunk(files, identity, number, opening)?);
+    let (name, trailer) = (FileName::Chunk(number), open_chunk(files, number, opening)?);
     let directory = files.read(name, trailer.offset..trailer.offset + trailer.bytes)?;
     chunk::read_directory(&directory, trailer, number).map_err(|what| files.damaged(name, what))
 }
@@ -360,7 +358,6 @@ pub(super) fn read_directory<F: Files>(
 /// at the start, not at the first read.
 pub(super) fn open_chunk<F: Files>(
     files: &F,
-    identity: LogIdentity,
     number: u64,
     opening: &mut Opening,
 ) -> Result<Trailer, F::Error> {
@@ -369,7 +366,7 @@ pub(super) fn open_chunk<F: Files>(
     let damaged = |what: &str| files.damaged(name, what);
     let length = files.length(name)?;
     let head = files.read(name, 0..BLOCK_BYTES as u64)?;
-    let format = chunk::read_header(&head, identity, number).map_err(damaged)?;
+    let format = chunk::read_header(&head, opening.options.identity(), number).map_err(damaged)?;
     let tail = files.read(name, length.saturating_sub(TRAILER_BYTES)..length)?;
     let trailer = chunk::read_trailer(&tail).map_err(damaged)?;
     if length < trailer.offset.saturating_add(trailer.bytes) {

@@ -36,14 +36,7 @@ impl Builder {
         page_bytes: usize,
     ) -> Builder {
         let mark = TableMark { number, pages: 0, index: 0..0, filtered: 0, sections: 0 };
-        let filter = Filter::for_keys(filtered);
-        let table = Table {
-            mark,
-            ends: Vec::new(),
-            separators: Vec::new(),
-            filter,
-            has_damaged_index: false,
-        };
+        let table = Table::new(mark, Filter::for_keys(filtered));
         let (keys, values, last_key, hashes, indexed, filter_written) = Default::default();
         Builder {
             identity,

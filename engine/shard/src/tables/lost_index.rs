@@ -41,13 +41,8 @@ impl Table {
     /// short to decode. So each lookup fails, and none continues in an earlier table.
     pub(crate) fn unreadable(mark: TableMark) -> Table {
         let filter = Filter(vec![u8::MAX; FILTER_BLOCK_BYTES]);
-        Table {
-            mark,
-            ends: UNREADABLE_PAGES.to_vec(),
-            separators: Vec::new(),
-            filter,
-            has_damaged_index: true,
-        }
+        let ends = UNREADABLE_PAGES.to_vec();
+        Table { ends, has_damaged_index: true, ..Table::new(mark, filter) }
     }
 
     pub(crate) fn is_unreadable(&self) -> bool {

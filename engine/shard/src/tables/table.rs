@@ -52,6 +52,11 @@ pub(super) fn separator<'a>(last: &[u8], first: &'a [u8]) -> Option<&'a [u8]> {
 }
 
 impl Table {
+    /// A table without pages.
+    pub(super) fn new(mark: TableMark, filter: Filter) -> Table {
+        Table { mark, ends: Vec::new(), separators: Vec::new(), filter, has_damaged_index: false }
+    }
+
     /// Decodes the index and the filter; `None` if they are damaged or belong elsewhere.
     pub(crate) fn open(bytes: &[u8], identity: LogIdentity, mark: TableMark) -> Option<Table> {
         let (mut ends, mut separators, mut filter) = (Vec::new(), Vec::new(), Vec::new());
@@ -74,10 +79,7 @@ impl Table {
         }
         let has_filter = !filter.is_empty() && filter.len().is_multiple_of(FILTER_BLOCK_BYTES);
         let is_whole = has_filter && !ends.is_empty() && end == mark.index.start;
-        is_whole.then(|| {
-            Table { mark, ends, separators, filter: Filter(filter), has_damaged_index: false }
-                .shrunk()
-        })
+        is_whole.then(|| Table { ends, separators, ..Table::new(mark, Filter(filter)) }.shrunk())
     }
 
     /// Whether the bytes begin with an intact index frame of another log or shard.

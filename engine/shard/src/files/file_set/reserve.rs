@@ -17,7 +17,7 @@ const STEP_BYTES_MIN: u64 = 8 * 1024;
 /// start, and for the writes that arrive while the reserve grows.
 const SPARE_STEPS: u64 = 3;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Reserve {
     step_bytes: u64,
     /// Its size in the disk's last response.
@@ -33,7 +33,7 @@ pub(crate) struct Reserve {
 impl Reserve {
     pub(crate) fn new(segment_bytes: u64) -> Reserve {
         let step_bytes = STEP_BYTES_MIN.max(segment_bytes / STEP_SHARE);
-        Reserve { step_bytes, bytes: 0, requested: None, may_be_used: false, retry_at: None }
+        Reserve { step_bytes, ..Reserve::default() }
     }
 
     /// Whether the disk has no room for all of it.

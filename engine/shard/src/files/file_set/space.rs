@@ -20,7 +20,7 @@ pub(crate) struct RefusedBatch {
     pub(crate) is_stuck: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Space {
     pub(crate) reserve: Reserve,
     /// The shard's share of the free bytes on the disk, once it is known.
@@ -41,17 +41,7 @@ pub(crate) struct Space {
 
 impl Space {
     pub(super) fn new(segment_bytes: u64) -> Space {
-        Space {
-            reserve: Reserve::new(segment_bytes),
-            free_bytes: None,
-            segment_retry_at: None,
-            refused_batch: None,
-            log_stuck_since: None,
-            checkpoint_retry_at: None,
-            lacks_snapshot_room: false,
-            convert_at: 0,
-            above_bound_until: 0,
-        }
+        Space { reserve: Reserve::new(segment_bytes), ..Space::default() }
     }
 
     /// Whether the disk lacks room for the reserve, the log, a flush or a snapshot.

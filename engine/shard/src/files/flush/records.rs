@@ -22,7 +22,7 @@ use crate::tables::table::Table;
 const KEY_WORK: usize = 64;
 
 /// How a flush writes tables.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TablePlan {
     /// The tables that the checkpoint names before the new ones.
     pub(crate) earlier: Tables,
@@ -138,12 +138,6 @@ impl Records {
         let is_full = self.key_bytes_max <= self.others.held_bytes();
         self.left_for_table = if is_full { 0 } else { self.left_for_table - 1 };
     }
-
-    /// Takes a step towards the end of the table, after its records. Returns the work in bytes.
-    fn put_other(&mut self) -> usize {
-        let writer = self.writer.as_mut().expect("a table is being written");
-        self.others.put_next(writer)
-    }
 }
 
 impl Flush {
@@ -162,7 +156,7 @@ impl Flush {
         let mut room = files.slice_bytes;
         while 0 < room && records.writer.iter().any(|writer| writer.has_room(files)) {
             let work = if records.left_for_table == 0 {
-                records.put_other()
+                records.others.put_next(records.writer.as_mut().expect("it has room"))
             } else {
                 self.put_record(&mut records, machine, files)
             };

@@ -53,7 +53,7 @@ impl ShardFiles {
             recovery::load_snapshot(options, files, number, opening, OnDamage::Continue)?;
         }
         for number in opening.chunks().clone() {
-            if let Err(error) = recovery::open_chunk(files, options.identity(), number, opening) {
+            if let Err(error) = recovery::open_chunk(files, number, opening) {
                 damage.push(FileDamage { text: error.to_string(), loses_entries: false });
             }
         }
@@ -68,17 +68,11 @@ impl ShardFiles {
         let (identity, mut opening) = (options.identity(), Opening::new(options.clone()));
         let (see, mut damage) = (&mut |_: Seen<'_>| {}, Vec::new());
         if let Some(name) = recovery::newest_checkpoint(names)
-            && let Some(number) = recovery::load_checkpoint(
-                files,
-                name,
-                identity,
-                &mut opening,
-                OnDamage::Continue,
-                see,
-            )?
+            && let Some(number) =
+                recovery::load_checkpoint(files, name, &mut opening, OnDamage::Continue, see)?
         {
             let name = FileName::Chunk(number);
-            match recovery::read_directory(files, identity, number, &mut opening) {
+            match recovery::read_directory(files, number, &mut opening) {
                 Ok(entries) => {
                     opening.newest_chunk(&entries).map_err(|what| files.damaged(name, &what))?;
                 }
