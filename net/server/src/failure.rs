@@ -26,6 +26,11 @@ impl Failure {
         Failure::new(Fatal::Failed, message)
     }
 
+    /// A failure of the settings or arguments.
+    pub fn configuration(message: impl fmt::Display) -> Failure {
+        Failure::new(Fatal::Configuration, message)
+    }
+
     /// A failure whose message was already printed or logged.
     pub fn reported(end: Fatal) -> Failure {
         Failure { end, message: None }
@@ -62,7 +67,7 @@ impl fmt::Display for Failure {
 
 impl From<model::config::Problem> for Failure {
     fn from(problem: model::config::Problem) -> Failure {
-        Failure::new(Fatal::Configuration, problem)
+        Failure::configuration(problem)
     }
 }
 

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use model::config::{self, DATA_DIR_DEFAULT, Environment, Kind, ServeConfig, Variable, variables};
-use model::error::Fatal;
 use node::storage::data_dir::read_manifest;
 
 use crate::base::failure::Failure;
@@ -43,10 +42,9 @@ impl ServeFlags {
                     environment.insert(name, value);
                 }
                 Err(_) if variables().any(|variable| variable.name == name) => {
-                    return Err(Failure::new(
-                        Fatal::Configuration,
-                        format!("the value of {name} is not UTF-8"),
-                    ));
+                    return Err(Failure::configuration(format!(
+                        "the value of {name} is not UTF-8"
+                    )));
                 }
                 Err(_) => {}
             }
@@ -97,15 +95,12 @@ pub(crate) fn understand(
 ) -> Result<Understood, Failure> {
     let mut warnings = translate(&mut environment)?;
     own_name::complete(&mut environment, timeout)?;
-    let read =
-        ServeConfig::read(&environment, memory::available()).map_err(
-            |problem| match &warnings[..] {
-                [] => problem.to_string(),
-                // The operator may know the setting by its older name.
-                renamed => format!("{problem} ({})", renamed.join("; ")),
-            },
-        );
-    let (config, more) = read.map_err(|text| Failure::new(Fatal::Configuration, text))?;
+    let read = ServeConfig::read(&environment, memory::available());
+    let (config, more) = read.map_err(|problem| match &warnings[..] {
+        [] => Failure::from(problem),
+        // The operator may know the setting by its older name.
+        renamed => Failure::configuration(format!("{problem} ({})", renamed.join("; "))),
+    })?;
     warnings.extend(more);
     let harmless = config::harmless(&environment);
     Ok(Understood { environment, config, warnings, harmless })

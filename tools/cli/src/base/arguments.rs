@@ -22,7 +22,7 @@ pub(crate) fn parse(program: Command) -> Result<Option<ArgMatches>, Failure> {
     };
     if error.use_stderr() && error.kind() != ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         let line = refusal::line(&error, program, env::args_os());
-        return Err(Failure::new(Fatal::Configuration, line));
+        return Err(Failure::configuration(line));
     }
     // If the help cannot be printed, there is nothing else to do.
     let _ = error.print();

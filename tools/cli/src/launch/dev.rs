@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use model::config::{self, Environment, Secret, ServeConfig};
-use model::error::Fatal;
 use node::storage::data_dir::read_manifest;
 use server::{Audience, cores_default};
 
@@ -47,8 +46,8 @@ impl Dev {
         when_up: impl FnOnce(&ServeConfig, &Secret) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let data_dir = self.data_dir.to_str();
-        let data_dir = data_dir
-            .ok_or_else(|| Failure::new(Fatal::Configuration, "the data directory is not UTF-8"))?;
+        let data_dir =
+            data_dir.ok_or_else(|| Failure::configuration("the data directory is not UTF-8"))?;
         let port = self.port.map(|port| port.to_string());
         // The only variables that are used: the shell of a developer may hold the settings of
         // another server.

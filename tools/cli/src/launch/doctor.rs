@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use clap::Args;
 use model::config;
-use model::error::Fatal;
 use server::setting_warnings::{Process, setting_warnings};
 
 use crate::base::failure::Failure;
@@ -108,10 +107,9 @@ impl Doctor {
         match bad {
             0 => Ok(()),
             1 => Err(Failure::failed("one thing must be fixed before a server runs here")),
-            _ => Err(Failure::new(
-                Fatal::Failed,
-                format!("{bad} things must be fixed before a server runs here"),
-            )),
+            _ => Err(Failure::failed(format!(
+                "{bad} things must be fixed before a server runs here"
+            ))),
         }
     }
 }

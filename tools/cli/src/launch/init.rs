@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args, value_parser};
 use model::config::{self, Adapter, Environment, Host, NodeEntry, ServeConfig, Variable};
 use model::doubling::groups_default;
-use model::error::Fatal;
 use model::limits::{GROUPS_DEFAULT_MAX, GROUPS_PER_CORE};
 use server::{cores_default, secret};
 
@@ -89,7 +88,7 @@ impl Init {
         let mut settings = self.settings()?;
         let (config, mut warnings) = ServeConfig::read(&settings, None).map_err(|problem| {
             let why = format!("{problem}; a file in --env-file can add settings");
-            Failure::new(Fatal::Configuration, why)
+            Failure::configuration(why)
         })?;
         if matches!(config.archive.adapter, Adapter::Local { .. } | Adapter::S3(_)) {
             settings.entry(config::ARCHIVE_LAYOUT.name.into()).or_insert_with(|| "packed".into());
@@ -131,7 +130,7 @@ impl Init {
         for (name, value) in further.into_iter().flatten() {
             if given.contains_key(&name) || name == config::DNS_CLUSTER_QUERY.name {
                 let why = format!("{name} conflicts with --nodes or --archive");
-                return Err(Failure::new(Fatal::Configuration, why).of_option("env-file"));
+                return Err(Failure::configuration(why).of_option("env-file"));
             }
             settings.insert(name, value);
         }
@@ -149,7 +148,7 @@ impl Init {
             None if names.len() == 2 => "name one node, or three or more".to_owned(),
             None => return Ok(names[0]),
         };
-        Err(Failure::new(Fatal::Configuration, why).of_option("nodes"))
+        Err(Failure::configuration(why).of_option("nodes"))
     }
 
     fn groups(&self) -> u32 {

@@ -307,8 +307,7 @@ impl Rpc {
     /// Evaluates the expression and prints its value. `{:error, _}` is printed too, and makes the
     /// command fail.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let call = expression::parse(&self.expression)
-            .map_err(|why| Failure::new(Fatal::Configuration, why))?;
+        let call = expression::parse(&self.expression).map_err(Failure::configuration)?;
         let value = elixir::evaluate(&self.server.console()?, call)?;
         output::line(&value)?;
         if value.starts_with("{:error,") { Err(Failure::reported(Fatal::Failed)) } else { Ok(()) }

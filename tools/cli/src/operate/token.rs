@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use model::claims::Scope;
 use model::config;
-use model::error::Fatal;
 use model::ids::Micros;
 use model::limits::BACKEND_TOKEN_SECONDS_MAX;
 use net::{BackendRequest, BackendTokens};
@@ -111,7 +110,7 @@ fn sign(file: &Path, request: BackendRequest<'_>) -> Result<Value, Failure> {
     let tokens = BackendTokens::new(&mode, settings.as_ref());
     let tokens = tokens.ok_or_else(|| format!("{}: {}", file.display(), BackendTokens::DISABLED));
     let issued = tokens.and_then(|tokens| tokens.issue(request, None));
-    issued.map_err(|why| Failure::new(Fatal::Configuration, why))
+    issued.map_err(Failure::configuration)
 }
 
 fn seconds(text: &str) -> Result<u64, &'static str> {

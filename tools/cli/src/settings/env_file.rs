@@ -4,8 +4,6 @@
 use std::fs;
 use std::path::Path;
 
-use model::error::Fatal;
-
 use crate::base::failure::Failure;
 use crate::base::{output, text};
 
@@ -28,7 +26,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<(String, String)>, Failure> {
         Ok(format!("{mark}{}", text::read(&bytes[..])?))
     });
     let text = text.map_err(|error| {
-        Failure::new(Fatal::Configuration, format!("cannot read {}: {error}", path.display()))
+        Failure::configuration(format!("cannot read {}: {error}", path.display()))
     })?;
     Ok(parse(&text, |line, what| output::note(&format!("{}, line {line}: {what}", path.display()))))
 }

@@ -6,7 +6,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use model::config::{self, Environment, NODE_NAME, Unnamed};
-use model::error::Fatal;
 use node::storage::data_dir::read_manifest;
 
 use crate::base::failure::Failure;
@@ -34,7 +33,7 @@ pub(crate) fn complete(environment: &mut Environment, timeout: Duration) -> Resu
 fn own_address(query: &str, timeout: Duration) -> Result<IpAddr, Failure> {
     let refused = |why: String| {
         let text = format!("{why}; set {} to the name of this node", NODE_NAME.name);
-        Err(Failure::new(Fatal::Configuration, text))
+        Err(Failure::configuration(text))
     };
     let start = Instant::now();
     loop {

@@ -5,7 +5,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use model::config::{self, Environment, NodeEntry, ServeConfig, Variable};
-use model::error::Fatal;
 
 use super::files::{self, SETTINGS, quoted};
 use crate::base::failure::Failure;
@@ -125,7 +124,7 @@ impl Folder {
     }
 
     fn invalid(&self, why: impl Display) -> Failure {
-        Failure::new(Fatal::Configuration, format!("{}: {why}", self.path(SETTINGS).display()))
+        Failure::configuration(format!("{}: {why}", self.path(SETTINGS).display()))
     }
 }
 

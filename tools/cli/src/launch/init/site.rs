@@ -4,7 +4,6 @@
 use std::path::Path;
 
 use model::config::{self, NodeEntry};
-use model::error::Fatal;
 use server::secret;
 
 use super::authority::{Authority, Issued, NODE_DAYS, Role, add_hosts, bare};
@@ -231,5 +230,5 @@ fn note_kept(path: &Path) {
 }
 
 fn refused(why: String) -> Failure {
-    Failure::new(Fatal::Configuration, why)
+    Failure::configuration(why)
 }
