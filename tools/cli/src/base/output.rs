@@ -27,6 +27,16 @@ pub(crate) fn escaped_line(text: &str) -> Result<(), Failure> {
     line(&text::escaped(text))
 }
 
+/// Aligns the columns of a heading and its rows. A cell beyond `width_max` shifts only its line.
+pub(crate) fn table(mut lines: Vec<Vec<String>>, width_max: usize) -> String {
+    for column in 0..lines[0].len() - 1 {
+        let widest = lines.iter().map(|line| line[column].chars().count()).max();
+        let width = widest.unwrap_or(0).min(width_max);
+        lines.iter_mut().for_each(|line| line[column] = format!("{:width$}", line[column]));
+    }
+    lines.iter().map(|line| line.join("  ")).collect::<Vec<String>>().join("\n")
+}
+
 /// Clears the screen, if standard output is a terminal.
 pub(crate) fn clear() -> Result<(), Failure> {
     let clear: &[u8] = if *IS_TERMINAL { b"\x1b[H\x1b[J" } else { b"" };

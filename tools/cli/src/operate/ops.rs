@@ -18,7 +18,7 @@ use model::error::Fatal;
 use crate::base::failure::Failure;
 use crate::base::{duration, output};
 use crate::settings;
-pub(crate) use console::{Console, ConsoleError, Imported};
+pub(crate) use console::{Console, ConsoleError, Imported, items};
 #[cfg(test)]
 pub(crate) use elixir::inspect;
 #[cfg(test)]
@@ -222,13 +222,13 @@ impl Ops {
                 format!("{moved} sessions moved to {to}")
             }
             Action::Callers { limit, json } => {
-                let report = console.ask("GET", &format!("/ops/callers?limit={limit}"))?;
+                let report = console.get(&format!("/ops/callers?limit={limit}"))?;
                 if json { report.to_string() } else { callers::text(&report) }
             }
             Action::Suspend(subject) => subject.send(&console, "suspend")?,
             Action::Resume(subject) => subject.send(&console, "resume")?,
             Action::Feeds { json } => {
-                let report = console.ask("GET", "/ops/feeds")?;
+                let report = console.get("/ops/feeds")?;
                 if json { report.to_string() } else { callers::feeds_text(&report) }
             }
             Action::Members { action } => members(&console, action.unwrap_or(MembersAction::List))?,
@@ -270,7 +270,8 @@ fn double_groups(
     milliseconds: u64,
 ) -> Result<String, Failure> {
     let from = from.map_or_else(|| console.groups(), Ok)?;
-    console.double_groups(from)?;
+    // A repetition does not double the groups again.
+    console.post(&format!("/ops/groups/double?from={from}"))?;
     let to = 2 * from;
     if console.wait_until(milliseconds, || console.groups().is_ok_and(|groups| to <= groups)) {
         return Ok(format!("groups={to}"));

@@ -13,7 +13,7 @@ use server::terminal::size;
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::text::escaped;
-use crate::operate::ops::LocalServer;
+use crate::operate::ops::{LocalServer, items};
 
 /// The refresh interval of `--watch`.
 const POLL: Duration = Duration::from_secs(1);
@@ -60,16 +60,9 @@ pub(crate) fn text(overview: &Value) -> String {
     let heads =
         ["NODE", "STATE", "GROUPS", "LEADS", "LAG", "DISK FREE", "MEMORY", "VERSION", "UPTIME"];
     let mut rows: Vec<Vec<String>> = vec![heads.map(str::to_owned).to_vec()];
-    let nodes = overview["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let nodes = items(&overview["nodes"]);
     rows.extend(nodes.iter().map(row));
-    let widths: Vec<usize> = (0..heads.len())
-        .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
-        .collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-        cells.collect::<Vec<String>>().join("  ").trim_end().to_owned()
-    };
-    let mut lines: Vec<String> = rows.iter().map(line).collect();
+    let mut lines = vec![output::table(rows, usize::MAX)];
     let groups = overview["leaders"].as_array().map_or(0, Vec::len);
     // The server counts a group as moving while no leader reports its members.
     let count_of = |field: &str| overview[field].as_u64().unwrap_or(0);
@@ -79,14 +72,11 @@ pub(crate) fn text(overview: &Value) -> String {
     let count = nodes.len();
     let many = if count == 1 { "" } else { "s" };
     lines.push(format!("\n{verdict}: {count} node{many}, {groups} groups{on_the_move}"));
-    let problems = overview["problems"].as_array().map(Vec::as_slice).unwrap_or_default();
-    lines.extend(
-        problems.iter().filter_map(Value::as_str).map(|problem| format!("- {}", escaped(problem))),
-    );
+    let problems = items(&overview["problems"]).iter().filter_map(Value::as_str);
+    lines.extend(problems.map(|problem| format!("- {}", escaped(problem))));
     lines.extend(described(nodes, "io"));
     lines.extend(described(nodes, "cores"));
-    let archives = overview["archives"].as_array().map(Vec::as_slice).unwrap_or_default();
-    lines.extend(archives.iter().map(archive));
+    lines.extend(items(&overview["archives"]).iter().map(archive));
     lines.extend(nodes.iter().filter_map(repacking));
     if overview["groups_doubling"] == true {
         lines.push("the groups are being doubled".to_owned());

@@ -4,7 +4,8 @@ use clap::Args;
 use model::intent::{CallerAction, CallerName, CallerOrder};
 use serde_json::Value;
 
-use super::{Console, ConsoleError};
+use super::{Console, ConsoleError, items};
+use crate::base::output;
 
 /// Each column's heading and field.
 const CALLER_COLUMNS: &[(&str, &str)] = &[
@@ -49,39 +50,30 @@ impl Subject {
 }
 
 pub(super) fn text(report: &Value) -> String {
-    let callers = items(&report["tenants"]).chain(items(&report["principals"]));
+    let callers = items(&report["tenants"]).iter().chain(items(&report["principals"]));
     let mut lines = vec![table(CALLER_COLUMNS, callers), String::new(), suspensions(report)];
-    let revoked =
-        items(&report["revoked"]).filter_map(|it| CallerOrder::from_json(CallerAction::Revoke, it));
+    let revoked = items(&report["revoked"])
+        .iter()
+        .filter_map(|it| CallerOrder::from_json(CallerAction::Revoke, it));
     lines.extend(revoked.map(|it| format!("revoked: tokens of {} before {}", it.name, it.at)));
     lines.join("\n")
 }
 
 pub(super) fn feeds_text(report: &Value) -> String {
-    table(FEED_COLUMNS, items(&report["feeds"]))
+    table(FEED_COLUMNS, items(&report["feeds"]).iter())
 }
 
 fn suspensions(report: &Value) -> String {
-    let names = items(&report["suspended"]).filter_map(CallerName::from_json);
+    let names = items(&report["suspended"]).iter().filter_map(CallerName::from_json);
     let lines: Vec<String> = names.map(|name| format!("suspended: {name}")).collect();
     if lines.is_empty() { "no caller is suspended".to_owned() } else { lines.join("\n") }
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 fn table<'a>(columns: &[(&str, &str)], rows: impl Iterator<Item = &'a Value>) -> String {
-    /// A longer cell shifts only its own line.
     const WIDTH_MAX: usize = 60;
     let mut lines: Vec<Vec<String>> = vec![columns.iter().map(|it| it.0.to_owned()).collect()];
     lines.extend(rows.map(|row| columns.iter().map(|(_, field)| cell(&row[field])).collect()));
-    for column in 0..columns.len() - 1 {
-        let widest = lines.iter().map(|line| line[column].chars().count()).max();
-        let width = widest.unwrap_or(0).min(WIDTH_MAX);
-        lines.iter_mut().for_each(|line| line[column] = format!("{:width$}", line[column]));
-    }
-    lines.iter().map(|line| line.join("  ")).collect::<Vec<String>>().join("\n")
+    output::table(lines, WIDTH_MAX)
 }
 
 fn cell(value: &Value) -> String {

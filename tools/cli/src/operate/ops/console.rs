@@ -111,17 +111,17 @@ impl Console {
 
     /// The full status of the node.
     pub(crate) fn status(&self) -> Result<Value> {
-        self.ask("GET", "/ops/status")
+        self.get("/ops/status")
     }
 
     /// The summary of the cluster.
     pub(crate) fn overview(&self) -> Result<Value> {
-        self.ask("GET", "/ops/overview")
+        self.get("/ops/overview")
     }
 
     /// The nodes that accept requests.
     pub(crate) fn ready_nodes(&self) -> Result<Vec<String>> {
-        Ok(words(&self.ask("GET", "/ops/ready-nodes")?["ready_nodes"]))
+        Ok(words(&self.get("/ops/ready-nodes")?["ready_nodes"]))
     }
 
     /// Returns a node to service, by default this one, which may still be starting. Returns its
@@ -135,21 +135,11 @@ impl Console {
         self.command("drain", node)
     }
 
-    /// Requests that a node lead a group whenever it can. Returns the node's name.
-    pub(crate) fn transfer(&self, group: &str, node: &str) -> Result<String> {
-        self.command(&format!("transfer?group={}&node={}", escape(group), escape(node)), None)
-    }
-
     /// Sends a command about a node, and returns the node's name.
     pub(crate) fn command(&self, path: &str, node: Option<&str>) -> Result<String> {
         let query = node.map(|node| format!("?node={}", escape(node))).unwrap_or_default();
-        let response = self.ask("POST", &format!("/ops/{path}{query}"))?;
+        let response = self.post(&format!("/ops/{path}{query}"))?;
         Ok(response["node"].as_str().unwrap_or_default().to_owned())
-    }
-
-    /// Removes the preferred leader of a group.
-    pub(crate) fn release(&self, group: &str) -> Result<()> {
-        self.ask("POST", &format!("/ops/release?group={}", escape(group))).map(drop)
     }
 
     /// Moves a session, or those of a tenant, to another tenant. `what` is a query parameter.
@@ -158,7 +148,7 @@ impl Console {
         let ((name, value), mut moved, mut cursor) = (what, 0, String::new());
         loop {
             let query = format!("?to={}&{name}={}{cursor}", escape(to), escape(value));
-            let step = patiently(|| self.ask("POST", &format!("/ops/sessions/move{query}")))?;
+            let step = patiently(|| self.post(&format!("/ops/sessions/move{query}")))?;
             moved += step["moved"].as_u64().unwrap_or_default();
             let Some(next) = step["cursor"].as_str() else { return Ok(moved) };
             cursor = format!("&cursor={}", escape(next));
@@ -171,38 +161,38 @@ impl Console {
         let [tenant, name, scopes] = [tenant, name, scopes].map(escape);
         let query =
             format!("tenant={tenant}&name={name}&scopes={scopes}&ttl_seconds={ttl_seconds}");
-        patiently(|| self.ask("POST", &format!("/ops/tokens?{query}")))
+        patiently(|| self.post(&format!("/ops/tokens?{query}")))
     }
 
     /// Revokes a backend's tokens, and returns the revocation that is in force.
     pub(crate) fn revoke(&self, tenant: &str, name: &str, before: Option<Micros>) -> Result<Value> {
         let before = before.map(|at| format!("&before={at}")).unwrap_or_default();
         let query = format!("tenant={}&name={}{before}", escape(tenant), escape(name));
-        self.ask("POST", &format!("/ops/tokens/revoke?{query}"))
+        self.post(&format!("/ops/tokens/revoke?{query}"))
     }
 
     /// Sends `suspend` or `resume`, and returns all suspensions.
     pub(crate) fn change_caller(&self, command: &str, name: &CallerName) -> Result<Value> {
         let principal = name.principal.as_ref().map(|it| format!("&principal={}", escape(it)));
         let query = format!("tenant={}{}", escape(&name.tenant_id), principal.unwrap_or_default());
-        self.ask("POST", &format!("/ops/{command}?{query}"))
+        self.post(&format!("/ops/{command}?{query}"))
     }
 
     /// False for 0.4.0. Trying a new route would not tell: on the clients' port, an unknown route
     /// gets the same 401 as an outdated operator's token.
     pub(crate) fn has_revocations(&self) -> Result<bool> {
-        Ok(self.ask("GET", "/ops/callers?limit=1")?["revoked"].is_array())
+        Ok(self.get("/ops/callers?limit=1")?["revoked"].is_array())
     }
 
     /// The response has `takes_tokens`, and the callers that were `resumed` by this request.
     pub(crate) fn import_restrictions(&self, restrictions: &Restrictions) -> Result<Value> {
         let body = restrictions.to_json().to_string();
-        self.request("POST", "/ops/import/restrictions", Some(body.as_bytes()))
+        self.request("/ops/import/restrictions", Some(body.as_bytes()))
     }
 
     /// Overrules the node's comparison with its archive. Returns whether that changed anything.
     pub(crate) fn overrule(&self, order: &str) -> Result<bool> {
-        Ok(self.ask("POST", &format!("/ops/archive/{order}"))?["changed"] == true)
+        Ok(self.post(&format!("/ops/archive/{order}"))?["changed"] == true)
     }
 
     /// The number of groups. A doubling counts once all groups have divided.
@@ -210,24 +200,19 @@ impl Console {
         Ok(self.status()?["num_groups"].as_u64().unwrap_or_default())
     }
 
-    /// Has so many groups divide. A repetition does not double them again.
-    pub(crate) fn double_groups(&self, from: u64) -> Result<()> {
-        self.ask("POST", &format!("/ops/groups/double?from={from}")).map(drop)
-    }
-
     /// The nodes, and the groups they hold.
     pub(crate) fn members(&self) -> Result<Value> {
-        self.ask("GET", "/ops/members")
+        self.get("/ops/members")
     }
 
     /// How much of each group's log the node has stored.
     pub(crate) fn replication<T: DeserializeOwned>(&self) -> Result<T> {
-        parsed(self.ask("GET", "/ops/replication")?)
+        parsed(self.get("/ops/replication")?)
     }
 
     /// The leader and the members of a group.
     pub(crate) fn group(&self, group: &str) -> Result<Value> {
-        self.ask("GET", &format!("/ops/groups/{}", escape(group)))
+        self.get(&format!("/ops/groups/{}", escape(group)))
     }
 
     /// The nodes that should hold a group.
@@ -260,7 +245,7 @@ impl Console {
     /// Sends a part of an imported session.
     pub(crate) fn import(&self, part: &Command, takes_deleted: bool) -> Result<Imported> {
         let target = if takes_deleted { "/ops/import?deleted=true" } else { "/ops/import" };
-        Ok(imported(&self.request("POST", target, Some(&part.to_bytes()))?))
+        Ok(imported(&self.request(target, Some(&part.to_bytes()))?))
     }
 
     /// Sends encoded commands for different sessions. Returns an outcome for each.
@@ -271,7 +256,7 @@ impl Console {
             body.extend(length.to_le_bytes());
             body.extend_from_slice(command);
         }
-        let replies: Vec<Value> = list(self.request("POST", "/ops/import/batch", Some(&body))?)?;
+        let replies: Vec<Value> = parsed(self.request("/ops/import/batch", Some(&body))?)?;
         let outcome = |reply: &Value| match reply["status"].as_u64() {
             Some(status) => Err(refusal(status, reply)),
             None => Ok(imported(reply)),
@@ -282,13 +267,13 @@ impl Console {
     /// How much the cluster has of some sessions.
     pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>> {
         let body = serde_json::to_vec(queries).expect("text and numbers can be written");
-        list(self.request("POST", "/ops/import/positions", Some(&body))?)
+        parsed(self.request("/ops/import/positions", Some(&body))?)
     }
 
     /// Deletes or redacts a life of a session. `query` has further parameters.
     pub(crate) fn erase(&self, verb: &str, life: &Life, query: &str) -> Result<Value> {
         let (id, at) = (escape(life.session.as_str()), escape(&life.created_at.to_string()));
-        self.ask("POST", &format!("/ops/{verb}/{id}?created_at={at}{query}"))
+        self.post(&format!("/ops/{verb}/{id}?created_at={at}{query}"))
     }
 
     /// Whether the server cannot read a session's record. With what the archive knows of the
@@ -302,30 +287,32 @@ impl Console {
             },
         );
         let target = format!("/ops/import/damaged/{}{query}", escape(id.as_str()));
-        Ok(self.ask("POST", &target)?["damaged"] == true)
+        Ok(self.post(&target)?["damaged"] == true)
     }
 
     /// The lives that have a deletion mark in the server's archive.
     pub(crate) fn marked_lives(&self) -> Result<Vec<MarkedLife>> {
-        list(self.ask("GET", "/ops/import/marks")?)
+        parsed(self.get("/ops/import/marks")?)
     }
 
     pub(crate) fn marked_ranges(&self) -> Result<Vec<MarkedRange>> {
-        list(self.ask("GET", "/ops/import/redactions")?)
+        parsed(self.get("/ops/import/redactions")?)
     }
 
-    pub(super) fn ask(&self, method: &str, target: &str) -> Result<Value> {
-        self.request(method, target, None)
+    pub(super) fn get(&self, target: &str) -> Result<Value> {
+        self.request(target, None)
     }
 
-    fn request(&self, method: &str, target: &str, body: Option<&[u8]>) -> Result<Value> {
+    pub(super) fn post(&self, target: &str) -> Result<Value> {
+        self.request(target, Some(&[]))
+    }
+
+    fn request(&self, target: &str, payload: Option<&[u8]>) -> Result<Value> {
         let (token, address) = (self.left(TOKEN_FILE)?, self.left(ADDRESS_FILE)?);
         let url = format!("{address}{target}");
-        let post = || self.agent.post(&url).header(TOKEN_HEADER, &token);
-        let response = match (method, body) {
-            (_, Some(body)) => post().send(body),
-            ("POST", None) => post().send_empty(),
-            _ => self.agent.get(&url).header(TOKEN_HEADER, &token).call(),
+        let response = match payload {
+            Some(body) => self.agent.post(&url).header(TOKEN_HEADER, &token).send(body),
+            None => self.agent.get(&url).header(TOKEN_HEADER, &token).call(),
         };
         let unreachable = |error| {
             ConsoleError::Silent(Failure::failed(format!("no response from {address}: {error}")))
@@ -339,8 +326,8 @@ impl Console {
             return Ok(body);
         }
         // A server that has just started refuses the token of its predecessor.
-        if method == "GET" && self.left(TOKEN_FILE).is_ok_and(|current| current != token) {
-            return self.ask(method, target);
+        if payload.is_none() && self.left(TOKEN_FILE).is_ok_and(|current| current != token) {
+            return self.get(target);
         }
         Err(refusal(status.into(), &body))
     }
@@ -394,17 +381,17 @@ fn imported(response: &Value) -> Imported {
     }
 }
 
-fn list<T: DeserializeOwned>(response: Value) -> Result<Vec<T>> {
-    parsed(response)
-}
-
 fn parsed<T: DeserializeOwned>(response: Value) -> Result<T> {
     serde_json::from_value(response).map_err(|error| {
         ConsoleError::Failed(Failure::failed(format!("cannot read the server's response: {error}")))
     })
 }
 
+/// The items of a list in a response. An older server may omit the list.
+pub(crate) fn items(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
 pub(super) fn words(list: &Value) -> Vec<String> {
-    let list = list.as_array().map(Vec::as_slice).unwrap_or_default();
-    list.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+    items(list).iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -3,7 +3,7 @@
 use model::error::Code;
 use serde_json::Value;
 
-use super::console::{Console, ConsoleError, Wait};
+use super::console::{Console, ConsoleError, Wait, items};
 use super::expression::Call;
 use crate::base::failure::Failure;
 
@@ -40,7 +40,7 @@ pub(crate) fn evaluate(console: &Console, call: Call) -> Result<String, Failure>
         Call::ParseKnownNode(node) => {
             let status = console.status()?;
             let short = node.split_once('@').map_or(&*node, |(short, _)| short);
-            let known = status["write_nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
+            let known = items(&status["write_nodes"]);
             let found =
                 [&*node, short].into_iter().find(|name| known.contains(&Value::from(*name)));
             Ok(found.map_or("{:error, :invalid_write_node}".to_owned(), |name| {

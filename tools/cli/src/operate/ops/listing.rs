@@ -5,7 +5,7 @@ use serde_json::Value;
 /// A line for each node, one for each group with a preferred leader, and one that shows whether
 /// groups are being moved.
 pub(crate) fn members(answer: &Value) -> String {
-    let list = |key: &str| answer[key].as_array().map(Vec::as_slice).unwrap_or_default();
+    let list = |key: &str| super::items(&answer[key]);
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
     let node = |node: &Value| {
         let numbers = ["groups", "leads", "learning", "leaving"];

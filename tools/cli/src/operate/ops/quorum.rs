@@ -49,7 +49,7 @@ fn check(console: &Console, node: Option<&str>) -> Option<Result<(), String>> {
         if SEARCH_TIMEOUT < began.elapsed() {
             return None;
         }
-        let holders = console.ask("GET", &format!("/ops/groups/{group}")).ok()?;
+        let holders = console.group(&group.to_string()).ok()?;
         // Only a leader reports the voters.
         let voters =
             words(&holders[if holders["leader"].is_null() { "replicas" } else { "voters" }]);

@@ -2,16 +2,18 @@
 
 use serde_json::Value;
 
-use super::{Console, WAIT_MS};
+use super::{Console, WAIT_MS, items};
 use crate::base::failure::Failure;
+use crate::client::remote::escape;
 
 /// Selects `node`, or cancels the selection without one. Returns the line to print.
 pub(super) fn run(console: &Console, group: &str, node: Option<&str>) -> Result<String, Failure> {
     let Some(node) = node else {
-        console.release(group)?;
+        console.post(&format!("/ops/release?group={}", escape(group)))?;
         return Ok(format!("group {group} may be led by any node that holds it"));
     };
-    let node = console.transfer(group, node)?;
+    let path = format!("transfer?group={}&node={}", escape(group), escape(node));
+    let node = console.command(&path, None)?;
     if console.wait_until(WAIT_MS, || console.group(group).is_ok_and(|it| it["leader"] == node)) {
         return Ok(format!("group {group} led by {node}"));
     }
@@ -31,13 +33,13 @@ pub(crate) fn obstacle(node: &str, group: &Value, overview: &Value) -> String {
     let Some(leader) = group["leader"].as_str() else {
         return "the group has no leader, and needs a majority of its nodes".to_owned();
     };
-    let mut nodes = overview["nodes"].as_array().into_iter().flatten();
+    let mut nodes = items(&overview["nodes"]).iter();
     let row = nodes.find(|row| row["node"] == node).unwrap_or(&Value::Null);
     let (state, report) = (row["state"].as_str().unwrap_or("lost"), &row["report"]);
     let lag = row["lag_entries"].as_u64().unwrap_or(0);
     if group["preferred"] != node {
         "a later order has replaced this one".to_owned()
-    } else if !group["voters"].as_array().into_iter().flatten().any(|voter| voter == node) {
+    } else if !items(&group["voters"]).iter().any(|voter| voter == node) {
         format!("{node} no longer holds the group")
     } else if matches!(state, "suspect" | "lost" | "elsewhere") {
         format!("{node} is unreachable")
