@@ -61,7 +61,7 @@ enum Command {
     /// Run a development server with a chat page.
     ///
     /// A built-in program stands in for the model.
-    Demo(demo::Demo),
+    Demo(dev::Dev),
     /// Create a session.
     Create(remote::Create),
     /// Append events to a session.
@@ -118,7 +118,7 @@ impl Command {
             Command::Token(token) => token.run(),
             Command::Serve(serve) => serve.run(),
             Command::Dev(dev) => dev.run(),
-            Command::Demo(demo) => demo.run(),
+            Command::Demo(dev) => demo::run(&dev),
             Command::Create(create) => create.run(),
             Command::Append(append) => append.run(),
             Command::Run(run) => run.run(),

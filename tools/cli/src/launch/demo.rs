@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use clap::Args;
 use serde_json::{Value, json};
 
 use crate::base::failure::Failure;
@@ -24,32 +23,24 @@ const RECONNECT: Duration = Duration::from_millis(200);
 /// How long a run may be silent.
 const TTL_SECONDS: u64 = 5;
 
-#[derive(Debug, Args)]
-pub(crate) struct Demo {
-    #[command(flatten)]
-    dev: Dev,
-}
-
-impl Demo {
-    /// Runs server and agent until they are stopped.
-    pub(crate) fn run(self) -> Result<(), Failure> {
-        self.dev.serve(|config, _| {
-            let url = Dev::url(config);
-            let agent = Arc::new(Agent::new(Server::at(url.clone()))?);
-            let started = thread::Builder::new().name("agent".to_owned()).spawn(move || {
-                loop {
-                    // The server ends this stream when it stops, and the process ends soon after.
-                    let _ = agent.listen();
-                    thread::sleep(RECONNECT);
-                }
-            });
-            started.map_err(|error| Failure::failed(format!("no thread can be started: {error}")))?;
-            output::line(&format!(
-                "\nOpen {url}/demo and write something. While the answer comes, reload the page, open a second one, \
-                 or press Stop.\n"
-            ))
-        })
-    }
+/// Runs server and agent until they are stopped.
+pub(crate) fn run(dev: &Dev) -> Result<(), Failure> {
+    dev.serve(|config, _| {
+        let url = Dev::url(config);
+        let agent = Arc::new(Agent::new(Server::at(url.clone()))?);
+        let started = thread::Builder::new().name("agent".to_owned()).spawn(move || {
+            loop {
+                // The server ends this stream when it stops, and the process ends soon after.
+                let _ = agent.listen();
+                thread::sleep(RECONNECT);
+            }
+        });
+        started.map_err(|error| Failure::failed(format!("no thread can be started: {error}")))?;
+        output::line(&format!(
+            "\nOpen {url}/demo and write something. While the answer comes, reload the page, open a second one, \
+             or press Stop.\n"
+        ))
+    })
 }
 
 struct Agent {

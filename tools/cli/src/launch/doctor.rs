@@ -5,7 +5,7 @@ pub(crate) mod drive;
 pub(crate) mod machine;
 pub(crate) mod memory;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -77,6 +77,11 @@ impl Finding {
         lines.extend(fix.map(|fix| format!("{:22}fix: {fix}", "")));
         lines
     }
+}
+
+/// The trimmed text of a file in `/proc` or `/sys`; empty if it cannot be read.
+fn kernel_text(path: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(path).unwrap_or_default().trim().to_owned()
 }
 
 /// Unexpected consequences of the settings in this environment. Without settings, or with invalid

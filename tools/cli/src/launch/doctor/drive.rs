@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{major, minor};
 
-use super::Finding;
+use super::{Finding, kernel_text};
 
 /// The most levels of stacked devices, such as a RAID of encrypted drives.
 const DEPTH_MAX: usize = 8;
@@ -69,18 +69,14 @@ pub(crate) struct Drive {
 
 impl Drive {
     fn read(block: &Path) -> Drive {
-        let text = |path: &str| {
-            fs::read_to_string(block.join(path))
-                .map(|text| text.trim().to_owned())
-                .unwrap_or_default()
-        };
+        let text = |path: &str| kernel_text(block.join(path));
         let scsi =
             fs::read_dir(block.join("device/scsi_disk")).into_iter().flatten().flatten().next();
         let own_cache =
             scsi.and_then(|disk| fs::read_to_string(disk.path().join("cache_type")).ok());
         let own_cache = own_cache.map_or_else(|| text("cache_type"), |text| text.trim().to_owned());
         let name = block.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let status = kernel_text("/proc/self/status");
         let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
         Drive {
             cache: text("queue/write_cache"),
@@ -186,7 +182,7 @@ fn queues(block: &Path, name: &str) -> String {
 /// The processors that handle interrupts with this name prefix. An NVMe drive's first queue is its
 /// admin queue.
 fn interrupts(queues: &str) -> Vec<String> {
-    let table = fs::read_to_string("/proc/interrupts").unwrap_or_default();
+    let table = kernel_text("/proc/interrupts");
     let number = |line: &str| {
         let name = line.split_whitespace().next_back()?;
         let queue = name.strip_prefix(queues)?;
@@ -204,12 +200,12 @@ fn interrupts(queues: &str) -> Vec<String> {
 
 /// The processors of the drive's NUMA node, if there are several nodes.
 fn near(block: &Path) -> String {
-    let nodes = fs::read_to_string("/sys/devices/system/node/online").unwrap_or_default();
+    let nodes = kernel_text("/sys/devices/system/node/online");
     let node = block.ancestors().find_map(|dir| fs::read_to_string(dir.join("numa_node")).ok());
     match node {
-        Some(node) if processors(nodes.trim()).len() > 1 && !node.starts_with('-') => {
+        Some(node) if processors(&nodes).len() > 1 && !node.starts_with('-') => {
             let list = format!("/sys/devices/system/node/node{}/cpulist", node.trim());
-            fs::read_to_string(list).map(|list| list.trim().to_owned()).unwrap_or_default()
+            kernel_text(list)
         }
         Some(_) | None => String::new(),
     }

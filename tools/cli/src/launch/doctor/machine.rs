@@ -1,6 +1,5 @@
 //! Checks of the kernel and its limits.
 
-use std::fs;
 use std::thread::available_parallelism;
 
 use model::config::{IO, IoSetting};
@@ -9,7 +8,7 @@ use runtime::io_path::{self, IoPath, Obstacle};
 use rustix::process::{Resource, getrlimit};
 use server::machine::{FILES_RESERVED, connections_within};
 
-use super::{Finding, memory};
+use super::{Finding, kernel_text, memory};
 
 /// The oldest supported kernel.
 const KERNEL_MIN: (u32, u32) = (5, 11);
@@ -18,14 +17,14 @@ const KERNEL_MIN: (u32, u32) = (5, 11);
 pub(super) fn findings(setting: IoSetting) -> Vec<Finding> {
     let cores = available_parallelism().map_or(1, |cores| cores.get());
     let cores = u32::try_from(cores).expect("no machine has that many");
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let disabled = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
+    let status = kernel_text("/proc/self/status");
+    let disabled = kernel_text("/proc/sys/kernel/io_uring_disabled");
     let chosen = io_path::choose(setting, cores, cores).cloned();
     let locked = getrlimit(Resource::Memlock).maximum;
     let locked = locked.map_or("no limit".to_owned(), |bytes| format!("{bytes} bytes at most"));
     vec![
-        kernel(fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim()),
-        io_uring(chosen, disabled.trim(), filtered(&status)),
+        kernel(&kernel_text("/proc/sys/kernel/osrelease")),
+        io_uring(chosen, &disabled, filtered(&status)),
         memory::finding(),
         Finding::good("locked memory", locked),
         open_files(getrlimit(Resource::Nofile).maximum, cores),
