@@ -2,11 +2,10 @@
 
 pub(crate) mod archive;
 pub(crate) mod backup;
-pub(crate) mod deletions;
+pub(crate) mod erased;
 pub(crate) mod export;
 pub(crate) mod export_format;
 pub(crate) mod import;
 pub(crate) mod inspect;
 mod losses;
-pub(crate) mod redactions;
 pub(crate) mod repeat;

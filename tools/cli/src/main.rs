@@ -32,7 +32,7 @@ use runtime::allocator::Allocator;
 use crate::base::failure::Failure;
 use crate::base::{arguments, output};
 use crate::client::{delete, list, redact, remote, run, tail};
-use crate::data::{archive, backup, deletions, export, import, inspect, redactions, repeat};
+use crate::data::{archive, backup, erased, export, import, inspect, repeat};
 use crate::launch::{demo, dev, doctor, init, serve};
 use crate::operate::{ops, status, token};
 use crate::settings::env_flag;
@@ -75,11 +75,11 @@ enum Command {
     /// Delete sessions and all their events.
     Delete(delete::Delete),
     /// Print the deleted sessions that a stopped node or a backup remembers, for `repeat`.
-    Deletions(deletions::Deletions),
+    Deletions(erased::Erased),
     /// Erase the content of some events of a session.
     Redact(redact::Redact),
     /// Print the redacted events of a stopped node or a backup, for `repeat`.
-    Redactions(redactions::Redactions),
+    Redactions(erased::Erased),
     /// Repeat saved deletions and redactions, as the operator and in all tenants.
     Repeat(repeat::Repeat),
     /// Show the state of the cluster: a line for each node, a verdict, and an exit status.
@@ -125,9 +125,9 @@ impl Command {
             Command::Tail(tail) => tail.run(),
             Command::List(list) => list.run(),
             Command::Delete(delete) => delete.run(),
-            Command::Deletions(deletions) => deletions.run(),
+            Command::Deletions(erased) => erased.deletions(),
             Command::Redact(redact) => redact.run(),
-            Command::Redactions(redactions) => redactions.run(),
+            Command::Redactions(erased) => erased.redactions(),
             Command::Repeat(repeat) => repeat.run(),
             Command::Status(status) => status.run(),
             Command::Ops(ops) => ops.run(),

@@ -190,10 +190,8 @@ fn agree(count: usize) -> Result<(), Failure> {
         let why = format!("{count} sessions would be deleted; confirm the deletion with --yes");
         return Err(Failure::new(Fatal::Configuration, why));
     }
-    let mut terminal = io::stderr();
     // Without an answer nothing is deleted.
-    let _ = write!(terminal, "Delete {count} sessions and all their events? [y/N] ");
-    let _ = terminal.flush();
+    let _ = write!(io::stderr(), "Delete {count} sessions and all their events? [y/N] ");
     let mut answer = String::new();
     let read = stdin.lock().read_line(&mut answer);
     if read.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {

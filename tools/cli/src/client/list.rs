@@ -55,9 +55,9 @@ pub(crate) struct List {
 }
 
 #[derive(Deserialize)]
-struct Page {
-    sessions: Vec<Box<RawValue>>,
-    next_cursor: Option<String>,
+pub(super) struct Page<R = Box<RawValue>> {
+    pub(super) sessions: Vec<R>,
+    pub(super) next_cursor: Option<String>,
     #[serde(default)]
     damaged: Vec<String>,
 }
@@ -177,6 +177,6 @@ impl Table {
     }
 }
 
-fn unclear(error: serde_json::Error) -> Failure {
+pub(super) fn unclear(error: serde_json::Error) -> Failure {
     Failure::failed(format!("cannot read the list: {error}"))
 }

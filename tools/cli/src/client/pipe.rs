@@ -13,8 +13,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::base::failure::Failure;
-use crate::client::remote::{Server, ServerReply, authorization};
-use crate::client::tail::{other, reach_server, read_response};
+use crate::client::remote::{Server, ServerReply, escape};
+use crate::client::tail::{read_response, send_head};
 
 pub(crate) use content::{Content, Format};
 
@@ -85,7 +85,10 @@ impl Pipe<'_> {
             if let Some(answer) = upload.wait(source)? {
                 return Ok(answer);
             }
-            let read = read_some(source, &mut part)?;
+            let read = match source.read(&mut part) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map_err(|error| Failure::failed(format!("cannot read: {error}")))?,
+            };
             if let Err(cause) = upload.add(&part[..read])? {
                 // What came before the error is stored.
                 if !upload.sent.is_empty() {
@@ -95,17 +98,6 @@ impl Pipe<'_> {
             }
             if read == 0 {
                 return upload.finish();
-            }
-        }
-    }
-}
-
-fn read_some(source: &mut impl Read, part: &mut [u8]) -> Result<usize, Failure> {
-    loop {
-        match source.read(part) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            read => {
-                return read.map_err(|error| Failure::failed(format!("cannot read: {error}")));
             }
         }
     }
@@ -180,27 +172,17 @@ impl Upload<'_> {
             self.sent.extend_from_slice(bytes);
         }
         self.sent_at = Instant::now();
-        let written = match &mut self.stream {
-            Some(stream) => write_chunk(stream, bytes),
-            None => Err(io::ErrorKind::NotConnected.into()),
-        };
-        match written {
-            Ok(()) => Ok(()),
-            // The server may have answered before it ended the connection.
-            Err(_) if self.stream.is_some() => Ok(()),
-            Err(_) => self.send_again(),
-        }
+        let Some(stream) = &mut self.stream else { return self.send_again() };
+        // The server may have answered before it ended the connection.
+        let _ = write_chunk(stream, bytes);
+        Ok(())
     }
 
     /// Begins anew with the first byte.
     fn send_again(&mut self) -> Result<(), Failure> {
         let mut pause = BACKOFF;
         for attempt in 1.. {
-            let sent = self.open().and_then(|mut stream| {
-                write_chunk(&mut stream, &self.sent)?;
-                Ok(stream)
-            });
-            match sent {
+            match self.open() {
                 Ok(stream) => {
                     self.stream = Some(stream);
                     return Ok(());
@@ -217,25 +199,15 @@ impl Upload<'_> {
 
     fn open(&self) -> io::Result<ClientStream> {
         let Pipe { server, target, kind, kind_default, .. } = self.pipe;
-        let host = server.authority().map_err(other)?;
-        let mut stream = reach_server(server)?;
         let kind = match kind {
-            Some(kind) => format!("&type={}", crate::client::remote::escape(kind)),
+            Some(kind) => format!("&type={}", escape(kind)),
             None if self.format() == Format::Sse => String::new(),
             None => format!("&type={kind_default}"),
         };
         let content = self.format().content_type();
-        let mut head = format!(
-            "POST {target}{kind} HTTP/1.1\r\nhost: {host}\r\ncontent-type: {content}\r\n\
-             connection: close\r\ntransfer-encoding: chunked\r\n"
-        )
-        .into_bytes();
-        if let Some(value) = authorization().map_err(other)? {
-            head.extend([b"authorization: ", value.as_bytes(), b"\r\n"].concat());
-        }
-        head.extend_from_slice(b"\r\n");
-        stream.write_all(&head)?;
-        stream.flush()?;
+        let headers = format!("content-type: {content}\r\ntransfer-encoding: chunked\r\n");
+        let mut stream = send_head(server, &format!("POST {target}{kind} HTTP/1.1\r\n{headers}"))?;
+        write_chunk(&mut stream, &self.sent)?;
         Ok(stream)
     }
 

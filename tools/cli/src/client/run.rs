@@ -75,7 +75,7 @@ impl Run {
         let stops = reply.as_ref().is_ok_and(ServerReply::says_stop);
         let refused = reply.and_then(ServerReply::success).err();
         if stops || refused.is_some() {
-            terminate(&child);
+            terminate(Pid::from_child(&child));
         }
         // Closes the pipe, since the rest of the output is discarded.
         drop(output);
@@ -145,17 +145,12 @@ fn end_with(child: &Child) -> Result<(), Failure> {
     let refused = |error| Failure::failed(format!("cannot handle signals: {error}"));
     let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(refused)?;
     let child = Pid::from_child(child);
-    let pass_on = move || {
-        for _ in signals.forever() {
-            // It may have ended by itself.
-            let _ = kill_process(child, Signal::TERM);
-        }
-    };
+    let pass_on = move || signals.forever().for_each(|_| terminate(child));
     let started = std::thread::Builder::new().name("signals".to_owned()).spawn(pass_on);
     started.map(drop).map_err(refused)
 }
 
-fn terminate(child: &Child) {
+fn terminate(child: Pid) {
     // It may have ended by itself.
-    let _ = kill_process(Pid::from_child(child), Signal::TERM);
+    let _ = kill_process(child, Signal::TERM);
 }

@@ -7,9 +7,10 @@
 mod stream;
 
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::thread;
 use std::time::Duration;
-use std::{io, thread};
 
 use clap::Args;
 use model::api::GapReason;
@@ -19,7 +20,6 @@ use net::ClientStream;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tungstenite::client::IntoClientRequest;
-use tungstenite::http::HeaderValue;
 use tungstenite::http::header::AUTHORIZATION;
 use tungstenite::{HandshakeError, Message, WebSocket};
 use ureq::http::uri::Authority;
@@ -163,9 +163,10 @@ impl Tail {
         let view = (self.view() + &self.life()).replacen('&', "?", 1);
         let session = escape(&self.session);
         let target = format!("/v1/sessions/{session}/runs/current/stream{view}");
-        let (authorization, mut last, mut wait) = (authorization()?, None, BACKOFF_MIN);
+        let mut last = None;
+        let mut wait = BACKOFF_MIN;
         loop {
-            let why = match open_stream(&self.server, &target, authorization.as_ref(), last) {
+            match open_stream(&self.server, &target, last) {
                 Ok(mut stream) => loop {
                     match stream.next() {
                         Ok(Some(block)) => {
@@ -174,8 +175,8 @@ impl Tail {
                                 (last, wait) = (block.id, BACKOFF_MIN);
                             }
                         }
-                        Ok(None) => break None,
-                        Err(error) => break Some(error.to_string()),
+                        Ok(None) => break,
+                        Err(error) => break self.report(&error.to_string()),
                     }
                 },
                 Err(Unopened::Refused(204, _)) => {
@@ -191,10 +192,7 @@ impl Tail {
                 Err(Unopened::Lost(error)) if last.is_none() => {
                     return Err(Failure::failed(format!("no stream from {host}: {error}")));
                 }
-                Err(Unopened::Lost(error)) => Some(error.to_string()),
-            };
-            if let Some(why) = why {
-                self.report(&why);
+                Err(Unopened::Lost(error)) => self.report(&error.to_string()),
             }
             back_off(&mut wait);
         }
@@ -283,14 +281,14 @@ impl Tail {
         let (host, session) = (self.server.authority()?, escape(&self.session));
 
         let target = format!("/v1/sessions/{session}/tail?cursor={cursor}{}", self.life());
-        let (view, authorization) = (self.view(), authorization()?);
+        let view = self.view();
         let opened = if view.is_empty() && !self.payload {
             let url = format!("ws://{host}{target}&batch_size={BATCH}");
-            open(&self.server, &url, authorization)
+            open(&self.server, &url)
         } else {
             let payload = if self.payload { "&view=payload" } else { "" };
             let target = format!("{target}{view}{payload}");
-            open_stream(&self.server, &target, authorization.as_ref(), None).map(Connection::Stream)
+            open_stream(&self.server, &target, None).map(Connection::Stream)
         };
         match opened {
             Ok(connection) => Ok(Ok(connection)),
@@ -317,12 +315,9 @@ struct Page<'a> {
 
 /// Connects and shakes hands, both within a time limit. In TLS that is still `ws` to the
 /// WebSocket's library.
-fn open(
-    server: &Server,
-    url: &str,
-    authorization: Option<HeaderValue>,
-) -> Result<Connection, Unopened> {
+fn open(server: &Server, url: &str) -> Result<Connection, Unopened> {
     let mut request = url.into_client_request().map_err(unopened)?;
+    let authorization = authorization().map_err(other)?;
     request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
     let stream = reach_server(server)?;
     let (socket, _) = tungstenite::client(request, stream).map_err(|error| match error {
@@ -349,12 +344,26 @@ fn unopened(error: tungstenite::Error) -> Unopened {
 fn open_stream(
     server: &Server,
     target: &str,
-    authorization: Option<&HeaderValue>,
     last: Option<u64>,
 ) -> Result<EventStream<ClientStream>, Unopened> {
-    let (host, stream) = (server.authority().map_err(other)?, reach_server(server)?);
-    let stream = EventStream::open(stream, host, target, authorization, last)?;
+    let last = last.map(|id| format!("last-event-id: {id}\r\n")).unwrap_or_default();
+    let head = format!("GET {target} HTTP/1.1\r\naccept: text/event-stream\r\n{last}");
+    let stream = EventStream::read_head(send_head(server, &head)?)?;
     stream.socket().set_read_timeout(Some(SILENCE))?;
+    Ok(stream)
+}
+
+/// Begins a request on a new connection. `start` has the request line and the caller's headers.
+pub(crate) fn send_head(server: &Server, start: &str) -> io::Result<ClientStream> {
+    let host = server.authority().map_err(other)?;
+    let mut head = format!("{start}host: {host}\r\nconnection: close\r\n").into_bytes();
+    if let Some(value) = authorization().map_err(other)? {
+        head.extend([b"authorization: ", value.as_bytes(), b"\r\n"].concat());
+    }
+    head.extend_from_slice(b"\r\n");
+    let mut stream = reach_server(server)?;
+    stream.write_all(&head)?;
+    stream.flush()?;
     Ok(stream)
 }
 
@@ -364,12 +373,12 @@ fn back_off(wait: &mut Duration) {
 }
 
 /// A failure within a connection.
-pub(crate) fn other(failure: Failure) -> io::Error {
+fn other(failure: Failure) -> io::Error {
     io::Error::other(failure.to_string())
 }
 
 /// Connects to the server that a command names, through the proxy if there is one.
-pub(crate) fn reach_server(server: &Server) -> io::Result<ClientStream> {
+fn reach_server(server: &Server) -> io::Result<ClientStream> {
     let address: Authority =
         server.authority().map_err(other)?.parse().map_err(io::Error::other)?;
     let (proxy, tls) = (server.proxy().map_err(other)?, server.tls().map_err(other)?);

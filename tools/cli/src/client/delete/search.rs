@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::error::Fatal;
 use model::fence::Creators;
+use model::limits::LIST_LIMIT_MAX;
 use serde::Deserialize;
 use serde_json::Number;
 use serde_json::value::RawValue;
@@ -11,23 +12,15 @@ use serde_json::value::RawValue;
 use super::Target;
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::client::list::Owner;
+use crate::client::list::{Owner, Page, unclear};
 use crate::client::remote::{Client, Server, escape};
 
-/// Sessions in one page of a list.
-const PAGE: u32 = 1_000;
 /// Integers up to this one have a floating-point form of their own.
 const EXACT_MAX: f64 = 9_007_199_254_740_991.0;
 
 pub(super) struct Search<'a> {
     pub(super) client: &'a Client,
     pub(super) server: &'a Server,
-}
-
-#[derive(Deserialize)]
-struct Page {
-    sessions: Vec<Row>,
-    next_cursor: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -119,10 +112,9 @@ impl Search<'_> {
         let list = self.server.v1(&["sessions"])?;
         let (mut rows, mut cursor) = (Vec::new(), String::new());
         loop {
-            let url = format!("{list}?archived=all&limit={PAGE}{filters}{cursor}");
+            let url = format!("{list}?archived=all&limit={LIST_LIMIT_MAX}{filters}{cursor}");
             let page = self.client.get(&url)?.success()?;
-            let page: Page = serde_json::from_str(&page)
-                .map_err(|error| Failure::failed(format!("cannot read the list: {error}")))?;
+            let page: Page<Row> = serde_json::from_str(&page).map_err(unclear)?;
             rows.extend(page.sessions.into_iter().filter(&keeps));
             match page.next_cursor {
                 Some(next) => cursor = format!("&cursor={}", escape(&next)),

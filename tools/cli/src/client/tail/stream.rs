@@ -1,10 +1,9 @@
 //! Server-sent events, as a command reads them: with a time limit for each read, which HTTP's usual
 //! clients lack.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read};
 
 use net::ClientStream;
-use tungstenite::http::HeaderValue;
 
 use crate::client::remote::ServerReply;
 
@@ -38,31 +37,6 @@ impl From<io::Error> for Unopened {
 }
 
 impl EventStream<ClientStream> {
-    /// Asks a server for one.
-    ///
-    /// # Errors
-    /// Why there is none.
-    pub(crate) fn open(
-        mut stream: ClientStream,
-        host: &str,
-        target: &str,
-        authorization: Option<&HeaderValue>,
-        last_id: Option<u64>,
-    ) -> Result<EventStream<ClientStream>, Unopened> {
-        let mut request = format!("GET {target} HTTP/1.1\r\nhost: {host}\r\n").into_bytes();
-        request.extend_from_slice(b"accept: text/event-stream\r\nconnection: close\r\n");
-        if let Some(value) = authorization {
-            request.extend([b"authorization: ", value.as_bytes(), b"\r\n"].concat());
-        }
-        if let Some(id) = last_id {
-            request.extend_from_slice(format!("last-event-id: {id}\r\n").as_bytes());
-        }
-        request.extend_from_slice(b"\r\n");
-        stream.write_all(&request)?;
-        stream.flush()?;
-        EventStream::read_head(stream)
-    }
-
     pub(crate) fn socket(&self) -> &std::net::TcpStream {
         self.0.get_ref().stream.get_ref().socket()
     }

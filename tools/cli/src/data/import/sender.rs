@@ -158,21 +158,20 @@ impl<'a> Sender<'a> {
         if self.skips_expired(session, part.expires_at) {
             return Ok(());
         }
-        let life = MarkedLife {
+        let life = Life { session: session.clone(), created_at };
+        let marked = MarkedLife {
             session: session.as_str().to_owned(),
             created_at: created_at.0,
             generation,
         };
-        if self.marks.has(self.target, &life)? {
+        if self.marks.has(self.target, &marked)? {
             if !self.target.takes_deleted {
                 self.count_over();
                 return Ok(());
             }
-            let life = Life { session: session.clone(), created_at };
             self.current.generation = self.marks.next_generation(&life)?;
         }
         self.current.is_left_out = false;
-        let life = Life { session: session.clone(), created_at };
         self.current.redactions = self.marks.redactions(self.target, &life)?;
         if part.restored.part.next() <= part.unchanged_seq.0 {
             let found = self.target.find(session, created_at)?;

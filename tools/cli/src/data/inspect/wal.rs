@@ -44,14 +44,11 @@ impl Wal {
         let files = Files::open(&self.place)?;
         let mut verdict = Ok(());
         for shard in files.shards(self.shard)? {
-            let outcome = self.show(&shard);
-            if verdict.is_err() {
+            match self.show(&shard) {
+                outcome if verdict.is_ok() => verdict = outcome,
                 // The first failure is returned; the others are printed here.
-                if let Err(failure) = outcome {
-                    output::report(&failure);
-                }
-            } else {
-                verdict = outcome;
+                Err(failure) => output::report(&failure),
+                Ok(()) => {}
             }
         }
         verdict
