@@ -31,7 +31,7 @@ pub use status::resources::Resources;
 pub use status::start_progress::{StartProgress, StartStep};
 pub use status::stop::Stopper;
 pub use storage::archive::Archive;
-pub use storage::data_dir::{DataDir, DataDirError, Wanted, random_id};
+pub use storage::data_dir::{DataDir, Wanted, random_id};
 pub use storage::manifest::{FOUNDERS_MAX, Founding, Manifest};
 pub use storage::settings_file::{SettingsFile, kept_intent};
 

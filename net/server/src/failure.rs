@@ -71,12 +71,6 @@ impl From<model::config::Problem> for Failure {
     }
 }
 
-impl From<node::DataDirError> for Failure {
-    fn from(error: node::DataDirError) -> Failure {
-        Failure::new(error.fatal(), error)
-    }
-}
-
 impl From<node::storage::open::OpenError> for Failure {
     fn from(error: node::storage::open::OpenError) -> Failure {
         Failure::new(error.fatal, error.text)

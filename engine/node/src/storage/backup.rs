@@ -41,9 +41,7 @@ const TRIES: u32 = 5;
 /// If there is no data directory, if `to` is not empty, or if files cannot be read, decoded or
 /// written.
 pub fn copy(from: &Path, to: &Path) -> Result<Checked, OpenError> {
-    let manifest = data_dir::read_manifest(from)
-        .and_then(|manifest| manifest.ok_or_else(|| data_dir::no_manifest(from)))
-        .map_err(|error| OpenError::new(error.fatal(), error.to_string()))?;
+    let manifest = data_dir::read_manifest(from)?.ok_or_else(|| data_dir::no_manifest(from))?;
     make_empty(to)?;
     let copy = OfflineDir::unlocked(to, manifest.clone());
     let mut all = Checked::default();

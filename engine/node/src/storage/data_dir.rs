@@ -13,7 +13,6 @@
 //! directory without a manifest is either empty, left by an interrupted start, or the remains of
 //! data that must not be overwritten.
 
-use std::fmt;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -69,28 +68,6 @@ pub struct Wanted {
     pub shards_default: u32,
 }
 
-/// Why a data directory cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DataDirError {
-    end: Fatal,
-    message: String,
-}
-
-impl DataDirError {
-    /// The exit status of the process.
-    pub fn fatal(&self) -> Fatal {
-        self.end
-    }
-}
-
-impl fmt::Display for DataDirError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for DataDirError {}
-
 impl DataDir {
     /// Draws a random number that identifies this process among all processes of the node.
     ///
@@ -109,7 +86,7 @@ impl DataDir {
         path: &Path,
         node: &NodeName,
         wanted: Wanted,
-    ) -> Result<Option<Manifest>, DataDirError> {
+    ) -> Result<Option<Manifest>, OpenError> {
         let Some(mut manifest) = read_manifest(path)? else {
             if path.exists() {
                 nothing_is_there(path)?;
@@ -133,7 +110,7 @@ impl DataDir {
     /// # Errors
     /// If another process holds the lock, if the directory has other counts or belongs to another
     /// node, if it cannot be decoded, or if the operating system refuses.
-    pub fn open(path: &Path, node: &NodeName, wanted: Wanted) -> Result<DataDir, DataDirError> {
+    pub fn open(path: &Path, node: &NodeName, wanted: Wanted) -> Result<DataDir, OpenError> {
         make_dirs(path).map_err(|error| refused("make", path, &error))?;
         let lock = lock(path)?;
         let manifest = match DataDir::examine(path, node, wanted)? {
@@ -186,7 +163,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If the operating system refuses; the directory may then be either.
-    pub fn make_original(&mut self) -> Result<(), DataDirError> {
+    pub fn make_original(&mut self) -> Result<(), OpenError> {
         provenance::make_original(&self.path)
             .map_err(|error| refused("write to", &self.path, &error))?;
         self.provenance = Provenance::Original;
@@ -214,7 +191,7 @@ impl DataDir {
     ///
     /// # Panics
     /// If the manifest is not a successor of this directory's.
-    pub fn succeed(&mut self, successor: Manifest) -> Result<(), DataDirError> {
+    pub fn succeed(&mut self, successor: Manifest) -> Result<(), OpenError> {
         let Manifest { incarnation, made_at, .. } = self.manifest;
         assert!(successor.incarnation != incarnation && made_at < successor.made_at, "a successor");
         write_manifest(&self.path, &successor)
@@ -232,7 +209,7 @@ impl DataDir {
     ///
     /// # Panics
     /// If it is part of a cluster already.
-    pub fn join(&mut self, founding: Founding) -> Result<(), DataDirError> {
+    pub fn join(&mut self, founding: Founding) -> Result<(), OpenError> {
         assert!(self.manifest.founding.is_none(), "a directory joins once");
         let (groups, shards) = (founding.groups, self.manifest.placement.shards());
         if groups < shards {
@@ -242,7 +219,7 @@ impl DataDir {
                 self.path.display(),
                 NUM_GROUPS.name
             );
-            return Err(DataDirError { end: Fatal::Configuration, message });
+            return Err(OpenError::new(Fatal::Configuration, message));
         }
         let placement = Placement::new(groups, shards);
         let joined = Manifest { founding: Some(founding), placement, ..self.manifest.clone() };
@@ -258,7 +235,7 @@ impl DataDir {
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
-pub fn read_manifest(path: &Path) -> Result<Option<Manifest>, DataDirError> {
+pub fn read_manifest(path: &Path) -> Result<Option<Manifest>, OpenError> {
     let file = path.join(MANIFEST);
     let mut text = String::new();
     let read = File::open(&file).and_then(|f| f.take(MANIFEST_BYTES_MAX).read_to_string(&mut text));
@@ -268,12 +245,12 @@ pub fn read_manifest(path: &Path) -> Result<Option<Manifest>, DataDirError> {
         Err(error) if error.kind() == ErrorKind::InvalidData => text.clear(),
         Err(error) => return Err(refused("read", &file, &error)),
     }
-    Manifest::decode(&text).map(Some).map_err(|error| DataDirError {
-        end: match error {
+    Manifest::decode(&text).map(Some).map_err(|error| {
+        let fatal = match error {
             ManifestError::Version(_) => Fatal::Configuration,
             ManifestError::Damaged(_) => Fatal::Corruption,
-        },
-        message: format!("{} cannot be used: {error}", file.display()),
+        };
+        OpenError::new(fatal, format!("{} cannot be used: {error}", file.display()))
     })
 }
 
@@ -296,7 +273,7 @@ pub(crate) fn make_dirs(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn lock(path: &Path) -> Result<File, DataDirError> {
+fn lock(path: &Path) -> Result<File, OpenError> {
     let place = path.join(LOCK);
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false).mode(0o600);
@@ -311,7 +288,7 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
 }
 
 /// Locks the open lock file of a directory.
-fn hold(path: &Path, file: &mut File) -> Result<(), DataDirError> {
+fn hold(path: &Path, file: &mut File) -> Result<(), OpenError> {
     match flock(&*file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(()),
         Err(Errno::WOULDBLOCK) => {
@@ -320,7 +297,7 @@ fn hold(path: &Path, file: &mut File) -> Result<(), DataDirError> {
             let _ = file.take(32).read_to_string(&mut holder);
             let holder = if holder.is_empty() { "unknown" } else { holder.trim_end() };
             let message = format!("{} is in use by process {holder}", path.display());
-            Err(DataDirError { end: Fatal::DataDirectoryInUse, message })
+            Err(OpenError::new(Fatal::DataDirectoryInUse, message))
         }
         Err(error) => Err(refused("lock", &path.join(LOCK), &error.into())),
     }
@@ -330,7 +307,7 @@ fn hold(path: &Path, file: &mut File) -> Result<(), DataDirError> {
 ///
 /// # Errors
 /// If another process holds the lock, or the operating system refuses.
-pub(crate) fn hold_existing(path: &Path) -> Result<Option<File>, DataDirError> {
+pub(crate) fn hold_existing(path: &Path) -> Result<Option<File>, OpenError> {
     let place = path.join(LOCK);
     match File::open(&place) {
         Ok(mut file) => hold(path, &mut file).map(|()| Some(file)),
@@ -340,14 +317,14 @@ pub(crate) fn hold_existing(path: &Path) -> Result<Option<File>, DataDirError> {
 }
 
 /// The error for a directory without a manifest.
-pub(crate) fn no_manifest(path: &Path) -> DataDirError {
+pub(crate) fn no_manifest(path: &Path) -> OpenError {
     let message = format!("{} is no data directory: no manifest", path.display());
-    DataDirError { end: Fatal::Failed, message }
+    OpenError::new(Fatal::Failed, message)
 }
 
 /// Compares the counts. They determine where every session is stored, so the configuration cannot
 /// change them.
-fn compare(path: &Path, manifest: &Manifest, wanted: Wanted) -> Result<(), DataDirError> {
+fn compare(path: &Path, manifest: &Manifest, wanted: Wanted) -> Result<(), OpenError> {
     let have = manifest.placement;
     let groups_fit = fits(wanted.groups, have.groups());
     let counts = [
@@ -359,7 +336,7 @@ fn compare(path: &Path, manifest: &Manifest, wanted: Wanted) -> Result<(), DataD
             let path = path.display();
             let message =
                 format!("{path} was made with {have} {what}, not {wanted}; set {name}={have}");
-            return Err(DataDirError { end: Fatal::Configuration, message });
+            return Err(OpenError::new(Fatal::Configuration, message));
         }
     }
     Ok(())
@@ -367,16 +344,16 @@ fn compare(path: &Path, manifest: &Manifest, wanted: Wanted) -> Result<(), DataD
 
 /// Checks the node's name. Under another name the directory would be another member, which is not
 /// bound by the votes and acknowledgements of this one.
-fn belongs(path: &Path, manifest: &Manifest, node: &NodeName) -> Result<(), DataDirError> {
+fn belongs(path: &Path, manifest: &Manifest, node: &NodeName) -> Result<(), OpenError> {
     if manifest.node == *node {
         return Ok(());
     }
     let (path, owner, name) = (path.display(), &manifest.node, NODE_NAME.name);
     let message = format!("{path} belongs to node {owner}, not {node}; set {name}={owner}");
-    Err(DataDirError { end: Fatal::Configuration, message })
+    Err(OpenError::new(Fatal::Configuration, message))
 }
 
-fn all_shards_exist(path: &Path, manifest: &Manifest) -> Result<(), DataDirError> {
+fn all_shards_exist(path: &Path, manifest: &Manifest) -> Result<(), OpenError> {
     let missing = (0..manifest.placement.shards())
         .map(|shard| ShardDir::new(path, ShardId(shard)))
         .find(|dir| !dir.log().is_dir());
@@ -390,7 +367,7 @@ fn all_shards_exist(path: &Path, manifest: &Manifest) -> Result<(), DataDirError
 }
 
 /// Checks that there is no data. Without a manifest, data could only be overwritten by a new start.
-fn nothing_is_there(path: &Path) -> Result<(), DataDirError> {
+fn nothing_is_there(path: &Path) -> Result<(), OpenError> {
     let entries = fs::read_dir(path).map_err(|error| refused("read", path, &error))?;
     for entry in entries {
         let entry = entry.map_err(|error| refused("read", path, &error))?;
@@ -406,7 +383,7 @@ fn nothing_is_there(path: &Path) -> Result<(), DataDirError> {
                 path.display(),
                 name.display()
             );
-            return Err(DataDirError { end: Fatal::Configuration, message });
+            return Err(OpenError::new(Fatal::Configuration, message));
         }
         let empty = holds_no_file(&entry.path());
         if !empty.map_err(|error| refused("read", &entry.path(), &error))? {
@@ -481,11 +458,11 @@ pub fn random_id() -> io::Result<u64> {
     }
 }
 
-fn refused(operation: &str, path: &Path, error: &io::Error) -> DataDirError {
+fn refused(operation: &str, path: &Path, error: &io::Error) -> OpenError {
     let message = format!("cannot {operation} {}: {error}", path.display());
-    DataDirError { end: Fatal::Failed, message }
+    OpenError::new(Fatal::Failed, message)
 }
 
-fn corrupt(message: String) -> DataDirError {
-    DataDirError { end: Fatal::Corruption, message }
+fn corrupt(message: String) -> OpenError {
+    OpenError::new(Fatal::Corruption, message)
 }

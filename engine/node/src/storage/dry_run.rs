@@ -17,7 +17,7 @@ use crate::storage::open::{OpenError, failed, list, read_only};
 
 /// Whether a process holds the lock of a data directory.
 pub fn is_in_use(data_dir: &Path) -> bool {
-    hold_existing(data_dir).is_err_and(|error| error.fatal() == Fatal::DataDirectoryInUse)
+    hold_existing(data_dir).is_err_and(|error| error.fatal == Fatal::DataDirectoryInUse)
 }
 
 /// The user who created the data, if root is checking for that user.

@@ -19,7 +19,7 @@ use shard::shard::Options;
 use shard::{Loss, NodeId, chunk, offline};
 
 use crate::status::start_progress::StartProgress;
-use crate::storage::data_dir::{self, DataDirError};
+use crate::storage::data_dir;
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::manifest::Manifest;
 use crate::storage::open::{DiskFiles, OpenError, corrupt, failed, list};
@@ -39,7 +39,7 @@ impl OfflineDir {
     ///
     /// # Errors
     /// If it is not a data directory, if a server is running on it, or if it cannot be read.
-    pub fn open(path: &Path) -> Result<OfflineDir, DataDirError> {
+    pub fn open(path: &Path) -> Result<OfflineDir, OpenError> {
         let lock = data_dir::hold_existing(path)?;
         let manifest = data_dir::read_manifest(path)?;
         let manifest = manifest.ok_or_else(|| data_dir::no_manifest(path))?;

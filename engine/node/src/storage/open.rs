@@ -29,8 +29,8 @@ use crate::storage::layout::{self, ShardDir};
 use crate::storage::log_end;
 use crate::storage::manifest::Manifest;
 
-/// Why a shard cannot be opened.
-#[derive(Debug)]
+/// Why a data directory or one of its shards cannot be used.
+#[derive(Debug, PartialEq, Eq)]
 pub struct OpenError {
     /// The exit status.
     pub fatal: Fatal,

@@ -9,16 +9,17 @@ use model::ids::{Placement, ShardId};
 
 use super::TempDir;
 use crate::storage::data_dir::provenance::Provenance;
-use crate::storage::data_dir::{DataDir, DataDirError, Wanted, read_manifest};
+use crate::storage::data_dir::{DataDir, Wanted, read_manifest};
 use crate::storage::layout::ShardDir;
 use crate::storage::manifest::{Founding, Manifest};
+use crate::storage::open::OpenError;
 
 /// A path two levels deep where nothing exists yet.
 fn data(temporary: &TempDir) -> PathBuf {
     temporary.path().join("a/b")
 }
 
-fn open(path: &Path, wanted: Wanted) -> Result<DataDir, DataDirError> {
+fn open(path: &Path, wanted: Wanted) -> Result<DataDir, OpenError> {
     DataDir::open(path, &node("a"), wanted)
 }
 
@@ -34,7 +35,7 @@ const ANY: Wanted =
 #[track_caller]
 fn refuses(path: &Path, wanted: Wanted, end: Fatal, words: &str) {
     let error = open(path, wanted).expect_err("it is refused");
-    assert_eq!(error.fatal(), end, "{error}");
+    assert_eq!(error.fatal, end, "{error}");
     assert!(error.to_string().contains(words), "{error} lacks {words:?}");
     assert!(!error.to_string().contains('\n'), "one line");
 }
@@ -197,7 +198,7 @@ fn stays_with_its_node() {
     let path = data(&temporary);
     let made = open(&path, ANY).unwrap().manifest().clone();
     let error = DataDir::open(&path, &node("b"), ANY).expect_err("another node's");
-    assert_eq!(error.fatal(), Fatal::Configuration);
+    assert_eq!(error.fatal, Fatal::Configuration);
     let words = "belongs to node a, not b; set NODE_NAME=a";
     assert!(error.to_string().ends_with(words), "{error}");
     assert_eq!(*open(&path, ANY).unwrap().manifest(), made);

@@ -15,7 +15,7 @@ use shard::effect::FileName;
 use shard::recovery;
 
 use super::provenance::{self, Provenance};
-use super::{DataDir, DataDirError, LOCK, random_id, refused, write_manifest};
+use super::{DataDir, LOCK, random_id, refused, write_manifest};
 use crate::StartProgress;
 use crate::storage::layout::{self, RESERVE, ShardDir};
 use crate::storage::open::{self, DiskFiles, OpenError};
@@ -57,7 +57,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If the operating system refuses.
-    pub fn discard_shards(&mut self) -> Result<(), DataDirError> {
+    pub fn discard_shards(&mut self) -> Result<(), OpenError> {
         let path = self.path.clone();
         let failed = |error| refused("remove the damaged files of", &path, &error);
         let successor = self.draw_successor().map_err(failed)?;
@@ -80,7 +80,7 @@ impl DataDir {
 
     /// # Errors
     /// If the operating system refuses.
-    pub fn forget_replacement(&self) -> Result<(), DataDirError> {
+    pub fn forget_replacement(&self) -> Result<(), OpenError> {
         let path = self.path.join(REPLACED);
         let removed = if self.was_replaced() { fs::remove_file(&path) } else { Ok(()) };
         removed.map_err(|error| refused("remove", &path, &error))
