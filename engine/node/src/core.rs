@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
+use metrics::{Histogram, histogram};
 use model::ids::ShardId;
+use model::metric::Metric;
 use runtime::watchdog::Heartbeat;
 use runtime::{LogWriter, reactor, rt};
 use shard::shard::Shard;
@@ -19,7 +21,6 @@ use crate::routing::hub::{Homes, Hub};
 use crate::routing::mesh::{self, Ends};
 use crate::routing::peers::Heard;
 use crate::settings::{ListenerTask, Settings};
-use crate::status::meters::CoreMeters;
 use crate::status::stop::Stopper;
 use crate::storage::archive::NoArchive;
 use crate::storage::disk::{FileClient, ShardDisk};
@@ -127,7 +128,7 @@ impl Plan {
             hub: Rc::clone(&hub),
             stopper: stopper.clone(),
             beat_idle,
-            meters: CoreMeters::new(core),
+            stalls: histogram!(Metric::TurnStall.name(), "core" => core.to_string()),
             revision: Cell::new(0),
         };
         rt::spawn_local(watch.run(heartbeat));
@@ -154,7 +155,8 @@ struct Watch {
     hub: Rc<Hub>,
     stopper: Stopper,
     beat_idle: Duration,
-    meters: CoreMeters,
+    /// The delays of heartbeats, caused by a long task or another program.
+    stalls: Histogram,
     /// Revision of the operators' targets that the shards got last.
     revision: Cell<u64>,
 }
@@ -173,7 +175,7 @@ impl Watch {
     /// One heartbeat. It also checks everything that is due or waiting, in case a wake-up was lost
     /// anywhere. Returns the time until the next beat.
     fn beat(&self, late: Duration) -> Duration {
-        self.meters.beat(late);
+        self.stalls.record(late);
         self.stopper.note_heartbeat(self.core);
         let now = Instant::now();
         let stopping = self.stopper.stopping();

@@ -120,7 +120,7 @@ impl Opener<'_> {
         let Opener { threads, config, progress, .. } = self;
         let manifest = data_dir.manifest();
         let shards = manifest.placement.shards();
-        let life = DataDir::draw_life().map_err(|error| {
+        let life = node::random_id().map_err(|error| {
             OpenError::new(Fatal::Failed, format!("no random numbers: {error}"))
         })?;
         let hot_bytes_max = config.event_store_bytes / u64::from(shards);

@@ -159,23 +159,6 @@ impl LogMeters {
     }
 }
 
-/// Measures the delay of a core's heartbeat, caused by a long task or another program.
-#[derive(Debug)]
-pub(crate) struct CoreMeters {
-    late: Histogram,
-}
-
-impl CoreMeters {
-    pub(crate) fn new(core: usize) -> CoreMeters {
-        CoreMeters { late: histogram!(Metric::TurnStall.name(), "core" => core.to_string()) }
-    }
-
-    /// Records the delay of a heartbeat.
-    pub(crate) fn beat(&self, late: Duration) {
-        self.late.record(late);
-    }
-}
-
 /// Counts what a core's queues refuse.
 #[derive(Debug)]
 pub(crate) struct QueueMeters {

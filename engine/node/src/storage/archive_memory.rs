@@ -1,7 +1,7 @@
 //! The file in which a node keeps what it knows of its archive. The archiver defines the content.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
 use crate::storage::layout;
@@ -27,12 +27,7 @@ pub fn read(data_dir: &Path) -> io::Result<Option<Vec<u8>>> {
 /// # Errors
 /// If the operating system refuses; the old content is kept then.
 pub fn write(data_dir: &Path, content: &str) -> io::Result<()> {
-    let temporary = data_dir.join(FILE_TEMPORARY);
-    let mut file = layout::create(&temporary)?;
-    file.write_all(content.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, data_dir.join(FILE))?;
-    layout::sync_dir(data_dir)
+    layout::replace(&data_dir.join(FILE), &data_dir.join(FILE_TEMPORARY), content.as_bytes())
 }
 
 /// Copies the file, so that a backup knows its archive. An unreadable file must not stop a backup.

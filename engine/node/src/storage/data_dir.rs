@@ -69,14 +69,6 @@ pub struct Wanted {
 }
 
 impl DataDir {
-    /// Draws a random number that identifies this process among all processes of the node.
-    ///
-    /// # Errors
-    /// If the operating system has no random numbers.
-    pub fn draw_life() -> io::Result<u64> {
-        random_id()
-    }
-
     /// Checks whether [`DataDir::open`] would accept a directory, except for its lock: another
     /// process may hold it. Changes nothing. Returns `None` if there is no data directory yet.
     ///
@@ -431,11 +423,7 @@ fn make(path: &Path, node: &NodeName, wanted: Wanted) -> io::Result<Manifest> {
 /// Replaces the manifest, durably and atomically.
 pub(crate) fn write_manifest(path: &Path, manifest: &Manifest) -> io::Result<()> {
     let temporary = path.join(MANIFEST_TEMPORARY);
-    let mut file = layout::create(&temporary)?;
-    file.write_all(manifest.encode().as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path.join(MANIFEST))?;
-    layout::sync_dir(path)
+    layout::replace(&path.join(MANIFEST), &temporary, manifest.encode().as_bytes())
 }
 
 /// The wall clock in microseconds. A time before 1970 is read as 1970.

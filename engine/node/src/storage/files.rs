@@ -239,20 +239,10 @@ fn spawn(
                     let _ = (&*back.bell).write(&[1]);
                 }
                 Ok(None) => {}
-                Err(failure) => {
-                    let Failure { operation, error } = failure;
-                    fatal(Fatal::LogWrite, &format!("{operation}: {error}"))
-                }
+                Err(error) => fatal(Fatal::LogWrite, &error.to_string()),
             }
         }
     })
-}
-
-/// An error that ends the process.
-#[derive(Debug)]
-pub(crate) struct Failure {
-    pub(crate) operation: String,
-    pub(crate) error: io::Error,
 }
 
 /// The state of one thread, with the files that it keeps open between jobs.
@@ -286,15 +276,14 @@ impl FileWorker {
     ///
     /// # Errors
     /// Any error except lack of space and a failed read, which the completion reports.
-    pub(crate) fn run(&mut self, job: Job) -> Result<Option<Done>, Failure> {
+    pub(crate) fn run(&mut self, job: Job) -> io::Result<Option<Done>> {
         let Job { shard, dir, work } = job;
         if let Work::Barrier(share) = work {
             let done = Done { shard, completion: Completion::RemovalsDone, segment: None };
             return Ok(Arc::into_inner(share).map(|()| done));
         }
         let (verb, path) = work.described(&dir);
-        let failed =
-            |error| Failure { operation: format!("cannot {verb} {}", path.display()), error };
+        let failed = |error| io::Error::other(format!("cannot {verb} {}: {error}", path.display()));
         let answered = work.is_answered();
         let mut segment = None;
         let mut prepared = |number, made: Option<OpenSegment>| {

@@ -14,7 +14,7 @@
 //! ```
 
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -156,6 +156,15 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
 /// The same, but fails if the file exists.
 pub(super) fn create_new(path: &Path) -> io::Result<File> {
     private().create_new(true).open(path)
+}
+
+/// Replaces a file's content, durably and atomically.
+pub(super) fn replace(path: &Path, temporary: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = create(temporary)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(temporary, path)?;
+    path.parent().map_or(Ok(()), sync_dir)
 }
 
 fn private() -> OpenOptions {

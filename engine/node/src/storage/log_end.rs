@@ -1,7 +1,7 @@
 //! The file with the [end] of a shard's log. It lies outside the shard's
 //! directory, so it also notices a directory that was emptied or replaced by an older one.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::FileExt;
 
@@ -64,10 +64,5 @@ pub fn copy(from: &ShardDir, to: &ShardDir) -> io::Result<()> {
 }
 
 fn create(dir: &ShardDir, block: &[u8]) -> io::Result<()> {
-    let (temporary, path) = (dir.log_end_temporary(), dir.log_end());
-    let file = layout::create(&temporary)?;
-    file.write_all_at(block, 0)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    path.parent().map_or(Ok(()), layout::sync_dir)
+    layout::replace(dir.log_end(), &dir.log_end_temporary(), block)
 }

@@ -8,8 +8,8 @@
 //! crc32 1b2c3d4e
 //! ```
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -118,12 +118,7 @@ pub(crate) fn copies(dir: &Path) -> [Result<Intent, String>; 2] {
 fn write(data_dir: &Path, name: &str, intent: &Intent) -> io::Result<()> {
     let mut text = format!("{TITLE}{}\n", intent.encode());
     text.push_str(&format!("crc32 {:08x}\n", crc32fast::hash(text.as_bytes())));
-    let temporary = data_dir.join(FILE_TEMPORARY);
-    let mut file = layout::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, data_dir.join(name))?;
-    layout::sync_dir(data_dir)
+    layout::replace(&data_dir.join(name), &data_dir.join(FILE_TEMPORARY), text.as_bytes())
 }
 
 /// Reads the copy; without one, there are no commands.

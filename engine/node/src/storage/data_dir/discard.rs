@@ -17,6 +17,7 @@ use shard::recovery;
 use super::provenance::{self, Provenance};
 use super::{DataDir, LOCK, random_id, refused, write_manifest};
 use crate::StartProgress;
+use crate::storage::files::remove;
 use crate::storage::layout::{self, RESERVE, ShardDir};
 use crate::storage::open::{self, DiskFiles, OpenError};
 
@@ -99,10 +100,7 @@ fn make_room(dir: &ShardDir) -> io::Result<()> {
 fn empty(dir: &ShardDir) -> io::Result<()> {
     remove_matching(dir.log(), |name| layout::parse_segment(name).is_some())?;
     remove_matching(dir.path(), |name| layout::parse_file(name).is_some())?;
-    match fs::remove_file(dir.log_end()) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+    remove(dir.log_end())
 }
 
 fn remove_matching(dir: &Path, matches: impl Fn(&str) -> bool) -> io::Result<()> {

@@ -22,6 +22,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use crate::status::node_status::Readiness;
 use crate::status::stop::Stopper;
+use crate::storage::files::remove;
 use crate::storage::layout;
 
 /// The file that marks a backup.
@@ -124,10 +125,7 @@ pub(crate) fn make_original(path: &Path) -> io::Result<()> {
     file.write_all(place.encode().as_bytes())?;
     file.sync_all()?;
     fs::rename(&temporary, path.join(ORIGIN))?;
-    match fs::remove_file(path.join(BACKUP)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
+    remove(&path.join(BACKUP))?;
     layout::sync_dir(path)
 }
 
