@@ -171,7 +171,7 @@ impl Scrub {
     fn end_circle(&mut self, parts: &mut Parts, now: Now) {
         let circle = std::mem::replace(&mut self.circle, Circle::new(Walk::all()));
         if let Some((number, checkpoint)) = self.verifying.take() {
-            assert!(parts.files.has_passed(checkpoint), "another node will discard its copy");
+            assert!(parts.files.has_passed(checkpoint), "a verification follows its checkpoint");
             parts.files.damage.verified = if circle.has_omissions { 0 } else { number };
             self.repeat_at = now.monotonic + REPEAT_MICROS;
         }
