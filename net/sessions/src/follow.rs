@@ -215,7 +215,7 @@ impl<S: Source> Follower<S> {
     }
 
     /// Keeps the events that the view shows; `None` if there are none.
-    #[inline]
+    #[inline(always)]
     fn keep(&mut self, (shown, hidden_bytes): (Vec<Event>, u64)) -> Option<Next> {
         self.credit(hidden_bytes);
         let shows_any = !shown.is_empty();

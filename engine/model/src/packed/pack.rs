@@ -144,13 +144,14 @@ impl Pack {
 pub struct Expansion {
     pack: Pack,
     sections: Vec<Section>,
+    was_compressed: bool,
 }
 
 impl Expansion {
     /// # Errors
     /// The pack is malformed, or would unpack beyond its bounds.
     pub fn new(pack: Pack) -> Result<Expansion, Damage> {
-        Ok(Expansion { sections: pack.sections()?, pack })
+        Ok(Expansion { sections: pack.sections()?, pack, was_compressed: false })
     }
 
     /// Bytes that the next step decompresses.
@@ -158,19 +159,19 @@ impl Expansion {
         self.sections.iter().find_map(|section| section.expanded_bytes).unwrap_or(0)
     }
 
-    /// Decompresses the next section. The last step returns the pack, which is not checked.
+    /// Decompresses the next section. A further step returns the pack, which is not checked.
     ///
     /// # Errors
     /// The section is malformed.
     pub fn step(&mut self, decompressor: &mut Decompressor) -> Result<Option<Pack>, Damage> {
-        let Expansion { pack, sections } = self;
-        let mut compressed = sections.iter_mut().filter(|it| it.expanded_bytes.is_some());
-        if let Some(section) = compressed.next() {
+        let Expansion { pack, sections, was_compressed } = self;
+        if let Some(section) = sections.iter_mut().find(|it| it.expanded_bytes.is_some()) {
             section.bytes = section.clone().expanded(decompressor)?;
             section.expanded_bytes = None;
-            if compressed.next().is_some() {
-                return Ok(None);
-            }
+            *was_compressed = true;
+            return Ok(None);
+        }
+        if *was_compressed {
             let bytes = sections.iter().map(|section| section.bytes.len() + 4).sum();
             *pack = Pack::write((pack.events(), pack.text_bytes()), bytes, |out| {
                 sections.iter().for_each(|section| put_section(out, &section.bytes));

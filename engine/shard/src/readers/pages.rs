@@ -7,6 +7,7 @@ use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::limits::{PAGE_BYTES_MAX, PAGES_PER_SHARD, READ_SLICE_BYTES};
 use model::packed::Block;
+use model::redaction::Ranges;
 
 use crate::effect::Ticket;
 use crate::files::block_reads::{Purpose, Reads};
@@ -19,6 +20,8 @@ use crate::state::sessions::Slot;
 const PAUSE_BYTES: usize = READ_SLICE_BYTES / 8;
 /// A page of more events waits for its first slice, since many can begin in one turn.
 const AT_ONCE_EVENTS: u64 = 32;
+/// Redacted events that a turn parses for a page.
+const MASKED_PER_SLICE: usize = 16;
 /// A turn gets a further slice for each such time that the previous turn took. The archiver would
 /// otherwise fall behind on a busy shard.
 const MICROS_PER_SLICE: u64 = 500;
@@ -46,6 +49,9 @@ struct Page {
     events: Vec<Event>,
     /// The page pauses once it has these bytes.
     pause_at: usize,
+    /// The ranges that have masked the first `masked` events.
+    redacted: Ranges,
+    masked: usize,
     retention: Retention,
 }
 
@@ -98,6 +104,8 @@ impl Pages {
             limit: request.limit as usize,
             bytes: 0,
             events: Vec::new(),
+            redacted: Ranges::default(),
+            masked: 0,
             pause_at: if count <= AT_ONCE_EVENTS { READ_SLICE_BYTES / 2 } else { 0 },
             retention,
         };
@@ -145,12 +153,11 @@ impl Pages {
         reads: &mut Reads,
     ) -> Option<Reply> {
         let session = machine.sessions.get(page.slot);
+        // Pauses must leave room for the pages that need the disk.
+        let may_pause = self.pages.len() < PAGES_PER_SHARD / 2;
         while !page.is_full() && page.cursor < session.last_seq {
-            // Pauses must leave room for the pages that need the disk.
-            if page.pause_at <= page.bytes && self.pages.len() < PAGES_PER_SHARD / 2 {
-                self.paused.push_back(ticket);
-                self.pages.insert(ticket, page);
-                return None;
+            if page.pause_at <= page.bytes && may_pause {
+                return self.pause(ticket, page);
             }
             let next = page.cursor.next();
             let Some(mut source) = machine.source(page.slot, next) else {
@@ -169,12 +176,40 @@ impl Pages {
             self.pages.insert(ticket, page);
             return None;
         }
-        session.redacted().mask(&mut page.events);
+        while !page.mask_slice(session.redacted()) {
+            if may_pause {
+                return self.pause(ticket, page);
+            }
+        }
         Some(Reply::Events { events: page.events, last_seq: session.last_seq })
+    }
+
+    fn pause(&mut self, ticket: Ticket, page: Page) -> Option<Reply> {
+        self.paused.push_back(ticket);
+        self.pages.insert(ticket, page);
+        None
     }
 }
 
 impl Page {
+    /// Returns whether all events are masked.
+    fn mask_slice(&mut self, redacted: &Ranges) -> bool {
+        if self.masked == 0 {
+            self.redacted.clone_from(redacted);
+        }
+        if redacted.is_empty() || self.redacted != *redacted {
+            // Starting again after each new redaction might never end.
+            redacted.mask(&mut self.events);
+            return true;
+        }
+        let rest = &mut self.events[self.masked..];
+        let mut places = (0..rest.len()).filter(|at| redacted.contains(rest[*at].seq));
+        let count = places.nth(MASKED_PER_SLICE).unwrap_or(rest.len());
+        redacted.mask(&mut rest[..count]);
+        self.masked += count;
+        self.masked == self.events.len()
+    }
+
     /// The reply if the session has left this shard since the page began.
     fn loss(&self, machine: &Machine) -> Option<Reply> {
         if machine.sessions.is_there(&self.session, self.slot, self.born) {

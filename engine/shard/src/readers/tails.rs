@@ -248,12 +248,12 @@ impl Tails {
             // shard nor the connection works on a whole window at once.
             let is_open = tail.room() != 0 && (tail.caught_up || tail.owed < TAIL_CREDIT_BYTES);
             let events = is_open.then(|| {
-                if !tail.caught_up || next < source.session.hot_first() {
-                    return reads.kept.at_hand(source, next, tail.room(), UntilPassed);
-                }
                 let live = || source.session.live_events(next..=source.last, tail.room());
-                let live = tail.wants_payloads.then(live).flatten();
-                live.or_else(|| Some(source.session.hot_events(next..=source.last, tail.room())))
+                let live = (tail.wants_payloads && tail.caught_up).then(live).flatten();
+                live.or_else(|| match tail.caught_up && source.session.hot_first() <= next {
+                    true => Some(source.session.hot_events(next..=source.last, tail.room())),
+                    false => reads.kept.at_hand(source, next, tail.room(), UntilPassed),
+                })
             });
             match events {
                 Some(None) => {

@@ -130,6 +130,17 @@ fn readers_get_the_redacted_form_at_once() {
 }
 
 #[test]
+fn a_page_masks_long_ranges_across_its_slices() {
+    let (mut world, chat) = with_chat();
+    world.disk.full_for_files = true;
+    let all = [(2, 17), (19, 150), (284, 300)];
+    for (from, to) in all {
+        world.receipt(command("s", from, to)).unwrap();
+    }
+    assert!(world.read_all("s") == masked(&chat, &all));
+}
+
+#[test]
 fn live_readers_learn_of_each_new_redaction_until_the_session_is_closed() {
     let (mut world, _) = with_chat();
     let tail = world.tail("s", EVENTS);

@@ -19,6 +19,8 @@ use crate::json::JsonFields;
 
 /// Rows that are built together, where they cannot all be joined.
 const PART_ROWS: usize = 32;
+/// A selection of this length gets room for its page. Later growth would copy too much at once.
+const LONG_EVENTS: usize = 64;
 
 /// The work after which a scan pauses. The unit is roughly an instruction.
 const SLICE_WORK: usize = 200_000;
@@ -119,12 +121,13 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
 
     /// Pauses if the work that follows does not fit into the present slice.
     async fn pace(&mut self, work: usize) {
+        if self.selection.len() == LONG_EVENTS {
+            let events = self.wanted.events.min(PAGE_LIMIT_MAX as usize) + 1;
+            self.selection.shown.reserve(events.saturating_sub(LONG_EVENTS));
+        }
         self.work += work;
         if SLICE_WORK < self.work {
             self.work = work;
-            // Growth would copy a long selection within one slice.
-            let events = self.wanted.events.min(PAGE_LIMIT_MAX as usize) + 1;
-            self.selection.shown.reserve(events.saturating_sub(self.selection.len()));
             (self.pause)().await;
         }
     }
