@@ -23,7 +23,7 @@ const IDLE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Pool {
     target: Target,
-    /// `None` in a server, which repeats whole jobs.
+    /// `None` in a server, which repeats whole operations.
     retries: Option<Retries>,
     /// One permit for each connection that is in use, or abandoned and not closed yet.
     permits: Arc<Semaphore>,
@@ -79,7 +79,8 @@ impl Pool {
         let done = timeout(STATEMENT_TIMEOUT, async {
             let link = match self.idle() {
                 Some(link) => link,
-                None => self.target.connect().await?,
+                // Boxed, so that the future of each statement stays small and shallow.
+                None => Box::pin(self.target.connect()).await?,
             };
             let mut lease = Lease { pool: self, held: Some((link, permit)), is_answered: false };
             let done = work(lease.client()).await;
