@@ -578,7 +578,7 @@ fn a_tail_with_its_row_keeps_its_layout() {
     let mut archive = Vec::new();
     encode(&messages, PROTOCOL_7, &mut archive);
     assert_eq!(decoded(&archive), Ok(messages));
-    expect![""].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    expect!["6caa1573bb9194c4"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
 }
 
 #[test]
