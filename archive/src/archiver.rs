@@ -23,8 +23,8 @@ use crate::retry::User;
 use crate::s3::Credentials;
 
 /// How much lower the priority of the archiver's threads is. When the server's threads use the
-/// whole CPU, the archiver still gets a tenth of it, so that a busy server is archived too.
-const NICENESS: i32 = 10;
+/// whole CPU, the archiver still gets a sixth of it, so that a busy server is archived too.
+const NICENESS: i32 = 7;
 /// How long the identity of an S3 archive is trusted without a new check, which costs money.
 const S3_IDENTITY_AGE_MAX: Duration = Duration::from_secs(10);
 /// How long a lookup may take. The command waits ten seconds for this node.
