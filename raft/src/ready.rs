@@ -115,6 +115,7 @@ pub(crate) struct Restoring {
 
 impl Node {
     /// Whether [`Node::ready`] would return anything. Cheap to call.
+    #[inline(always)]
     pub fn has_ready(&self) -> bool {
         self.hard.submitted != self.hard.accepted
             || self.log.submitted() < self.log.last().1

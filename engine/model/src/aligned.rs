@@ -65,7 +65,7 @@ impl AlignedBuffer {
     }
 
     /// Appends zeros until the length is a multiple of `unit`.
-    #[inline]
+    #[inline(always)]
     pub fn pad_to(&mut self, unit: usize) {
         let target = self.len().next_multiple_of(unit);
         self.reserve(target - self.len());

@@ -144,7 +144,8 @@ pub enum RetrySafety {
 }
 
 impl Request {
-    /// The properties of its kind.
+    /// The properties of its kind. Inlined, a caller computes only those that it uses.
+    #[inline(always)]
     pub fn properties(&self) -> Properties<'_> {
         match &self.what {
             What::Do(command) => command.properties(),

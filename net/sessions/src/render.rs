@@ -118,17 +118,21 @@ const RECEIPT_BYTES: usize = 112;
 
 fn write_receipt(out: &mut Vec<u8>, appended: &Appended) {
     let Appended { seq, last_seq, deduped, archived_seq } = appended;
-    let mut put = |name: &[u8], number: Seq| {
-        out.extend_from_slice(name);
-        out.extend_from_slice(itoa::Buffer::new().format(number.0).as_bytes());
-    };
-    put(b"{\"seq\":", *seq);
-    put(b",\"last_seq\":", *last_seq);
-    put(
-        if *deduped { b",\"deduped\":true,\"cursor\":" } else { b",\"deduped\":false,\"cursor\":" },
-        *seq,
-    );
-    put(b",\"committed_cursor\":", *archived_seq);
+    let mut own = itoa::Buffer::new();
+    let mut other = itoa::Buffer::new();
+    let digits = own.format(seq.0);
+    out.extend_from_slice(b"{\"seq\":");
+    out.extend_from_slice(digits.as_bytes());
+    out.extend_from_slice(b",\"last_seq\":");
+    let last = if last_seq == seq { digits } else { other.format(last_seq.0) };
+    out.extend_from_slice(last.as_bytes());
+    match deduped {
+        true => out.extend_from_slice(b",\"deduped\":true,\"cursor\":"),
+        false => out.extend_from_slice(b",\"deduped\":false,\"cursor\":"),
+    }
+    out.extend_from_slice(digits.as_bytes());
+    out.extend_from_slice(b",\"committed_cursor\":");
+    out.extend_from_slice(other.format(archived_seq.0).as_bytes());
     out.push(b'}');
 }
 

@@ -61,6 +61,7 @@ macro_rules! commands {
 
             /// `session`, `needs_session`, `idempotent` and `since`. By default a command needs its
             /// session unless it creates it, is not safe to retry, and has its format's protocol.
+            #[inline(always)]
             pub fn properties(&self) -> Properties<'_> {
                 let (session, needs_session, is_idempotent, since) = match self {
                     $(Self::$name($c) => (

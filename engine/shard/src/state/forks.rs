@@ -159,7 +159,11 @@ impl Machine {
     /// Where a reader of a session finds an event. `None` while this replica catches up from a
     /// snapshot, and has a fork without the events of its base.
     pub(crate) fn source(&self, slot: Slot, seq: Seq) -> Option<Source<'_>> {
-        let mut last = self.sessions.get(slot).last_seq;
+        let own = self.sessions.get(slot);
+        let mut last = own.last_seq;
+        if own.shared_seq() < seq {
+            return Some(Source { id: self.sessions.id(slot), session: own, last });
+        }
         for place in self.sessions.chain(slot) {
             let session = self.sessions.get(place);
             if seq <= session.shared_seq() {
