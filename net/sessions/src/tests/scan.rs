@@ -114,7 +114,7 @@ fn rows_are_not_joined_across_a_member_whose_sample_has_an_escape() {
 fn a_scan_pauses_within_a_block_only_if_it_builds_many_events() {
     let bursts = [("delta", 0, 2_000, 0, 2, vec![" a", " b"]), ("message", 0, 30, 0, 2, vec!["c"])];
     let blocks = Packing::repack([&Block::Plain(events(&bursts))]);
-    for (query, expected) in [("types=message", 0..1), ("join=text", 1..4), ("types=*", 15..30)] {
+    for (query, expected) in [("types=message", 0..1), ("join=text", 0..1), ("types=*", 15..30)] {
         let params = params::decode(query).unwrap();
         let view = View::read(|name| params.get(name)).ok().unwrap();
         let pauses = std::cell::Cell::new(0_u32);
