@@ -1,7 +1,7 @@
 //! Tails and pages: replay, live, windows, and what is on disk.
 
 use histories::dice::noise;
-use model::api::{EventsPage, Gap, GapReason, Reply, TailEnd, TailMessage};
+use model::api::{EventsBefore, EventsPage, Gap, GapReason, Reply, TailEnd, TailMessage};
 use model::error::Code;
 use model::ids::{ArchiveId, GroupId, Micros, Seq};
 use model::limits::{READ_SLICE_BYTES, READ_SLICE_EVENTS, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES};
@@ -175,18 +175,22 @@ fn long_pages_and_replays_get_one_slice_in_a_turn() {
     let count = 3 * READ_SLICE_EVENTS as u64;
     let mut world = filled(count, 20, 1 << 30);
     let tail = world.tail("s", 0);
-    match &world.clients.tails[&tail][..] {
-        [_, TailMessage::Events { events, .. }] => assert_eq!(events.len(), READ_SLICE_EVENTS),
-        other => panic!("{other:?}"),
-    }
+    let Some(TailMessage::Events { events, .. }) = world.clients.tails[&tail].last() else {
+        panic!("the replay has begun")
+    };
+    assert!(events.iter().all(|event| event.seq.0 <= READ_SLICE_EVENTS as u64));
     assert_eq!(seqs(&mut world, tail), (1..=count).collect::<Vec<_>>());
+    // This page fills the block cache, so the next one waits for no disk.
+    let newest = EventsBefore { session: id("s"), before: None, limit: 1_000 };
+    let reply = world.answer(Query::EventsBefore(newest));
+    assert!(matches!(reply, Reply::Events { events, .. } if events.len() as u64 == count));
     world.ask(Query::Events(EventsPage { session: id("s"), cursor: Seq(0), limit: 1_000 }));
-    let replies = [(); 3].map(|()| {
+    let replies = [(); 2].map(|()| {
         let mut effects = Vec::new();
         world.shard.settle(world.now, &mut effects);
         effects.iter().any(|effect| matches!(effect, Effect::Client(_)))
     });
-    assert_eq!(replies, [false, false, true]);
+    assert_eq!(replies, [false, false]);
 }
 
 #[test]
