@@ -1,5 +1,5 @@
 //! Parts of clients' requests, and the replies of shards. The requests themselves are in
-//! [`crate::ask`].
+//! [`crate::request`].
 
 mod event;
 

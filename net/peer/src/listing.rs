@@ -220,7 +220,7 @@ impl Listing {
         None
     }
 
-    /// Decides what to do, from what other nodes report: see [`super::bootstrap_rules::decide`].
+    /// Decides what to do, from what other nodes report: see [`crate::bootstrap::rules::decide`].
     pub(crate) fn decide(&mut self, own: MemberId, heard: &BTreeMap<NodeName, Heard>) -> Step {
         match join(heard) {
             Some(Step::Join(founding)) if founding.names.is_empty() => {
