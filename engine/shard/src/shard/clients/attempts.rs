@@ -1,5 +1,5 @@
-//! Commands that another node has [bound to a term](model::request::Attempt). The leader enforces the
-//! bound, and any member reads the attempt's state from its log.
+//! Commands that another node has [bound to a term](model::request::Attempt). The leader enforces
+//! the bound, and any member reads the attempt's state from its log.
 
 use model::api::Reply;
 use model::command::{ArchivedCommand, decode};
