@@ -4,7 +4,7 @@ use archive::ArchiveError;
 use model::api::Event;
 use model::ids::{Seq, SessionId};
 
-use crate::place::{Kind, Read, TestArchive, check, event, events, read, row, write};
+use crate::place::{CLUSTER, Kind, Read, TestArchive, check, event, events, read, row, write};
 
 crate::everywhere! {
     another_event_in_the_same_place
@@ -62,10 +62,12 @@ fn an_archive_of_others(place: &TestArchive) {
 
 /// An archive may have been replaced since its last check, with the same events.
 fn a_comparison_checks_the_archive_id(place: &TestArchive) {
-    let (client, other) = (place.open(), place.open());
+    let client = place.open();
     let (row, written) = (row("ses_compared"), events(1, 256));
     let before = client.write(&row, 1, &written).0;
     place.empty();
+    // A client whose first check meets the half-emptied archive would wait for the lost identity.
+    let other = place.start(CLUSTER);
     let after = other.write(&row, 1, &written).0;
     assert_ne!(after, before);
     let given = (1..).map(Seq).zip(written.iter().cloned());
