@@ -104,7 +104,7 @@ impl Archiver {
         result
     }
 
-    /// Queues work that holds so many bytes. It runs even if nobody awaits the result, and fails if
+    /// Queues work of the given size. It runs even if the caller drops the result, and fails if
     /// the queue is full. Work that exceeds the whole bound is accepted when the queue is empty.
     pub fn call<T: Send + 'static>(
         &self,

@@ -322,7 +322,7 @@ impl Opening {
             }
             self.machine.install(id, session);
         }
-        // They were deleted while this node was away, or went to a group that was split from this
+        // They were deleted while this node was down, or went to a group that was split from this
         // one.
         for id in missing.keys() {
             self.machine.remove_missing(id);
