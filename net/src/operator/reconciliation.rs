@@ -45,11 +45,12 @@ impl Reconciliation {
 
     /// Replaces the problems, and completes the order that was taken.
     pub fn publish(&self, problems: &[(Cause, String)]) {
+        // An operator who sees a problem must be able to overrule it.
+        let mut state = self.state();
         for (cause, notices) in CAUSES.iter().zip(&self.notices) {
             notices
                 .set(problems.iter().filter(|it| it.0 == *cause).map(|it| it.1.clone()).collect());
         }
-        let mut state = self.state();
         state.causes = problems.iter().map(|(cause, _)| *cause).collect();
         if std::mem::take(&mut state.is_taken) {
             state.order = None;

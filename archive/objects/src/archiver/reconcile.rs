@@ -160,13 +160,15 @@ impl<H: Host> Reconciler<'_, H> {
             }
             self.save().await;
             self.host.board().accept_losses(Micros(self.memory().loss_accepted_at));
+            if let Some(held) = &held {
+                let is_held_back = *held == Hold::All;
+                self.host.publish(Report { problems: problems.clone(), is_held_back });
+            }
+            // An operator who has read the warning must find the problem in `status`.
             for (cause, text) in problems.iter().filter(|(cause, _)| !logged.contains(cause)) {
                 tracing::warn!(cause = cause.name(), "this node {text}");
             }
             logged = problems.iter().map(|(cause, _)| *cause).collect();
-            if let Some(held) = &held {
-                self.host.publish(Report { problems, is_held_back: *held == Hold::All });
-            }
             self.host.sleep(STEP).await;
         }
     }
