@@ -98,7 +98,8 @@ impl Shard {
             self.files.slice_bytes = CHECKPOINT_BYTES_PER_TURN;
             return true;
         }
-        self.files.slice_bytes = SLICE_BYTES_MIN * self.turn.outputs_in_a_row.max(1);
+        let busy_turns = self.turn.outputs_in_a_row.saturating_sub(SKIPPED_TURNS);
+        self.files.slice_bytes = SLICE_BYTES_MIN * busy_turns.max(1);
         !(is_running && (1..=SKIPPED_TURNS).contains(&in_a_row))
     }
 
