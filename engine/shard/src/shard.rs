@@ -339,6 +339,7 @@ impl Shard {
         self.turn.next == Next::Again
             || !self.active_groups.behind.is_empty()
             || self.queries.have_work()
+            || self.tails.has_paused()
             || self.reads.is_checking()
     }
 
@@ -347,6 +348,7 @@ impl Shard {
         self.has_work()
             && (!self.active_groups.behind.is_empty()
                 || self.queries.have_work_for_clients()
+                || self.tails.has_paused()
                 || self.reads.is_checking()
                 || self.are_jobs_urgent())
     }

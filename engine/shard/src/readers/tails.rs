@@ -9,7 +9,8 @@ use model::cluster::MemberId;
 use model::error::Code;
 use model::ids::{GroupId, Seq};
 use model::limits::{
-    QUEUE_SLOTS_KEPT, TAIL_CREDIT_BYTES, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES, TAILS_PER_SHARD,
+    QUEUE_SLOTS_KEPT, READ_SLICE_EVENTS, TAIL_CREDIT_BYTES, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES,
+    TAILS_PER_SHARD,
 };
 use model::packed::Block;
 
@@ -19,7 +20,9 @@ use crate::files::block_reads::{Purpose, Reads};
 use crate::files::chunk::Damage;
 use crate::files::kept_blocks::Retention::UntilPassed;
 use crate::readers::activity::RecentReports;
+use crate::readers::pages::MASKED_PER_SLICE;
 use crate::readers::watches::Watches;
+use crate::state::forks::Source;
 use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
@@ -48,6 +51,8 @@ pub(crate) struct Tails {
     changed_order: Vec<Slot>,
     /// Other tails that may have something to send.
     awake: BTreeSet<TailId>,
+    /// Tails that have had this turn's slice, and continue in the next turn.
+    paused: Vec<TailId>,
     stalled: BTreeSet<TailId>,
     /// Tails that wait until their session's `last_seq` is known. One with a start gets the row.
     opening: BTreeMap<TailId, Option<TailStart>>,
@@ -204,6 +209,9 @@ impl Tails {
     pub(crate) fn pump(&mut self, monotonic: u64, machine: &mut Machine, reads: &mut Reads) {
         let watches_activity = self.watches_activity();
         self.report_again(monotonic, machine);
+        while let Some(id) = self.paused.pop() {
+            self.awake.insert(id);
+        }
         let (mut changed, mut ended) = (std::mem::take(&mut self.changed_order), Vec::new());
         for slot in changed.drain(..) {
             if !self.changed.contains(slot.index()) {
@@ -241,19 +249,31 @@ impl Tails {
     ) -> Option<TailEnd> {
         let tail = self.tails.get_mut(&id)?;
         let session = machine.sessions.get(tail.slot);
+        let mut slice = READ_SLICE_EVENTS;
         while tail.fetching.is_none() && tail.cursor < session.last_seq {
             let next = tail.cursor.next();
             let Some(source) = machine.source(tail.slot, next) else { return Some(TailEnd::Lost) };
             // A replay waits until its connection has written the previous slice, so neither the
             // shard nor the connection works on a whole window at once.
             let is_open = tail.room() != 0 && (tail.caught_up || tail.owed < TAIL_CREDIT_BYTES);
+            if is_open && slice == 0 {
+                self.paused.push(id);
+                return None;
+            }
             let events = is_open.then(|| {
                 let live = || source.session.live_events(next..=source.last, tail.room());
-                let live = (tail.wants_payloads && tail.caught_up).then(live).flatten();
-                live.or_else(|| match tail.caught_up && source.session.hot_first() <= next {
-                    true => Some(source.session.hot_events(next..=source.last, tail.room())),
-                    false => reads.kept.at_hand(source, next, tail.room(), UntilPassed),
-                })
+                if let Some(mut live) = tail.caught_up.then(live).flatten() {
+                    if !tail.wants_payloads {
+                        live.iter_mut().for_each(Event::expand);
+                    }
+                    return Some(live);
+                }
+                let source =
+                    Source { last: source.last.min(tail.slice_end(session, slice)), ..source };
+                let events = reads.kept.at_hand(source, next, tail.room(), UntilPassed)?;
+                let masks = session.redacted().overlaps(next, source.last);
+                slice = if masks { 0 } else { slice - events.len() };
+                Some(events)
             });
             match events {
                 Some(None) => {
@@ -302,12 +322,18 @@ impl Tails {
         };
         match block {
             Ok(block) => {
-                // A block of JSON is not kept, so it may exceed the window.
-                let room = if matches!(block, Block::Plain(_)) { usize::MAX } else { tail.room() };
-                let seqs = tail.cursor.next()..=source.last;
+                let session = machine.sessions.get(tail.slot);
+                let (last, room) = match block {
+                    // It is not kept, so it may exceed the window.
+                    Block::Plain(_) => (source.last, usize::MAX),
+                    Block::Packed { .. } => {
+                        (tail.slice_end(session, READ_SLICE_EVENTS), tail.room())
+                    }
+                };
+                let seqs = tail.cursor.next()..=source.last.min(last);
                 let events = reads.kept.take(source.session, &block, seqs, room, UntilPassed);
                 self.events_sent += events.len() as u64;
-                let message = tail.hand_out(events, machine.sessions.get(tail.slot));
+                let message = tail.hand_out(events, session);
                 self.messages.push((id, message));
                 self.awake.insert(id);
             }
@@ -329,6 +355,10 @@ impl Tails {
         }
     }
 
+    pub(crate) fn has_paused(&self) -> bool {
+        !self.paused.is_empty()
+    }
+
     pub(crate) fn has_stalled(&self) -> bool {
         !self.stalled.is_empty()
     }
@@ -338,6 +368,14 @@ impl Tail {
     /// An event beyond the window's size goes to a connection that may have written everything.
     fn takes(&self, event: &Event) -> bool {
         self.owed < TAIL_CREDIT_BYTES || event.json_bytes() <= self.room()
+    }
+
+    /// The last event of a slice. Masking parses each event, so the slice has few redacted ones.
+    fn slice_end(&self, session: &Session, events: usize) -> Seq {
+        let last = Seq(self.cursor.0 + events as u64);
+        let redacted = session.redacted().within(self.cursor.next(), last);
+        let mut seqs = redacted.iter().flat_map(|(from, to)| from.0..=to.0);
+        seqs.nth(MASKED_PER_SLICE - 1).map_or(last, Seq)
     }
 
     /// Bytes that the window has left.

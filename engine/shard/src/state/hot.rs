@@ -109,7 +109,7 @@ impl Session {
         hot.events.events(at_once(seqs), room)
     }
 
-    /// The same for a reader of payloads, if the first event was applied in this turn.
+    /// The same if the first event was applied in this turn. The events may be short.
     pub(crate) fn live_events(&self, seqs: RangeInclusive<Seq>, room: usize) -> Option<Vec<Event>> {
         self.hot.as_ref()?.events.live_events(at_once(seqs), room)
     }

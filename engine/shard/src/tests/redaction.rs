@@ -6,7 +6,7 @@ mod forks;
 mod replicas;
 
 use histories::stored_text;
-use model::api::{BlocksPage, Event, EventsPage, Place, Reply};
+use model::api::{BlocksPage, Event, EventsPage, Place, Reply, TailMessage};
 use model::ending::Close;
 use model::error::Code;
 use model::fence::Fence;
@@ -16,6 +16,7 @@ use model::redaction::{NOTICE_MARK, Ranges, Receipt, Redact, redact};
 use model::request::{Query, Request};
 use model::run::RunAuthor;
 
+use crate::readers::pages::MASKED_PER_SLICE;
 use crate::tests::world::{FakeDisk, World, append, id};
 
 const SECOND: u64 = 1_000_000;
@@ -127,6 +128,20 @@ fn readers_get_the_redacted_form_at_once() {
     let receipt = world.receipt(Query::Redactions(id("s"))).unwrap();
     assert_eq!((receipt.pending, receipt.erased_at), (ranges(&all), None));
     assert_eq!(receipt.waiting_for.len(), 1);
+}
+
+#[test]
+fn a_tail_masks_few_events_at_a_time() {
+    let (mut world, chat) = with_chat();
+    world.disk.full_for_files = true;
+    world.receipt(command("s", 1, EVENTS)).unwrap();
+    let tail = world.tail("s", 0);
+    let sizes = world.clients.tails[&tail].iter().filter_map(|message| match message {
+        TailMessage::Events { events, .. } => Some(events.len()),
+        _ => None,
+    });
+    assert_eq!(sizes.max(), Some(MASKED_PER_SLICE));
+    assert!(world.drain(tail) == masked(&chat, &[(1, EVENTS)]));
 }
 
 #[test]
