@@ -232,11 +232,15 @@ impl Api<'_> {
                 let first = from.map(|from| from.max(1).unsigned_abs() - 1);
                 let after = first.unwrap_or(cursor.unwrap_or(0).max(0).unsigned_abs());
                 let limit = limit.unwrap_or(MESSAGES_LIMIT_DEFAULT);
-                (or_none(self.log().after(after, to, limit).await)?, after)
+                match self.log().after(after, to, limit).await {
+                    Err(problem) if is_missing(&problem) => (Vec::new(), 0),
+                    // An empty range reads no page.
+                    Ok(none) if to <= after && !self.exists().await? => (none, 0),
+                    events => (events?, after),
+                }
             }
         };
         let next = events.last().map_or(after, |event| event.seq.0);
-        let next = if events.is_empty() && !self.exists().await? { 0 } else { next };
         let body =
             format!("{{\"messages\":{},\"next_cursor\":{next}}}", log::array(&events).await?);
         Ok(reply::json(StatusCode::OK, Bytes::from(body)))
