@@ -1,5 +1,8 @@
 //! Requests to shards on behalf of a client: within the client's rights, and with a deadline.
 
+pub(crate) mod prefetch;
+
+use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -21,6 +24,7 @@ use crate::auth::callers::Reason;
 use crate::meters::tenants::TenantMeters;
 use crate::shared::Shared;
 use crate::view::View;
+pub use prefetch::Prefetched;
 
 /// A client's request as its handler sees it: where it came in, and on whose behalf it acts.
 #[derive(Debug)]
@@ -92,11 +96,13 @@ impl Client<'_> {
 pub struct Reading<'a, C> {
     shards: &'a C,
     pub confirmation: Confirmation,
+    pub(crate) prefetched: OnceCell<Prefetched>,
 }
 
 impl<'a, C> Reading<'a, C> {
     pub fn new(shards: &'a C, session: &SessionId) -> Self {
-        Reading { shards, confirmation: Confirmation::new(session.clone()) }
+        let confirmation = Confirmation::new(session.clone());
+        Reading { shards, confirmation, prefetched: OnceCell::new() }
     }
 }
 
@@ -128,6 +134,10 @@ pub trait AsksShards {
     fn has_replica(&self, _: &SessionId) -> bool {
         false
     }
+
+    fn prefetched(&self) -> Option<&Prefetched> {
+        None
+    }
 }
 
 /// A read that is part of this one uses this confirmation, and not its own.
@@ -138,6 +148,10 @@ impl<S: AsksShards> AsksShards for Reading<'_, S> {
 
     fn has_replica(&self, session: &SessionId) -> bool {
         self.shards.has_replica(session)
+    }
+
+    fn prefetched(&self) -> Option<&Prefetched> {
+        self.prefetched.get().or(self.shards.prefetched())
     }
 }
 

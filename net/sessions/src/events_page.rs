@@ -12,15 +12,12 @@ use model::limits::{BLOCKS_PER_REPLY, PAGE_LIMIT_MAX, TAIL_WINDOW_BYTES};
 use model::packed::Block;
 use runtime::{reactor, rt};
 
+use crate::client::prefetch::{self, FIRST_BLOCKS, Prefetched};
 use crate::client::{AsksShards, Reading};
 use crate::follow::Backlog;
 use crate::life;
 use crate::view::{End, Scan, View, Wanted};
 
-/// Blocks in the first reply to a scan. Each further reply doubles the scan's blocks.
-const FIRST_BLOCKS: u32 = 2;
-/// The messages that a block of long answers has. Another node sends a whole page's blocks at once.
-const SHOWN_PER_BLOCK: u32 = 6;
 /// Pages that are read at most, to find where a tail begins.
 const PAGES_BEFORE_TAIL: usize = 10;
 
@@ -59,38 +56,23 @@ impl PageQuery {
     ) -> Result<(Page, Life), Problem> {
         let PageQuery { place, wanted, shown, bytes_max, view, mut created_at } = self;
         let client = &Reading::new(client, &session);
-        let mut first = None;
         // Each step at another node takes two round trips, so the first blocks also name the life.
         if !client.has_replica(&session) && (created_at.is_none() || !view.is_of_all()) {
-            let blocks = if view.is_of_all() { 0 } else { wanted.div_ceil(SHOWN_PER_BLOCK) };
-            let limit = blocks.clamp(FIRST_BLOCKS, BLOCKS_PER_REPLY);
-            let query = BlocksPage { session: session.clone(), place, limit }.of_life(created_at);
+            let messages = if view.is_of_all() { 0 } else { wanted };
+            let query = prefetch::request(&session, place, messages).of_life(created_at);
             let call::Blocks { blocks, last_seq, created_at: named } = client.ask(query).await?;
             created_at = created_at.or(named);
-            // A page of all events takes only one reply.
-            let needed = if view.is_of_all() { wanted } else { 1 };
-            if created_at.is_some() && covers(&blocks, place, needed, last_seq) {
-                first = Some((blocks, last_seq));
+            if created_at.is_some() {
+                client.prefetched.get_or_init(|| Prefetched { blocks, last_seq });
             }
         }
         let life = life::find(client, session, created_at).await?;
-        let source = Source { first, ..Source::new(client, &life, &view, wanted) };
+        let source = Source::new(client, &life, &view, wanted);
         let mut page =
             source.page(place, Wanted { events: wanted as usize, bytes: bytes_max }).await?;
         page.truncate(shown);
         Ok((page, life))
     }
-}
-
-/// Whether blocks have `count` events at a place, or all that exist there.
-fn covers(blocks: &[Block], place: Place, count: u32, last_seq: Seq) -> bool {
-    let existing = match place {
-        Place::After(cursor) => last_seq.0.saturating_sub(cursor.0),
-        Place::Before(seq) => seq.0.saturating_sub(1).min(last_seq.0),
-        Place::Newest => last_seq.0,
-    };
-    let events: u64 = blocks.iter().map(|block| block.last().0 - block.first().0 + 1).sum();
-    existing.min(u64::from(count)) <= events
 }
 
 /// The events that are shown, and where others are.
@@ -183,16 +165,20 @@ impl PageRequest {
 /// # Errors
 /// The shard's refusal.
 pub async fn backlog(
-    client: &impl AsksShards,
+    client: &Reading<'_, impl AsksShards>,
     life: &Life,
     view: &View,
     cursor: Seq,
     last: Option<Seq>,
 ) -> Result<Backlog, Problem> {
     let none = Backlog { events: Vec::new(), cursor };
-    if view.is_of_all() || !client.has_replica(&life.session) {
+    // Prefetched blocks lead up to a tail that the first step has opened at another node.
+    let opened = client.prefetched().and(client.confirmation.tail_cursor());
+    let opened = opened.filter(|opened| cursor < *opened);
+    if view.is_of_all() || !(opened.is_some() || client.has_replica(&life.session)) {
         return Ok(none);
     }
+    let last = last.into_iter().chain(opened).min();
     let source = Source { events: None, last, ..Source::new(client, life, view, PAGE_LIMIT_MAX) };
     let bytes = usize::try_from(TAIL_WINDOW_BYTES).expect("the window is small");
     let wanted = Wanted { events: PAGE_LIMIT_MAX as usize, bytes };
@@ -243,14 +229,12 @@ struct Source<'a, C> {
     last: Option<Seq>,
     /// Blocks that were requested so far.
     blocks: u32,
-    /// The result of the first read, if it came with the life.
-    first: Option<(Vec<Block>, Seq)>,
 }
 
 impl<'a, C: AsksShards> Source<'a, C> {
     fn new(client: &'a C, life: &'a Life, view: &'a View, limit: u32) -> Self {
         let events = Some(if view.is_of_all() { limit } else { PAGE_LIMIT_MAX });
-        Source { client, life, view, events, last: None, blocks: 0, first: None }
+        Source { client, life, view, events, last: None, blocks: 0 }
     }
 
     async fn page(mut self, place: Place, wanted: Wanted) -> Result<Page, Problem> {
@@ -259,8 +243,13 @@ impl<'a, C: AsksShards> Source<'a, C> {
         let mut scan = Scan::new(view, end, wanted, pause);
         let mut next = place;
         let mut newest = None;
-        let last_seq = loop {
-            let (blocks, last_seq) = self.read(next).await?;
+        let mut last_seq = Seq(0);
+        loop {
+            let (mut blocks, seen) = self.read(next).await?;
+            last_seq = last_seq.max(seen);
+            if let Some(last) = self.last {
+                blocks = blocks.into_iter().filter_map(|it| it.within(Seq(1)..=last)).collect();
+            }
             newest.get_or_insert(blocks.last().map_or(Seq(0), Block::last));
             let is_last = blocks.is_empty() || view.is_of_all();
             for block in end.in_order(blocks) {
@@ -277,9 +266,9 @@ impl<'a, C: AsksShards> Source<'a, C> {
                     Place::After(reached)
                 }
                 (End::Front, Some(reached)) if Seq(1) < reached => Place::Before(reached),
-                _ => break last_seq,
+                _ => break,
             };
-        };
+        }
         let is_full = scan.is_full();
         let reached = scan.reached;
         let selection = &mut scan.selection;
@@ -310,11 +299,13 @@ impl<'a, C: AsksShards> Source<'a, C> {
 
     /// The blocks at a place, ascending, and the session's last seq.
     async fn read(&mut self, place: Place) -> Result<(Vec<Block>, Seq), Problem> {
-        if let Some(first) = self.first.take() {
-            self.blocks = FIRST_BLOCKS;
-            return Ok(first);
-        }
         let Source { client, life, .. } = *self;
+        // A page of all events takes only one reply.
+        let needed = self.events.filter(|_| self.view.is_of_all()).unwrap_or(1);
+        if let Some(found) = client.prefetched().and_then(|it| it.at(place, needed)) {
+            self.blocks = FIRST_BLOCKS;
+            return Ok(found);
+        }
         if !self.view.is_of_all() {
             // Another round trip costs more than some needless blocks.
             let limit = match self.blocks == 0 || client.has_replica(&life.session) {
@@ -323,10 +314,7 @@ impl<'a, C: AsksShards> Source<'a, C> {
             };
             self.blocks += limit;
             let page = BlocksPage { session: life.session.clone(), place, limit };
-            let call::Blocks { mut blocks, last_seq, .. } = client.ask(life.call(page)).await?;
-            if let Some(last) = self.last {
-                blocks = blocks.into_iter().filter_map(|it| it.within(Seq(1)..=last)).collect();
-            }
+            let call::Blocks { blocks, last_seq, .. } = client.ask(life.call(page)).await?;
             let is_at_end = matches!(place, Place::After(cursor) if last_seq <= cursor);
             if !blocks.is_empty() || is_at_end || self.events.is_none() {
                 return Ok((blocks, last_seq));

@@ -18,6 +18,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::params::parsed;
 use http::{Params, Problem};
 use model::api::{List, ListOrder, RecentPlace, SessionRow, TailStart, Visibility};
+use model::call::{self, IntoCall};
 use model::canonical::canonicalize;
 use model::command::{Create, Patch, Principal, TitleChange};
 use model::error::Code;
@@ -340,12 +341,17 @@ impl Start {
         self,
         reading: &Reading<'_, impl AsksShards>,
         session: SessionId,
-        created_at: Option<Micros>,
+        mut created_at: Option<Micros>,
         view: &View,
     ) -> Result<(Life, Seq), Problem> {
         match self {
             Start::After(cursor) => reading.confirmation.expect_tail(TailStart::After(cursor)),
-            Start::Last(1..) if !view.is_of_all() => {}
+            Start::Last(count @ 1..) if !view.is_of_all() => {
+                reading.confirmation.expect_tail(TailStart::Last(0));
+                let row = reading.ask(call::session(session.clone()).of_life(created_at));
+                let row = reading.row_with_blocks(row, Some(Place::Newest), count).await?;
+                created_at = Some(row.created_at);
+            }
             Start::Last(count) => reading.confirmation.expect_tail(TailStart::Last(count)),
         }
         let life = life::find(reading, session, created_at).await?;

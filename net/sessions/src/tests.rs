@@ -5,6 +5,7 @@ mod events_page;
 mod fragment;
 mod json_error;
 mod json_scan;
+mod prefetch;
 mod render;
 mod scan;
 mod session;

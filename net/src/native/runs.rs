@@ -23,6 +23,7 @@ use model::run::{
 };
 use runtime::rt;
 use sessions::client::Reading;
+use sessions::events_page::Place;
 use sessions::follow::Until;
 use sessions::json::{Fields, integer, is_object, object, string};
 use sessions::session::Start;
@@ -238,7 +239,8 @@ pub(super) async fn follow(client: &Client<'_>, session: SessionId, request: &Re
     let received = last_id.as_deref().and_then(|id| id.parse().ok()).unwrap_or(0);
     reading.confirmation.expect_tail(TailStart::InRun(Seq(received)));
     let query = call::session(session).of_life(session::created_at(&params)?);
-    let row = match reading.ask(query).await {
+    let searched = (last_id.is_some() || params.contains_key("since")).then_some(Place::Newest);
+    let row = match reading.row_with_blocks(reading.ask(query), searched, 1).await {
         Err(problem) if problem.code() == Code::SessionNotFound => return Ok(reply::nothing()),
         row => row?,
     };

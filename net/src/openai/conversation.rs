@@ -16,6 +16,7 @@ use sessions::audit::{Action, Actor, Entry};
 use sessions::client::Reading;
 use sessions::creation::new_session;
 use sessions::deletion::{delete_session, redaction};
+use sessions::events_page::Place;
 use sessions::json::{Fields, JsonFields, elements};
 use sessions::{AsksShards, Client, Input, Scope, audit, event, session};
 
@@ -153,7 +154,8 @@ impl Conversation<'_> {
     pub(super) async fn list(&self, query: &Params) -> Handled {
         let ListParams { limit, order, after } = ListParams::read(query)?;
         let reading = Reading::new(self.client, &self.session);
-        let row = reading.ask(call::session(self.session.clone())).await?;
+        let row = reading.ask(call::session(self.session.clone()));
+        let row = reading.row_with_blocks(row, Some(Place::Newest), limit.into()).await?;
         let mut items = Items::open(self.client, reading, self.indexes, &row).await?;
         let after = match after {
             None => None,

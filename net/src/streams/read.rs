@@ -83,13 +83,21 @@ impl Stream<'_> {
         let query = Query::read(request.uri().query().unwrap_or_default())?;
         let reading = &Reading::new(self.client, &self.session);
         let offset = query.offset.unwrap_or(Offset::After(Position::default()));
-        if matches!(query.live, Live::Events) {
-            reading.confirmation.expect_tail(match offset {
-                Offset::After(position) => TailStart::After(position.seq),
-                Offset::Now => TailStart::Last(0),
-            });
+        let after = if let Offset::After(position) = offset { Some(position.seq) } else { None };
+        let (tail, blocks) = match (query.live, after) {
+            (Live::No, _) => (None, after.map(Place::After)),
+            (Live::LongPoll, _) => (Some(TailStart::Last(0)), after.map(Place::After)),
+            // A stream of text needs the end of the previous message.
+            (Live::Events, None) => (Some(TailStart::Last(0)), Some(Place::Newest)),
+            (Live::Events, Some(Seq(0))) => (Some(TailStart::After(Seq(0))), None),
+            (Live::Events, Some(seq)) => {
+                (Some(TailStart::After(seq)), Some(Place::Before(seq.next())))
+            }
+        };
+        if let Some(tail) = tail {
+            reading.confirmation.expect_tail(tail);
         }
-        let row = self.row_from(reading).await?;
+        let row = reading.row_with_blocks(self.row_from(reading), blocks, 0).await?;
         self.put_off_expiry(&row).await;
         let from = match offset {
             Offset::After(position) => position.within(&row)?.ok_or_else(|| {
@@ -182,7 +190,7 @@ impl Stream<'_> {
         // The tail may have seen a write that the first confirmation does not cover.
         let later = Reading::new(self.client, &self.session);
         if has_waited {
-            row = self.row_from(&later).await?;
+            row = later.row_with_blocks(self.row_from(&later), Some(Place::After(from)), 0).await?;
             if row.life() != life {
                 return Err(Code::ResumeInvalidated.into());
             }

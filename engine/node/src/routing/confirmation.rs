@@ -15,7 +15,7 @@ use std::cell::{Cell, RefCell};
 use model::api::{Follow, Reply, SessionRow, TailOpen, TailStart};
 use model::cluster::PROTOCOL_7;
 use model::error::Refusal;
-use model::ids::SessionId;
+use model::ids::{Seq, SessionId};
 use model::request::{Query, Request, What};
 
 use crate::routing::gateway::{Gateway, Home, Tail};
@@ -51,9 +51,18 @@ impl Confirmation {
         }
     }
 
+    pub fn session(&self) -> &SessionId {
+        &self.session
+    }
+
     /// Announces where the read will probably open a tail. A wrong guess costs one more step.
     pub fn expect_tail(&self, start: TailStart) {
         self.expected_tail.set(Some(start));
+    }
+
+    /// Where the tail begins that the first step has opened at another node.
+    pub fn tail_cursor(&self) -> Option<Seq> {
+        self.opening.borrow().as_ref().map(|it| it.start.cursor(&it.row))
     }
 
     /// Begins a step. Returns whether this node's replica has answered the previous one.

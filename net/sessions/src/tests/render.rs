@@ -15,7 +15,7 @@ use model::limits::PAGE_BYTES_MAX;
 use crate::events_page::Page;
 use crate::render;
 
-fn row(id: &str) -> SessionRow {
+pub(super) fn row(id: &str) -> SessionRow {
     SessionRow {
         id: SessionId::new(id).unwrap(),
         title: Some("A \"title\"\n".into()),

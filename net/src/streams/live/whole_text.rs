@@ -12,7 +12,8 @@ use model::api::Event;
 use model::ids::Seq;
 use model::life::Life;
 use model::limits::{SSE_COMMENT_SECONDS, STREAM_HELD_BYTES_MAX};
-use sessions::{AsksShards, events_page};
+use sessions::events_page::{PageRequest, Place};
+use sessions::{AsksShards, View};
 
 use crate::streams::message::of_event;
 
@@ -37,8 +38,9 @@ impl WholeText {
     pub(super) async fn after(client: &impl AsksShards, life: &Life, offset: Seq) -> WholeText {
         let mut end = Vec::new();
         for before in (offset.0.saturating_sub(LOOKED_AT_MAX) + 2..=offset.0 + 1).rev() {
-            let page = events_page::newest(client, life, Some(Seq(before)), 1).await;
-            let Ok(page) = page else { break };
+            let place = Place::Before(Seq(before));
+            let page = PageRequest { life: life.clone(), place, limit: 1, view: View::default() };
+            let Ok(page) = page.read(client).await else { break };
             let message = page.events.first().and_then(of_event).unwrap_or_default();
             end = [&message[message.len().saturating_sub(INCOMPLETE_BYTES_MAX)..], &end].concat();
             if INCOMPLETE_BYTES_MAX <= end.len() || end.iter().any(|byte| !is_continuation(*byte)) {

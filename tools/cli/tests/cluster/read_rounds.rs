@@ -112,12 +112,66 @@ fn a_node_without_a_replica_opens_a_tail_in_one_step() {
             );
             let mut stream = Connection::open(router.address()).unwrap();
             stream
-                .send(&Request::get(&format!("/v1/stream/{id}?offset=now&live=sse")).bytes())
+                .send(&Request::get(&format!("/v1/stream/{id}?offset=-1&live=sse")).bytes())
                 .unwrap();
             assert_eq!(stream.receive("HEAD").unwrap().status, 200);
         }
         (KINDS * REPEATS..(KINDS + 1) * REPEATS).contains(&(rounds() - before))
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_without_a_replica_searches_the_blocks_of_its_first_step() {
+    let mut cluster = Cluster::stopped(4);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
+    let cluster = cluster.started();
+    cluster.await_protocol();
+    let api = cluster.nodes[0].api();
+    let id = api.session("chat");
+    let session = format!("/v1/sessions/{id}");
+    let items = format!("/openai/v1/conversations/{id}/items");
+    api.post(&items, &json!({"items": [{"role": "user", "content": "Hello"}]})).expect(200);
+    let run = api.post(&format!("{session}/runs"), &json!({"ttl_seconds": 600})).expect(201);
+    for n in 0..40 {
+        api.append(&id, &json!({"type": "token", "payload": {"n": n}, "run": run["run"]}))
+            .expect(201);
+    }
+    api.post(&format!("{session}/runs/{}/end", run["run"]), &json!({"status": "done"})).expect(200);
+    let open =
+        |node: usize, path| Stream::open(&cluster.nodes[node], &format!("{session}/{path}"), &[]);
+    let tails = |node| {
+        ["tail?last=30&types=token", "runs/current/stream?since=20"].map(|path| {
+            let mut tail = open(node, path);
+            [(); 30].map(|()| tail.event())
+        })
+    };
+    let stream = format!("/v1/stream/{id}?offset=-1");
+    let paths = [items, format!("{stream}&live=long-poll"), stream];
+    let pages = |node: usize| {
+        paths.each_ref().map(|path| {
+            let response = cluster.nodes[node].api().get(path);
+            assert_eq!(response.status, 200, "{path}");
+            response.text()
+        })
+    };
+
+    let expected = tails(0);
+    let other = api.session("marks");
+    let rounds = || (0..3).map(|node| rounds_of(&cluster, node, &other)).sum::<u64>();
+    // The row and the blocks are requested together, but may miss each other's round.
+    until("each tail takes at most two rounds", || {
+        let before = rounds();
+        (0..REPEATS).for_each(|_| assert_eq!(tails(3), expected));
+        rounds() - before < 5 * REPEATS
+    });
+    assert_eq!(pages(3), pages(0));
+
+    let mut tail = open(3, "tail?last=1&types=token");
+    api.append(&id, &json!({"type": "token", "payload": {}})).expect(201);
+    assert_eq!([tail.event().0, tail.event().0], [42, 44]);
+    api.redact(&id, 3, 5);
+    assert_eq!((pages(3), tails(3)), (pages(0), tails(0)));
 }
 
 /// A shard publishes its counters together, so an append to a session shows when they are current.
