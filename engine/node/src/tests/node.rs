@@ -24,7 +24,7 @@ use shard::shard::{Options, Shard};
 use shard::wal::{Record, Recovery};
 
 use super::TempDir;
-use crate::cores::{Cores, CoresError};
+use crate::cores::{Cores, CoresError, core_count};
 use crate::routing::gateway::Gateway;
 use crate::settings::{ListenerTask, Settings};
 use crate::status::node_status::Readiness;
@@ -70,7 +70,8 @@ pub(super) fn append(session: &str, number: u64) -> Request {
 pub(super) fn settings(data_dir: &Path, shards: u32, cores: Option<usize>) -> Settings {
     Settings {
         data_dir: data_dir.to_path_buf(),
-        cores,
+        // All cores of a large machine would need more than 1,024 open files.
+        cores: cores.or_else(|| Some(core_count(None).unwrap().min(2))),
         placement: Placement::new(16, shards),
         sync: SyncStrategy::Link,
         segment_bytes: SEGMENT_BYTES,
