@@ -147,7 +147,8 @@ impl KeptBlocks {
         retention: Retention,
     ) -> Option<&mut Entry> {
         let Block::Packed { pack, first, .. } = block else { return None };
-        let (extent, _) = session.block_of(block.first())?;
+        // An eviction may have ended during the read. No reader would then reach the pack's end.
+        let (extent, _) = session.block_of(block.first()).filter(|it| it.0.archive().is_none())?;
         let block = Block::packed(*first, pack.clone());
         let key = (session.born, *first);
         // Blocks of earlier extents would hide this one from a search.

@@ -6,10 +6,12 @@ use model::command::legacy::{ArchivedMark, MarkArchived};
 use model::error::Code;
 use model::ids::{ArchiveId, Seq};
 use model::intent::INTENT_SESSION;
+use model::packed::{Block, Packing};
 use model::request::Query;
 use raft::NodeId;
 
 use crate::effect::{EvictionOrder, FileName, Input, TailId};
+use crate::files::kept_blocks::{KeptBlocks, Retention};
 use crate::shard::Shard;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
@@ -98,6 +100,20 @@ fn archived_events_leave_the_disk_and_replay_without_a_seam() {
     assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short);
     let retry = world.append(append("s", Some(("p", 900)), &format!("{:0200}", 900))).unwrap();
     assert!(retry.deduped);
+}
+
+#[test]
+fn a_block_that_was_evicted_during_its_read_is_not_cached() {
+    let mut world = filled(900);
+    let block = Packing::repack([&Block::Plain(all(&mut world, "s"))]).remove(0);
+    archive(&mut world);
+    evict(&mut world);
+    let sessions = &world.shard.machine.sessions;
+    let session = sessions.get(sessions.find("s").unwrap());
+    let mut cache = KeptBlocks::default();
+    let events = cache.take(session, &block, Seq(1)..=Seq(2), usize::MAX, Retention::UntilPassed);
+    assert_eq!(events.len(), 2);
+    assert!(cache.block(session, Seq(1)).is_none());
 }
 
 #[test]
