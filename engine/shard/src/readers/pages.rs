@@ -20,7 +20,7 @@ use crate::state::sessions::Slot;
 const PAUSE_BYTES: usize = READ_SLICE_BYTES / 8;
 /// A page of more events waits for its first slice, since many can begin in one turn.
 const AT_ONCE_EVENTS: u64 = 32;
-/// Redacted events that a turn parses for a page or a tail.
+/// Redacted events in one slice of a page or a tail.
 pub(crate) const MASKED_PER_SLICE: usize = 16;
 /// A turn gets a further slice for each such time that the previous turn took. The archiver would
 /// otherwise fall behind on a busy shard.

@@ -54,7 +54,7 @@ impl<C: AsksShards> Reading<'_, C> {
     /// Awaits the read's first step, and meanwhile fetches the blocks at `place` for later steps.
     ///
     /// # Errors
-    /// The refusal of the first step. Later steps request blocks again that were refused.
+    /// The refusal of the first step. If only the blocks are refused, a later step retries.
     pub async fn row_with_blocks(
         &self,
         row: impl Future<Output = Result<Box<SessionRow>, Problem>>,
