@@ -22,7 +22,6 @@ use http::ws::{Allowance, CloseReason, End, Frame, Service};
 use http::{Link, TailClosed};
 use lifecycle_topic::LifecycleTopic;
 use message::{Format, Message};
-use model::api::Event;
 use model::context::Kind;
 use model::error::Code;
 use model::ids::SessionId;
@@ -64,7 +63,7 @@ enum TopicOutput {
 
 #[derive(Debug)]
 enum Payload {
-    Events(Vec<Event>),
+    Events(event::Batch),
     /// Any other payload, as JSON.
     Text(Bytes),
 }
@@ -97,6 +96,9 @@ pub(crate) struct Socket {
     names: BTreeMap<Box<str>, u64>,
     next: u64,
     ready: Ready,
+    /// Topics that have woken themselves, to pause between two slices. Each turn resumes one.
+    paused: VecDeque<u64>,
+    resumed: Option<u64>,
     /// Replies, in the order of the requests.
     replies: VecDeque<Bytes>,
     reply_bytes: usize,
@@ -129,6 +131,8 @@ impl Socket {
             names: BTreeMap::new(),
             next: 0,
             ready: Ready::default(),
+            paused: VecDeque::new(),
+            resumed: None,
             replies: VecDeque::new(),
             reply_bytes: 0,
             speaker: None,
@@ -225,6 +229,7 @@ impl Socket {
     /// they rejoin.
     fn end(&mut self, id: u64, event: &str, why: TailClosed) {
         let topic = self.topics.remove(&id).expect("a topic ends once");
+        self.paused.retain(|paused| *paused != id);
         self.names.remove(&topic.name);
         self.waiting.remove(&id);
         self.owed.remove(&id);
@@ -268,12 +273,9 @@ impl Socket {
                 let envelope = self.format.envelope(&topic.join_ref, "null", &topic.name, event);
                 frame.push(Bytes::from(envelope.before));
                 match payload {
-                    Payload::Events(events) => {
-                        frame.push(Bytes::from_static(b"{\"events\":["));
-                        for (at, event) in events.into_iter().enumerate() {
-                            topic.owed += event::push(event, at == 0, frame);
-                        }
-                        frame.push(Bytes::from_static(b"]}"));
+                    Payload::Events(batch) => {
+                        topic.owed += batch.replaced_bytes;
+                        batch.write(frame);
                         self.owed.insert(id);
                     }
                     Payload::Text(json) => frame.push(json),
@@ -326,6 +328,10 @@ impl Service for Socket {
         self.reply_bytes < CHANNEL_REPLY_BYTES_MAX
     }
 
+    fn begin_turn(&mut self) {
+        self.resumed = self.resumed.or_else(|| self.paused.pop_front());
+    }
+
     fn poll_frame(&mut self, cx: &mut Context<'_>, frame: &mut Frame) -> Poll<Result<(), End>> {
         self.speaker = None;
         let now = self.link.now();
@@ -345,7 +351,12 @@ impl Service for Socket {
                 let end = End { why: TailClosed::Protocol, close_reason: UNREADABLE };
                 return Poll::Ready(Err(end));
             }
-            let Some(id) = self.ready.next(cx.waker()) else { return Poll::Pending };
+            let Some(id) = self.resumed.take().or_else(|| self.ready.next(cx.waker())) else {
+                if !self.paused.is_empty() {
+                    cx.waker().wake_by_ref();
+                }
+                return Poll::Pending;
+            };
             let Some(topic) = self.topics.get_mut(&id) else { continue };
             topic.bell.reset();
             let waker = topic.waker.clone();
@@ -358,6 +369,8 @@ impl Service for Socket {
                 // The topic may have more output; the others come first.
                 waker.wake();
                 self.spoke(id, said, frame);
+            } else if topic.bell.withdraw() {
+                self.paused.push_back(id);
             }
         }
         Poll::Ready(Ok(()))

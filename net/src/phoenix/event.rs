@@ -13,10 +13,35 @@ const NO_PRODUCER: &str = "none";
 /// Stands in for the actor of a redacted event.
 const NO_ACTOR: &str = "\"actor\":\"none\",";
 
-/// Adds an event to a list in a frame. Returns the number of bytes of the event that are not in the
-/// frame.
-pub(super) fn push(event: Event, is_first: bool, frame: &mut Frame) -> u64 {
-    let Event { seq, json, .. } = event;
+/// The events of one push.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    /// The new beginning of each event, and the stored rest if that follows.
+    events: Vec<(Bytes, Option<Bytes>)>,
+    /// Bytes of the stored events that the frame lacks.
+    pub(super) replaced_bytes: u64,
+}
+
+impl Batch {
+    pub(super) fn push(&mut self, event: Event) {
+        let bytes = event.json.len();
+        let (head, rest) = format(event, self.events.is_empty());
+        self.replaced_bytes += (bytes - rest.as_ref().map_or(0, Bytes::len)) as u64;
+        self.events.push((head.into(), rest));
+    }
+
+    pub(super) fn write(self, frame: &mut Frame) {
+        frame.push(Bytes::from_static(b"{\"events\":["));
+        for (head, rest) in self.events {
+            frame.push(head);
+            rest.into_iter().for_each(|rest| frame.push_event(rest));
+        }
+        frame.push(Bytes::from_static(b"]}"));
+    }
+}
+
+fn format(event: Event, is_first: bool) -> (String, Option<Bytes>) {
+    let Event { seq, mut json, .. } = event;
     let comma = if is_first { "" } else { "," };
     let members = JsonFields::read(&json).unwrap_or_default();
     let producer = match members.producer_id {
@@ -27,14 +52,10 @@ pub(super) fn push(event: Event, is_first: bool, frame: &mut Frame) -> u64 {
     let head = format!("{comma}{{\"cursor\":{seq},{producer}{actor}");
     let optional = [members.source, members.metadata, members.refs];
     if optional.contains(&Some("null")) {
-        frame.push(Bytes::from(head + &without_nulls(&json)));
-        return json.len() as u64;
+        return (head + &without_nulls(&json), None);
     }
-    frame.push(Bytes::from(head));
-    let mut rest = json;
-    rest.advance(1);
-    frame.push_event(rest);
-    1
+    json.advance(1);
+    (head, Some(json))
 }
 
 /// The fields of an event after its opening brace, without those that are `null` and must not be.

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use bstr::ByteSlice;
+use bstr::Finder;
 use model::api::{Event, TailMessage};
 use node::Tail;
 use runtime::rt;
@@ -23,7 +23,7 @@ const EVENT_DELAY: Duration = Duration::from_millis(10);
 pub(super) struct Inbox {
     tail: Tail,
     /// The actor whose live events are delayed, as JSON; `None` if clients are not authenticated.
-    own: Option<Box<str>>,
+    own: Option<Box<Finder<'static>>>,
     came: VecDeque<Came>,
     timer: Option<Pin<Box<dyn Future<Output = ()>>>>,
 }
@@ -37,7 +37,7 @@ struct Came {
 impl Inbox {
     /// `reader` is the principal that the tail was opened for.
     pub(super) fn new(tail: Tail, reader: &Identity) -> Inbox {
-        let own = reader.is_proven.then(|| reader.actor_json.clone());
+        let own = reader.is_proven.then(|| Box::new(Finder::new(&*reader.actor_json).into_owned()));
         Inbox { tail, own, came: VecDeque::new(), timer: None }
     }
 
@@ -65,8 +65,8 @@ impl Inbox {
     fn is_own(&self, event: &Event) -> bool {
         // Most events are from other actors. A text search finds that faster than a parser.
         self.own.as_deref().is_some_and(|own| {
-            event.json.contains_str(own)
-                && JsonFields::read(&event.json).is_some_and(|members| members.actor == Some(own))
+            let actor = || JsonFields::read(&event.json)?.actor.map(str::as_bytes);
+            own.find(&event.json).is_some() && actor() == Some(own.needle())
         })
     }
 }

@@ -4,7 +4,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use http::{Link, Problem};
@@ -21,6 +21,7 @@ use sessions::follow::{Backlog, Deadlines, Ending, Follower, Next};
 use sessions::session::Start;
 use sessions::{Caller, Shared, View, events_page, render};
 
+use crate::phoenix::event::Batch;
 use crate::phoenix::inbox::Inbox;
 use crate::phoenix::{Payload, TopicOutput};
 
@@ -96,6 +97,11 @@ pub(super) struct SessionTopic {
     unwritten: u64,
     /// How many of them came from a tail that was lost: they need no credit.
     unwritten_of_lost_tail: u64,
+    /// The next push, and the events that it still lacks.
+    batch: Batch,
+    unformatted: std::vec::IntoIter<Event>,
+    /// Events that were formatted since the last pause.
+    slice_events: usize,
     state: TopicState,
 }
 
@@ -141,6 +147,9 @@ impl SessionTopic {
             opened_at,
             unwritten: 0,
             unwritten_of_lost_tail: 0,
+            batch: Batch::default(),
+            unformatted: Vec::new().into_iter(),
+            slice_events: 0,
             state,
         }
     }
@@ -196,6 +205,7 @@ impl SessionTopic {
                         return Poll::Ready(TopicOutput::Joined);
                     }
                 }
+                TopicState::Open(_) if 0 < self.unformatted.len() => return self.poll_batch(cx),
                 // The connection may be lost before the first event.
                 TopicState::Open(_) if std::mem::take(&mut self.owes_cursor) => {
                     return Poll::Ready(self.send_cursor());
@@ -213,6 +223,9 @@ impl SessionTopic {
                 }
                 TopicState::Open(follower) => {
                     let next = follower.poll(cx);
+                    if next.is_pending() {
+                        self.slice_events = 0;
+                    }
                     self.cursor = follower.cursor();
                     let (now, (sent, sent_at)) = (self.link.now(), self.cursor_sent);
                     match next {
@@ -225,10 +238,7 @@ impl SessionTopic {
                                 (batch.last().expect("a message has an event").seq, now);
                             self.unwritten +=
                                 batch.iter().map(|event| event.json.len() as u64).sum::<u64>();
-                            return Poll::Ready(TopicOutput::Push(
-                                "events",
-                                Payload::Events(batch),
-                            ));
+                            self.unformatted = batch.into_iter();
                         }
                         Poll::Ready(Next::Gap(gap)) => {
                             self.cursor_sent = (gap.next, now);
@@ -264,6 +274,23 @@ impl SessionTopic {
                 }
             }
         }
+    }
+
+    /// Formats the next push in slices, since each event is parsed.
+    fn poll_batch(&mut self, cx: &Context<'_>) -> Poll<TopicOutput> {
+        /// A turn may end one slice and take another.
+        const SLICE_EVENTS: usize = 12;
+        while 0 < self.unformatted.len() {
+            if self.slice_events == SLICE_EVENTS {
+                ready!(self.link.poll_work(cx));
+                self.slice_events = 0;
+            }
+            self.slice_events += 1;
+            self.batch.push(self.unformatted.next().expect("it was counted"));
+        }
+        // An idle topic keeps no room for a batch.
+        self.unformatted = Vec::new().into_iter();
+        Poll::Ready(TopicOutput::Push("events", Payload::Events(std::mem::take(&mut self.batch))))
     }
 
     /// Tells the client where it can go on.

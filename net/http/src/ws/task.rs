@@ -53,6 +53,9 @@ impl End {
 
 /// The service behind a WebSocket.
 pub trait Service {
+    /// The core's other tasks have had a chance to run, so work that has paused may continue.
+    fn begin_turn(&mut self) {}
+
     /// Handles a text message from the client. Any message has already reset the idle timeout.
     fn receive(&mut self, _text: &str) {}
 
@@ -154,6 +157,7 @@ impl<S: Service> Life<S> {
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<TailClosed> {
         rt::give_way();
         self.link.watch(cx.waker());
+        self.service.begin_turn();
         if self.link.take_poke() && self.link.overdue() == Some(Overdue::Write) {
             return Poll::Ready(self.stage.ending().unwrap_or(TailClosed::TooSlow));
         }
@@ -170,7 +174,12 @@ impl<S: Service> Life<S> {
         }
         loop {
             match self.poll_outbound(cx) {
-                Poll::Ready(Ok(true)) => {}
+                Poll::Ready(Ok(true)) if self.written < TAIL_OUT_BYTES => {}
+                // A backlog or a large batch must not delay the core's other readers.
+                Poll::Ready(Ok(true)) => {
+                    cx.waker().wake_by_ref();
+                    break;
+                }
                 Poll::Ready(Ok(false)) if self.stage.ending() == Some(TailClosed::Client) => {
                     return Poll::Ready(TailClosed::Client);
                 }

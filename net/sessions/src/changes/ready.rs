@@ -49,6 +49,15 @@ impl TopicWaker {
     pub fn reset(&self) {
         self.is_ready.store(false, Ordering::Release);
     }
+
+    /// Removes a woken topic from the queue until its next poll. Returns whether it was woken.
+    pub fn withdraw(&self) -> bool {
+        if !self.is_ready.load(Ordering::Acquire) {
+            return false;
+        }
+        let topics = &mut lock(&self.ready).topics;
+        topics.iter().rposition(|it| *it == self.topic).and_then(|at| topics.remove(at)).is_some()
+    }
 }
 
 impl Wake for TopicWaker {

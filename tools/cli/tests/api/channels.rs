@@ -288,3 +288,52 @@ fn an_invalid_message_closes_the_socket_and_a_stop_asks_to_reconnect() {
     server.signal(Signal::TERM);
     assert_eq!(socket.closed(), (1012, "service_restart".to_owned()));
 }
+
+#[test]
+fn topics_that_pause_between_slices_continue() {
+    let server = Server::start();
+    let api = server.api();
+    let id = api.session("topic");
+    let topic = format!("tail:{id}");
+    let append = |kinds: &[&str], count| {
+        let event = |kind| json!({"type": kind, "payload": {"text": "x"}});
+        let events: Value = kinds.iter().cycle().take(count).map(event).collect();
+        api.append(&id, &json!({"events": events})).expect(201);
+    };
+    // The backlog ends after 1,000 events, so the tail replays the others.
+    (0..2).for_each(|_| append(&["a", "b"], 700));
+    let mut socket = Phoenix::connect(api.address());
+    let params = json!({"cursor": 0, "types": "a,b", "join": "text"});
+    assert_eq!(socket.join("1", &topic, &params), ok());
+    let replayed = std::iter::repeat_with(|| seqs(&socket.events("1", &topic))).flatten();
+    assert!(replayed.take(1_400).eq(1..=1_400));
+    append(&["hidden"], 500);
+    append(&["a"], 1);
+    let mut pushes = std::iter::repeat_with(|| socket.hear());
+    let push = pushes.find(|push| push[3] != "cursor").unwrap();
+    assert_eq!(push[4]["events"][0]["seq"], 1_901);
+}
+
+#[test]
+fn the_slices_of_several_topics_make_whole_batches() {
+    let server = Server::shared();
+    let api = server.api();
+    let mut socket = Phoenix::connect(api.address());
+    let topics = [(); 3].map(|()| {
+        let id = api.session("topic");
+        let events = vec![json!({"type": "t", "payload": {}}); 600];
+        api.append(&id, &json!({"events": events})).expect(201);
+        format!("tail:{id}")
+    });
+    for topic in &topics {
+        socket.say(&json!(["1", "1", topic, "phx_join", {"types": "t", "batch_size": 200}]));
+    }
+    let mut cursors = [0; 3];
+    while cursors != [600; 3] {
+        let push = socket.hear();
+        let Some(events) = push[4]["events"].as_array() else { continue };
+        let cursor = &mut cursors[topics.iter().position(|topic| push[2] == **topic).unwrap()];
+        assert!(seqs(events).into_iter().eq(*cursor + 1..=*cursor + 200), "after {cursor}");
+        *cursor += 200;
+    }
+}
