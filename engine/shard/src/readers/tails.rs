@@ -1,6 +1,6 @@
 //! Tails: each has a cursor and a window. Replay and live are one operation: whenever the session
 //! has an event after the cursor and the window has room, the next events are sent, from memory or
-//! from a sealed block. Nothing is buffered for a slow reader: it reads from the session later.
+//! from a sealed block. A slow reader holds at most one block, and gets the other events later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,6 +39,8 @@ struct Tail {
     wants_payloads: bool,
     /// The `born` of the session whose block is being read.
     fetching: Option<u64>,
+    /// The block of JSON that the cursor is in. The block cache takes only packs.
+    plain: Option<Box<Block>>,
     /// Since when its window is full while events wait, in monotonic microseconds.
     stalled_since: Option<u64>,
 }
@@ -119,6 +121,7 @@ impl Tails {
             caught_up: false,
             wants_payloads: open.wants_payloads,
             fetching: None,
+            plain: None,
             stalled_since: None,
         };
         let before = self.tails.insert(id, tail);
@@ -270,7 +273,10 @@ impl Tails {
                 }
                 let source =
                     Source { last: source.last.min(tail.slice_end(session, slice)), ..source };
-                let events = reads.kept.at_hand(source, next, tail.room(), UntilPassed)?;
+                let events = match &tail.plain {
+                    Some(block) => block.events(next..=source.last, tail.room()),
+                    None => reads.kept.at_hand(source, next, tail.room(), UntilPassed)?,
+                };
                 let masks = session.redacted().overlaps(next, source.last);
                 slice = if masks { 0 } else { slice - events.len() };
                 Some(events)
@@ -323,15 +329,14 @@ impl Tails {
         match block {
             Ok(block) => {
                 let session = machine.sessions.get(tail.slot);
-                let (last, room) = match block {
-                    // It is not kept, so it may exceed the window.
-                    Block::Plain(_) => (source.last, usize::MAX),
-                    Block::Packed { .. } => {
-                        (tail.slice_end(session, READ_SLICE_EVENTS), tail.room())
-                    }
-                };
-                let seqs = tail.cursor.next()..=source.last.min(last);
-                let events = reads.kept.take(source.session, &block, seqs, room, UntilPassed);
+                let next = tail.cursor.next();
+                let seqs = next..=source.last.min(tail.slice_end(session, READ_SLICE_EVENTS));
+                let events =
+                    reads.kept.take(source.session, &block, seqs, tail.room(), UntilPassed);
+                if matches!(block, Block::Plain(_)) {
+                    // A parent's later events are not its fork's.
+                    tail.plain = block.within(next..=source.last).map(Box::new);
+                }
                 self.events_sent += events.len() as u64;
                 let message = tail.hand_out(events, session);
                 self.messages.push((id, message));
@@ -339,6 +344,11 @@ impl Tails {
             }
             Err(_) => self.end(id, TailEnd::Unreadable, machine),
         }
+    }
+
+    /// Drops the tails' blocks, since some may have erased text.
+    pub(crate) fn drop_blocks(&mut self) {
+        self.tails.values_mut().for_each(|tail| tail.plain = None);
     }
 
     /// Closes tails whose connection has not written anything for too long.
@@ -389,6 +399,7 @@ impl Tail {
         assert_eq!(first.seq, self.cursor.next(), "a tail has no hole");
         self.cursor = events[events.len() - 1].seq;
         assert!(self.cursor <= session.last_seq, "a tail is never ahead of what is committed");
+        self.plain.take_if(|block| block.last() <= self.cursor);
         self.owed += events.iter().map(|event| event.json_bytes() as u64).sum::<u64>();
         TailMessage::Events { events, replay: !self.caught_up }
     }

@@ -47,6 +47,7 @@ use crate::effect::{
 use crate::files::block_reads::Reads;
 use crate::files::file_set::locks::{Lock, Token};
 use crate::files::file_set::{Barrier, FileSet};
+use crate::readers::tails::Tails;
 use crate::shard::Options;
 use crate::shard::disk::archiver::{ARCHIVER_REQUESTS, request_erase_step};
 use crate::shard::groups::group::Group;
@@ -162,6 +163,7 @@ pub(crate) struct Parts<'a> {
     pub(crate) must_go: &'a mut Option<SegmentNumber>,
     pub(crate) files: &'a mut FileSet,
     pub(crate) reads: &'a mut Reads,
+    pub(crate) tails: &'a mut Tails,
     pub(crate) pages: &'a mut PageCache,
     pub(crate) facts: &'a mut Facts,
     pub(crate) ops: &'a mut Vec<DiskOp>,
@@ -396,6 +398,7 @@ impl Pass {
                 while self.in_memory.pop_if(|it| forget_entries(parts, it.0, it.1)).is_some() {}
                 if self.in_memory.is_empty() {
                     parts.reads.kept.clear();
+                    parts.tails.drop_blocks();
                     parts.reads.ahead.clear();
                     parts.pages.clear();
                     parts.files.await_removals();

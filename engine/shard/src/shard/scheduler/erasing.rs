@@ -117,6 +117,7 @@ impl Shard {
             must_go: &mut self.recycling.must_go,
             files: &mut self.files,
             reads: &mut self.reads,
+            tails: &mut self.tails,
             pages: &mut self.pages,
             facts: &mut self.facts,
             ops: &mut self.turn.ops,

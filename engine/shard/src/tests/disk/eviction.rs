@@ -7,11 +7,13 @@ use model::error::Code;
 use model::ids::{ArchiveId, Seq};
 use model::intent::INTENT_SESSION;
 use model::packed::{Block, Packing};
+use model::redaction::{Ranges, Redact};
 use model::request::Query;
 use raft::NodeId;
 
 use crate::effect::{EvictionOrder, FileName, Input, TailId};
 use crate::files::kept_blocks::{KeptBlocks, Retention};
+use crate::readers::pages::MASKED_PER_SLICE;
 use crate::shard::Shard;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
@@ -417,4 +419,48 @@ fn a_pass_of_erasure_cuts_a_slow_eviction_short() {
     world.disk.release();
     world.pass(1_000_000);
     assert!(evicted(&world.shard, "s") < 2_000);
+}
+
+#[test]
+fn a_tail_masks_archived_events_in_slices_and_reads_them_once() {
+    let mut world = filled(900);
+    archive(&mut world);
+    evict(&mut world);
+    let mut whole = all(&mut world, "s");
+    let reads = world.shard.facts().archive_reads;
+    // Erasure would read the archive too.
+    world.disk.full_for_files = true;
+    let mut redact = |world: &mut World, from, to| {
+        let (from, to) = (Seq(from), Seq(to));
+        world.answer(Redact { session: id("s"), from, to, notice: None, at: 0 });
+        Ranges::of(from, to).mask(&mut whole);
+    };
+    redact(&mut world, 1, 240);
+    let tail = world.tail("s", 0);
+    let sizes = world.clients.tails[&tail].iter().filter_map(|message| match message {
+        TailMessage::Events { events, .. } => Some(events.len()),
+        _ => None,
+    });
+    assert_eq!(sizes.max(), Some(MASKED_PER_SLICE));
+    // The tail has fetched the first of these, but has not sent them.
+    redact(&mut world, 250, 300);
+    assert!(world.drain(tail) == whole);
+    assert_eq!(world.shard.facts().archive_reads, 2 * reads);
+}
+
+#[test]
+fn an_erasure_drops_the_archived_events_that_a_tail_has_not_sent() {
+    let mut world = filled(900);
+    world.options.erase_pause_micros = 1_000_000;
+    let mut world = world.restart();
+    archive(&mut world);
+    evict(&mut world);
+    world.answer(Redact { session: id("s"), from: Seq(1), to: Seq(240), notice: None, at: 0 });
+    let whole = all(&mut world, "s");
+    let reads = world.shard.facts().archive_reads;
+    let tail = world.tail("s", 0);
+    world.answer(Redact { session: id("short"), from: Seq(1), to: Seq(1), notice: None, at: 0 });
+    (0..12).for_each(|_| world.pass(1_000_000));
+    assert!(world.drain(tail) == whole);
+    assert!(2 * reads < world.shard.facts().archive_reads);
 }
