@@ -35,8 +35,9 @@ use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX, WINDOW_ENTRIES_M
 use notice::ClientView;
 use serde_json::Value;
 use sessions::audit::{Actor, Entry};
+use sessions::client::Reading;
 use sessions::json::{Fields, digits, string};
-use sessions::{Client, Input, audit, input};
+use sessions::{AsksShards, Client, Input, audit, input};
 use stream::ContextStream;
 
 use crate::contexts::token_count::Counter;
@@ -191,7 +192,7 @@ impl Api<'_> {
     }
 
     fn log(&self) -> MessageLog<'_> {
-        MessageLog { client: &self.client, kind: self.kind, id: &self.id }
+        MessageLog { reading: Reading::new(&self.client, &self.id), kind: self.kind, id: &self.id }
     }
 
     /// The newest messages, in pages that count from the newest one.
@@ -259,7 +260,8 @@ impl Api<'_> {
         let query = input::query(request)?;
         let version = number(&query, "cursor")?.unwrap_or(0).max(0).unsigned_abs();
         let has_messages = query.get("include_messages").is_none_or(|value| *value != "false");
-        let window = self.client.ask(call::window(self.id.clone())).await?;
+        let reading = Reading::new(&self.client, &self.id);
+        let window = reading.ask(call::window(self.id.clone())).await?;
         let oldest = window.entries.iter().find_map(|entry| match entry.place {
             MessagePlace::Logged(seq) => Some(seq.0),
             MessagePlace::Replaced(_) => None,
@@ -268,7 +270,8 @@ impl Api<'_> {
         let Client { connection, shared, caller } = &self.client;
         let link = &connection.link;
         let permit = self.contexts.sockets.admit()?;
-        let live = Live::new(&shared.gateway, caller, self.kind, self.id.clone(), Some(version))?;
+        let live =
+            Live::new(&shared.gateway, caller, self.kind, reading.confirmation, Some(version))?;
         let stream = ContextStream::new(Rc::clone(shared), Rc::clone(link), live, view, permit);
         Ok(handshake.accept(connection, Allowance::READER, stream))
     }
@@ -282,13 +285,14 @@ impl Api<'_> {
                 .ok_or_else(|| refuse(Code::InvalidParameter, why))
         });
         let budget = budget.transpose()?;
-        let view = self.client.ask(call::window(self.id.clone())).await?;
+        let log = self.log();
+        let view = log.reading.ask(call::window(self.id.clone())).await?;
         if let Some(expected) = expected
             && expected != view.version
         {
             return Err(window::changed(view.version));
         }
-        let body = window::write(view, budget, self.log()).await?;
+        let body = window::write(view, budget, log).await?;
         Ok(reply::json(StatusCode::OK, Bytes::from(body)))
     }
 }

@@ -195,6 +195,7 @@ fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
     let server = Server::new(gateway.clone(), meters, config.tls.clone(), connections, *idle);
     let (settings, sockets) = (config.contexts.clone(), config.context_sockets.clone());
     let api_key = settings.api_key.clone();
+    gateway.render_pages_with(sessions::render::page::serve);
     let shared = Shared::new(server, config.auth.clone(), api_key, exposition);
     let archive = config.operator.as_ref().and_then(|operator| operator.archive_lookup.clone());
     let shared = Rc::new(Shared { archive, ..shared });

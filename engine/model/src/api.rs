@@ -4,7 +4,9 @@
 mod event;
 
 use std::cmp::{Ordering, Reverse};
+use std::collections::VecDeque;
 
+use bytes::Bytes;
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -326,6 +328,8 @@ pub enum Reply {
         /// protocol 7.
         created_at: Option<Micros>,
     },
+    /// A page of the REST API.
+    Page(Box<RenderedPage>),
     /// Those of the requested groups that this shard leads, in the order of their numbers.
     Groups(Vec<GroupRow>),
     /// The reply about a context or a conversation.
@@ -360,6 +364,14 @@ pub enum Reply {
     },
 }
 
+/// The reply to [`Query::Page`](crate::request::Query::Page).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RenderedPage {
+    /// The response's body, in pieces.
+    pub body: VecDeque<Bytes>,
+    pub created_at: Micros,
+}
+
 impl Reply {
     /// About how many bytes of memory it uses.
     pub fn bytes(&self) -> usize {
@@ -372,6 +384,7 @@ impl Reply {
                     events.iter().map(|event| event.json.len() + size_of::<Event>()).sum()
                 }
                 Reply::Blocks { blocks, .. } => blocks.iter().map(Block::held_bytes).sum(),
+                Reply::Page(page) => page.body.iter().map(Bytes::len).sum(),
                 Reply::Groups(rows) => rows.iter().map(GroupRow::bytes).sum(),
                 Reply::Refused(refusal) => refusal.message.len(),
                 Reply::AppendedBatch(events) | Reply::AppendedButStop(events) => {
@@ -545,15 +558,35 @@ pub enum Follow {
     Events(TailOpen),
     /// Changes of sessions, from now on.
     Changes(Watch),
-    /// A session's events, as a [later step](crate::request::Request::is_confirmed) of a read. It
-    /// never leaves its node.
+    /// A session's events, as a [later step](crate::request::Request::is_confirmed) of a read.
+    /// Another node needs protocol 7.
     Confirmed(TailOpen),
     /// Protocol 7: a session's [row](TailMessage::Row), and then its events. The box keeps the size
     /// of the archive.
     WithRow(SessionId, Box<TailStart>),
+    /// Protocol 7: changes, as a later step of a read.
+    ConfirmedChanges(Watch),
 }
 
 impl Follow {
+    /// The same without a heartbeat round, if it has such a form.
+    #[must_use]
+    pub fn confirmed(self) -> Follow {
+        match self {
+            Follow::Events(open) => Follow::Confirmed(open),
+            Follow::Changes(watch) => Follow::ConfirmedChanges(watch),
+            Follow::Confirmed(_) | Follow::ConfirmedChanges(_) | Follow::WithRow(..) => self,
+        }
+    }
+
+    /// `None` for a tail of events.
+    pub fn watch(&self) -> Option<&Watch> {
+        match self {
+            Follow::Changes(watch) | Follow::ConfirmedChanges(watch) => Some(watch),
+            Follow::Events(_) | Follow::Confirmed(_) | Follow::WithRow(..) => None,
+        }
+    }
+
     /// A hash slot of the sessions that it concerns.
     pub fn hash_slot(&self, placement: Placement) -> u32 {
         match self {
@@ -561,17 +594,18 @@ impl Follow {
                 placement.hash_slot(open.session.as_str())
             }
             Follow::WithRow(session, _) => placement.hash_slot(session.as_str()),
-            Follow::Changes(watch) => watch.hash_slot(placement),
+            Follow::Changes(watch) | Follow::ConfirmedChanges(watch) => watch.hash_slot(placement),
         }
     }
 
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Follow::Events(open) | Follow::Confirmed(open) => open.session.as_str().len(),
-            Follow::Changes(Watch::Context(_, session)) | Follow::WithRow(session, _) => {
-                session.as_str().len()
-            }
-            Follow::Changes(Watch::Group(_) | Watch::Activity(_)) => 0,
+            Follow::WithRow(session, _) => session.as_str().len(),
+            Follow::Changes(watch) | Follow::ConfirmedChanges(watch) => match watch {
+                Watch::Context(_, session) => session.as_str().len(),
+                Watch::Group(_) | Watch::Activity(_) => 0,
+            },
         }
     }
 }

@@ -519,8 +519,7 @@ pub const TAIL_FETCH_EVENTS: usize = 1_000;
 /// Largest `batch_size` of a tail.
 pub const TAIL_BATCH_MAX: u32 = 1_000;
 /// Bytes that a tail may have sent to a connection before the shard waits for the connection to
-/// write them. A single event that is larger is sent alone, and a block read from disk is sent
-/// whole.
+/// write them. A single event that is larger is sent alone.
 pub const TAIL_WINDOW_BYTES: u64 = 256 * 1024;
 /// Bytes that a tail writes before it returns them to the window of a shard on its own node. Credit
 /// for each token would cost the shard as much as the token.
@@ -572,6 +571,12 @@ pub const PAGE_LIMIT_MAX: u32 = 1_000;
 pub const PAGE_LIMIT_DEFAULT: u32 = 100;
 /// Pages of events that wait for the disk in one shard.
 pub const PAGES_PER_SHARD: usize = 256;
+/// Pages that a core renders for other nodes at once, and the time for each. Beyond these, the
+/// other node reads its page in steps.
+pub const SERVED_PAGES_MAX: usize = 64;
+pub const SERVED_PAGE_MS: u64 = 4_500;
+const _: () = assert!(ARCHIVE_READ_SECONDS * 1_000 < SERVED_PAGE_MS);
+const _: () = assert!(SERVED_PAGE_MS < FORWARD_SECONDS * 1_000);
 /// Bytes of one page of events. A page ends early rather than exceed it, but has at least one
 /// event.
 pub const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;

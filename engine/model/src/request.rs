@@ -44,8 +44,8 @@ pub struct Request {
     /// the archive, from protocol 7 on.
     #[rkyv(with = Skip)]
     pub attempt: Option<Box<Attempt>>,
-    /// Whether this node's replica answered the previous step of the same read. The query then
-    /// needs no heartbeat round. Another node does not learn this, and runs its own round.
+    /// Whether the receiving process answered the previous step of the same read. The query then
+    /// needs no heartbeat round. It travels beside the archive, from protocol 7 on.
     #[rkyv(with = Skip)]
     pub is_confirmed: bool,
 }
@@ -104,6 +104,9 @@ pub enum Query {
     /// [`Reply::Attempt`](crate::api::Reply::Attempt), or by
     /// [`Reply::Session`](crate::api::Reply::Session) if it has created the session.
     Attempt(SessionId, Box<Attempt>),
+    /// A page of the REST API, with its parameters as a JSON object. Another node reads it in
+    /// steps, and a shard refuses it. After `EventStoreBackpressure` the caller takes the steps.
+    Page(SessionId, Box<str>),
 }
 
 /// A query about a context or a conversation.
@@ -216,6 +219,7 @@ impl Query {
             Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_6),
             Query::Deletion(session, _) => (Some(session), PROTOCOL_6),
             Query::Term(session) | Query::Attempt(session, _) => (Some(session), PROTOCOL_7),
+            Query::Page(session, _) => (Some(session), PROTOCOL_7),
             Query::Sharers(life) => (Some(&life.session), PROTOCOL_6),
             Query::Blocks(page) => (Some(&page.session), PROTOCOL_6),
             Query::Record(_, session) | Query::Redactions(session) => (Some(session), PROTOCOL_6),
@@ -235,6 +239,7 @@ impl Query {
                     sent.dedupe.bytes()
                 }
                 Query::List(list) => list.bytes(),
+                Query::Page(_, params) => params.len(),
                 Query::Term(_) | Query::Attempt(..) => 0,
                 Query::Session(_) | Query::Events(_) | Query::EventsBefore(_) => 0,
                 Query::Context(_) | Query::Sharers(_) | Query::Blocks(_) | Query::Record(..) => 0,

@@ -347,7 +347,7 @@ impl Caller {
         })
     }
 
-    /// [`Caller::call`] for one step of a read of a session's row or events.
+    /// [`Caller::call`] for one step of a read.
     pub(crate) async fn read(
         &self,
         gateway: &Gateway,
@@ -360,6 +360,7 @@ impl Caller {
             What::See(Query::Events(page)) => page.session.clone(),
             What::See(Query::EventsBefore(page)) => page.session.clone(),
             What::See(Query::Blocks(page)) => page.session.clone(),
+            What::See(Query::Context(_)) => return contexts_need_key().into(),
             What::See(_) | What::Do(_) => return Refusal::from(Code::Forbidden).into(),
         };
         if let Err(code) = self.refusals.check(&self.token, session.as_str().as_bytes()) {

@@ -96,12 +96,15 @@ impl Client<'_> {
 pub struct Reading<'a, C> {
     shards: &'a C,
     pub confirmation: Confirmation,
-    pub(crate) prefetched: OnceCell<Prefetched>,
+    prefetched: OnceCell<Prefetched>,
 }
 
 impl<'a, C> Reading<'a, C> {
     pub fn new(shards: &'a C, session: &SessionId) -> Self {
-        let confirmation = Confirmation::new(session.clone());
+        Reading::continued(shards, Confirmation::new(session.clone()))
+    }
+
+    pub fn continued(shards: &'a C, confirmation: Confirmation) -> Self {
         Reading { shards, confirmation, prefetched: OnceCell::new() }
     }
 }

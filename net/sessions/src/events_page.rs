@@ -4,15 +4,15 @@
 use http::Problem;
 pub use model::api::Place;
 use model::api::{BlocksPage, Event, EventsBefore, EventsPage};
-use model::call::{self, Events, IntoCall};
+use model::call::{self, Events};
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
-use model::limits::{BLOCKS_PER_REPLY, PAGE_LIMIT_MAX, TAIL_WINDOW_BYTES};
+use model::limits::{BLOCKS_PER_REPLY, PACK_EVENTS_MAX, PAGE_LIMIT_MAX, TAIL_WINDOW_BYTES};
 use model::packed::Block;
 use runtime::{reactor, rt};
 
-use crate::client::prefetch::{self, FIRST_BLOCKS, Prefetched};
+use crate::client::prefetch::FIRST_BLOCKS;
 use crate::client::{AsksShards, Reading};
 use crate::follow::Backlog;
 use crate::life;
@@ -54,18 +54,8 @@ impl PageQuery {
         client: &impl AsksShards,
         session: SessionId,
     ) -> Result<(Page, Life), Problem> {
-        let PageQuery { place, wanted, shown, bytes_max, view, mut created_at } = self;
+        let PageQuery { place, wanted, shown, bytes_max, view, created_at } = self;
         let client = &Reading::new(client, &session);
-        // Each step at another node takes two round trips, so the first blocks also name the life.
-        if !client.has_replica(&session) && (created_at.is_none() || !view.is_of_all()) {
-            let messages = if view.is_of_all() { 0 } else { wanted };
-            let query = prefetch::request(&session, place, messages).of_life(created_at);
-            let call::Blocks { blocks, last_seq, created_at: named } = client.ask(query).await?;
-            created_at = created_at.or(named);
-            if created_at.is_some() {
-                client.prefetched.get_or_init(|| Prefetched { blocks, last_seq });
-            }
-        }
         let life = life::find(client, session, created_at).await?;
         let source = Source::new(client, &life, &view, wanted);
         let mut page =
@@ -171,7 +161,7 @@ pub async fn backlog(
     cursor: Seq,
     last: Option<Seq>,
 ) -> Result<Backlog, Problem> {
-    let none = Backlog { events: Vec::new(), cursor };
+    let none = Backlog { events: Vec::new(), blocks: Vec::new(), cursor };
     // Prefetched blocks lead up to a tail that the first step has opened at another node.
     let opened = client.prefetched().and(client.confirmation.tail_cursor());
     let opened = opened.filter(|opened| cursor < *opened);
@@ -184,7 +174,12 @@ pub async fn backlog(
     let wanted = Wanted { events: PAGE_LIMIT_MAX as usize, bytes };
     match source.page(Place::After(cursor), wanted).await {
         Ok(Page { events, last_seq, next_cursor, .. }) => {
-            Ok(Backlog { events, cursor: next_cursor.unwrap_or(last_seq).max(cursor) })
+            let scanned = next_cursor.unwrap_or(last_seq).max(cursor);
+            // No redaction reaches these blocks any more, so a reader keeps only a long answer's.
+            let near = opened.filter(|opened| opened.0 <= scanned.0 + PACK_EVENTS_MAX as u64);
+            let blocks = near.and_then(|opened| client.prefetched()?.between(scanned, opened));
+            let blocks = blocks.unwrap_or_default();
+            Ok(Backlog { events, cursor: blocks.last().map_or(scanned, Block::last), blocks })
         }
         Err(problem) => match problem.code() {
             // A tail waits for its reads, and has its own way to report damage.

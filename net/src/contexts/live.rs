@@ -9,14 +9,15 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use model::api::{Event, EventsPage, TailMessage, Watch};
+use bstr::ByteSlice;
+use model::api::{Event, EventsPage, TailMessage};
 use model::call;
 use model::context::{Kind, Notice, Progress};
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
-use node::{Gateway, Tail};
+use node::{Confirmation, Gateway, Tail};
 use runtime::rt;
-use sessions::Caller;
+use sessions::{AsksShards, Caller};
 
 /// Messages read from the log at once.
 const PAGE_MESSAGES: u32 = 100;
@@ -46,7 +47,7 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    /// Subscribes to a context or conversation, which need not exist yet.
+    /// Subscribes to the confirmation's context or conversation, which need not exist yet.
     ///
     /// # Errors
     /// `Forbidden` for callers with a token: contexts and conversations belong to no tenant.
@@ -54,12 +55,13 @@ impl Live {
         gateway: &Gateway,
         caller: &Rc<Caller>,
         kind: Kind,
-        id: SessionId,
+        confirmation: Confirmation,
         version: Option<u64>,
     ) -> Result<Live, Code> {
         caller.may_use_contexts()?;
+        let id = confirmation.session().clone();
         Ok(Live {
-            watch: Err(open(gateway, kind, &id, Duration::ZERO)),
+            watch: Err(open(gateway, kind, confirmation, Duration::ZERO)),
             gateway: gateway.clone(),
             caller: Rc::clone(caller),
             kind,
@@ -98,7 +100,8 @@ impl Live {
                     if let Some(TailMessage::Notice(notice)) = message {
                         self.heard(*notice);
                     } else {
-                        self.watch = Err(open(&self.gateway, self.kind, &self.id, PAUSE));
+                        let confirmation = Confirmation::new(self.id.clone());
+                        self.watch = Err(open(&self.gateway, self.kind, confirmation, PAUSE));
                     }
                 }
             }
@@ -151,8 +154,11 @@ impl Live {
         let (gateway, caller) = (self.gateway.clone(), Rc::clone(&self.caller));
         let page = EventsPage { session: self.id.clone(), cursor, limit: PAGE_MESSAGES };
         let ask = call::messages(self.kind, page);
+        let watch = self.watch.as_ref().ok().expect("the watch has reported these messages");
+        let confirmation = Confirmation::after(self.id.clone(), watch);
         let reading = async move {
-            let events = caller.call(&gateway, ask).await?.events;
+            let reply = (&gateway, &*caller).send(ask.into(), Some(&confirmation)).await;
+            let call::Events { events, .. } = reply.into_result()?;
             if events.is_empty() { Err(Refusal::from(Code::RaftUnavailable)) } else { Ok(events) }
         };
         self.reading = Some((Box::pin(reading), until));
@@ -162,7 +168,7 @@ impl Live {
         let reported = self.reported.as_mut().expect("it is known what was missed");
         for event in events {
             reported.last_seq = event.seq;
-            let json = String::from_utf8_lossy(&event.json).into();
+            let json = event.json.to_str_lossy().into();
             self.notices.push_back(Notice::Added(event.seq, json));
         }
         if reported.last_seq < until {
@@ -186,12 +192,12 @@ fn at_version(version: u64, now: Progress) -> Progress {
     Progress { last_seq, version: last_seq.0, tombstoned: false, ..now }
 }
 
-fn open(gateway: &Gateway, kind: Kind, id: &SessionId, pause: Duration) -> Opening {
-    let (gateway, watch) = (gateway.clone(), Watch::Context(kind, id.clone()));
+fn open(gateway: &Gateway, kind: Kind, confirmation: Confirmation, pause: Duration) -> Opening {
+    let gateway = gateway.clone();
     Box::pin(async move {
         if !pause.is_zero() {
             rt::sleep(pause).await;
         }
-        gateway.follow(watch).await
+        gateway.watch_step(kind, &confirmation).await
     })
 }

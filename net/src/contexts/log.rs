@@ -13,17 +13,18 @@ use model::limits::{MESSAGES_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::redaction::is_redacted;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use sessions::Client;
+use sessions::client::Reading;
 use sessions::events_page::Pacer;
+use sessions::{AsksShards, Client};
 
 /// If at most this many unwanted messages lie between two wanted ones, they are read too: that is
 /// cheaper than another request.
 const GAP_MAX: u64 = 64;
 
 /// The log of one context or conversation, as one request reads it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct MessageLog<'a> {
-    pub(super) client: &'a Client<'a>,
+    pub(super) reading: Reading<'a, Client<'a>>,
     pub(super) kind: Kind,
     pub(super) id: &'a SessionId,
 }
@@ -31,7 +32,7 @@ pub(super) struct MessageLog<'a> {
 impl MessageLog<'_> {
     /// Up to `limit` messages of `(cursor, last]`, oldest first; fewer if they are large.
     pub(super) async fn after(
-        self,
+        &self,
         cursor: u64,
         last: u64,
         limit: u64,
@@ -53,11 +54,11 @@ impl MessageLog<'_> {
 
     /// The newest messages, except the last `offset`; at most `limit`, oldest first. If they are
     /// large, the older ones are left out.
-    pub(super) async fn newest(self, offset: u64, limit: u64) -> Result<Vec<Event>, Problem> {
+    pub(super) async fn newest(&self, offset: u64, limit: u64) -> Result<Vec<Event>, Problem> {
         let session = self.id.clone();
         let first = NewestPage { session, offset, limit: page_limit(limit) };
         let Events { events, last_seq } =
-            self.client.ask(call::newest_messages(self.kind, first)).await?;
+            self.reading.ask(call::newest_messages(self.kind, first)).await?;
         let last = last_seq.0.saturating_sub(offset);
         let floor = last.saturating_sub(limit);
         let mut newest = Newest::of(events);
@@ -79,7 +80,7 @@ impl MessageLog<'_> {
         Ok(newest.events.into())
     }
 
-    async fn add_up_to(self, last: u64, newest: &mut Newest) -> Result<(), Problem> {
+    async fn add_up_to(&self, last: u64, newest: &mut Newest) -> Result<(), Problem> {
         while let Some(at) = newest.events.back().map(|event| event.seq.0)
             && at < last
         {
@@ -93,7 +94,7 @@ impl MessageLog<'_> {
     }
 
     /// The messages with these seqs, in ascending order.
-    pub(super) async fn at(self, places: &[u64]) -> Result<Vec<Event>, Problem> {
+    pub(super) async fn at(&self, places: &[u64]) -> Result<Vec<Event>, Problem> {
         let mut events = Vec::with_capacity(places.len());
         for run in places.chunk_by(|one, next| next - one <= GAP_MAX) {
             let (mut at, last) = (run[0] - 1, run[run.len() - 1]);
@@ -107,10 +108,10 @@ impl MessageLog<'_> {
         Ok(events)
     }
 
-    async fn page(self, cursor: u64, last: u64) -> Result<(Vec<Event>, Seq), Problem> {
+    async fn page(&self, cursor: u64, last: u64) -> Result<(Vec<Event>, Seq), Problem> {
         let (session, limit) = (self.id.clone(), page_limit(last - cursor));
         let page = EventsPage { session, cursor: Seq(cursor), limit };
-        let page = self.client.ask(call::messages(self.kind, page)).await?;
+        let page = self.reading.ask(call::messages(self.kind, page)).await?;
         Ok((page.events, page.last_seq))
     }
 }

@@ -10,7 +10,7 @@ use model::api::TailEnd;
 use model::error::Code;
 use model::ids::Seq;
 use model::life::Life;
-use model::limits::TAIL_OUT_BYTES;
+use model::limits::{READ_SLICE_BYTES, TAIL_OUT_BYTES};
 use sessions::auth::callers::Pool;
 use sessions::client::Reading;
 use sessions::follow::{Deadlines, Ending, Follower, Next, Until};
@@ -25,6 +25,8 @@ pub(crate) struct EventStream {
     shows_payloads: bool,
     /// The last event that was sent to the client as `id`.
     id_sent: Seq,
+    /// Bytes that were encoded since the last pause.
+    slice_bytes: usize,
     /// How the client chose its cursor, until the stream has begun.
     start: Option<Start>,
     ended: Option<TailClosed>,
@@ -52,13 +54,15 @@ impl EventStream {
         if tail.is_none() && backlog.cursor == cursor {
             return Ok(None);
         }
-        client.shared.count_backlog(&life.session, backlog.cursor.0 - cursor.0);
+        let end = last.map_or(backlog.cursor, |last| last.min(backlog.cursor));
+        client.shared.count_backlog(&life.session, end.0.saturating_sub(cursor.0));
         let deadlines = Deadlines::of_response(client);
         Ok(Some(EventStream {
             shows_payloads: view.is_payload(),
             follower: Follower::new(deadlines, tail, cursor, view).with_backlog(backlog),
             meters: client.meters(),
             id_sent: cursor,
+            slice_bytes: 0,
             start: Some(start),
             ended: None,
         }))
@@ -108,7 +112,15 @@ impl StreamedBody for EventStream {
         let next = ready!(self.follower.poll(cx));
         let cursor = self.follower.cursor();
         match next {
-            Next::Events => self.encode(&mut out),
+            Next::Events => {
+                // The connection would take a whole window in one turn.
+                if READ_SLICE_BYTES / 2 <= self.slice_bytes {
+                    ready!(self.follower.deadlines.link.poll_work(cx));
+                    self.slice_bytes = 0;
+                }
+                self.encode(&mut out);
+                self.slice_bytes += out.len();
+            }
             Next::Gap(gap) => {
                 self.ended = Some(TailClosed::Gap);
                 sse::json(&mut out, Some(gap.reason.name()), Some(cursor.0), &render::gap(&gap));

@@ -10,10 +10,11 @@ use hyper::StatusCode;
 use model::call::{self, Call, Receipts};
 use model::command::view::With;
 use model::ids::SessionId;
+use model::life::Life;
 use sessions::append::{ask, count, count_all};
 use sessions::json::JsonFields;
 use sessions::meters::Operation;
-use sessions::{Client, Input, event, input, life, render, session};
+use sessions::{Client, Input, event, input, life, render};
 
 use crate::native::Read;
 
@@ -89,6 +90,7 @@ fn receipt(client: &Client<'_>, reply: &Receipts, payloads: &Payloads) -> Bytes 
 }
 
 pub(super) async fn page(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
-    let (page, life) = session::events(&input::query(request)?)?.read(client, session).await?;
-    Ok(life::named(reply::json(StatusCode::OK, render::events(&page)), &life))
+    let page = render::page::read(client, session.clone(), input::query(request)?).await?;
+    let life = Life { session, created_at: page.created_at };
+    Ok(life::named(reply::json(StatusCode::OK, page.body), &life))
 }

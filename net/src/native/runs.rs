@@ -240,7 +240,10 @@ pub(super) async fn follow(client: &Client<'_>, session: SessionId, request: &Re
     reading.confirmation.expect_tail(TailStart::InRun(Seq(received)));
     let query = call::session(session).of_life(session::created_at(&params)?);
     let searched = (last_id.is_some() || params.contains_key("since")).then_some(Place::Newest);
-    let row = match reading.row_with_blocks(reading.ask(query), searched, 1).await {
+    let row = match reading
+        .row_with_blocks(reading.ask(query), searched, span::SEARCHED_MESSAGES)
+        .await
+    {
         Err(problem) if problem.code() == Code::SessionNotFound => return Ok(reply::nothing()),
         row => row?,
     };

@@ -169,29 +169,29 @@ impl Conversation<'_> {
         Ok(listed(&items, has_more))
     }
 
-    /// The newest item that has the id in a path and is not deleted.
-    async fn existing(&self, row: &SessionRow, id: &str) -> Result<Item, Problem> {
+    /// The session's row, and its newest item that has the id in a path and is not deleted.
+    async fn existing(&self, id: &str) -> Result<(Box<SessionRow>, Item), Problem> {
         let id = percent_decode(id).unwrap_or_default();
         let reading = Reading::new(self.client, &self.session);
-        let mut items = Items::open(self.client, reading, self.indexes, row).await?;
+        let row = reading.ask(call::session(self.session.clone()));
+        let row = reading.row_with_blocks(row, Some(Place::Newest), 1).await?;
+        let mut items = Items::open(self.client, reading, self.indexes, &row).await?;
         if let Some(item) = items.find(&id, Among::Remaining).await? {
-            return Ok(item);
+            return Ok((row, item));
         }
         let message = format!("The conversation has no item `{}`", Excerpt(&id));
         Err(Refusal { message: message.into(), ..Code::NotFound.into() }.into())
     }
 
     pub(super) async fn item(&self, id: &str) -> Handled {
-        let row = self.row().await?;
-        let item = self.existing(&row, id).await?;
+        let (_, item) = self.existing(id).await?;
         Ok(reply::json(StatusCode::OK, Bytes::from(item.json)))
     }
 
     pub(super) async fn delete_item(&self, id: &str) -> Handled {
         // The response is the conversation.
         self.client.caller.may(Scope::Read, Some(&self.session))?;
-        let row = self.row().await?;
-        let item = self.existing(&row, id).await?;
+        let (row, item) = self.existing(id).await?;
         let deletion = item::deletion(&item);
         let events = self.events(ITEM_DELETED, &[&deletion], &item::new_refs()?)?;
         let entry = Entry {

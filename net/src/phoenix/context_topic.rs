@@ -10,6 +10,7 @@ use model::context::Kind;
 use model::error::Code;
 use model::ids::SessionId;
 use model::limits::CONTEXT_ID_BYTES_MAX;
+use node::Confirmation;
 use sessions::{Caller, Shared};
 
 use crate::contexts::{Live, pushes};
@@ -36,7 +37,8 @@ impl MessageTopic {
     ) -> Result<MessageTopic, &'static str> {
         let is_id = id.len() <= CONTEXT_ID_BYTES_MAX && !id.contains('\0');
         let id = SessionId::new(id).filter(|_| is_id).ok_or(Code::InvalidId.name())?;
-        let live = Live::new(&shared.gateway, caller, kind, id, None).map_err(Code::name)?;
+        let live = Live::new(&shared.gateway, caller, kind, Confirmation::new(id), None)
+            .map_err(Code::name)?;
         Ok(MessageTopic { kind, live, is_joined: false, pushes: VecDeque::new() })
     }
 

@@ -18,7 +18,7 @@ use model::life::Life;
 use model::limits::STREAM_EVENTS_SECONDS;
 use node::Tail;
 use sessions::client::AsksShards;
-use sessions::follow::{Deadlines, Ending, Follower, Next};
+use sessions::follow::{Deadlines, Ending, Follower, Next, PARSED_PER_SLICE};
 use sessions::meters::tenants::TenantMeters;
 use sessions::{Client, View};
 use whole_text::WholeText;
@@ -26,8 +26,6 @@ use whole_text::WholeText;
 use super::message::{Kind, joined, of_event};
 use super::offset::{Offsets, next_cursor};
 
-/// Stored events that are parsed in one turn. Live tokens wait that long.
-const SLICE_EVENTS: usize = 50;
 const CLOSED: Ending = Ending::Tail(TailEnd::SessionClosed);
 
 /// The body of a response that goes on.
@@ -38,7 +36,7 @@ pub(super) struct MessageStream {
     text: WholeText,
     /// The last message that was sent or waits in `text`, or where the client began.
     sent: Seq,
-    /// The end of the stream when the client came.
+    /// The stream is known to reach this far.
     end: Seq,
     offsets: Offsets,
     /// Whether the client was told how far it is.
@@ -100,12 +98,11 @@ impl MessageStream {
     /// Writes the messages that have come, and one `control` event for them all.
     fn messages(&mut self, cx: &mut Context<'_>, out: &mut Vec<u8>) {
         let mut events = Vec::new();
-        let most = if self.follower.is_replay() { SLICE_EVENTS } else { usize::MAX };
         let after = loop {
-            let room = most - events.len();
+            let room = PARSED_PER_SLICE - events.len();
             events.extend(std::iter::from_fn(|| self.follower.take_event()).take(room));
             match self.follower.poll_source(cx) {
-                Poll::Ready(Some(Next::Events)) if events.len() < most => {}
+                Poll::Ready(Some(Next::Events)) if events.len() < PARSED_PER_SLICE => {}
                 after => break after,
             }
         };
@@ -116,7 +113,8 @@ impl MessageStream {
             Poll::Ready(Some(Next::End(CLOSED))) => return self.last(out),
             Poll::Ready(Some(Next::End(ending))) => self.ended = Some(ending.why()),
             Poll::Ready(Some(Next::Gap(_))) => self.ended = Some(TailClosed::Gap),
-            Poll::Ready(Some(Next::Events | Next::KeepAlive) | None) | Poll::Pending => {}
+            Poll::Ready(Some(Next::Events)) => self.end = self.end.max(self.sent.next()),
+            Poll::Ready(Some(Next::KeepAlive) | None) | Poll::Pending => {}
         }
         self.control(false, out);
     }
@@ -180,9 +178,7 @@ impl StreamedBody for MessageStream {
         let mut out = Vec::new();
         match next {
             Poll::Ready(Next::Events) => {
-                if self.follower.is_replay() {
-                    ready!(self.follower.deadlines.link.poll_work(cx));
-                }
+                ready!(self.follower.deadlines.link.poll_work(cx));
                 self.messages(cx, &mut out);
             }
             Poll::Ready(Next::End(CLOSED)) => self.last(&mut out),

@@ -15,7 +15,7 @@ use model::error::Code;
 use model::ids::Seq;
 use model::life::Life;
 use model::limits::{PAGE_LIMIT_MAX, STREAM_POLL_SECONDS};
-use node::Tail;
+use node::{Confirmation, Tail};
 use sessions::View;
 use sessions::events_page::{Pacer, PageRequest, Place};
 
@@ -185,18 +185,19 @@ impl Stream<'_> {
         cursor: Option<&str>,
     ) -> Handled {
         let life = row.life();
-        let has_waited =
-            from == row.last_seq && !row.closed && self.wait(reading, &life, from).await?;
-        // The tail may have seen a write that the first confirmation does not cover.
-        let later = Reading::new(self.client, &self.session);
-        if has_waited {
-            row = later.row_with_blocks(self.row_from(&later), Some(Place::After(from)), 0).await?;
+        let later = match from == row.last_seq && !row.closed {
+            true => self.wait(reading, &life, from).await?,
+            false => None,
+        };
+        let later = later.map(|confirmation| Reading::continued(self.client, confirmation));
+        if let Some(later) = &later {
+            row = self.row_from(later).await?;
             if row.life() != life {
                 return Err(Code::ResumeInvalidated.into());
             }
         }
         let mut reply = if from < row.last_seq {
-            self.page(if has_waited { &later } else { reading }, &row, from).await?
+            self.page(later.as_ref().unwrap_or(reading), &row, from).await?
         } else {
             let mut reply = reply::nothing();
             self.tell_up_to_date(&mut reply, &row);
@@ -209,14 +210,22 @@ impl Stream<'_> {
         Ok(reply)
     }
 
-    /// Waits until something follows the offset, or the stream has ended. Returns whether that may
-    /// be.
-    async fn wait(&self, reading: &Reading<'_>, life: &Life, from: Seq) -> Result<bool, Problem> {
+    /// Waits until something follows the offset, or the stream has ended. If that may be, returns
+    /// the confirmation for reading it.
+    async fn wait(
+        &self,
+        reading: &Reading<'_>,
+        life: &Life,
+        from: Seq,
+    ) -> Result<Option<Confirmation>, Problem> {
         let link = &self.client.connection.link;
-        let Some(mut tail) = Self::follow(reading, life, from).await? else { return Ok(true) };
+        let Some(mut tail) = Self::follow(reading, life, from).await? else {
+            return Ok(Some(Confirmation::new(life.session.clone())));
+        };
         let deadline = link.now() + Duration::from_secs(STREAM_POLL_SECONDS);
         let has_news = link.until(deadline, pin!(tail.next())).await.is_some();
-        link.denial().map_or(Ok(has_news), |denial| Err(denial.into()))
+        let later = has_news.then(|| Confirmation::after(life.session.clone(), &tail));
+        link.denial().map_or(Ok(later), |denial| Err(denial.into()))
     }
 
     /// Follows the stream; `None` if it is closed, and has nothing after the offset.

@@ -5,8 +5,8 @@ use std::marker::PhantomData;
 
 use super::{ContextQuery, Query, Request};
 use crate::api::{
-    Appended, BlocksPage, Event, EventsBefore, EventsPage, List, Reply, SessionRow, Unarchived,
-    UnarchivedPage, UnarchivedRow,
+    Appended, BlocksPage, Event, EventsBefore, EventsPage, List, RenderedPage, Reply, SessionRow,
+    Unarchived, UnarchivedPage, UnarchivedRow,
 };
 use crate::command::legacy::{CreateExpiring, Fork, PatchExpiry};
 use crate::command::view::With;
@@ -215,6 +215,7 @@ replies! {
     Box<SessionRow>: Reply::Session(it) => Ok(it);
     Box<Deletion>: Reply::Deletion(it) => Ok(it);
     Box<Receipt>: Reply::Redactions(it) => Ok(it);
+    Box<RenderedPage>: Reply::Page(it) => Ok(it);
     Box<Inventory>: Reply::Inventory(it) => Ok(it);
     Box<UnarchivedPage>: Reply::Unarchived(it) => Ok(it);
     UnarchivedRow: Reply::Unarchived(mut page) => page.rows.pop().ok_or_else(wrong_kind);

@@ -59,6 +59,7 @@ pub struct ClientQueues(Rc<Queues>);
 #[derive(Debug, Default)]
 struct Queues {
     open: RefCell<BTreeMap<MemberId, Rc<Queue<ClientMessage>>>>,
+    connections_opened: Cell<u64>,
     connection_waiters: Waiters,
     calls: RefCell<BTreeMap<u64, Waiting>>,
     next_call: Cell<u64>,
@@ -120,6 +121,7 @@ impl ClientQueues {
             self.report_loss(member);
         }
         self.0.open.borrow_mut().insert(member, Rc::clone(&queue));
+        self.0.connections_opened.update(|count| count + 1);
         self.0.connection_waiters.wake_all();
         let queues = self.clone();
         Receiver::new(Rc::clone(&queue), move || queues.closed(member, &queue))
@@ -138,6 +140,11 @@ impl ClientQueues {
     /// The current member id of a node, if there is a connection to it.
     pub(crate) fn member(&self, name: NameTag) -> Option<MemberId> {
         self.0.open.borrow().keys().copied().find(|member| member.tag() == name)
+    }
+
+    /// While this count stays the same, all messages to a node reach the same process.
+    pub(crate) fn connections_opened(&self) -> u64 {
+        self.0.connections_opened.get()
     }
 
     /// The nodes with a connection.

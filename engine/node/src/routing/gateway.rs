@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
-use model::api::{Follow, Reply, SessionRow, TailMessage, TailStart};
+use model::api::{Follow, Reply, SessionRow, TailMessage, TailStart, Watch};
 use model::call::IntoCall;
 use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
 use model::doubling::{Doublings, HashRange};
@@ -23,7 +23,7 @@ use shard::peer::PeerMessage;
 use shard::route::{Route, Step, StepOutcome, TIMEOUT_WITHOUT_QUORUM_MICROS};
 
 use crate::routing::append_outcome::has_outcome;
-use crate::routing::confirmation::Confirmation;
+use crate::routing::confirmation::{Confirmation, Process};
 use crate::routing::forward::{ClientMessage, ClientQueues};
 use crate::routing::hub::{self, Hub, Stopped};
 use crate::routing::mesh::Mail;
@@ -140,17 +140,21 @@ impl Gateway {
         let group = self.0.group_of(self.0.placement.hash_slot(session.as_str()));
         let safety = request.retry_safety();
         let (began, mut route) = self.route(group, safety);
-        let mut step = match self.0.followed.of(group).filter(|_| !request.is_read()) {
-            Some(leader) => route.ask(leader),
+        let leader = self.0.followed.of(group).filter(|_| !request.is_read());
+        let mut step = match leader.or(confirmation.and_then(Confirmation::other_node)) {
+            Some(node) => route.ask(node),
             None => route.first(),
         };
         let mut is_retry = false;
         // A node may refuse the known term, so each later step requests the present one.
         let mut is_first_step = true;
         loop {
-            let attempt = || Request { is_retry, ..request.clone() };
+            let node = self.node_of(group, step);
+            let process = confirmation.and(node).and_then(|node| self.process(node));
+            let is_confirmed = confirmation.is_some_and(|it| it.covers(process));
+            let attempt = || Request { is_retry, is_confirmed, ..request.clone() };
             let tried = match step {
-                Step::Here | Step::There(_) | Step::Anyone(_) => match self.node_of(group, step) {
+                Step::Here | Step::There(_) | Step::Anyone(_) => match node {
                     None => Err(StepOutcome::Unreached),
                     Some(node) if node == tag(self.0.cluster.own) => {
                         Ok(self.call_here(attempt()).await)
@@ -197,8 +201,7 @@ impl Gateway {
                     }
                     if let Some(confirmation) = confirmation {
                         // A shard refuses some requests before their round.
-                        confirmation
-                            .note(step == Step::Here && !matches!(reply, Reply::Refused(_)));
+                        confirmation.note(process.filter(|_| !matches!(reply, Reply::Refused(_))));
                     }
                     return route.answer(reply);
                 }
@@ -228,7 +231,7 @@ impl Gateway {
     }
 
     /// Sends a request to this node's own shards.
-    pub(crate) async fn call_here(&self, request: Request) -> Reply {
+    pub async fn call_here(&self, request: Request) -> Reply {
         match request.what {
             What::See(Query::List(list)) => Box::pin(self.list_here(list)).await,
             What::See(Query::Groups(page)) => Box::pin(self.groups_here(page)).await,
@@ -325,23 +328,36 @@ impl Gateway {
     /// # Errors
     /// The reason why the tail was refused.
     pub async fn follow(&self, what: impl Into<Follow>) -> Result<Tail, Refusal> {
-        self.open_tail(what.into(), &mut None).await
+        self.open_tail(what.into(), None, &mut None).await
     }
 
     /// The same, and sets `row` if the node that has opened or refused the tail sent one.
     pub(crate) async fn open_tail(
         &self,
         what: Follow,
+        confirmation: Option<&Confirmation>,
         row: &mut Option<Box<SessionRow>>,
     ) -> Result<Tail, Refusal> {
         let group = self.group_of(&what);
         let (began, mut route) = self.route(group, RetrySafety::ReadOnly);
-        let mut step = route.first();
+        // A tail lasts, so this node's own replica is worth another round.
+        let other = confirmation.filter(|it| !self.has_replica(it.session().as_str()));
+        let mut step = match other.and_then(Confirmation::other_node) {
+            Some(node) => route.ask(node),
+            None => route.first(),
+        };
         loop {
             *row = None;
+            let node = self.node_of(group, step);
+            let process = node.and_then(|node| self.process(node));
+            let note = |process| confirmation.into_iter().for_each(|it| it.note(process));
             let tail = match step {
                 Step::Here | Step::There(_) | Step::Anyone(_) => {
-                    self.node_of(group, step).and_then(|node| self.tail_there(node, what.clone()))
+                    let what = match confirmation.is_some_and(|it| it.covers(process)) {
+                        true => what.clone().confirmed(),
+                        false => what.clone(),
+                    };
+                    node.and_then(|node| self.tail_there(node, what))
                 }
                 Step::Wait(micros) => {
                     rt::sleep(Duration::from_micros(micros)).await;
@@ -353,8 +369,16 @@ impl Gateway {
             let outcome = match tail {
                 None => StepOutcome::Unreached,
                 Some(mut tail) => match self.first_message(group, &mut tail, row).await {
-                    Ok(TailMessage::Opened) => return Ok(tail),
-                    Ok(TailMessage::Refused(refusal)) => return Err(*refusal),
+                    Ok(TailMessage::Opened) => {
+                        tail.confirmed = process;
+                        note(process);
+                        return Ok(tail);
+                    }
+                    Ok(TailMessage::Refused(refusal)) => {
+                        // Other refusals may precede the round.
+                        note(process.filter(|_| refusal.code == Code::SessionClosed));
+                        return Err(*refusal);
+                    }
                     Ok(TailMessage::Elsewhere { leader }) => StepOutcome::Elsewhere(leader),
                     Ok(
                         TailMessage::Events { .. }
@@ -433,9 +457,10 @@ impl Gateway {
         let shard = hub.placement.shard(self.group_of(&what));
         let (id, queue) = hub.new_tail();
         let start = start_of(&what);
-        let uncredited = (!matches!(what, Follow::Changes(_))).then_some(0);
+        let uncredited = what.watch().is_none().then_some(0);
         hub.ask(shard, ToShard::Open { tail: id, what });
-        Tail { hub, id, home: Home::Shard(shard), start, uncredited, queue, permit: None }
+        let home = Home::Shard(shard);
+        Tail { hub, id, home, confirmed: None, start, uncredited, queue, permit: None }
     }
 
     /// Opens a tail at another node; `None` if there is no connection to it.
@@ -443,7 +468,6 @@ impl Gateway {
         if node == tag(self.0.cluster.own) {
             return Some(self.tail(what));
         }
-        let what = if let Follow::Confirmed(open) = what { Follow::Events(open) } else { what };
         let hub = Rc::clone(&self.0);
         let member = hub.clients.member(node)?;
         let (id, queue) = hub.new_tail();
@@ -452,6 +476,7 @@ impl Gateway {
             hub,
             id,
             home: Home::Node(member),
+            confirmed: None,
             start: start_of(&what),
             uncredited: None,
             queue,
@@ -517,8 +542,7 @@ impl Gateway {
             ClientMessage::ToShard(ToShard::Open { tail, what }) => {
                 // Nodes of one cluster were founded with the same groups.
                 let is_possible = |range| self.0.placement.can_have_range(range);
-                if !matches!(&what, Follow::Changes(watch) if !watch.range().is_none_or(is_possible))
-                {
+                if what.watch().and_then(Watch::range).is_none_or(is_possible) {
                     self.serve_tail(from, tail.0, what);
                 }
             }
@@ -627,7 +651,7 @@ fn start_of(what: &Follow) -> TailStart {
     match what {
         Follow::Events(open) | Follow::Confirmed(open) => TailStart::After(open.cursor),
         Follow::WithRow(_, start) => **start,
-        Follow::Changes(_) => TailStart::After(Seq(0)),
+        Follow::Changes(_) | Follow::ConfirmedChanges(_) => TailStart::After(Seq(0)),
     }
 }
 
@@ -644,6 +668,8 @@ pub struct Tail {
     hub: Rc<Hub>,
     pub(crate) id: TailId,
     pub(crate) home: Home,
+    /// The process that has opened it.
+    pub(crate) confirmed: Option<Process>,
     /// Where the next events must begin.
     start: TailStart,
     /// Bytes that were written and not yet credited. `None` if the serving side needs all credit at

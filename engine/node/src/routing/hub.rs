@@ -1,7 +1,7 @@
 //! What the connections and drivers of one core share: where each shard runs, which caller waits
 //! for which reply, and the queues to other cores and nodes.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::pin::Pin;
@@ -29,7 +29,7 @@ use crate::routing::moves::{Arrivals, ClientCounts};
 use crate::routing::peers::{Heard, PeerQueues};
 use crate::routing::pending::{Pending, TailQueue, Waiters};
 use crate::routing::reply_quota::ReplyQuota;
-use crate::routing::served::Served;
+use crate::routing::served::{PageRenderer, Served};
 use crate::status::meters::QueueMeters;
 use crate::status::stop::Stopper;
 
@@ -58,6 +58,8 @@ pub(crate) struct Hub {
     pub(crate) served: RefCell<BTreeMap<(MemberId, u64), Served>>,
     /// Lists in progress for other nodes, each with its task. Removing one cancels it.
     pub(crate) served_lists: RefCell<BTreeMap<(MemberId, Ticket), Waker>>,
+    /// Each page that is being rendered for another node holds a clone.
+    pub(crate) page_renderer: OnceCell<Rc<PageRenderer>>,
     next_tail: Cell<u64>,
     /// The nodes that should hold data.
     write: RefCell<Vec<DataNode>>,
@@ -118,6 +120,7 @@ impl Hub {
             remote_tails: RefCell::default(),
             served: RefCell::default(),
             served_lists: RefCell::default(),
+            page_renderer: OnceCell::new(),
             next_tail: Cell::new(first_number()),
             write: RefCell::new(homes.cluster.write.clone()),
             doublings: Cell::default(),

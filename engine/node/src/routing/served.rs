@@ -2,15 +2,17 @@
 //! tails.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use futures_lite::future::or;
 use model::api::{Follow, Reply, TailMessage};
 use model::cluster::MemberId;
 use model::error::{Code, Refusal};
 use model::ids::ShardId;
-use model::limits::CLIENT_TAILS_MAX;
+use model::limits::{CLIENT_TAILS_MAX, SERVED_PAGE_MS, SERVED_PAGES_MAX};
 use model::request::{Query, Request, What};
 use runtime::rt;
 use shard::effect::{FromShard, TailId, Ticket, ToShard};
@@ -19,6 +21,9 @@ use crate::routing::forward::ClientMessage;
 use crate::routing::gateway::{Gateway, Home};
 use crate::routing::hub::Hub;
 use crate::routing::pending::TailQueue;
+
+/// Answers a [`Query::Page`].
+pub(crate) type PageRenderer = fn(&Gateway, Request) -> Pin<Box<dyn Future<Output = Reply> + '_>>;
 
 /// A tail served for another node.
 #[derive(Debug)]
@@ -142,6 +147,9 @@ impl Gateway {
                     Refusal::from(Code::RaftUnavailable).into()
                 }
                 None if is_list => Box::pin(gateway.serve_list(from, ticket, request)).await,
+                None if matches!(request.what, What::See(Query::Page(..))) => {
+                    Box::pin(gateway.serve_page(request)).await
+                }
                 None => gateway.call_here(request).await,
             };
             let reply = answer.settle(found, is_read).unwrap_or_else(|code| {
@@ -153,6 +161,22 @@ impl Gateway {
             }
             hub.clients.send(from, reply_message(ticket, reply)).await;
         });
+    }
+
+    /// Lets this core answer [`Query::Page`], whose parameters only the API knows.
+    pub fn render_pages_with(&self, renderer: PageRenderer) {
+        self.hub().page_renderer.get_or_init(|| Rc::new(renderer));
+    }
+
+    async fn serve_page(&self, request: Request) -> Reply {
+        let declined = || Refusal::from(Code::EventStoreBackpressure).into();
+        let renderer = self.hub().page_renderer.get();
+        let Some(render) = renderer.filter(|it| Rc::strong_count(it) <= SERVED_PAGES_MAX).cloned()
+        else {
+            return declined();
+        };
+        let timeout = Duration::from_millis(SERVED_PAGE_MS);
+        rt::timeout(timeout, render(self, request)).await.unwrap_or_else(declined)
     }
 
     /// Runs another node's list until it is complete or cancelled.

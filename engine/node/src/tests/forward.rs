@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_lite::future::zip;
 use model::api::{
     Appended, Event, EventsPage, Follow, Reply, SessionRow, TailEnd, TailMessage, TailOpen,
     TailStart,
@@ -15,7 +16,7 @@ use model::error::{Code, Refusal};
 use model::fence::Fence;
 use model::ids::{Micros, Seq};
 use model::intent::Intent;
-use model::limits::CLIENT_QUEUE_MESSAGES;
+use model::limits::{CLIENT_QUEUE_MESSAGES, SERVED_PAGES_MAX};
 use model::request::{Query, Request};
 use runtime::rt;
 use shard::NodeId;
@@ -243,7 +244,7 @@ async fn followed(gateway: &Gateway, connection: &ClientQueue) -> (Tail, u64) {
         gateway.receive_client(OTHER, delivered(tail, TailMessage::Opened));
         tail
     };
-    let (tail, name) = futures_lite::future::zip(gateway.follow(open), serve).await;
+    let (tail, name) = zip(gateway.follow(open), serve).await;
     (tail.unwrap(), name)
 }
 
@@ -312,7 +313,7 @@ fn only_a_node_that_accepts_the_request_is_taken_for_the_leader() {
                 let reply = reply.clone();
                 gateway.receive_client(OTHER, replied(ticket, reply));
             };
-            let (answer, ()) = futures_lite::future::zip(gateway.call(request), serve).await;
+            let (answer, ()) = zip(gateway.call(request), serve).await;
             assert_eq!((answer, gateway.leader("s")), (reply, leader));
         }
         // The other node does not lead any more, and is asked again only because there is no third
@@ -323,7 +324,7 @@ fn only_a_node_that_accepts_the_request_is_taken_for_the_leader() {
                 gateway.receive_client(OTHER, replied(ticket, reply));
             }
         };
-        let (answer, ()) = futures_lite::future::zip(gateway.call(append("s", 1)), serve).await;
+        let (answer, ()) = zip(gateway.call(append("s", 1)), serve).await;
         assert_eq!((answer, gateway.leader("s")), (refused(), None));
     });
 }
@@ -349,29 +350,71 @@ fn no_client_sees_a_hole_that_another_node_left() {
     });
 }
 
+/// Makes the other node the only replica, and records a protocol.
+fn become_router(gateway: &Gateway, protocol: u16) {
+    let mut intent = Intent::default();
+    let event = format!(r#"{{"type":"upgraded","payload":{{"protocol":{protocol}}}}}"#);
+    intent.take(Seq(1), event.as_bytes());
+    gateway.stopper().status().set_intent(&intent, vec![OTHER.tag().into()], true);
+    gateway.hub().send_targets();
+}
+
+/// Answers the next step of a read, and returns whether it was confirmed.
+async fn answer_step(gateway: &Gateway, connection: &ClientQueue, reply: Reply) -> bool {
+    let ClientMessage::ToShard(ToShard::Request { ticket, request }) = said(connection).await
+    else {
+        panic!("a request is due")
+    };
+    gateway.receive_client(OTHER, replied(ticket, reply));
+    request.is_confirmed
+}
+
+#[test]
+fn a_round_at_another_node_holds_until_that_node_may_have_restarted() {
+    beside(|gateway| async move {
+        let confirmation = &Confirmation::new(id("s"));
+        let is_confirmed = async |connection: &ClientQueue, reply: &Reply| {
+            let read = gateway.read(Query::Session(id("s")).into(), confirmation);
+            zip(read, answer_step(&gateway, connection, reply.clone())).await.1
+        };
+        let row = SessionRow::new(id("s"), Principal::service(), Micros(1));
+        let row = &Reply::Session(Box::new(row));
+        let busy = &Refusal::from(Code::EventStoreBackpressure).into();
+        let connection = &gateway.clients().open(OTHER);
+        become_router(&gateway, 6);
+        for _ in 0..2 {
+            assert!(!is_confirmed(connection, row).await, "an older node lacks the form");
+        }
+        become_router(&gateway, 7);
+        assert!(!is_confirmed(connection, busy).await);
+        assert!(!is_confirmed(connection, row).await, "a refusal may precede its round");
+        assert!(is_confirmed(connection, row).await);
+        let connection = &gateway.clients().open(OTHER);
+        assert!(!is_confirmed(connection, row).await, "it may reach another process");
+        assert!(is_confirmed(connection, row).await);
+    });
+}
+
 #[test]
 fn the_row_that_comes_with_a_tail_decides_about_fence_and_life() {
     beside(|gateway| async move {
-        let mut intent = Intent::default();
-        intent.take(Seq(1), br#"{"type":"upgraded","payload":{"protocol":7}}"#);
-        gateway.stopper().status().set_intent(&intent, vec![OTHER.tag().into()], true);
-        gateway.hub().send_targets();
+        become_router(&gateway, 7);
         let connection = gateway.clients().open(OTHER);
         let row = |at| Box::new(SessionRow::new(id("s"), Principal::service(), Micros(at)));
-        let serve = async |start, created_at| {
+        let open = || TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false };
+        let serve = async |expected: Follow, row: Option<_>| {
             let ClientMessage::ToShard(ToShard::Open { tail, what }) = said(&connection).await
             else {
                 panic!("only the tail takes a step")
             };
-            assert_eq!(what, Follow::WithRow(id("s"), Box::new(start)));
-            for message in [TailMessage::Row(row(created_at)), TailMessage::Opened] {
+            assert_eq!(what, expected);
+            for message in row.map(TailMessage::Row).into_iter().chain([TailMessage::Opened]) {
                 gateway.receive_client(OTHER, delivered(tail.0, message));
             }
         };
         let read = async {
             let confirmation = &Confirmation::new(id("s"));
             let query = || Request::from(Query::Session(id("s"))).of_life(Micros(1));
-            let open = || TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false };
             confirmation.expect_tail(TailStart::Last(2));
             assert_eq!(gateway.read(query(), confirmation).await, Reply::Session(row(1)));
             let _first = gateway.follow_step(open(), confirmation).await.unwrap();
@@ -384,9 +427,29 @@ fn the_row_that_comes_with_a_tail_decides_about_fence_and_life() {
             assert_eq!(reply, Refusal::from(Code::ResumeInvalidated).into());
         };
         let other = async {
-            serve(TailStart::Last(2), 1).await;
-            serve(TailStart::After(Seq(0)), 2).await;
+            serve(Follow::WithRow(id("s"), Box::new(TailStart::Last(2))), Some(row(1))).await;
+            serve(Follow::Confirmed(open()), None).await;
+            let refusal = Refusal::from(Code::ResumeInvalidated).into();
+            assert!(answer_step(&gateway, &connection, refusal).await);
         };
-        futures_lite::future::zip(read, other).await;
+        zip(read, other).await;
+    });
+}
+
+#[test]
+fn a_core_declines_pages_that_are_too_many_or_too_slow() {
+    beside(|gateway| async move {
+        gateway.render_pages_with(|_, _| Box::pin(std::future::pending()));
+        let connection = gateway.clients().open(OTHER);
+        let most = SERVED_PAGES_MAX as u64;
+        for ticket in 0..=most {
+            gateway.serve(OTHER, Ticket(ticket), Query::Page(id("s"), "{}".into()).into());
+        }
+        let declined = |it| replied(Ticket(it), Refusal::from(Code::EventStoreBackpressure).into());
+        assert_eq!(said(&connection).await, declined(most));
+        for _ in 0..most {
+            let message = said(&connection).await;
+            assert!((0..most).any(|ticket| message == declined(ticket)), "{message:?}");
+        }
     });
 }

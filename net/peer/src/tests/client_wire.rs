@@ -2,8 +2,8 @@ use bytes::Bytes;
 use expect_test::expect;
 use model::api::{
     Appended, BlocksPage, Event, EventsPage, Follow, Gap, GapReason, GroupRow, GroupsPage, List,
-    Place, Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen, TailStart,
-    UnarchivedPage, UnarchivedRow, Visibility, Watch,
+    Place, RenderedPage, Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen,
+    TailStart, UnarchivedPage, UnarchivedRow, Visibility, Watch,
 };
 use model::archived::{PackedMark, PackedProgress, Point, mark_packed};
 use model::cluster::{MemberId, PROTOCOL_6, PROTOCOL_7};
@@ -579,6 +579,32 @@ fn a_tail_with_its_row_keeps_its_layout() {
     encode(&messages, PROTOCOL_7, &mut archive);
     assert_eq!(decoded(&archive), Ok(messages));
     expect!["6caa1573bb9194c4"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+}
+
+#[test]
+fn confirmed_steps_and_whole_pages_keep_their_layout() {
+    let confirmed = |request: Request| Request { is_confirmed: true, ..request };
+    let query = || confirmed(Query::Session(session("s")).into());
+    let open = TailOpen { session: session("s"), cursor: Seq(3), wants_payloads: false };
+    let messages = vec![
+        asked(1, query()),
+        fenced(query().of_life(Micros(5))),
+        opened(2, Follow::Confirmed(open)),
+        opened(3, Follow::ConfirmedChanges(Watch::Context(Kind::Context, session("s")))),
+        fenced(Query::Page(session("s"), r#"{"last":"2"}"#.into()).into()),
+        replied(
+            1,
+            Reply::Page(Box::new(RenderedPage {
+                body: ["{".into(), "}".into()].into(),
+                created_at: Micros(5),
+            })),
+        ),
+    ];
+    let archive = encoded(&messages);
+    assert_eq!(decoded(&archive), Ok(messages));
+    let hide = Command::SetHidden(SetHidden { session: session("s"), hidden: true, at: 0 });
+    assert!(decoded(&encoded(&[asked(1, confirmed(hide.into()))])).is_err());
+    expect!["9b31994c15d5c87f"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
 }
 
 #[test]

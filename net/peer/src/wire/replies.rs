@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 use model::api::{
     Appended, ArchivedAppended, ArchivedGroupRow, ArchivedSessionChange, ArchivedSessionRow, Event,
-    Gap, GroupRow, Reply, SessionChange, SessionRow, TailEnd, TailMessage, UnarchivedPage,
+    Gap, GroupRow, RenderedPage, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
+    UnarchivedPage,
 };
 use model::cluster::{MemberId, PROTOCOL_7};
 use model::command::owned;
@@ -107,6 +108,12 @@ pub(crate) enum WireReply<'a> {
         last_seq: Seq,
         created_at: Micros,
     },
+    /// Protocol 7.
+    Page {
+        #[rkyv(with = Map<InlineAsBox>)]
+        body: Vec<&'a [u8]>,
+        created_at: Micros,
+    },
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -191,6 +198,10 @@ impl<'a> WireReply<'a> {
             Reply::Deletion(deletion) => WireReply::Deletion(deletion),
             Reply::AppendedButStop(receipts) => WireReply::AppendedButStop(receipts),
             Reply::Run(reply) => WireReply::Run(reply),
+            Reply::Page(page) => WireReply::Page {
+                body: page.body.iter().map(|piece| &piece[..]).collect(),
+                created_at: page.created_at,
+            },
             Reply::Term(term) => WireReply::Term(*term),
             Reply::Attempt(state) => WireReply::Attempt(*state),
             Reply::Lines(reply) => WireReply::Lines(*reply),
@@ -250,6 +261,10 @@ pub(crate) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
         W::AppendedBatch(wire) => Reply::AppendedBatch(receipts(wire)?),
         W::AppendedButStop(wire) => Reply::AppendedButStop(receipts(wire)?),
         W::Run(reply) => Reply::Run(Box::new(owned(&**reply))),
+        W::Page { body, created_at } => {
+            let body = body.iter().map(|piece| Bytes::copy_from_slice(piece)).collect();
+            Reply::Page(Box::new(RenderedPage { body, created_at: owned(created_at) }))
+        }
         W::Term(term) => Reply::Term(owned(term)),
         W::Attempt(state) => Reply::Attempt(owned(state)),
         W::Lines(reply) => Reply::Lines(owned(reply)),

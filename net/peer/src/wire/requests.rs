@@ -101,6 +101,13 @@ enum WireMessage<'a> {
         attempt: Attempt,
         command: Box<[u8]>,
     },
+    /// Protocol 7: a later step of a read, on the connection of the previous step.
+    ConfirmedRequest {
+        ticket: u64,
+        #[rkyv(with = InlineAsBox)]
+        request: &'a Request,
+        created_at: Option<Micros>,
+    },
 }
 
 /// Appends messages to a vector, as one archive. All nodes speak `protocol`.
@@ -184,6 +191,9 @@ impl<'a> WireMessage<'a> {
         match message {
             ClientMessage::ToShard(ToShard::Request { ticket, request }) => {
                 match request.created_at {
+                    created_at if request.is_confirmed => {
+                        WireMessage::ConfirmedRequest { ticket: ticket.0, request, created_at }
+                    }
                     Some(created_at) => {
                         WireMessage::RequestOfLife { ticket: ticket.0, request, created_at }
                     }
@@ -216,6 +226,11 @@ fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
         W::Request { ticket, request } => asked(ticket.to_native(), owned(request)),
         W::RequestOfLife { ticket, request, created_at } => {
             asked(ticket.to_native(), owned::<Request>(&**request).of_life(owned(created_at)))
+        }
+        W::ConfirmedRequest { ticket, request, created_at } => {
+            let request =
+                Request { is_confirmed: true, created_at: owned(created_at), ..owned(&**request) };
+            asked(ticket.to_native(), request)
         }
         W::PackedRequest { ticket, fence, is_retry, created_at, command } => {
             let request = Request {

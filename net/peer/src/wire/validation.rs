@@ -10,7 +10,7 @@ use model::request::{ContextQuery, Query, Request, What};
 
 pub(crate) fn is_sound(request: &Request) -> bool {
     let is_sound = match &request.what {
-        What::Do(command) => command.is_sound(),
+        What::Do(command) => command.is_sound() && !request.is_confirmed,
         What::See(query) => is_query(query),
     };
     // Only a sound command is sure to have a session.
@@ -23,12 +23,12 @@ pub(crate) fn is_sound(request: &Request) -> bool {
 /// Whether a tail or watch may have this subject.
 pub(crate) fn can_be_followed(what: &Follow) -> bool {
     match what {
-        Follow::Events(open) => is_named(&open.session),
+        Follow::Events(open) | Follow::Confirmed(open) => is_named(&open.session),
         Follow::Changes(Watch::Group(range) | Watch::Activity(range)) => range.group.0 < GROUPS_MAX,
-        Follow::Changes(Watch::Context(_, session)) | Follow::WithRow(session, _) => {
-            is_named(session)
-        }
-        Follow::Confirmed(_) => false,
+        Follow::Changes(Watch::Context(_, session))
+        | Follow::ConfirmedChanges(Watch::Context(_, session))
+        | Follow::WithRow(session, _) => is_named(session),
+        Follow::ConfirmedChanges(Watch::Group(_) | Watch::Activity(_)) => false,
     }
 }
 
@@ -40,7 +40,7 @@ fn is_query(query: &Query) -> bool {
     let is_page = |limit: u32| (1..=PAGE_LIMIT_MAX).contains(&limit);
     match query {
         Query::Session(_) | Query::Deletion(..) | Query::Sharers(_) | Query::Record(..) => true,
-        Query::Redactions(_) | Query::Term(_) | Query::Attempt(..) => true,
+        Query::Redactions(_) | Query::Term(_) | Query::Attempt(..) | Query::Page(..) => true,
         Query::Events(EventsPage { limit, .. }) => is_page(*limit),
         Query::EventsBefore(page) => is_page(page.limit),
         Query::Blocks(page) => (1..=BLOCKS_PER_REPLY).contains(&page.limit),

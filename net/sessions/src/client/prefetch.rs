@@ -1,5 +1,5 @@
 //! Blocks that come with the first step of a read, at a node without a replica. Each further step
-//! at another node would take two round trips.
+//! at another node would take a round trip.
 
 use futures_util::future::try_join;
 use http::Problem;
@@ -23,7 +23,7 @@ pub struct Prefetched {
 }
 
 /// The request for the blocks that probably have a number of messages.
-pub(crate) fn request(session: &SessionId, place: Place, messages: u32) -> BlocksPage {
+fn request(session: &SessionId, place: Place, messages: u32) -> BlocksPage {
     let limit = messages.div_ceil(SHOWN_PER_BLOCK).clamp(FIRST_BLOCKS, BLOCKS_PER_REPLY);
     BlocksPage { session: session.clone(), place, limit }
 }
@@ -47,6 +47,14 @@ impl Prefetched {
         let has = |seq| self.blocks.iter().any(|block| block.seqs().contains(&Seq(seq)));
         let blocks = self.blocks.iter().filter_map(|block| block.clone().within(seqs.clone()));
         (seqs.is_empty() || needed.into_iter().all(has)).then(|| (blocks.collect(), self.last_seq))
+    }
+
+    /// The blocks with the events of `(cursor, last]`, if none of them is missing.
+    pub(crate) fn between(&self, cursor: Seq, last: Seq) -> Option<Vec<Block>> {
+        let blocks = self.blocks.iter().filter_map(|it| it.clone().within(cursor.next()..=last));
+        let blocks: Vec<Block> = blocks.collect();
+        (blocks.first()?.first() == cursor.next() && blocks.last()?.last() == last)
+            .then_some(blocks)
     }
 }
 

@@ -12,7 +12,7 @@ use model::redaction::Ranges;
 use model::request::Request;
 
 use super::render::row;
-use crate::client::{AsksShards, Reading};
+use crate::client::{AsksShards, Prefetched, Reading};
 use crate::events_page::{PageRequest, Place};
 use crate::view::View;
 
@@ -64,4 +64,18 @@ fn blocks_of_another_life_or_from_before_a_redaction_are_not_used() {
     assert_eq!(page(&redacted, 1..=10, Place::Newest), None);
     found.created_at.0 += 1;
     assert_eq!(page(&found, 1..=10, Place::Newest), None);
+}
+
+#[test]
+fn blocks_lead_to_a_tail_only_without_a_hole() {
+    let block =
+        |seqs: [u64; 2]| Block::Plain(seqs.map(|seq| Event::new(Seq(seq), "{}".into())).to_vec());
+    let prefetched = Prefetched { blocks: vec![block([3, 4]), block([5, 6])], last_seq: Seq(8) };
+    for (cursor, last) in (0..9).flat_map(|cursor| (0..9).map(move |last| (cursor, last))) {
+        let found = prefetched.between(Seq(cursor), Seq(last)).map(|blocks| {
+            blocks.iter().flat_map(Block::to_events).map(|event| event.seq.0).collect::<Vec<_>>()
+        });
+        let is_there = 2 <= cursor && cursor < last && last <= 6;
+        assert_eq!(found, is_there.then(|| (cursor + 1..=last).collect()), "{cursor} to {last}");
+    }
 }

@@ -9,13 +9,16 @@ use model::api::{Event, SessionRow};
 use model::ids::Seq;
 use model::limits::PAGE_LIMIT_MAX;
 use sessions::client::Reading;
-use sessions::events_page::{PageRequest, Place};
+use sessions::events_page::{Pacer, PageRequest, Place};
 use sessions::follow::Until;
 use sessions::view::{Role, RunEvent, Runs};
 use sessions::{Client, View};
 
 /// Events in the first page of a search. Most searches end at once, so pages begin small and grow.
 const FIRST_PAGE_EVENTS: u32 = 16;
+
+/// The messages whose blocks a search probably needs. Its last page reaches beyond the run.
+pub(super) const SEARCHED_MESSAGES: u32 = 24;
 
 /// What the stream of a run shows.
 pub(super) struct Span {
@@ -94,11 +97,14 @@ impl Search<'_> {
         find: impl Fn(&Event) -> Option<T>,
     ) -> Result<Option<(Seq, T)>, Problem> {
         let mut limit = FIRST_PAGE_EVENTS;
+        let mut pacer = Pacer::default();
         while cursor < last {
             let events = self.page(Place::After(cursor), &mut limit).await?;
-            let mut within = events.iter().take_while(|event| event.seq <= last);
-            if let Some(found) = within.find_map(|event| Some((event.seq, find(event)?))) {
-                return Ok(Some(found));
+            for event in events.iter().take_while(|event| event.seq <= last) {
+                pacer.count(event.json.len()).await;
+                if let Some(found) = find(event) {
+                    return Ok(Some((event.seq, found)));
+                }
             }
             cursor = events.last().map_or(last, |event| event.seq);
         }

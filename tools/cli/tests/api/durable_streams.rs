@@ -1,5 +1,6 @@
 //! Streams for clients of the Durable Streams protocol.
 
+use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -10,7 +11,7 @@ use services::{node_packages, python_package};
 
 use crate::harness::cluster::Cluster;
 use crate::harness::directory::Directory;
-use crate::harness::http::Request;
+use crate::harness::http::{Connection, Request};
 use crate::harness::on_three_nodes;
 use crate::harness::server::{Server, alone, raise_priority};
 
@@ -158,4 +159,24 @@ fn text_is_read_as_it_was_written() {
     let data = "event: data\ndata:if so:\ndata:   go\ndata:event: control\n\nevent: control\n";
     assert!(events.starts_with(data), "{events}");
     assert!(events.contains("\"streamClosed\":true"), "{events}");
+}
+
+#[test]
+fn a_live_reader_is_up_to_date_only_after_the_last_slice_of_a_batch() {
+    let server = Server::shared();
+    let api = server.api();
+    let stream = "/v1/stream/large-batch";
+    assert_eq!(api.call(&Request::new("PUT", stream).json(&json!([]))).status, 201);
+    let mut connection = Connection::open(server.address()).unwrap();
+    connection.send(&Request::get(&format!("{stream}?offset=-1&live=sse")).bytes()).unwrap();
+    let lines = BufReader::new(connection.into_stream()).lines().map(Result::unwrap);
+    let mut data = lines.filter_map(|it| serde_json::from_str(it.strip_prefix("data:")?).ok());
+    let is_behind = |data: &Value| data["upToDate"] != true;
+    assert!(!is_behind(&data.next().unwrap()));
+    let messages: Vec<Value> = (0..240).map(Value::from).collect();
+    assert_eq!(api.call(&Request::post(stream).json(&json!(messages))).status, 204);
+    let slices: Vec<_> =
+        data.take_while(is_behind).filter_map(|it| it.as_array().cloned()).collect();
+    assert!(1 < slices.len());
+    assert_eq!(slices.concat(), messages);
 }

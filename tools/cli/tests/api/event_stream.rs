@@ -100,3 +100,20 @@ fn a_browser_puts_its_token_into_the_address_and_no_log_shows_it() {
         assert!(!log.contains(signature) && !log.contains("access_token"), "{log}");
     }
 }
+
+#[test]
+fn large_live_batches_pass_a_view_whole() {
+    let server = Server::shared();
+    let api = server.api();
+    let id = api.session("stream");
+    let target = format!("/v1/sessions/{id}/tail?types=shown&view=payload");
+    let mut stream = Stream::open(&server, &target, &[]);
+    // Whole slices are hidden. Together, the batches exceed the tail's window.
+    let is_shown = |seq: &u64| (seq / 120).is_multiple_of(2);
+    for seqs in (0..6).map(|batch| 500 * batch + 1..=500 * (batch + 1)) {
+        let event = |seq| json!({"type": if is_shown(&seq) { "shown" } else { "hidden" }, "payload": {"n": seq}});
+        api.append(&id, &json!({"events": seqs.clone().map(event).collect::<Vec<_>>()}))
+            .expect(201);
+        seqs.filter(is_shown).for_each(|seq| assert_eq!(stream.event(), (seq, json!({"n": seq}))));
+    }
+}

@@ -1,12 +1,17 @@
-//! A read waits for one round of heartbeats at every replica, however many steps it has.
+//! A read waits for one round of heartbeats at every node, however many steps it has.
 
-use serde_json::json;
+use std::net::TcpStream;
 
+use serde_json::{Value, json};
+
+use crate::harness::answers::openai;
 use crate::harness::cluster::Cluster;
 use crate::harness::http::{Connection, Request};
 use crate::harness::phoenix::Phoenix;
 use crate::harness::sse::Stream;
+use crate::harness::tokens::{backend_token, event, with};
 use crate::harness::wait::until;
+use crate::harness::ws::Tail;
 
 /// A kind of read with a second round adds this many, which is more than the server's own reads.
 const REPEATS: u64 = 20;
@@ -15,9 +20,7 @@ const KINDS: u64 = 7;
 #[test]
 #[ignore = "slow"]
 fn pages_and_tails_confirm_their_leader_once() {
-    let mut cluster = Cluster::stopped(3);
-    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
-    let cluster = cluster.started();
+    let cluster = start(3);
     let api = cluster.nodes[0].api();
     let id = api.session("chat");
     api.append_numbered(&id, "p", 1, 3);
@@ -50,10 +53,8 @@ fn pages_and_tails_confirm_their_leader_once() {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_without_a_replica_reads_a_page_in_one_step() {
-    let mut cluster = Cluster::stopped(4);
-    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
-    let cluster = cluster.started();
+fn a_node_without_a_replica_reads_a_page_with_one_round() {
+    let cluster = start(4);
     let replica = cluster.nodes[0].api();
     let router = cluster.nodes[3].api();
     let id = replica.session("chat");
@@ -74,11 +75,8 @@ fn a_node_without_a_replica_reads_a_page_in_one_step() {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_without_a_replica_opens_a_tail_in_one_step() {
-    let mut cluster = Cluster::stopped(4);
-    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
-    let cluster = cluster.started();
-    cluster.await_protocol();
+fn a_node_without_a_replica_opens_a_tail_with_one_round() {
+    let cluster = start(4);
     let router = &cluster.nodes[3];
     let api = router.api();
     let id = api.session("chat");
@@ -96,7 +94,6 @@ fn a_node_without_a_replica_opens_a_tail_in_one_step() {
     ];
     let other = api.session("marks");
     let rounds = || (0..3).map(|node| rounds_of(&cluster, node, &other)).sum::<u64>();
-    // Each forwarded step takes one round, so the rounds count the steps.
     until("each tail takes one round", || {
         let before = rounds();
         for _ in 0..REPEATS {
@@ -123,10 +120,7 @@ fn a_node_without_a_replica_opens_a_tail_in_one_step() {
 #[test]
 #[ignore = "slow"]
 fn a_node_without_a_replica_searches_the_blocks_of_its_first_step() {
-    let mut cluster = Cluster::stopped(4);
-    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
-    let cluster = cluster.started();
-    cluster.await_protocol();
+    let cluster = start(4);
     let api = cluster.nodes[0].api();
     let id = api.session("chat");
     let session = format!("/v1/sessions/{id}");
@@ -172,6 +166,125 @@ fn a_node_without_a_replica_searches_the_blocks_of_its_first_step() {
     assert_eq!([tail.event().0, tail.event().0], [42, 44]);
     api.redact(&id, 3, 5);
     assert_eq!((pages(3), tails(3)), (pages(0), tails(0)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_without_a_replica_replays_a_long_answer_from_its_first_step() {
+    let cluster = start(4);
+    let api = cluster.nodes[0].api();
+    let id = api.session("chat");
+    let chunks = openai(0, 1_500);
+    let runs = format!("/v1/sessions/{id}/runs");
+    let begin = || api.post(&runs, &json!({"ttl_seconds": 600})).expect(201)["run"].take();
+    let write = |run: &Value| {
+        for part in chunks.chunks(500) {
+            let events: Value = part.iter().map(|it| json!({"type": "t", "payload": it})).collect();
+            api.append(&id, &json!({"run": run, "events": events})).expect(201);
+        }
+    };
+    let run = begin();
+    write(&run);
+    api.post(&format!("{runs}/{run}/end"), &json!({"status": "done"})).expect(200);
+    let other = api.session("marks");
+    let relayed = |node| {
+        rounds_of(&cluster, node, &other);
+        cluster.sum(node, "starcite_tail_events_total")
+    };
+    let open =
+        |query| Stream::open(&cluster.nodes[3], &format!("{runs}/current/stream?{query}"), &[]);
+    let mut stream = open("since=100");
+    chunks.iter().for_each(|chunk| assert_eq!(&stream.event().1, chunk));
+    assert!(stream.rest().iter().all(|line| !line.starts_with("data:")));
+    // Nodes also follow the few events of the cluster's own session.
+    assert!((0..3).map(relayed).sum::<u64>() < 100);
+
+    // The tail continues after those blocks, for more than its window.
+    let run = begin();
+    let mut stream = open("since=0");
+    write(&run);
+    chunks.iter().chain(&chunks).for_each(|chunk| assert_eq!(&stream.event().1, chunk));
+}
+
+#[test]
+#[ignore = "slow"]
+fn reads_of_many_steps_take_one_round_at_every_node() {
+    let cluster = start(4);
+    let api = cluster.nodes[0].api();
+    let id = api.session("chat");
+    api.append_numbered(&id, "p", 1, 9);
+    api.redact(&id, 3, 5);
+    let context = "/v1/contexts/c";
+    api.call(&Request::new("PUT", context).json(&json!({"token_budget": 1_000}))).expect(200);
+    let message = json!({"role": "user", "parts": [{"type": "text", "text": "Hello"}]});
+    api.post(&format!("{context}/messages"), &json!({"message": message})).expect(201);
+    let window = api.get(&format!("{context}/context")).expect(200);
+    let page = api.events_page(&id, "last=8&types=*");
+    let other = api.session("marks");
+    let rounds = || (0..3).map(|node| rounds_of(&cluster, node, &other)).sum::<u64>();
+    for server in &cluster.nodes {
+        until("each read takes one round", || {
+            let before = rounds();
+            for _ in 0..REPEATS {
+                assert_eq!(server.api().events_page(&id, "last=8&types=*"), page);
+                assert_eq!(server.api().get(&format!("{context}/context")).expect(200), window);
+                let connection = TcpStream::connect(server.address()).unwrap();
+                let mut stream = Tail::at(connection, &format!("{context}/stream")).unwrap();
+                while !stream.text().contains("Hello") {}
+            }
+            (3 * REPEATS..4 * REPEATS).contains(&(rounds() - before))
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_renders_a_page_only_within_the_callers_rights_and_life() {
+    let mut cluster = Cluster::stopped(4);
+    let environment = [
+        ("STARCITE_AUTH_MODE", "jwt"),
+        ("SECRET_KEY_BASE", "7c1f0a9e5b3d48e2a6f4c8d0b2e19357"),
+        ("STARCITE_AUTH_BACKEND_TOKENS", "true"),
+        ("STARCITE_AUTH_PRINCIPAL_TOKEN_MAX_TTL_SECONDS", "600"),
+    ];
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&environment));
+    let cluster = cluster.started();
+    cluster.await_protocol();
+    let [replica, router] = [0, 3].map(|node| cluster.nodes[node].api());
+    let post =
+        |token, path, body: Value| replica.call(&with(token, Request::post(path).json(&body)));
+    let backend = backend_token(&cluster.nodes[0], "web");
+    let [owner, other] = ["owner", "other"].map(|id| {
+        let principal = json!({"tenant_id": "acme", "id": id, "type": "user"});
+        let scopes = ["session:create", "session:read", "session:append"];
+        let grant = json!({"principal": principal, "scopes": scopes, "ttl_seconds": 600});
+        post(&backend, "/v1/auth/issue", grant).expect(200)["token"].as_str().unwrap().to_owned()
+    });
+    post(&owner, "/v1/sessions", json!({"id": "s"})).expect(201);
+    post(&owner, "/v1/sessions/s/append", event(1)).expect(201);
+    let life = "s/events?created_at=2020-01-01T00:00:00.000000Z";
+    for (token, path, status) in [
+        (&owner, "s/events?last=5&types=*&view=payload", 200),
+        (&backend, "s/events", 200),
+        (&other, "s/events", 403),
+        (&owner, "none/events", 404),
+        (&owner, "s/events?last=x", 400),
+        (&owner, life, 409),
+    ] {
+        let request = with(token, Request::get(&format!("/v1/sessions/{path}")));
+        let [there, here] = [&router, &replica].map(|api| api.call(&request));
+        assert_eq!(there.expect(status), here.expect(status), "{path}");
+        assert_eq!(there.header("starcite-created-at"), here.header("starcite-created-at"));
+    }
+}
+
+/// A fourth node has no replica.
+fn start(nodes: usize) -> Cluster {
+    let mut cluster = Cluster::stopped(nodes);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&[("STARCITE_SHARDS", "1")]));
+    let cluster = cluster.started();
+    cluster.await_protocol();
+    cluster
 }
 
 /// A shard publishes its counters together, so an append to a session shows when they are current.

@@ -117,7 +117,7 @@ impl World {
             return self.queue.plan(at, Event::CutOff(caller));
         };
         process.tickets.insert(ticket, caller);
-        // Like a gateway's confirmation, this reaches neither another node nor another process.
+        // Like a gateway's confirmation, this holds only for the process of the previous step.
         let previous = process.confirmed.get(&caller.client);
         request.is_confirmed &=
             previous.is_some_and(|it| caller.number.checked_sub(1) == Some(*it));

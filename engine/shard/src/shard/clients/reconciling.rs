@@ -55,7 +55,7 @@ impl Shard {
             && match what {
                 Follow::Events(open) | Follow::Confirmed(open) => !is_never_archived(&open.session),
                 Follow::WithRow(session, _) => !is_never_archived(session),
-                Follow::Changes(_) => false,
+                Follow::Changes(_) | Follow::ConfirmedChanges(_) => false,
             }
     }
 

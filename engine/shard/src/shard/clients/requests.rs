@@ -263,18 +263,18 @@ impl Shard {
         if self.is_tail_held_back(&what) && self.tails.opened(tail) {
             return self.tails.refuse(tail, Code::ArchiveReadUnavailable);
         }
+        let is_confirmed = matches!(what, Follow::Confirmed(_) | Follow::ConfirmedChanges(_));
         let read = match what {
-            Follow::Events(open) => Read::Tail(tail, open),
+            Follow::Events(open) | Follow::Confirmed(open) => Read::Tail(tail, open),
             Follow::WithRow(session, _) => {
                 Read::Tail(tail, TailOpen { session, cursor: Seq(0), wants_payloads: false })
             }
-            Follow::Changes(watch) => Read::Watch(tail, watch),
-            Follow::Confirmed(open) => {
-                let slot = self.home(open.session.as_str());
-                return self.read_confirmed(slot, Read::Tail(tail, open), now);
-            }
+            Follow::Changes(watch) | Follow::ConfirmedChanges(watch) => Read::Watch(tail, watch),
         };
         let slot = self.home_of(&read);
+        if is_confirmed {
+            return self.read_confirmed(slot, read, now);
+        }
         let group = &self.groups[slot];
         // Without a leader no write is acknowledged. Later entries are applied here too, so the
         // watch misses none. It may first report changes that are older than itself.
@@ -604,6 +604,7 @@ impl Shard {
                 }
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },
+            Query::Page(..) => Some(Refusal::from(Code::EventStoreBackpressure).into()),
             Query::Context(query) => self.answer_context(ticket, query),
             // Until this run has written to the log, a write of an earlier run may still reach the
             // disk.
