@@ -16,7 +16,12 @@ fn evicted_events_come_from_the_archive() {
     let (old, id, _) = evicted(&archive.settings());
     create(&old, "small");
     let fork = json!({"id": "fork", "fork": {"session": id, "seq": 300}});
-    old.api().post("/v1/sessions", &fork).expect(201);
+    // The copy exceeds its shard's budget, so the shard refuses it beside a mark of the archiver.
+    until("the shard has no other proposal", || {
+        let response = old.api().post("/v1/sessions", &fork);
+        assert!([201, 429].contains(&response.status), "{response:?}");
+        response.status == 201
+    });
     let (monday, said) = backup(&old, "monday");
     said.says(0, "the copy needs archive");
     fill(&old.api(), &id, 1_201, 1_203);
