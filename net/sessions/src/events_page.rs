@@ -175,7 +175,7 @@ pub async fn backlog(
     match source.page(Place::After(cursor), wanted).await {
         Ok(Page { events, last_seq, next_cursor, .. }) => {
             let scanned = next_cursor.unwrap_or(last_seq).max(cursor);
-            // No redaction reaches these blocks any more, so a reader keeps only a long answer's.
+            // These blocks miss later redactions, so a reader keeps at most one pack's events.
             let near = opened.filter(|opened| opened.0 <= scanned.0 + PACK_EVENTS_MAX as u64);
             let blocks = near.and_then(|opened| client.prefetched()?.between(scanned, opened));
             let blocks = blocks.unwrap_or_default();

@@ -221,7 +221,7 @@ impl<S: Source> Follower<S> {
         };
         self.blocks.pop_front_if(|block| block.last() == last);
         if !self.is_replay && self.view.is_payload() {
-            // Events from another node have none.
+            // Events from another node have no outline.
             events.iter_mut().for_each(Event::find_outline);
         }
         self.receive(events, cx)
