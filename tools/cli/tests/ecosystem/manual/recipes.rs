@@ -34,7 +34,9 @@ fn the_product_works_in_a_browser() {
 #[ignore = "needs Node.js"]
 fn the_product_passes_its_own_tests() {
     let reader = Reader::new("product", &[("4010", free_port())]);
-    check(&mut reader.command("chat.test.ts"));
+    // A time limit must survive a garbage collection.
+    let collecting = "--expose-gc --import=data:text/javascript,setInterval(gc,500).unref()";
+    check(reader.command("chat.test.ts").env("NODE_OPTIONS", collecting));
 }
 
 #[test]
