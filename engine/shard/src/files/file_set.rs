@@ -238,6 +238,8 @@ impl FileSet {
         let open = &self.open[&file];
         if open.is_discarded && !open.writer.is_in_flight() {
             if open.writer.is_on_disk() {
+                // Its room must return to the reserve before another shard takes it.
+                self.space.reserve.note_write();
                 self.remove(file);
             }
             self.open.remove(&file);

@@ -64,7 +64,7 @@ impl Machine {
         }
         session.extras_mut().importing = !part.is_last;
         let held = session.context().map_or(0, Context::bytes);
-        self.context_bytes = self.context_bytes - held_before + held;
+        self.recount_context(held_before, held);
         self.restore_redactions(slot, None);
         self.note_events(id, slot);
         match &part.made {

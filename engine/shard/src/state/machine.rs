@@ -333,12 +333,15 @@ impl Machine {
         session.tails = std::mem::take(&mut known.tails);
         (session.counted_bytes, session.born) = (known.counted_bytes, known.born);
         session.holder = known.holder;
+        self.residency
+            .changes
+            .add_bytes(session.state_bytes().saturating_sub(known.state_bytes()) as u64);
         self.hot_bytes.release(known);
-        self.context_bytes -= known.context().map_or(0, Context::bytes);
-        self.context_bytes += session.context().map_or(0, Context::bytes);
+        let [before, after] = [&*known, &session].map(|it| it.context().map_or(0, Context::bytes));
         self.pending_texts.remove(slot, known);
         self.pending_texts.add(slot, &session);
         *known = session;
+        self.recount_context(before, after);
         self.charge_owner(id.as_str(), slot);
         self.index_sharing(slot);
         self.sessions.mark(id.as_str());

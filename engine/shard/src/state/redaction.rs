@@ -188,7 +188,7 @@ impl Machine {
         let before = context.bytes();
         context.version += u64::from(context.window.redact(ranges));
         let after = context.bytes();
-        self.context_bytes = self.context_bytes - before + after;
+        self.recount_context(before, after);
     }
 }
 

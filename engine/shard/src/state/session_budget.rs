@@ -96,6 +96,9 @@ impl Machine {
             self.session_bytes = self.session_bytes - before + bytes;
             self.owners.add(session.holder, bytes);
             self.owners.remove(session.holder, before);
+            if self.residency.changes.flushes < session.dirty_until {
+                self.residency.changes.add_bytes(bytes.saturating_sub(before));
+            }
         }
     }
 }

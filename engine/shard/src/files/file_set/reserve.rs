@@ -22,6 +22,8 @@ pub(crate) struct Reserve {
     step_bytes: u64,
     /// Its size in the disk's last response.
     bytes: u64,
+    /// About the most that a flush would write.
+    unflushed_bytes: u64,
     /// The size that the request in flight asks for.
     requested: Option<u64>,
     /// Whether a write may have taken from it since that response.
@@ -51,8 +53,14 @@ impl Reserve {
         self.step_bytes
     }
 
+    /// The room that the next flush lacks in it, if that flush writes so many further bytes.
+    pub(super) fn missing_for_flush(&self, further_bytes: u64) -> u64 {
+        (self.unflushed_bytes + further_bytes + self.step_bytes / 2).saturating_sub(self.bytes)
+    }
+
     /// The request that brings it to the size for so many unflushed bytes, if one is due.
     pub(crate) fn adjust(&mut self, unflushed_bytes: u64, now: Now) -> Option<DiskOp> {
+        self.unflushed_bytes = unflushed_bytes;
         let bytes = (unflushed_bytes / self.step_bytes + SPARE_STEPS) * self.step_bytes;
         let is_due = match self.retry_at {
             Some(at) => self.may_be_used || at <= now.monotonic,

@@ -2,6 +2,8 @@
 
 use model::ids::Now;
 
+use super::FileSet;
+use super::locks::Lock;
 use super::reserve::Reserve;
 use crate::effect::LogWrite;
 
@@ -79,5 +81,26 @@ impl Space {
     /// Whether the node was above its bound a short time ago.
     pub(crate) fn is_above_bound(&self, now: Now) -> bool {
         now.monotonic < self.above_bound_until
+    }
+}
+
+impl FileSet {
+    /// Whether a job may keep its new, durable files, which add `record_bytes` to the next flush.
+    /// They may have taken the reserve, and only that flush frees what they replace. `None` until
+    /// that is known.
+    pub(crate) fn can_keep(&self, file_bytes: u64, record_bytes: u64) -> Option<bool> {
+        let Space { reserve, refused_batch, .. } = &self.space;
+        if file_bytes <= reserve.room_to_rewrite() {
+            return Some(true);
+        }
+        if refused_batch.as_ref().is_some_and(|refused| refused.is_stuck) {
+            return Some(false);
+        }
+        let missing = reserve.is_measured().then(|| reserve.missing_for_flush(record_bytes))?;
+        if !reserve.is_short() {
+            return Some(self.space.has_free(missing));
+        }
+        // A running flush has taken an unknown part of what it needs.
+        (!self.locks.is_held(Lock::Checkpoint)).then_some(missing == 0)
     }
 }

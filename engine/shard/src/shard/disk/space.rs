@@ -9,9 +9,6 @@ use model::limits::MERGED_CHUNKS_MIN;
 use crate::files::chunk::Format;
 use crate::shard::Shard;
 
-/// About the most that a session's record adds to a table, beside the session's own bytes.
-const RECORD_OVERHEAD_BYTES: u64 = 256;
-
 /// Whether a command leads to free space, and takes only a few bytes of the log itself.
 pub(crate) fn frees_space(command: &Command) -> bool {
     use Command as C;
@@ -55,10 +52,7 @@ impl Shard {
     /// About the most that a flush would write now.
     fn unflushed_bytes(&self) -> u64 {
         let machine = &self.machine;
-        let sessions = machine.sessions.len() as u64;
-        let dirty = machine.residency.changes.dirty() as u64;
-        let average = machine.session_bytes / sessions.max(1);
-        machine.hot_bytes.held + dirty * (average + RECORD_OVERHEAD_BYTES)
+        machine.hot_bytes.held + machine.dirty_record_bytes()
     }
 
     /// Whether the disk lacks room, and a flush would free some.

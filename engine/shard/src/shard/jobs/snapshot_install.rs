@@ -412,7 +412,7 @@ impl Incoming {
             Stage::Frames => self.continue_frames(parts, now),
             Stage::PublishFrames => self.publish_frames(parts),
             Stage::Events => next |= self.fetch_events(parts, now)?,
-            Stage::Publish => next |= self.publish(parts),
+            Stage::Publish => next |= self.publish(parts)?,
             Stage::Install | Stage::Replace => next |= self.install(parts)?,
         }
         Ok(next | Next::again_if(self.stage != before))

@@ -122,9 +122,10 @@ impl Machine {
     /// Changes the context of a session after [`Machine::change`], and counts its bytes again.
     fn change_context<T>(&mut self, slot: Slot, change: impl FnOnce(&mut Context) -> T) -> T {
         let context = context_of(self.sessions.get_mut(slot));
-        self.context_bytes -= context.bytes();
+        let before = context.bytes();
         let result = change(context);
-        self.context_bytes += context.bytes();
+        let after = context.bytes();
+        self.recount_context(before, after);
         result
     }
 

@@ -44,7 +44,7 @@ impl Machine {
             let held_before = session.context().map_or(0, Context::bytes);
             cut_run = take_record(session, record);
             let held = session.context().map_or(0, Context::bytes);
-            self.context_bytes = self.context_bytes - held_before + held;
+            self.recount_context(held_before, held);
             self.note_expiry(slot);
         }
         self.restore_redactions(slot, redactions.as_ref());

@@ -21,6 +21,8 @@ use crate::tables::keys::{self, Key};
 const RECORDS_AHEAD: usize = 64;
 /// Room for the frames of most records.
 const FRAMES_BYTES: usize = 512;
+/// About the most that a record and its keys add to a table, beside the session's counted bytes.
+const RECORD_OVERHEAD_BYTES: u64 = 640;
 
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
@@ -30,7 +32,10 @@ pub(crate) struct Changes {
     dirty: FormerFilings,
     /// The same for the records of the running flush.
     flushing: FormerFilings,
-    /// The last of those that the flush has taken.
+    /// Bytes of the sessions and contexts in both, at their largest.
+    dirty_bytes: u64,
+    flushing_bytes: u64,
+    /// The last record that the flush has taken.
     taken: Option<SortKey>,
     /// The next ones after it.
     ahead: VecDeque<(SortKey, Former)>,
@@ -77,6 +82,11 @@ impl Changes {
         self.dirty.len()
     }
 
+    /// Notes that a dirty session has grown.
+    pub(crate) fn add_bytes(&mut self, bytes: u64) {
+        self.dirty_bytes += bytes;
+    }
+
     /// The first keys of dirty records from one on: at most `most`, ascending.
     pub(super) fn keys_from(&self, start: &[u8], most: usize) -> Vec<Key> {
         let (start, maps) = (SortKey::new(start), [&self.dirty, &self.flushing].into_iter());
@@ -89,6 +99,7 @@ impl Changes {
     pub(crate) fn begin_flush(&mut self) {
         assert!(self.flushing.len() == 0, "one flush at a time");
         (self.flushing, self.taken) = (std::mem::take(&mut self.dirty), None);
+        self.flushing_bytes = std::mem::take(&mut self.dirty_bytes);
         self.flushes += 1;
     }
 
@@ -97,6 +108,7 @@ impl Changes {
         let (earlier, later) =
             (std::mem::take(&mut self.flushing), std::mem::take(&mut self.dirty));
         self.dirty = FormerFilings::joined(earlier, later);
+        self.dirty_bytes += self.flushing_bytes;
         self.early.clear();
         self.ahead.clear();
     }
@@ -107,7 +119,25 @@ impl Changes {
     }
 }
 
+fn context_bytes(session: &Session) -> u64 {
+    session.context().map_or(0, |context| context.bytes())
+}
+
 impl Machine {
+    /// About the most that the next flush writes for records. An average would not do, because the
+    /// sessions that change are often the largest ones.
+    pub(crate) fn dirty_record_bytes(&self) -> u64 {
+        let changes = &self.residency.changes;
+        let bytes = changes.dirty_bytes.min(self.session_bytes + self.context_bytes);
+        bytes + changes.dirty() as u64 * RECORD_OVERHEAD_BYTES
+    }
+
+    /// Counts a change in the size of a dirty session's context.
+    pub(crate) fn recount_context(&mut self, before: u64, after: u64) {
+        self.context_bytes = self.context_bytes - before + after;
+        self.residency.changes.add_bytes(after.saturating_sub(before));
+    }
+
     /// Makes a loaded record dirty. Must be called before it changes.
     pub(crate) fn touch(&mut self, id: &str) {
         let bytes = keys::record(self.splits.placement, id);
@@ -122,7 +152,16 @@ impl Machine {
             self.residency.changes.early.insert(key.clone(), captured);
         }
         let filing = Some(self.filing(&id, slot)).filter(|filing| filing.exists).map(Box::new);
-        self.residency.changes.dirty.add(key, filing);
+        let bytes = slot
+            .map(|it| self.sessions.get(it))
+            .map_or(0, |it| it.counted_bytes + context_bytes(it));
+        let changes = &mut self.residency.changes;
+        // The record must count only once if that flush fails.
+        if changes.flushing.has(&key) {
+            changes.flushing_bytes = changes.flushing_bytes.saturating_sub(bytes);
+        }
+        changes.dirty.add(key, filing);
+        changes.add_bytes(bytes);
         // Its keys in the tables are about to be outdated, so lists must find it in memory.
         if let Some(slot) = slot.filter(|slot| self.sessions.key_bytes(*slot) == 0) {
             self.sessions.mark(id.as_str());
@@ -138,6 +177,7 @@ impl Machine {
         let key = keys::record(self.splits.placement, id.as_str());
         let session = Session { dirty_until: self.residency.changes.flushes + 1, ..session };
         let list_keys = Keys::of(&session);
+        self.residency.changes.add_bytes(context_bytes(&session));
         for frames in self.frames.values_mut() {
             frames.pass(id.as_str(), session.group);
         }

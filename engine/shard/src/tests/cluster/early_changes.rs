@@ -205,6 +205,18 @@ fn a_follower_without_room_for_a_snapshot_reports_that_and_frees_room() {
 }
 
 #[test]
+fn a_snapshot_that_has_taken_the_reserve_gives_it_back() {
+    let (mut net, full) = with_follower_without_snapshot_room();
+    let disk = net.disk(full);
+    (disk.full_for_files, disk.full_for_reserve, disk.reserved) = (false, true, 0);
+    net.pass(10_000);
+    assert_eq!(net.shard(full).facts().snapshots_installed, 0);
+    net.disk(full).full_for_reserve = false;
+    net.pass(10_000);
+    assert_eq!(net.shard(full).facts().snapshots_installed, 1);
+}
+
+#[test]
 fn a_leader_spares_a_full_follower_while_the_other_needs_a_snapshot() {
     let (mut net, behind) = with_follower_without_snapshot_room();
     let leader = net.leaders()[&0];

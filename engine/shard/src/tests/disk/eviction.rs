@@ -1,5 +1,6 @@
 //! Archived events leave the disk, and readers notice nothing.
 
+use histories::dice::noise;
 use model::api::{Event, EventsPage, Reply, TailEnd, TailMessage, Unarchived};
 use model::command::Command;
 use model::command::legacy::{ArchivedMark, MarkArchived};
@@ -102,6 +103,28 @@ fn archived_events_leave_the_disk_and_replay_without_a_seam() {
     assert!(all(&mut world, "s") == whole && all(&mut world, "short") == short);
     let retry = world.append(append("s", Some(("p", 900)), &format!("{:0200}", 900))).unwrap();
     assert!(retry.deduped);
+}
+
+/// Seed 9950022: the events that stayed took the room of the flush that would have freed the rest.
+#[test]
+fn an_eviction_that_has_taken_the_reserve_gives_it_back() {
+    let mut world = World::new(2, 1 << 20);
+    for (name, count) in [("s", 400), ("short", 1)] {
+        world.create(name);
+        for number in 0..count {
+            world.append(append(name, None, &noise(number, 300))).unwrap();
+        }
+    }
+    world.shard.flush_now();
+    archive(&mut world);
+    let before = chunk_bytes(&world.disk);
+    (world.disk.reserved, world.disk.full_for_reserve) = (0, true);
+    evict(&mut world);
+    assert_eq!((evicted(&world.shard, "s"), chunk_bytes(&world.disk)), (0, before));
+    world.disk.full_for_reserve = false;
+    world.pass(60_000_000);
+    evict(&mut world);
+    assert_eq!(evicted(&world.shard, "s"), 256);
 }
 
 #[test]

@@ -3,10 +3,11 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::Reply;
+use model::command::{Command, Create};
 use model::error::Code;
 
 use crate::tests::state::ending::delete;
-use crate::tests::world::{SEGMENT_BYTES, World, append};
+use crate::tests::world::{SEGMENT_BYTES, World, append, create};
 
 fn events(world: &mut World, name: &str) -> usize {
     let tail = world.tail(name, 0);
@@ -30,6 +31,24 @@ fn the_reserve_covers_the_next_flush_and_shrinks_after_it() {
     world.pass(10_000);
     world.pass(10_000);
     assert_eq!(world.disk.reserved, idle);
+}
+
+/// Seed 9950022: a mark changed one large record among small ones, and no flush had room for it.
+#[test]
+fn the_reserve_covers_a_changed_record_that_is_far_above_the_average() {
+    let mut world = World::new(2, 1 << 20);
+    (0..50).for_each(|n| drop(world.create(&format!("small-{n}"))));
+    let Command::Create(large) = create("large") else { unreachable!() };
+    let metadata = format!(r#"{{"text":"{}"}}"#, noise(0, 60_000)).into();
+    world.answer(Command::Create(Create { metadata, ..large }));
+    world.pass(10_000);
+    assert!(60_000 < world.disk.reserved);
+    world.shard.flush_now();
+    (0..2).for_each(|_| world.pass(10_000));
+    assert!(world.disk.reserved < 60_000);
+    world.append(append("large", None, "x")).unwrap();
+    world.pass(10_000);
+    assert!(60_000 < world.disk.reserved);
 }
 
 #[test]

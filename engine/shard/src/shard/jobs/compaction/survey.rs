@@ -80,10 +80,12 @@ impl Shares {
     fn choose(&self, parts: &Parts, wanted: u64) -> Choice {
         let shares = || self.by_chunk.iter().map(|(chunk, it)| (*chunk, &it.share));
         let space = &parts.files.space;
-        let room = space.reserve.room_to_rewrite().saturating_add(space.free_bytes.unwrap_or(0));
-        let fitting = parts.files.space.no_space().then(|| choose(shares(), wanted, room));
-        fitting
-            .filter(|it| !it.chunks.is_empty())
+        let (step, free) = (space.reserve.room_to_rewrite(), space.free_bytes.unwrap_or(0));
+        // Twice that room still leaves enough for a small flush.
+        let rooms = [step, 2 * step].into_iter().filter(|_| space.no_space());
+        rooms
+            .map(|room| choose(shares(), wanted, room.saturating_add(free)))
+            .find(|it| !it.chunks.is_empty())
             .unwrap_or_else(|| choose(shares(), wanted, u64::MAX))
     }
 }

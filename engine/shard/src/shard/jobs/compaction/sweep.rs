@@ -175,13 +175,16 @@ impl Sweep {
         let file = self.writer.file();
         let can_wait = matches!(self.reason, Reason::Repack | Reason::Merge | Reason::Salvage);
         let state = parts.files.state(file);
-        let lacks_room = match self.step {
-            Step::Moving => !has_room_to_rewrite(parts),
-            // The new chunk may have taken the room for the checkpoint that frees the old ones.
-            Step::Writing => parts.files.space.no_space_to_write(),
-            Step::Failed | Step::Placing => false,
+        let space = &parts.files.space;
+        let has_room = match self.step {
+            Step::Moving => Some(!can_wait || has_room_to_rewrite(parts)),
+            Step::Writing if can_wait && space.no_space_to_write() => Some(false),
+            Step::Writing if state != FileState::Durable => None,
+            Step::Writing if can_wait => space.reserve.is_measured().then_some(true),
+            Step::Writing => parts.files.can_keep(self.writer.block_bytes(), 0),
+            Step::Failed | Step::Placing => Some(true),
         };
-        if self.step == Step::Failed || state == FileState::NoSpace || (can_wait && lacks_room) {
+        if self.step == Step::Failed || state == FileState::NoSpace || has_room == Some(false) {
             assert!(parts.files.chunks.get(file.number()).is_none(), "no session refers to it");
             parts.files.discard(file);
             return Progress::Aborted;
@@ -191,7 +194,7 @@ impl Sweep {
             Step::Writing if state != FileState::Durable => {
                 Next::again_if(self.writer.finish(parts.files))
             }
-            Step::Writing if can_wait && !parts.files.space.reserve.is_measured() => Next::Idle,
+            Step::Writing if has_room.is_none() => Next::Idle,
             _ if !parts.files.locks.may_change_extents() => Next::Idle,
             Step::Writing | Step::Failed => {
                 // From the next checkpoint on, the chunk must exist.

@@ -124,7 +124,7 @@ impl Marks {
         let all = || Walk::over(KeyRange::records(parts.options.placement, range)).past_damage();
         let walk = self.walk.get_or_insert_with(all);
         // The reserve must have room to flush the marked sessions.
-        let dirty = parts.machine.residency.changes.dirty() as u64 * parts.machine.record_bytes();
+        let dirty = parts.machine.dirty_record_bytes();
         if walk.is_over()
             || parts.options.is_crowded(parts.machine)
             || parts.files.space.reserve.shrinks_after(dirty)

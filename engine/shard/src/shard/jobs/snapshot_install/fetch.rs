@@ -335,18 +335,24 @@ impl Incoming {
     }
 
     /// Publishes the chunk, and then the snapshot file.
-    pub(super) fn publish(&mut self, parts: &mut Parts) -> Next {
+    pub(super) fn publish(&mut self, parts: &mut Parts) -> Result<Next, End> {
         let (files, file) = (&mut parts.files, self.snapshot_file());
         if let Some(chunk) =
             self.chunk.as_mut().filter(|it| files.state(it.file()) != FileState::Durable)
         {
-            return Next::again_if(chunk.finish(files));
+            return Ok(Next::again_if(chunk.finish(files)));
         }
-        if files.state(file) == FileState::Durable {
-            self.stage = Stage::Install;
-        } else {
+        if files.state(file) != FileState::Durable {
             files.writer(file).finish();
+            return Ok(Next::Idle);
         }
-        Next::Idle
+        let record_bytes = files.writer(file).position();
+        let event_bytes = self.chunk.as_ref().map_or(0, |chunk| chunk.block_bytes());
+        match files.can_keep(record_bytes + event_bytes, record_bytes) {
+            Some(true) => self.stage = Stage::Install,
+            Some(false) => return Err(End::NoRoom),
+            None => {}
+        }
+        Ok(Next::Idle)
     }
 }
