@@ -7,6 +7,7 @@ mod log;
 mod message;
 mod notice;
 pub(crate) mod openapi;
+pub(crate) mod reads;
 pub(crate) mod routes;
 mod settings;
 mod sockets;
@@ -22,22 +23,21 @@ use fields::{elements, whole};
 use http::ws::{Allowance, Handshake};
 use http::{Handled, Params, Problem, Request, reply};
 use hyper::StatusCode;
-use log::MessageLog;
 use message::{Rules, refuse};
-use model::api;
 use model::call::{self, Call};
 use model::config::ContextSettings;
-use model::context::{Appended, Compact, Kind, Message, MessagePlace, Record, Replacement};
+use model::context::{Appended, Compact, Kind, Message, Record, Replacement};
 use model::error::Code;
 use model::ids::SessionId;
 use model::json::surrogates::replace_unpaired;
 use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX, WINDOW_ENTRIES_MAX};
 use notice::ClientView;
+use reads::{MessagesRequest, Wanted};
 use serde_json::Value;
 use sessions::audit::{Actor, Entry};
-use sessions::client::Reading;
+use sessions::client::{Outcome, Reader};
 use sessions::json::{Fields, digits, string};
-use sessions::{AsksShards, Client, Input, audit, input};
+use sessions::{Client, Input, audit, input};
 use stream::ContextStream;
 
 use crate::contexts::token_count::Counter;
@@ -191,17 +191,17 @@ impl Api<'_> {
         Ok(Replacement { seq, fragment, is_dated, tokens, part_types })
     }
 
-    fn log(&self) -> MessageLog<'_> {
-        MessageLog { reading: Reading::new(&self.client, &self.id), kind: self.kind, id: &self.id }
+    async fn respond(&self, wanted: Wanted) -> Handled {
+        let reader = Reader::new(&self.client, self.id.clone());
+        let found = MessagesRequest { kind: self.kind, wanted }.read(&reader).await?;
+        Ok(reply::json(StatusCode::OK, found.body))
     }
 
     /// The newest messages, in pages that count from the newest one.
     async fn tail(&self, query: &Params) -> Handled {
         let offset = number(query, "offset")?.unwrap_or(0).max(0).unsigned_abs();
         let limit = limit(query)?.unwrap_or(MESSAGES_LIMIT_DEFAULT);
-        let events = or_none(self.log().newest(offset, limit).await)?;
-        let body = format!("{{\"messages\":{}}}", log::array(&events).await?);
-        Ok(reply::json(StatusCode::OK, Bytes::from(body)))
+        self.respond(Wanted::Newest { offset, limit }).await
     }
 
     /// Messages in order, from any seq on.
@@ -221,37 +221,21 @@ impl Api<'_> {
             return Err(refuse(Code::InvalidPagination, why));
         }
         let limit = limit(query)?;
-        let (events, after) = match from {
+        let wanted = match from {
             Some(from) if from < 0 => {
                 let count = from.unsigned_abs();
-                let limit = limit.unwrap_or(count).min(count).min(MESSAGES_LIMIT_MAX);
-                let mut events = or_none(self.log().newest(0, limit).await)?;
-                events.retain(|event| event.seq.0 <= to);
-                (events, 0)
+                Wanted::Last {
+                    to,
+                    limit: limit.unwrap_or(count).min(count).min(MESSAGES_LIMIT_MAX),
+                }
             }
             _ => {
                 let first = from.map(|from| from.max(1).unsigned_abs() - 1);
                 let after = first.unwrap_or(cursor.unwrap_or(0).max(0).unsigned_abs());
-                let limit = limit.unwrap_or(MESSAGES_LIMIT_DEFAULT);
-                match self.log().after(after, to, limit).await {
-                    Err(problem) if is_missing(&problem) => (Vec::new(), 0),
-                    // An empty range reads no page.
-                    Ok(none) if to <= after && !self.exists().await? => (none, 0),
-                    events => (events?, after),
-                }
+                Wanted::After { after, to, limit: limit.unwrap_or(MESSAGES_LIMIT_DEFAULT) }
             }
         };
-        let next = events.last().map_or(after, |event| event.seq.0);
-        let body =
-            format!("{{\"messages\":{},\"next_cursor\":{next}}}", log::array(&events).await?);
-        Ok(reply::json(StatusCode::OK, Bytes::from(body)))
-    }
-
-    async fn exists(&self) -> Result<bool, Problem> {
-        match self.client.ask(call::context_record(self.kind, self.id.clone())).await {
-            Err(problem) if is_missing(&problem) => Ok(false),
-            answer => answer.map(|_| true),
-        }
+        self.respond(wanted).await
     }
 
     /// Upgrades the connection to the context's stream. All errors are returned before that.
@@ -260,18 +244,15 @@ impl Api<'_> {
         let query = input::query(request)?;
         let version = number(&query, "cursor")?.unwrap_or(0).max(0).unsigned_abs();
         let has_messages = query.get("include_messages").is_none_or(|value| *value != "false");
-        let reading = Reading::new(&self.client, &self.id);
-        let window = reading.ask(call::window(self.id.clone())).await?;
-        let oldest = window.entries.iter().find_map(|entry| match entry.place {
-            MessagePlace::Logged(seq) => Some(seq.0),
-            MessagePlace::Replaced(_) => None,
-        });
-        let view = ClientView::new(version, has_messages, (window.version, oldest));
+        let reader = Reader::new(&self.client, self.id.clone());
+        let Outcome { summary, tail, events, .. } = reads::open_stream(&reader, version).await?;
+        let view = ClientView::new(version, has_messages, summary);
         let Client { connection, shared, caller } = &self.client;
         let link = &connection.link;
         let permit = self.contexts.sockets.admit()?;
         let live =
-            Live::new(&shared.gateway, caller, self.kind, reading.confirmation, Some(version))?;
+            Live::new(&shared.gateway, caller, self.kind, reader.confirmation, Some(version))?
+                .with_watch(tail, events);
         let stream = ContextStream::new(Rc::clone(shared), Rc::clone(link), live, view, permit);
         Ok(handshake.accept(connection, Allowance::READER, stream))
     }
@@ -284,30 +265,8 @@ impl Api<'_> {
                 .filter(|budget| 0 < *budget)
                 .ok_or_else(|| refuse(Code::InvalidParameter, why))
         });
-        let budget = budget.transpose()?;
-        let log = self.log();
-        let view = log.reading.ask(call::window(self.id.clone())).await?;
-        if let Some(expected) = expected
-            && expected != view.version
-        {
-            return Err(window::changed(view.version));
-        }
-        let body = window::write(view, budget, log).await?;
-        Ok(reply::json(StatusCode::OK, Bytes::from(body)))
+        self.respond(Wanted::Window { expected, budget: budget.transpose()? }).await
     }
-}
-
-/// No messages if the context or conversation does not exist: clients read its tail before they
-/// write.
-fn or_none(found: Result<Vec<api::Event>, Problem>) -> Result<Vec<api::Event>, Problem> {
-    match found {
-        Err(problem) if is_missing(&problem) => Ok(Vec::new()),
-        found => found,
-    }
-}
-
-fn is_missing(problem: &Problem) -> bool {
-    matches!(problem.code(), Code::ContextNotFound | Code::ConversationNotFound)
 }
 
 /// A number in a query string; `None` if it is absent.

@@ -195,14 +195,15 @@ fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
     let server = Server::new(gateway.clone(), meters, config.tls.clone(), connections, *idle);
     let (settings, sockets) = (config.contexts.clone(), config.context_sockets.clone());
     let api_key = settings.api_key.clone();
-    gateway.render_pages_with(sessions::render::page::serve);
+    let item_indexes = Rc::new(ItemIndexes::default());
+    router::delegated::serve(gateway, Rc::clone(&item_indexes));
     let shared = Shared::new(server, config.auth.clone(), api_key, exposition);
     let archive = config.operator.as_ref().and_then(|operator| operator.archive_lookup.clone());
     let shared = Rc::new(Shared { archive, ..shared });
     let (operator, exposition) = (config.operator.clone(), exposition.clone());
     Router {
         contexts: Contexts { settings, sockets },
-        item_indexes: ItemIndexes::default(),
+        item_indexes,
         subscriptions: Rc::new(Subscriptions::new(Rc::clone(&shared), config.webhooks.clone())),
         ops: Ops { shared: Rc::clone(&shared), operator, exposition, serves_demo: *local_only },
         has_ops_listener: config.ops_listen.is_some(),

@@ -1,7 +1,7 @@
 //! OpenAI's conversations at `/openai/v1`: a view of sessions for OpenAI's clients and its Agents
 //! SDK. A conversation is a session, an item an event of the type `item`.
 
-mod conversation;
+pub(crate) mod conversation;
 mod index;
 mod item;
 mod items;

@@ -1,5 +1,6 @@
 //! From a request to the API that serves it, and what all responses have in common.
 
+pub(crate) mod delegated;
 pub(crate) mod openapi;
 
 use std::rc::Rc;
@@ -38,7 +39,7 @@ sessions::routes! {
 pub(crate) struct Router {
     pub(crate) shared: Rc<Shared>,
     pub(crate) contexts: Contexts,
-    pub(crate) item_indexes: ItemIndexes,
+    pub(crate) item_indexes: Rc<ItemIndexes>,
     pub(crate) subscriptions: Rc<Subscriptions>,
     pub(crate) ops: Ops,
     /// Whether health checks and metrics have a listener of their own.

@@ -8,7 +8,7 @@ mod live;
 pub(crate) mod message;
 pub(crate) mod offset;
 pub(crate) mod openapi;
-mod read;
+pub(crate) mod read;
 pub(crate) mod routes;
 
 use std::time::Duration;
@@ -95,13 +95,22 @@ enum Found {
     Nothing,
 }
 
+impl Found {
+    /// What the session's row tells, which is never [`Found::Needed`].
+    async fn by(shards: &impl AsksShards, session: &SessionId) -> Result<Found, Problem> {
+        match shards.ask(call::session(session.clone())).await {
+            Ok(row) if row.importing => Err(Code::SessionImporting.into()),
+            Ok(row) if !is_over(&row) => Ok(Found::Stream(row)),
+            Ok(_) => Ok(Found::Expired),
+            Err(problem) if problem.code() == Code::SessionNotFound => Ok(Found::Nothing),
+            Err(problem) => Err(problem),
+        }
+    }
+}
+
 impl Stream<'_> {
     async fn row(&self) -> Result<Box<SessionRow>, Problem> {
-        self.row_from(self.client).await
-    }
-
-    async fn row_from(&self, shards: &impl AsksShards) -> Result<Box<SessionRow>, Problem> {
-        match self.find_in(shards).await? {
+        match self.find().await? {
             Found::Stream(row) => Ok(row),
             Found::Needed => Err(Code::StreamGone.into()),
             Found::Expired | Found::Nothing => Err(Code::SessionNotFound.into()),
@@ -109,18 +118,10 @@ impl Stream<'_> {
     }
 
     async fn find(&self) -> Result<Found, Problem> {
-        self.find_in(self.client).await
-    }
-
-    async fn find_in(&self, shards: &impl AsksShards) -> Result<Found, Problem> {
-        let missing = match shards.ask(call::session(self.session.clone())).await {
-            Ok(row) if row.importing => return Err(Code::SessionImporting.into()),
-            Ok(row) if !is_over(&row) => return Ok(Found::Stream(row)),
-            Ok(_) => Found::Expired,
-            Err(problem) if problem.code() == Code::SessionNotFound => Found::Nothing,
-            Err(problem) => return Err(problem),
-        };
-        Ok(if self.is_needed().await? { Found::Needed } else { missing })
+        match Found::by(self.client, &self.session).await? {
+            Found::Expired | Found::Nothing if self.is_needed().await? => Ok(Found::Needed),
+            found => Ok(found),
+        }
     }
 
     /// Whether the path had a stream, and there is one that was made from it.

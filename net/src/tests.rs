@@ -2,6 +2,7 @@
 //! responses.
 
 mod allocations;
+mod delegated;
 mod follow;
 mod health;
 mod lending;

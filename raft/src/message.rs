@@ -205,6 +205,8 @@ pub enum Body {
     ReadRequest {
         /// Returned in the answer.
         context: u64,
+        /// Whether the request counts as its sender's response to a heartbeat.
+        confirms: bool,
     },
     /// Answers `ReadRequest`.
     ReadReply {

@@ -501,7 +501,9 @@ impl Node {
                     self.on_quiesce(last);
                 }
             }
-            Body::ReadRequest { context } => self.on_read_request(from, context),
+            Body::ReadRequest { context, confirms } => {
+                self.on_read_request(from, context, confirms)
+            }
             Body::ReadReply { context, index } => self.on_read_reply(from, context, index),
             Body::TimeoutNow => self.on_timeout_now(from),
             Body::RejoinReply { life, remembered, last, voters } => {
@@ -520,7 +522,7 @@ impl Node {
         match body {
             Body::VoteRequest { .. } => self.defer(from, Body::VoteReply { granted: false }),
             Body::Append { previous, round, .. } => self.reject(from, previous, round),
-            Body::ReadRequest { context } => {
+            Body::ReadRequest { context, .. } => {
                 self.send(from, Body::ReadReply { context, index: None });
             }
             // This reply does not depend on a term, and a rejoining node with an older term needs

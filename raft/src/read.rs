@@ -1,6 +1,9 @@
 //! Linearizable reads (thesis, 6.4). The leader notes its commit index and confirms its leadership
 //! with a round of heartbeats. A follower asks its leader for that index. The state may be read
 //! once the index is applied. A node that is the only voter answers even before it is the leader.
+//!
+//! A follower's request shows that it was in the leader's term after its read began. A response to
+//! a heartbeat shows no more. So the leader needs no round if the two of them are a quorum.
 
 use std::collections::VecDeque;
 
@@ -77,6 +80,16 @@ impl Node {
     /// within an election timeout, on a leader when a quorum has answered or leadership is lost. A
     /// context must be unique for the node, also across restarts, since an answer may come late.
     pub fn read(&mut self, context: u64) {
+        // A rejoining node may have lost its vote for a later leader.
+        self.begin_read(context, self.rejoin.is_none());
+    }
+
+    /// The same for a leader that may not know requests which confirm it.
+    pub fn read_with_round(&mut self, context: u64) {
+        self.begin_read(context, false);
+    }
+
+    fn begin_read(&mut self, context: u64, confirms: bool) {
         self.wake();
         if self.knows_all() {
             return self.complete_read(context, Some(self.log.committed()));
@@ -88,7 +101,7 @@ impl Node {
             RoleState::Follower if self.pending_reads.len() < READS_MAX => match self.leader {
                 Some(leader) => {
                     self.pending_reads.push(PendingRead { context, ticks: 0 });
-                    self.send(leader, Body::ReadRequest { context });
+                    self.send(leader, Body::ReadRequest { context, confirms });
                 }
                 None => self.complete_read(context, None),
             },
@@ -97,7 +110,19 @@ impl Node {
         self.check();
     }
 
-    pub(crate) fn on_read_request(&mut self, from: NodeId, context: u64) {
+    pub(crate) fn on_read_request(&mut self, from: NodeId, context: u64, confirms: bool) {
+        if let RoleState::Leader(leadership) = &self.state
+            && confirms
+            && self.may_read(leadership)
+            && quorum::agrees(self.log.membership(), |voter| voter == self.id || voter == from)
+            && let Some(peer) = leadership.peers.iter().find(|peer| peer.id == from)
+        {
+            // The follower must learn of the commit index before it can apply up to there.
+            let previous = peer.matched.max(self.log.floor().1);
+            let heartbeat = continue_from(&self.log, previous, leadership.rounds.current());
+            self.send(from, heartbeat);
+            return self.send(from, Body::ReadReply { context, index: Some(self.log.committed()) });
+        }
         match &mut self.state {
             RoleState::Leader(leadership) if leadership.rounds.count() < READS_MAX => {
                 leadership.rounds.fresh.push(Requester { from: Some(from), context });

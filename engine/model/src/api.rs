@@ -1,12 +1,11 @@
 //! Parts of clients' requests, and the replies of shards. The requests themselves are in
 //! [`crate::request`].
 
+mod delegated;
 mod event;
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::VecDeque;
 
-use bytes::Bytes;
 use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -29,6 +28,7 @@ use crate::request::{AttemptState, LeaderTerm};
 use crate::run::{LinesReply, RunRecord, RunReply};
 use crate::stream::{StreamReply, StreamSettings};
 
+pub use delegated::{DelegatedRead, ReadResult};
 pub use event::Event;
 pub(crate) use event::Outline;
 
@@ -324,12 +324,7 @@ pub enum Reply {
         /// Empty if there is no event, or if memory and disk cannot supply the nearest one.
         blocks: Vec<Block>,
         last_seq: Seq,
-        /// The session's life. `None` for an unfinished copy, and from another node before
-        /// protocol 7.
-        created_at: Option<Micros>,
     },
-    /// A page of the REST API.
-    Page(Box<RenderedPage>),
     /// Those of the requested groups that this shard leads, in the order of their numbers.
     Groups(Vec<GroupRow>),
     /// The reply about a context or a conversation.
@@ -364,14 +359,6 @@ pub enum Reply {
     },
 }
 
-/// The reply to [`Query::Page`](crate::request::Query::Page).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RenderedPage {
-    /// The response's body, in pieces.
-    pub body: VecDeque<Bytes>,
-    pub created_at: Micros,
-}
-
 impl Reply {
     /// About how many bytes of memory it uses.
     pub fn bytes(&self) -> usize {
@@ -384,7 +371,6 @@ impl Reply {
                     events.iter().map(|event| event.json.len() + size_of::<Event>()).sum()
                 }
                 Reply::Blocks { blocks, .. } => blocks.iter().map(Block::held_bytes).sum(),
-                Reply::Page(page) => page.body.iter().map(Bytes::len).sum(),
                 Reply::Groups(rows) => rows.iter().map(GroupRow::bytes).sum(),
                 Reply::Refused(refusal) => refusal.message.len(),
                 Reply::AppendedBatch(events) | Reply::AppendedButStop(events) => {
@@ -529,28 +515,6 @@ pub struct TailOpen {
     pub wants_payloads: bool,
 }
 
-/// A tail's cursor, which may depend on the session's row.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TailStart {
-    After(Seq),
-    /// So many events before the end.
-    Last(u32),
-    /// In the active run, but not before this cursor. Without a run, at the end.
-    InRun(Seq),
-}
-
-impl TailStart {
-    pub fn cursor(self, row: &SessionRow) -> Seq {
-        match self {
-            TailStart::After(cursor) => cursor,
-            TailStart::Last(count) => Seq(row.last_seq.0.saturating_sub(count.into())),
-            TailStart::InRun(cursor) => {
-                row.run.as_ref().map_or(row.last_seq, |it| it.first.max(cursor))
-            }
-        }
-    }
-}
-
 /// What a client follows.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub enum Follow {
@@ -561,9 +525,8 @@ pub enum Follow {
     /// A session's events, as a [later step](crate::request::Request::is_confirmed) of a read.
     /// Another node needs protocol 7.
     Confirmed(TailOpen),
-    /// Protocol 7: a session's [row](TailMessage::Row), and then its events. The box keeps the size
-    /// of the archive.
-    WithRow(SessionId, Box<TailStart>),
+    /// Protocol 7: the [result](TailMessage::Result) of a read, and then its tail if it has one.
+    Delegated(Box<DelegatedRead>),
     /// Protocol 7: changes, as a later step of a read.
     ConfirmedChanges(Watch),
 }
@@ -575,7 +538,7 @@ impl Follow {
         match self {
             Follow::Events(open) => Follow::Confirmed(open),
             Follow::Changes(watch) => Follow::ConfirmedChanges(watch),
-            Follow::Confirmed(_) | Follow::ConfirmedChanges(_) | Follow::WithRow(..) => self,
+            Follow::Confirmed(_) | Follow::ConfirmedChanges(_) | Follow::Delegated(_) => self,
         }
     }
 
@@ -583,7 +546,7 @@ impl Follow {
     pub fn watch(&self) -> Option<&Watch> {
         match self {
             Follow::Changes(watch) | Follow::ConfirmedChanges(watch) => Some(watch),
-            Follow::Events(_) | Follow::Confirmed(_) | Follow::WithRow(..) => None,
+            Follow::Events(_) | Follow::Confirmed(_) | Follow::Delegated(_) => None,
         }
     }
 
@@ -593,7 +556,7 @@ impl Follow {
             Follow::Events(open) | Follow::Confirmed(open) => {
                 placement.hash_slot(open.session.as_str())
             }
-            Follow::WithRow(session, _) => placement.hash_slot(session.as_str()),
+            Follow::Delegated(read) => placement.hash_slot(read.session.as_str()),
             Follow::Changes(watch) | Follow::ConfirmedChanges(watch) => watch.hash_slot(placement),
         }
     }
@@ -601,7 +564,7 @@ impl Follow {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Follow::Events(open) | Follow::Confirmed(open) => open.session.as_str().len(),
-            Follow::WithRow(session, _) => session.as_str().len(),
+            Follow::Delegated(read) => read.session.as_str().len() + read.request.len(),
             Follow::Changes(watch) | Follow::ConfirmedChanges(watch) => match watch {
                 Watch::Context(_, session) => session.as_str().len(),
                 Watch::Group(_) | Watch::Activity(_) => 0,
@@ -783,8 +746,8 @@ pub enum TailMessage {
     Gap(Box<Gap>),
     /// The watched context or conversation has changed.
     Notice(Box<Notice>),
-    /// The session at the moment when the tail opens or is refused, which the next message says.
-    Row(Box<SessionRow>),
+    /// What a delegated read gets in place of `Opened`.
+    Result(Box<ReadResult>),
 }
 
 impl TailMessage {
@@ -794,7 +757,7 @@ impl TailMessage {
             TailMessage::Events { events, .. } => {
                 events.iter().map(|event| event.json.len() + size_of_val(event)).sum()
             }
-            TailMessage::Row(row) => row.bytes(),
+            TailMessage::Result(result) => result.bytes(),
             message => usize::try_from(message.window_bytes()).expect("it is in memory"),
         }
     }
@@ -814,7 +777,7 @@ impl TailMessage {
             | TailMessage::Refused(_)
             | TailMessage::Elsewhere { .. }
             | TailMessage::Gap(_)
-            | TailMessage::Row(_)
+            | TailMessage::Result(_)
             | TailMessage::Closed(_) => 0,
         }
     }

@@ -12,7 +12,20 @@ use crate::ids::{Micros, Seq, SessionId};
 use crate::json::may_be_object;
 
 /// The older API that a session belongs to.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Archive,
+    Serialize,
+    Deserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    serde::Serialize,
+    serde::Deserialize,
+)]
 pub enum Kind {
     /// `/v1/contexts`
     Context,

@@ -71,6 +71,8 @@ pub struct ShardId(pub u32);
     Ord,
     Hash,
     Default,
+    serde::Serialize,
+    serde::Deserialize,
 )]
 pub struct Seq(pub u64);
 
@@ -115,6 +117,8 @@ impl fmt::Display for ArchiveId {
     Ord,
     Hash,
     Default,
+    serde::Serialize,
+    serde::Deserialize,
 )]
 pub struct Micros(pub u64);
 

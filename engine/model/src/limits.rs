@@ -512,7 +512,7 @@ pub const MESSAGES_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 
 /// Events, and bytes of JSON, that a shard unpacks for a page or a replay in one turn. Live tokens
 /// wait that long.
-pub const READ_SLICE_EVENTS: usize = 256;
+pub const READ_SLICE_EVENTS: usize = 128;
 pub const READ_SLICE_BYTES: usize = 128 * 1024;
 /// Events in one message of a live tail, or in one copy for a keeper.
 pub const TAIL_FETCH_EVENTS: usize = 1_000;
@@ -571,12 +571,12 @@ pub const PAGE_LIMIT_MAX: u32 = 1_000;
 pub const PAGE_LIMIT_DEFAULT: u32 = 100;
 /// Pages of events that wait for the disk in one shard.
 pub const PAGES_PER_SHARD: usize = 256;
-/// Pages that a core renders for other nodes at once, and the time for each. Beyond these, the
-/// other node reads its page in steps.
-pub const SERVED_PAGES_MAX: usize = 64;
-pub const SERVED_PAGE_MS: u64 = 4_500;
-const _: () = assert!(ARCHIVE_READ_SECONDS * 1_000 < SERVED_PAGE_MS);
-const _: () = assert!(SERVED_PAGE_MS < FORWARD_SECONDS * 1_000);
+/// Reads that a core carries out for other nodes at once, and the time for each. Beyond these, the
+/// other node takes the steps of its read itself.
+pub const SERVED_READS_MAX: usize = 64;
+pub const SERVED_READ_MS: u64 = 4_500;
+const _: () = assert!(ARCHIVE_READ_SECONDS * 1_000 < SERVED_READ_MS);
+const _: () = assert!(SERVED_READ_MS < FORWARD_SECONDS * 1_000);
 /// Bytes of one page of events. A page ends early rather than exceed it, but has at least one
 /// event.
 pub const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;

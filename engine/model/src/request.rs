@@ -104,9 +104,6 @@ pub enum Query {
     /// [`Reply::Attempt`](crate::api::Reply::Attempt), or by
     /// [`Reply::Session`](crate::api::Reply::Session) if it has created the session.
     Attempt(SessionId, Box<Attempt>),
-    /// A page of the REST API, with its parameters as a JSON object. Another node reads it in
-    /// steps, and a shard refuses it. After `EventStoreBackpressure` the caller takes the steps.
-    Page(SessionId, Box<str>),
 }
 
 /// A query about a context or a conversation.
@@ -219,7 +216,6 @@ impl Query {
             Query::RunAppendOutcome(_, sent) => (Some(&sent.session), PROTOCOL_6),
             Query::Deletion(session, _) => (Some(session), PROTOCOL_6),
             Query::Term(session) | Query::Attempt(session, _) => (Some(session), PROTOCOL_7),
-            Query::Page(session, _) => (Some(session), PROTOCOL_7),
             Query::Sharers(life) => (Some(&life.session), PROTOCOL_6),
             Query::Blocks(page) => (Some(&page.session), PROTOCOL_6),
             Query::Record(_, session) | Query::Redactions(session) => (Some(session), PROTOCOL_6),
@@ -239,7 +235,6 @@ impl Query {
                     sent.dedupe.bytes()
                 }
                 Query::List(list) => list.bytes(),
-                Query::Page(_, params) => params.len(),
                 Query::Term(_) | Query::Attempt(..) => 0,
                 Query::Session(_) | Query::Events(_) | Query::EventsBefore(_) => 0,
                 Query::Context(_) | Query::Sharers(_) | Query::Blocks(_) | Query::Record(..) => 0,

@@ -20,6 +20,7 @@ pub use core_threads::CoreThreads;
 pub use cores::{Cores, CoresError};
 pub use driver::DRAIN;
 pub use routing::confirmation::Confirmation;
+pub use routing::delegation::Delegated;
 pub use routing::forward::{ClientMessage, ClientQueue, ClientQueues};
 pub use routing::gateway::{Gateway, Tail};
 pub use routing::peers::{PeerLane, PeerQueue, PeerQueues};

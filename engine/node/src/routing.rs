@@ -8,11 +8,12 @@
 //! to all shards and nodes, and `lists` does so for lists. `attempts` forwards commands that must
 //! not take effect twice, and `append_outcome` recovers the lost answer of an append. `reports`
 //! collects the nodes' status reports, and `moves` hands a client's connection to another core. The
-//! steps of one read share a [`confirmation`].
+//! steps of one read share a [`confirmation`], and `delegation` has a replica take them.
 
 pub(crate) mod append_outcome;
 pub(crate) mod attempts;
 pub mod confirmation;
+pub mod delegation;
 pub(crate) mod followed;
 pub mod forward;
 pub mod gateway;

@@ -134,6 +134,8 @@ enum WireBody<'a> {
     Rejoin { last: WirePlace, life: u64 },
     RejoinReply { remembered: u64, last: WirePlace, life: u64, voters: Vec<u64> },
     MembershipQuery { node: u64 },
+    // From protocol 7.
+    ConfirmingReadRequest { context: u64 },
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -339,7 +341,10 @@ impl<'a> From<&'a Body> for WireBody<'a> {
                 round: *round,
             },
             Body::Quiesce { last } => WireBody::Quiesce { last: (*last).into() },
-            Body::ReadRequest { context } => WireBody::ReadRequest { context: *context },
+            &Body::ReadRequest { context, confirms: false } => WireBody::ReadRequest { context },
+            &Body::ReadRequest { context, confirms: true } => {
+                WireBody::ConfirmingReadRequest { context }
+            }
             Body::ReadReply { context, index } => {
                 WireBody::ReadReply { context: *context, index: index.map(|index| index.0) }
             }
@@ -493,7 +498,12 @@ fn raft_body(wire: &ArchivedWireBody<'_>) -> Body {
             round: round.to_native(),
         },
         W::Quiesce { last } => Body::Quiesce { last: place(last) },
-        W::ReadRequest { context } => Body::ReadRequest { context: context.to_native() },
+        W::ReadRequest { context } => {
+            Body::ReadRequest { context: context.to_native(), confirms: false }
+        }
+        W::ConfirmingReadRequest { context } => {
+            Body::ReadRequest { context: context.to_native(), confirms: true }
+        }
         W::ReadReply { context, index } => Body::ReadReply {
             context: context.to_native(),
             index: index.as_ref().map(|index| Index(index.to_native())),

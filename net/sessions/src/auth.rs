@@ -41,17 +41,16 @@ use std::time::{Duration, Instant, SystemTime};
 use callers::{Account, CoreCallers, Credential, Origin, Permit, Pool, Reason};
 use claims::Claims;
 use futures_util::future::Either;
-use model::api::{Reply, SessionRow, TailOpen};
+use model::api::{DelegatedRead, Reply};
 use model::call::IntoCall;
 use model::claims::Reach;
 use model::command::{Command, Principal};
 use model::error::{Code, Refusal};
 use model::fence::{Creators, Fence};
-use model::ids::{Seq, SessionId};
+use model::ids::SessionId;
 use model::intent::CallerName;
-use model::life::Life;
 use model::request::{Query, Request, What};
-use node::{Confirmation, Gateway, Tail};
+use node::{Confirmation, Delegated, Gateway};
 use principal::Grant;
 use refusals::{Digest, Refusals};
 use rights::{Role, contexts_need_key};
@@ -355,55 +354,54 @@ impl Caller {
         confirmation: &Confirmation,
     ) -> Reply {
         let Some(fence) = &self.fence else { return gateway.read(query, confirmation).await };
-        let session = match &query.what {
-            What::See(Query::Session(session)) => session.clone(),
-            What::See(Query::Events(page)) => page.session.clone(),
-            What::See(Query::EventsBefore(page)) => page.session.clone(),
-            What::See(Query::Blocks(page)) => page.session.clone(),
-            What::See(Query::Context(_)) => return contexts_need_key().into(),
-            What::See(_) | What::Do(_) => return Refusal::from(Code::Forbidden).into(),
+        let session = confirmation.session();
+        let query = fenced_step(query, fence);
+        let reply = match query.and_then(|query| self.check_refusals(session).and(Ok(query))) {
+            Ok(query) => gateway.read(query, confirmation).await,
+            Err(refusal) => return refusal.into(),
         };
-        if let Err(code) = self.refusals.check(&self.token, session.as_str().as_bytes()) {
-            return Refusal::from(code).into();
-        }
-        let reply = gateway.read(query.within(Fence::clone(fence)), confirmation).await;
-        if matches!(&reply, Reply::Refused(refusal) if refusal.code.status() == 403) {
-            self.refusals.note(&self.token, session.as_str().as_bytes());
+        if let Reply::Refused(refusal) = &reply {
+            self.note_refusal(session, refusal);
         }
         reply
     }
 
-    /// Opens a tail of a session, if the caller may reach the session.
-    ///
-    /// # Errors
-    /// Why the tail cannot be opened.
-    pub async fn follow(
+    /// [`Gateway::delegate`] within the caller's rights.
+    pub(crate) async fn delegate(
         &self,
         gateway: &Gateway,
-        life: &Life,
-        cursor: Seq,
-        wants_payloads: bool,
-        confirmation: &Confirmation,
-    ) -> Result<Tail, Refusal> {
-        let session = life.session.clone();
+        session: &SessionId,
+        request: Box<str>,
+    ) -> Result<Option<Delegated>, Refusal> {
+        self.check_refusals(session)?;
+        let read = DelegatedRead { session: session.clone(), fence: self.fence.clone(), request };
+        gateway.delegate(read).await.inspect_err(|refusal| self.note_refusal(session, refusal))
+    }
+
+    /// Refuses a caller that has too often requested a session which it may not reach.
+    pub(crate) fn check_refusals(&self, session: &SessionId) -> Result<(), Refusal> {
         if self.fence.is_some() {
             self.refusals.check(&self.token, session.as_str().as_bytes())?;
         }
-        let permit = self.hold(Pool::Tails(gateway.shard_of(session.as_str())))?;
-        let open = TailOpen { session: session.clone(), cursor, wants_payloads };
-        let mut tail = gateway.follow_step(open, confirmation).await;
-        if let Ok(tail) = &mut tail {
-            tail.permit = Some(Box::new(permit));
+        Ok(())
+    }
+
+    fn note_refusal(&self, session: &SessionId, refusal: &Refusal) {
+        if self.fence.is_some() && refusal.code.status() == 403 {
+            self.refusals.note(&self.token, session.as_str().as_bytes());
         }
-        if let Err(refusal) = &tail
-            && refusal.code != Code::SessionClosed
-        {
-            return tail;
+    }
+}
+
+/// A step of a read for a caller with a token.
+pub(crate) fn fenced_step(query: Request, fence: &Fence) -> Result<Request, Refusal> {
+    use Query as Q;
+    match query.what {
+        What::See(Q::Session(_) | Q::Events(_) | Q::EventsBefore(_) | Q::Blocks(_)) => {
+            Ok(query.within(fence.clone()))
         }
-        // Checked after the tail is open: if the session is deleted or moves to another tenant from
-        // now on, the shard that serves the tail ends it.
-        let reply = self.read(gateway, life.ask(Query::Session(session)), confirmation).await;
-        reply.into_result::<Box<SessionRow>>().and(tail)
+        What::See(Q::Context(_)) => Err(contexts_need_key()),
+        What::See(_) | What::Do(_) => Err(Code::Forbidden.into()),
     }
 }
 

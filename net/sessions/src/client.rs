@@ -1,8 +1,8 @@
 //! Requests to shards on behalf of a client: within the client's rights, and with a deadline.
 
-pub(crate) mod prefetch;
+mod delegated;
+mod reader;
 
-use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -13,18 +13,17 @@ use http::{Connection, Problem};
 use model::api::Reply;
 use model::call::{FromReply, IntoCall};
 use model::error::{Code, Refusal};
-use model::ids::{Seq, SessionId};
-use model::life::Life;
+use model::ids::SessionId;
 use model::limits::ANSWER_SECONDS;
 use model::request::Request;
-use node::{Confirmation, Gateway, Tail};
+use node::{Confirmation, Gateway};
 
 use crate::auth::Caller;
 use crate::auth::callers::Reason;
 use crate::meters::tenants::TenantMeters;
 use crate::shared::Shared;
-use crate::view::View;
-pub use prefetch::Prefetched;
+pub use delegated::{Outcome, ReadKind};
+pub use reader::Reader;
 
 /// A client's request as its handler sees it: where it came in, and on whose behalf it acts.
 #[derive(Debug)]
@@ -84,47 +83,24 @@ impl Client<'_> {
     pub(crate) fn as_server(&self) -> Client<'_> {
         Client { caller: self.shared.gate.key_holder(), ..*self }
     }
-
-    /// Opens a tail, and waits no longer for that than for a reply.
-    pub async fn follow(&self, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
-        Reading::new(self, &life.session).follow(&View::default(), life, cursor).await
-    }
 }
 
-/// One read of a session in several steps, which share a [`Confirmation`].
+/// Steps that share a [`Confirmation`].
 #[derive(Debug)]
-pub struct Reading<'a, C> {
+pub(crate) struct Reading<'a, C> {
     shards: &'a C,
-    pub confirmation: Confirmation,
-    prefetched: OnceCell<Prefetched>,
+    confirmation: Confirmation,
 }
 
 impl<'a, C> Reading<'a, C> {
-    pub fn new(shards: &'a C, session: &SessionId) -> Self {
-        Reading::continued(shards, Confirmation::new(session.clone()))
-    }
-
-    pub fn continued(shards: &'a C, confirmation: Confirmation) -> Self {
-        Reading { shards, confirmation, prefetched: OnceCell::new() }
-    }
-}
-
-impl Reading<'_, Client<'_>> {
-    /// [`Client::follow`] for a reader that passes all events through this view.
-    pub async fn follow(&self, view: &View, life: &Life, cursor: Seq) -> Result<Tail, Problem> {
-        let Client { connection, shared, caller } = self.shards;
-        let link = &connection.link;
-        let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
-        let opening =
-            caller.follow(&shared.gateway, life, cursor, view.is_payload(), &self.confirmation);
-        let opening = pin!(opening);
-        Ok(link.until(deadline, opening).await.ok_or(Code::RaftTimeout)?.map_err(Box::new)?)
+    pub(crate) fn new(shards: &'a C, session: &SessionId) -> Self {
+        Reading { shards, confirmation: Confirmation::new(session.clone()) }
     }
 }
 
 /// Asks a shard on behalf of a client.
 pub trait AsksShards {
-    /// Carries a query to its shard. The steps of a [`Reading`] have a confirmation.
+    /// Carries a query to its shard. The steps of a read have a confirmation.
     fn send(&self, query: Request, step: Option<&Confirmation>) -> impl Future<Output = Reply>;
 
     /// The reply to a request that changes nothing.
@@ -137,10 +113,6 @@ pub trait AsksShards {
     fn has_replica(&self, _: &SessionId) -> bool {
         false
     }
-
-    fn prefetched(&self) -> Option<&Prefetched> {
-        None
-    }
 }
 
 /// A read that is part of this one uses this confirmation, and not its own.
@@ -151,10 +123,6 @@ impl<S: AsksShards> AsksShards for Reading<'_, S> {
 
     fn has_replica(&self, session: &SessionId) -> bool {
         self.shards.has_replica(session)
-    }
-
-    fn prefetched(&self) -> Option<&Prefetched> {
-        self.prefetched.get().or(self.shards.prefetched())
     }
 }
 

@@ -8,16 +8,17 @@ use model::call::{self, Events};
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
-use model::limits::{BLOCKS_PER_REPLY, PACK_EVENTS_MAX, PAGE_LIMIT_MAX, TAIL_WINDOW_BYTES};
+use model::limits::{BLOCKS_PER_REPLY, PAGE_LIMIT_MAX, TAIL_WINDOW_BYTES};
 use model::packed::Block;
 use runtime::{reactor, rt};
 
-use crate::client::prefetch::FIRST_BLOCKS;
-use crate::client::{AsksShards, Reading};
+use crate::client::{AsksShards, Reader, Reading};
 use crate::follow::Backlog;
 use crate::life;
 use crate::view::{End, Scan, View, Wanted};
 
+/// Blocks in the first reply to a scan. Each further reply doubles the scan's blocks.
+const FIRST_BLOCKS: u32 = 2;
 /// Pages that are read at most, to find where a tail begins.
 const PAGES_BEFORE_TAIL: usize = 10;
 
@@ -154,36 +155,33 @@ impl PageRequest {
 ///
 /// # Errors
 /// The shard's refusal.
-pub async fn backlog(
-    client: &Reading<'_, impl AsksShards>,
+pub(crate) async fn backlog(
+    reader: &Reader<'_>,
     life: &Life,
     view: &View,
     cursor: Seq,
     last: Option<Seq>,
 ) -> Result<Backlog, Problem> {
-    let none = Backlog { events: Vec::new(), blocks: Vec::new(), cursor };
-    // Prefetched blocks lead up to a tail that the first step has opened at another node.
-    let opened = client.prefetched().and(client.confirmation.tail_cursor());
-    let opened = opened.filter(|opened| cursor < *opened);
-    if view.is_of_all() || !(opened.is_some() || client.has_replica(&life.session)) {
+    let none = Backlog { events: Vec::new(), cursor };
+    if view.is_of_all() || !reader.has_replica(&life.session) {
         return Ok(none);
     }
-    let last = last.into_iter().chain(opened).min();
-    let source = Source { events: None, last, ..Source::new(client, life, view, PAGE_LIMIT_MAX) };
+    // The scan counts as a tail, until the tail takes its own permit.
+    let _permit = reader.hold_tail()?;
+    // A replay would send another node the events that the view hides.
+    let events = reader.is_delegated().then_some(PAGE_LIMIT_MAX);
+    let source = Source { events, last, ..Source::new(reader, life, view, PAGE_LIMIT_MAX) };
     let bytes = usize::try_from(TAIL_WINDOW_BYTES).expect("the window is small");
     let wanted = Wanted { events: PAGE_LIMIT_MAX as usize, bytes };
     match source.page(Place::After(cursor), wanted).await {
         Ok(Page { events, last_seq, next_cursor, .. }) => {
-            let scanned = next_cursor.unwrap_or(last_seq).max(cursor);
-            // These blocks miss later redactions, so a reader keeps at most one pack's events.
-            let near = opened.filter(|opened| opened.0 <= scanned.0 + PACK_EVENTS_MAX as u64);
-            let blocks = near.and_then(|opened| client.prefetched()?.between(scanned, opened));
-            let blocks = blocks.unwrap_or_default();
-            Ok(Backlog { events, cursor: blocks.last().map_or(scanned, Block::last), blocks })
+            Ok(Backlog { events, cursor: next_cursor.unwrap_or(last_seq).max(cursor) })
         }
         Err(problem) => match problem.code() {
             // A tail waits for its reads, and has its own way to report damage.
-            Code::EventStoreBackpressure | Code::ArchiveReadUnavailable => Ok(none),
+            Code::EventStoreBackpressure
+            | Code::ArchiveReadUnavailable
+            | Code::EventGapDetected => Ok(none),
             _ => Err(problem),
         },
     }
@@ -295,12 +293,6 @@ impl<'a, C: AsksShards> Source<'a, C> {
     /// The blocks at a place, ascending, and the session's last seq.
     async fn read(&mut self, place: Place) -> Result<(Vec<Block>, Seq), Problem> {
         let Source { client, life, .. } = *self;
-        // A page of all events takes only one reply.
-        let needed = self.events.filter(|_| self.view.is_of_all()).unwrap_or(1);
-        if let Some(found) = client.prefetched().and_then(|it| it.at(place, needed)) {
-            self.blocks = FIRST_BLOCKS;
-            return Ok(found);
-        }
         if !self.view.is_of_all() {
             // Another round trip costs more than some needless blocks.
             let limit = match self.blocks == 0 || client.has_replica(&life.session) {
@@ -309,7 +301,7 @@ impl<'a, C: AsksShards> Source<'a, C> {
             };
             self.blocks += limit;
             let page = BlocksPage { session: life.session.clone(), place, limit };
-            let call::Blocks { blocks, last_seq, .. } = client.ask(life.call(page)).await?;
+            let call::Blocks { blocks, last_seq } = client.ask(life.call(page)).await?;
             let is_at_end = matches!(place, Place::After(cursor) if last_seq <= cursor);
             if !blocks.is_empty() || is_at_end || self.events.is_none() {
                 return Ok((blocks, last_seq));

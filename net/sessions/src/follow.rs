@@ -3,14 +3,11 @@
 
 mod deadlines;
 
-use std::collections::VecDeque;
 use std::task::{Context, Poll, ready};
 use std::vec::IntoIter;
 
 use model::api::{Event, Gap, TailEnd, TailMessage};
 use model::ids::Seq;
-use model::limits::{READ_SLICE_BYTES, READ_SLICE_EVENTS};
-use model::packed::Block;
 use model::run::RunId;
 use node::Tail;
 use runtime::reactor;
@@ -35,7 +32,7 @@ pub enum Next {
 }
 
 /// The last event of a stream of runs.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, serde::Serialize, serde::Deserialize)]
 pub enum Until {
     /// The end of the run that is active.
     EndOf(RunId),
@@ -47,8 +44,6 @@ pub enum Until {
 pub struct Backlog {
     /// As the view shows them.
     pub events: Vec<Event>,
-    /// The events between those and the tail. They stay packed until the reader needs them.
-    pub blocks: Vec<Block>,
     /// The tail begins after this seq.
     pub cursor: Seq,
 }
@@ -86,10 +81,8 @@ pub struct Follower<S = Tail> {
     events: IntoIter<Event>,
     /// Events that the view is still being applied to.
     replay: Option<Box<Replay>>,
-    /// Events that follow those in slices: the rest of the backlog, or a large live batch.
-    blocks: VecDeque<Block>,
-    /// The tail's window does not count the events up to here.
-    backlog_end: Seq,
+    /// The rest of a large live batch, which follows those in slices.
+    unparsed: IntoIter<Event>,
     is_replay: bool,
     /// The last event that came with `events`, shown or not.
     received: Seq,
@@ -111,8 +104,7 @@ impl<S: Source> Follower<S> {
             until: None,
             events: Vec::new().into_iter(),
             replay: None,
-            blocks: VecDeque::new(),
-            backlog_end: Seq(0),
+            unparsed: Vec::new().into_iter(),
             is_replay: true,
             received: cursor,
             cursor,
@@ -123,10 +115,9 @@ impl<S: Source> Follower<S> {
 
     /// Puts a backlog between the cursor and the source.
     #[must_use]
-    pub fn with_backlog(mut self, Backlog { events, blocks, cursor }: Backlog) -> Self {
-        self.backlog_end = cursor;
-        self.received = blocks.first().map_or(cursor, |block| Seq(block.first().0 - 1));
-        self.blocks = blocks.into();
+    pub fn with_backlog(mut self, Backlog { events, cursor }: Backlog) -> Self {
+        self.owed -= events.iter().map(|it| it.json.len() as u64).sum::<u64>().cast_signed();
+        self.received = cursor;
         if self.keep((events, 0)).is_some() {
             self.deadlines.shared.meters.tail_received(true);
         }
@@ -170,23 +161,21 @@ impl<S: Source> Follower<S> {
             _ if !self.events.as_slice().is_empty() => Next::Events,
             _ if self.replay.is_some() => return self.poll_replay(cx),
             _ if self.is_complete => Next::End(Ending::Complete),
-            _ if !self.blocks.is_empty() => return self.poll_blocks(cx),
+            _ if !self.unparsed.as_slice().is_empty() => return self.poll_unparsed(cx),
             None => end(TailEnd::SessionClosed),
             Some(source) => match ready!(source.poll_next(cx)) {
                 Some(TailMessage::Events { events, replay }) => {
                     self.is_replay = replay;
                     self.deadlines.shared.meters.tail_received(replay);
                     if PARSED_PER_SLICE < events.len() && !replay && !self.view.is_plain() {
-                        self.blocks.push_back(Block::Plain(events));
-                        return self.poll_blocks(cx);
+                        self.unparsed = events.into_iter();
+                        return self.poll_unparsed(cx);
                     }
                     return self.receive(events, cx);
                 }
                 Some(TailMessage::Gap(gap)) => {
                     self.cursor = gap.next;
                     self.received = gap.next;
-                    // The tail may continue before the cursor that the reader named.
-                    self.backlog_end = Seq(0);
                     Next::Gap(gap)
                 }
                 Some(TailMessage::Closed(why)) => end(why),
@@ -198,7 +187,7 @@ impl<S: Source> Follower<S> {
                     | TailMessage::Elsewhere { .. }
                     | TailMessage::Change(_)
                     | TailMessage::Notice(_)
-                    | TailMessage::Row(_),
+                    | TailMessage::Result(_),
                 ) => {
                     tracing::error!("a tail received an unexpected message");
                     end(TailEnd::Unreadable)
@@ -208,19 +197,15 @@ impl<S: Source> Follower<S> {
     }
 
     #[cold]
-    fn poll_blocks(&mut self, cx: &Context<'_>) -> Poll<Option<Next>> {
+    fn poll_unparsed(&mut self, cx: &Context<'_>) -> Poll<Option<Next>> {
         ready!(self.deadlines.link.poll_work(cx));
         reactor::look();
-        // A replay parses in slices of its own.
-        let count = if self.is_replay { READ_SLICE_EVENTS / 2 } else { PARSED_PER_SLICE };
-        let seqs = self.received.next()..=Seq(self.received.0 + count as u64);
-        let mut events = self.blocks[0].try_events(seqs, READ_SLICE_BYTES).unwrap_or_default();
-        let Some(last) = events.last().map(|event| event.seq) else {
-            tracing::error!(cursor = self.received.0, "a tail's next block cannot be unpacked");
-            return Poll::Ready(Some(Next::End(Ending::Tail(TailEnd::Unreadable))));
-        };
-        self.blocks.pop_front_if(|block| block.last() == last);
-        if !self.is_replay && self.view.is_payload() {
+        let mut events: Vec<Event> = self.unparsed.by_ref().take(PARSED_PER_SLICE).collect();
+        if self.unparsed.as_slice().is_empty() {
+            // An idle reader must not keep the batch's allocation.
+            self.unparsed = Vec::new().into_iter();
+        }
+        if self.view.is_payload() {
             // Events from another node have no outline.
             events.iter_mut().for_each(Event::find_outline);
         }
@@ -256,11 +241,7 @@ impl<S: Source> Follower<S> {
     /// Keeps the events that the view shows; `None` if there are none.
     #[inline(always)]
     fn keep(&mut self, (shown, hidden_bytes): (Vec<Event>, u64)) -> Option<Next> {
-        if self.backlog_end < self.received {
-            self.credit(hidden_bytes);
-        } else {
-            self.owed -= shown.iter().map(|it| it.json.len() as u64).sum::<u64>().cast_signed();
-        }
+        self.credit(hidden_bytes);
         let shows_any = !shown.is_empty();
         if !shows_any {
             self.cursor = self.received;

@@ -27,8 +27,8 @@ pub async fn find(
 }
 
 /// Tells a reader which life its response is about, so that it can name it in the next request.
-pub fn named(mut reply: reply::Reply, life: &Life) -> reply::Reply {
-    let time = HeaderValue::from_str(&life.created_at.to_string());
+pub fn named(mut reply: reply::Reply, created_at: Micros) -> reply::Reply {
+    let time = HeaderValue::from_str(&created_at.to_string());
     reply.headers_mut().insert(CREATED_AT, time.expect("a time has no control characters"));
     reply
 }

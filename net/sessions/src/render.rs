@@ -1,7 +1,5 @@
 //! What clients read: rows and places as JSON.
 
-pub mod page;
-
 use std::collections::VecDeque;
 use std::io::Write;
 

@@ -5,6 +5,7 @@ mod chat;
 mod filters;
 mod owner;
 mod removal;
+pub mod tail;
 
 pub use chat::PlainChat;
 pub use filters::list_params;
@@ -17,8 +18,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::params::parsed;
 use http::{Params, Problem};
-use model::api::{List, ListOrder, RecentPlace, SessionRow, TailStart, Visibility};
-use model::call::{self, IntoCall};
+use model::api::{List, ListOrder, RecentPlace, SessionRow, Visibility};
 use model::canonical::canonicalize;
 use model::command::{Create, Patch, Principal, TitleChange};
 use model::error::Code;
@@ -26,19 +26,16 @@ use model::expiry::Expiry;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::is_private;
 use model::json::lossy_text;
-use model::life::Life;
 use model::limits::{
     EXPIRY_SECONDS_MAX, LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX,
     SESSION_ID_URL_BYTES_MAX, TAIL_BATCH_MAX,
 };
 
-use crate::client::{AsksShards, Reading};
-use crate::events_page::{PageQuery, PageRequest, Place};
+use crate::events_page::{PageQuery, Place};
 use crate::identity::Identity;
 use crate::json::{
     JsonFields, digits, given, integer, integer_from, is_empty, is_object, object, string,
 };
-use crate::life;
 use crate::view::View;
 
 /// Sessions of a list that shows their events.
@@ -328,41 +325,11 @@ fn one_place(params: &Params, places: &[&str]) -> Result<(), Problem> {
 }
 
 /// Where a tail begins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Start {
     After(Seq),
     /// So many events before the end.
     Last(u32),
-}
-
-impl Start {
-    /// The life that the tail follows, and the cursor at which it begins.
-    pub async fn find(
-        self,
-        reading: &Reading<'_, impl AsksShards>,
-        session: SessionId,
-        mut created_at: Option<Micros>,
-        view: &View,
-    ) -> Result<(Life, Seq), Problem> {
-        match self {
-            Start::After(cursor) => reading.confirmation.expect_tail(TailStart::After(cursor)),
-            Start::Last(count @ 1..) if !view.is_of_all() => {
-                reading.confirmation.expect_tail(TailStart::Last(0));
-                let row = reading.ask(call::session(session.clone()).of_life(created_at));
-                let row = reading.row_with_blocks(row, Some(Place::Newest), count).await?;
-                created_at = Some(row.created_at);
-            }
-            Start::Last(count) => reading.confirmation.expect_tail(TailStart::Last(count)),
-        }
-        let life = life::find(reading, session, created_at).await?;
-        let cursor = match self {
-            Start::After(cursor) => cursor,
-            Start::Last(count) => {
-                PageRequest::cursor_before_last(reading, &life, count, view).await?
-            }
-        };
-        Ok((life, cursor))
-    }
 }
 
 /// Reads where a tail begins.

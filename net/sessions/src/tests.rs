@@ -5,7 +5,6 @@ mod events_page;
 mod fragment;
 mod json_error;
 mod json_scan;
-mod prefetch;
 mod render;
 mod scan;
 mod session;

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
-use http::Problem;
+use http::{Params, Problem};
 use join::{Join, offset};
 use model::api::Event;
 use model::error::Code;
@@ -43,7 +43,7 @@ pub struct View {
 }
 
 /// Runs whose events a reader wants, without the events about the runs themselves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Runs {
     One(RunId),
     All,
@@ -113,6 +113,12 @@ impl View {
             }
         };
         Ok(View { types: types.collect(), join, is_payload, runs: None })
+    }
+
+    /// The parameters that [`View::read`] looks at.
+    pub fn params<'a>(param: impl Fn(&str) -> Option<&'a Value>) -> Params {
+        let given = |name: &str| Some((name.to_owned(), param(name)?.clone()));
+        ["types", "join", "join_ignore", "view"].into_iter().filter_map(given).collect()
     }
 
     /// The payloads of runs.

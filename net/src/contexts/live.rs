@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bstr::ByteSlice;
+use http::Problem;
 use model::api::{Event, EventsPage, TailMessage};
 use model::call;
 use model::context::{Kind, Notice, Progress};
@@ -17,6 +18,7 @@ use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use node::{Confirmation, Gateway, Tail};
 use runtime::rt;
+use sessions::client::Reader;
 use sessions::{AsksShards, Caller};
 
 /// Messages read from the log at once.
@@ -44,6 +46,8 @@ pub(crate) struct Live {
     /// A read of missed messages, up to a seq.
     reading: Option<(Reading, Seq)>,
     watch: Result<Tail, Opening>,
+    /// Messages that came with the first watch, until that begins.
+    first_missed: Vec<Event>,
 }
 
 impl Live {
@@ -71,7 +75,14 @@ impl Live {
             notices: VecDeque::new(),
             pending: VecDeque::new(),
             reading: None,
+            first_missed: Vec::new(),
         })
+    }
+
+    /// The same with a watch that is open already, and the result of [`first_missed`].
+    pub(super) fn with_watch(self, watch: Option<Tail>, first_missed: Vec<Event>) -> Live {
+        let Some(watch) = watch else { return self };
+        Live { watch: Ok(watch), first_missed, ..self }
     }
 
     /// The next notice. The first one reports the current state.
@@ -100,6 +111,7 @@ impl Live {
                     if let Some(TailMessage::Notice(notice)) = message {
                         self.heard(*notice);
                     } else {
+                        self.first_missed.clear();
                         let confirmation = Confirmation::new(self.id.clone());
                         self.watch = Err(open(&self.gateway, self.kind, confirmation, PAUSE));
                     }
@@ -137,9 +149,13 @@ impl Live {
             self.version.map_or(now, |version| at_version(version, now))
         });
         self.reported = Some(Progress { last_seq: reported.last_seq, ..now });
-        if reported.last_seq < now.last_seq {
-            self.read_up_to(now.last_seq);
+        let mut missed = std::mem::take(&mut self.first_missed);
+        // A compaction before their read may have moved the beginning.
+        if missed.first().is_some_and(|first| first.seq != reported.last_seq.next()) {
+            missed.clear();
         }
+        missed.retain(|event| event.seq <= now.last_seq);
+        self.read(missed, now.last_seq);
         if compactions(reported) < compactions(now) {
             self.pending.push_back(Notice::Compacted(now));
         }
@@ -175,6 +191,17 @@ impl Live {
             self.read_up_to(until);
         }
     }
+}
+
+/// The first messages of a context that a client with this version may lack.
+pub(super) async fn first_missed(reader: &Reader<'_>, version: u64) -> Result<Vec<Event>, Problem> {
+    let session = reader.session().clone();
+    let record = reader.ask(call::context_record(Kind::Context, session.clone())).await?;
+    let now =
+        Progress { last_seq: record.last_seq, version: record.version, ..Progress::default() };
+    let page =
+        EventsPage { session, cursor: at_version(version, now).last_seq, limit: PAGE_MESSAGES };
+    Ok(reader.ask(call::messages(Kind::Context, page)).await?.events)
 }
 
 /// The number of compactions that clients have requested: each increases the version, but takes no

@@ -8,14 +8,14 @@ use model::api::{Event, EventsPage};
 use model::call::{self, Events};
 use model::context::{Kind, NewestPage};
 use model::error::Code;
-use model::ids::{Seq, SessionId};
+use model::ids::Seq;
 use model::limits::{MESSAGES_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::redaction::is_redacted;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use sessions::client::Reading;
+use sessions::AsksShards;
+use sessions::client::Reader;
 use sessions::events_page::Pacer;
-use sessions::{AsksShards, Client};
 
 /// If at most this many unwanted messages lie between two wanted ones, they are read too: that is
 /// cheaper than another request.
@@ -24,9 +24,8 @@ const GAP_MAX: u64 = 64;
 /// The log of one context or conversation, as one request reads it.
 #[derive(Debug)]
 pub(super) struct MessageLog<'a> {
-    pub(super) reading: Reading<'a, Client<'a>>,
+    pub(super) reader: &'a Reader<'a>,
     pub(super) kind: Kind,
-    pub(super) id: &'a SessionId,
 }
 
 impl MessageLog<'_> {
@@ -55,10 +54,10 @@ impl MessageLog<'_> {
     /// The newest messages, except the last `offset`; at most `limit`, oldest first. If they are
     /// large, the older ones are left out.
     pub(super) async fn newest(&self, offset: u64, limit: u64) -> Result<Vec<Event>, Problem> {
-        let session = self.id.clone();
+        let session = self.reader.session().clone();
         let first = NewestPage { session, offset, limit: page_limit(limit) };
         let Events { events, last_seq } =
-            self.reading.ask(call::newest_messages(self.kind, first)).await?;
+            self.reader.ask(call::newest_messages(self.kind, first)).await?;
         let last = last_seq.0.saturating_sub(offset);
         let floor = last.saturating_sub(limit);
         let mut newest = Newest::of(events);
@@ -109,9 +108,9 @@ impl MessageLog<'_> {
     }
 
     async fn page(&self, cursor: u64, last: u64) -> Result<(Vec<Event>, Seq), Problem> {
-        let (session, limit) = (self.id.clone(), page_limit(last - cursor));
+        let (session, limit) = (self.reader.session().clone(), page_limit(last - cursor));
         let page = EventsPage { session, cursor: Seq(cursor), limit };
-        let page = self.reading.ask(call::messages(self.kind, page)).await?;
+        let page = self.reader.ask(call::messages(self.kind, page)).await?;
         Ok((page.events, page.last_seq))
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn changed(version: u64) -> Problem {
 pub(super) async fn write(
     view: WindowView,
     budget: Option<u64>,
-    log: MessageLog<'_>,
+    log: &MessageLog<'_>,
 ) -> Result<String, Problem> {
     let WindowView { version, tokens, trigger_ratio, trigger: own_trigger, compacted, entries } =
         view;

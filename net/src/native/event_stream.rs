@@ -5,18 +5,16 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use http::reply::StreamedBody;
-use http::{Problem, Reply, TailClosed, sse};
+use http::{Reply, TailClosed, sse};
 use model::api::TailEnd;
-use model::error::Code;
-use model::ids::Seq;
-use model::life::Life;
+use model::ids::{Micros, Seq, SessionId};
 use model::limits::{READ_SLICE_BYTES, TAIL_OUT_BYTES};
-use sessions::auth::callers::Pool;
-use sessions::client::Reading;
-use sessions::follow::{Deadlines, Ending, Follower, Next, Until};
+use sessions::client::Outcome;
+use sessions::follow::{Backlog, Deadlines, Ending, Follower, Next, Until};
 use sessions::meters::tenants::TenantMeters;
 use sessions::session::Start;
-use sessions::{Client, View, events_page, life, render};
+use sessions::session::tail::Opened;
+use sessions::{Client, View, life, render};
 
 /// The events of one session for one client.
 pub(crate) struct EventStream {
@@ -33,31 +31,22 @@ pub(crate) struct EventStream {
 }
 
 impl EventStream {
-    /// Opens a stream that begins after `cursor`; `None` if the session is closed there. The stream
-    /// is sure to last up to `last`, if it has an end.
-    pub(crate) async fn open(
-        (client, reading): (&Client<'_>, &Reading<'_, Client<'_>>),
-        life: &Life,
-        (start, cursor): (Start, Seq),
-        last: Option<Seq>,
+    /// `None` if the session is closed at the reader's cursor.
+    pub(crate) fn new(
+        client: &Client<'_>,
+        session: &SessionId,
+        start: Start,
+        opened: Outcome<Opened>,
         view: View,
-    ) -> Result<Option<EventStream>, Problem> {
-        // The scan counts as a tail, until the tail takes its own permit.
-        let pool = Pool::Tails(client.shared.gateway.shard_of(life.session.as_str()));
-        let permit = client.caller.hold(pool)?;
-        let backlog = events_page::backlog(reading, life, &view, cursor, last).await?;
-        drop(permit);
-        let tail = match reading.follow(&view, life, backlog.cursor).await {
-            Err(problem) if problem.code() == Code::SessionClosed => None,
-            tail => Some(tail?),
-        };
-        if tail.is_none() && backlog.cursor == cursor {
-            return Ok(None);
+    ) -> Option<EventStream> {
+        if opened.is_closed() {
+            return None;
         }
-        let end = last.map_or(backlog.cursor, |last| last.min(backlog.cursor));
-        client.shared.count_backlog(&life.session, end.0.saturating_sub(cursor.0));
+        let Outcome { summary: Opened { cursor, backlog_end, .. }, events, tail, .. } = opened;
+        client.shared.count_backlog(session, backlog_end.0.saturating_sub(cursor.0));
+        let backlog = Backlog { events, cursor: backlog_end };
         let deadlines = Deadlines::of_response(client);
-        Ok(Some(EventStream {
+        Some(EventStream {
             shows_payloads: view.is_payload(),
             follower: Follower::new(deadlines, tail, cursor, view).with_backlog(backlog),
             meters: client.meters(),
@@ -65,7 +54,7 @@ impl EventStream {
             slice_bytes: 0,
             start: Some(start),
             ended: None,
-        }))
+        })
     }
 
     /// The same stream with a last event.
@@ -75,8 +64,8 @@ impl EventStream {
     }
 
     /// The response with this body.
-    pub(crate) fn response(self, client: &Client<'_>, life: &Life) -> Reply {
-        life::named(sse::response(&client.connection.link, self), life)
+    pub(crate) fn response(self, client: &Client<'_>, created_at: Micros) -> Reply {
+        life::named(sse::response(&client.connection.link, self), created_at)
     }
 
     fn encode(&mut self, out: &mut Vec<u8>) {

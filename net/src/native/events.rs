@@ -1,17 +1,17 @@
 //! Handlers for events: append, and reading pages.
 
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Poll, ready};
 
 use bytes::Bytes;
-use http::{Handled, Problem, Request, reply};
+use http::{Handled, Params, Problem, Request, reply};
 use hyper::StatusCode;
 use model::call::{self, Call, Receipts};
 use model::command::view::With;
-use model::ids::SessionId;
-use model::life::Life;
+use model::ids::{Micros, SessionId};
 use sessions::append::{ask, count, count_all};
+use sessions::client::{Outcome, ReadKind, Reader};
 use sessions::json::JsonFields;
 use sessions::meters::Operation;
 use sessions::{Client, Input, event, input, life, render};
@@ -90,7 +90,22 @@ fn receipt(client: &Client<'_>, reply: &Receipts, payloads: &Payloads) -> Bytes 
 }
 
 pub(super) async fn page(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
-    let page = render::page::read(client, session.clone(), input::query(request)?).await?;
-    let life = Life { session, created_at: page.created_at };
-    Ok(life::named(reply::json(StatusCode::OK, page.body), &life))
+    let mut params = input::query(request)?;
+    // The token must not leave this node.
+    params.remove("access_token");
+    let page = read_page(&Reader::new(client, session), &params).await?;
+    Ok(life::named(reply::json(StatusCode::OK, page.body), page.summary))
+}
+
+/// The body of the page that a client's parameters name, and the life that it belongs to.
+pub(crate) async fn read_page(
+    reader: &Reader<'_>,
+    params: &Params,
+) -> Result<Outcome<Micros>, Problem> {
+    let query = sessions::session::events(params)?;
+    let steps = async {
+        let (page, life) = query.read(reader, reader.session().clone()).await?;
+        Ok(Outcome { body: render::events(&page), ..Outcome::of(life.created_at) })
+    };
+    reader.read(ReadKind::Events, params, pin!(steps)).await
 }

@@ -6,15 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{StreamExt, iter};
+use http::Problem;
 use model::api::SessionRow;
 use model::error::Code;
-use model::ids::Seq;
+use model::ids::{Micros, Seq};
+use model::life::Life;
 use model::limits::{ANSWER_SECONDS, PAGE_BYTES_MAX};
+use node::Gateway;
 use runtime::rt;
-use sessions::client::Reading;
+use sessions::client::{Outcome, ReadKind, Reader};
 use sessions::deletion::redaction::is_notice;
 use sessions::view::RunEvent;
-use sessions::{AsksShards, Client, events_page};
+use sessions::{Caller, Client, events_page};
 
 /// Sessions that are read at the same time: a usual sidebar.
 const AT_ONCE: usize = 20;
@@ -32,14 +35,14 @@ const LOOKED_AT: u32 = 16;
 /// that cannot be read in time are shown without their events.
 pub(crate) async fn read(client: &Client<'_>, rows: &[SessionRow]) -> Vec<Option<Bytes>> {
     let Client { connection, shared, caller } = client;
-    let shards = (&shared.gateway, &**caller);
     let deadline = connection.link.now() + Duration::from_secs(ANSWER_SECONDS);
     let mut found = Vec::with_capacity(rows.len());
     let is_busy = WIDE_LISTS_MAX < Rc::strong_count(&shared.previews);
     let _counted = Rc::clone(&shared.previews);
     let at_once = if is_busy { AT_ONCE_WHEN_BUSY } else { AT_ONCE };
     let reading = async {
-        let mut events = iter(rows).map(|row| last_shown(&shards, row)).buffered(at_once);
+        let mut events =
+            iter(rows).map(|row| last_shown(&shared.gateway, caller, row)).buffered(at_once);
         let mut bytes = 0;
         while let Some(event) = events.next().await {
             bytes += event.as_ref().map_or(0, Bytes::len);
@@ -53,29 +56,38 @@ pub(crate) async fn read(client: &Client<'_>, rows: &[SessionRow]) -> Vec<Option
     found
 }
 
-async fn last_shown(shards: &impl AsksShards, row: &SessionRow) -> Option<Bytes> {
+async fn last_shown(gateway: &Gateway, caller: &Caller, row: &SessionRow) -> Option<Bytes> {
     if row.last_seq == Seq(0) {
         return None;
     }
-    let reading = Reading::new(shards, &row.id);
-    let life = row.life();
+    let reader = Reader::without_deadline(gateway, caller, row.id.clone());
+    read_one(&reader, row.created_at).await.ok()?.body.pop_front()
+}
+
+/// The outcome's body is the event, if there is one.
+pub(crate) async fn read_one(reader: &Reader<'_>, created_at: Micros) -> Result<Outcome, Problem> {
+    reader.read(ReadKind::LastEvent, &created_at, pin!(steps(reader, created_at))).await
+}
+
+async fn steps(reader: &Reader<'_>, created_at: Micros) -> Result<Outcome, Problem> {
+    let life = Life { session: reader.session().clone(), created_at };
     let mut pause = RETRY_PAUSE;
     // Mostly the last event is shown, or the one before the end of a run.
     for limit in [1, 2, LOOKED_AT] {
         let page = loop {
-            match events_page::newest(&reading, &life, None, limit).await {
+            match events_page::newest(reader, &life, None, limit).await {
                 Err(problem) if problem.code() == Code::EventStoreBackpressure => {
                     rt::sleep(pause).await;
                     pause *= 2;
                 }
-                page => break page.ok()?,
+                page => break page?,
             }
         };
         let is_shown = |event: &&_| RunEvent::by_server(event).is_none() && !is_notice(event);
         if let Some(event) = page.events.iter().rev().find(is_shown) {
             // A copy does not keep the whole page in memory.
-            return Some(Bytes::copy_from_slice(&event.json));
+            return Ok(Outcome::of_body(Bytes::copy_from_slice(&event.json)));
         }
     }
-    None
+    Ok(Outcome::of(()))
 }

@@ -24,9 +24,12 @@ use model::run::{Line, Lines, LinesReply, RunId, RunRecord};
 use node::Tail;
 use runtime::rt;
 use serde_json::Value;
+use sessions::client::Reader;
 use sessions::event::{StreamProducer, StreamWriter};
 use sessions::json::{self, JsonFields, string};
 use sessions::render::Numbered;
+use sessions::session::Start;
+use sessions::session::tail::TailRequest;
 use sessions::view::RunEvent;
 use sessions::{Client, input, life, render, session};
 
@@ -323,7 +326,10 @@ impl Upload<'_> {
         if !row.run.as_deref().is_some_and(goes_on) {
             return Ok(None);
         }
-        Ok(Some(self.client.follow(&self.life, row.last_seq).await?))
+        let (start, created_at) = (Start::After(row.last_seq), Some(row.created_at));
+        let request = TailRequest { start, created_at, view: Params::new() };
+        let opened = Box::pin(request.open(&Reader::new(self.client, row.id))).await?;
+        Ok(Some(opened.tail.ok_or(Code::SessionClosed)?))
     }
 
     fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Next> {

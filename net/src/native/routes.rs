@@ -102,7 +102,7 @@ pub(super) async fn handle(
             Box::pin(runs::change(client, route, *request)).await
         }
         O::ReadRun => Box::pin(runs::current(client, route.session()?)).await,
-        O::FollowRun => Box::pin(runs::follow(client, route.session()?, &request)).await,
+        O::FollowRun => Box::pin(runs::stream::open(client, route.session()?, &request)).await,
         O::ReadDeletion => Box::pin(delete::read(client, route.session()?, operator)).await,
         O::RedactEvents => {
             Box::pin(super::redact::redact(client, route.session()?, operator, *request)).await

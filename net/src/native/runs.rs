@@ -1,17 +1,17 @@
 //! Handlers for runs: begin, renew, stop and end one, and follow what it writes.
 
 mod span;
+pub(crate) mod stream;
 
 use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Handled, Problem, Request, reply, sse};
+use http::{Handled, Problem, Request, reply};
 use hyper::StatusCode;
-use model::api::TailStart;
-use model::call::{self, IntoCall};
+use model::call;
 use model::error::{Code, Refusal};
-use model::ids::{Seq, SessionId};
+use model::ids::SessionId;
 use model::json::{lossy_text, quoted};
 use model::limits::{
     ANSWER_SECONDS, RUN_LOST_BYTES_MAX, RUN_TEXT_BYTES_MAX, RUN_TTL_SECONDS_DEFAULT,
@@ -22,15 +22,9 @@ use model::run::{
     StopRun,
 };
 use runtime::rt;
-use sessions::client::Reading;
-use sessions::events_page::Place;
-use sessions::follow::Until;
 use sessions::json::{Fields, integer, is_object, object, string};
-use sessions::session::Start;
-use sessions::{AsksShards, Client, Input, Route, View, input, render, session, system};
-use span::{Search, Span};
+use sessions::{Client, Input, Route, render, system};
 
-use crate::native::event_stream::EventStream;
 use crate::native::routes::Operation;
 
 /// The pause before a run is begun again whose beginning may have been lost.
@@ -227,55 +221,4 @@ pub(super) async fn current(client: &Client<'_>, session: SessionId) -> Handled 
         Some(run) => reply::json(StatusCode::OK, render::run(&run)),
         None => reply::nothing(),
     })
-}
-
-/// Follows the payloads of the active run, from its first one on. Where no run is active, and none
-/// is asked for that has ended, the answer is empty: browsers then do not come back.
-pub(super) async fn follow(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
-    let params = input::query(request)?;
-    let view = View::read(|name| params.get(name).filter(|_| name != "view"))?;
-    let last_id = sse::last_event_id(request.headers(), &params)?;
-    let reading = Reading::new(client, &session);
-    let received = last_id.as_deref().and_then(|id| id.parse().ok()).unwrap_or(0);
-    reading.confirmation.expect_tail(TailStart::InRun(Seq(received)));
-    let query = call::session(session).of_life(session::created_at(&params)?);
-    let searched = (last_id.is_some() || params.contains_key("since")).then_some(Place::Newest);
-    let row = match reading
-        .row_with_blocks(reading.ask(query), searched, span::SEARCHED_MESSAGES)
-        .await
-    {
-        Err(problem) if problem.code() == Code::SessionNotFound => return Ok(reply::nothing()),
-        row => row?,
-    };
-    let seq = |text: &str| text.parse().ok().map(Seq).ok_or(Code::InvalidCursor);
-    let last_id = last_id.as_deref().map(seq).transpose()?;
-    let search = Search { reading: &reading, row: &row };
-    let span = if let Some(since) = params.get("since") {
-        let since = match since.as_str().map(seq) {
-            Some(Ok(since)) => since,
-            _ => return Err(wrong("since", &since.to_string(), "the seq of an event, or 0")),
-        };
-        // A browser that comes back asks for the same again, and names the last event that it has.
-        search.since(since, last_id.unwrap_or(Seq(0))).await?
-    } else if let Some(id) = last_id {
-        search.rest_of_run(id).await?
-    } else {
-        search.active()
-    };
-    let Some(Span { cursor, runs, until }) = span else { return Ok(reply::nothing()) };
-    let view = view.of_runs(runs);
-    if let Until::Seq(last) = until
-        && !search.shows_any(&view, cursor, last).await?
-    {
-        return Ok(reply::nothing());
-    }
-    let last = Some(if let Until::Seq(last) = until { last } else { row.last_seq });
-    let life = row.life();
-    let start = (Start::After(cursor), cursor);
-    let Some(stream) = EventStream::open((client, &reading), &life, start, last, view).await?
-    else {
-        return Ok(reply::nothing());
-    };
-    client.meters().tail_opened(false);
-    Ok(stream.until(until).response(client, &life))
 }

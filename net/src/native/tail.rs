@@ -1,10 +1,10 @@
 //! Opens a tail. Every refusal is sent as JSON, before the protocol changes.
 
 use http::ws::{Allowance, Handshake};
-use http::{Handled, Request, reply, sse};
-use model::error::Code;
+use http::{Handled, Params, Request, reply, sse};
 use model::ids::{Seq, SessionId};
-use sessions::client::Reading;
+use sessions::client::{Outcome, Reader};
+use sessions::session::tail::{Opened, TailRequest};
 use sessions::{Client, View, input, session};
 
 use crate::native::event_stream::EventStream;
@@ -19,17 +19,13 @@ pub(super) async fn open(client: &Client<'_>, session: SessionId, request: &Requ
     let params = input::query(request)?;
     let start = session::start(&params)?;
     let batch_size = session::batch_size(&params)?;
-    let reading = Reading::new(client, &session);
-    let (life, cursor) =
-        start.find(&reading, session, session::created_at(&params)?, &View::default()).await?;
-    let tail = match reading.follow(&View::default(), &life, cursor).await {
-        Ok(tail) => {
-            client.meters().tail_opened(cursor == Seq(0));
-            Some(tail)
-        }
-        Err(problem) if problem.code() == Code::SessionClosed => None,
-        Err(problem) => return Err(problem),
-    };
+    let created_at = session::created_at(&params)?;
+    let request = TailRequest { start, created_at, view: Params::new() };
+    let Outcome { summary: Opened { cursor, .. }, tail, .. } =
+        request.open(&Reader::new(client, session)).await?;
+    if tail.is_some() {
+        client.meters().tail_opened(cursor == Seq(0));
+    }
     let tail = RawTail::new(client, tail, cursor, batch_size);
     Ok(handshake.accept(client.connection, Allowance::READER, tail))
 }
@@ -44,12 +40,14 @@ async fn stream(client: &Client<'_>, session: SessionId, request: &Request) -> H
     }
     let view = View::read(|name| params.get(name))?;
     let start = session::start(&params)?;
-    let reading = Reading::new(client, &session);
-    let (life, cursor) =
-        start.find(&reading, session, session::created_at(&params)?, &view).await?;
-    let stream = EventStream::open((client, &reading), &life, (start, cursor), None, view).await?;
+    let created_at = session::created_at(&params)?;
+    let request = TailRequest { start, created_at, view: View::params(|name| params.get(name)) };
+    let reader = Reader::new(client, session);
+    let opened = request.open(&reader).await?;
+    let Opened { created_at, cursor, .. } = opened.summary;
+    let stream = EventStream::new(client, reader.session(), start, opened, view);
     // Browsers come back after the end of a stream, unless they are told that nothing follows.
     let Some(stream) = stream else { return Ok(reply::nothing()) };
     client.meters().tail_opened(cursor == Seq(0));
-    Ok(stream.response(client, &life))
+    Ok(stream.response(client, created_at))
 }

@@ -1,5 +1,7 @@
 //! The handlers of conversations and their items.
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use http::params::percent_decode;
 use http::{Excerpt, Handled, Params, Problem, Reply, Request, reply};
@@ -10,13 +12,13 @@ use model::command::Patch;
 use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use model::limits::BATCH_EVENTS_MAX;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sessions::append::append_batch;
 use sessions::audit::{Action, Actor, Entry};
-use sessions::client::Reading;
+use sessions::client::{Outcome, ReadKind, Reader};
 use sessions::creation::new_session;
 use sessions::deletion::{delete_session, redaction};
-use sessions::events_page::Place;
 use sessions::json::{Fields, JsonFields, elements};
 use sessions::{AsksShards, Client, Input, Scope, audit, event, session};
 
@@ -148,50 +150,28 @@ impl Conversation<'_> {
         let receipts = append_batch(self.client, events, None).await?;
         let items = receipts.iter().zip(&input_fields.items);
         let items = items.map(|(receipt, item)| Item::read(receipt.seq, item, &refs));
-        Ok(listed(&items.collect::<Result<Vec<_>, _>>()?, false))
+        Ok(reply::json(StatusCode::OK, listed(&items.collect::<Result<Vec<_>, _>>()?, false)))
     }
 
     pub(super) async fn list(&self, query: &Params) -> Handled {
         let ListParams { limit, order, after } = ListParams::read(query)?;
-        let reading = Reading::new(self.client, &self.session);
-        let row = reading.ask(call::session(self.session.clone()));
-        let row = reading.row_with_blocks(row, Some(Place::Newest), limit.into()).await?;
-        let mut items = Items::open(self.client, reading, self.indexes, &row).await?;
-        let after = match after {
-            None => None,
-            Some(id) => {
-                let seq = items.seq_of(id, &row.redacted).await?;
-                let rule = "the id of an item of this conversation";
-                Some(seq.ok_or_else(|| wrong("after", &Value::from(id).to_string(), rule))?)
-            }
-        };
-        let (items, has_more) = items.list(order, after, limit.into()).await?;
-        Ok(listed(&items, has_more))
-    }
-
-    /// The session's row, and its newest item that has the id in a path and is not deleted.
-    async fn existing(&self, id: &str) -> Result<(Box<SessionRow>, Item), Problem> {
-        let id = percent_decode(id).unwrap_or_default();
-        let reading = Reading::new(self.client, &self.session);
-        let row = reading.ask(call::session(self.session.clone()));
-        let row = reading.row_with_blocks(row, Some(Place::Newest), 1).await?;
-        let mut items = Items::open(self.client, reading, self.indexes, &row).await?;
-        if let Some(item) = items.find(&id, Among::Remaining).await? {
-            return Ok((row, item));
-        }
-        let message = format!("The conversation has no item `{}`", Excerpt(&id));
-        Err(Refusal { message: message.into(), ..Code::NotFound.into() }.into())
+        self.respond(ItemsRequest::List { limit, order, after: after.map(Into::into) }).await
     }
 
     pub(super) async fn item(&self, id: &str) -> Handled {
-        let (_, item) = self.existing(id).await?;
-        Ok(reply::json(StatusCode::OK, Bytes::from(item.json)))
+        self.respond(ItemsRequest::One { id: id.into() }).await
+    }
+
+    async fn respond(&self, request: ItemsRequest) -> Handled {
+        let reader = Reader::new(self.client, self.session.clone());
+        Ok(reply::json(StatusCode::OK, request.read(&reader, self.indexes).await?.body))
     }
 
     pub(super) async fn delete_item(&self, id: &str) -> Handled {
         // The response is the conversation.
         self.client.caller.may(Scope::Read, Some(&self.session))?;
-        let (row, item) = self.existing(id).await?;
+        let reader = Reader::new(self.client, self.session.clone());
+        let (row, item) = existing(&reader, self.indexes, id).await?;
         let deletion = item::deletion(&item);
         let events = self.events(ITEM_DELETED, &[&deletion], &item::new_refs()?)?;
         let entry = Entry {
@@ -255,7 +235,61 @@ impl ListParams<'_> {
     }
 }
 
-fn listed(items: &[Item], has_more: bool) -> Reply {
+/// A read of a conversation's items. Its outcome is the response's body.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ItemsRequest {
+    List { limit: u16, order: Order, after: Option<String> },
+    One { id: String },
+}
+
+impl ItemsRequest {
+    pub(crate) async fn read(
+        &self,
+        reader: &Reader<'_>,
+        indexes: &ItemIndexes,
+    ) -> Result<Outcome, Problem> {
+        reader.read(ReadKind::Items, self, pin!(self.steps(reader, indexes))).await
+    }
+
+    async fn steps(&self, reader: &Reader<'_>, indexes: &ItemIndexes) -> Result<Outcome, Problem> {
+        let (limit, order, after) = match self {
+            ItemsRequest::List { limit, order, after } => (*limit, *order, after.as_deref()),
+            ItemsRequest::One { id } => {
+                return Ok(Outcome::of_body(existing(reader, indexes, id).await?.1.json));
+            }
+        };
+        let row = reader.ask(call::session(reader.session().clone())).await?;
+        let mut items = Items::open(reader, indexes, &row).await?;
+        let after = match after {
+            None => None,
+            Some(id) => {
+                let seq = items.seq_of(id, &row.redacted).await?;
+                let rule = "the id of an item of this conversation";
+                Some(seq.ok_or_else(|| wrong("after", &Value::from(id).to_string(), rule))?)
+            }
+        };
+        let (items, has_more) = items.list(order, after, limit.into()).await?;
+        Ok(Outcome::of_body(listed(&items, has_more)))
+    }
+}
+
+/// The session's row, and its newest item that has the id in a path and is not deleted.
+async fn existing(
+    reader: &Reader<'_>,
+    indexes: &ItemIndexes,
+    id: &str,
+) -> Result<(Box<SessionRow>, Item), Problem> {
+    let id = percent_decode(id).unwrap_or_default();
+    let row = reader.ask(call::session(reader.session().clone())).await?;
+    let mut items = Items::open(reader, indexes, &row).await?;
+    if let Some(item) = items.find(&id, Among::Remaining).await? {
+        return Ok((row, item));
+    }
+    let message = format!("The conversation has no item `{}`", Excerpt(&id));
+    Err(Refusal { message: message.into(), ..Code::NotFound.into() }.into())
+}
+
+fn listed(items: &[Item], has_more: bool) -> Bytes {
     let place = |item: Option<&Item>| Value::from(item.map(|item| item.place.as_str()));
     let data: Vec<&str> = items.iter().map(|item| item.json.as_str()).collect();
     let body = format!(
@@ -264,5 +298,5 @@ fn listed(items: &[Item], has_more: bool) -> Reply {
         place(items.first()),
         place(items.last()),
     );
-    reply::json(StatusCode::OK, Bytes::from(body))
+    body.into()
 }

@@ -11,9 +11,9 @@ use model::ids::Seq;
 use model::life::Life;
 use model::limits::{PAGE_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::redaction::Ranges;
-use sessions::client::Reading;
+use sessions::View;
+use sessions::client::Reader;
 use sessions::events_page::{Pacer, PageRequest, Place};
-use sessions::{Client, View};
 
 use super::ItemIndexes;
 use super::index::Index;
@@ -26,8 +26,8 @@ const FIRST_READ_EVENTS: u32 = 128;
 const GAP_EVENTS_MAX: u64 = 100;
 
 /// The direction of a list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) enum Order {
     Ascending,
     Descending,
 }
@@ -42,8 +42,7 @@ pub(super) enum Among {
 
 /// The items of one conversation, for one request.
 pub(super) struct Items<'a> {
-    client: &'a Client<'a>,
-    reading: Reading<'a, Client<'a>>,
+    reader: &'a Reader<'a>,
     indexes: &'a ItemIndexes,
     life: Life,
     last_seq: Seq,
@@ -54,22 +53,14 @@ pub(super) struct Items<'a> {
 impl<'a> Items<'a> {
     /// Brings the conversation's index up to the newest event of its row.
     pub(super) async fn open(
-        client: &'a Client<'a>,
-        reading: Reading<'a, Client<'a>>,
+        reader: &'a Reader<'a>,
         indexes: &'a ItemIndexes,
         row: &SessionRow,
     ) -> Result<Items<'a>, Problem> {
         let index = indexes.of(row);
         let (life, last_seq) = (row.life(), row.last_seq);
-        let items = Items {
-            client,
-            reading,
-            indexes,
-            life,
-            last_seq,
-            index,
-            next_read_events: FIRST_READ_EVENTS,
-        };
+        let items =
+            Items { reader, indexes, life, last_seq, index, next_read_events: FIRST_READ_EVENTS };
         loop {
             let next = items.index.borrow().covered().end;
             if last_seq < next {
@@ -244,10 +235,10 @@ impl<'a> Items<'a> {
     async fn read(&self, place: Place, limit: u32) -> Result<Vec<Event>, Problem> {
         let (life, view) = (self.life.clone(), View::default());
         // A concurrent request may have indexed events that this one's confirmation does not cover.
-        let is_ahead = self.last_seq.next() < self.index.borrow().covered().end;
-        let later = is_ahead.then(|| Reading::new(self.client, &life.session));
-        let reading = later.as_ref().unwrap_or(&self.reading);
-        Ok(PageRequest { life, place, limit, view }.read(reading).await?.events)
+        if self.last_seq.next() < self.index.borrow().covered().end {
+            self.reader.confirmation.renew();
+        }
+        Ok(PageRequest { life, place, limit, view }.read(self.reader).await?.events)
     }
 }
 

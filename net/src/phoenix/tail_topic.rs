@@ -7,19 +7,17 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use http::{Link, Problem};
+use http::Link;
 use model::api::{Event, TailEnd};
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Seq, SessionId};
-use model::life::Life;
 use model::limits::{CHANNEL_JOIN_SECONDS, TAIL_BATCH_MAX};
-use node::Tail;
 use serde_json::Value;
-use sessions::auth::callers::Pool;
-use sessions::client::Reading;
+use sessions::client::{Outcome, Reader};
 use sessions::follow::{Backlog, Deadlines, Ending, Follower, Next};
 use sessions::session::Start;
-use sessions::{Caller, Shared, View, events_page, render};
+use sessions::session::tail::{Opened, TailRequest};
+use sessions::{Caller, Shared, View, render};
 
 use crate::phoenix::event::Batch;
 use crate::phoenix::inbox::Inbox;
@@ -37,6 +35,7 @@ pub(super) struct Params {
     pub(super) start: Start,
     pub(super) batch_size: usize,
     pub(super) view: View,
+    view_params: http::Params,
     pub(super) created_at: Option<Micros>,
 }
 
@@ -67,7 +66,7 @@ impl Params {
         let time = |time: &Value| time.as_str()?.parse().ok();
         let created_at = payload.get("created_at").filter(|time| !time.is_null());
         let created_at = created_at.map(|it| time(it).ok_or(Code::InvalidParameter)).transpose()?;
-        Ok(Params { start, batch_size, view, created_at })
+        Ok(Params { start, batch_size, view, view_params: View::params(given), created_at })
     }
 }
 
@@ -83,6 +82,7 @@ pub(super) struct SessionTopic {
     batch_size: usize,
     /// What of the events is shown.
     view: View,
+    view_params: http::Params,
     /// The last event that was looked at, and where the topic goes on.
     cursor: Seq,
     /// The last one that the client knows, and when it was sent.
@@ -105,9 +105,7 @@ pub(super) struct SessionTopic {
     state: TopicState,
 }
 
-/// A tail that is being opened, its backlog, the cursor before both, and its life. There is no tail
-/// if the session is closed after the backlog.
-type Opening = Pin<Box<dyn Future<Output = Result<(Option<Tail>, Backlog, Seq, Life), Refusal>>>>;
+type Opening = Pin<Box<dyn Future<Output = Result<Outcome<Opened>, Refusal>>>>;
 
 enum TopicState {
     /// The session is being looked for, until then.
@@ -124,8 +122,8 @@ impl SessionTopic {
         session: SessionId,
         params: Params,
     ) -> SessionTopic {
-        let Params { start, batch_size, view, created_at } = params;
-        let state = open(&shared, &link, &caller, (&session, created_at), start, &view);
+        let Params { start, batch_size, view, view_params, created_at } = params;
+        let state = open(&shared, &link, &caller, (&session, created_at), start, &view_params);
         let opened_at = link.now();
         let cursor = match start {
             Start::After(cursor) => cursor,
@@ -140,6 +138,7 @@ impl SessionTopic {
             created_at,
             batch_size,
             view,
+            view_params,
             cursor,
             cursor_sent: (cursor, opened_at),
             owes_cursor: matches!(start, Start::Last(_)),
@@ -164,7 +163,7 @@ impl SessionTopic {
                         Poll::Pending if *until <= self.link.now() => Err(Code::RaftTimeout.into()),
                         Poll::Pending => return Poll::Pending,
                     };
-                    let (tail, backlog, cursor, life) = match opened {
+                    let Outcome { summary, events, tail, .. } = match opened {
                         Ok(opened) => opened,
                         Err(refusal) if refusal.code == Code::SessionClosed => {
                             self.state = TopicState::Ended(TailEnd::SessionClosed);
@@ -192,9 +191,12 @@ impl SessionTopic {
                             return Poll::Ready(TopicOutput::Refused(refusal.code.name()));
                         }
                     };
-                    (self.opened_at, self.created_at) = (self.link.now(), Some(life.created_at));
+                    let Opened { created_at, cursor, backlog_end } = summary;
+                    (self.opened_at, self.created_at) = (self.link.now(), Some(created_at));
                     (self.cursor, self.cursor_sent) = (cursor, (cursor, self.opened_at));
-                    self.shared.count_backlog(&life.session, backlog.cursor.0 - cursor.0);
+                    self.shared
+                        .count_backlog(&self.session, backlog_end.0.saturating_sub(cursor.0));
+                    let backlog = Backlog { events, cursor: backlog_end };
                     let inbox = tail.map(|tail| Inbox::new(tail, &self.caller.identity));
                     // The socket ends all its topics when the token expires.
                     let deadlines = Deadlines::of_socket(&self.shared, &self.link, None);
@@ -257,7 +259,7 @@ impl SessionTopic {
                                 &self.caller,
                                 life,
                                 start,
-                                &self.view,
+                                &self.view_params,
                             );
                         }
                         Poll::Ready(Next::End(Ending::Tail(
@@ -333,29 +335,16 @@ fn open(
     caller: &Rc<Caller>,
     (session, created_at): (&SessionId, Option<Micros>),
     start: Start,
-    view: &View,
+    view: &http::Params,
 ) -> TopicState {
     let (gateway, caller) = (shared.gateway.clone(), Rc::clone(caller));
     let (session, view) = (session.clone(), view.clone());
     let until = link.now() + Duration::from_secs(CHANNEL_JOIN_SECONDS);
     let opening = async move {
-        let client = (&gateway, &*caller);
-        let reading = Reading::new(&client, &session);
-        let refusal = |problem: Problem| problem.refusal();
-        let (life, cursor) =
-            start.find(&reading, session, created_at, &view).await.map_err(refusal)?;
-        // The scan counts as a tail, until the tail takes its own permit.
-        let permit = caller.hold(Pool::Tails(gateway.shard_of(life.session.as_str())))?;
-        let backlog =
-            events_page::backlog(&reading, &life, &view, cursor, None).await.map_err(refusal)?;
-        drop(permit);
-        // The inbox reads the actor of each event, whatever the view shows.
-        let tail = caller.follow(&gateway, &life, backlog.cursor, false, &reading.confirmation);
-        let tail = match tail.await {
-            Err(refusal) if refusal.code == Code::SessionClosed && cursor < backlog.cursor => None,
-            tail => Some(tail?),
-        };
-        Ok((tail, backlog, cursor, life))
+        let reader = Reader::without_deadline(&gateway, &caller, session);
+        let opened = TailRequest { start, created_at, view }.open(&reader).await;
+        let opened = opened.map_err(|problem| problem.refusal())?;
+        if opened.is_closed() { Err(Code::SessionClosed.into()) } else { Ok(opened) }
     };
     TopicState::Opening(Box::pin(opening), until)
 }

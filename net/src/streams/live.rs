@@ -14,14 +14,12 @@ use http::{Reply, TailClosed, sse};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use model::api::{Event, SessionRow, TailEnd};
 use model::ids::Seq;
-use model::life::Life;
 use model::limits::STREAM_EVENTS_SECONDS;
 use node::Tail;
-use sessions::client::AsksShards;
 use sessions::follow::{Deadlines, Ending, Follower, Next, PARSED_PER_SLICE};
 use sessions::meters::tenants::TenantMeters;
 use sessions::{Client, View};
-use whole_text::WholeText;
+pub(super) use whole_text::WholeText;
 
 use super::message::{Kind, joined, of_event};
 use super::offset::{Offsets, next_cursor};
@@ -76,10 +74,8 @@ impl MessageStream {
     }
 
     /// The same stream with the beginning of a character that its offset cuts through.
-    pub(super) async fn resumed(mut self, client: &impl AsksShards, life: &Life) -> Self {
-        if self.kind == Kind::Text && !self.follower.is_closed() {
-            self.text = WholeText::after(client, life, self.sent).await;
-        }
+    pub(super) fn resumed(mut self, text_end: Vec<u8>) -> Self {
+        self.text = WholeText::after(text_end);
         self
     }
 

@@ -17,14 +17,14 @@ const PERIOD_SECONDS: u64 = 20;
 const STEP_MAX: u64 = 180;
 
 /// Where a read begins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Offset {
     After(Position),
     Now,
 }
 
 /// A place in a stream.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Position {
     /// The last digits of the stream's time of creation; 0 for any stream with its path.
     pub(crate) life: u64,
@@ -68,6 +68,10 @@ pub(crate) struct Offsets {
 impl Offsets {
     pub(crate) fn of(created_at: Micros) -> Offsets {
         Offsets { life: created_at.0 % BEYOND_DIGITS }
+    }
+
+    pub(crate) fn position(self, seq: Seq) -> Position {
+        Position { life: self.life, seq }
     }
 
     pub(crate) fn text(self, last: Seq) -> String {

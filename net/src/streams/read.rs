@@ -1,5 +1,7 @@
 //! Reads a stream: at once, as soon as there is something new, or as events.
 
+pub(crate) mod steps;
+
 use std::pin::pin;
 use std::time::Duration;
 
@@ -10,14 +12,14 @@ use hyper::StatusCode;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
 };
-use model::api::{Event, SessionRow, TailStart};
+use model::api::{Event, SessionRow};
 use model::error::Code;
-use model::ids::Seq;
-use model::life::Life;
-use model::limits::{PAGE_LIMIT_MAX, STREAM_POLL_SECONDS};
+use model::limits::STREAM_POLL_SECONDS;
 use node::{Confirmation, Tail};
-use sessions::View;
-use sessions::events_page::{Pacer, PageRequest, Place};
+use serde::{Deserialize, Serialize};
+use sessions::client::{Outcome, Reader};
+use sessions::events_page::Pacer;
+use steps::{StreamRequest, Summary};
 
 use super::live::MessageStream;
 use super::message::{Kind, joined, of_event};
@@ -27,14 +29,12 @@ use super::{CLOSED, Stream, TRUE, UP_TO_DATE, content_type, header, left, no_sto
 const CURSOR: HeaderName = HeaderName::from_static("stream-cursor");
 
 /// How a client wants to learn of new messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Live {
     No,
     LongPoll,
     Events,
 }
-
-type Reading<'a> = sessions::client::Reading<'a, sessions::Client<'a>>;
 
 /// What the query of a read says.
 struct Query {
@@ -81,35 +81,28 @@ impl Query {
 impl Stream<'_> {
     pub(super) async fn read(&self, request: &Request) -> Handled {
         let query = Query::read(request.uri().query().unwrap_or_default())?;
-        let reading = &Reading::new(self.client, &self.session);
         let offset = query.offset.unwrap_or(Offset::After(Position::default()));
-        let after = if let Offset::After(position) = offset { Some(position.seq) } else { None };
-        let (tail, blocks) = match (query.live, after) {
-            (Live::No, _) => (None, after.map(Place::After)),
-            (Live::LongPoll, _) => (Some(TailStart::Last(0)), after.map(Place::After)),
-            // A stream of text needs the end of the previous message.
-            (Live::Events, None) => (Some(TailStart::Last(0)), Some(Place::Newest)),
-            (Live::Events, Some(Seq(0))) => (Some(TailStart::After(Seq(0))), None),
-            (Live::Events, Some(seq)) => {
-                (Some(TailStart::After(seq)), Some(Place::Before(seq.next())))
-            }
-        };
-        if let Some(tail) = tail {
-            reading.confirmation.expect_tail(tail);
+        let reader = Reader::new(self.client, self.session.clone());
+        let fetched = self.fetch(&reader, StreamRequest { offset, live: query.live }).await;
+        // A stream must not expire while its reader retries.
+        if let Err(problem) = &fetched
+            && matches!(problem.code(), Code::EventStoreBackpressure | Code::ArchiveReadUnavailable)
+            && let Ok(row) = self.row().await
+        {
+            self.put_off_expiry(&row).await;
         }
-        let row = reading.row_with_blocks(self.row_from(reading), blocks, 0).await?;
+        let (row, found) = fetched?;
         self.put_off_expiry(&row).await;
-        let from = match offset {
-            Offset::After(position) => position.within(&row)?.ok_or_else(|| {
-                let text = Offsets::of(row.created_at).text(position.seq);
-                let rule = "at most the end of the stream";
-                Problem::field(Code::InvalidCursor, "offset", Some(&text), rule)
-            })?,
-            Offset::Now => row.last_seq,
-        };
+        let cursor = query.cursor.as_deref();
         match query.live {
-            Live::Events => self.events(reading, row, from, query.cursor.as_deref()).await,
-            Live::LongPoll => self.poll(reading, row, from, query.cursor.as_deref()).await,
+            Live::Events => {
+                let Summary { from, text_end, .. } = found.summary;
+                let kind = Kind::of(content_type(&row));
+                let stream =
+                    MessageStream::new(self.client, found.tail, kind, (from, &row), cursor);
+                Ok(stream.resumed(text_end).answer(self.client))
+            }
+            Live::LongPoll => self.poll(row, found, cursor).await,
             Live::No if query.offset == Some(Offset::Now) => {
                 let mut reply = whole(&row, &[]).await;
                 no_store(&mut reply);
@@ -117,7 +110,7 @@ impl Stream<'_> {
                 Ok(reply)
             }
             Live::No => {
-                let mut reply = self.page(reading, &row, from).await?;
+                let mut reply = self.page(&row, &found).await;
                 let tag = reply.headers().get(ETAG);
                 if tag.is_some() && request.headers().get(IF_NONE_MATCH) == tag {
                     *reply.status_mut() = StatusCode::NOT_MODIFIED;
@@ -126,6 +119,19 @@ impl Stream<'_> {
                 }
                 Ok(reply)
             }
+        }
+    }
+
+    async fn fetch(
+        &self,
+        reader: &Reader<'_>,
+        request: StreamRequest,
+    ) -> Result<(Box<SessionRow>, Outcome<Summary>), Problem> {
+        let mut found = request.read(reader).await?;
+        match found.row.take() {
+            Some(row) => Ok((row, found)),
+            None if self.is_needed().await? => Err(Code::StreamGone.into()),
+            None => Err(Code::SessionNotFound.into()),
         }
     }
 
@@ -140,16 +146,10 @@ impl Stream<'_> {
     }
 
     /// What follows an offset, up to the size of a page.
-    async fn page(&self, reading: &Reading<'_>, row: &SessionRow, from: Seq) -> Handled {
-        let request = PageRequest {
-            life: row.life(),
-            place: Place::After(from),
-            limit: PAGE_LIMIT_MAX,
-            view: View::default(),
-        };
-        let page = request.read(reading).await?;
+    async fn page(&self, row: &SessionRow, page: &Outcome<Summary>) -> Reply {
+        let Summary { from, last_seq, .. } = page.summary;
         let last = page.events.last().map_or(from, |event| event.seq);
-        let is_end = last == page.last_seq;
+        let is_end = last == last_seq;
         // It may have got more since the row was read, but not if it was closed.
         let closed = is_end && row.closed;
         let mut reply = whole(row, &page.events).await;
@@ -173,31 +173,29 @@ impl Stream<'_> {
         };
         let caching = format!("{audience}, max-age=60, stale-while-revalidate=300");
         headers.insert(CACHE_CONTROL, header(&caching));
-        Ok(reply)
+        reply
     }
 
     /// Answers as soon as something follows the offset.
     async fn poll(
         &self,
-        reading: &Reading<'_>,
         mut row: Box<SessionRow>,
-        from: Seq,
+        mut found: Outcome<Summary>,
         cursor: Option<&str>,
     ) -> Handled {
-        let life = row.life();
-        let later = match from == row.last_seq && !row.closed {
-            true => self.wait(reading, &life, from).await?,
-            false => None,
-        };
-        let later = later.map(|confirmation| Reading::continued(self.client, confirmation));
-        if let Some(later) = &later {
-            row = self.row_from(later).await?;
+        let (life, from) = (row.life(), found.summary.from);
+        if from == row.last_seq
+            && !row.closed
+            && let Some(later) = self.wait(found.tail.take()).await?
+        {
+            let offset = Offset::After(Offsets::of(life.created_at).position(from));
+            (row, found) = self.fetch(&later, StreamRequest { offset, live: Live::No }).await?;
             if row.life() != life {
                 return Err(Code::ResumeInvalidated.into());
             }
         }
         let mut reply = if from < row.last_seq {
-            self.page(later.as_ref().unwrap_or(reading), &row, from).await?
+            self.page(&row, &found).await
         } else {
             let mut reply = reply::nothing();
             self.tell_up_to_date(&mut reply, &row);
@@ -211,52 +209,20 @@ impl Stream<'_> {
     }
 
     /// Waits until something follows the offset, or the stream has ended. If that may be, returns
-    /// the confirmation for reading it.
-    async fn wait(
-        &self,
-        reading: &Reading<'_>,
-        life: &Life,
-        from: Seq,
-    ) -> Result<Option<Confirmation>, Problem> {
+    /// the reader for it. There is no tail if the stream was closed meanwhile.
+    async fn wait(&self, tail: Option<Tail>) -> Result<Option<Reader<'_>>, Problem> {
+        let mut later = Reader::new(self.client, self.session.clone());
+        let Some(mut tail) = tail else { return Ok(Some(later)) };
         let link = &self.client.connection.link;
-        let Some(mut tail) = Self::follow(reading, life, from).await? else {
-            return Ok(Some(Confirmation::new(life.session.clone())));
-        };
         let deadline = link.now() + Duration::from_secs(STREAM_POLL_SECONDS);
         let has_news = link.until(deadline, pin!(tail.next())).await.is_some();
-        let later = has_news.then(|| Confirmation::after(life.session.clone(), &tail));
-        link.denial().map_or(Ok(later), |denial| Err(denial.into()))
-    }
-
-    /// Follows the stream; `None` if it is closed, and has nothing after the offset.
-    async fn follow(
-        reading: &Reading<'_>,
-        life: &Life,
-        from: Seq,
-    ) -> Result<Option<Tail>, Problem> {
-        match reading.follow(&View::default(), life, from).await {
-            Err(problem) if problem.code() == Code::SessionClosed => Ok(None),
-            tail => tail.map(Some),
-        }
+        later.confirmation = Confirmation::after(self.session.clone(), &tail);
+        link.denial().map_or(Ok(has_news.then_some(later)), |denial| Err(denial.into()))
     }
 
     fn tell_up_to_date(&self, reply: &mut Reply, row: &SessionRow) {
         tell_end(reply, Offsets::of(row.created_at), row.last_seq, row.closed);
         reply.headers_mut().insert(UP_TO_DATE, TRUE);
-    }
-
-    /// Sends messages as events from now on.
-    async fn events(
-        &self,
-        reading: &Reading<'_>,
-        row: Box<SessionRow>,
-        from: Seq,
-        cursor: Option<&str>,
-    ) -> Handled {
-        let tail = Self::follow(reading, &row.life(), from).await?;
-        let kind = Kind::of(content_type(&row));
-        let stream = MessageStream::new(self.client, tail, kind, (from, &row), cursor);
-        Ok(stream.resumed(reading, &row.life()).await.answer(self.client))
     }
 }
 

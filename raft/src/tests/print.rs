@@ -96,7 +96,10 @@ fn body(body: &Body) -> String {
             format!("rejected after={previous} hint={}{round}", position(*hint))
         }
         Body::Quiesce { last } => format!("quiesce last={}", position(*last)),
-        Body::ReadRequest { context } => format!("read-request {context}"),
+        Body::ReadRequest { context, confirms: true } => format!("read-request {context}"),
+        Body::ReadRequest { context, confirms: false } => {
+            format!("read-request {context} needs-round")
+        }
         Body::ReadReply { context, index } => format!("read-reply {context} {}", at(*index)),
         Body::TimeoutNow => "timeout-now".into(),
         Body::MembershipQuery { node } => format!("membership-query {node}"),

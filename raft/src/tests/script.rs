@@ -85,6 +85,8 @@ scripts! {
     read_before_own_commit
     read_index
     read_on_follower
+    read_on_follower_of_five
+    read_on_rejoining_follower
     rejoin
     rejoin_late_receipt
     rejoin_members_lost

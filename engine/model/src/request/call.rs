@@ -5,8 +5,8 @@ use std::marker::PhantomData;
 
 use super::{ContextQuery, Query, Request};
 use crate::api::{
-    Appended, BlocksPage, Event, EventsBefore, EventsPage, List, RenderedPage, Reply, SessionRow,
-    Unarchived, UnarchivedPage, UnarchivedRow,
+    Appended, BlocksPage, Event, EventsBefore, EventsPage, List, Reply, SessionRow, Unarchived,
+    UnarchivedPage, UnarchivedRow,
 };
 use crate::command::legacy::{CreateExpiring, Fork, PatchExpiry};
 use crate::command::view::With;
@@ -68,7 +68,6 @@ pub struct Events {
 pub struct Blocks {
     pub blocks: Vec<Block>,
     pub last_seq: Seq,
-    pub created_at: Option<Micros>,
 }
 
 /// See [`Reply::Sessions`].
@@ -215,14 +214,12 @@ replies! {
     Box<SessionRow>: Reply::Session(it) => Ok(it);
     Box<Deletion>: Reply::Deletion(it) => Ok(it);
     Box<Receipt>: Reply::Redactions(it) => Ok(it);
-    Box<RenderedPage>: Reply::Page(it) => Ok(it);
     Box<Inventory>: Reply::Inventory(it) => Ok(it);
     Box<UnarchivedPage>: Reply::Unarchived(it) => Ok(it);
     UnarchivedRow: Reply::Unarchived(mut page) => page.rows.pop().ok_or_else(wrong_kind);
     Sessions: Reply::Sessions { rows, more, groups } => Ok(Sessions { rows, more, groups });
     Events: Reply::Events { events, last_seq } => Ok(Events { events, last_seq });
-    Blocks: Reply::Blocks { blocks, last_seq, created_at } =>
-        Ok(Blocks { blocks, last_seq, created_at });
+    Blocks: Reply::Blocks { blocks, last_seq } => Ok(Blocks { blocks, last_seq });
     Record: Reply::Context(it) => of_context!(it, Record);
     WindowView: Reply::Context(it) => of_context!(it, Window);
     context::Appended: Reply::Context(it) => of_context!(it, Appended);

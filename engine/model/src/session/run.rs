@@ -36,7 +36,19 @@ pub fn without_client_mark(metadata: &str) -> Cow<'_, str> {
 
 /// A run's number. It is random and at most [`RunId::MAX`], so every client reads it exactly.
 #[derive(
-    Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash,
+    Archive,
+    Serialize,
+    Deserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    serde::Serialize,
+    serde::Deserialize,
 )]
 pub struct RunId(pub u64);
 

@@ -6,19 +6,16 @@
 //!
 //! Another node may be behind that replica, and so may the same node after a restart. A step that
 //! may reach another process therefore has its own round.
-//!
-//! Each step at another node still takes a round trip. So a node without a replica opens a tail in
-//! the first step, and gets the session's row with it. That row answers the other steps: it names
-//! the life, the owner and the last seq.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell};
+use std::rc::Rc;
 
-use model::api::{Follow, Reply, SessionRow, TailOpen, TailStart, Watch};
-use model::cluster::{NameTag, PROTOCOL_7};
+use model::api::{Follow, Reply, TailMessage, TailOpen, Watch};
+use model::cluster::{MemberId, NameTag, PROTOCOL_7};
 use model::context::Kind;
-use model::error::Refusal;
-use model::ids::{Seq, SessionId};
-use model::request::{Query, Request, What};
+use model::error::{Code, Refusal};
+use model::ids::SessionId;
+use model::request::Request;
 
 use crate::routing::gateway::{Gateway, Tail};
 
@@ -31,8 +28,16 @@ pub struct Confirmation {
     session: SessionId,
     /// The process that answered the previous step.
     confirmed: Cell<Option<Process>>,
-    expected_tail: Cell<Option<TailStart>>,
-    opening: RefCell<Option<Box<Opening>>>,
+    /// Set if only this node may answer the steps.
+    local: Option<Rc<LocalSteps>>,
+}
+
+/// How this node's shard has responded to the steps of another node's read.
+#[derive(Debug, Default)]
+pub(crate) struct LocalSteps {
+    pub(crate) has_response: Cell<bool>,
+    /// The leader that the shard has named instead of answering a step.
+    pub(crate) redirect: OnceCell<Option<MemberId>>,
 }
 
 /// One run of a node's program. The same run may get a new value, which only costs a round.
@@ -42,23 +47,16 @@ pub(crate) enum Process {
     Other { node: NameTag, connections_opened: u64 },
 }
 
-/// Another node's response to [`Follow::WithRow`].
-#[derive(Debug)]
-struct Opening {
-    start: TailStart,
-    row: Box<SessionRow>,
-    /// `None` once the reader has taken it.
-    tail: Option<Result<Tail, Refusal>>,
-}
-
 impl Confirmation {
     pub fn new(session: SessionId) -> Confirmation {
-        Confirmation {
-            session,
-            confirmed: Cell::new(None),
-            expected_tail: Cell::new(None),
-            opening: RefCell::new(None),
-        }
+        Confirmation { session, confirmed: Cell::new(None), local: None }
+    }
+
+    /// For a read of another node's client. That node looks for another replica itself, since it
+    /// may reach more of them.
+    pub(crate) fn local(session: SessionId) -> (Confirmation, Rc<LocalSteps>) {
+        let local = Rc::default();
+        (Confirmation { local: Some(Rc::clone(&local)), ..Confirmation::new(session) }, local)
     }
 
     /// For steps that must see all that an open tail of this session has delivered so far.
@@ -70,14 +68,9 @@ impl Confirmation {
         &self.session
     }
 
-    /// Announces where the read will probably open a tail. A wrong guess costs one more step.
-    pub fn expect_tail(&self, start: TailStart) {
-        self.expected_tail.set(Some(start));
-    }
-
-    /// Where the tail begins that the first step has opened at another node.
-    pub fn tail_cursor(&self) -> Option<Seq> {
-        self.opening.borrow().as_ref().map(|it| it.start.cursor(&it.row))
+    /// Has the next step see all writes that were acknowledged so far.
+    pub fn renew(&self) {
+        self.note(None);
     }
 
     fn check(&self, session: Option<&SessionId>) {
@@ -98,17 +91,13 @@ impl Confirmation {
     /// Records the process that has answered a step; `None` if it may have had no round.
     pub(crate) fn note(&self, process: Option<Process>) {
         self.confirmed.set(process);
+        self.local.iter().for_each(|local| local.has_response.set(true));
     }
+}
 
-    /// Answers a query for the row as the shard would have when it opened the tail.
-    fn row_for(&self, query: &Request) -> Option<Reply> {
-        let row = self.opening.borrow().as_ref()?.row.clone();
-        let admitted = query.fence.as_ref().map_or(Ok(()), |fence| fence.admits(&row.creator));
-        Some(match admitted.and(query.admits_life(row.created_at)) {
-            Ok(()) => Reply::Session(row),
-            Err(code) => Refusal::from(code).into(),
-        })
-    }
+fn redirected(local: &LocalSteps, leader: Option<MemberId>) -> Refusal {
+    local.redirect.get_or_init(|| leader);
+    Code::RaftUnavailable.into()
 }
 
 impl Gateway {
@@ -116,20 +105,19 @@ impl Gateway {
     pub async fn read(&self, query: Request, confirmation: &Confirmation) -> Reply {
         assert!(query.is_read(), "a command goes to the leader");
         confirmation.check(query.session());
+        let is_confirmed = confirmation.covers(Some(Process::Own));
+        if let Some(local) = &confirmation.local {
+            let reply = Box::pin(self.call_here(Request { is_confirmed, ..query })).await;
+            if let Reply::NotLeader { leader } = reply {
+                return redirected(local, leader).into();
+            }
+            // A shard refuses some requests before their round.
+            confirmation.note((!matches!(reply, Reply::Refused(_))).then_some(Process::Own));
+            return reply;
+        }
         if self.hub().cluster.is_alone() {
             // A single node's round sends no message.
-            let is_confirmed = confirmation.covers(Some(Process::Own));
             return self.start(Request { is_confirmed, ..query }).await;
-        }
-        if matches!(query.what, What::See(Query::Session(_))) {
-            if let Some(start) = confirmation.expected_tail.take()
-                && let Err(refusal) = self.open_elsewhere(start, confirmation).await
-            {
-                return refusal.into();
-            }
-            if let Some(reply) = confirmation.row_for(&query) {
-                return reply;
-            }
         }
         Box::pin(self.carry(&query, Some(confirmation))).await
     }
@@ -144,18 +132,7 @@ impl Gateway {
         confirmation: &Confirmation,
     ) -> Result<Tail, Refusal> {
         confirmation.check(Some(&open.session));
-        confirmation.expected_tail.set(None);
-        let opening = &confirmation.opening;
-        opening
-            .borrow_mut()
-            .take_if(|it| it.tail.is_none() || it.start.cursor(&it.row) != open.cursor);
-        if opening.borrow().is_none() && confirmation.confirmed.get().is_none() {
-            self.open_elsewhere(TailStart::After(open.cursor), confirmation).await?;
-        }
-        if let Some(tail) = opening.borrow_mut().as_mut().and_then(|it| it.tail.take()) {
-            return tail;
-        }
-        self.open_tail(open.into(), Some(confirmation), &mut None).await
+        self.open_step(open.into(), confirmation).await
     }
 
     /// The same for the watch of a context or conversation.
@@ -168,7 +145,27 @@ impl Gateway {
         confirmation: &Confirmation,
     ) -> Result<Tail, Refusal> {
         let watch = Watch::Context(kind, confirmation.session.clone());
-        self.open_tail(watch.into(), Some(confirmation), &mut None).await
+        self.open_step(watch.into(), confirmation).await
+    }
+
+    async fn open_step(&self, what: Follow, confirmation: &Confirmation) -> Result<Tail, Refusal> {
+        let Some(local) = &confirmation.local else {
+            return self.open_tail(what, Some(confirmation), &mut None).await;
+        };
+        let own = Some(Process::Own);
+        let mut tail = self.tail(if confirmation.covers(own) { what.confirmed() } else { what });
+        match tail.next().await {
+            Some(TailMessage::Opened) => {
+                confirmation.note(own);
+                Ok(tail)
+            }
+            Some(TailMessage::Refused(refusal)) => {
+                confirmation.note(own.filter(|_| refusal.code == Code::SessionClosed));
+                Err(*refusal)
+            }
+            Some(TailMessage::Elsewhere { leader }) => Err(redirected(local, leader)),
+            _ => Err(redirected(local, None)),
+        }
     }
 
     /// The process that a message to a node reaches now; `None` if it may not read confirmed steps.
@@ -178,22 +175,5 @@ impl Gateway {
         }
         let connections_opened = self.clients().connections_opened();
         (PROTOCOL_7 <= self.protocol()).then_some(Process::Other { node, connections_opened })
-    }
-
-    /// Gives a confirmation its [`Opening`], if this node has no replica.
-    async fn open_elsewhere(
-        &self,
-        start: TailStart,
-        confirmation: &Confirmation,
-    ) -> Result<(), Refusal> {
-        if self.protocol() < PROTOCOL_7 || self.has_replica(confirmation.session.as_str()) {
-            return Ok(());
-        }
-        let what = Follow::WithRow(confirmation.session.clone(), Box::new(start));
-        let mut row = None;
-        let tail = Box::pin(self.open_tail(what, Some(confirmation), &mut row)).await;
-        let Some(row) = row else { return tail.map(drop) };
-        confirmation.opening.replace(Some(Box::new(Opening { start, row, tail: Some(tail) })));
-        Ok(())
     }
 }

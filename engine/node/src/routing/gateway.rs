@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
-use model::api::{Follow, Reply, SessionRow, TailMessage, TailStart, Watch};
+use model::api::{Follow, ReadResult, Reply, TailMessage, Watch};
 use model::call::IntoCall;
 use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
 use model::doubling::{Doublings, HashRange};
@@ -331,12 +331,12 @@ impl Gateway {
         self.open_tail(what.into(), None, &mut None).await
     }
 
-    /// The same, and sets `row` if the node that has opened or refused the tail sent one.
+    /// The same, and sets `result` for a delegated read.
     pub(crate) async fn open_tail(
         &self,
         what: Follow,
         confirmation: Option<&Confirmation>,
-        row: &mut Option<Box<SessionRow>>,
+        result: &mut Option<Box<ReadResult>>,
     ) -> Result<Tail, Refusal> {
         let group = self.group_of(&what);
         let (began, mut route) = self.route(group, RetrySafety::ReadOnly);
@@ -347,7 +347,6 @@ impl Gateway {
             None => route.first(),
         };
         loop {
-            *row = None;
             let node = self.node_of(group, step);
             let process = node.and_then(|node| self.process(node));
             let note = |process| confirmation.into_iter().for_each(|it| it.note(process));
@@ -368,10 +367,16 @@ impl Gateway {
             };
             let outcome = match tail {
                 None => StepOutcome::Unreached,
-                Some(mut tail) => match self.first_message(group, &mut tail, row).await {
+                Some(mut tail) => match self.first_message(group, &mut tail).await {
                     Ok(TailMessage::Opened) => {
                         tail.confirmed = process;
                         note(process);
+                        return Ok(tail);
+                    }
+                    Ok(TailMessage::Result(sent)) if matches!(what, Follow::Delegated(_)) => {
+                        (tail.confirmed, tail.cursor) =
+                            (process, sent.tail_cursor.unwrap_or_default());
+                        *result = Some(sent);
                         return Ok(tail);
                     }
                     Ok(TailMessage::Refused(refusal)) => {
@@ -385,7 +390,7 @@ impl Gateway {
                         | TailMessage::Gap(_)
                         | TailMessage::Change(_)
                         | TailMessage::Notice(_)
-                        | TailMessage::Row(_)
+                        | TailMessage::Result(_)
                         | TailMessage::Closed(_),
                     ) => StepOutcome::Unknown,
                     Err(outcome) => outcome,
@@ -401,17 +406,10 @@ impl Gateway {
         &self,
         group: GroupId,
         tail: &mut Tail,
-        row: &mut Option<Box<SessionRow>>,
     ) -> Result<TailMessage, StepOutcome> {
         let home = tail.home;
-        let after_row = async {
-            let first = tail.next().await;
-            let Some(TailMessage::Row(sent)) = first else { return first };
-            *row = Some(sent);
-            tail.next().await
-        };
         let message =
-            async { rt::timeout(FORWARD, after_row).await.flatten().ok_or(StepOutcome::Unknown) };
+            async { rt::timeout(FORWARD, tail.next()).await.flatten().ok_or(StepOutcome::Unknown) };
         let replaced = async {
             let Home::Node(node) = home else { return std::future::pending().await };
             Err(StepOutcome::Replaced(Box::pin(self.leader_beside_silent(group, node.tag())).await))
@@ -456,11 +454,11 @@ impl Gateway {
         let hub = Rc::clone(&self.0);
         let shard = hub.placement.shard(self.group_of(&what));
         let (id, queue) = hub.new_tail();
-        let start = start_of(&what);
+        let cursor = cursor_of(&what);
         let uncredited = what.watch().is_none().then_some(0);
         hub.ask(shard, ToShard::Open { tail: id, what });
         let home = Home::Shard(shard);
-        Tail { hub, id, home, confirmed: None, start, uncredited, queue, permit: None }
+        Tail { hub, id, home, confirmed: None, cursor, uncredited, queue, permit: None }
     }
 
     /// Opens a tail at another node; `None` if there is no connection to it.
@@ -477,7 +475,7 @@ impl Gateway {
             id,
             home: Home::Node(member),
             confirmed: None,
-            start: start_of(&what),
+            cursor: cursor_of(&what),
             uncredited: None,
             queue,
             permit: None,
@@ -647,11 +645,10 @@ pub(crate) fn micros_since(began: Instant) -> u64 {
     u64::try_from(began.elapsed().as_micros()).expect("five hundred thousand years")
 }
 
-fn start_of(what: &Follow) -> TailStart {
+fn cursor_of(what: &Follow) -> Seq {
     match what {
-        Follow::Events(open) | Follow::Confirmed(open) => TailStart::After(open.cursor),
-        Follow::WithRow(_, start) => **start,
-        Follow::Changes(_) | Follow::ConfirmedChanges(_) => TailStart::After(Seq(0)),
+        Follow::Events(open) | Follow::Confirmed(open) => open.cursor,
+        Follow::Delegated(_) | Follow::Changes(_) | Follow::ConfirmedChanges(_) => Seq(0),
     }
 }
 
@@ -670,8 +667,8 @@ pub struct Tail {
     pub(crate) home: Home,
     /// The process that has opened it.
     pub(crate) confirmed: Option<Process>,
-    /// Where the next events must begin.
-    start: TailStart,
+    /// The next events must begin after this seq.
+    pub(crate) cursor: Seq,
     /// Bytes that were written and not yet credited. `None` if the serving side needs all credit at
     /// once: a watch does, and so may another node, which can run an earlier release.
     uncredited: Option<u64>,
@@ -693,19 +690,13 @@ impl Tail {
             rt::give_way();
             let message = ready!(self.queue.poll_next(cx));
             let Some(TailMessage::Events { events, .. }) = &message else {
-                match &message {
-                    Some(TailMessage::Gap(gap)) => self.start = TailStart::After(gap.next),
-                    Some(TailMessage::Row(row)) => {
-                        self.start = TailStart::After(self.start.cursor(row))
-                    }
-                    _ => {}
+                if let Some(TailMessage::Gap(gap)) = &message {
+                    self.cursor = gap.next;
                 }
                 return Poll::Ready(message);
             };
-            if let TailStart::After(cursor) = &mut self.start
-                && events.iter().zip(cursor.0 + 1..).all(|(event, seq)| event.seq.0 == seq)
-            {
-                cursor.0 += events.len() as u64;
+            if events.iter().zip(self.cursor.0 + 1..).all(|(event, seq)| event.seq.0 == seq) {
+                self.cursor.0 += events.len() as u64;
                 return Poll::Ready(message);
             }
             tracing::error!(home = ?self.home, "events are missing in a tail from another node: it is closed");

@@ -21,6 +21,7 @@ use shard::peer::PeerMessage;
 
 use crate::inbox::Inbox;
 use crate::routing::append_outcome::AppendNumbers;
+use crate::routing::delegation::ReadServer;
 use crate::routing::followed::FollowedLeaders;
 use crate::routing::forward::ClientQueues;
 use crate::routing::leaders::Leaders;
@@ -29,7 +30,7 @@ use crate::routing::moves::{Arrivals, ClientCounts};
 use crate::routing::peers::{Heard, PeerQueues};
 use crate::routing::pending::{Pending, TailQueue, Waiters};
 use crate::routing::reply_quota::ReplyQuota;
-use crate::routing::served::{PageRenderer, Served};
+use crate::routing::served::Served;
 use crate::status::meters::QueueMeters;
 use crate::status::stop::Stopper;
 
@@ -58,8 +59,7 @@ pub(crate) struct Hub {
     pub(crate) served: RefCell<BTreeMap<(MemberId, u64), Served>>,
     /// Lists in progress for other nodes, each with its task. Removing one cancels it.
     pub(crate) served_lists: RefCell<BTreeMap<(MemberId, Ticket), Waker>>,
-    /// Each page that is being rendered for another node holds a clone.
-    pub(crate) page_renderer: OnceCell<Rc<PageRenderer>>,
+    pub(crate) read_server: OnceCell<ReadServer>,
     next_tail: Cell<u64>,
     /// The nodes that should hold data.
     write: RefCell<Vec<DataNode>>,
@@ -120,7 +120,7 @@ impl Hub {
             remote_tails: RefCell::default(),
             served: RefCell::default(),
             served_lists: RefCell::default(),
-            page_renderer: OnceCell::new(),
+            read_server: OnceCell::new(),
             next_tail: Cell::new(first_number()),
             write: RefCell::new(homes.cluster.write.clone()),
             doublings: Cell::default(),

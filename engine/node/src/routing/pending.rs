@@ -90,7 +90,7 @@ fn keep_waker(kept: &mut Option<Waker>, cx: &Context<'_>) {
 }
 
 /// Messages of one tail that its connection has not taken yet. Bounded by the tail's window, plus
-/// the messages that open and end the tail.
+/// the advance of a relayed replay and the messages that open and end the tail.
 #[derive(Debug, Default)]
 pub(crate) struct TailQueue(RefCell<TailState>);
 
@@ -112,7 +112,7 @@ impl TailQueue {
         let is_last = matches!(
             message,
             TailMessage::Refused(_) | TailMessage::Closed(_) | TailMessage::Elsewhere { .. }
-        );
+        ) || matches!(&message, TailMessage::Result(result) if result.tail_cursor.is_none());
         state.released |= is_last;
         if !state.ended {
             state.add(message, is_last);

@@ -57,17 +57,22 @@ impl OwedReply {
     /// The code to send instead if too many bytes wait already. A read can be retried; for any
     /// other request it is then unknown whether it was carried out.
     pub(crate) fn settle(&mut self, found: Reply, is_read: bool) -> Result<Reply, Code> {
+        let code = if is_read { Code::EventStoreBackpressure } else { Code::RaftTimeout };
+        if self.count(found.bytes()) { Ok(found) } else { Err(code) }
+    }
+
+    /// The same for any answer; `false` if too many bytes wait already.
+    pub(crate) fn count(&mut self, bytes: usize) -> bool {
         assert!(self.bytes == 0, "an answer is found once");
         let mut debts = self.quota.0.borrow_mut();
         let debt = debts.get_mut(&self.to).expect("it is owed until this is dropped");
-        let bytes = found.bytes();
         // A single answer is sent whatever its size: it fits a frame.
         if 0 < debt.bytes && CLIENT_ANSWER_BYTES < debt.bytes + bytes {
-            return Err(if is_read { Code::EventStoreBackpressure } else { Code::RaftTimeout });
+            return false;
         }
         debt.bytes += bytes;
         self.bytes = bytes;
-        Ok(found)
+        true
     }
 }
 

@@ -2,28 +2,28 @@
 //! tails.
 
 use std::future::poll_fn;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
-use std::time::Duration;
 
 use futures_lite::future::or;
 use model::api::{Follow, Reply, TailMessage};
 use model::cluster::MemberId;
 use model::error::{Code, Refusal};
 use model::ids::ShardId;
-use model::limits::{CLIENT_TAILS_MAX, SERVED_PAGE_MS, SERVED_PAGES_MAX};
+use model::limits::{CLIENT_TAILS_MAX, READ_SLICE_BYTES, TAIL_CREDIT_BYTES, TAIL_WINDOW_BYTES};
 use model::request::{Query, Request, What};
 use runtime::rt;
 use shard::effect::{FromShard, TailId, Ticket, ToShard};
 
 use crate::routing::forward::ClientMessage;
-use crate::routing::gateway::{Gateway, Home};
+use crate::routing::gateway::{Gateway, Home, Tail};
 use crate::routing::hub::Hub;
 use crate::routing::pending::TailQueue;
 
-/// Answers a [`Query::Page`].
-pub(crate) type PageRenderer = fn(&Gateway, Request) -> Pin<Box<dyn Future<Output = Reply> + '_>>;
+/// Bytes of a replay that a shard gets credit for before the other node has written them. It waits
+/// for credit after each slice, which would otherwise take a round trip. The next slice fills the
+/// window.
+const REPLAY_ADVANCE_BYTES: u64 = TAIL_WINDOW_BYTES - TAIL_CREDIT_BYTES - READ_SLICE_BYTES as u64;
 
 /// A tail served for another node.
 #[derive(Debug)]
@@ -32,7 +32,20 @@ pub(crate) struct Served {
     id: TailId,
     /// Bytes of events that were sent and not yet reported as written.
     owed: u64,
+    /// Those of them for which the shard has no credit yet.
+    uncredited: u64,
+    is_replay: bool,
     queue: Rc<TailQueue>,
+}
+
+impl Served {
+    /// The credit that is due to the shard.
+    fn take_credit(&mut self) -> u64 {
+        let advance = if self.is_replay { REPLAY_ADVANCE_BYTES } else { 0 };
+        let credit = self.uncredited.saturating_sub(self.owed.saturating_sub(advance));
+        self.uncredited -= credit;
+        credit
+    }
 }
 
 impl Hub {
@@ -51,7 +64,8 @@ impl Hub {
         id: TailId,
         queue: &Rc<TailQueue>,
     ) {
-        let served = Served { shard, id, owed: 0, queue: Rc::clone(queue) };
+        let served =
+            Served { shard, id, owed: 0, uncredited: 0, is_replay: false, queue: Rc::clone(queue) };
         let before = self.served.borrow_mut().insert((from, tail), served);
         if let Some(before) = before {
             self.cut_served(&before);
@@ -69,14 +83,21 @@ impl Hub {
 
     /// Counts the bytes that a tail of another node is about to be sent. Returns `false` if the
     /// tail is not served any more; nothing must be sent then.
-    pub(crate) fn owe_served(&self, from: MemberId, tail: u64, id: TailId, bytes: u64) -> bool {
-        match self.served.borrow_mut().get_mut(&(from, tail)) {
-            Some(served) if served.id == id => {
-                served.owed += bytes;
-                true
-            }
-            Some(_) | None => false,
+    fn owe_served(&self, from: MemberId, tail: u64, id: TailId, message: &TailMessage) -> bool {
+        let mut all = self.served.borrow_mut();
+        let bytes = message.window_bytes();
+        let Some(served) = all.get_mut(&(from, tail)).filter(|served| served.id == id) else {
+            return bytes == 0;
+        };
+        served.owed += bytes;
+        served.uncredited += bytes;
+        served.is_replay = matches!(message, TailMessage::Events { replay: true, .. });
+        let (shard, credit) = (served.shard, served.take_credit());
+        drop(all);
+        if 0 < credit {
+            self.ask(shard, ToShard::Credit { tail: id, bytes: credit });
         }
+        true
     }
 
     /// Adds credit for bytes that another node's client has received.
@@ -86,10 +107,11 @@ impl Hub {
         // The other node may not report more bytes than it was sent.
         let bytes = bytes.min(served.owed);
         served.owed -= bytes;
-        let (shard, id) = (served.shard, served.id);
+        let (shard, id, credit) = (served.shard, served.id, served.take_credit());
         drop(all);
         if 0 < bytes {
-            self.ask(shard, ToShard::Credit { tail: id, bytes });
+            // Even a credit of 0 tells the shard that the client has not stalled.
+            self.ask(shard, ToShard::Credit { tail: id, bytes: credit });
         }
     }
 
@@ -116,7 +138,7 @@ fn reply_message(ticket: Ticket, reply: Reply) -> ClientMessage {
 }
 
 /// `tail` is the other node's number for the tail.
-fn tail_message(tail: u64, message: TailMessage) -> ClientMessage {
+pub(crate) fn tail_message(tail: u64, message: TailMessage) -> ClientMessage {
     ClientMessage::FromShard(FromShard::Tail { tail: TailId(tail), message })
 }
 
@@ -147,9 +169,6 @@ impl Gateway {
                     Refusal::from(Code::RaftUnavailable).into()
                 }
                 None if is_list => Box::pin(gateway.serve_list(from, ticket, request)).await,
-                None if matches!(request.what, What::See(Query::Page(..))) => {
-                    Box::pin(gateway.serve_page(request)).await
-                }
                 None => gateway.call_here(request).await,
             };
             let reply = answer.settle(found, is_read).unwrap_or_else(|code| {
@@ -161,22 +180,6 @@ impl Gateway {
             }
             hub.clients.send(from, reply_message(ticket, reply)).await;
         });
-    }
-
-    /// Lets this core answer [`Query::Page`], whose parameters only the API knows.
-    pub fn render_pages_with(&self, renderer: PageRenderer) {
-        self.hub().page_renderer.get_or_init(|| Rc::new(renderer));
-    }
-
-    async fn serve_page(&self, request: Request) -> Reply {
-        let declined = || Refusal::from(Code::EventStoreBackpressure).into();
-        let renderer = self.hub().page_renderer.get();
-        let Some(render) = renderer.filter(|it| Rc::strong_count(it) <= SERVED_PAGES_MAX).cloned()
-        else {
-            return declined();
-        };
-        let timeout = Duration::from_millis(SERVED_PAGE_MS);
-        rt::timeout(timeout, render(self, request)).await.unwrap_or_else(declined)
     }
 
     /// Runs another node's list until it is complete or cancelled.
@@ -209,25 +212,30 @@ impl Gateway {
             self.hub().refused_client();
             return;
         }
-        let mut served = self.tail(what);
+        match what.into() {
+            Follow::Delegated(read) => self.serve_read(from, tail, *read),
+            what => rt::spawn_local(self.relay(from, tail, self.tail(what))),
+        }
+    }
+
+    /// Passes a tail of this node on to another node. It is registered at once, since the next
+    /// messages on the same connection may be about it.
+    pub(crate) fn relay(
+        &self,
+        from: MemberId,
+        tail: u64,
+        mut served: Tail,
+    ) -> impl Future<Output = ()> + use<> {
         let Home::Shard(shard) = served.home else { unreachable!("a tail of this node") };
-        // Registered at once, since the next messages on the same connection may be about this
-        // tail.
         self.hub().serve_tail(from, tail, shard, served.id, &served.queue);
         let hub = Rc::clone(self.hub());
-        rt::spawn_local(async move {
+        async move {
             hub.clients.await_connection(from).await;
-            while let Some(message) = served.next().await {
-                let bytes = message.window_bytes();
-                if 0 < bytes && !hub.owe_served(from, tail, served.id, bytes) {
-                    break;
-                }
-                let is_sent = hub.clients.send(from, tail_message(tail, message)).await;
-                if !is_sent {
-                    break;
-                }
-            }
+            while let Some(message) = served.next().await
+                && hub.owe_served(from, tail, served.id, &message)
+                && hub.clients.send(from, tail_message(tail, message)).await
+            {}
             hub.end_served(from, tail, served.id);
-        });
+        }
     }
 }

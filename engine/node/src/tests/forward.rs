@@ -7,17 +7,16 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_lite::future::zip;
 use model::api::{
-    Appended, Event, EventsPage, Follow, Reply, SessionRow, TailEnd, TailMessage, TailOpen,
-    TailStart,
+    Appended, DelegatedRead, Event, EventsPage, ReadResult, Reply, SessionRow, TailEnd,
+    TailMessage, TailOpen,
 };
 use model::cluster::MemberId;
-use model::command::Principal;
+use model::command::{Append, Command, Principal};
 use model::error::{Code, Refusal};
-use model::fence::Fence;
 use model::ids::{Micros, Seq};
 use model::intent::Intent;
-use model::limits::{CLIENT_QUEUE_MESSAGES, SERVED_PAGES_MAX};
-use model::request::{Query, Request};
+use model::limits::{CLIENT_QUEUE_MESSAGES, SERVED_READS_MAX, TAIL_WINDOW_BYTES};
+use model::request::{Query, Request, What};
 use runtime::rt;
 use shard::NodeId;
 use shard::cluster::Cluster;
@@ -65,6 +64,11 @@ async fn said(connection: &ClientQueue) -> ClientMessage {
 /// A message about a tail from the node that serves it.
 fn delivered(tail: u64, message: TailMessage) -> ClientMessage {
     ClientMessage::FromShard(FromShard::Tail { tail: TailId(tail), message })
+}
+
+fn events(seqs: &[u64]) -> TailMessage {
+    let event = |seq: &u64| Event::new(Seq(*seq), Bytes::from_static(b"{}"));
+    TailMessage::Events { events: seqs.iter().map(event).collect(), replay: false }
 }
 
 fn close(tail: u64) -> ClientMessage {
@@ -190,6 +194,40 @@ fn a_tail_cut_with_its_connection_sends_nothing_over_the_next_one() {
             assert_eq!(message, delivered(1, lost.clone()));
         }
         drop(first);
+    });
+}
+
+#[test]
+fn a_replay_for_another_node_sends_several_slices_without_credit() {
+    let temp = TempDir::new();
+    run(&settings(temp.path(), 1, Some(1)), |gateway| async move {
+        const EVENTS: u64 = 40;
+        let connection = gateway.clients().open(OTHER);
+        gateway.call(create("s")).await;
+        let fragment = format!(r#""type":"t","payload":"{:10000}""#, "");
+        for number in 1..=EVENTS {
+            let What::Do(Command::Append(event)) = append("s", number).what else { unreachable!() };
+            gateway
+                .call(Command::Append(Append { fragment: fragment.clone().into(), ..event }))
+                .await;
+        }
+        follow(&gateway, 1, "s");
+        let (mut owed, mut received) = (0, 0);
+        while received < EVENTS {
+            let ClientMessage::FromShard(FromShard::Tail { message, .. }) = said(&connection).await
+            else {
+                panic!("only the tail sends")
+            };
+            owed += message.window_bytes();
+            if let TailMessage::Events { events, .. } = message {
+                received += events.len() as u64;
+            }
+            if TAIL_WINDOW_BYTES / 2 <= owed {
+                let credit = ToShard::Credit { tail: TailId(1), bytes: std::mem::take(&mut owed) };
+                gateway.receive_client(OTHER, ClientMessage::ToShard(credit));
+            }
+        }
+        assert_eq!(received, EVENTS);
     });
 }
 
@@ -334,10 +372,6 @@ fn no_client_sees_a_hole_that_another_node_left() {
     beside(|gateway| async move {
         let connection = gateway.clients().open(OTHER);
         let (mut tail, name) = followed(&gateway, &connection).await;
-        let events = |seqs: &[u64]| {
-            let event = |seq: &u64| Event::new(Seq(*seq), Bytes::from_static(b"{}"));
-            TailMessage::Events { events: seqs.iter().map(event).collect(), replay: false }
-        };
         for seqs in [&[1, 2][..], &[4], &[5], &[3]] {
             let message = events(seqs);
             gateway.receive_client(OTHER, delivered(name, message));
@@ -395,61 +429,52 @@ fn a_round_at_another_node_holds_until_that_node_may_have_restarted() {
     });
 }
 
+fn delegated() -> DelegatedRead {
+    DelegatedRead { session: id("s"), fence: None, request: "[]".into() }
+}
+
+fn declined(tail: u64) -> ClientMessage {
+    delivered(tail, TailMessage::Refused(Box::new(Code::EventStoreBackpressure.into())))
+}
+
 #[test]
-fn the_row_that_comes_with_a_tail_decides_about_fence_and_life() {
+fn the_tail_of_a_delegated_read_continues_at_its_cursor() {
     beside(|gateway| async move {
         become_router(&gateway, 7);
         let connection = gateway.clients().open(OTHER);
-        let row = |at| Box::new(SessionRow::new(id("s"), Principal::service(), Micros(at)));
-        let open = || TailOpen { session: id("s"), cursor: Seq(0), wants_payloads: false };
-        let serve = async |expected: Follow, row: Option<_>| {
-            let ClientMessage::ToShard(ToShard::Open { tail, what }) = said(&connection).await
-            else {
-                panic!("only the tail takes a step")
+        let read = async |tail_cursor| {
+            let replica = async {
+                let ClientMessage::ToShard(ToShard::Open { tail, .. }) = said(&connection).await
+                else {
+                    panic!("a read without a tail needs no close")
+                };
+                let result = Box::new(ReadResult { tail_cursor, ..ReadResult::default() });
+                for message in [TailMessage::Result(result), events(&[8]), events(&[10])] {
+                    gateway.receive_client(OTHER, delivered(tail.0, message));
+                }
             };
-            assert_eq!(what, expected);
-            for message in row.map(TailMessage::Row).into_iter().chain([TailMessage::Opened]) {
-                gateway.receive_client(OTHER, delivered(tail.0, message));
-            }
+            zip(gateway.delegate(delegated()), replica).await.0.unwrap().unwrap().1
         };
-        let read = async {
-            let confirmation = &Confirmation::new(id("s"));
-            let query = || Request::from(Query::Session(id("s"))).of_life(Micros(1));
-            confirmation.expect_tail(TailStart::Last(2));
-            assert_eq!(gateway.read(query(), confirmation).await, Reply::Session(row(1)));
-            let _first = gateway.follow_step(open(), confirmation).await.unwrap();
-            let fenced = query().within(Fence { tenant_id: "other".into(), creators: None });
-            let reply = gateway.read(fenced, confirmation).await;
-            assert_eq!(reply, Refusal::from(Code::ForbiddenTenant).into());
-            // The id is reused before a second tail opens.
-            let _second = gateway.follow_step(open(), confirmation).await.unwrap();
-            let reply = gateway.read(query(), confirmation).await;
-            assert_eq!(reply, Refusal::from(Code::ResumeInvalidated).into());
-        };
-        let other = async {
-            serve(Follow::WithRow(id("s"), Box::new(TailStart::Last(2))), Some(row(1))).await;
-            serve(Follow::Confirmed(open()), None).await;
-            let refusal = Refusal::from(Code::ResumeInvalidated).into();
-            assert!(answer_step(&gateway, &connection, refusal).await);
-        };
-        zip(read, other).await;
+        assert!(read(None).await.is_none());
+        let mut tail = read(Some(Seq(7))).await.unwrap();
+        assert_eq!(tail.next().await, Some(events(&[8])));
+        assert_eq!(tail.next().await, Some(TailMessage::Closed(TailEnd::Lost)));
     });
 }
 
 #[test]
-fn a_core_declines_pages_that_are_too_many_or_too_slow() {
+fn a_core_declines_too_many_reads_drops_cancelled_ones_and_redirects_stuck_ones() {
     beside(|gateway| async move {
-        gateway.render_pages_with(|_, _| Box::pin(std::future::pending()));
+        gateway.serve_reads_with(|_, _, _| Box::pin(std::future::pending()));
         let connection = gateway.clients().open(OTHER);
-        let most = SERVED_PAGES_MAX as u64;
-        for ticket in 0..=most {
-            gateway.serve(OTHER, Ticket(ticket), Query::Page(id("s"), "{}".into()).into());
-        }
-        let declined = |it| replied(Ticket(it), Refusal::from(Code::EventStoreBackpressure).into());
+        let most = SERVED_READS_MAX as u64;
+        (0..=most).for_each(|tail| gateway.serve_read(OTHER, tail, delegated()));
         assert_eq!(said(&connection).await, declined(most));
-        for _ in 0..most {
-            let message = said(&connection).await;
-            assert!((0..most).any(|ticket| message == declined(ticket)), "{message:?}");
-        }
+        (0..most - 1).for_each(|tail| gateway.receive_client(OTHER, close(tail)));
+        assert_eq!(
+            said(&connection).await,
+            delivered(most - 1, TailMessage::Elsewhere { leader: None })
+        );
+        assert!(gateway.hub().served.borrow().is_empty());
     });
 }

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use model::api::{BlocksPage, Place, Reply};
 use model::error::{Code, Refusal};
-use model::ids::{Micros, Seq, SessionId};
+use model::ids::{Seq, SessionId};
 use model::limits::{BLOCK_REPLY_BYTES, PAGES_PER_SHARD};
 use model::packed::{Block, Expansion};
 
@@ -38,7 +38,6 @@ struct Page {
     parts: Vec<Part>,
     is_forward: bool,
     last_seq: Seq,
-    created_at: Option<Micros>,
     /// Parts that are being read or decompressed.
     missing: usize,
 }
@@ -72,14 +71,13 @@ impl BlockPages {
         }
         let session = machine.sessions.get(slot);
         let last_seq = session.last_seq;
-        let created_at = (!session.is_unfinished_copy()).then_some(session.created_at);
         let (mut next, is_forward) = match request.place {
             Place::After(cursor) => (Seq(cursor.0.saturating_add(1)), true),
             Place::Before(before) => (Seq(before.0.saturating_sub(1)).min(last_seq), false),
             Place::Newest => (last_seq, false),
         };
         let (mut page, mut bytes) =
-            (Page { parts: Vec::new(), is_forward, last_seq, created_at, missing: 0 }, 0);
+            (Page { parts: Vec::new(), is_forward, last_seq, missing: 0 }, 0);
         while page.parts.len() < request.limit as usize
             && (Seq(1)..=last_seq).contains(&next)
             && let Some(source) = machine.source(slot, next)
@@ -198,6 +196,6 @@ impl Page {
         if !self.is_forward {
             blocks.reverse();
         }
-        Reply::Blocks { blocks, last_seq: self.last_seq, created_at: self.created_at }
+        Reply::Blocks { blocks, last_seq: self.last_seq }
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{Event, TailEnd, TailMessage, TailOpen, TailStart};
+use model::api::{Event, TailEnd, TailMessage, TailOpen};
 use model::cluster::MemberId;
 use model::error::Code;
 use model::ids::{GroupId, Seq};
@@ -56,8 +56,8 @@ pub(crate) struct Tails {
     /// Tails that have had this turn's slice, and continue in the next turn.
     paused: Vec<TailId>,
     stalled: BTreeSet<TailId>,
-    /// Tails that wait until their session's `last_seq` is known. One with a start gets the row.
-    opening: BTreeMap<TailId, Option<TailStart>>,
+    /// Tails that wait until their session's `last_seq` is known.
+    opening: BTreeSet<TailId>,
     pub(crate) watches: Watches,
     pub(crate) reports: RecentReports,
     /// Messages for connections, sent at the end of the turn.
@@ -74,8 +74,8 @@ impl Tails {
     }
 
     /// Registers a tail. It opens once its session's `last_seq` is known.
-    pub(crate) fn begin(&mut self, id: TailId, start: Option<TailStart>) {
-        self.opening.insert(id, start);
+    pub(crate) fn begin(&mut self, id: TailId) {
+        self.opening.insert(id);
     }
 
     /// Ends a tail that cannot be opened on this node.
@@ -87,18 +87,14 @@ impl Tails {
 
     /// Marks a tail as no longer waiting for a heartbeat round; `false` if its connection is gone.
     pub(crate) fn opened(&mut self, id: TailId) -> bool {
-        self.opening.remove(&id).is_some()
+        self.opening.remove(&id)
     }
 
-    pub(crate) fn open(&mut self, id: TailId, mut open: TailOpen, machine: &mut Machine) {
-        let Some(start) = self.opening.remove(&id) else { return };
-        let found = machine.find(open.session.as_str(), None);
-        if let Some((start, slot)) = start.zip(found) {
-            let row = machine.sessions.get(slot).row(open.session.as_str());
-            open.cursor = start.cursor(&row);
-            self.messages.push((id, TailMessage::Row(Box::new(row))));
+    pub(crate) fn open(&mut self, id: TailId, open: TailOpen, machine: &mut Machine) {
+        if !self.opened(id) {
+            return;
         }
-        let slot = match found {
+        let slot = match machine.find(open.session.as_str(), None) {
             Some(slot) if self.tails.len() + self.watches.len() < TAILS_PER_SHARD => slot,
             Some(_) => return self.refuse(id, Code::EventStoreBackpressure),
             None => return self.refuse(id, Code::SessionNotFound),

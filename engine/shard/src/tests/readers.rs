@@ -173,7 +173,7 @@ fn page(world: &mut World, cursor: u64, limit: u32) -> (Vec<u64>, u64) {
 #[test]
 fn long_pages_and_replays_get_one_slice_in_a_turn() {
     let count = 3 * READ_SLICE_EVENTS as u64;
-    let mut world = filled(count, 20, 1 << 30);
+    let mut world = filled(count, 100, 1 << 30);
     let tail = world.tail("s", 0);
     let Some(TailMessage::Events { events, .. }) = world.clients.tails[&tail].last() else {
         panic!("the replay has begun")

@@ -1,9 +1,9 @@
 use bytes::Bytes;
 use expect_test::expect;
 use model::api::{
-    Appended, BlocksPage, Event, EventsPage, Follow, Gap, GapReason, GroupRow, GroupsPage, List,
-    Place, RenderedPage, Reply, SessionChange, SessionRow, TailEnd, TailMessage, TailOpen,
-    TailStart, UnarchivedPage, UnarchivedRow, Visibility, Watch,
+    Appended, BlocksPage, DelegatedRead, Event, EventsPage, Follow, Gap, GapReason, GroupRow,
+    GroupsPage, List, Place, ReadResult, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
+    TailOpen, UnarchivedPage, UnarchivedRow, Visibility, Watch,
 };
 use model::archived::{PackedMark, PackedProgress, Point, mark_packed};
 use model::cluster::{MemberId, PROTOCOL_6, PROTOCOL_7};
@@ -210,7 +210,7 @@ fn blocks_at(place: Place, limit: u32) -> ClientMessage {
 
 /// Requests for stored blocks and their replies, which were added with protocol 5.
 fn block_samples() -> Vec<ClientMessage> {
-    let reply = |blocks| replied(2, Reply::Blocks { blocks, last_seq: Seq(9), created_at: None });
+    let reply = |blocks| replied(2, Reply::Blocks { blocks, last_seq: Seq(9) });
     vec![
         blocks_at(Place::After(Seq(7)), 1),
         blocks_at(Place::Before(Seq(7)), 2),
@@ -570,19 +570,29 @@ fn protocol_7_sends_the_groups_of_a_list_as_bitmaps() {
 }
 
 #[test]
-fn a_tail_with_its_row_keeps_its_layout() {
-    let starts = [TailStart::After(Seq(3)), TailStart::Last(4), TailStart::InRun(Seq(5))];
-    let open = |start| opened(1, Follow::WithRow(session("s"), Box::new(start)));
-    let mut messages = starts.map(open).to_vec();
-    messages.push(delivered(1, TailMessage::Row(Box::new(row("s")))));
+fn a_delegated_read_keeps_its_layout() {
+    let fence = Some(Fence { tenant_id: "acme".into(), creators: None });
+    let read = DelegatedRead { session: session("s"), fence, request: "[]".into() };
+    let result = |seqs: [u64; 2]| {
+        let result = ReadResult {
+            summary: "null".into(),
+            row: Some(Box::new(row("s"))),
+            events: seqs.map(|seq| Event::new(Seq(seq), "{}".into())).into(),
+            body: ["[".into(), "]".into()].into(),
+            tail_cursor: Some(Seq(9)),
+        };
+        delivered(1, TailMessage::Result(Box::new(result)))
+    };
+    assert!(decoded(&encoded(&[result([7, 7])])).is_err());
+    let messages = vec![opened(1, Follow::Delegated(Box::new(read))), result([3, 7])];
     let mut archive = Vec::new();
     encode(&messages, PROTOCOL_7, &mut archive);
     assert_eq!(decoded(&archive), Ok(messages));
-    expect!["6caa1573bb9194c4"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
+    expect!["f18729c11d1ced37"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
 }
 
 #[test]
-fn confirmed_steps_and_whole_pages_keep_their_layout() {
+fn confirmed_steps_keep_their_layout() {
     let confirmed = |request: Request| Request { is_confirmed: true, ..request };
     let query = || confirmed(Query::Session(session("s")).into());
     let open = TailOpen { session: session("s"), cursor: Seq(3), wants_payloads: false };
@@ -591,31 +601,12 @@ fn confirmed_steps_and_whole_pages_keep_their_layout() {
         fenced(query().of_life(Micros(5))),
         opened(2, Follow::Confirmed(open)),
         opened(3, Follow::ConfirmedChanges(Watch::Context(Kind::Context, session("s")))),
-        fenced(Query::Page(session("s"), r#"{"last":"2"}"#.into()).into()),
-        replied(
-            1,
-            Reply::Page(Box::new(RenderedPage {
-                body: ["{".into(), "}".into()].into(),
-                created_at: Micros(5),
-            })),
-        ),
     ];
     let archive = encoded(&messages);
     assert_eq!(decoded(&archive), Ok(messages));
     let hide = Command::SetHidden(SetHidden { session: session("s"), hidden: true, at: 0 });
     assert!(decoded(&encoded(&[asked(1, confirmed(hide.into()))])).is_err());
-    expect!["9b31994c15d5c87f"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
-}
-
-#[test]
-fn blocks_name_their_life_from_protocol_7_on() {
-    let reply =
-        |created_at| replied(1, Reply::Blocks { blocks: Vec::new(), last_seq: Seq(0), created_at });
-    for (protocol, received) in [(PROTOCOL_6, None), (PROTOCOL_7, Some(Micros(7)))] {
-        let mut archive = Vec::new();
-        encode(&[reply(Some(Micros(7)))], protocol, &mut archive);
-        assert_eq!(decoded(&archive), Ok(vec![reply(received)]));
-    }
+    expect!["c822bfbc05ec1dfe"].assert_eq(&blake3::hash(&archive).to_hex()[..16]);
 }
 
 #[test]
@@ -651,8 +642,7 @@ fn redactions_keep_their_layout() {
 
 #[test]
 fn blocks_that_make_no_sense_are_refused() {
-    let reply =
-        |blocks, last| replied(2, Reply::Blocks { blocks, last_seq: Seq(last), created_at: None });
+    let reply = |blocks, last| replied(2, Reply::Blocks { blocks, last_seq: Seq(last) });
     for message in [
         blocks_at(Place::Newest, 0),
         blocks_at(Place::Newest, BLOCKS_PER_REPLY + 1),

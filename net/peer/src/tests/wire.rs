@@ -98,7 +98,7 @@ fn samples_before_lives() -> Vec<PeerMessage> {
         Body::AppendAccepted { matched: Index(21), round },
         Body::AppendRejected { previous: Index(17), hint: (Term(3), Index(9)), round },
         Body::Quiesce { last },
-        Body::ReadRequest { context: 77 },
+        Body::ReadRequest { context: 77, confirms: false },
         Body::ReadReply { context: 77, index: Some(Index(5)) },
         Body::ReadReply { context: 78, index: None },
         Body::TimeoutNow,
@@ -267,6 +267,13 @@ fn the_layout_does_not_change() {
 fn the_layout_of_link_reports_does_not_change() {
     let digest = blake3::hash(&encoded(&samples_of_links()[..2])).to_hex();
     expect!["82866e48113982c8"].assert_eq(&digest[..16]);
+}
+
+#[test]
+fn the_layout_of_a_read_that_confirms_its_leader_does_not_change() {
+    let messages = [raft(3, Body::ReadRequest { context: 77, confirms: true })];
+    assert_eq!(decoded(&encoded(&messages)).as_deref(), Ok(&messages[..]));
+    expect!["6fac884035178471"].assert_eq(&blake3::hash(&encoded(&messages)).to_hex()[..16]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 use model::api::{
     Appended, ArchivedAppended, ArchivedGroupRow, ArchivedSessionChange, ArchivedSessionRow, Event,
-    Gap, GroupRow, RenderedPage, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
+    Gap, GroupRow, ReadResult, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
     UnarchivedPage,
 };
 use model::cluster::{MemberId, PROTOCOL_7};
@@ -102,18 +102,6 @@ pub(crate) enum WireReply<'a> {
     Term(LeaderTerm),
     /// Protocol 7.
     Attempt(AttemptState),
-    /// Protocol 7.
-    BlocksOfLife {
-        blocks: Vec<WireBlock<'a>>,
-        last_seq: Seq,
-        created_at: Micros,
-    },
-    /// Protocol 7.
-    Page {
-        #[rkyv(with = Map<InlineAsBox>)]
-        body: Vec<&'a [u8]>,
-        created_at: Micros,
-    },
 }
 
 #[derive(Debug, Archive, Serialize)]
@@ -134,8 +122,27 @@ pub(crate) enum WireTail<'a> {
     Notice(#[rkyv(with = InlineAsBox)] &'a Notice),
     ChangedRow(#[rkyv(with = InlineAsBox)] &'a SessionChange),
     /// Protocol 7.
-    Row(#[rkyv(with = InlineAsBox)] &'a SessionRow, #[rkyv(with = InlineAsBox)] &'a Ranges),
+    Result(Box<WireResult<'a>>),
 }
+
+#[derive(Debug, Archive, Serialize)]
+pub(crate) struct WireResult<'a> {
+    #[rkyv(with = InlineAsBox)]
+    summary: &'a str,
+    row: Option<WireRow<'a>>,
+    seqs: Vec<Seq>,
+    #[rkyv(with = Map<InlineAsBox>)]
+    events: Vec<&'a [u8]>,
+    #[rkyv(with = Map<InlineAsBox>)]
+    body: Vec<&'a [u8]>,
+    tail_cursor: Option<Seq>,
+}
+
+#[derive(Debug, Archive, Serialize)]
+struct WireRow<'a>(
+    #[rkyv(with = InlineAsBox)] &'a SessionRow,
+    #[rkyv(with = InlineAsBox)] &'a Ranges,
+);
 
 /// Events with consecutive seqs, beginning with `first`, which is 0 if there are none.
 #[derive(Debug, Archive, Serialize)]
@@ -182,11 +189,7 @@ impl<'a> WireReply<'a> {
             Reply::Events { events, last_seq } => {
                 WireReply::Events { events: events[..].into(), last_seq: *last_seq }
             }
-            Reply::Blocks { blocks, last_seq, created_at: Some(at) } if PROTOCOL_7 <= protocol => {
-                let blocks = blocks.iter().map(Into::into).collect();
-                WireReply::BlocksOfLife { blocks, last_seq: *last_seq, created_at: *at }
-            }
-            Reply::Blocks { blocks, last_seq, .. } => WireReply::Blocks {
+            Reply::Blocks { blocks, last_seq } => WireReply::Blocks {
                 blocks: blocks.iter().map(Into::into).collect(),
                 last_seq: *last_seq,
             },
@@ -198,10 +201,6 @@ impl<'a> WireReply<'a> {
             Reply::Deletion(deletion) => WireReply::Deletion(deletion),
             Reply::AppendedButStop(receipts) => WireReply::AppendedButStop(receipts),
             Reply::Run(reply) => WireReply::Run(reply),
-            Reply::Page(page) => WireReply::Page {
-                body: page.body.iter().map(|piece| &piece[..]).collect(),
-                created_at: page.created_at,
-            },
             Reply::Term(term) => WireReply::Term(*term),
             Reply::Attempt(state) => WireReply::Attempt(*state),
             Reply::Lines(reply) => WireReply::Lines(*reply),
@@ -228,7 +227,14 @@ impl<'a> From<&'a TailMessage> for WireTail<'a> {
             TailMessage::Change(change) => WireTail::ChangedRow(change),
             TailMessage::Gap(gap) => WireTail::Gap(gap),
             TailMessage::Notice(notice) => WireTail::Notice(notice),
-            TailMessage::Row(row) => WireTail::Row(row, &row.redacted),
+            TailMessage::Result(result) => WireTail::Result(Box::new(WireResult {
+                summary: &result.summary,
+                row: result.row.as_deref().map(|row| WireRow(row, &row.redacted)),
+                seqs: result.events.iter().map(|event| event.seq).collect(),
+                events: result.events.iter().map(|event| &event.json[..]).collect(),
+                body: result.body.iter().map(|piece| &piece[..]).collect(),
+                tail_cursor: result.tail_cursor,
+            })),
         }
     }
 }
@@ -261,10 +267,6 @@ pub(crate) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
         W::AppendedBatch(wire) => Reply::AppendedBatch(receipts(wire)?),
         W::AppendedButStop(wire) => Reply::AppendedButStop(receipts(wire)?),
         W::Run(reply) => Reply::Run(Box::new(owned(&**reply))),
-        W::Page { body, created_at } => {
-            let body = body.iter().map(|piece| Bytes::copy_from_slice(piece)).collect();
-            Reply::Page(Box::new(RenderedPage { body, created_at: owned(created_at) }))
-        }
         W::Term(term) => Reply::Term(owned(term)),
         W::Attempt(state) => Reply::Attempt(owned(state)),
         W::Lines(reply) => Reply::Lines(owned(reply)),
@@ -284,16 +286,12 @@ pub(crate) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
             }
             Reply::Events { events, last_seq }
         }
-        W::Blocks { blocks, last_seq } | W::BlocksOfLife { blocks, last_seq, .. } => {
-            let created_at = match wire {
-                W::BlocksOfLife { created_at, .. } => Some(owned::<Micros>(created_at)),
-                _ => None,
-            };
+        W::Blocks { blocks, last_seq } => {
             let blocks: Vec<Block> = blocks.iter().map(block).collect::<Option<_>>()?;
             let is_sound = blocks.len() <= BLOCKS_PER_REPLY as usize
                 && blocks.windows(2).all(|pair| pair[0].last().next() == pair[1].first())
                 && blocks.last().is_none_or(|block| block.last() <= owned(last_seq));
-            is_sound.then(|| Reply::Blocks { blocks, last_seq: owned(last_seq), created_at })?
+            is_sound.then(|| Reply::Blocks { blocks, last_seq: owned(last_seq) })?
         }
         W::Refused(wire) => Reply::Refused(Box::new(refusal(wire)?)),
         W::NotLeader { leader } => Reply::NotLeader { leader: owned(leader) },
@@ -415,13 +413,38 @@ pub(crate) fn tail_message(wire: &ArchivedWireTail<'_>) -> Option<TailMessage> {
             }
             TailMessage::Change(Box::new(owned(&**change)))
         }
-        W::Row(row, redacted) => TailMessage::Row(Box::new(redacted_row(row, redacted)?)),
+        W::Result(result) => TailMessage::Result(Box::new(read_result(result)?)),
         W::Gap(gap) => TailMessage::Gap(Box::new(owned(&**gap))),
         W::Notice(notice) => TailMessage::Notice(Box::new(owned(&**notice))),
     })
 }
 
-/// The events share one allocation: they arrived together, and go to one client.
+fn read_result(wire: &ArchivedWireResult<'_>) -> Option<ReadResult> {
+    let seqs: Vec<Seq> = owned(&wire.seqs);
+    if seqs.len() != wire.events.len() || !seqs.is_sorted_by(|a, b| a < b) {
+        return None;
+    }
+    let row = match wire.row.as_ref() {
+        Some(row) => Some(Box::new(redacted_row(&row.0, &row.1)?)),
+        None => None,
+    };
+    Some(ReadResult {
+        summary: (*wire.summary).into(),
+        row,
+        events: copied(&wire.events).zip(seqs).map(|(json, seq)| Event::new(seq, json)).collect(),
+        body: copied(&wire.body).collect(),
+        tail_cursor: owned(&wire.tail_cursor),
+    })
+}
+
+/// The copies share one allocation: they arrived together, and go to one client.
+fn copied(pieces: &[Archived<Box<[u8]>>]) -> impl Iterator<Item = Bytes> {
+    let mut joined = BytesMut::with_capacity(pieces.iter().map(|piece| piece.len()).sum());
+    pieces.iter().for_each(|piece| joined.extend_from_slice(piece));
+    let mut rest = joined.freeze();
+    pieces.iter().map(move |piece| rest.split_to(piece.len()))
+}
+
 fn events(wire: &ArchivedWireEvents<'_>) -> Option<Vec<Event>> {
     let first = wire.first.0.to_native();
     // The seq after the last one must fit, too.
@@ -431,11 +454,7 @@ fn events(wire: &ArchivedWireEvents<'_>) -> Option<Vec<Event>> {
     if !sound {
         return None;
     }
-    let mut joined = BytesMut::with_capacity(wire.json.iter().map(|json| json.len()).sum());
-    wire.json.iter().for_each(|json| joined.extend_from_slice(json));
-    let mut rest: Bytes = joined.freeze();
-    let each = wire.json.iter().zip(first..);
-    Some(each.map(|(json, seq)| Event::new(Seq(seq), rest.split_to(json.len()))).collect())
+    Some(copied(&wire.json).zip(first..).map(|(json, seq)| Event::new(Seq(seq), json)).collect())
 }
 
 fn refusal(wire: &ArchivedWireRefusal<'_>) -> Option<Refusal> {

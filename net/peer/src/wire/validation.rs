@@ -26,8 +26,8 @@ pub(crate) fn can_be_followed(what: &Follow) -> bool {
         Follow::Events(open) | Follow::Confirmed(open) => is_named(&open.session),
         Follow::Changes(Watch::Group(range) | Watch::Activity(range)) => range.group.0 < GROUPS_MAX,
         Follow::Changes(Watch::Context(_, session))
-        | Follow::ConfirmedChanges(Watch::Context(_, session))
-        | Follow::WithRow(session, _) => is_named(session),
+        | Follow::ConfirmedChanges(Watch::Context(_, session)) => is_named(session),
+        Follow::Delegated(read) => is_named(&read.session),
         Follow::ConfirmedChanges(Watch::Group(_) | Watch::Activity(_)) => false,
     }
 }
@@ -40,7 +40,7 @@ fn is_query(query: &Query) -> bool {
     let is_page = |limit: u32| (1..=PAGE_LIMIT_MAX).contains(&limit);
     match query {
         Query::Session(_) | Query::Deletion(..) | Query::Sharers(_) | Query::Record(..) => true,
-        Query::Redactions(_) | Query::Term(_) | Query::Attempt(..) | Query::Page(..) => true,
+        Query::Redactions(_) | Query::Term(_) | Query::Attempt(..) => true,
         Query::Events(EventsPage { limit, .. }) => is_page(*limit),
         Query::EventsBefore(page) => is_page(page.limit),
         Query::Blocks(page) => (1..=BLOCKS_PER_REPLY).contains(&page.limit),

@@ -8,17 +8,14 @@ use http::Problem;
 use model::api::{Event, SessionRow};
 use model::ids::Seq;
 use model::limits::PAGE_LIMIT_MAX;
-use sessions::client::Reading;
+use sessions::View;
+use sessions::client::Reader;
 use sessions::events_page::{Pacer, PageRequest, Place};
 use sessions::follow::Until;
 use sessions::view::{Role, RunEvent, Runs};
-use sessions::{Client, View};
 
 /// Events in the first page of a search. Most searches end at once, so pages begin small and grow.
 const FIRST_PAGE_EVENTS: u32 = 16;
-
-/// The messages whose blocks a search probably needs. Its last page reaches beyond the run.
-pub(super) const SEARCHED_MESSAGES: u32 = 24;
 
 /// What the stream of a run shows.
 pub(super) struct Span {
@@ -29,7 +26,7 @@ pub(super) struct Span {
 
 /// Searches a session as it was at one moment.
 pub(super) struct Search<'a> {
-    pub(super) reading: &'a Reading<'a, Client<'a>>,
+    pub(super) reader: &'a Reader<'a>,
     pub(super) row: &'a SessionRow,
 }
 
@@ -131,6 +128,6 @@ impl Search<'_> {
         let life = self.row.life();
         let request = PageRequest { life, place, limit: *limit, view: View::default() };
         *limit = PAGE_LIMIT_MAX.min(*limit * 8);
-        Ok(request.read(self.reading).await?.events)
+        Ok(request.read(self.reader).await?.events)
     }
 }

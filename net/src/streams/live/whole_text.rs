@@ -24,7 +24,7 @@ const LOOKED_AT_MAX: u64 = 8;
 
 /// The text on its way to one live reader.
 #[derive(Debug, Default)]
-pub(super) struct WholeText {
+pub(crate) struct WholeText {
     unsent: Vec<u8>,
     /// The first message that waits whole, and since when.
     waiting: Option<(Seq, Instant)>,
@@ -33,9 +33,9 @@ pub(super) struct WholeText {
 }
 
 impl WholeText {
-    /// For a reader that begins after `offset`. Earlier events that cannot be read now do not keep
-    /// the reader from later ones.
-    pub(super) async fn after(client: &impl AsksShards, life: &Life, offset: Seq) -> WholeText {
+    /// The last bytes of the text up to `offset`. Earlier events that cannot be read now do not
+    /// keep a reader from later ones.
+    pub(crate) async fn end_at(client: &impl AsksShards, life: &Life, offset: Seq) -> Vec<u8> {
         let mut end = Vec::new();
         for before in (offset.0.saturating_sub(LOOKED_AT_MAX) + 2..=offset.0 + 1).rev() {
             let place = Place::Before(Seq(before));
@@ -47,6 +47,11 @@ impl WholeText {
                 break;
             }
         }
+        end
+    }
+
+    /// For a reader that begins after those bytes.
+    pub(super) fn after(mut end: Vec<u8>) -> WholeText {
         let after_return = end.ends_with(b"\r");
         let unsent = end.split_off(end.len() - incomplete_bytes(&end));
         WholeText { unsent, waiting: None, after_return }

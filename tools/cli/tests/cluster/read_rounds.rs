@@ -1,13 +1,16 @@
-//! A read waits for one round of heartbeats at every node, however many steps it has.
+//! A read waits for one round of heartbeats at every node, however many steps it has. A node
+//! without a replica sends one request for it.
 
 use std::net::TcpStream;
 
+use model::limits::RECORD_BYTES_MAX;
 use serde_json::{Value, json};
 
 use crate::harness::answers::openai;
 use crate::harness::cluster::Cluster;
 use crate::harness::http::{Connection, Request};
 use crate::harness::phoenix::Phoenix;
+use crate::harness::server::Server;
 use crate::harness::sse::Stream;
 use crate::harness::tokens::{backend_token, event, with};
 use crate::harness::wait::until;
@@ -16,6 +19,7 @@ use crate::harness::ws::Tail;
 /// A kind of read with a second round adds this many, which is more than the server's own reads.
 const REPEATS: u64 = 20;
 const KINDS: u64 = 7;
+const CONTEXT: &str = "/v1/contexts/c";
 
 #[test]
 #[ignore = "slow"]
@@ -53,124 +57,95 @@ fn pages_and_tails_confirm_their_leader_once() {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_without_a_replica_reads_a_page_with_one_round() {
+fn a_node_without_a_replica_sends_one_request_for_each_read() {
     let cluster = start(4);
-    let replica = cluster.nodes[0].api();
-    let router = cluster.nodes[3].api();
-    let id = replica.session("chat");
-    replica.append_numbered(&id, "p", 1, 9);
-    let queries =
-        ["last=3", "last=50", "cursor=2&limit=4", "cursor=9", "before=5", "last=4&types=*"];
-    let pages = queries.map(|query| (query, replica.events_page(&id, query)));
-    let other = replica.session("marks");
-    let rounds = || (0..3).map(|node| rounds_of(&cluster, node, &other)).sum::<u64>();
-    until("each page takes one round", || {
-        let before = rounds();
-        for (query, page) in (0..REPEATS).flat_map(|_| &pages) {
-            assert_eq!(&router.events_page(&id, query), page, "{query}");
-        }
-        rounds() - before < (pages.len() as u64 + 1) * REPEATS
-    });
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_node_without_a_replica_opens_a_tail_with_one_round() {
-    let cluster = start(4);
-    let router = &cluster.nodes[3];
-    let api = router.api();
+    let (replica, router) = (&cluster.nodes[0], &cluster.nodes[3]);
+    let api = replica.api();
     let id = api.session("chat");
-    api.append_numbered(&id, "p", 1, 3);
-    let run =
-        api.post(&format!("/v1/sessions/{id}/runs"), &json!({"ttl_seconds": 600})).expect(201);
-    api.append(&id, &json!({"type": "token", "payload": {}, "run": run["run"]})).expect(201);
-    let named =
-        format!("tail?cursor=1&created_at={}", api.row(&id)["created_at"].as_str().unwrap());
-    let first_seqs = [
-        (named.as_str(), 2),
-        ("tail?last=2", 4),
-        ("tail?types=token", 5),
-        ("runs/current/stream", 5),
-    ];
-    let other = api.session("marks");
-    let rounds = || (0..3).map(|node| rounds_of(&cluster, node, &other)).sum::<u64>();
-    until("each tail takes one round", || {
-        let before = rounds();
-        for _ in 0..REPEATS {
-            for (path, seq) in first_seqs {
-                let mut tail = Stream::open(router, &format!("/v1/sessions/{id}/{path}"), &[]);
-                assert_eq!(tail.event().0, seq, "{path}");
-            }
-            api.tail(&id, "cursor=2");
-            Phoenix::connect(router.address()).join(
-                "1",
-                &format!("tail:{id}"),
-                &json!({"last": 1}),
-            );
-            let mut stream = Connection::open(router.address()).unwrap();
-            stream
-                .send(&Request::get(&format!("/v1/stream/{id}?offset=-1&live=sse")).bytes())
-                .unwrap();
-            assert_eq!(stream.receive("HEAD").unwrap().status, 200);
-        }
-        (KINDS * REPEATS..(KINDS + 1) * REPEATS).contains(&(rounds() - before))
-    });
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_node_without_a_replica_searches_the_blocks_of_its_first_step() {
-    let cluster = start(4);
-    let api = cluster.nodes[0].api();
-    let id = api.session("chat");
-    let session = format!("/v1/sessions/{id}");
+    let (session, stream) = (format!("/v1/sessions/{id}"), format!("/v1/stream/{id}"));
     let items = format!("/openai/v1/conversations/{id}/items");
-    api.post(&items, &json!({"items": [{"role": "user", "content": "Hello"}]})).expect(200);
+    let item = api.post(&items, &json!({"items": [{"role": "user", "content": "Hello"}]}));
+    let item = item.expect(200)["first_id"].take();
     let run = api.post(&format!("{session}/runs"), &json!({"ttl_seconds": 600})).expect(201);
-    for n in 0..40 {
-        api.append(&id, &json!({"type": "token", "payload": {"n": n}, "run": run["run"]}))
-            .expect(201);
-    }
+    let events: Value = (0..40).map(|n| json!({"type": "token", "payload": {"n": n}})).collect();
+    api.append(&id, &json!({"run": run["run"], "events": events})).expect(201);
     api.post(&format!("{session}/runs/{}/end", run["run"]), &json!({"status": "done"})).expect(200);
-    let open =
-        |node: usize, path| Stream::open(&cluster.nodes[node], &format!("{session}/{path}"), &[]);
-    let tails = |node| {
-        ["tail?last=30&types=token", "runs/current/stream?since=20"].map(|path| {
-            let mut tail = open(node, path);
-            [(); 30].map(|()| tail.event())
-        })
-    };
-    let stream = format!("/v1/stream/{id}?offset=-1");
-    let paths = [items, format!("{stream}&live=long-poll"), stream];
-    let pages = |node: usize| {
-        paths.each_ref().map(|path| {
-            let response = cluster.nodes[node].api().get(path);
-            assert_eq!(response.status, 200, "{path}");
-            response.text()
-        })
-    };
-
-    let expected = tails(0);
-    let other = api.session("marks");
-    let rounds = || (0..3).map(|node| rounds_of(&cluster, node, &other)).sum::<u64>();
-    // The row and the blocks are requested together, but may miss each other's round.
-    until("each tail takes at most two rounds", || {
-        let before = rounds();
-        (0..REPEATS).for_each(|_| assert_eq!(tails(3), expected));
-        rounds() - before < 5 * REPEATS
-    });
-    assert_eq!(pages(3), pages(0));
-
-    let mut tail = open(3, "tail?last=1&types=token");
-    api.append(&id, &json!({"type": "token", "payload": {}})).expect(201);
-    assert_eq!([tail.event().0, tail.event().0], [42, 44]);
     api.redact(&id, 3, 5);
-    assert_eq!((pages(3), tails(3)), (pages(0), tails(0)));
+    let end = api.row(&id)["last_seq"].as_u64().unwrap();
+    create_context(&cluster, "Hello", 1);
+
+    for path in [
+        format!("{session}/events?last=4&types=*"),
+        format!("{session}/events?cursor=2&limit=4"),
+        format!("{stream}?offset=-1"),
+        format!("{stream}?offset=-1&live=long-poll"),
+        format!("{items}/{}", item.as_str().unwrap()),
+        items,
+        format!("{CONTEXT}/context"),
+        format!("{CONTEXT}/tail"),
+        format!("{CONTEXT}/messages?from_seq=1"),
+    ] {
+        let expected = (200, api.get(&path).text());
+        check_one_request(router, &path, || {
+            let response = router.api().get(&path);
+            assert_eq!((response.status, response.text()), expected, "{path}");
+        });
+    }
+    let open = |server, path: &str| {
+        let mut tail = Stream::open(server, &format!("{session}/{path}"), &[]);
+        ([(); 30].map(|()| tail.event()), tail)
+    };
+    for path in ["tail?last=30&types=token", "tail?types=token&view=payload"] {
+        let expected = open(replica, path).0;
+        check_one_request(router, path, || {
+            let (events, tail) = open(router, path);
+            assert_eq!(events, expected, "{path}");
+            tail
+        });
+    }
+    check_one_request(router, "a WebSocket", || router.api().tail(&id, &format!("cursor={end}")));
+    check_one_request(router, "a topic", || {
+        let mut socket = Phoenix::connect(router.address());
+        socket.join("1", &format!("tail:{id}"), &json!({"last": 3, "types": "token"}));
+        socket
+    });
+    check_one_request(router, "a stream", || {
+        let mut connection = Connection::open(router.address()).unwrap();
+        connection.send(&Request::get(&format!("{stream}?offset=now&live=sse")).bytes()).unwrap();
+        assert_eq!(connection.receive("HEAD").unwrap().status, 200);
+        connection
+    });
+    check_one_request(router, "a context's stream", || open_context(router));
+    let list = "/v1/sessions?include=last_event";
+    assert_eq!(router.api().get(list).expect(200), api.get(list).expect(200));
+
+    // With an active run, the stream stays open.
+    let run = api.post(&format!("{session}/runs"), &json!({"ttl_seconds": 600})).expect(201);
+    let path = "runs/current/stream?since=20";
+    assert_eq!(open(router, path).0, open(replica, path).0);
+    check_one_request(router, path, || open(router, path));
+
+    let (mut tail, mut context) =
+        (open(router, "tail?last=30&types=token").1, open_context(router));
+    api.append(&id, &json!({"type": "token", "payload": {}, "run": run["run"]})).expect(201);
+    assert_eq!(tail.event().0, end + 2);
+    create_context(&cluster, "Again", 1);
+    while !context.text().contains("Again") {}
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_node_without_a_replica_replays_a_long_answer_from_its_first_step() {
+fn a_node_takes_the_steps_of_a_read_that_its_replica_declines() {
+    let cluster = start(4);
+    create_context(&cluster, &"word ".repeat(100_000), 36);
+    let [here, there] =
+        [0, 3].map(|node| cluster.nodes[node].api().get(&format!("{CONTEXT}/tail")).text());
+    assert!(RECORD_BYTES_MAX < here.len() && here == there, "{} bytes", there.len());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_without_a_replica_replays_a_long_answer() {
     let cluster = start(4);
     let api = cluster.nodes[0].api();
     let id = api.session("chat");
@@ -186,20 +161,13 @@ fn a_node_without_a_replica_replays_a_long_answer_from_its_first_step() {
     let run = begin();
     write(&run);
     api.post(&format!("{runs}/{run}/end"), &json!({"status": "done"})).expect(200);
-    let other = api.session("marks");
-    let relayed = |node| {
-        rounds_of(&cluster, node, &other);
-        cluster.sum(node, "starcite_tail_events_total")
-    };
     let open =
         |query| Stream::open(&cluster.nodes[3], &format!("{runs}/current/stream?{query}"), &[]);
     let mut stream = open("since=100");
     chunks.iter().for_each(|chunk| assert_eq!(&stream.event().1, chunk));
     assert!(stream.rest().iter().all(|line| !line.starts_with("data:")));
-    // Nodes also follow the few events of the cluster's own session.
-    assert!((0..3).map(relayed).sum::<u64>() < 100);
 
-    // The tail continues after those blocks, for more than its window.
+    // The tail continues after the backlog, for more than its window.
     let run = begin();
     let mut stream = open("since=0");
     write(&run);
@@ -214,11 +182,8 @@ fn reads_of_many_steps_take_one_round_at_every_node() {
     let id = api.session("chat");
     api.append_numbered(&id, "p", 1, 9);
     api.redact(&id, 3, 5);
-    let context = "/v1/contexts/c";
-    api.call(&Request::new("PUT", context).json(&json!({"token_budget": 1_000}))).expect(200);
-    let message = json!({"role": "user", "parts": [{"type": "text", "text": "Hello"}]});
-    api.post(&format!("{context}/messages"), &json!({"message": message})).expect(201);
-    let window = api.get(&format!("{context}/context")).expect(200);
+    create_context(&cluster, "Hello", 1);
+    let window = api.get(&format!("{CONTEXT}/context")).expect(200);
     let page = api.events_page(&id, "last=8&types=*");
     let other = api.session("marks");
     let rounds = || (0..3).map(|node| rounds_of(&cluster, node, &other)).sum::<u64>();
@@ -227,10 +192,8 @@ fn reads_of_many_steps_take_one_round_at_every_node() {
             let before = rounds();
             for _ in 0..REPEATS {
                 assert_eq!(server.api().events_page(&id, "last=8&types=*"), page);
-                assert_eq!(server.api().get(&format!("{context}/context")).expect(200), window);
-                let connection = TcpStream::connect(server.address()).unwrap();
-                let mut stream = Tail::at(connection, &format!("{context}/stream")).unwrap();
-                while !stream.text().contains("Hello") {}
+                assert_eq!(server.api().get(&format!("{CONTEXT}/context")).expect(200), window);
+                open_context(server);
             }
             (3 * REPEATS..4 * REPEATS).contains(&(rounds() - before))
         });
@@ -239,7 +202,7 @@ fn reads_of_many_steps_take_one_round_at_every_node() {
 
 #[test]
 #[ignore = "slow"]
-fn a_replica_renders_a_page_only_within_the_callers_rights_and_life() {
+fn a_replica_reads_for_another_node_only_within_the_callers_rights_and_life() {
     let mut cluster = Cluster::stopped(4);
     let environment = [
         ("STARCITE_AUTH_MODE", "jwt"),
@@ -260,7 +223,7 @@ fn a_replica_renders_a_page_only_within_the_callers_rights_and_life() {
         let grant = json!({"principal": principal, "scopes": scopes, "ttl_seconds": 600});
         post(&backend, "/v1/auth/issue", grant).expect(200)["token"].as_str().unwrap().to_owned()
     });
-    post(&owner, "/v1/sessions", json!({"id": "s"})).expect(201);
+    let row = post(&owner, "/v1/sessions", json!({"id": "s"})).expect(201);
     post(&owner, "/v1/sessions/s/append", event(1)).expect(201);
     let life = "s/events?created_at=2020-01-01T00:00:00.000000Z";
     for (token, path, status) in [
@@ -276,6 +239,50 @@ fn a_replica_renders_a_page_only_within_the_callers_rights_and_life() {
         assert_eq!(there.expect(status), here.expect(status), "{path}");
         assert_eq!(there.header("starcite-created-at"), here.header("starcite-created-at"));
     }
+    for path in [
+        "/v1/sessions/s/tail?last=1&types=*",
+        &format!("/v1/sessions/s/tail?created_at={}", row["created_at"].as_str().unwrap()),
+        "/v1/sessions/s/runs/current/stream?since=0",
+        "/v1/stream/s?offset=-1",
+        "/v1/stream/s?offset=-1&live=sse",
+        "/openai/v1/conversations/s/items",
+        "/v1/contexts/s/tail",
+    ] {
+        let request = with(&other, Request::get(path).header("accept", "text/event-stream, */*"));
+        let [there, here] = [&router, &replica].map(|api| api.call(&request).status);
+        assert!(there == here && (401..=404).contains(&there), "{path}: {there}, {here}");
+    }
+}
+
+fn create_context(cluster: &Cluster, text: &str, messages: usize) {
+    let api = cluster.nodes[0].api();
+    api.call(&Request::new("PUT", CONTEXT).json(&json!({"token_budget": 1_000}))).expect(200);
+    let parts = json!([{"type": "text", "text": text}]);
+    let body = json!({"message": {"role": "user", "parts": parts, "token_count": 1}});
+    (0..messages).for_each(|_| drop(api.post(&format!("{CONTEXT}/messages"), &body).expect(201)));
+}
+
+fn open_context(server: &Server) -> Tail {
+    let connection = TcpStream::connect(server.address()).unwrap();
+    let mut stream = Tail::at(connection, &format!("{CONTEXT}/stream")).unwrap();
+    while !stream.text().contains("Hello") {}
+    stream
+}
+
+/// Counts the frames that a node sends for a read. The readers stay open, since closing takes one.
+fn check_one_request<T>(router: &Server, name: &str, read: impl Fn() -> T) {
+    let frames = || -> u64 {
+        let metrics = router.api().get("/metrics").text();
+        let parts = ["starcite_peer_frames_total{", r#"lane="client""#, r#"direction="out""#];
+        let series = metrics.lines().filter(|line| parts.iter().all(|part| line.contains(part)));
+        series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    };
+    let mut readers = Vec::new();
+    until(&format!("{name} takes one request"), || {
+        let before = frames();
+        readers.extend((0..REPEATS).map(|_| read()));
+        (REPEATS..2 * REPEATS).contains(&(frames() - before))
+    });
 }
 
 /// A fourth node has no replica.

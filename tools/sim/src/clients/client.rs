@@ -389,7 +389,7 @@ impl Client {
                 history.pages.push(Page { read, cursor, events });
                 ground.saw_head(self.session, last_seq.0);
             }
-            (What::Blocks { place }, Reply::Blocks { blocks, last_seq, .. }) => {
+            (What::Blocks { place }, Reply::Blocks { blocks, last_seq }) => {
                 let read = read(Some(last_seq.0));
                 match blocks::page(*place, blocks, read, &mut ground.counters) {
                     Ok(Some(page)) => history.pages.push(page),

@@ -72,7 +72,7 @@ impl Client {
                 ground.histories[self.session].wrong.push(text);
                 self.follow_again()
             }
-            TailMessage::Change(_) | TailMessage::Notice(_) | TailMessage::Row(_) => {
+            TailMessage::Change(_) | TailMessage::Notice(_) | TailMessage::Result(_) => {
                 unreachable!("it follows events")
             }
             TailMessage::Events { events, replay } => {

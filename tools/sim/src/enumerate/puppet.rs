@@ -211,7 +211,7 @@ impl Puppet {
         self.give(Input::Client(ToShard::Credit { tail, bytes: 0 }));
         self.rest();
         let asked = self.said.iter().find_map(|(_, message)| match message.body {
-            Body::ReadRequest { context } => Some(context),
+            Body::ReadRequest { context, .. } => Some(context),
             _ => None,
         });
         let context = asked.ok_or("a follower does not ask its leader")?;

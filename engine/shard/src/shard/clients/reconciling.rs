@@ -54,8 +54,7 @@ impl Shard {
         matches!(self.queries.hold, Hold::All)
             && match what {
                 Follow::Events(open) | Follow::Confirmed(open) => !is_never_archived(&open.session),
-                Follow::WithRow(session, _) => !is_never_archived(session),
-                Follow::Changes(_) | Follow::ConfirmedChanges(_) => false,
+                Follow::Delegated(_) | Follow::Changes(_) | Follow::ConfirmedChanges(_) => false,
             }
     }
 

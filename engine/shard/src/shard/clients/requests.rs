@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use model::api::{Follow, GroupRow, GroupsPage, Reply, TailOpen, Unarchived, UnarchivedRow, Watch};
+use model::api::{Follow, GroupRow, GroupsPage, Reply, Unarchived, UnarchivedRow, Watch};
 use model::archived::LivesInArchive;
-use model::cluster::MemberId;
+use model::cluster::{MemberId, PROTOCOL_7};
 use model::command::{Command, Principal};
 use model::doubling::HashRange;
 use model::ending::{Delete, Deletion};
 use model::error::{Code, Refusal};
 use model::fence::Fence;
-use model::ids::{ArchiveId, GroupId, Micros, Now, Seq, SessionId};
+use model::ids::{ArchiveId, GroupId, Micros, Now, SessionId};
 use model::intent::is_reserved;
 use model::limits::{ANSWER_SECONDS, BLOCK_CACHE_SHARE};
 use model::reconcile::{Hold, Reconcile};
@@ -258,16 +258,17 @@ impl Shard {
     }
 
     pub(crate) fn follow(&mut self, tail: TailId, what: Follow, now: Now) {
-        let start = if let Follow::WithRow(_, start) = &what { Some(**start) } else { None };
-        self.tails.begin(tail, start);
+        self.tails.begin(tail);
         if self.is_tail_held_back(&what) && self.tails.opened(tail) {
             return self.tails.refuse(tail, Code::ArchiveReadUnavailable);
         }
         let is_confirmed = matches!(what, Follow::Confirmed(_) | Follow::ConfirmedChanges(_));
         let read = match what {
             Follow::Events(open) | Follow::Confirmed(open) => Read::Tail(tail, open),
-            Follow::WithRow(session, _) => {
-                Read::Tail(tail, TailOpen { session, cursor: Seq(0), wants_payloads: false })
+            // It has come back to the client's node, which then takes the steps.
+            Follow::Delegated(_) => {
+                self.tails.opened(tail);
+                return self.tails.refuse(tail, Code::EventStoreBackpressure);
             }
             Follow::Changes(watch) | Follow::ConfirmedChanges(watch) => Read::Watch(tail, watch),
         };
@@ -494,7 +495,8 @@ impl Shard {
             let round = self.queries.next_round;
             self.queries.next_round = round.wrapping_add(1);
             self.facts.read_rounds += 1;
-            self.groups[slot].ask_round(round, now.monotonic);
+            let is_upgraded = self.all_nodes_speak(PROTOCOL_7);
+            self.groups[slot].ask_round(round, is_upgraded, now.monotonic);
             self.wake(slot);
         }
     }
@@ -604,7 +606,6 @@ impl Shard {
                 }
                 None => Some(Refusal::from(Code::SessionNotFound).into()),
             },
-            Query::Page(..) => Some(Refusal::from(Code::EventStoreBackpressure).into()),
             Query::Context(query) => self.answer_context(ticket, query),
             // Until this run has written to the log, a write of an earlier run may still reach the
             // disk.

@@ -334,10 +334,10 @@ impl Group {
     }
 
     /// Starts a heartbeat round for the reads of this turn.
-    pub(crate) fn ask_round(&mut self, context: u64, now: u64) {
+    pub(crate) fn ask_round(&mut self, context: u64, is_upgraded: bool, now: u64) {
         let reads = std::mem::take(&mut self.gathering);
         self.rounds.push_back(Round { context, at: now, index: None, reads });
-        self.node.read(context);
+        if is_upgraded { self.node.read(context) } else { self.node.read_with_round(context) }
     }
 
     /// Ends a round. Returns its reads if the round failed.

@@ -1,0 +1,167 @@
+//! One read of a session, in steps that share a [`Confirmation`]. The same steps run at the
+//! client's node, or at the replica to which that node delegates them.
+
+use std::pin::{Pin, pin};
+use std::time::Duration;
+
+use http::{Link, Problem};
+use model::api::{Reply, SessionRow, TailOpen};
+use model::error::{Code, Refusal};
+use model::fence::Fence;
+use model::ids::{Seq, SessionId};
+use model::life::Life;
+use model::limits::ANSWER_SECONDS;
+use model::request::{Query, Request};
+use node::{Confirmation, Gateway, Tail};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{AsksShards, Client, Outcome, ReadKind};
+use crate::auth::callers::{Permit, Pool};
+use crate::auth::{Caller, fenced_step};
+use crate::view::View;
+
+#[derive(Debug)]
+pub struct Reader<'a> {
+    pub gateway: &'a Gateway,
+    pub confirmation: Confirmation,
+    access: Access<'a>,
+    /// The connection that limits the wait for each step.
+    link: Option<&'a Link>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Access<'a> {
+    Caller(&'a Caller),
+    /// The client's node has checked the token, and counts the client's tails and refusals.
+    Delegated(Option<&'a Fence>),
+}
+
+impl<'a> Reader<'a> {
+    pub fn new(client: &'a Client<'_>, session: SessionId) -> Reader<'a> {
+        let reader = Reader::without_deadline(&client.shared.gateway, &client.caller, session);
+        Reader { link: Some(&client.connection.link), ..reader }
+    }
+
+    pub fn without_deadline(
+        gateway: &'a Gateway,
+        caller: &'a Caller,
+        session: SessionId,
+    ) -> Reader<'a> {
+        let confirmation = Confirmation::new(session);
+        Reader { gateway, confirmation, access: Access::Caller(caller), link: None }
+    }
+
+    /// For a client of another node.
+    pub fn delegated(
+        gateway: &'a Gateway,
+        fence: Option<&'a Fence>,
+        confirmation: Confirmation,
+    ) -> Reader<'a> {
+        Reader { gateway, confirmation, access: Access::Delegated(fence), link: None }
+    }
+
+    pub fn session(&self) -> &SessionId {
+        self.confirmation.session()
+    }
+
+    pub fn is_delegated(&self) -> bool {
+        matches!(self.access, Access::Delegated(_))
+    }
+
+    /// Takes the steps of a read. A node without a replica first offers their request to a replica.
+    ///
+    /// # Errors
+    /// The refusal of a step.
+    pub async fn read<T: Serialize + DeserializeOwned>(
+        &self,
+        kind: ReadKind,
+        request: &impl Serialize,
+        steps: Pin<&mut impl Future<Output = Result<Outcome<T>, Problem>>>,
+    ) -> Result<Outcome<T>, Problem> {
+        if let Access::Caller(caller) = self.access
+            && self.gateway.delegates(self.session())
+            // Without a place for the tail, the steps refuse the caller before they scan.
+            && let Ok(permit) = kind.scans_backlog().then(|| self.hold_tail()).transpose()
+        {
+            let request = serde_json::to_string(&(kind, request)).expect("it is plain data");
+            let mut call = Box::pin(caller.delegate(self.gateway, self.session(), request.into()));
+            if let Some(mut outcome) = self.in_time(call.as_mut()).await??.and_then(Outcome::decode)
+            {
+                if let Some(tail) = &mut outcome.tail {
+                    tail.permit = Some(Box::new(permit.map_or_else(|| self.hold_tail(), Ok)?));
+                }
+                return Ok(outcome);
+            }
+        }
+        steps.await
+    }
+
+    /// Opens a tail for a reader that passes all events through this view; `None` if the session is
+    /// closed at the cursor.
+    ///
+    /// # Errors
+    /// Why the tail cannot be opened.
+    pub async fn follow(
+        &self,
+        life: &Life,
+        cursor: Seq,
+        view: &View,
+    ) -> Result<Option<Tail>, Problem> {
+        let permit = self.hold_tail()?;
+        let session = life.session.clone();
+        // Events go to another node as JSON.
+        let wants_payloads = view.is_payload() && !self.is_delegated();
+        let open = TailOpen { session: session.clone(), cursor, wants_payloads };
+        let opened = self.in_time(pin!(self.gateway.follow_step(open, &self.confirmation))).await?;
+        let tail = match opened {
+            Ok(mut tail) => {
+                tail.permit = Some(Box::new(permit));
+                Some(tail)
+            }
+            Err(refusal) if refusal.code == Code::SessionClosed => None,
+            Err(refusal) => return Err(refusal.into()),
+        };
+        // Checked after the tail is open: if the session is deleted or moves to another tenant from
+        // now on, the shard that serves the tail ends it.
+        self.send(life.ask(Query::Session(session)), None)
+            .await
+            .into_result::<Box<SessionRow>>()?;
+        Ok(tail)
+    }
+
+    /// Takes a place in the caller's share of tails.
+    pub(crate) fn hold_tail(&self) -> Result<Option<Permit>, Refusal> {
+        let Access::Caller(caller) = self.access else { return Ok(None) };
+        caller.check_refusals(self.session())?;
+        caller.hold(Pool::Tails(self.gateway.shard_of(self.session().as_str())))
+    }
+
+    async fn in_time<T>(&self, step: Pin<&mut impl Future<Output = T>>) -> Result<T, Refusal> {
+        let Some(link) = self.link else { return Ok(step.await) };
+        let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
+        link.until(deadline, step).await.ok_or_else(|| Code::RaftTimeout.into())
+    }
+}
+
+/// A read that is part of this one uses this confirmation, and not its own.
+impl AsksShards for Reader<'_> {
+    async fn send(&self, query: Request, _: Option<&Confirmation>) -> Reply {
+        let query = match self.access {
+            Access::Caller(caller) => {
+                let step = pin!(caller.read(self.gateway, query, &self.confirmation));
+                return self.in_time(step).await.unwrap_or_else(Reply::from);
+            }
+            Access::Delegated(Some(fence)) => fenced_step(query, fence),
+            Access::Delegated(None) => Ok(query),
+        };
+        match query {
+            Ok(query) => self.gateway.read(query, &self.confirmation).await,
+            Err(refusal) => refusal.into(),
+        }
+    }
+
+    fn has_replica(&self, session: &SessionId) -> bool {
+        self.is_delegated() || self.gateway.has_replica(session.as_str())
+    }
+}
