@@ -52,6 +52,10 @@ impl FrameReader {
         FrameReader { bytes: frames, ..FrameReader::new(FileName::Snapshot(0), 0..0) }
     }
 
+    pub(crate) fn bytes_left(&self) -> u64 {
+        (self.bytes.len() - self.taken) as u64 + (self.unread.end - self.unread.start)
+    }
+
     pub(crate) fn next(&mut self, files: &mut FileSet) -> NextFrame<'_> {
         if self.in_flight.is_some() {
             return NextFrame::Pending;

@@ -24,6 +24,9 @@ pub(crate) struct Reserve {
     bytes: u64,
     /// About the most that a flush would write.
     unflushed_bytes: u64,
+    /// The records that a snapshot has yet to add to those. Their room is allocated in advance, so
+    /// that two shards cannot count on the same free space.
+    pub(crate) snapshot_bytes: u64,
     /// The size that the request in flight asks for.
     requested: Option<u64>,
     /// Whether a write may have taken from it since that response.
@@ -53,15 +56,21 @@ impl Reserve {
         self.step_bytes
     }
 
-    /// The room that the next flush lacks in it, if that flush writes so many further bytes.
-    pub(super) fn missing_for_flush(&self, further_bytes: u64) -> u64 {
-        (self.unflushed_bytes + further_bytes + self.step_bytes / 2).saturating_sub(self.bytes)
+    /// Whether it has room for the next flush, with the snapshot's records.
+    pub(super) fn covers_flush(&self) -> bool {
+        self.covers(self.unflushed_bytes + self.snapshot_bytes)
+    }
+
+    /// Whether it has room for a flush of so many bytes.
+    pub(crate) fn covers(&self, flush_bytes: u64) -> bool {
+        flush_bytes + self.step_bytes / 2 <= self.bytes
     }
 
     /// The request that brings it to the size for so many unflushed bytes, if one is due.
     pub(crate) fn adjust(&mut self, unflushed_bytes: u64, now: Now) -> Option<DiskOp> {
         self.unflushed_bytes = unflushed_bytes;
-        let bytes = (unflushed_bytes / self.step_bytes + SPARE_STEPS) * self.step_bytes;
+        let steps = (unflushed_bytes + self.snapshot_bytes) / self.step_bytes;
+        let bytes = (steps + SPARE_STEPS) * self.step_bytes;
         let is_due = match self.retry_at {
             Some(at) => self.may_be_used || at <= now.monotonic,
             None => self.may_be_used || bytes != self.bytes,

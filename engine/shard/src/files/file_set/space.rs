@@ -85,22 +85,28 @@ impl Space {
 }
 
 impl FileSet {
-    /// Whether a job may keep its new, durable files, which add `record_bytes` to the next flush.
-    /// They may have taken the reserve, and only that flush frees what they replace. `None` until
-    /// that is known.
-    pub(crate) fn can_keep(&self, file_bytes: u64, record_bytes: u64) -> Option<bool> {
-        let Space { reserve, refused_batch, .. } = &self.space;
-        if file_bytes <= reserve.room_to_rewrite() {
+    /// Whether a sweep may keep its new, durable chunk. It may have taken the reserve, and only the
+    /// next flush frees what it replaces. `None` until that is known.
+    pub(crate) fn can_keep_rewrite(&self, chunk_bytes: u64) -> Option<bool> {
+        if chunk_bytes <= self.space.reserve.room_to_rewrite() {
             return Some(true);
         }
+        self.has_room_to_flush()
+    }
+
+    /// Whether the reserve covers the next flush. `None` until that is known.
+    pub(crate) fn has_room_to_flush(&self) -> Option<bool> {
+        let Space { reserve, refused_batch, .. } = &self.space;
         if refused_batch.as_ref().is_some_and(|refused| refused.is_stuck) {
             return Some(false);
         }
-        let missing = reserve.is_measured().then(|| reserve.missing_for_flush(record_bytes))?;
+        if !reserve.is_measured() {
+            return None;
+        }
         if !reserve.is_short() {
-            return Some(self.space.has_free(missing));
+            return Some(true);
         }
         // A running flush has taken an unknown part of what it needs.
-        (!self.locks.is_held(Lock::Checkpoint)).then_some(missing == 0)
+        (!self.locks.is_held(Lock::Checkpoint)).then(|| reserve.covers_flush())
     }
 }

@@ -30,7 +30,13 @@ impl Shard {
                 self.files.space.segment_retry_at = None;
             }
             Completion::FileWritten { file, buffer } => self.files.written(file, buffer),
-            Completion::FilePublished { file } => self.files.ended(file, FileState::Durable),
+            Completion::FilePublished { file } => {
+                self.files.ended(file, FileState::Durable);
+                // Each installation waits for the reserve's size, and a new node has one per group.
+                if matches!(file, FileName::Snapshot(_)) {
+                    self.adjust_reserve(now);
+                }
+            }
             Completion::NoSpace { what: NoSpace::File(file) } => {
                 self.files.ended(file, FileState::NoSpace);
             }

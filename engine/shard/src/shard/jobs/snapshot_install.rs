@@ -336,6 +336,7 @@ impl SnapshotInstall {
             parts.active_groups.wake(parts.groups, incoming.slot);
         }
         incoming.hold.take().into_iter().for_each(|hold| parts.machine.release(hold));
+        parts.files.space.reserve.snapshot_bytes = 0;
         parts.files.locks.release(incoming.lock);
         Next::Again
     }

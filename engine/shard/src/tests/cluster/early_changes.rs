@@ -5,7 +5,7 @@ use histories::stored_text;
 use model::api::Reply;
 use model::archived::{MarkPacked, PackedMark, Point};
 use model::cluster::{NameTag, PROTOCOL_6};
-use model::command::Command;
+use model::command::{Command, Create};
 use model::ids::{ArchiveId, GroupId, Seq};
 use model::limits::CLEANUP_SECONDS;
 use raft::NodeId;
@@ -173,6 +173,14 @@ fn a_full_follower_takes_only_the_marks_of_the_lives_and_events_that_it_has() {
 /// A cluster with a follower that has its whole reserve, but no room for its snapshot.
 fn with_follower_without_snapshot_room() -> (Net, NodeId) {
     let (mut net, full) = with_full_follower();
+    restart_behind_the_log(&mut net, full);
+    net.disk(full).full_for_files = true;
+    net.pass(3_000);
+    (net, full)
+}
+
+/// The follower then has its whole reserve, and is about to be offered a snapshot.
+fn restart_behind_the_log(net: &mut Net, full: NodeId) {
     net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });
     net.kill(full);
     net.pass(12_000);
@@ -182,13 +190,10 @@ fn with_follower_without_snapshot_room() -> (Net, NodeId) {
     net.pass(12_000);
     net.disk(full).full = false;
     net.restart(full);
-    record_upgrade(&mut net);
+    record_upgrade(net);
     net.pass(3_000);
     assert!(!net.shard(full).no_space() && !net.shard(full).is_ready());
     net.holds = |_| false;
-    net.disk(full).full_for_files = true;
-    net.pass(3_000);
-    (net, full)
 }
 
 #[test]
@@ -204,16 +209,70 @@ fn a_follower_without_room_for_a_snapshot_reports_that_and_frees_room() {
     assert!(!net.shard(full).no_space());
 }
 
+/// A cluster with one session, whose metadata has so many bytes, and a follower.
+fn with_record(bytes: usize) -> (Net, NodeId) {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(2_000);
+    record_upgrade(&mut net);
+    let Command::Create(session) = create("kept") else { unreachable!() };
+    let metadata = format!(r#"{{"text":"{}"}}"#, noise(0, bytes)).into();
+    net.call(&Command::Create(Create { metadata, ..session }));
+    net.pass(500);
+    let follower = net.follower();
+    (net, follower)
+}
+
+#[test]
+fn the_room_for_a_snapshots_records_is_allocated_and_not_estimated() {
+    let (mut net, follower) = with_record(60_000);
+    net.nodes.values_mut().filter_map(|node| node.shard.as_mut()).for_each(Shard::flush_now);
+    net.pass(500);
+    restart_behind_the_log(&mut net, follower);
+    // Another shard has taken the space that was free.
+    net.give(follower, Input::FreeSpace(u64::MAX));
+    net.disk(follower).full_for_reserve = true;
+    net.pass(10_000);
+    assert_eq!(net.shard(follower).facts().snapshots_installed, 0);
+    net.give(follower, Input::FreeSpace(0));
+    net.disk(follower).full_for_reserve = false;
+    net.pass(10_000);
+    assert_eq!(net.shard(follower).facts().snapshots_installed, 1);
+    assert_eq!(net.shard(follower).files.space.reserve.snapshot_bytes, 0);
+}
+
+#[test]
+fn a_shard_flushes_to_make_room_for_a_snapshot() {
+    let mut net = Net::new(2, 1 << 20);
+    net.pass(2_000);
+    record_upgrade(&mut net);
+    let follower = net.follower();
+    restart_behind_the_log(&mut net, follower);
+    net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });
+    let home = |name: &str| net.shard(follower).home(name);
+    let other = (0..99).map(|n| format!("s{n}")).find(|it| home(it) != home("brief")).unwrap();
+    net.call(&create(&other));
+    net.append(&other, &noise(0, 5_000));
+    net.pass(500);
+    assert!(5_000 < net.shard(follower).machine.hot_bytes.held);
+    net.holds = |_| false;
+    let disk = net.disk(follower);
+    (disk.full_for_reserve, disk.reserved) = (true, 9_000);
+    net.pass(10_000);
+    assert_eq!(net.shard(follower).facts().snapshots_installed, 1);
+}
+
 #[test]
 fn a_snapshot_that_has_taken_the_reserve_gives_it_back() {
-    let (mut net, full) = with_follower_without_snapshot_room();
-    let disk = net.disk(full);
-    (disk.full_for_files, disk.full_for_reserve, disk.reserved) = (false, true, 0);
-    net.pass(10_000);
-    assert_eq!(net.shard(full).facts().snapshots_installed, 0);
-    net.disk(full).full_for_reserve = false;
-    net.pass(10_000);
-    assert_eq!(net.shard(full).facts().snapshots_installed, 1);
+    for (mut net, full) in [with_record(0), with_full_follower()] {
+        restart_behind_the_log(&mut net, full);
+        let disk = net.disk(full);
+        (disk.full_for_reserve, disk.reserved) = (true, 0);
+        net.pass(10_000);
+        assert_eq!(net.shard(full).facts().snapshots_installed, 0);
+        net.disk(full).full_for_reserve = false;
+        net.pass(10_000);
+        assert_eq!(net.shard(full).facts().snapshots_installed, 1);
+    }
 }
 
 #[test]

@@ -181,7 +181,7 @@ impl Sweep {
             Step::Writing if can_wait && space.no_space_to_write() => Some(false),
             Step::Writing if state != FileState::Durable => None,
             Step::Writing if can_wait => space.reserve.is_measured().then_some(true),
-            Step::Writing => parts.files.can_keep(self.writer.block_bytes(), 0),
+            Step::Writing => parts.files.can_keep_rewrite(self.writer.block_bytes()),
             Step::Failed | Step::Placing => Some(true),
         };
         if self.step == Step::Failed || state == FileState::NoSpace || has_room == Some(false) {

@@ -342,17 +342,24 @@ impl Incoming {
         {
             return Ok(Next::again_if(chunk.finish(files)));
         }
-        if files.state(file) != FileState::Durable {
+        if files.state(file) == FileState::Open {
+            files.space.reserve.snapshot_bytes = files.writer(file).position();
             files.writer(file).finish();
+        }
+        if files.state(file) != FileState::Durable {
             return Ok(Next::Idle);
         }
-        let record_bytes = files.writer(file).position();
-        let event_bytes = self.chunk.as_ref().map_or(0, |chunk| chunk.block_bytes());
-        match files.can_keep(record_bytes + event_bytes, record_bytes) {
-            Some(true) => self.stage = Stage::Install,
-            Some(false) => return Err(End::NoRoom),
-            None => {}
+        // Many small snapshots can drain the reserve, so none is exempt.
+        let Some(has_room) = files.has_room_to_flush() else { return Ok(Next::Idle) };
+        if !has_room {
+            // It may fit once the earlier snapshots are flushed, which also removes their files.
+            let reserve = &files.space.reserve;
+            if files.has_changes && reserve.covers(reserve.snapshot_bytes) {
+                files.request_checkpoint();
+            }
+            return Err(End::NoRoom);
         }
+        self.stage = Stage::Install;
         Ok(Next::Idle)
     }
 }

@@ -100,6 +100,8 @@ impl Incoming {
             Err(Unread::Pending) => Next::Idle,
             Err(Unread::Damaged(_)) => return Ok(self.pause(parts, Pause::Damage)),
         };
+        parts.files.space.reserve.snapshot_bytes =
+            self.replacement.frames.as_ref().map_or(0, FrameReader::bytes_left);
         let changed = self.replacement.changed;
         let fills_cache = RECORDS_PER_PAUSE_MIN <= changed
             && parts.options.cache_bytes() / 3 < changed * parts.machine.record_bytes();
