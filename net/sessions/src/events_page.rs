@@ -1,6 +1,9 @@
 //! A page of a session's events as a client asks for it: behind a cursor, before a place, or at the
 //! end.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use http::Problem;
 pub use model::api::Place;
 use model::api::{BlocksPage, Event, EventsBefore, EventsPage};
@@ -21,6 +24,8 @@ use crate::view::{End, Scan, View, Wanted};
 const FIRST_BLOCKS: u32 = 2;
 /// Pages that are read at most, to find where a tail begins.
 const PAGES_BEFORE_TAIL: usize = 10;
+/// How long a delegated tail waits for its backlog, which may be in a slow archive.
+const DELEGATED_SCAN: Duration = Duration::from_secs(1);
 
 /// What a client asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -173,7 +178,13 @@ pub(crate) async fn backlog(
     let source = Source { events, last, ..Source::new(reader, life, view, PAGE_LIMIT_MAX) };
     let bytes = usize::try_from(TAIL_WINDOW_BYTES).expect("the window is small");
     let wanted = Wanted { events: PAGE_LIMIT_MAX as usize, bytes };
-    match source.page(Place::After(cursor), wanted).await {
+    let scan = pin!(source.page(Place::After(cursor), wanted));
+    let page = match reader.is_delegated() {
+        true => rt::timeout(DELEGATED_SCAN, scan).await,
+        false => Some(scan.await),
+    };
+    let Some(page) = page else { return Ok(none) };
+    match page {
         Ok(Page { events, last_seq, next_cursor, .. }) => {
             Ok(Backlog { events, cursor: next_cursor.unwrap_or(last_seq).max(cursor) })
         }

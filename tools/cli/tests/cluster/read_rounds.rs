@@ -5,8 +5,10 @@ use std::net::TcpStream;
 
 use model::limits::RECORD_BYTES_MAX;
 use serde_json::{Value, json};
+use services::{MemoryStore, Rules};
 
 use crate::harness::answers::openai;
+use crate::harness::archive::{CRAMPED, fill, s3};
 use crate::harness::cluster::Cluster;
 use crate::harness::http::{Connection, Request};
 use crate::harness::phoenix::Phoenix;
@@ -172,6 +174,34 @@ fn a_node_without_a_replica_replays_a_long_answer() {
     let mut stream = open("since=0");
     write(&run);
     chunks.iter().chain(&chunks).for_each(|chunk| assert_eq!(&stream.event().1, chunk));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_opens_another_nodes_tail_while_the_archive_hangs() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    let bucket = store.bucket("chats");
+    let environment = [&s3(&bucket)[..], &CRAMPED, &[("STARCITE_SHARDS", "1")]].concat();
+    let mut cluster = Cluster::stopped(4);
+    cluster.nodes.iter_mut().for_each(|node| node.add_environment(&environment));
+    let cluster = cluster.started();
+    cluster.await_protocol();
+    let api = cluster.nodes[0].api();
+    let id = api.session("chat");
+    fill(&api, &id, 1, 900);
+    let of_replicas = |name| [0, 1, 2].map(|node| cluster.sum(node, name));
+    until("all replicas evict", || {
+        !of_replicas("starcite_archive_evicted_bytes_total").contains(&0)
+    });
+
+    store.hold_targets("/events/");
+    let declined = of_replicas("starcite_queue_refusals_total");
+    let path = format!("/v1/sessions/{id}/tail?types=content");
+    let mut tail = Stream::open(&cluster.nodes[3], &path, &[]);
+    assert_eq!(of_replicas("starcite_queue_refusals_total"), declined);
+    until("a replica reads the archive", || 0 < store.held());
+    store.release();
+    (1..=900).for_each(|seq| assert_eq!(tail.event().0, seq));
 }
 
 #[test]
