@@ -159,7 +159,8 @@ pub(crate) fn joined(kind: Kind, messages: &[Cow<'_, [u8]>]) -> Vec<u8> {
     if kind != Kind::Json {
         return messages.concat();
     }
-    let mut list = vec![b'['];
+    let mut list = Vec::with_capacity(2 + messages.iter().map(|it| it.len() + 1).sum::<usize>());
+    list.push(b'[');
     for message in messages {
         if 1 < list.len() {
             list.push(b',');

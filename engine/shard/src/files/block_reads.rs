@@ -21,6 +21,10 @@ use crate::files::read_ahead::{ReadAhead, Region};
 use crate::state::forks::Source;
 use crate::state::session::Extent;
 
+/// The JSON of the small blocks that a turn checks, unless it also works on a large one. Each block
+/// counts as [`BLOCK_BYTES`] more, for its decompressor's tables.
+const SMALL_BYTES_PER_TURN: usize = 32 * 1024;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Tail(TailId),
@@ -70,6 +74,8 @@ pub(crate) struct Reads {
     archive_waiting: VecDeque<PendingRead>,
     /// Reads of tails and pages whose blocks have arrived. They still count as in flight.
     checking: VecDeque<(PendingRead, BlockCheck)>,
+    /// The same for blocks that need one step. A list with `last_event` reads many at once.
+    small: VecDeque<(PendingRead, Block)>,
     /// Operations for the disk, submitted at the end of the turn.
     pub(crate) ops: Vec<DiskOp>,
     pub(crate) kept: KeptBlocks,
@@ -133,7 +139,7 @@ impl Reads {
     }
 
     fn start(&mut self) {
-        while self.in_flight.len() + self.checking.len() < READS_IN_FLIGHT_MAX
+        while self.in_flight.len() + self.checking.len() + self.small.len() < READS_IN_FLIGHT_MAX
             && let Some(pending) = self.waiting.pop_front()
         {
             let block = BLOCK_BYTES as u64;
@@ -171,7 +177,8 @@ impl Reads {
         let in_flight = self.in_flight.values().chain(self.archive_in_flight.values());
         let waiting = self.waiting.iter().chain(&self.archive_waiting).chain(self.ahead.waiting());
         let checking = self.checking.iter().map(|(read, _)| read);
-        in_flight.chain(waiting).chain(checking).map(|read| read.life.session())
+        let small = self.small.iter().map(|(read, _)| read);
+        in_flight.chain(waiting).chain(checking).chain(small).map(|read| read.life.session())
     }
 
     /// A number for a request to the disk or the archive. None is used twice, so a late response
@@ -198,7 +205,7 @@ impl Reads {
     }
 
     /// Completes a read from disk. Returns the pending read, and the events after its cursor.
-    /// `None` if [`Reads::continue_check`] will return them.
+    /// `None` if [`Reads::continue_checks`] will return them.
     pub(crate) fn done(
         &mut self,
         shard: u32,
@@ -211,9 +218,12 @@ impl Reads {
             pending.unchecked(shard, (buffer.as_slice(), start))
         });
         if matches!(pending.purpose, Purpose::Tail(_) | Purpose::Page(_))
-            && let Some(check) = block.as_ref().ok().and_then(BlockCheck::of)
+            && let Ok(block @ Block::Packed { .. }) = block
         {
-            self.checking.push_back((pending, check));
+            match BlockCheck::of(&block) {
+                Some(check) => self.checking.push_back((pending, check)),
+                None => self.small.push_back((pending, block)),
+            }
             return None;
         }
         self.start();
@@ -222,15 +232,28 @@ impl Reads {
     }
 
     pub(crate) fn is_checking(&self) -> bool {
-        !self.checking.is_empty()
+        !(self.checking.is_empty() && self.small.is_empty())
+    }
+
+    /// Does one turn's checks. Returns the reads that are complete.
+    pub(crate) fn continue_checks(&mut self) -> Vec<(PendingRead, Result<Block, Damage>)> {
+        let mut room = if self.checking.is_empty() { SMALL_BYTES_PER_TURN } else { 1 };
+        let mut done = Vec::from_iter(self.continue_check());
+        while 0 < room
+            && let Some((pending, block)) = self.small.pop_front()
+        {
+            room = room.saturating_sub(BLOCK_BYTES + block.json_bytes());
+            done.push((pending, block.checked(&mut self.decompressor)));
+        }
+        self.start();
+        done
     }
 
     /// Does one step of the oldest check. Returns its read after the last step.
-    pub(crate) fn continue_check(&mut self) -> Option<(PendingRead, Result<Block, Damage>)> {
+    fn continue_check(&mut self) -> Option<(PendingRead, Result<Block, Damage>)> {
         let (_, check) = self.checking.front_mut()?;
         let events = check.step(&mut self.decompressor).transpose()?;
         let (pending, _) = self.checking.pop_front()?;
-        self.start();
         Some((pending, events))
     }
 

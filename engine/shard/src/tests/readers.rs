@@ -194,6 +194,33 @@ fn long_pages_and_replays_get_one_slice_in_a_turn() {
 }
 
 #[test]
+fn small_blocks_that_arrive_together_are_checked_in_several_turns() {
+    let mut world = World::new(2, 1 << 30);
+    let names = Vec::from_iter((0..20).map(|n| format!("s{n}")));
+    for name in &names {
+        world.create(name);
+        world.append(append(name, None, &"word ".repeat(100))).unwrap();
+    }
+    let mut world = world.restart_from_checkpoint();
+    for name in &names {
+        world.answer(Query::Session(id(name)));
+    }
+    for name in &names {
+        world.ask(Query::EventsBefore(EventsBefore { session: id(name), before: None, limit: 1 }));
+    }
+    let checked = [(); 8].map(|()| {
+        let before = world.shard.facts().chunk_reads;
+        for done in world.disk.take_done() {
+            world.shard.step(Input::Disk(done), world.now);
+        }
+        world.run_some(1);
+        world.shard.facts().chunk_reads - before
+    });
+    assert_eq!(checked.iter().sum::<u64>(), 20);
+    assert!(checked.iter().all(|count| *count <= 8), "{checked:?}");
+}
+
+#[test]
 fn pages_and_tails_cross_from_disk_to_memory() {
     // Half of the bound is the mark at which events move to a chunk.
     let mut world = filled(60, 1_000, 60_000);

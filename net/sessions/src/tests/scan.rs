@@ -111,10 +111,17 @@ fn rows_are_not_joined_across_a_member_whose_sample_has_an_escape() {
 }
 
 #[test]
-fn a_scan_pauses_within_a_block_only_if_it_builds_many_events() {
-    let bursts = [("delta", 0, 2_000, 0, 2, vec![" a", " b"]), ("message", 0, 30, 0, 2, vec!["c"])];
-    let blocks = Packing::repack([&Block::Plain(events(&bursts))]);
-    for (query, expected) in [("types=message", 0..1), ("join=text", 0..1), ("types=*", 15..30)] {
+fn a_scan_pauses_within_a_block_in_proportion_to_its_work() {
+    let (plain, obfuscated) = (2, 1);
+    for (query, changing, expected) in [
+        ("types=message", plain, 0..1),
+        ("types=delta&join=text", plain, 0..1),
+        ("types=delta&join=text", obfuscated, 1..4),
+        ("types=*", plain, 15..30),
+    ] {
+        let tokens = ("delta", 0, 2_000, 0, changing, vec![" a", " b"]);
+        let bursts = [tokens, ("message", 0, 30, 0, plain, vec!["c"])];
+        let blocks = Packing::repack([&Block::Plain(events(&bursts))]);
         let params = params::decode(query).unwrap();
         let view = View::read(|name| params.get(name)).ok().unwrap();
         let pauses = std::cell::Cell::new(0_u32);

@@ -27,11 +27,12 @@ const SLICE_WORK: usize = 200_000;
 const BLOCK_WORK: usize = 15_000;
 /// To find a step of a pack, or to judge an event by its type.
 const STEP_WORK: usize = 400;
-/// To pass a row, or to copy its text.
+/// To pass a stored value of a row, or to copy it.
 const ROW_WORK: usize = 40;
 const BUILD_WORK: usize = 1_500;
 const OUTLINE_WORK: usize = 2_500;
-const PARSE_WORK: usize = 6_000;
+/// To parse a member of an event, and to compare it with its neighbour's.
+const MEMBER_WORK: usize = 1_000;
 
 /// The size of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,7 +167,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
             if matches!(lane, Lane::Joined { .. }) {
                 lanes.resize_with(number, || Lane::Judged);
                 lanes.push(lane);
-                self.work += 2 * PARSE_WORK;
+                self.work += form.holes().len().max(1) * parse_work(form.sample());
             }
             true
         };
@@ -175,12 +176,12 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         let mut pieces = Vec::with_capacity(pack.events().min(64));
         let mut steps = open.pieces(first, seqs);
         while let Some(piece) = steps.next().transpose()? {
-            let rows = if let Piece::Rows(rows) = &piece { rows.count_left() } else { 0 };
-            self.pace(STEP_WORK + rows * ROW_WORK).await;
+            let work = if let Piece::Rows(rows) = &piece { pass_work(rows) } else { 0 };
+            self.pace(STEP_WORK + work).await;
             let mut stretch = None;
             // The next step has to pass these rows, and joining them costs little more.
-            if PART_ROWS < rows
-                && let Piece::Rows(rows) = &piece
+            if let Piece::Rows(rows) = &piece
+                && PART_ROWS < rows.count_left()
                 && let Some((joined, passed)) = self.join(lanes.get(rows.lane()), rows)?
             {
                 steps.resume(passed);
@@ -233,7 +234,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
     async fn add_event(&mut self, event: Event) {
         let bytes = event.json.len();
         let work = match self.selection.view {
-            View { join: Some(_), .. } => PARSE_WORK + 2 * bytes,
+            View { join: Some(_), .. } => parse_work(&event.json),
             view if view.needs_outlines() => OUTLINE_WORK,
             _ => STEP_WORK,
         };
@@ -249,7 +250,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         if rows.count_left() <= PART_ROWS {
             return self.add_part(lane, rows).await;
         }
-        self.pace(rows.count_left() * ROW_WORK).await;
+        self.pace(pass_work(&rows)).await;
         let mut parts = Vec::new();
         while PART_ROWS < rows.count_left() {
             parts.push(rows.limited(PART_ROWS as u64));
@@ -281,7 +282,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
 
     /// Returns whether the stretch fits into the page and into one joined event.
     async fn add_stretch(&mut self, stretch: Stretch) -> bool {
-        self.pace(PARSE_WORK).await;
+        self.pace(parse_work(&stretch.last.json)).await;
         let farthest = self.end.of(stretch.first, stretch.last.seq);
         let bytes = self.bytes + stretch.texts.len() + stretch.last.json.len();
         if PAGE_BYTES_MAX < bytes || !self.selection.push_stretch(stretch, self.end) {
@@ -318,6 +319,16 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         self.is_spent |= PAGE_BYTES_MAX < self.bytes && self.reached.is_some();
         !self.is_spent
     }
+}
+
+/// A provider's chunk costs several times as much as a message of its length.
+fn parse_work(json: &[u8]) -> usize {
+    memchr::memchr_iter(b':', json).count() * MEMBER_WORK + 2 * json.len()
+}
+
+fn pass_work(rows: &Rows<'_>) -> usize {
+    let stored = (0..u16::BITS as usize).filter(|hole| rows.stores(*hole)).count();
+    rows.count_left() * stored.max(1) * ROW_WORK
 }
 
 fn event(rows: &Rows<'_>, stamps: &mut Stamps) -> Event {

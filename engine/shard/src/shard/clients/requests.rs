@@ -110,7 +110,7 @@ impl Shard {
         let Queries { pages, block_pages, .. } = &mut self.queries;
         self.turn.replies.extend(pages.resume(&self.machine, &mut self.reads));
         block_pages.expand(&self.machine, &mut self.reads, &mut self.turn.replies);
-        if let Some((read, events)) = self.reads.continue_check() {
+        for (read, events) in self.reads.continue_checks() {
             self.chunk_block_read(read, events);
         }
     }
