@@ -69,7 +69,11 @@ impl Shard {
         if self.files.space.refused_batch.is_some() {
             return;
         }
-        let unflushed_bytes = self.unflushed_bytes();
+        let mut unflushed_bytes = self.unflushed_bytes();
+        if 0 < self.files.space.reserve.snapshot_bytes {
+            // A running flush would otherwise spend the snapshot's room.
+            unflushed_bytes += self.machine.residency.changes.flushing_record_bytes();
+        }
         if self.files.space.reserve.is_short() {
             self.turn.ops.extend(self.wal.shrink());
         }

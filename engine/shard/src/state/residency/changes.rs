@@ -22,7 +22,7 @@ const RECORDS_AHEAD: usize = 64;
 /// Room for the frames of most records.
 const FRAMES_BYTES: usize = 512;
 /// About the most that a record and its keys add to a table, beside the session's counted bytes.
-const RECORD_OVERHEAD_BYTES: u64 = 640;
+pub(crate) const RECORD_OVERHEAD_BYTES: u64 = 640;
 
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
@@ -80,6 +80,14 @@ impl Changes {
     /// The number of records for the next flush.
     pub(crate) fn dirty(&self) -> usize {
         self.dirty.len()
+    }
+
+    /// About the most that the running flush writes for records.
+    pub(crate) fn flushing_record_bytes(&self) -> u64 {
+        match self.flushing.len() as u64 {
+            0 => 0,
+            records => self.flushing_bytes + records * RECORD_OVERHEAD_BYTES,
+        }
     }
 
     /// Notes that a dirty session has grown.

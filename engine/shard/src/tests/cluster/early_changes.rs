@@ -224,7 +224,10 @@ fn with_record(bytes: usize) -> (Net, NodeId) {
 
 #[test]
 fn the_room_for_a_snapshots_records_is_allocated_and_not_estimated() {
-    let (mut net, follower) = with_record(60_000);
+    // These records fit the idle reserve, but not with their keys in the tables.
+    let (mut net, follower) = with_record(8_000);
+    (0..30).for_each(|n| drop(net.call(&create(&format!("s{n}")))));
+    net.pass(500);
     net.nodes.values_mut().filter_map(|node| node.shard.as_mut()).for_each(Shard::flush_now);
     net.pass(500);
     restart_behind_the_log(&mut net, follower);

@@ -22,6 +22,7 @@ use crate::files::checkpoint::{GroupMark, Head, put_end, put_head};
 use crate::files::file_writer::FileState;
 use crate::files::frame_reader::{FrameReader, NextFrame};
 use crate::state::encoding::{Frame, put_deletion, put_session, take_frame};
+use crate::state::residency::changes::RECORD_OVERHEAD_BYTES;
 use crate::state::session::{Extent, Session};
 use crate::tables::Unread;
 use crate::wal::LogFloor;
@@ -48,7 +49,7 @@ pub(super) struct Fetch {
     pub(super) received: VecDeque<Run>,
     /// The frames of the snapshot file, their number, and the chunks that they refer to.
     pub(super) body: Spill,
-    count: u64,
+    pub(super) count: u64,
     chunks: BTreeSet<u64>,
     scratch: Vec<u8>,
 }
@@ -343,7 +344,8 @@ impl Incoming {
             return Ok(Next::again_if(chunk.finish(files)));
         }
         if files.state(file) == FileState::Open {
-            files.space.reserve.snapshot_bytes = files.writer(file).position();
+            files.space.reserve.snapshot_bytes =
+                files.writer(file).position() + self.fetch.count * RECORD_OVERHEAD_BYTES;
             files.writer(file).finish();
         }
         if files.state(file) != FileState::Durable {

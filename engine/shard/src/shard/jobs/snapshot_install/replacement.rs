@@ -24,6 +24,7 @@ use crate::state::encoding::{Frame, take_frame};
 use crate::state::ending::Doubts;
 use crate::state::ending::deletions::Key;
 use crate::state::machine::Machine;
+use crate::state::residency::changes::RECORD_OVERHEAD_BYTES;
 use crate::state::residency::loading::Reach;
 use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
@@ -50,6 +51,7 @@ pub(super) struct Replacement {
     pub(super) frames: Option<FrameReader>,
     /// The frame whose records are being loaded.
     next: Option<Frame>,
+    installed_frames: u64,
     retry_at: u64,
     /// Records that have changed since the last pause.
     changed: u64,
@@ -100,8 +102,10 @@ impl Incoming {
             Err(Unread::Pending) => Next::Idle,
             Err(Unread::Damaged(_)) => return Ok(self.pause(parts, Pause::Damage)),
         };
+        let Replacement { frames, installed_frames, .. } = &self.replacement;
+        let overhead = self.fetch.count.saturating_sub(*installed_frames) * RECORD_OVERHEAD_BYTES;
         parts.files.space.reserve.snapshot_bytes =
-            self.replacement.frames.as_ref().map_or(0, FrameReader::bytes_left);
+            frames.as_ref().map_or(0, |frames| frames.bytes_left() + overhead);
         let changed = self.replacement.changed;
         let fills_cache = RECORDS_PER_PAUSE_MIN <= changed
             && parts.options.cache_bytes() / 3 < changed * parts.machine.record_bytes();
@@ -168,6 +172,7 @@ impl Incoming {
             }
             if let Some(frame) = self.next_frame(parts, now)? {
                 room = room.saturating_sub(self.install_frame(parts, frame));
+                self.replacement.installed_frames += 1;
             } else if !self.remove_stale(parts)? {
                 return Ok(true);
             }
