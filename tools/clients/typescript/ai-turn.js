@@ -198,6 +198,9 @@ export function checkShown(removed, body) {
  * @returns {Promise<Started>}
  */
 async function startTurn(chat, body, answer, last) {
+  const added = await addQuestion(chat, body, answer, last)
+  if (added) return added
+  await chat.transcript.catchUp()
   let plan = await planTurn(chat, body, answer, last)
   const isDeferred = plan.isRegeneration && body.canDefer === true
   // A run does not lock out a redaction, so a stored question is written again only if no event has
@@ -211,6 +214,7 @@ async function startTurn(chat, body, answer, last) {
         if (error?.code !== "expected_seq_conflict" || round === ROUNDS_MAX) throw error
       }
       expectedSeq = (await chat.session.get()).last_seq
+      await chat.transcript.catchUp()
       plan = await planTurn(chat, body, answer, last)
     }
   }
@@ -218,10 +222,28 @@ async function startTurn(chat, body, answer, last) {
   return { run: chat.run, history: plan.history, answerId: answer.id, stored }
 }
 
+/**
+ * Stores a new question at once, if it copies nothing and no event precedes the run unread.
+ * @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last
+ * @returns {Promise<Started | undefined>}
+ */
+async function addQuestion(chat, body, answer, last) {
+  const [{ run, transcript }, question] = [chat, questionOf(body)]
+  const isNew = question && transcript.entries.every(({ message }) => message.id !== question.id)
+  if (!isNew || transcript.cursor + 1 !== run.seq) return undefined
+  const { puts, history } = await planTurn(chat, body, answer, last)
+  if (puts[0].message !== question) return undefined
+  // The read fails if the id was reused. The model must not get the deleted chat's history.
+  const requests = /** @type {const} */ ([storeStart(chat, puts), transcript.catchUp()])
+  // A retry must not read into the transcript while this read does.
+  await Promise.allSettled(requests)
+  const [stored] = await Promise.all(requests)
+  return { run, history, answerId: answer.id, stored }
+}
+
 /** @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last */
 async function planTurn(chat, body, answer, last) {
   const { transcript } = chat
-  await transcript.catchUp()
   const replaced = await findReplaced(transcript, body, last)
   const { entries } = transcript
   const [question, newest] = [questionOf(body), entries.at(-1)]

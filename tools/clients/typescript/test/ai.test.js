@@ -128,6 +128,44 @@ test("an error of the app's function fails the run, and keeps the question", asy
   assert.deepEqual(textsOf((await post({ id: "throws", messages: [question("b")] })).messages), ["a", "b"])
 })
 
+/** Asks a second question. `before` delays each of the route's requests. */
+async function askAgain(id, before) {
+  await post({ id, messages: [question("a")] })
+  const client = new Starcite(server.url, {
+    fetch: (url, init) => before(new URL(url)).then(() => fetch(url, init)),
+  })
+  const body = JSON.stringify({ id, messages: [question("b")] })
+  let [prompt, answering] = []
+  const generate = ({ messages }) => {
+    prompt = textsOf(messages)
+    return createUIMessageStream({ execute() {} })
+  }
+  const request = new Request("http://localhost/api/chat", { method: "POST", body })
+  const { status } = await respond(client, request, generate, { waitUntil: it => (answering = it) })
+  await answering
+  return { status, prompt }
+}
+
+test("a new question is stored without waiting for a second read", async () => {
+  let onAppend
+  const appending = new Promise(resolve => (onAppend = resolve))
+  const { status, prompt } = await askAgain("at-once", async ({ pathname, searchParams }) => {
+    if (pathname.endsWith("/append")) onAppend()
+    if (pathname.endsWith("/events") && searchParams.has("cursor")) await appending
+  })
+  assert.deepEqual([status, prompt[0], prompt.at(-1)], [202, "a", "b"])
+})
+
+test("the model gets no history of a deleted chat whose successor is equally long", async () => {
+  const id = "equally-long"
+  const outcome = await askAgain(id, async ({ pathname }) => {
+    if (!pathname.endsWith("/runs")) return
+    await starcite.session(id).delete()
+    await post({ id, messages: [question("c")] })
+  })
+  assert.deepEqual(outcome, { status: 409, prompt: undefined })
+})
+
 test("invalid requests are rejected with their cause, and change no message", async () => {
   const id = "invalid"
   await post({ id, messages: [question("a")] })
