@@ -223,7 +223,7 @@ async function startTurn(chat, body, answer, last) {
 }
 
 /**
- * Stores a new question at once, if it copies nothing and no event precedes the run unread.
+ * Stores a new question at once, if it copies nothing and the route has read up to its run.
  * @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last
  * @returns {Promise<Started | undefined>}
  */
