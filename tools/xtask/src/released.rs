@@ -6,8 +6,8 @@ use std::process::Command;
 
 use crate::cargo::{self, succeeds};
 
-/// The commit of 0.4.0, whose nodes serve together with today's.
-pub(crate) const COMMIT: &str = "c172804d";
+/// The commit of 0.5.0, whose nodes serve together with today's.
+pub(crate) const COMMIT: &str = "73c59fae";
 /// The changes to the release's test profile.
 const OVERRIDES: [&str; 2] = [
     // Optimizing these takes longer than it saves in a few drills.

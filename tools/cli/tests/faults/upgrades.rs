@@ -82,15 +82,9 @@ fn an_older_cluster_is_upgraded_node_by_node() {
         stage.kill("all died after the doubling", &[0, 1, 2]);
         (0..NODES).for_each(|node| stage.fleet.spawn(node));
     });
-    stage.phase_and_ready(format!("{} cannot go back", NAMES[0]), |stage| {
-        stage.fleet.kill(0);
-        std::fs::remove_dir_all(stage.fleet.nodes[0].data()).expect("its data can be removed");
-        stage.fleet.install(0, Some(&old));
-        stage.fleet.spawn(0);
-        until("it is refused", || stage.fleet.nodes[1].log().contains("cannot serve together"));
-        stage.fleet.kill(0);
-        stage.fleet.install(0, None);
-        stage.fleet.spawn(0);
+    // Both releases have the same peer protocol, so a node can return after the last upgrade too.
+    stage.phase_and_ready(format!("{name} goes back from an upgraded cluster"), |stage| {
+        replace(stage, CRAMPED, Some(&old), is_readable);
     });
     chats.finish();
     stage.finish();

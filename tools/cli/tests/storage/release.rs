@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use model::cluster::{PROTOCOL_6, PROTOCOL_7};
+use model::cluster::PROTOCOL_7;
 use serde_json::{Value, json};
 
 use crate::harness::TIMEOUT;
 use crate::harness::cluster::Cluster;
+use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
 use crate::harness::operator::{metric, run, says};
 use crate::harness::server::{Server, free_port};
@@ -170,6 +171,41 @@ fn a_data_directory_of_the_fifth_release_is_complete_and_usable() {
     is_complete_and_usable("0.4.0", 36);
 }
 
+#[test]
+fn a_data_directory_of_the_sixth_release_is_complete_and_usable() {
+    is_complete_and_usable("0.5.0", 36);
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn a_single_node_returns_to_the_last_release() {
+    let mut server = unpacked("0.5.0");
+    server.add_environment(&[AT_ONCE]);
+    let current = server.binary.clone();
+    let mut appended = Vec::new();
+    for binary in [current.clone(), services::released_binary(), current] {
+        server.binary = binary;
+        server.run();
+        check(&server, &appended);
+        assert_eq!(check_features(&server), 36);
+
+        // The next binary finds one event in a chunk, and one only in the log.
+        let api = server.api();
+        for is_flushed in [true, false] {
+            let payload = json!({"n": appended.len()});
+            let event = json!({"type": "content", "payload": payload});
+            for session in 1..=SESSIONS {
+                api.append(&format!("old-{session}"), &event).expect(201);
+            }
+            appended.push(payload);
+            if is_flushed {
+                api.flush();
+            }
+        }
+        server.kill();
+    }
+}
+
 fn unpacked_cluster(version: &str) -> Cluster {
     let directory = unpack(&format!("{version}-cluster"));
     let node = |name: &str| {
@@ -208,6 +244,11 @@ fn a_stopped_cluster_of_the_fifth_release_is_complete_and_usable() {
 }
 
 #[test]
+fn a_stopped_cluster_of_the_sixth_release_is_complete_and_usable() {
+    cluster_is_complete_and_usable("0.5.0");
+}
+
+#[test]
 #[ignore = "needs the last release"]
 fn a_node_serves_with_the_last_release_before_its_upgrade_is_recorded() {
     let mut cluster = unpacked_cluster("0.2.0");
@@ -223,14 +264,14 @@ fn a_node_serves_with_the_last_release_before_its_upgrade_is_recorded() {
         for node in &cluster.nodes[..2] {
             until("it has repacked", || metric(&node.api(), "starcite_chunks_to_repack") == 0.0);
             assert_eq!(check_features(node), 16);
-            assert!(!has_recorded(node, PROTOCOL_6));
+            assert!(!has_recorded(node, PROTOCOL_7));
         }
         cluster.kill(0);
         cluster.nodes[0].binary = next_binary;
         cluster.restart(0);
     }
     cluster.restart(2);
-    until("all have the record", || cluster.nodes.iter().all(|it| has_recorded(it, PROTOCOL_6)));
+    until("all have the record", || cluster.nodes.iter().all(|it| has_recorded(it, PROTOCOL_7)));
     cluster.append(&sessions, 3);
     cluster.check(&sessions, 3);
 }

@@ -43,6 +43,7 @@ of_releases! {
     third "0.2.0"
     fourth "0.3.0"
     fifth "0.4.0"
+    sixth "0.5.0"
 }
 
 #[test]
@@ -50,6 +51,7 @@ of_releases! {
 fn a_packed_archive_is_read_continued_and_erased() {
     it_is_read_continued_and_erased("0.3.0-packed", "packed");
     it_is_read_continued_and_erased("0.4.0-packed", "packed");
+    it_is_read_continued_and_erased("0.5.0-packed", "packed");
 }
 
 #[test]
@@ -57,6 +59,7 @@ fn a_packed_archive_is_read_continued_and_erased() {
 fn the_events_of_a_packed_archive_are_redacted() {
     its_events_are_redacted("0.3.0-packed", "packed");
     its_events_are_redacted("0.4.0-packed", "packed");
+    its_events_are_redacted("0.5.0-packed", "packed");
 }
 
 /// The sessions that are not deleted. Forks and closed sessions came with 0.2.0.

@@ -133,7 +133,7 @@ fn they_return_from_the_first_line_of_an_export() {
 
 #[test]
 #[ignore = "needs the last release"]
-fn an_import_into_the_last_release_suspends_and_names_the_revocations() {
+fn an_import_into_the_last_release_keeps_suspensions_and_revocations() {
     let mut lost = Server::start_with(&OWN_TOKENS);
     let tokens = prepare(&lost);
     lost.kill();
@@ -144,6 +144,6 @@ fn an_import_into_the_last_release_suspends_and_names_the_revocations() {
     old.add_environment(&OWN_TOKENS);
     old.run();
     let (status, text) = run(&old, &["import", file.to_str().unwrap()]);
-    assert!(status == 0 && text.contains("accepts the revoked tokens of service:leaked"), "{text}");
-    assert_eq!(statuses(&old, &tokens), [200, 403, 200]);
+    assert!(status == 0 && text.contains(REMINDER), "{text}");
+    assert_eq!(statuses(&old, &tokens), [401, 403, 200]);
 }

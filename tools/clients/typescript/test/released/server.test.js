@@ -1,4 +1,4 @@
-// This client with the server of version 0.4.0, whose program is in DRILL_OLD_BINARY.
+// This client with the server of the last release, whose program is in DRILL_OLD_BINARY.
 import assert from "node:assert/strict"
 import { after, describe, test } from "node:test"
 import { Starcite } from "../../starcite.js"
@@ -9,30 +9,61 @@ assert(process.env.DRILL_OLD_BINARY, "Name the released server's program in DRIL
 const released = await serve({ after }, { binary: process.env.DRILL_OLD_BINARY })
 await released.ready()
 
-describe("a server of 0.4.0", { concurrency: true, timeout: 120_000 }, () => {
-  test("gets batches by default", async () => {
-    const { fetch, count } = recorder()
-    await answerUntil(await new Starcite(released.url, { fetch }).create(), () => count("probe") === 2)
-    assert.equal(count("upload") + count("whole"), 0)
-  })
+/** A server of 0.4.0 ignores an upload's `producer_seq`, so it responds as if the request had none. */
+function fetchAsOlderServer(url, init) {
+  const target = new URL(url)
+  target.searchParams.delete("producer_seq")
+  return fetch(target.href, init)
+}
 
-  test("gets a producer for each upload with `streamUploads`", async () => {
+describe("a server of the last release", { timeout: 120_000 }, () => {
+  test("gets uploads by default", async () => {
     const { fetch, count } = recorder()
-    const chat = await new Starcite(released.url, { fetch, streamUploads: true, silenceMs: 3000 }).create()
-    await answerUntil(chat, () => 3 <= count("upload"), { isOneMessage: false })
-    assert.equal(count("batch") + count("probe"), 0)
-  })
-
-  test("can take over a URL where uploads have worked", async context => {
-    const current = await serve(context)
-    await current.ready()
-    let target = current
-    const sent = recorder((url, init) => fetch(url.replace(current.url, target.url), init))
-    const starcite = new Starcite(current.url, { fetch: sent.fetch })
-    await answerUntil(await starcite.create(), () => sent.count("upload"))
-    target = released
-    const chat = await starcite.create()
-    await chat.run(async run => (await run.append("token", { text: "a" }), run.pipe(ReadableStream.from(["b", "c"]))))
-    assert.deepEqual(texts((await chat.events({ types: ["token"], join: "text" })).events), ["abc"])
+    await answerUntil(await new Starcite(released.url, { fetch }).create(), () => count("upload"))
+    assert(0 < count("probe"))
   })
 })
+
+describe(
+  "a server that ignores an upload's `producer_seq`",
+  { concurrency: true, timeout: 120_000 },
+  () => {
+    test("gets batches by default", async () => {
+      const { fetch, count } = recorder(fetchAsOlderServer)
+      await answerUntil(
+        await new Starcite(released.url, { fetch }).create(),
+        () => count("probe") === 2,
+      )
+      assert.equal(count("upload") + count("whole"), 0)
+    })
+
+    test("gets a producer for each upload with `streamUploads`", async () => {
+      const { fetch, count } = recorder(fetchAsOlderServer)
+      const chat = await new Starcite(released.url, {
+        fetch,
+        streamUploads: true,
+        silenceMs: 3000,
+      }).create()
+      await answerUntil(chat, () => 3 <= count("upload"), { isOneMessage: false })
+      assert.equal(count("batch") + count("probe"), 0)
+    })
+
+    test("can take over a URL where uploads have worked", async () => {
+      let send = fetch
+      const sent = recorder((url, init) => send(url, init))
+      const starcite = new Starcite(released.url, { fetch: sent.fetch })
+      await answerUntil(await starcite.create(), () => sent.count("upload"))
+      send = fetchAsOlderServer
+      const chat = await starcite.create()
+      await chat.run(
+        async run => (
+          await run.append("token", { text: "a" }),
+          run.pipe(ReadableStream.from(["b", "c"]))
+        ),
+      )
+      assert.deepEqual(texts((await chat.events({ types: ["token"], join: "text" })).events), [
+        "abc",
+      ])
+    })
+  },
+)
