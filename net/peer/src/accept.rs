@@ -26,7 +26,6 @@ use super::keys::Seal;
 use super::links::Core;
 use super::meters::Direction;
 use super::stream::Stream;
-use super::wire;
 use crate::bootstrap::replacement;
 use crate::bootstrap::rules::BootstrapState;
 use crate::wire::{requests, turn};
@@ -111,7 +110,7 @@ async fn receive(core: &Core, socket: TcpStream, pending: PendingHandshake) {
     };
     drop(pending);
     if lane == Lane::Founding {
-        let answered = answer_state(core, &stream, &mut incoming, session, remote.version).await;
+        let answered = answer_state(core, &stream, &mut incoming, session).await;
         return answered.unwrap_or_else(|broken| log_end(&broken));
     }
     let home = core.home_of(&remote);
@@ -251,7 +250,6 @@ async fn answer_state(
     stream: &Stream,
     incoming: &mut Incoming<'_>,
     mut session: PeerSession,
-    protocol: u16,
 ) -> Result<(), Broken> {
     let seconds = Duration::from_secs(PEER_HANDSHAKE_SECONDS);
     let asked = rt::timeout(seconds, incoming.expect(Some(Lane::Founding), Kind::State)).await;
@@ -260,7 +258,7 @@ async fn answer_state(
     let said = session.receiving.open(label, &body);
     let state = if said == Some(&replacement::REQUEST) {
         let (requester, process) = (session.other.name.tag(), session.other.started_at);
-        replacement::encode(core.gateway.stopper().status().consent(requester, process), protocol)
+        replacement::encode(core.gateway.stopper().status().consent(requester, process))
     } else {
         let said = said.and_then(BootstrapState::decode);
         said.ok_or(Broken::Protocol("it says nothing of its cluster"))?;
@@ -353,7 +351,7 @@ impl Listening<'_> {
         }
         match label.kind {
             Kind::Beat => Ok(()),
-            Kind::Batch | Kind::Turn => self.hand_on(label.kind, content),
+            Kind::Turn => self.hand_on(content),
             Kind::Hello
             | Kind::Challenge
             | Kind::Introduction
@@ -377,15 +375,13 @@ impl Listening<'_> {
         Ok(place.as_ref().expect("just entered"))
     }
 
-    fn hand_on(&self, kind: Kind, content: &[u8]) -> Result<(), Broken> {
+    fn hand_on(&self, content: &[u8]) -> Result<(), Broken> {
         let (from, to) = (self.remote.identity.member, self.core.common.local.own.member);
         let gateway = &self.core.gateway;
         let heard = if self.lane.is_of_clients() {
             requests::decode(content, |message| gateway.receive_client(from, message))
-        } else if kind == Kind::Turn {
-            turn::decode(content, from, to, |message| gateway.receive(from, message))
         } else {
-            wire::decode(content, from, to, |message| gateway.receive(from, message))
+            turn::decode(content, from, to, |message| gateway.receive(from, message))
         };
         heard.map_err(Broken::Protocol)
     }

@@ -66,7 +66,7 @@ impl Lane {
     }
 }
 
-/// The meaning of a body.
+/// The meaning of a body. Releases before 0.5.0 used the number 7.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Sent first, by the dialing side.
@@ -81,8 +81,6 @@ pub(crate) enum Kind {
     Refusal = 5,
     /// A heartbeat with an empty body, so that a broken connection is noticed.
     Beat = 6,
-    /// Messages from a node of 0.4.0, until it has seen the record of its upgrade.
-    Batch = 7,
     /// A node's state during bootstrap.
     State = 8,
     /// Messages, with a cheaper seal than other frames. Those of shards are compact.
@@ -98,7 +96,6 @@ impl Kind {
             Kind::Welcome,
             Kind::Refusal,
             Kind::Beat,
-            Kind::Batch,
             Kind::State,
             Kind::Turn,
         ];

@@ -17,15 +17,16 @@
 
 use std::fmt;
 
-use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS};
+use model::cluster::{MemberId, NodeName, PEER_PROTOCOLS, PROTOCOL_7};
 use model::config::NUM_GROUPS;
 use shard::Take;
 
 use super::frame::Lane;
 use super::keys::{Key, Nonce, PROOF_BYTES, Seal, Side};
 
-/// The versions of the peer protocol that this program supports, the first and the last.
-pub(crate) const VERSIONS: (u16, u16) = PEER_PROTOCOLS;
+/// The first and the last version of the peer protocol that a handshake accepts. A cluster that has
+/// not recorded its upgrade still uses older forms on such a connection.
+pub(crate) const VERSIONS: (u16, u16) = (PROTOCOL_7, PEER_PROTOCOLS.1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {

@@ -37,8 +37,6 @@ pub enum Consent {
     Damaged,
     /// The node is still reading its files.
     Verifying,
-    /// The consent of 0.4.0, which reads nothing.
-    Unverified,
 }
 
 /// The nodes that wait for this node's consent. Each of their processes needs a verification that

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::Instant;
 
-use model::cluster::{NodeName, PROTOCOL_7};
+use model::cluster::NodeName;
 use model::config::CLUSTER_NODES;
 use model::intent::Intent;
 use shard::cluster::replacement::{Consent, Decision, Rounds};
@@ -51,9 +51,6 @@ fn obstacles(names: &[NodeName], responses: &[Result<Consent, String>]) -> Strin
         Ok(Consent::NotReady) => Some(format!("{name} is not ready or full")),
         Ok(Consent::Damaged) => Some(format!("{name} has damaged files or archive losses")),
         Ok(Consent::Verifying) => Some(format!("{name} is verifying its files")),
-        Ok(Consent::Unverified) => {
-            Some(format!("{name} cannot verify its files before an upgrade"))
-        }
         Err(why) => Some(format!("{name} is unavailable ({why})")),
     });
     let texts: Vec<String> = texts.collect();
@@ -92,24 +89,19 @@ fn request(common: &Common, name: &NodeName, address: SocketAddr) -> Result<Cons
     wire.receive_sealed(&mut session, decode)
 }
 
-/// `protocol` is that of the connection. The cluster cannot record its upgrade while the last
-/// upgraded node waits for consent.
-pub(crate) fn encode(consent: Consent, protocol: u16) -> Vec<u8> {
-    let is_current = PROTOCOL_7 <= protocol;
+pub(crate) fn encode(consent: Consent) -> Vec<u8> {
     match consent {
-        Consent::Given { needed } if is_current => [[4, 6], needed.to_le_bytes()].concat(),
-        Consent::Given { needed } => [[4, 0], needed.to_le_bytes()].concat(),
-        Consent::Verifying if is_current => vec![4, 5],
         Consent::HoldsNoData => vec![4, 1],
         Consent::HearsRequester => vec![4, 2],
-        Consent::NotReady | Consent::Verifying | Consent::Unverified => vec![4, 3],
+        Consent::NotReady => vec![4, 3],
         Consent::Damaged => vec![4, 4],
+        Consent::Verifying => vec![4, 5],
+        Consent::Given { needed } => [[4, 6], needed.to_le_bytes()].concat(),
     }
 }
 
 pub(crate) fn decode(body: &[u8]) -> Option<Consent> {
     match *body {
-        [4, 0, _, _] => Some(Consent::Unverified),
         [4, 1] => Some(Consent::HoldsNoData),
         [4, 2] => Some(Consent::HearsRequester),
         [4, 3] => Some(Consent::NotReady),

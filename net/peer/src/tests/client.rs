@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::api::{Event, EventsPage, List, Reply, TailEnd, TailMessage, TailOpen, Visibility};
-use model::cluster::PROTOCOL_6;
+use model::cluster::{PROTOCOL_6, PROTOCOL_7};
 use model::doubling::RangeSet;
 use model::error::{Code, Refusal};
 use model::exchange::{TailId, Ticket};
@@ -26,7 +26,7 @@ use crate::wire::requests::{self, asked, closed, credited, delivered, opened, re
 /// No step takes this long; a test that waits for one fails.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-const BATCH: Label = Label { lane: Lane::Client, kind: Kind::Batch };
+const BATCH: Label = Label { lane: Lane::Client, kind: Kind::Turn };
 const BEAT: Label = Label { lane: Lane::Client, kind: Kind::Beat };
 
 fn session() -> SessionId {
@@ -256,13 +256,21 @@ fn a_client_learns_that_the_node_that_serves_it_is_lost() {
 }
 
 #[test]
+fn only_the_last_release_is_accepted_before_an_upgrade_is_recorded() {
+    let node = Node::start();
+    for lane in [Lane::Log, Lane::Bulk, Lane::Client, Lane::Founding] {
+        let last_release = LocalNode { versions: (PROTOCOL_6, PROTOCOL_7), ..node.local() };
+        assert!(node.connect(last_release, lane).is_ok(), "{lane:?}");
+
+        let older = LocalNode { versions: (5, PROTOCOL_6), ..node.local() };
+        let refused = node.connect(older, lane).err();
+        assert_eq!(refused, Some(Failure::Refused(handshake::Refusal::Version)), "{lane:?}");
+    }
+}
+
+#[test]
 fn nodes_that_ask_for_tokens_speak_for_no_clients_of_those_that_do_not() {
     let node = Node::start();
-    let first = LocalNode { versions: (PROTOCOL_6, PROTOCOL_6), ..node.local() };
-    assert!(node.connect(first, Lane::Client).is_ok(), "the release before is served");
-    let older = LocalNode { versions: (4, 5), ..node.local() };
-    let refused = node.connect(older, Lane::Client).err();
-    assert_eq!(refused, Some(Failure::Refused(handshake::Refusal::Version)));
     let refused = node.connect(node.local(), Lane::ProvenClient).err();
     assert_eq!(refused, Some(Failure::Refused(handshake::Refusal::AuthMode)));
     assert!(node.connect(node.local(), Lane::Log).is_ok(), "the log goes on between them");

@@ -6,7 +6,7 @@ use crate::frame::{Decoder, FrameError, HEAD_BYTES, Kind, Label, Lane, put, spli
 use crate::keys::{Key, SEAL_BYTES, Side};
 
 const MAX: usize = 100_000;
-const LOG: Label = Label { lane: Lane::Log, kind: Kind::Batch };
+const LOG: Label = Label { lane: Lane::Log, kind: Kind::Turn };
 
 fn frame(label: Label, body: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
@@ -23,7 +23,7 @@ fn samples() -> Vec<(Label, Vec<u8>)> {
         (label(Lane::Founding, Kind::Hello), b"hello".to_vec()),
         (label(Lane::Log, Kind::Beat), Vec::new()),
         (LOG, vec![0x5a; 300]),
-        (label(Lane::Bulk, Kind::Batch), (0..=255).collect()),
+        (label(Lane::Bulk, Kind::State), (0..=255).collect()),
     ]
 }
 

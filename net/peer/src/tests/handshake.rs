@@ -75,7 +75,7 @@ fn both_learn_who_the_other_is() {
     let (mut dialing, mut accepting) = (ends.dialing.unwrap(), ends.accepting.unwrap());
     assert_eq!((dialing.other, accepting.other), (identity("b"), identity("a")));
     // Only the other side can verify what one side seals.
-    let label = Label { lane: Lane::Log, kind: Kind::Batch };
+    let label = Label { lane: Lane::Log, kind: Kind::Turn };
     let there = [&b"there"[..], &dialing.sending.mark(label, b"there")].concat();
     let back = [&b"back"[..], &accepting.sending.mark(label, b"back")].concat();
     assert_eq!(dialing.receiving.open(label, &there), None, "not its own");

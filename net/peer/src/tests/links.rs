@@ -261,8 +261,8 @@ impl Wire {
 
     pub(super) fn say(&mut self, session: &mut PeerSession, messages: &[PeerMessage]) {
         let mut archive = Vec::new();
-        wire::encode(messages, &mut archive);
-        self.send_sealed(session, Label { lane: Lane::Log, kind: Kind::Batch }, &archive);
+        wire::turn::encode(messages, &mut archive);
+        self.send_sealed(session, Label { lane: Lane::Log, kind: Kind::Turn }, &archive);
     }
 
     /// The next frame; `None` if the connection is closed.
@@ -410,7 +410,7 @@ fn who_does_not_belong_here_is_refused() {
 #[test]
 fn a_node_that_breaks_the_protocol_is_disconnected() {
     let node = Node::start();
-    let batch = Label { lane: Lane::Log, kind: Kind::Batch };
+    let batch = Label { lane: Lane::Log, kind: Kind::Turn };
     let connect = || node.connect(node.local(), Lane::Log).unwrap();
     let pulse = PeerMessage::Pulse(Pulse {
         shard: ShardId(0),
@@ -422,7 +422,7 @@ fn a_node_that_breaks_the_protocol_is_disconnected() {
         vitals: None,
     });
     let mut archive = Vec::new();
-    wire::encode(&[pulse], &mut archive);
+    wire::turn::encode(&[pulse], &mut archive);
     // Without a seal, with the seal of another frame, and the same frame twice.
     let (mut wire, _) = connect();
     wire.send(batch.lane, batch.kind, &archive);

@@ -1,20 +1,22 @@
 //! The responses to a node that wants to replace its files.
 
-use model::cluster::{PROTOCOL_6, PROTOCOL_7};
 use shard::cluster::replacement::Consent;
 
 use crate::bootstrap::replacement::{decode, encode};
 
+/// Nodes of neighbouring versions depend on it.
 #[test]
-fn a_consent_in_the_form_of_protocol_6_is_unverified() {
-    let given = Consent::Given { needed: 2 };
-    for (sent, protocol, bytes, received) in [
-        (given, PROTOCOL_7, &[4, 6, 2, 0][..], given),
-        (given, PROTOCOL_6, &[4, 0, 2, 0], Consent::Unverified),
-        (Consent::Verifying, PROTOCOL_7, &[4, 5], Consent::Verifying),
-        (Consent::Verifying, PROTOCOL_6, &[4, 3], Consent::NotReady),
+fn consents_keep_their_layout() {
+    for (consent, bytes) in [
+        (Consent::HoldsNoData, &[4, 1][..]),
+        (Consent::HearsRequester, &[4, 2]),
+        (Consent::NotReady, &[4, 3]),
+        (Consent::Damaged, &[4, 4]),
+        (Consent::Verifying, &[4, 5]),
+        (Consent::Given { needed: 2 }, &[4, 6, 2, 0]),
     ] {
-        assert_eq!(encode(sent, protocol), bytes);
-        assert_eq!(decode(bytes), Some(received));
+        assert_eq!(encode(consent), bytes);
+        assert_eq!(decode(bytes), Some(consent));
     }
+    assert_eq!(decode(&[4, 0, 2, 0]), None, "a node of 0.4.0 consented without reading its files");
 }

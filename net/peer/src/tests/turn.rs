@@ -65,7 +65,7 @@ fn the_seal_does_not_change() {
     let mut seal = Key::new(&Secret::new(*b"sixteen letters.")).seal(Side::Dialing, &[b"talk"]);
     let mut mark = |kind| hex(&seal.mark(Label { lane: Lane::Log, kind }, b"content"));
     expect!["a5809a077dfa09dabb7b8d830e5e5946"].assert_eq(&mark(Kind::Turn));
-    expect!["5ebb1cad7cf19a0b3852238b5381a544"].assert_eq(&mark(Kind::Batch));
+    expect!["d6944bb0c0b2d86ba22a2d9c4ba31bc8"].assert_eq(&mark(Kind::State));
     expect!["24d6f1286bf1472ff500702c4dad88c4"].assert_eq(&mark(Kind::Turn));
 }
 

@@ -1,7 +1,6 @@
 //! A node that cannot open its files replaces them without an operator, once the others consent.
 
 use histories::verdict::Kind;
-use model::cluster::PROTOCOL_7;
 use raft::{Index, NodeId};
 use shard::cluster::replacement::{Consent, Decision, PAUSE_MICROS, Responder, Rounds};
 use shard::effect::Input;
@@ -67,10 +66,7 @@ impl World {
         if let Some(number) = requests.verification(now) {
             (0..self.nodes[node].shards).for_each(|it| self.input(node, it, Input::Verify(number)));
         }
-        Some(match consent {
-            Consent::Given { .. } if !self.has_recorded(PROTOCOL_7) => Consent::Unverified,
-            _ => consent,
-        })
+        Some(consent)
     }
 
     /// Checks that a majority of each group has the committed entries that a member may have had.

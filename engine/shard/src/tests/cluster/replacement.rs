@@ -26,7 +26,7 @@ fn a_replacement_needs_a_majority_of_any_group() {
         for count in 0..=nodes as usize {
             let mut responses = vec![consent; count];
             responses.extend([Consent::HoldsNoData, Consent::NotReady, Consent::Damaged]);
-            responses.extend([Consent::Verifying, Consent::Unverified]);
+            responses.push(Consent::Verifying);
             assert_eq!(suffices(&responses), needed <= count, "{count} of {nodes}");
             responses.push(Consent::HearsRequester);
             assert!(!suffices(&responses));

@@ -7,14 +7,13 @@ use crate::frame::{Decoder, FrameError, HEAD_BYTES, Kind, Label, Lane, put, spli
 const LARGE: usize = 150_000;
 
 const LANES: [Lane; 4] = [Lane::Log, Lane::Bulk, Lane::Client, Lane::Founding];
-const KINDS: [Kind; 9] = [
+const KINDS: [Kind; 8] = [
     Kind::Hello,
     Kind::Challenge,
     Kind::Introduction,
     Kind::Welcome,
     Kind::Refusal,
     Kind::Beat,
-    Kind::Batch,
     Kind::State,
     Kind::Turn,
 ];

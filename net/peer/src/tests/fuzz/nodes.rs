@@ -12,6 +12,7 @@ use super::super::{client_wire, wire};
 use super::messages::{of_clients, of_shards};
 use super::{Dice, cases};
 use crate::frame::{Kind, Label, Lane};
+use crate::wire::turn;
 
 /// Whether a node must survive a message whatever its contents. Entries that no leader has made may
 /// contradict committed ones: a node that receives such entries ends its process.
@@ -70,7 +71,9 @@ impl Story {
             messages.retain(is_harmless);
             messages.iter_mut().for_each(|message| self.place(message, dice));
             if !messages.is_empty() {
-                return wire::encoded(&messages);
+                let mut items = Vec::new();
+                turn::encode(&messages, &mut items);
+                return items;
             }
         }
     }
@@ -103,7 +106,7 @@ fn a_node_outlives_what_another_says() {
         let mut story = Story { term: 1 };
         for round in 0..30 {
             let lane = [Lane::Log, Lane::Bulk, Lane::Client][round % 3];
-            let batch = Label { lane, kind: Kind::Batch };
+            let batch = Label { lane, kind: Kind::Turn };
             let (mut wire, mut session) = node.connect(node.local(), lane).expect("it lives");
             for _ in 0..40 {
                 let archive = story.batch(lane, dice);

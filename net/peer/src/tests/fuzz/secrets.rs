@@ -10,7 +10,7 @@ use crate::frame::{Kind, Label, Lane};
 use crate::handshake::{Acceptor, Refusal};
 use crate::keys::{SEAL_BYTES, Side};
 
-const LABEL: Label = Label { lane: Lane::Bulk, kind: Kind::Batch };
+const LABEL: Label = Label { lane: Lane::Bulk, kind: Kind::State };
 
 #[test]
 fn a_handshake_that_was_touched_comes_to_nothing() {
@@ -113,7 +113,7 @@ fn sealed_frames_are_taken_up_to_the_first_that_was_touched() {
         let mut sending = key.seal(Side::Dialing, &[b"conversation"]);
         let mut frames: Vec<(Label, Vec<u8>)> = Vec::new();
         for number in 0..8 {
-            let label = Label { kind: *dice.pick(&[Kind::Batch, Kind::Beat, Kind::Turn]), ..LABEL };
+            let label = Label { kind: *dice.pick(&[Kind::State, Kind::Beat, Kind::Turn]), ..LABEL };
             let content = [number; 20];
             frames.push((label, [&content[..], &sending.mark(label, &content)].concat()));
         }
