@@ -6,7 +6,6 @@ mod event;
 
 use std::cmp::{Ordering, Reverse};
 
-use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::archived::PackedProgress;
@@ -96,7 +95,7 @@ impl ListOrder {
 }
 
 /// One page of sessions.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct List {
     /// The last id of the page before, in a list by id; this page starts after it.
     pub cursor: Option<Box<str>>,
@@ -118,7 +117,6 @@ pub struct List {
     pub order: ListOrder,
     /// Whether the page may have [damaged](SessionRow::is_damaged) rows, where it is refused
     /// otherwise. Other nodes never get this: they heal.
-    #[rkyv(with = Skip)]
     pub passes_damage: bool,
 }
 
@@ -161,7 +159,7 @@ pub struct Unarchived {
 }
 
 /// Some sessions that are not completely archived, and the totals.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UnarchivedPage {
     /// Some of the sessions. Successive pages go through all of them.
     pub rows: Vec<UnarchivedRow>,
@@ -172,7 +170,7 @@ pub struct UnarchivedPage {
 }
 
 /// A session that is not completely archived.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnarchivedRow {
     /// The present row of the session. That of an expired session ends with its last archived
     /// event, since no request can read the others.
@@ -199,7 +197,7 @@ pub struct UnarchivedRow {
     pub record: Option<Box<[u8]>>,
     /// `None` until the session has a mark of the layout `packed` in this archive.
     pub progress: Option<PackedProgress>,
-    /// The redacted events. Unlike `row.redacted`, it also travels between nodes.
+    /// The redacted events. Between nodes, `row.redacted` is restored from it.
     pub redacted: Ranges,
 }
 
@@ -416,7 +414,7 @@ pub struct Appended {
 }
 
 /// A session as clients see it.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionRow {
     pub id: SessionId,
     pub title: Option<Box<str>>,
@@ -451,13 +449,10 @@ pub struct SessionRow {
     pub forked_from: Option<Box<ForkOrigin>>,
     /// What it has as a stream, if it was made as one.
     pub stream: Option<Box<StreamSettings>>,
-    /// Its redacted events. The archive leaves them out, since protocol 4 has this layout. Replies
-    /// carry them beside the row, but a [`SessionChange`] from another node lacks them.
-    #[rkyv(with = Skip)]
+    /// Its redacted events. A [`SessionChange`] from another node lacks them.
     pub redacted: Ranges,
     /// Whether the row only stands for a session whose record cannot be read. It has the id, and
     /// what decides its place in the list.
-    #[rkyv(with = Skip)]
     pub is_damaged: bool,
 }
 
@@ -616,7 +611,7 @@ impl Watch {
 }
 
 /// A change that watches report.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionChange {
     /// The session was created.
     Created(SessionRow),

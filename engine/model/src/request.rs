@@ -6,7 +6,6 @@
 mod attempt;
 pub mod call;
 
-use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::api::{BlocksPage, EventsBefore, EventsPage, GroupsPage, List, SentAppend, Unarchived};
@@ -26,7 +25,7 @@ pub use attempt::{Attempt, AttemptState, LeaderTerm};
 pub(crate) const FIXED_BYTES: usize = 256;
 
 /// A client's request to a shard.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     /// The sessions that the client reaches; `None` for all. The shard that holds the session
     /// checks it, and refuses with `ForbiddenTenant` or `ForbiddenSession`.
@@ -37,21 +36,18 @@ pub struct Request {
     pub is_retry: bool,
     /// The life that the request is for; `None` for whichever session has the id. If the id belongs
     /// to another life, the shard refuses a query with `ResumeInvalidated`, and a command with
-    /// `SessionNotFound`. The archive leaves it out, since protocol 4 has this layout.
-    #[rkyv(with = Skip)]
+    /// `SessionNotFound`.
     pub created_at: Option<Micros>,
-    /// Set for a forwarded command that the leader may propose only in one term. It travels beside
-    /// the archive, from protocol 7 on.
-    #[rkyv(with = Skip)]
+    /// Set for a forwarded command that the leader may propose only in one term.
+    /// Another node needs protocol 7.
     pub attempt: Option<Box<Attempt>>,
     /// Whether the receiving process answered the previous step of the same read. The query then
-    /// needs no heartbeat round. It travels beside the archive, from protocol 7 on.
-    #[rkyv(with = Skip)]
+    /// needs no heartbeat round. Another node needs protocol 7.
     pub is_confirmed: bool,
 }
 
 /// A command or a query.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
     /// Changes sessions. It is proposed to the session's group.
     Do(Command),
@@ -60,7 +56,7 @@ pub enum What {
 }
 
 /// A request that changes nothing. [`call`] has the replies, except those that only routing needs.
-#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Query {
     /// A session's row.
     Session(SessionId),

@@ -1,14 +1,13 @@
-//! The format of replies from shards, as an archive that is read in place. Rows are archived as
-//! `model` lays them out, everything else as defined here. The order of variants and fields is the
-//! layout; golden bytes in the tests detect accidental changes.
+//! The format of replies from shards, as an archive that is read in place. Sessions' rows are
+//! archived as in `rows`. The order of variants and fields is the layout; golden bytes in the tests
+//! detect accidental changes.
 
 use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use model::api::{
-    Appended, ArchivedAppended, ArchivedGroupRow, ArchivedSessionChange, ArchivedSessionRow, Event,
-    Gap, GroupRow, ReadResult, Reply, SessionChange, SessionRow, TailEnd, TailMessage,
-    UnarchivedPage,
+    Appended, ArchivedAppended, ArchivedGroupRow, Event, Gap, GroupRow, ReadResult, Reply,
+    SessionRow, TailEnd, TailMessage,
 };
 use model::cluster::{MemberId, PROTOCOL_7};
 use model::command::owned;
@@ -17,7 +16,6 @@ use model::doubling::{HashRange, RangeSet};
 use model::ending::Deletion;
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Seq, SessionId};
-use model::json::may_be_object;
 use model::limits::{
     BATCH_EVENTS_MAX, BLOCKS_PER_REPLY, GROUP_MEMBERS_MAX, GROUPS_MAX, GROUPS_PAGE_MAX,
     LIST_LIMIT_MAX, PAGE_LIMIT_MAX,
@@ -31,6 +29,7 @@ use rkyv::with::{InlineAsBox, Map};
 use rkyv::{Archive, Archived, Serialize};
 
 use super::blocks::{WireBlock, block};
+use super::rows::{self, ArchivedWireRow, WireChange, WireRecordPage, WireRow};
 
 /// The size of a session's row in protocol 3.
 const RETIRED_ROW_BYTES: usize = 82;
@@ -54,10 +53,9 @@ pub(crate) enum WireReply<'a> {
     Groups(#[rkyv(with = InlineAsBox)] &'a [GroupRow]),
     AppendedBatch(#[rkyv(with = InlineAsBox)] &'a [Appended]),
     Context(#[rkyv(with = InlineAsBox)] &'a ContextReply),
-    Row(#[rkyv(with = InlineAsBox)] &'a SessionRow),
+    Row(Box<WireRow<'a>>),
     Rows {
-        #[rkyv(with = InlineAsBox)]
-        rows: &'a [SessionRow],
+        rows: Box<[WireRow<'a>]>,
         more: bool,
         groups: Box<[HashRange]>,
     },
@@ -74,15 +72,14 @@ pub(crate) enum WireReply<'a> {
         last_seq: Seq,
     },
     /// Protocol 5: the reply to a query for a session's record.
-    Record(#[rkyv(with = InlineAsBox)] &'a UnarchivedPage),
+    Record(Box<WireRecordPage<'a>>),
     /// Protocol 5.
     Redactions(#[rkyv(with = InlineAsBox)] &'a Receipt),
     /// Protocol 5: a row with redacted events.
-    RedactedRow(#[rkyv(with = InlineAsBox)] &'a SessionRow, #[rkyv(with = InlineAsBox)] &'a Ranges),
+    RedactedRow(Box<WireRow<'a>>, #[rkyv(with = InlineAsBox)] &'a Ranges),
     /// Protocol 5: rows of which some have redacted events, with the ranges of each row.
     RedactedRows {
-        #[rkyv(with = InlineAsBox)]
-        rows: &'a [SessionRow],
+        rows: Box<[WireRow<'a>]>,
         more: bool,
         groups: Box<[HashRange]>,
         #[rkyv(with = Map<InlineAsBox>)]
@@ -90,8 +87,7 @@ pub(crate) enum WireReply<'a> {
     },
     /// Protocol 7: the same with the bitmaps of a [`RangeSet`].
     Listed {
-        #[rkyv(with = InlineAsBox)]
-        rows: &'a [SessionRow],
+        rows: Box<[WireRow<'a>]>,
         more: bool,
         #[rkyv(with = InlineAsBox)]
         bitmaps: &'a [Vec<u64>],
@@ -120,7 +116,7 @@ pub(crate) enum WireTail<'a> {
     RetiredChange,
     Gap(#[rkyv(with = InlineAsBox)] &'a Gap),
     Notice(#[rkyv(with = InlineAsBox)] &'a Notice),
-    ChangedRow(#[rkyv(with = InlineAsBox)] &'a SessionChange),
+    ChangedRow(Box<WireChange<'a>>),
     /// Protocol 7.
     Result(Box<WireResult<'a>>),
 }
@@ -129,7 +125,7 @@ pub(crate) enum WireTail<'a> {
 pub(crate) struct WireResult<'a> {
     #[rkyv(with = InlineAsBox)]
     summary: &'a str,
-    row: Option<WireRow<'a>>,
+    row: Option<WireResultRow<'a>>,
     seqs: Vec<Seq>,
     #[rkyv(with = Map<InlineAsBox>)]
     events: Vec<&'a [u8]>,
@@ -139,10 +135,11 @@ pub(crate) struct WireResult<'a> {
 }
 
 #[derive(Debug, Archive, Serialize)]
-struct WireRow<'a>(
-    #[rkyv(with = InlineAsBox)] &'a SessionRow,
-    #[rkyv(with = InlineAsBox)] &'a Ranges,
-);
+struct WireResultRow<'a> {
+    row: Box<WireRow<'a>>,
+    #[rkyv(with = InlineAsBox)]
+    redacted: &'a Ranges,
+}
 
 /// Events with consecutive seqs, beginning with `first`, which is 0 if there are none.
 #[derive(Debug, Archive, Serialize)]
@@ -166,26 +163,35 @@ impl<'a> WireReply<'a> {
     pub(crate) fn new(reply: &'a Reply, protocol: u16) -> WireReply<'a> {
         let has_ranges = |row: &SessionRow| !row.redacted.is_empty();
         match reply {
-            Reply::Session(row) if has_ranges(row) => WireReply::RedactedRow(row, &row.redacted),
+            Reply::Session(row) if has_ranges(row) => {
+                WireReply::RedactedRow(boxed_row(row), &row.redacted)
+            }
             Reply::Sessions { rows, more, groups } if PROTOCOL_7 <= protocol => {
                 let redacted = rows.iter().map(|row| &row.redacted).collect();
-                WireReply::Listed { rows, more: *more, bitmaps: groups.bitmaps(), redacted }
+                WireReply::Listed {
+                    rows: wire_rows(rows),
+                    more: *more,
+                    bitmaps: groups.bitmaps(),
+                    redacted,
+                }
             }
             Reply::Sessions { rows, more, groups } if rows.iter().any(has_ranges) => {
                 let redacted = rows.iter().map(|row| &row.redacted).collect();
                 WireReply::RedactedRows {
-                    rows,
+                    rows: wire_rows(rows),
                     more: *more,
                     groups: groups.iter().collect(),
                     redacted,
                 }
             }
             Reply::Redactions(receipt) => WireReply::Redactions(receipt),
-            Reply::Session(row) => WireReply::Row(row),
+            Reply::Session(row) => WireReply::Row(boxed_row(row)),
             Reply::Appended(appended) => WireReply::Appended(*appended),
-            Reply::Sessions { rows, more, groups } => {
-                WireReply::Rows { rows, more: *more, groups: groups.iter().collect() }
-            }
+            Reply::Sessions { rows, more, groups } => WireReply::Rows {
+                rows: wire_rows(rows),
+                more: *more,
+                groups: groups.iter().collect(),
+            },
             Reply::Events { events, last_seq } => {
                 WireReply::Events { events: events[..].into(), last_seq: *last_seq }
             }
@@ -208,10 +214,18 @@ impl<'a> WireReply<'a> {
                 Some(at) => WireReply::StreamOfLife(*reply, at),
                 None => WireReply::Stream(*reply),
             },
-            Reply::Unarchived(page) => WireReply::Record(page),
+            Reply::Unarchived(page) => WireReply::Record(Box::new(WireRecordPage::from(&**page))),
             Reply::Inventory(_) => unreachable!("validation refuses its query"),
         }
     }
+}
+
+fn boxed_row(row: &SessionRow) -> Box<WireRow<'_>> {
+    Box::new(row.into())
+}
+
+fn wire_rows(rows: &[SessionRow]) -> Box<[WireRow<'_>]> {
+    rows.iter().map(WireRow::from).collect()
 }
 
 impl<'a> From<&'a TailMessage> for WireTail<'a> {
@@ -224,12 +238,17 @@ impl<'a> From<&'a TailMessage> for WireTail<'a> {
                 WireTail::Events { events: events[..].into(), replay: *replay }
             }
             TailMessage::Closed(end) => WireTail::Closed(*end),
-            TailMessage::Change(change) => WireTail::ChangedRow(change),
+            TailMessage::Change(change) => {
+                WireTail::ChangedRow(Box::new(WireChange::from(&**change)))
+            }
             TailMessage::Gap(gap) => WireTail::Gap(gap),
             TailMessage::Notice(notice) => WireTail::Notice(notice),
             TailMessage::Result(result) => WireTail::Result(Box::new(WireResult {
                 summary: &result.summary,
-                row: result.row.as_deref().map(|row| WireRow(row, &row.redacted)),
+                row: result
+                    .row
+                    .as_deref()
+                    .map(|row| WireResultRow { row: boxed_row(row), redacted: &row.redacted }),
                 seqs: result.events.iter().map(|event| event.seq).collect(),
                 events: result.events.iter().map(|event| &event.json[..]).collect(),
                 body: result.body.iter().map(|piece| &piece[..]).collect(),
@@ -302,13 +321,7 @@ pub(crate) fn reply(wire: &ArchivedWireReply<'_>) -> Option<Reply> {
             }
             Reply::Groups(rows.iter().map(group_row).collect::<Option<Vec<GroupRow>>>()?)
         }
-        W::Record(page) => {
-            let [only] = page.rows.as_slice() else { return None };
-            session_row(&only.row)?;
-            let mut page: UnarchivedPage = owned(&**page);
-            page.rows[0].row.redacted = ranges(&only.redacted)?;
-            Reply::Unarchived(Box::new(page))
-        }
+        W::Record(page) => Reply::Unarchived(Box::new(rows::record_page(page)?)),
         W::Redactions(receipt) => {
             let receipt: Receipt = owned(&**receipt);
             let is_sound = receipt.ranges.is_sound() && receipt.pending.is_sound();
@@ -361,7 +374,7 @@ fn range_set(wire: &[Archived<HashRange>]) -> Option<RangeSet> {
 }
 
 fn redacted_rows(
-    rows: &[ArchivedSessionRow],
+    rows: &[ArchivedWireRow<'_>],
     redacted: &[Archived<Box<Ranges>>],
 ) -> Option<Vec<SessionRow>> {
     let both = (rows.len() == redacted.len()).then(|| rows.iter().zip(redacted))?;
@@ -373,17 +386,12 @@ fn redacted_rows(
     Some(all)
 }
 
-fn session_row(wire: &ArchivedSessionRow) -> Option<SessionRow> {
-    let sound = !wire.id.as_str().is_empty() && may_be_object(&wire.metadata);
-    sound.then(|| owned(wire))
+fn session_row(wire: &ArchivedWireRow<'_>) -> Option<SessionRow> {
+    rows::row(wire, Ranges::default())
 }
 
-fn redacted_row(wire: &ArchivedSessionRow, redacted: &Archived<Ranges>) -> Option<SessionRow> {
-    Some(SessionRow { redacted: ranges(redacted)?, ..session_row(wire)? })
-}
-
-fn ranges(wire: &Archived<Ranges>) -> Option<Ranges> {
-    Some(owned(wire)).filter(Ranges::is_sound)
+fn redacted_row(wire: &ArchivedWireRow<'_>, redacted: &Archived<Ranges>) -> Option<SessionRow> {
+    rows::row(wire, rows::ranges(redacted)?)
 }
 
 pub(crate) fn tail_message(wire: &ArchivedWireTail<'_>) -> Option<TailMessage> {
@@ -401,18 +409,7 @@ pub(crate) fn tail_message(wire: &ArchivedWireTail<'_>) -> Option<TailMessage> {
         }
         W::Closed(end) => TailMessage::Closed(owned(end)),
         W::RetiredChange => return None,
-        W::ChangedRow(change) => {
-            use ArchivedSessionChange as C;
-            match &**change {
-                C::Created(row) | C::Updated(row) | C::Hidden(row) => drop(session_row(row)?),
-                C::Active(activity) | C::Closed(activity) | C::Deleted(activity) => {
-                    if activity.session.as_str().is_empty() {
-                        return None;
-                    }
-                }
-            }
-            TailMessage::Change(Box::new(owned(&**change)))
-        }
+        W::ChangedRow(change) => TailMessage::Change(Box::new(rows::change(change)?)),
         W::Result(result) => TailMessage::Result(Box::new(read_result(result)?)),
         W::Gap(gap) => TailMessage::Gap(Box::new(owned(&**gap))),
         W::Notice(notice) => TailMessage::Notice(Box::new(owned(&**notice))),
@@ -425,7 +422,7 @@ fn read_result(wire: &ArchivedWireResult<'_>) -> Option<ReadResult> {
         return None;
     }
     let row = match wire.row.as_ref() {
-        Some(row) => Some(Box::new(redacted_row(&row.0, &row.1)?)),
+        Some(wire) => Some(Box::new(redacted_row(&wire.row, &wire.redacted)?)),
         None => None,
     };
     Some(ReadResult {

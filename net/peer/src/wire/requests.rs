@@ -1,12 +1,12 @@
 //! The format of messages about client requests between nodes, as an archive that is read in place.
 //! The frame around it has a checksum and a seal, which are verified before anything is read.
 //!
-//! Requests are archived as `model` lays them out, replies as in `replies`. Golden bytes in the
-//! tests detect accidental changes of the layout: another layout needs another version of the peer
-//! protocol.
+//! Commands are archived as the log has them, queries as in `queries`, and replies as in `replies`.
+//! Golden bytes in the tests detect accidental changes of the layout: another layout needs another
+//! version of the peer protocol.
 
 use model::api::Follow;
-use model::command::{Encoder, decode_owned, owned, unpack};
+use model::command::{Command, Encoder, decode_owned, owned, unpack};
 use model::exchange::{FromShard, TailId, Ticket, ToShard};
 use model::fence::Fence;
 use model::ids::Micros;
@@ -17,9 +17,10 @@ use model::limits::{
 use model::request::{Attempt, Request, What};
 use node::ClientMessage;
 use rkyv::rancor::Error;
-use rkyv::with::{Inline, InlineAsBox};
+use rkyv::with::Inline;
 use rkyv::{Archive, Serialize};
 
+use super::queries::{self, WireQuery};
 use super::replies::{self, WireReply, WireTail};
 use super::validation;
 
@@ -48,8 +49,7 @@ struct WireBatch<'a> {
 enum WireMessage<'a> {
     Request {
         ticket: u64,
-        #[rkyv(with = Inline)]
-        request: &'a Request,
+        request: WireRequest<'a>,
     },
     Open {
         tail: u64,
@@ -74,8 +74,7 @@ enum WireMessage<'a> {
     /// Protocol 5.
     RequestOfLife {
         ticket: u64,
-        #[rkyv(with = InlineAsBox)]
-        request: &'a Request,
+        request: Box<WireRequest<'a>>,
         created_at: Micros,
     },
     /// Protocol 5: an append, with its command as the log has it.
@@ -104,10 +103,24 @@ enum WireMessage<'a> {
     /// Protocol 7: a later step of a read, on the connection of the previous step.
     ConfirmedRequest {
         ticket: u64,
-        #[rkyv(with = InlineAsBox)]
-        request: &'a Request,
+        request: Box<WireRequest<'a>>,
         created_at: Option<Micros>,
     },
+}
+
+/// The fields that a [`Request`] had in protocol 4. Later ones travel in [`WireMessage`].
+#[derive(Debug, Archive, Serialize)]
+struct WireRequest<'a> {
+    #[rkyv(with = Inline)]
+    fence: &'a Option<Box<Fence>>,
+    what: WireWhat<'a>,
+    is_retry: bool,
+}
+
+#[derive(Debug, Archive, Serialize)]
+enum WireWhat<'a> {
+    Do(#[rkyv(with = Inline)] &'a Command),
+    See(WireQuery<'a>),
 }
 
 /// Appends messages to a vector, as one archive. All nodes speak `protocol`.
@@ -117,10 +130,7 @@ enum WireMessage<'a> {
 pub(crate) fn encode(messages: &[ClientMessage], protocol: u16, out: &mut Vec<u8>) {
     assert!(!messages.is_empty(), "a batch says something");
     let mut encoder = Encoder::default();
-    let wire = |message| {
-        let packed = WireMessage::packed(message, &mut encoder);
-        packed.unwrap_or_else(|| WireMessage::new(message, protocol))
-    };
+    let wire = |message| WireMessage::new(message, protocol, &mut encoder);
     let batch = WireBatch { messages: messages.iter().map(wire).collect() };
     let vec = std::mem::take(out);
     *out = rkyv::api::high::to_bytes_in::<_, Error>(&batch, vec)
@@ -164,41 +174,54 @@ fn is_sound(message: &ClientMessage) -> bool {
 }
 
 impl<'a> WireMessage<'a> {
-    fn packed(message: &'a ClientMessage, encoder: &mut Encoder) -> Option<WireMessage<'a>> {
-        let ClientMessage::ToShard(ToShard::Request { ticket, request }) = message else {
-            return None;
+    /// The oldest envelope that has all of a request's fields. The pattern has no `..`, so that a
+    /// new field does not compile until an envelope carries it.
+    fn of_request(ticket: u64, request: &'a Request, encoder: &mut Encoder) -> WireMessage<'a> {
+        let Request { ref fence, ref what, is_retry, created_at, ref attempt, is_confirmed } =
+            *request;
+        let what = match what {
+            What::Do(command) => {
+                let packed: Option<Box<[u8]>> = encoder.packed(command).map(Box::from);
+                if let Some(&attempt) = attempt.as_deref() {
+                    let command = packed.unwrap_or_else(|| encoder.plain(command).into());
+                    return WireMessage::BoundRequest {
+                        ticket,
+                        fence,
+                        created_at,
+                        attempt,
+                        command,
+                    };
+                }
+                if let Some(command) = packed {
+                    return WireMessage::PackedRequest {
+                        ticket,
+                        fence,
+                        is_retry,
+                        created_at,
+                        command,
+                    };
+                }
+                WireWhat::Do(command)
+            }
+            What::See(query) => WireWhat::See(query.into()),
         };
-        let Request { ref fence, what: What::Do(ref command), is_retry, created_at, .. } = *request
-        else {
-            return None;
-        };
-        let ticket = ticket.0;
-        let packed: Option<Box<[u8]>> = encoder.packed(command).map(Box::from);
-        let Some(&attempt) = request.attempt.as_deref() else {
-            return Some(WireMessage::PackedRequest {
-                ticket,
-                fence,
-                is_retry,
-                created_at,
-                command: packed?,
-            });
-        };
-        let command = packed.unwrap_or_else(|| encoder.plain(command).into());
-        Some(WireMessage::BoundRequest { ticket, fence, created_at, attempt, command })
+
+        let request = WireRequest { fence, what, is_retry };
+        match created_at {
+            _ if is_confirmed => {
+                WireMessage::ConfirmedRequest { ticket, request: Box::new(request), created_at }
+            }
+            Some(created_at) => {
+                WireMessage::RequestOfLife { ticket, request: Box::new(request), created_at }
+            }
+            None => WireMessage::Request { ticket, request },
+        }
     }
 
-    fn new(message: &'a ClientMessage, protocol: u16) -> WireMessage<'a> {
+    fn new(message: &'a ClientMessage, protocol: u16, encoder: &mut Encoder) -> WireMessage<'a> {
         match message {
             ClientMessage::ToShard(ToShard::Request { ticket, request }) => {
-                match request.created_at {
-                    created_at if request.is_confirmed => {
-                        WireMessage::ConfirmedRequest { ticket: ticket.0, request, created_at }
-                    }
-                    Some(created_at) => {
-                        WireMessage::RequestOfLife { ticket: ticket.0, request, created_at }
-                    }
-                    None => WireMessage::Request { ticket: ticket.0, request },
-                }
+                WireMessage::of_request(ticket.0, request, encoder)
             }
             ClientMessage::ToShard(ToShard::Open { tail, what }) => {
                 WireMessage::Open { tail: tail.0, what }
@@ -223,13 +246,16 @@ impl<'a> WireMessage<'a> {
 fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
     use ArchivedWireMessage as W;
     Some(match wire {
-        W::Request { ticket, request } => asked(ticket.to_native(), owned(request)),
+        W::Request { ticket, request } => asked(ticket.to_native(), plain_request(request)),
         W::RequestOfLife { ticket, request, created_at } => {
-            asked(ticket.to_native(), owned::<Request>(&**request).of_life(owned(created_at)))
+            asked(ticket.to_native(), plain_request(request).of_life(owned(created_at)))
         }
         W::ConfirmedRequest { ticket, request, created_at } => {
-            let request =
-                Request { is_confirmed: true, created_at: owned(created_at), ..owned(&**request) };
+            let request = Request {
+                is_confirmed: true,
+                created_at: owned(created_at),
+                ..plain_request(request)
+            };
             asked(ticket.to_native(), request)
         }
         W::PackedRequest { ticket, fence, is_retry, created_at, command } => {
@@ -259,6 +285,21 @@ fn message(wire: &ArchivedWireMessage<'_>) -> Option<ClientMessage> {
         W::Reply { ticket, reply } => replied(ticket.to_native(), replies::reply(reply)?),
         W::Tail { tail, message } => delivered(tail.to_native(), replies::tail_message(message)?),
     })
+}
+
+fn plain_request(wire: &ArchivedWireRequest<'_>) -> Request {
+    let what = match &wire.what {
+        ArchivedWireWhat::Do(command) => What::Do(owned(command)),
+        ArchivedWireWhat::See(query) => What::See(queries::query(query)),
+    };
+    Request {
+        fence: owned(&wire.fence),
+        what,
+        is_retry: wire.is_retry,
+        created_at: None,
+        attempt: None,
+        is_confirmed: false,
+    }
 }
 
 pub(crate) fn asked(ticket: u64, request: Request) -> ClientMessage {
