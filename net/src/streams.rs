@@ -28,7 +28,7 @@ use model::stream::{JSON, StreamAppend, StreamReply};
 use sessions::auth::callers::Pool;
 use sessions::deletion::delete_session;
 use sessions::system::now;
-use sessions::{AsksShards, Client, Shared};
+use sessions::{Client, Shared};
 
 use self::offset::Offsets;
 
@@ -97,8 +97,8 @@ enum Found {
 
 impl Found {
     /// What the session's row tells, which is never [`Found::Needed`].
-    async fn by(shards: &impl AsksShards, session: &SessionId) -> Result<Found, Problem> {
-        match shards.ask(call::session(session.clone())).await {
+    fn of(row: Result<Box<SessionRow>, Problem>) -> Result<Found, Problem> {
+        match row {
             Ok(row) if row.importing => Err(Code::SessionImporting.into()),
             Ok(row) if !is_over(&row) => Ok(Found::Stream(row)),
             Ok(_) => Ok(Found::Expired),
@@ -118,7 +118,8 @@ impl Stream<'_> {
     }
 
     async fn find(&self) -> Result<Found, Problem> {
-        match Found::by(self.client, &self.session).await? {
+        let found = Found::of(self.client.ask(call::session(self.session.clone())).await)?;
+        match found {
             Found::Expired | Found::Nothing if self.is_needed().await? => Ok(Found::Needed),
             found => Ok(found),
         }

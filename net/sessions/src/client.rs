@@ -4,7 +4,7 @@ mod delegated;
 mod reader;
 
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -13,10 +13,8 @@ use http::{Connection, Problem};
 use model::api::Reply;
 use model::call::{FromReply, IntoCall};
 use model::error::{Code, Refusal};
-use model::ids::SessionId;
 use model::limits::ANSWER_SECONDS;
 use model::request::Request;
-use node::{Confirmation, Gateway};
 
 use crate::auth::Caller;
 use crate::auth::callers::Reason;
@@ -41,7 +39,7 @@ impl Client<'_> {
         self.start(call).await
     }
 
-    /// The same as [`Gateway::start`] does it.
+    /// The same as [`node::Gateway::start`] does it.
     #[inline]
     pub fn start<C: IntoCall>(
         &self,
@@ -85,92 +83,11 @@ impl Client<'_> {
     }
 }
 
-/// Steps that share a [`Confirmation`].
-#[derive(Debug)]
-pub(crate) struct Reading<'a, C> {
-    shards: &'a C,
-    confirmation: Confirmation,
-}
-
-impl<'a, C> Reading<'a, C> {
-    pub(crate) fn new(shards: &'a C, session: &SessionId) -> Self {
-        Reading { shards, confirmation: Confirmation::new(session.clone()) }
-    }
-}
-
-/// Asks a shard on behalf of a client.
-pub trait AsksShards {
-    /// Carries a query to its shard. The steps of a read have a confirmation.
-    fn send(&self, query: Request, step: Option<&Confirmation>) -> impl Future<Output = Reply>;
-
-    /// The reply to a request that changes nothing.
-    fn ask<C: IntoCall>(&self, query: C) -> impl Future<Output = Result<C::Reply, Problem>> {
-        let query: Request = query.into();
-        async move { read_result(self.send(query, None).await) }
-    }
-
-    /// Whether a further step needs no request to another node.
-    fn has_replica(&self, _: &SessionId) -> bool {
-        false
-    }
-}
-
-/// A read that is part of this one uses this confirmation, and not its own.
-impl<S: AsksShards> AsksShards for Reading<'_, S> {
-    fn send(&self, query: Request, _: Option<&Confirmation>) -> impl Future<Output = Reply> {
-        self.shards.send(query, Some(&self.confirmation))
-    }
-
-    fn has_replica(&self, session: &SessionId) -> bool {
-        self.shards.has_replica(session)
-    }
-}
-
-impl AsksShards for Client<'_> {
-    async fn send(&self, query: Request, step: Option<&Confirmation>) -> Reply {
-        let link = &self.connection.link;
-        let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
-        let shards = (&self.shared.gateway, &*self.caller);
-        let reply = pin!(shards.send(query, step));
-        link.until(deadline, reply).await.unwrap_or_else(|| Refusal::from(Code::RaftTimeout).into())
-    }
-
-    fn has_replica(&self, session: &SessionId) -> bool {
-        Gateway::has_replica(&self.shared.gateway, session.as_str())
-    }
-}
-
-/// Without a connection that gives up waiting: its caller does.
-impl AsksShards for (&Gateway, &Caller) {
-    async fn send(&self, query: Request, step: Option<&Confirmation>) -> Reply {
-        let (gateway, caller) = self;
-        match step {
-            Some(confirmation) => caller.read(gateway, query, confirmation).await,
-            None => caller.start(gateway, query).await,
-        }
-    }
-
-    fn has_replica(&self, session: &SessionId) -> bool {
-        Gateway::has_replica(self.0, session.as_str())
-    }
-}
-
-/// On behalf of an operator, who reaches all sessions.
-impl AsksShards for Gateway {
-    async fn send(&self, query: Request, step: Option<&Confirmation>) -> Reply {
-        match step {
-            Some(confirmation) => self.read(query, confirmation).await,
-            None => self.start(query).await,
-        }
-    }
-
-    fn has_replica(&self, session: &SessionId) -> bool {
-        Gateway::has_replica(self, session.as_str())
-    }
-}
-
-/// Readers do not see a session before its copy is finished.
-fn read_result<R: FromReply>(reply: Reply) -> Result<R, Problem> {
+/// The result of a query. Readers do not see a session before its copy is finished.
+///
+/// # Errors
+/// The shard's refusal.
+pub fn read_result<R: FromReply>(reply: Reply) -> Result<R, Problem> {
     match reply {
         Reply::Session(row) if row.is_unfinished_copy() => Err(Code::SessionNotFound.into()),
         reply => reply.into_result().map_err(problem),

@@ -18,7 +18,7 @@ use model::life::Life;
 use model::limits::{BODY_BYTES_MAX, PAGE_LIMIT_MAX, RECORD_BYTES_MAX};
 use runtime::rt;
 
-use crate::client::Client;
+use crate::client::{Client, Reader};
 use crate::events_page::{PageRequest, Place};
 use crate::json::{JsonFields, given};
 use crate::session;
@@ -139,7 +139,8 @@ impl Copy<'_> {
             let limit = u32::try_from(end.0 - cursor.0).unwrap_or(u32::MAX).min(PAGE_LIMIT_MAX);
             let (place, view) = (Place::After(cursor), View::default());
             let page = PageRequest { life: source.clone(), place, limit, view };
-            let events = page.read(self.client).await?.events;
+            let reader = Reader::new(self.client, source.session.clone());
+            let events = page.read(&reader).await?.events;
             let last = events.last().ok_or(Code::EventGapDetected)?;
             part.last_at = inserted_at(&last.json).unwrap_or(0);
             part.is_last = last.seq == *end && more.is_empty();

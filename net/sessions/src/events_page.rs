@@ -9,13 +9,13 @@ pub use model::api::Place;
 use model::api::{BlocksPage, Event, EventsBefore, EventsPage};
 use model::call::{self, Events};
 use model::error::Code;
-use model::ids::{Micros, Seq, SessionId};
+use model::ids::{Micros, Seq};
 use model::life::Life;
 use model::limits::{BLOCKS_PER_REPLY, PAGE_LIMIT_MAX, TAIL_WINDOW_BYTES};
 use model::packed::Block;
 use runtime::{reactor, rt};
 
-use crate::client::{AsksShards, Reader, Reading};
+use crate::client::Reader;
 use crate::follow::Backlog;
 use crate::life;
 use crate::view::{End, Scan, View, Wanted};
@@ -55,15 +55,10 @@ impl PageQuery {
     ///
     /// # Errors
     /// The shard's refusal.
-    pub async fn read(
-        self,
-        client: &impl AsksShards,
-        session: SessionId,
-    ) -> Result<(Page, Life), Problem> {
+    pub async fn read(self, reader: &Reader<'_>) -> Result<(Page, Life), Problem> {
         let PageQuery { place, wanted, shown, bytes_max, view, created_at } = self;
-        let client = &Reading::new(client, &session);
-        let life = life::find(client, session, created_at).await?;
-        let source = Source::new(client, &life, &view, wanted);
+        let life = life::find(reader, created_at).await?;
+        let source = Source::new(reader, &life, &view, wanted);
         let mut page =
             source.page(place, Wanted { events: wanted as usize, bytes: bytes_max }).await?;
         page.truncate(shown);
@@ -84,9 +79,9 @@ pub struct Page {
 
 /// The seqs that were looked at.
 #[derive(Debug, Clone, Copy)]
-struct Looked {
-    first: Seq,
-    last: Seq,
+pub(crate) struct Looked {
+    pub(crate) first: Seq,
+    pub(crate) last: Seq,
 }
 
 impl Page {
@@ -98,7 +93,9 @@ impl Page {
         }
     }
 
-    fn new(events: Vec<Event>, last_seq: Seq, looked: Looked) -> Page {
+    pub(crate) fn new(events: Vec<Event>, place: Place, last_seq: Seq, looked: Looked) -> Page {
+        // Clients follow the newest page from `last_seq`, so it must not cover later appends.
+        let last_seq = if place == Place::Newest { looked.last } else { last_seq };
         Page {
             events,
             last_seq,
@@ -116,13 +113,13 @@ impl PageRequest {
     /// # Errors
     /// The shard's refusal.
     pub(crate) async fn cursor_before_last(
-        client: &impl AsksShards,
+        reader: &Reader<'_>,
         life: &Life,
         count: u32,
         view: &View,
     ) -> Result<Seq, Problem> {
         if view.is_of_all() || count == 0 {
-            let row = client.ask(life.call(call::session(life.session.clone()))).await?;
+            let row = reader.ask(life.call(call::session(life.session.clone()))).await?;
             return Ok(Seq(row.last_seq.0.saturating_sub(count.into())));
         }
         let mut missing = count.min(PAGE_LIMIT_MAX);
@@ -130,7 +127,7 @@ impl PageRequest {
         for _ in 0..PAGES_BEFORE_TAIL {
             let page =
                 PageRequest { life: life.clone(), place, limit: missing, view: view.clone() };
-            let Page { events, previous_cursor, .. } = page.read(client).await?;
+            let Page { events, previous_cursor, .. } = page.read(reader).await?;
             let Some(first) = previous_cursor else { return Ok(Seq(0)) };
             place = Place::Before(first);
             missing -= u32::try_from(events.len()).expect("a page has a limit");
@@ -146,11 +143,10 @@ impl PageRequest {
     ///
     /// # Errors
     /// The shard's refusal.
-    pub async fn read(self, client: &impl AsksShards) -> Result<Page, Problem> {
+    pub async fn read(self, reader: &Reader<'_>) -> Result<Page, Problem> {
         let PageRequest { life, place, limit, view } = self;
-        let client = Reading::new(client, &life.session);
         let wanted = Wanted { events: limit as usize, bytes: usize::MAX };
-        Source::new(&client, &life, &view, limit).page(place, wanted).await
+        Source::new(reader, &life, &view, limit).page(place, wanted).await
     }
 }
 
@@ -168,7 +164,7 @@ pub(crate) async fn backlog(
     last: Option<Seq>,
 ) -> Result<Backlog, Problem> {
     let none = Backlog { events: Vec::new(), cursor };
-    if view.is_of_all() || !reader.has_replica(&life.session) {
+    if view.is_of_all() || !reader.has_replica() {
         return Ok(none);
     }
     // The scan counts as a tail, until the tail takes its own permit.
@@ -223,8 +219,8 @@ impl Pacer {
 }
 
 /// Where a page gets a session's events.
-struct Source<'a, C> {
-    client: &'a C,
+struct Source<'a> {
+    reader: &'a Reader<'a>,
     life: &'a Life,
     view: &'a View,
     /// Events in one reply; `None` to read blocks only.
@@ -235,10 +231,10 @@ struct Source<'a, C> {
     blocks: u32,
 }
 
-impl<'a, C: AsksShards> Source<'a, C> {
-    fn new(client: &'a C, life: &'a Life, view: &'a View, limit: u32) -> Self {
+impl<'a> Source<'a> {
+    fn new(reader: &'a Reader<'a>, life: &'a Life, view: &'a View, limit: u32) -> Self {
         let events = Some(if view.is_of_all() { limit } else { PAGE_LIMIT_MAX });
-        Source { client, life, view, events, last: None, blocks: 0 }
+        Source { reader, life, view, events, last: None, blocks: 0 }
     }
 
     async fn page(mut self, place: Place, wanted: Wanted) -> Result<Page, Problem> {
@@ -296,23 +292,21 @@ impl<'a, C: AsksShards> Source<'a, C> {
             },
         };
         selection.truncate(count, end);
-        // Clients follow the newest page from `last_seq`, so it must not cover later appends.
-        let last_seq = if place == Place::Newest { newest } else { last_seq };
-        Ok(Page::new(scan.into_events().await, last_seq, looked))
+        Ok(Page::new(scan.into_events().await, place, last_seq, looked))
     }
 
     /// The blocks at a place, ascending, and the session's last seq.
     async fn read(&mut self, place: Place) -> Result<(Vec<Block>, Seq), Problem> {
-        let Source { client, life, .. } = *self;
+        let Source { reader, life, .. } = *self;
         if !self.view.is_of_all() {
             // Another round trip costs more than some needless blocks.
-            let limit = match self.blocks == 0 || client.has_replica(&life.session) {
+            let limit = match self.blocks == 0 || reader.has_replica() {
                 true => self.blocks.clamp(FIRST_BLOCKS, BLOCKS_PER_REPLY),
                 false => BLOCKS_PER_REPLY,
             };
             self.blocks += limit;
             let page = BlocksPage { session: life.session.clone(), place, limit };
-            let call::Blocks { blocks, last_seq } = client.ask(life.call(page)).await?;
+            let call::Blocks { blocks, last_seq } = reader.ask(life.call(page)).await?;
             let is_at_end = matches!(place, Place::After(cursor) if last_seq <= cursor);
             if !blocks.is_empty() || is_at_end || self.events.is_none() {
                 return Ok((blocks, last_seq));
@@ -322,12 +316,12 @@ impl<'a, C: AsksShards> Source<'a, C> {
         let (events, last_seq) = match place {
             Place::After(cursor) => {
                 let page = EventsPage { session: life.session.clone(), cursor, limit };
-                let Events { events, last_seq } = client.ask(life.call(page)).await?;
+                let Events { events, last_seq } = reader.ask(life.call(page)).await?;
                 (events, last_seq)
             }
             Place::Before(_) | Place::Newest => {
                 let before = if let Place::Before(seq) = place { Some(seq) } else { None };
-                let Newest { events, last_seq } = newest(client, life, before, limit).await?;
+                let Newest { events, last_seq } = newest(reader, life, before, limit).await?;
                 (events, last_seq)
             }
         };
@@ -346,31 +340,53 @@ pub struct Newest {
 /// The newest events before a place. Where they are more than a page may hold, the oldest are left
 /// out.
 pub async fn newest(
-    client: &impl AsksShards,
+    reader: &Reader<'_>,
     life: &Life,
-    mut before: Option<Seq>,
-    mut limit: u32,
+    before: Option<Seq>,
+    limit: u32,
 ) -> Result<Newest, Problem> {
+    let mut span = Span { before, limit };
     loop {
+        let Span { before, limit } = span;
         let page = EventsBefore { session: life.session.clone(), before, limit };
-        let Events { events, last_seq } = client.ask(life.call(page)).await?;
+        let reply = reader.ask(life.call(page)).await?;
+        match span.retry(&reply) {
+            Some(next) => span = next,
+            None => return Ok(Newest { events: reply.events, last_seq: reply.last_seq }),
+        }
+    }
+}
+
+/// Up to `limit` events before a seq, or before the end of the session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) before: Option<Seq>,
+    pub(crate) limit: u32,
+}
+
+impl Span {
+    /// What to request next if a shard's reply lacks the newest events of this span.
+    pub(crate) fn retry(self, reply: &Events) -> Option<Span> {
+        let Span { before, limit } = self;
+        let Events { ref events, last_seq } = *reply;
         let wanted =
             before.map_or(last_seq, |before| Seq(before.0.saturating_sub(1)).min(last_seq));
         let end = events.last().map_or(Seq(0), |last| last.seq);
         if wanted <= end || events.len() == limit as usize {
-            return Ok(Newest { events, last_seq });
+            return None;
         }
+
         // The session may have grown while the shard read the page. Once the end is named, that
         // makes no difference.
         let named = Some(wanted.next());
         if before != named {
-            before = named;
-            continue;
+            return Some(Span { before: named, limit });
         }
+
         // The shard ends a page that is too large before its end. As many as it had may fit there
         // too. If they do not, a quarter fewer each time keeps the search short, whatever the
         // events' sizes are.
         let fit = u32::try_from(events.len()).unwrap_or(limit);
-        limit = fit.min(limit - limit.div_ceil(4)).max(1);
+        Some(Span { before, limit: fit.min(limit - limit.div_ceil(4)).max(1) })
     }
 }

@@ -41,7 +41,7 @@ pub mod system;
 pub mod view;
 
 pub use auth::{Caller, Scope};
-pub use client::{AsksShards, Client};
+pub use client::Client;
 pub use identity::Identity;
 pub use input::Input;
 pub use notices::Notices;

@@ -4,10 +4,10 @@
 use http::{Problem, reply};
 use hyper::header::{HeaderName, HeaderValue};
 use model::call;
-use model::ids::{Micros, SessionId};
+use model::ids::Micros;
 use model::life::Life;
 
-use crate::client::AsksShards;
+use crate::client::Reader;
 
 const CREATED_AT: HeaderName = HeaderName::from_static("starcite-created-at");
 
@@ -15,14 +15,11 @@ const CREATED_AT: HeaderName = HeaderName::from_static("starcite-created-at");
 ///
 /// # Errors
 /// The shard's refusal.
-pub async fn find(
-    shards: &impl AsksShards,
-    session: SessionId,
-    created_at: Option<Micros>,
-) -> Result<Life, Problem> {
+pub async fn find(reader: &Reader<'_>, created_at: Option<Micros>) -> Result<Life, Problem> {
+    let session = reader.session().clone();
     match created_at {
         Some(created_at) => Ok(Life { session, created_at }),
-        None => Ok(shards.ask(call::session(session)).await?.life()),
+        None => Ok(reader.ask(call::session(session)).await?.life()),
     }
 }
 

@@ -18,8 +18,8 @@ use model::error::{Code, Refusal};
 use model::ids::{Seq, SessionId};
 use node::{Confirmation, Gateway, Tail};
 use runtime::rt;
+use sessions::Caller;
 use sessions::client::Reader;
-use sessions::{AsksShards, Caller};
 
 /// Messages read from the log at once.
 const PAGE_MESSAGES: u32 = 100;
@@ -173,7 +173,10 @@ impl Live {
         let watch = self.watch.as_ref().ok().expect("the watch has reported these messages");
         let confirmation = Confirmation::after(self.id.clone(), watch);
         let reading = async move {
-            let reply = (&gateway, &*caller).send(ask.into(), Some(&confirmation)).await;
+            let mut reader =
+                Reader::without_deadline(&gateway, &caller, confirmation.session().clone());
+            reader.confirmation = confirmation;
+            let reply = reader.send(ask.into()).await;
             let call::Events { events, .. } = reply.into_result()?;
             if events.is_empty() { Err(Refusal::from(Code::RaftUnavailable)) } else { Ok(events) }
         };

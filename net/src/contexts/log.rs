@@ -13,7 +13,6 @@ use model::limits::{MESSAGES_BYTES_MAX, PAGE_LIMIT_MAX};
 use model::redaction::is_redacted;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use sessions::AsksShards;
 use sessions::client::Reader;
 use sessions::events_page::Pacer;
 

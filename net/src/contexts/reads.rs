@@ -8,7 +8,6 @@ use model::call;
 use model::context::{Kind, MessagePlace};
 use model::error::Code;
 use serde::{Deserialize, Serialize};
-use sessions::AsksShards;
 use sessions::client::{Outcome, ReadKind, Reader};
 
 use super::log::{self, MessageLog};

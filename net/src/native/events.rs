@@ -104,7 +104,7 @@ pub(crate) async fn read_page(
 ) -> Result<Outcome<Micros>, Problem> {
     let query = sessions::session::events(params)?;
     let steps = async {
-        let (page, life) = query.read(reader, reader.session().clone()).await?;
+        let (page, life) = query.read(reader).await?;
         Ok(Outcome { body: render::events(&page), ..Outcome::of(life.created_at) })
     };
     reader.read(ReadKind::Events, params, pin!(steps)).await

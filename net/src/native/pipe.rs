@@ -167,7 +167,8 @@ pub(super) async fn append(
     let (options, created_at) = (Options::read(&params)?, session::created_at(&params)?);
     let now = client.connection.link.now();
     let known = LinesReply { count: 0, first: Seq(0), last: Seq(0), stops: false };
-    let life = match life::find(client, session, created_at).await {
+    let found = life::find(&Reader::new(client, session), created_at).await;
+    let life = match found {
         Ok(life) => life,
         Err(problem) => {
             let mut refused =

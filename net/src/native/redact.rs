@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::{Handled, Problem, Request, params, reply};
 use hyper::StatusCode;
+use model::call::{self, IntoCall};
 use model::error::Code;
 use model::ids::{Seq, SessionId};
 use model::life::Life;
@@ -33,7 +34,7 @@ pub(super) async fn redact(
     let from = seq(&fields, "from", Seq(1))?;
     let range = (from, seq(&fields, "to", from)?);
     // This also checks that the caller reaches the session, before any of its forks changes.
-    let known = redaction::receipt(client, session, created_at).await?;
+    let known = client.ask(call::redactions(session).of_life(created_at)).await?;
     let life = Life { session: known.session, created_at: known.created_at };
     if has_forks {
         redaction::redact_forks(client, &life, range).await?;
@@ -48,7 +49,7 @@ pub(super) async fn read(
 ) -> Handled {
     // The report lists the forks.
     let _permit = client.caller.hold(Pool::Lists)?;
-    respond(client, redaction::receipt(client, session, None).await?, operator).await
+    respond(client, client.ask(call::redactions(session)).await?, operator).await
 }
 
 fn seq(fields: &Fields<'_>, name: &str, least: Seq) -> Result<Seq, Problem> {

@@ -20,7 +20,7 @@ use sessions::client::{Outcome, ReadKind, Reader};
 use sessions::creation::new_session;
 use sessions::deletion::{delete_session, redaction};
 use sessions::json::{Fields, JsonFields, elements};
-use sessions::{AsksShards, Client, Input, Scope, audit, event, session};
+use sessions::{Client, Input, Scope, audit, event, session};
 
 use super::ItemIndexes;
 use super::item::{self, ITEM, ITEM_DELETED, Item};

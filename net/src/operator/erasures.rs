@@ -29,11 +29,11 @@ pub(super) async fn redact(
     request: &Request,
 ) -> Result<Value, Problem> {
     let params = input::query(request)?;
-    let life = Life { session: id.clone(), created_at: created_at(&params)? };
+    let life = Life { session: id, created_at: created_at(&params)? };
     let from = seq(&params, "from", Seq(1))?;
     let range = (from, seq(&params, "to", from)?);
     let has_forks = http::params::flag(&params, "forks")?;
-    let known = redaction::receipt(&ops.shared.gateway, id, Some(life.created_at)).await?;
+    let known = redaction::receipt(&ops.shared.gateway, &life).await?;
     let client = client(ops, &known.creator.tenant_id);
     if has_forks {
         redaction::redact_forks(&client, &life, range).await?;

@@ -17,8 +17,9 @@ use node::{Readiness, StartStep};
 use serde_json::{Value, json};
 use sessions::audit::{Actor, Entry};
 use sessions::auth::{BackendRequest, BackendTokens};
+use sessions::client::{Reader, read_result};
 use sessions::openapi::Details;
-use sessions::{AsksShards, Route, Shared, audit, input, render, session};
+use sessions::{Route, Shared, audit, input, render, session};
 
 use crate::operator::health::{detail, live, ready};
 use crate::operator::import::routes as import;
@@ -232,12 +233,13 @@ fn closing(mut reply: reply::Reply) -> reply::Reply {
 /// A page of a session's events.
 async fn events(connection: &Connection, id: SessionId, request: &Request) -> Handled {
     let query = session::events(&input::query(request)?)?;
-    let (page, _) = query.read(&connection.server.gateway, id).await?;
+    let (page, _) = query.read(&Reader::of_operator(&connection.server.gateway, id)).await?;
     Ok(closing(reply::json(StatusCode::OK, render::events(&page))))
 }
 
 async fn one_session(shared: &Shared, id: SessionId) -> Handled {
-    let row = shared.gateway.ask(call::session(id)).await?;
+    let reader = Reader::of_operator(&shared.gateway, id.clone());
+    let row = reader.ask(call::session(id)).await?;
     Ok(closing(reply::json(StatusCode::OK, render::session(&row))))
 }
 
@@ -245,7 +247,7 @@ async fn one_session(shared: &Shared, id: SessionId) -> Handled {
 async fn sessions(shared: &Shared, request: &Request) -> Handled {
     let list = session::list(&session::list_params(request.uri().query().unwrap_or_default())?)?;
     let order = list.order.clone();
-    let call::Sessions { rows, more, .. } = shared.gateway.ask(list).await?;
+    let call::Sessions { rows, more, .. } = read_result(shared.gateway.call(list).await)?;
     Ok(closing(reply::json(StatusCode::OK, render::sessions(&rows, &[], more, &order).await)))
 }
 

@@ -13,6 +13,7 @@ use model::limits::STREAM_ANCESTORS_MAX;
 use model::stream::{StreamFork, StreamSettings};
 use runtime::rt;
 use sessions::audit::{Action, Actor, Entry};
+use sessions::client::Reader;
 use sessions::creation::{SessionBeginning, begin, plain_session};
 use sessions::events_page::{PageRequest, Place};
 use sessions::{Scope, View, audit};
@@ -208,7 +209,7 @@ impl Stream<'_> {
             limit: 1,
             view: View::default(),
         };
-        let page = page.read(self.client).await?;
+        let page = page.read(&Reader::new(self.client, row.id.clone())).await?;
         let message = page.events.first().and_then(message::of_event).unwrap_or_default();
         let bytes = usize::try_from(*further).ok().filter(|bytes| *bytes <= message.len());
         let bytes = bytes.ok_or_else(|| wrong(beyond))?;

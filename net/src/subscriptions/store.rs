@@ -10,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::join_all;
 use http::Problem;
 use http::link::Denial;
-use model::api::{EventsBefore, List, Reply, SessionRow, Visibility};
+use model::api::{EventsBefore, List, SessionRow, Visibility};
 use model::call::{self, IntoCall, Sessions};
 use model::command::{Patch, Principal};
 use model::doubling::HashRange;
@@ -19,14 +19,15 @@ use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::{CallerName, SUBSCRIPTION_STATE, is_private};
 use model::limits::{ANSWER_SECONDS, LIST_LIMIT_MAX, PAGE_LIMIT_MAX};
-use model::request::Request;
-use node::{Confirmation, Gateway};
+use node::Gateway;
 use runtime::rt;
 use serde::{Deserialize, Serialize};
 use sessions::auth::callers::Credential;
+use sessions::client::Reader;
 use sessions::creation::inserted_at;
+use sessions::events_page::{Page, PageRequest};
 use sessions::system::now;
-use sessions::{AsksShards, Shared, system};
+use sessions::{Shared, system};
 
 use super::state::{Delivery, Effect, Event, Link, Moment, Refused, Subscription, Tail, Tails};
 
@@ -201,7 +202,14 @@ impl Store {
     }
 
     pub(super) async fn ask<C: IntoCall>(&self, call: C) -> Result<C::Reply, Problem> {
-        self.send(call.into(), None).await.into_result().map_err(Problem::from)
+        let reply = rt::timeout(Duration::from_secs(ANSWER_SECONDS), self.gateway.request(call));
+        Ok(reply.await.ok_or(Code::RaftTimeout)??)
+    }
+
+    /// Reads a page with a reader of its own, so that it has all events acknowledged before.
+    pub(super) async fn events(&self, request: PageRequest) -> Result<Page, Problem> {
+        let reader = Reader::of_task(&self.gateway, request.life.session.clone());
+        request.read(&reader).await
     }
 
     /// The part of a list that lies in the groups which this node leads.
@@ -394,14 +402,6 @@ impl Store {
         let tenant = subscription.tenant.clone();
         let list = List { limit: LIST_LIMIT_MAX, visibility: Visibility::All, tenant, ..list };
         self.ask(list).await.map(|page| (page.rows, page.more))
-    }
-}
-
-impl AsksShards for Store {
-    async fn send(&self, request: Request, _: Option<&Confirmation>) -> Reply {
-        let reply =
-            rt::timeout(Duration::from_secs(ANSWER_SECONDS), self.gateway.call(request)).await;
-        reply.unwrap_or_else(|| Reply::Refused(Box::new(Code::RaftTimeout.into())))
     }
 }
 

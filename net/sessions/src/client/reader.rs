@@ -1,11 +1,15 @@
 //! One read of a session, in steps that share a [`Confirmation`]. The same steps run at the
 //! client's node, or at the replica to which that node delegates them.
+//!
+//! A later step may miss writes that were acknowledged after the first step began, so each read
+//! takes a new [`Reader`].
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use http::{Link, Problem};
 use model::api::{Reply, SessionRow, TailOpen};
+use model::call::IntoCall;
 use model::error::{Code, Refusal};
 use model::fence::Fence;
 use model::ids::{Seq, SessionId};
@@ -13,10 +17,11 @@ use model::life::Life;
 use model::limits::ANSWER_SECONDS;
 use model::request::{Query, Request};
 use node::{Confirmation, Gateway, Tail};
+use runtime::rt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{AsksShards, Client, Outcome, ReadKind};
+use super::{Client, Outcome, ReadKind, read_result};
 use crate::auth::callers::{Permit, Pool};
 use crate::auth::{Caller, fenced_step};
 use crate::view::View;
@@ -26,8 +31,7 @@ pub struct Reader<'a> {
     pub gateway: &'a Gateway,
     pub confirmation: Confirmation,
     access: Access<'a>,
-    /// The connection that limits the wait for each step.
-    link: Option<&'a Link>,
+    deadline: Deadline<'a>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -35,12 +39,22 @@ enum Access<'a> {
     Caller(&'a Caller),
     /// The client's node has checked the token, and counts the client's tails and refusals.
     Delegated(Option<&'a Fence>),
+    /// An operator or the server itself, who reach all sessions.
+    Operator,
+}
+
+/// What ends the wait for each step after [`ANSWER_SECONDS`].
+#[derive(Debug, Clone, Copy)]
+enum Deadline<'a> {
+    Connection(&'a Link),
+    Timer,
+    Unlimited,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(client: &'a Client<'_>, session: SessionId) -> Reader<'a> {
         let reader = Reader::without_deadline(&client.shared.gateway, &client.caller, session);
-        Reader { link: Some(&client.connection.link), ..reader }
+        Reader { deadline: Deadline::Connection(&client.connection.link), ..reader }
     }
 
     pub fn without_deadline(
@@ -49,7 +63,12 @@ impl<'a> Reader<'a> {
         session: SessionId,
     ) -> Reader<'a> {
         let confirmation = Confirmation::new(session);
-        Reader { gateway, confirmation, access: Access::Caller(caller), link: None }
+        Reader {
+            gateway,
+            confirmation,
+            access: Access::Caller(caller),
+            deadline: Deadline::Unlimited,
+        }
     }
 
     /// For a client of another node.
@@ -58,7 +77,23 @@ impl<'a> Reader<'a> {
         fence: Option<&'a Fence>,
         confirmation: Confirmation,
     ) -> Reader<'a> {
-        Reader { gateway, confirmation, access: Access::Delegated(fence), link: None }
+        Reader {
+            gateway,
+            confirmation,
+            access: Access::Delegated(fence),
+            deadline: Deadline::Unlimited,
+        }
+    }
+
+    /// For an operator's request, or for the server's own needs during a request.
+    pub fn of_operator(gateway: &'a Gateway, session: SessionId) -> Reader<'a> {
+        let confirmation = Confirmation::new(session);
+        Reader { gateway, confirmation, access: Access::Operator, deadline: Deadline::Unlimited }
+    }
+
+    /// The same for a task of the server, whose waits no connection ends.
+    pub fn of_task(gateway: &'a Gateway, session: SessionId) -> Reader<'a> {
+        Reader { deadline: Deadline::Timer, ..Reader::of_operator(gateway, session) }
     }
 
     pub fn session(&self) -> &SessionId {
@@ -67,6 +102,39 @@ impl<'a> Reader<'a> {
 
     pub fn is_delegated(&self) -> bool {
         matches!(self.access, Access::Delegated(_))
+    }
+
+    /// Whether a further step needs no request to another node.
+    pub(crate) fn has_replica(&self) -> bool {
+        self.is_delegated() || self.gateway.has_replica(self.session().as_str())
+    }
+
+    /// Takes one step, which must be a query about the reader's session.
+    ///
+    /// # Errors
+    /// The shard's refusal.
+    pub fn ask<C: IntoCall>(&self, query: C) -> impl Future<Output = Result<C::Reply, Problem>> {
+        let query: Request = query.into();
+        async move { read_result(self.send(query).await) }
+    }
+
+    /// The same with the shard's reply as it is.
+    pub async fn send(&self, query: Request) -> Reply {
+        let query = match self.access {
+            Access::Caller(caller) => {
+                let step = pin!(caller.read(self.gateway, query, &self.confirmation));
+                return self.in_time(step).await.unwrap_or_else(Reply::from);
+            }
+            Access::Delegated(Some(fence)) => fenced_step(query, fence),
+            Access::Delegated(None) | Access::Operator => Ok(query),
+        };
+        match query {
+            Ok(query) => {
+                let step = pin!(self.gateway.read(query, &self.confirmation));
+                self.in_time(step).await.unwrap_or_else(Reply::from)
+            }
+            Err(refusal) => refusal.into(),
+        }
     }
 
     /// Takes the steps of a read. A node without a replica first offers their request to a replica.
@@ -124,9 +192,7 @@ impl<'a> Reader<'a> {
         };
         // Checked after the tail is open: if the session is deleted or moves to another tenant from
         // now on, the shard that serves the tail ends it.
-        self.send(life.ask(Query::Session(session)), None)
-            .await
-            .into_result::<Box<SessionRow>>()?;
+        self.send(life.ask(Query::Session(session))).await.into_result::<Box<SessionRow>>()?;
         Ok(tail)
     }
 
@@ -138,30 +204,13 @@ impl<'a> Reader<'a> {
     }
 
     async fn in_time<T>(&self, step: Pin<&mut impl Future<Output = T>>) -> Result<T, Refusal> {
-        let Some(link) = self.link else { return Ok(step.await) };
-        let deadline = link.now() + Duration::from_secs(ANSWER_SECONDS);
-        link.until(deadline, step).await.ok_or_else(|| Code::RaftTimeout.into())
-    }
-}
-
-/// A read that is part of this one uses this confirmation, and not its own.
-impl AsksShards for Reader<'_> {
-    async fn send(&self, query: Request, _: Option<&Confirmation>) -> Reply {
-        let query = match self.access {
-            Access::Caller(caller) => {
-                let step = pin!(caller.read(self.gateway, query, &self.confirmation));
-                return self.in_time(step).await.unwrap_or_else(Reply::from);
-            }
-            Access::Delegated(Some(fence)) => fenced_step(query, fence),
-            Access::Delegated(None) => Ok(query),
+        const WAIT: Duration = Duration::from_secs(ANSWER_SECONDS);
+        let outcome = match self.deadline {
+            Deadline::Connection(link) => link.until(link.now() + WAIT, step).await,
+            // Boxed, so that a client's read keeps no room for the timer.
+            Deadline::Timer => Box::pin(rt::timeout(WAIT, step)).await,
+            Deadline::Unlimited => Some(step.await),
         };
-        match query {
-            Ok(query) => self.gateway.read(query, &self.confirmation).await,
-            Err(refusal) => refusal.into(),
-        }
-    }
-
-    fn has_replica(&self, session: &SessionId) -> bool {
-        self.is_delegated() || self.gateway.has_replica(session.as_str())
+        outcome.ok_or_else(|| Code::RaftTimeout.into())
     }
 }

@@ -4,15 +4,16 @@ mod relatives;
 
 use http::Problem;
 use model::api::Event;
-use model::call::{self, IntoCall};
+use model::call;
 use model::error::Code;
-use model::ids::{Micros, Seq, SessionId};
+use model::ids::{Seq, SessionId};
 use model::life::Life;
 use model::redaction::{EVENTS_REDACTED, NOTICE_MARK, Ranges, Receipt, Redact};
 use model::run::RunAuthor;
+use node::Gateway;
 
 use crate::audit::{self, Action, Actor, Entry};
-use crate::client::{AsksShards, Client};
+use crate::client::{Client, Reader};
 use crate::creation::{abandon, holder};
 use crate::deletion::{check_rights, keeping_forks};
 use crate::json::JsonFields;
@@ -37,16 +38,13 @@ pub fn is_notice(event: &Event) -> bool {
         && metadata().is_some_and(|metadata| metadata.ends_with(NOTICE_MARK))
 }
 
-/// The receipt of a session. With `created_at`, only of the session that was created then.
+/// The receipt of a session of any tenant, for the server's own use.
 ///
 /// # Errors
 /// The shard's refusal, here and below.
-pub async fn receipt(
-    client: &impl AsksShards,
-    session: SessionId,
-    created_at: Option<Micros>,
-) -> Result<Box<Receipt>, Problem> {
-    client.ask(call::redactions(session).of_life(created_at)).await
+pub async fn receipt(gateway: &Gateway, life: &Life) -> Result<Box<Receipt>, Problem> {
+    let reader = Reader::of_operator(gateway, life.session.clone());
+    reader.ask(life.call(call::redactions(life.session.clone()))).await
 }
 
 /// Redacts the events `from` to `to` of one session, for any API. `with` is the session that the

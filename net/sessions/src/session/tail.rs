@@ -46,7 +46,7 @@ impl TailRequest {
 
     async fn steps(&self, reader: &Reader<'_>) -> Result<Outcome<Opened>, Problem> {
         let view = View::read(|name| self.view.get(name))?;
-        let life = life::find(reader, reader.session().clone(), self.created_at).await?;
+        let life = life::find(reader, self.created_at).await?;
         let cursor = match self.start {
             Start::After(cursor) => cursor,
             Start::Last(count) => {

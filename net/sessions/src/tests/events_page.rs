@@ -1,73 +1,54 @@
 //! Tests the pages of sessions that grow while they are read.
 
-use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::ops::Range;
 
-use futures_lite::future::block_on;
-use model::api::{Event, EventsBefore, Reply};
-use model::ids::{Micros, Seq, SessionId};
-use model::life::Life;
-use model::request::{Query, Request, What};
+use model::api::Event;
+use model::call::Events;
+use model::ids::Seq;
 
-use crate::client::AsksShards;
-use crate::events_page::{PageRequest, Place, newest};
-use crate::view::View;
+use crate::events_page::{Looked, Page, Place, Span};
 
-/// The place and limit of a page, the seqs it has, and the session's last seq by the time it is
-/// answered.
-type Page = (Option<u64>, u32, Range<u64>, u64);
+/// The end and limit of a request, the seqs of its reply, and the session's last seq by then.
+type Step = (Option<u64>, u32, Range<u64>, u64);
 
-/// A shard that is asked for these pages, one after the other.
-struct Script(RefCell<VecDeque<Page>>);
-
-impl AsksShards for Script {
-    async fn send(&self, request: Request, _: Option<&node::Confirmation>) -> Reply {
-        let (place, count, seqs, last_seq) = self.0.borrow_mut().pop_front().expect("another page");
-        let What::See(Query::EventsBefore(EventsBefore { before, limit, .. })) = request.what
-        else {
-            panic!("it asks for {request:?}");
-        };
-        assert_eq!((before, limit, request.created_at), (place.map(Seq), count, Some(Micros(7))));
-        let events = seqs.map(|seq| Event::new(Seq(seq), "{}".into())).collect();
-        Reply::Events { events, last_seq: Seq(last_seq) }
-    }
+fn events(seqs: Range<u64>) -> Vec<Event> {
+    seqs.map(|seq| Event::new(Seq(seq), "{}".into())).collect()
 }
 
-/// Reads the newest events, and compares their seqs.
-fn check(limit: u32, pages: &[Page], expected: Range<u64>) {
-    let script = Script(RefCell::new(pages.iter().cloned().collect()));
-    let life = Life { session: SessionId::new("s").unwrap(), created_at: Micros(7) };
-    let Ok(page) = block_on(newest(&script, &life, None, limit)) else {
-        panic!("the page is refused");
-    };
-    assert!(page.events.iter().map(|event| event.seq.0).eq(expected), "{pages:?}");
-    assert!(script.0.borrow().is_empty(), "all pages are asked for");
+/// Checks that each reply leads to the next request, and that the last reply is accepted.
+#[track_caller]
+fn check(steps: &[Step]) {
+    let span = |(before, limit, ..): &Step| Span { before: before.map(Seq), limit: *limit };
+    for (index, step) in steps.iter().enumerate() {
+        let (_, _, seqs, last_seq) = step.clone();
+        let reply = Events { events: events(seqs), last_seq: Seq(last_seq) };
+        assert_eq!(span(step).retry(&reply), steps.get(index + 1).map(span), "after {step:?}");
+    }
 }
 
 #[test]
 fn a_full_page_is_whole_though_the_session_has_grown() {
-    check(1, &[(None, 1, 7..8, 8)], 7..8);
-    check(3, &[(None, 3, 5..8, 9)], 5..8);
+    check(&[(None, 1, 7..8, 8)]);
+    check(&[(None, 3, 5..8, 9)]);
 }
 
 #[test]
 fn a_session_that_grows_is_read_up_to_the_end_it_had() {
-    check(50, &[(None, 50, 1..41, 41), (Some(42), 50, 1..42, 43)], 1..42);
-    check(50, &[(None, 50, 1..1, 1), (Some(2), 50, 1..2, 1)], 1..2);
+    check(&[(None, 50, 1..41, 41), (Some(42), 50, 1..42, 43)]);
+    check(&[(None, 50, 1..1, 1), (Some(2), 50, 1..2, 1)]);
 }
 
 #[test]
 fn a_page_of_large_events_keeps_the_newest() {
-    let pages = [(None, 8, 1..6, 8), (Some(9), 8, 1..6, 8), (Some(9), 5, 4..9, 8)];
-    check(8, &pages, 4..9);
+    check(&[(None, 8, 1..6, 8), (Some(9), 8, 1..6, 8), (Some(9), 5, 4..9, 8)]);
 }
 
 #[test]
 fn the_newest_page_ends_at_its_last_seq_though_the_session_has_grown() {
-    let script = Script(RefCell::new([(None, 3, 5..8, 9)].into()));
-    let life = Life { session: SessionId::new("s").unwrap(), created_at: Micros(7) };
-    let request = PageRequest { life, place: Place::Newest, limit: 3, view: View::default() };
-    let page = block_on(request.read(&script)).unwrap();
-    assert_eq!((page.events.len(), page.last_seq, page.next_cursor), (3, Seq(7), None));
+    let looked = Looked { first: Seq(5), last: Seq(7) };
+    let newest = Page::new(events(5..8), Place::Newest, Seq(9), looked);
+    assert_eq!((newest.last_seq, newest.next_cursor), (Seq(7), None));
+
+    let earlier = Page::new(events(5..8), Place::Before(Seq(8)), Seq(9), looked);
+    assert_eq!((earlier.last_seq, earlier.next_cursor), (Seq(9), Some(Seq(7))));
 }

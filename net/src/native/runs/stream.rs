@@ -13,7 +13,7 @@ use sessions::follow::Until;
 use sessions::session::Start;
 use sessions::session::tail::{Opened, open_after};
 use sessions::view::Runs;
-use sessions::{AsksShards, Client, View, input, session};
+use sessions::{Client, View, input, session};
 
 use super::span::{Search, Span};
 use super::wrong;

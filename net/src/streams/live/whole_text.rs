@@ -12,8 +12,9 @@ use model::api::Event;
 use model::ids::Seq;
 use model::life::Life;
 use model::limits::{SSE_COMMENT_SECONDS, STREAM_HELD_BYTES_MAX};
+use sessions::View;
+use sessions::client::Reader;
 use sessions::events_page::{PageRequest, Place};
-use sessions::{AsksShards, View};
 
 use crate::streams::message::of_event;
 
@@ -35,12 +36,12 @@ pub(crate) struct WholeText {
 impl WholeText {
     /// The last bytes of the text up to `offset`. Earlier events that cannot be read now do not
     /// keep a reader from later ones.
-    pub(crate) async fn end_at(client: &impl AsksShards, life: &Life, offset: Seq) -> Vec<u8> {
+    pub(crate) async fn end_at(reader: &Reader<'_>, life: &Life, offset: Seq) -> Vec<u8> {
         let mut end = Vec::new();
         for before in (offset.0.saturating_sub(LOOKED_AT_MAX) + 2..=offset.0 + 1).rev() {
             let place = Place::Before(Seq(before));
             let page = PageRequest { life: life.clone(), place, limit: 1, view: View::default() };
-            let Ok(page) = page.read(client).await else { break };
+            let Ok(page) = page.read(reader).await else { break };
             let message = page.events.first().and_then(of_event).unwrap_or_default();
             end = [&message[message.len().saturating_sub(INCOMPLETE_BYTES_MAX)..], &end].concat();
             if INCOMPLETE_BYTES_MAX <= end.len() || end.iter().any(|byte| !is_continuation(*byte)) {

@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use http::Problem;
+use model::call;
 use model::error::Code;
 use model::ids::Seq;
 use model::limits::PAGE_LIMIT_MAX;
@@ -39,7 +40,8 @@ impl StreamRequest {
     }
 
     async fn steps(&self, reader: &Reader<'_>) -> Result<Outcome<Summary>, Problem> {
-        let Found::Stream(row) = Found::by(reader, reader.session()).await? else {
+        let query = call::session(reader.session().clone());
+        let Found::Stream(row) = Found::of(reader.ask(query).await)? else {
             return Ok(Outcome::of(Summary::default()));
         };
         let from = match self.offset {

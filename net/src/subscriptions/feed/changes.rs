@@ -138,10 +138,8 @@ async fn events(
     let mut events = Vec::new();
     while after < last {
         let (life, place) = (row.life(), Place::After(Seq(after)));
-        let page = match (PageRequest { life, place, limit: count, view: view.clone() })
-            .read(store)
-            .await
-        {
+        let request = PageRequest { life, place, limit: count, view: view.clone() };
+        let page = match store.events(request).await {
             Err(problem)
                 if matches!(problem.code(), Code::SessionNotFound | Code::ResumeInvalidated) =>
             {

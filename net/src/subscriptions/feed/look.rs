@@ -223,7 +223,7 @@ impl Driver {
         if after < row.last_seq.0 {
             let (place, view) = (Place::After(Seq(after)), settings.view());
             let page = PageRequest { life: row.life(), place, limit: room.events, view };
-            let page = page.read(&self.store).await?;
+            let page = self.store.events(page).await?;
             to.seq = page.next_cursor.unwrap_or(page.last_seq).0;
             for (count, event) in (0..).zip(&page.events) {
                 let bytes = finding.bytes + change_bytes + event.json.len();
@@ -278,7 +278,7 @@ impl Driver {
     async fn time_of(&self, row: &SessionRow, seq: u64) -> Result<u64, Problem> {
         let place = Place::After(Seq(seq - 1));
         let page = PageRequest { life: row.life(), place, limit: 1, view: View::default() };
-        let events = page.read(&self.store).await?.events;
+        let events = self.store.events(page).await?.events;
         Ok(events.first().and_then(|event| inserted_at(&event.json)).unwrap_or(0))
     }
 }

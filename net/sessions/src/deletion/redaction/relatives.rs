@@ -13,7 +13,7 @@ use node::Gateway;
 use runtime::rt;
 
 use super::receipt;
-use crate::client::Client;
+use crate::client::{Client, Reader};
 use crate::creation::holder;
 use crate::deletion::keeping_forks::{FORKS_MAX, KeepingFork, Parent};
 use crate::events_page::{PageRequest, Place};
@@ -122,7 +122,7 @@ pub(super) async fn holding(
     life: &Life,
     events: &Ranges,
 ) -> Result<Holding, Problem> {
-    let receipt = match receipt(gateway, life.session.clone(), Some(life.created_at)).await {
+    let receipt = match receipt(gateway, life).await {
         // An expired session keeps its events until it is deleted.
         Err(problem) if has_ended(&problem) || problem.code() == Code::SessionImporting => {
             return Ok(Holding::Text);
@@ -177,6 +177,7 @@ async fn read(
     first: Seq,
     limit: u32,
 ) -> Result<Vec<Event>, Problem> {
+    let reader = Reader::of_operator(gateway, life.session.clone());
     let (life, place, view) = (life.clone(), Place::After(Seq(first.0 - 1)), View::default());
-    Ok(PageRequest { life, place, limit, view }.read(gateway).await?.events)
+    Ok(PageRequest { life, place, limit, view }.read(&reader).await?.events)
 }
