@@ -9,12 +9,16 @@ use model::config::{
     WRITE_REPLICATION_FACTOR,
 };
 use rustix::process::geteuid;
+use tls::certificate::Certificate;
+use tls::pem;
 
 use crate::certificates::ending;
 use crate::machine;
 
 /// Lower ports are privileged.
 const PORT_FREE_MIN: u16 = 1024;
+/// With a larger RSA key, the signature of each handshake holds a core for milliseconds.
+const RSA_BITS_MAX: usize = 2048;
 
 /// The privileges and resources of a process.
 #[derive(Debug, Clone, Copy)]
@@ -43,6 +47,7 @@ pub fn setting_warnings(config: &ServeConfig, process: Process) -> Vec<String> {
         full_disk(config),
         reserved_port(config, process),
         missing_cores(config, process),
+        slow_handshakes(config),
     ];
     let certificates = ending(config, SystemTime::now());
     let certificates = certificates.into_iter().map(|ending| format!("the server {ending}"));
@@ -121,12 +126,26 @@ fn reserved_port(config: &ServeConfig, process: Process) -> Option<String> {
     })
 }
 
-fn missing_cores(config: &ServeConfig, process: Process) -> Option<String> {
+pub(crate) fn missing_cores(config: &ServeConfig, process: Process) -> Option<String> {
     let wanted = usize::try_from(config.cores?).expect("a number of 32 bits");
     (process.cores < wanted).then(|| {
         format!(
             "{} is {wanted}, but the process may only run on {}: cores would compete for CPU time",
             CORES.name, process.cores
+        )
+    })
+}
+
+/// Other code reports a certificate that cannot be read.
+fn slow_handshakes(config: &ServeConfig) -> Option<String> {
+    let path = &config.tls.as_ref()?.certificate;
+    let chain = pem::read_certificates(path).ok()?;
+    let bits = Certificate::read(chain.first()?)?.rsa_bits()?;
+    (RSA_BITS_MAX < bits).then(|| {
+        format!(
+            "{} has an RSA key of {bits} bits: each handshake holds a core for milliseconds, and \
+             delays its live tokens; use an ECDSA key, or RSA with {RSA_BITS_MAX} bits",
+            path.display()
         )
     })
 }

@@ -10,6 +10,7 @@ use rustls::pki_types::{SignatureVerificationAlgorithm, UnixTime};
 use x509_parser::asn1_rs::{Any, FromDer, Oid};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
+use x509_parser::public_key::PublicKey;
 use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
 /// A certificate that has not been verified yet.
@@ -27,6 +28,12 @@ impl<'a> Certificate<'a> {
     /// The server's public key, as the certificate encodes it.
     pub fn key(&self) -> &'a [u8] {
         self.0.tbs_certificate.subject_pki.raw
+    }
+
+    /// The size of its key; `None` unless that is an RSA key.
+    pub fn rsa_bits(&self) -> Option<usize> {
+        let PublicKey::RSA(key) = self.0.public_key().parsed().ok()? else { return None };
+        Some(key.key_size())
     }
 
     /// The algorithm of the signature, without its parameters.

@@ -47,3 +47,17 @@ fn what_an_operator_may_not_expect_is_named() {
     check(&[("PORT", "443")], "port 443 is privileged");
     check(&[("STARCITE_CORES", "3")], "may only run on 2");
 }
+
+#[test]
+fn a_large_rsa_key_is_named() {
+    let warnings = |name: &str| {
+        let path = format!("{}/src/tests/certificates/{name}.pem", env!("CARGO_MANIFEST_DIR"));
+        found(&[("STARCITE_TLS_CERT", &path), ("STARCITE_TLS_KEY", "/unread.key")])
+    };
+    assert_eq!(warnings("ecdsa"), [""; 0]);
+    assert_eq!(warnings("rsa-2048"), [""; 0]);
+
+    let large = warnings("rsa-3072");
+    let words = "rsa-3072.pem has an RSA key of 3072 bits";
+    assert!(large.len() == 1 && large[0].contains(words), "{large:?}");
+}
