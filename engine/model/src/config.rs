@@ -65,7 +65,7 @@ const IDLE_TIMEOUT_MS_MAX: u64 = 86_400_000;
 const PASS_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const SCRUB_INTERVAL_DEFAULT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// A core's number must fit the high bits of tickets and tail ids. This leaves room.
-const CORES_MAX: u32 = 1024;
+pub const CORES_MAX: u32 = 1024;
 
 /// All settings of `starcite serve`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::JoinHandle;
 use std::{fmt, io};
 
-use model::config::{CORES, LOG_SYNC};
+use model::config::{CORES, CORES_MAX, LOG_SYNC};
 use model::error::Fatal;
 use model::ids::ShardId;
 use runtime::SyncStrategy;
@@ -202,21 +202,24 @@ impl Cores {
     }
 }
 
-/// How many cores to use.
+/// The number of CPUs on which the process may run.
 ///
 /// # Errors
-/// If the process may not run on as many CPUs.
-pub fn core_count(wanted: Option<usize>) -> Result<usize, CoresError> {
+/// If the machine does not tell.
+pub fn cpu_count() -> Result<usize, CoresError> {
     let allowed = sched_getaffinity(None)
         .map_err(|error| CoresError::Machine(format!("cannot see the CPUs: {error}")))?;
-    let have = usize::try_from(allowed.count()).expect("no machine has that many");
-    let wanted = wanted.unwrap_or(have);
-    if wanted == 0 || have < wanted {
-        let name = CORES.name;
-        let why = format!("{wanted} cores of {have} cannot be used: {name} may be 1 to {have}");
+    Ok(usize::try_from(allowed.count()).expect("no machine has that many"))
+}
+
+/// How many cores to use. Cores that are not pinned can share CPUs, so the CPUs set no bound here.
+fn core_count(wanted: Option<usize>) -> Result<usize, CoresError> {
+    let count = wanted.map_or_else(cpu_count, Ok)?;
+    if !(1..=CORES_MAX as usize).contains(&count) {
+        let why = format!("{count} cores cannot be used: {} may be 1 to {CORES_MAX}", CORES.name);
         return Err(CoresError::Configuration(why));
     }
-    Ok(wanted)
+    Ok(count)
 }
 
 /// Divides the shards among the cores.

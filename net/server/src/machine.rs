@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use model::config::{IO, LogSync, PIN, ServeConfig};
+use model::config::{CORES, IO, LogSync, PIN, PinSetting, ServeConfig};
 use model::error::Fatal;
 use model::limits::shares::Bound;
 use model::metric::Metric;
-use node::cores::{check_sync, core_count};
+use node::cores::{check_sync, cpu_count};
 use runtime::io_path;
 use runtime::pinning::{self, Pinning};
 use runtime::{SyncStrategy, direct};
@@ -41,7 +41,8 @@ pub(crate) fn prepare(
     cores: u32,
     shards: u32,
 ) -> Result<(), Failure> {
-    let count = core_count(Some(usize::try_from(cores).expect("a number of 32 bits")))?;
+    let count = usize::try_from(cores).expect("a number of 32 bits");
+    check_cpus(count, config.pin)?;
     pinning::choose(config.pin, count).map_err(|error| {
         let text =
             format!("{} is on, but pinning failed: {error}; set it to auto or off", PIN.name);
@@ -55,6 +56,20 @@ pub(crate) fn prepare(
     })?;
     direct::probe(dir);
     Ok(())
+}
+
+/// Cores that share CPUs delay each other, so only an operator who turns pinning off gets them.
+fn check_cpus(cores: usize, pin: PinSetting) -> Result<(), Failure> {
+    let cpus = cpu_count()?;
+    if cores <= cpus || pin == PinSetting::Off {
+        return Ok(());
+    }
+
+    let text = format!(
+        "{cores} cores of {cpus} cannot be used: {} may be 1 to {cpus}, or more with {}=off",
+        CORES.name, PIN.name
+    );
+    Err(Failure::new(Fatal::Configuration, text))
 }
 
 pub(crate) fn sync_strategy(config: &ServeConfig) -> SyncStrategy {

@@ -31,7 +31,7 @@ use crate::disk_watch::DiskWatch;
 use crate::failure::Failure;
 use crate::listeners::{self, Services};
 use crate::notify::Notifier;
-use crate::setting_warnings::in_memory;
+use crate::setting_warnings::{Process, in_memory, missing_cores};
 use crate::shards::{Opener, replacement_notices};
 use crate::signals::Guard;
 use crate::{certificates, cluster, logging, machine, ops_files, ports, preflight};
@@ -105,6 +105,9 @@ fn serve(
     machine::prepare(&config, data_dir.path(), cores, shard_count)?;
     machine::report_io();
     machine::report_pinning();
+    if let Some(warning) = missing_cores(&config, Process::own()) {
+        tracing::warn!("{warning}");
+    }
     ports::of(&config).try_for_each(|(address, variable)| ports::await_free(address, variable))?;
     // The following steps may take long, since they depend on other nodes and on the size of the
     // log.

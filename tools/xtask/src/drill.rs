@@ -7,7 +7,7 @@ use crate::released::{self, Profile};
 use crate::selection;
 
 /// The options, the variables that the drills read, and the defaults.
-const SIZES: [(&str, &str, u64); 11] = [
+const SIZES: [(&str, &str, u64); 12] = [
     ("--kills", "DRILL_KILLS", 200),
     ("--all", "DRILL_ALL", 50),
     ("--rounds", "DRILL_ROUNDS", 5),
@@ -19,6 +19,7 @@ const SIZES: [(&str, &str, u64); 11] = [
     ("--doublings", "DRILL_DOUBLINGS", 3),
     ("--per-zone", "DRILL_PER_ZONE", 3),
     ("--cuts", "DRILL_CUTS", 40),
+    ("--shards", "DRILL_SHARDS", 16),
 ];
 
 /// Runs the drills whose names contain one of the words, or all of them.

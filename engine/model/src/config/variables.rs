@@ -162,7 +162,7 @@ settings! {
     SHARDS "STARCITE_SHARDS" "shards" Integer, "the data directory's current number; for a new directory, the number of cores"
         "Logs that the groups are divided over. Fixed when a data directory is created.";
     CORES "STARCITE_CORES" "cores" Integer, "the available cores minus one, at least one"
-        "Cores to run on, one thread each.";
+        "Cores to run on, one thread each. More cores than CPUs need `STARCITE_PIN=off`.";
     PIN "STARCITE_PIN" "pin" Word(&["auto", "on", "off"]), "`auto`"
         "Whether each core's thread is pinned to a CPU. `auto` pins if the server uses at least two cores, and all CPUs that it may run on or all but one.";
     EVENT_STORE_MAX_SIZE "STARCITE_EVENT_STORE_MAX_SIZE" "event-store-max-size" Size, "a quarter of the memory that the machine or the container has, at most `2GB`"

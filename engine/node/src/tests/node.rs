@@ -24,7 +24,7 @@ use shard::shard::{Options, Shard};
 use shard::wal::{Record, Recovery};
 
 use super::TempDir;
-use crate::cores::{Cores, CoresError, core_count};
+use crate::cores::{Cores, CoresError, cpu_count};
 use crate::routing::gateway::Gateway;
 use crate::settings::{ListenerTask, Settings};
 use crate::status::node_status::Readiness;
@@ -71,7 +71,7 @@ pub(super) fn settings(data_dir: &Path, shards: u32, cores: Option<usize>) -> Se
     Settings {
         data_dir: data_dir.to_path_buf(),
         // All cores of a large machine would need more than 1,024 open files.
-        cores: cores.or_else(|| Some(core_count(None).unwrap().min(2))),
+        cores: cores.or_else(|| Some(cpu_count().unwrap().min(2))),
         placement: Placement::new(16, shards),
         sync: SyncStrategy::Link,
         segment_bytes: SEGMENT_BYTES,

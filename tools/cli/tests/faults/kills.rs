@@ -30,9 +30,25 @@ fn kill_follower(stage: &mut Stage, node: usize, dice: &mut Dice) {
 #[test]
 #[ignore = "needs root"]
 fn killed_nodes_lose_and_repeat_nothing() {
-    let mut stage = Stage::up("kills");
+    kill_in_turn(Stage::up("kills"), size("DRILL_KILLS", 3));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn killed_nodes_with_many_cores_lose_and_repeat_nothing() {
+    // Each shard writes 128 MiB of log segments, so the short form has fewer shards than cores.
+    let shards = size("DRILL_SHARDS", 4).to_string();
+    let settings =
+        [("STARCITE_CORES", "16"), ("STARCITE_SHARDS", &shards), ("STARCITE_PIN", "off")];
+    let stage = Stage::prepared("kills with 16 cores", |fleet| {
+        (0..NODES).for_each(|node| fleet.configure(node, &settings));
+    });
+    kill_in_turn(stage, size("DRILL_KILLS", 1));
+}
+
+/// Kills single nodes so many times, then all nodes, and checks the history.
+fn kill_in_turn(mut stage: Stage, kills: u64) {
     let mut dice = Dice::new(seed(), Salt(13));
-    let kills = size("DRILL_KILLS", 3);
     for kill in 0..kills {
         let node = dice.index(NODES);
         let is_follower = kill % 3 == 2;

@@ -59,7 +59,7 @@ fn clean(binary: &Path) -> Command {
 }
 
 /// `starcite serve` on a directory and a port, without authentication; on two cores if possible, so
-/// that some requests need both.
+/// that some requests need both. `IT_CORES` sets another number of cores and shards.
 pub(crate) fn serve(directory: &Path, port: u16) -> Command {
     let mut command = configured(Path::new(BINARY), directory, port);
     command.arg("serve");
@@ -70,6 +70,11 @@ fn configured(binary: &Path, directory: &Path, port: u16) -> Command {
     let mut command = clean(binary);
     command.env("STARCITE_AUTH_MODE", "none").env("STARCITE_BIND", "127.0.0.1");
     command.env("STARCITE_DATA_DIR", directory).env("PORT", port.to_string());
+    if let Ok(cores) = std::env::var("IT_CORES") {
+        command.env("STARCITE_CORES", &cores).env("STARCITE_SHARDS", &cores);
+        command.env("STARCITE_PIN", "off");
+        return command;
+    }
     let cores = thread::available_parallelism().map_or(1, usize::from).min(2);
     command.env("STARCITE_CORES", cores.to_string()).env("STARCITE_SHARDS", "2");
     command

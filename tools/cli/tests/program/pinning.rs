@@ -5,7 +5,7 @@ use std::fs;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::harness::confined;
-use crate::harness::operator::run;
+use crate::harness::operator::{metric, run};
 use crate::harness::server::Server;
 use crate::harness::wait::until;
 
@@ -72,6 +72,32 @@ fn cores_are_pinned_as_configured_and_helpers_are_not() {
         check(&[one, on], &[first], &format!("pinned to CPU {first}"));
         keep(&[second]);
         says(&Server::start_with(&[one, on]), &format!("pinned to CPU {second}"));
+    });
+}
+
+#[test]
+fn more_cores_than_cpus_need_pinning_off() {
+    confined::on_own_thread(|| {
+        keep_two_cpus();
+        let mut server = Server::unstarted();
+        for pin in ["auto", "on"] {
+            server.set_environment(&[("STARCITE_CORES", "16"), ("STARCITE_PIN", pin)]);
+            assert_eq!(server.run_to_end().code(), Some(64), "{pin}");
+            assert!(server.log().contains("or more with STARCITE_PIN=off"), "{}", server.log());
+        }
+
+        server.set_environment(&[("STARCITE_CORES", "16"), ("STARCITE_PIN", "off")]);
+        server.run();
+        let warning = "STARCITE_CORES is 16, but the process may only run on";
+        until("the server warns", || server.log().contains(warning));
+        assert_eq!(metric(&server.api(), "starcite_cores"), 16.0);
+
+        // The kernel spreads new connections over the cores.
+        let id = server.api().session("shared");
+        for n in 1..=32 {
+            server.api().append_numbered(&id, "p", n, n);
+            assert_eq!(server.api().events(&id).len() as u64, n);
+        }
     });
 }
 
