@@ -12,6 +12,7 @@ mod fuzz;
 mod handshake;
 mod links;
 mod listing;
+mod model_wire;
 mod replacement;
 mod sharing;
 mod stop;

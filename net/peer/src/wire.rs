@@ -5,10 +5,10 @@
 //! changes. Another layout needs another version of the peer protocol.
 
 mod blocks;
-pub(crate) mod queries;
+mod queries;
 pub(crate) mod replies;
 pub(crate) mod requests;
-pub(crate) mod rows;
+mod rows;
 pub(crate) mod turn;
 pub(crate) mod validation;
 
