@@ -9,7 +9,7 @@ assert(process.env.DRILL_OLD_BINARY, "Name the released server's program in DRIL
 const released = await serve({ after }, { binary: process.env.DRILL_OLD_BINARY })
 await released.ready()
 
-/** A server of 0.4.0 ignores an upload's `producer_seq`, so it responds as if the request had none. */
+/** A server of 0.4.0 responds as if an upload had no `producer_seq`. */
 function fetchAsOlderServer(url, init) {
   const target = new URL(url)
   target.searchParams.delete("producer_seq")
