@@ -1,5 +1,5 @@
-//! Every query, and every field of a list and a row, in the layout of 0.5.0. Fields of one type have
-//! different values here, so that a conversion cannot swap two of them unnoticed.
+//! Every query, and every field of a list and a row, in the layout of 0.5.0. Fields of one type
+//! have different values here, so that a conversion cannot swap two of them unnoticed.
 
 use expect_test::expect;
 use model::api::{
