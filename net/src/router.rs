@@ -189,7 +189,9 @@ impl Router {
     ) -> Result<(), Problem> {
         if self.local_only && !origin::is_local(request.headers()) {
             audit::rejected(connection, Code::ForbiddenOrigin, || audit_entry(request));
-            return Err(Code::ForbiddenOrigin.into());
+            let advice = "`dev` and `demo` accept only a local `host` and `origin`; \
+                          for clients in other containers or on other machines, run `starcite serve`";
+            return Err(Problem::because(Code::ForbiddenOrigin, advice));
         }
         if !summary.names_one_host {
             return Err(Problem::because(Code::MalformedRequest, "it must have one host header"));

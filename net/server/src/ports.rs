@@ -19,42 +19,52 @@ const POLL: Duration = Duration::from_millis(20);
 /// The state of a listening socket in the kernel's tables.
 const LISTEN: &str = "0A";
 
-/// The addresses that a server listens at, each with its setting.
-pub(crate) fn of(config: &ServeConfig) -> impl Iterator<Item = (SocketAddr, &'static Variable)> {
+/// The settings that choose the two parts of a listener's address.
+#[derive(Debug)]
+pub(crate) struct Settings {
+    bind: &'static Variable,
+    port: &'static Variable,
+}
+
+pub(crate) const PUBLIC: Settings = Settings { bind: &config::BIND, port: &config::PORT };
+const OPERATOR: Settings = Settings { bind: &config::OPS_BIND, port: &config::OPS_PORT };
+pub(crate) const PEERS: Settings = Settings { bind: &config::PEER_BIND, port: &config::PEER_PORT };
+
+/// The addresses that a server listens at, each with its settings.
+pub(crate) fn of(config: &ServeConfig) -> impl Iterator<Item = (SocketAddr, &'static Settings)> {
     let all = [
-        (Some(config.listen), &config::PORT),
-        (config.ops_listen, &config::OPS_PORT),
-        (config.cluster.peer_listen, &config::PEER_PORT),
+        (Some(config.listen), &PUBLIC),
+        (config.ops_listen, &OPERATOR),
+        (config.cluster.peer_listen, &PEERS),
     ];
-    all.into_iter().filter_map(|(address, variable)| Some((address?, variable)))
+    all.into_iter().filter_map(|(address, settings)| Some((address?, settings)))
 }
 
 /// Checks that this process may listen at an address, once the present listener has closed.
 ///
 /// # Errors
 /// If the address is not one of this machine, or the port is privileged.
-pub(crate) fn check_allowed(address: SocketAddr, variable: &Variable) -> Result<(), Failure> {
+pub(crate) fn check_allowed(address: SocketAddr, settings: &Settings) -> Result<(), Failure> {
     match try_bind(address) {
         Err(error) if error.kind() != ErrorKind::AddrInUse => {
-            Err(refusal(address, variable, &error))
+            Err(refusal(address, settings, &error))
         }
         Ok(()) | Err(_) => Ok(()),
     }
 }
 
-/// Waits until no process listens at an address; `variable` is the setting that names it. The
-/// listeners of a killed server close a moment after its process ends, because the kernel cleans up
-/// its rings in the background.
+/// Waits until no process listens at an address. The listeners of a killed server close a moment
+/// after its process ends, because the kernel cleans up its rings in the background.
 ///
 /// # Errors
 /// If the port is still in use after [`TIMEOUT`], or this process may not listen there.
-pub(crate) fn await_free(address: SocketAddr, variable: &Variable) -> Result<(), Failure> {
+pub(crate) fn await_free(address: SocketAddr, settings: &Settings) -> Result<(), Failure> {
     let start = Instant::now();
     let mut is_logged = false;
     loop {
         let Err(error) = look(address) else { return Ok(()) };
         if error.kind() != ErrorKind::AddrInUse || TIMEOUT < start.elapsed() {
-            return Err(refusal(address, variable, &error));
+            return Err(refusal(address, settings, &error));
         }
         if !is_logged {
             tracing::info!(%address, "port in use, waiting until it is free");
@@ -64,12 +74,15 @@ pub(crate) fn await_free(address: SocketAddr, variable: &Variable) -> Result<(),
     }
 }
 
-fn refusal(address: SocketAddr, variable: &Variable, error: &io::Error) -> Failure {
-    let Variable { name, flag, .. } = variable;
-    let why = if error.kind() == ErrorKind::AddrInUse {
-        "the port is in use by another program".into()
-    } else {
-        error.to_string()
+fn refusal(address: SocketAddr, settings: &Settings, error: &io::Error) -> Failure {
+    let (Variable { name, flag, .. }, why) = match error.kind() {
+        ErrorKind::AddrInUse => (settings.port, "the port is in use by another program".into()),
+        ErrorKind::AddrNotAvailable => {
+            let advice =
+                format!("in a container or behind NAT, set {}=0.0.0.0", settings.bind.name);
+            (settings.bind, format!("this machine has no such address; {advice}"))
+        }
+        _ => (settings.port, error.to_string()),
     };
     Failure::failed(format!("cannot listen on {address} ({name}, --{flag}): {why}"))
 }

@@ -28,7 +28,7 @@ pub fn dry_run(config: &ServeConfig) -> Result<&'static str, Failure> {
     machine::prepare(config, &dir, cores, shards)?;
     let is_running = dry_run::is_in_use(&config.data_dir);
     let check_port = if is_running { ports::check_allowed } else { ports::await_free };
-    ports::of(config).try_for_each(|(address, variable)| check_port(address, variable))?;
+    ports::of(config).try_for_each(|(address, settings)| check_port(address, settings))?;
     let Some(manifest) = found else { return Ok("; it creates a new data directory") };
     dry_run::open(&config.data_dir, &manifest)?;
     Ok(if is_running {

@@ -108,7 +108,7 @@ fn serve(
     if let Some(warning) = missing_cores(&config, Process::own()) {
         tracing::warn!("{warning}");
     }
-    ports::of(&config).try_for_each(|(address, variable)| ports::await_free(address, variable))?;
+    ports::of(&config).try_for_each(|(address, settings)| ports::await_free(address, settings))?;
     // The following steps may take long, since they depend on other nodes and on the size of the
     // log.
     let token = ops_files::write_token(data_dir.path())?;

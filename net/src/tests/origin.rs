@@ -45,6 +45,8 @@ fn a_local_server_serves_only_local_pages() {
     assert_eq!(ask("host: localhost:4000\r\norigin: http://localhost:3000\r\n").status, 200);
     for strange in ["host: page.example\r\n", "host: localhost\r\norigin: https://page.example\r\n"]
     {
-        assert_eq!(ask(strange).refusal(), (403, "forbidden_origin".to_owned()));
+        let response = ask(strange);
+        assert_eq!(response.refusal(), (403, "forbidden_origin".to_owned()));
+        assert!(response.json()["message"].as_str().unwrap().contains("run `starcite serve`"));
     }
 }

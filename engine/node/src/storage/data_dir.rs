@@ -20,12 +20,13 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use model::cluster::NodeName;
-use model::config::{NODE_NAME, NUM_GROUPS, SHARDS};
+use model::config::{DATA_DIR, NODE_NAME, NUM_GROUPS, SHARDS};
 use model::doubling::fits;
 use model::error::Fatal;
 use model::ids::{Placement, ShardId};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
+use rustix::process::geteuid;
 
 use crate::storage::files::no_space;
 use crate::storage::layout::{self, ShardDir};
@@ -447,7 +448,14 @@ pub fn random_id() -> io::Result<u64> {
 }
 
 fn refused(operation: &str, path: &Path, error: &io::Error) -> OpenError {
-    let message = format!("cannot {operation} {}: {error}", path.display());
+    let mut message = format!("cannot {operation} {}: {error}", path.display());
+    if error.kind() == ErrorKind::PermissionDenied {
+        let user = geteuid().as_raw();
+        message += &format!(
+            "; this process runs as user {user}, and must run as the owner of the data directory ({})",
+            DATA_DIR.name
+        );
+    }
     OpenError::new(Fatal::Failed, message)
 }
 

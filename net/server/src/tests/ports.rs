@@ -1,10 +1,9 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use model::config::PORT;
 use rustix::net::sockopt::set_socket_reuseport;
 
-use crate::ports::{await_free, listens_in};
+use crate::ports::{PEERS, PUBLIC, await_free, listens_in};
 
 const TABLE: &str = "  \
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
@@ -43,10 +42,10 @@ fn a_listener_is_known_by_address_and_port() {
 fn a_port_becomes_free_when_its_listener_goes() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let waiting = std::thread::spawn(move || await_free(address, &PORT));
+    let waiting = std::thread::spawn(move || await_free(address, &PUBLIC));
     drop(listener);
     waiting.join().unwrap().unwrap();
-    await_free(address, &PORT).unwrap();
+    await_free(address, &PUBLIC).unwrap();
 }
 
 #[test]
@@ -54,8 +53,17 @@ fn a_busy_port_is_named_with_its_variable() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     set_socket_reuseport(&listener, true).unwrap();
     let address = listener.local_addr().unwrap();
-    let text = format!("{:?}", await_free(address, &PORT).unwrap_err());
+    let text = format!("{:?}", await_free(address, &PUBLIC).unwrap_err());
     assert!(text.contains(&format!("{address} (PORT, --port): the port is in use")), "{text}");
+}
+
+#[test]
+fn an_address_of_another_machine_is_named_with_the_setting_that_replaces_it() {
+    // An address for documentation, which no machine has.
+    let address = "192.0.2.1:4100".parse().unwrap();
+    let text = format!("{:?}", await_free(address, &PEERS).unwrap_err());
+    assert!(text.contains("192.0.2.1:4100 (STARCITE_PEER_BIND, --peer-bind)"), "{text}");
+    assert!(text.contains("set STARCITE_PEER_BIND=0.0.0.0"), "{text}");
 }
 
 /// Connections closed by other programs stay in the kernel's tables for a minute.
@@ -71,5 +79,5 @@ fn a_port_that_another_program_has_just_left_is_free() {
     client.read_exact(&mut [0]).unwrap();
     drop(client);
     runtime::rt::try_bind(address).unwrap();
-    await_free(address, &PORT).unwrap();
+    await_free(address, &PUBLIC).unwrap();
 }

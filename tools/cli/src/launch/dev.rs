@@ -23,7 +23,7 @@ pub(crate) struct Dev {
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// The address to listen at. A container needs 0.0.0.0, which gives full access to every client
-    /// that reaches the port.
+    /// that reaches the port. Clients must call it `localhost`, so other containers need `serve`.
     #[arg(long, default_value = "127.0.0.1", value_name = "ADDRESS", value_parser = address)]
     bind: IpAddr,
     /// The data directory.
