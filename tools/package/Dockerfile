@@ -1,9 +1,13 @@
 # Built from the top of the tree: docker build -f tools/package/Dockerfile -t starcite .
 FROM rust:1.95-bookworm AS build
+# `--build-arg PROFILE=quick` builds a slower server in less time.
+ARG PROFILE=release
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked --package starcite-cli \
-    && strip --strip-debug target/release/starcite
+RUN cargo build --profile "$PROFILE" --locked --package starcite-cli \
+    && if [ "$PROFILE" = dev ]; then folder=debug; else folder=$PROFILE; fi \
+    && mv "target/$folder/starcite" /starcite \
+    && strip --strip-debug /starcite
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates \
@@ -15,9 +19,11 @@ RUN groupadd --system --gid 999 starcite \
     && useradd --system --uid 999 --gid 999 --home-dir /data starcite \
     && install -d -o starcite -g starcite /data \
     && ln -s /data /var/lib/starcite
-COPY --from=build /source/target/release/starcite /usr/bin/starcite
+COPY --from=build /starcite /usr/bin/starcite
 COPY --from=build /source/LICENSE /usr/share/doc/starcite/LICENSE
-COPY --chmod=755 tools/package/entrypoint /usr/bin/starcite-entrypoint
+COPY tools/package/entrypoint /usr/bin/starcite-entrypoint
+# An unpacked archive of the sources can lack the mode, and the classic builder has no `--chmod`.
+RUN chmod 755 /usr/bin/starcite-entrypoint
 # `dev` and `demo` create their data directory in the current one.
 WORKDIR /data
 VOLUME /data

@@ -2,14 +2,11 @@
 #   export SECRET_KEY_BASE=$(openssl rand -hex 32)
 #   docker compose -f tools/package/compose.cluster.yaml up --build
 x-node: &node
+  # Only `a` builds the image. With the containerd image store, concurrent builds of one name fail.
   image: starcite
-  build:
-    context: ../..
-    dockerfile: tools/package/Dockerfile
+  pull_policy: never
   # The server sizes its budgets for events and sessions from this limit.
   mem_limit: ${NODE_MEMORY:-2g}
-  ulimits:
-    nofile: 1048576
   stop_grace_period: 90s
   restart: unless-stopped
 x-settings: &settings
@@ -22,19 +19,26 @@ x-settings: &settings
 services:
   a:
     <<: *node
+    build:
+      context: ../..
+      dockerfile: tools/package/Dockerfile
     environment: { <<: *settings, NODE_NAME: a }
-    volumes: ["a:/data"]
+    volumes: [{ type: volume, source: a, target: /data }]
   b:
     <<: *node
     environment: { <<: *settings, NODE_NAME: b }
-    volumes: ["b:/data"]
+    volumes: [{ type: volume, source: b, target: /data }]
   c:
     <<: *node
     environment: { <<: *settings, NODE_NAME: c }
-    volumes: ["c:/data"]
+    volumes: [{ type: volume, source: c, target: /data }]
   balancer:
     image: haproxy:3.0-alpine
-    volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+    volumes:
+      - type: bind
+        source: ./haproxy.cfg
+        target: /usr/local/etc/haproxy/haproxy.cfg
+        read_only: true
     ports: ["127.0.0.1:4000:4000"]
     depends_on: [a, b, c]
     restart: unless-stopped

@@ -2,14 +2,11 @@
 #   docker compose -f tools/package/compose.integration.yaml -p starcite-it up -d --build
 #   docker compose -f tools/package/compose.integration.yaml -p starcite-it down -v --remove-orphans
 x-node: &node
+  # Only `a` builds the image. With the containerd image store, concurrent builds of one name fail.
   image: starcite
-  build:
-    context: ../..
-    dockerfile: tools/package/Dockerfile
+  pull_policy: never
   # The server sizes its budgets for events and sessions from this limit.
   mem_limit: ${NODE_MEMORY:-2g}
-  ulimits:
-    nofile: 1048576
   depends_on:
     postgres: { condition: service_healthy }
     bucket: { condition: service_completed_successfully }
@@ -32,6 +29,9 @@ x-settings: &settings
 services:
   a:
     <<: *node
+    build:
+      context: ../..
+      dockerfile: tools/package/Dockerfile
     environment: { <<: *settings, NODE_NAME: a }
     ports: ["127.0.0.1:4001:4000"]
   b:
@@ -50,9 +50,13 @@ services:
       interval: 1s
       retries: 60
   s3:
-    image: chrislusf/seaweedfs:latest
-    command: ["server", "-dir=/data", "-s3"]
+    image: chrislusf/seaweedfs:4.48
+    command: ["server", "-dir=/data", "-s3", "-master.telemetry=false"]
+    environment: { AWS_ACCESS_KEY_ID: integration, AWS_SECRET_ACCESS_KEY: integration }
   bucket:
-    image: curlimages/curl:latest
-    command: ["--fail", "--silent", "--show-error", "--retry", "60", "--retry-delay", "1", "--retry-all-errors", "-X", "PUT", "http://s3:8333/starcite"]
+    image: curlimages/curl:8.11.1
+    command: >-
+      --fail --silent --show-error --retry 60 --retry-delay 1 --retry-all-errors
+      --aws-sigv4 aws:amz:us-east-1:s3 --user integration:integration
+      -X PUT http://s3:8333/starcite
     depends_on: [s3]

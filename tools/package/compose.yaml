@@ -10,11 +10,9 @@ services:
       # Each core needs memory. Without this a node uses nearly all cores of the host.
       STARCITE_CORES: ${NODE_CORES:-1}
     ports: ["127.0.0.1:4000:4000"]
-    volumes: ["data:/data"]
+    volumes: [{ type: volume, source: data, target: /data }]
     # The server sizes its budgets for events and sessions from this limit.
     mem_limit: ${NODE_MEMORY:-2g}
-    ulimits:
-      nofile: 1048576
     stop_grace_period: 90s
     restart: unless-stopped
 volumes:

@@ -4,6 +4,7 @@
 //! `kubernetes` runs its pods, and `load` sends requests to them. The other modules are tests.
 
 mod chart;
+mod compose;
 mod containers;
 mod image;
 mod kubernetes;

@@ -1,4 +1,4 @@
-//! The image's entry point and health check, and the Compose files.
+//! The image's entry point and health check.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use rustix::process::Signal;
 
 use super::image::{Container, Image, Options, User};
-use super::{documents, in_own_network, ip, source, text};
+use super::{in_own_network, ip};
 use crate::harness::directory::Directory;
 use crate::harness::session::Api;
 use crate::harness::wait::until;
@@ -70,6 +70,52 @@ fn the_entry_point_takes_over_the_volume_and_drops_root() {
     });
 }
 
+/// Runs a script as root in a container with a new volume, and returns all that it printed.
+fn run_script(script: &str) -> String {
+    let volume = Directory::new();
+    let result = Image::build().run(&options(&volume, &[]), &["sh", "-ec", script]);
+    result.unwrap_or_else(|log| panic!("{log}"))
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_entry_point_takes_over_copied_files_and_nothing_beyond_the_volume() {
+    let log = run_script(
+        "mkdir -p /outside/folder /data/copied '/data/a 1'
+         touch /outside/file /outside/key /data/copied/file /data/key
+         chown 999 /data
+         ln -s /outside/file /data/link
+         ln -s /outside/folder /data/folder-link
+         mkdir -p /data/source/inner
+         mount --bind /data/source/inner '/data/a 1'
+         mount --bind /outside /data/source
+         mount --bind /outside/key /data/key
+         touch '/data/a 1/file'
+         starcite-entrypoint --version > /dev/null
+         stat -c '%u %n' /data/copied/file /data/link '/data/a 1' '/data/a 1/file'
+         find /outside -user 999",
+    );
+
+    assert_eq!(log, "999 /data/copied/file\n999 /data/link\n0 /data/a 1\n0 /data/a 1/file\n");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_container_without_rights_names_the_user_that_helps() {
+    let log = run_script("setpriv --bounding-set=-chown starcite-entrypoint --version");
+    assert!(log.contains("warning: user 999 does not own all of /data"), "{log}");
+    assert!(log.contains(env!("CARGO_PKG_VERSION")), "the program still runs: {log}");
+
+    let log = run_script("! setpriv --bounding-set=-all starcite-entrypoint --version");
+    assert!(log.contains("start it with --user 999:999"), "{log}");
+
+    let log = run_script(
+        "mkdir /other
+         ! STARCITE_AUTH_MODE=none STARCITE_DATA_DIR=/other starcite-entrypoint serve",
+    );
+    assert!(log.contains("runs as user 999") && log.contains("STARCITE_DATA_DIR"), "{log}");
+}
+
 #[test]
 #[ignore = "needs root"]
 fn the_health_check_follows_readiness_on_any_port() {
@@ -109,26 +155,6 @@ fn the_demo_serves_at_the_address_of_its_container() {
         assert!(!other.wait().success());
         assert!(other.log().contains("use 127.0.0.1 or 0.0.0.0"));
     });
-}
-
-#[test]
-#[ignore = "needs Python"]
-fn compose_files_need_no_privileges_and_bound_memory() {
-    let mut nodes = 0;
-    for name in ["compose.yaml", "compose.cluster.yaml", "compose.integration.yaml"] {
-        let file = documents(&source("tools/package").join(name)).remove(0);
-        for service in file["services"].as_object().unwrap().values() {
-            for option in ["security_opt", "privileged", "cap_add"] {
-                assert!(service[option].is_null(), "{name} has {option}");
-            }
-            if service["build"].is_object() {
-                assert_eq!(text(&service["mem_limit"]), "${NODE_MEMORY:-2g}", "{name}");
-                assert!(service["environment"]["STARCITE_CORES"].is_string(), "{name}");
-                nodes += 1;
-            }
-        }
-    }
-    assert_eq!(nodes, 7);
 }
 
 #[test]

@@ -63,6 +63,11 @@ impl Image {
         for line in stage.lines().skip(1).filter(|line| !line.starts_with('#')) {
             match line.split_once(' ').expect("an instruction has arguments") {
                 ("RUN", script) if script.starts_with("apt-get") => {}
+                // The stand-in's `/usr` is read-only while a command runs.
+                ("RUN", script) if script.starts_with("chmod 755 /usr/") => {
+                    let file = image.path(script.trim_start_matches("chmod 755 "));
+                    fs::set_permissions(file, fs::Permissions::from_mode(0o755)).expect(script);
+                }
                 ("RUN", script) => {
                     image.run(&Options::default(), &["sh", "-c", script]).expect(script);
                 }
@@ -81,19 +86,19 @@ impl Image {
     }
 
     fn copy(&self, arguments: &str) {
-        let [option, from, to] = arguments.split(' ').collect::<Vec<_>>()[..] else {
-            panic!("COPY has an option and two paths: {arguments}");
+        let paths = arguments.trim_start_matches("--from=build ");
+        let [from, to] = paths.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("the classic builder takes `--from` and two paths: {arguments}");
         };
         let to = self.path(to);
         fs::create_dir_all(to.parent().expect("a folder")).expect("a folder can be created");
-        if from == "/source/target/release/starcite" {
+        if from == "/starcite" {
             return fs::hard_link(env!("CARGO_BIN_EXE_starcite"), to).expect("one file system");
         }
-        fs::copy(source(from.trim_start_matches("/source/")), &to).expect(from);
-        if let Some(mode) = option.strip_prefix("--chmod=") {
-            let mode = u32::from_str_radix(mode, 8).expect("an octal mode");
-            fs::set_permissions(to, fs::Permissions::from_mode(mode)).expect("a mode can be set");
-        }
+
+        // An archive of the sources need not keep a file's mode.
+        let content = fs::read(source(from.trim_start_matches("/source/"))).expect(from);
+        fs::write(to, content).expect("a file can be written");
     }
 
     /// Where a file of the image is on this machine.
