@@ -1,7 +1,7 @@
 //! The effect of installation, upgrade and removal on an operator's settings and data.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::process::Command;
 
 use services::TempDir;
@@ -25,11 +25,12 @@ impl System {
         fs::read_to_string(self.0.path().join(path)).ok()
     }
 
-    /// Runs a maintainer script as dpkg does.
-    fn run(&self, script: &str, word: &str) {
+    /// Runs a maintainer script as dpkg does, and returns its output.
+    fn run(&self, script: &str, word: &str) -> String {
         let script = root().expect("the top of the tree").join("tools/package").join(script);
-        let status = Command::new(&script).arg(word).env("DPKG_ROOT", self.0.path()).status();
-        assert!(status.expect("it can be run").success(), "{} {word}", script.display());
+        let mut command = Command::new(&script);
+        let output = package::call(command.arg(word).env("DPKG_ROOT", self.0.path()));
+        String::from_utf8(output.expect(word)).expect("it prints text")
     }
 
     /// Installs a version, or upgrades to it, and describes the result.
@@ -59,6 +60,72 @@ fn settings_outlive_upgrades_and_data_outlives_everything() {
     system.run("postrm", "purge");
     assert!(!system.0.path().join("etc/starcite").exists(), "a purge takes settings along");
     assert_eq!(system.read(DATA).as_deref(), Some("events"));
+}
+
+#[test]
+fn a_purge_disables_the_timer_and_names_the_keys_that_it_keeps() {
+    let system = System(TempDir::new());
+    system.install("settings");
+    system.write("etc/starcite/node.key", "key");
+    system.write("etc/systemd/system/timers.target.wants/other.timer", "another program's");
+    let units = system.0.path().join("etc/systemd/system");
+    let links = [
+        units.join("starcite-backup.service"),
+        units.join("starcite-backup.timer"),
+        units.join("timers.target.wants/starcite-backup.timer"),
+    ];
+    for link in &links {
+        let name = link.file_name().expect("a name").display();
+        symlink(format!("/usr/share/starcite/{name}"), link).expect("a link can be created");
+    }
+
+    let output = system.run("postrm", "purge");
+
+    assert!(links.iter().all(|link| !link.is_symlink()));
+    assert!(units.join("timers.target.wants/other.timer").exists());
+    assert_eq!(system.read("etc/starcite/node.key").as_deref(), Some("key"));
+    assert!(output.contains("/etc/starcite/node.key"), "{output}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_servers_user_can_read_the_settings_after_a_boot() {
+    let system = System(TempDir::new());
+    system.write("etc/passwd", "root:x:0:0::/root:/bin/sh\nstarcite:x:997:997::/:/bin/sh\n");
+    system.write("etc/group", "root:x:0:\nstarcite:x:997:\n");
+    system.install("settings");
+    let rules = root().expect("the top of the tree").join("tools/package/tmpfiles.conf");
+
+    let mut boot = Command::new("systemd-tmpfiles");
+    boot.arg(format!("--root={}", system.0.path().display())).args(["--create", "-"]);
+    package::call(boot.stdin(fs::File::open(rules).expect("it is shipped"))).expect("it runs");
+
+    let settings = fs::metadata(system.0.path().join(SETTINGS)).expect("it is there");
+    assert_eq!((settings.uid(), settings.gid(), settings.mode() & 0o777), (0, 997, 0o640));
+}
+
+#[test]
+fn a_clone_on_windows_has_an_entry_point_that_linux_runs() {
+    const SCRIPT: &str = "tools/package/entrypoint";
+    let top = root().expect("the top of the tree");
+    let clone = System(TempDir::new());
+    for path in [".gitattributes", SCRIPT] {
+        clone.write(path, &fs::read_to_string(top.join(path)).expect(path));
+    }
+    let git = |words: &[&str]| {
+        let mut git = Command::new("git");
+        // A hook's variables would name the developer's own repository.
+        git.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
+        git.current_dir(clone.0.path()).args(["-c", "core.autocrlf=true"]);
+        package::call(git.args(words)).expect("git runs");
+    };
+
+    git(&["init"]);
+    git(&["add", "."]);
+    fs::remove_file(clone.0.path().join(SCRIPT)).expect("it was written");
+    git(&["checkout-index", "--all", "--force"]);
+
+    assert!(clone.read(SCRIPT).expect("it is checked out").starts_with("#!/bin/sh\n"));
 }
 
 #[test]
