@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use crate::harness::TIMEOUT;
 use crate::harness::server::Server;
+use crate::harness::tokens::{OWN_TOKENS, backend_token};
 use crate::harness::ws::Tail;
 
 /// The run number on the page. The server chooses a different one each time.
@@ -20,17 +21,24 @@ const RUN_SHOWN: &str = "5245365935507412";
 #[test]
 #[ignore = "needs other programs"]
 fn the_examples_of_the_http_api_run_in_order() {
-    check("protocol.md", &["URL="]);
+    check("protocol.md", &["URL="], None);
+}
+
+#[test]
+#[ignore = "needs other programs"]
+fn the_examples_of_the_http_api_run_with_an_access_token() {
+    check("protocol.md", &["URL="], Some("backend"));
 }
 
 #[test]
 #[ignore = "needs other programs"]
 fn the_examples_of_runs_run_in_order() {
-    check("runs.md", &["URL=", "starcite run "]);
+    check("runs.md", &["URL=", "starcite run "], None);
 }
 
-/// Runs a page. Only the blocks that start with one of `unchecked` may lack a response.
-fn check(page: &str, unchecked: &[&str]) {
+/// Runs a page. Only the blocks that start with one of `unchecked` may lack a response. With a
+/// `backend`, the server requires access tokens, and each request has one of that name.
+fn check(page: &str, unchecked: &[&str], backend: Option<&str>) {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(page);
     let page = fs::read_to_string(page).expect("there is such a page");
     let blocks = page.split("\n```").skip(1).step_by(2);
@@ -40,15 +48,22 @@ fn check(page: &str, unchecked: &[&str]) {
         .peekable();
     assert!(blocks.peek().is_some(), "the page has examples");
 
-    let server = Server::start_with(&[]);
+    let server = Server::start_with(if backend.is_some() { &OWN_TOKENS } else { &[] });
+    let token = backend.map(|name| backend_token(&server, name));
     let mut run = RUN_SHOWN.to_owned();
     while let Some((language, request)) = blocks.next() {
         let Some(("json" | "text", shown)) = blocks.next() else {
             panic!("no response follows {request}")
         };
-        let request = request.replace(RUN_SHOWN, &run);
+        let mut request = request.replace(RUN_SHOWN, &run);
+        let mut shown = shown.to_owned();
+        let is_stream = request.starts_with("curl -N ");
+        if let Some((name, token)) = backend.zip(token.as_ref()) {
+            request = with_token(&request, token);
+            shown = as_backend(&shown, name);
+        }
         let response = match language {
-            "sh" if request.starts_with("curl -N ") => follow(&server, &request, shown),
+            "sh" if is_stream => follow(&server, &request, &shown),
             "sh" => send(&server, &request),
             "js" => first_frame(&server, &request),
             _ => panic!("not a request: {request}"),
@@ -59,6 +74,20 @@ fn check(page: &str, unchecked: &[&str]) {
         let shown = shown.replace(RUN_SHOWN, &run);
         assert!(matches(&shown, &response), "{request}\nshown: {shown}\nsent:  {response}");
     }
+}
+
+/// Adds an access token to a request of curl or of a WebSocket.
+fn with_token(request: &str, token: &str) -> String {
+    let request = request.replace("curl ", &format!("curl -H 'Authorization: Bearer {token}' "));
+    request.replace("/tail?cursor=4\")", &format!("/tail?cursor=4&access_token={token}\")"))
+}
+
+/// Replaces the caller of a server without authentication by a backend of the tenant `acme`.
+fn as_backend(shown: &str, name: &str) -> String {
+    shown
+        .replace(r#""tenant_id":"service""#, r#""tenant_id":"acme""#)
+        .replace(r#"id":"service""#, &format!(r#"id":"{name}""#))
+        .replace("service:service", &format!("service:{name}"))
 }
 
 fn shell(server: &Server, script: &str) -> Command {
