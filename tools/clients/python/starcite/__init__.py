@@ -5,11 +5,13 @@ from ._core import VERSION as __version__
 from ._core import EventsGone, RunStopped, StarciteError, is_run_event
 from ._feed import FeedChange
 from ._sync import Run, Session, Starcite
+from ._turns import ChatTurn
 
 __all__ = [
     "AsyncRun",
     "AsyncSession",
     "AsyncStarcite",
+    "ChatTurn",
     "EventsGone",
     "FeedChange",
     "Run",

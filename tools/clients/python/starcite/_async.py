@@ -31,11 +31,12 @@ from ._feed import ACK_SECONDS, RELEASE_SECONDS, WAIT_SECONDS, FeedChange, chang
 from ._joins import first_seq, prepend
 from ._local import Local, async_current_owner, current_owner
 from ._nodes import Node, checked_urls
-from ._outbox import Outbox, PartEncoder, Pending, Request, Segment, is_invalid
+from ._outbox import Outbox, PartEncoder, Pending, Pipe, Request, Segment, is_invalid
 from ._route import PROBE_PAUSE_SECONDS, rejects_streams, route_to
 from ._text import Parts
 from ._timeouts import Timeouts
 from ._tls import shared_tls
+from ._turns import ChatTurn, History
 from ._watchdog import Answer, watchdog_of
 
 if TYPE_CHECKING:
@@ -628,17 +629,24 @@ class _AsyncWriter:
         #: The task or thread of the latest probe.
         self.prober: Any = None
 
-    def put(self, event: Mapping[str, Any], key: str | None = None, expected_seq: int | None = None) -> Pending:
+    def put(
+        self,
+        event: Mapping[str, Any],
+        key: str | None = None,
+        expected_seq: int | None = None,
+        pipes: Iterable[Pipe] = (),
+    ) -> Pending:
         """Takes an event."""
         key = event.get("idempotency_key", key)
         # With a token the server recognizes producers alone.
         producer = key if self._client._has_token else None
-        return self._enqueue(Pending([event], key=key, producer=producer, expected_seq=expected_seq))
+        return self._enqueue(Pending([event], key=key, producer=producer, expected_seq=expected_seq, pipes=pipes))
 
     def begin_stream(self, type: str, fields: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], Pending]:
         """Returns a function that takes a payload. The parts of a segment share one result, which follows its end."""
+        pipe = Pipe()
         if "idempotency_key" in fields:
-            return lambda payload: self.put({"type": type, "payload": payload, **fields})
+            return lambda payload: self.put({"type": type, "payload": payload, **fields}, pipes=[pipe])
         # An upload has no epoch.
         outbox, encoder, can_stream = self._outboxes.get(), PartEncoder(type, fields), "producer_epoch" not in fields
         self._lingers_until = 0.0
@@ -647,9 +655,9 @@ class _AsyncWriter:
 
         def put(payload: Mapping[str, Any]) -> Pending:
             text, segment = encoder.encode(payload), outbox.segment
-            if segment is not None and segment.can_stream == can_stream and segment.add(text):
+            if segment is not None and segment.can_stream == can_stream and segment.add(text, pipe):
                 return segment
-            return self._enqueue(Segment(text, can_stream))
+            return self._enqueue(Segment(text, can_stream, pipe))
 
         return put
 
@@ -957,6 +965,52 @@ class AsyncSession:
             if named or page["created_at"] == life_before:
                 return cast(t.EventPage, page)
 
+    async def turns(
+        self,
+        *,
+        last: int | None = 50,
+        question_type: str = "message",
+        answer_type: str = "token",
+        join: str = "text",
+        created_at: str | None = None,
+    ) -> list[ChatTurn]:
+        """Returns a model's history: up to `last` questions and answers, or all with `None`, oldest first. The list
+        begins and ends with a question, unless it is empty.
+
+        A question is the `text` of an event of `question_type`. An answer is the text at the path `join` in all of a
+        run's events of `answer_type`, whatever was stored between them. It stands where its run started, or after a
+        question that the run stored before its first token. Blank answers are omitted."""
+        history = History(self.id, last, question_type, answer_type, join)
+        shown = parameters([question_type, answer_type, "run.started"], join=join, created_at=created_at)
+        # A question and its answer usually take three events.
+        limit = PAGE_EVENTS_MAX if last is None else min(2 * last, PAGE_EVENTS_MAX)
+        place = parameters(last=limit)
+        while True:
+            page = await self._page({**shown, **place})
+            shown["created_at"] = page["created_at"]
+            history.prepend(await self._unjoined(page, question_type))
+            if page["previous_cursor"] is None or history.is_complete():
+                return history.finish()
+
+            limit = min(4 * limit, PAGE_EVENTS_MAX)
+            place = parameters(before=page["previous_cursor"], limit=limit)
+
+    async def _unjoined(self, page: t.EventPage, type: str) -> list[t.Event]:
+        """The events of a page, with those of one type as they were stored. `join` merges consecutive questions too."""
+        events: list[t.Event] = []
+        for event in page["events"]:
+            if event["type"] != type or first_seq(event) == event["seq"]:
+                events.append(event)
+                continue
+
+            cursor: int | None = first_seq(event) - 1
+            while cursor is not None and cursor < event["seq"]:
+                limit = min(event["seq"] - cursor, PAGE_EVENTS_MAX)
+                parts = await self._page(parameters(type, cursor=cursor, limit=limit, created_at=page["created_at"]))
+                events += [part for part in parts["events"] if part["seq"] <= event["seq"]]
+                cursor = parts["next_cursor"]
+        return events
+
     def follow(
         self,
         cursor: int | None = None,
@@ -1200,7 +1254,9 @@ class AsyncRun:
     async def pipe(self, stream: AsyncIterable[Any], type: str = "token", **fields: Unpack[t.EventInput]) -> str:
         """Appends the parts of a stream as they arrive, and returns their text. A string or UTF-8 bytes become
         `{"text": ...}`. A part can also be a payload, or an object of the `openai` or `anthropic` package. Empty parts
-        are skipped."""
+        are skipped.
+
+        If a part cannot be stored, `pipe` raises its error and sends no later part."""
         # A thread needs a watcher only here, because uploads and lingering batches report a stop late.
         if self._watching is None and self._session._client._streams_uploads is not False:
             self._watching = async_start(self._watch)
@@ -1249,14 +1305,14 @@ class AsyncRun:
                 return
             self._writer.is_stopped = True
         except Exception as error:
-            if not isinstance(error, StarciteError) or error.code != "run_ended":
+            if not isinstance(error, StarciteError) or error.code not in ("run_ended", "session_not_found"):
                 return  # The next one may succeed.
             self._renewing.close()
         # Async only
         self._block.cancel()
 
     async def _watch(self) -> None:
-        """Learns at once that the run shall stop, or that another has taken its place."""
+        """Learns at once that the run shall stop, that another has taken its place, or that its session is gone."""
         session, query = self._session, parameters(["run.stop_requested", "run.ended"], cursor=self._seq)
         path = session_path(session.id, "tail")
         events = session._client._stream(path, query, session=session, is_wanted=lambda: self._is_active)
@@ -1269,7 +1325,11 @@ class AsyncRun:
                     self._block.cancel()
 
                     return
-        except Exception:
-            pass  # Answers to appends and renewals say the same, later.
+        except Exception as error:
+            # After any other error, the responses to appends and renewals report a stop, only later.
+            if isinstance(error, StarciteError) and error.code in ("session_not_found", "resume_invalidated"):
+                self._writer.end_segment()
+                # A stale cursor does not prove that the run has ended, but a refused renewal does.
+                await self._renew()
         finally:
             await events.aclose()

@@ -16,7 +16,7 @@ import httpx
 
 from .types import Event, EventPage
 
-VERSION = "0.5.0"
+VERSION = "0.6.0"
 #: Seconds until a request counts as lost. The server answers within 10.
 ANSWER_SECONDS = 15.0
 #: Seconds of silence until a stream counts as lost. The server sends a comment after 5, version 0.2.0 after 10.
@@ -42,8 +42,10 @@ SURE_REFUSALS = {
     "event_gap_detected",
 }
 
+#: The statuses below 500 with which a proxy gives up on a request. They count like its 502.
+PROXY_TIMEOUTS = (408, 499)
 #: Statuses after which another try may help. `None` stands for a connection that was lost.
-PASSING = {None, 408, 429, *range(500, 600)}
+PASSING = {None, 429, *PROXY_TIMEOUTS, *range(500, 600)}
 
 Types = Union[str, Iterable[str], None]
 Token = Union[str, Callable[[], str], None]
@@ -145,8 +147,8 @@ def refusal(request: str, response: httpx.Response) -> StarciteError:
         if SUBSCRIPTIONS in request and isinstance(details["error"], dict):
             details = {**details["error"], "error": str.lower(details["error"]["code"])}
         code, message = details["error"], details["message"]
-        # Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
-        is_own = re.fullmatch("[a-z_]+", code) and isinstance(message, str) and (status <= 500 or status == 503)
+        # Gateways send JSON too, some with the same members.
+        is_own = re.fullmatch("[a-z_]+", code) and isinstance(message, str) and _is_servers_status(status, code)
     except (ValueError, TypeError, KeyError):
         is_own = False
     if not is_own:
@@ -162,11 +164,18 @@ def refusal(request: str, response: httpx.Response) -> StarciteError:
     return error
 
 
+def _is_servers_status(status: int, code: str) -> bool:
+    """Whether the server itself can respond with this status."""
+    if status in PROXY_TIMEOUTS:
+        return (status, code) == (408, "request_timeout")
+    return status <= 500 or status == 503
+
+
 def foreign(request: str, response: httpx.Response) -> StarciteError:
     """The error for a proxy's response. A proxy that gives up does not know what the server did."""
     status = response.status_code
     error = StarciteError(request, "bad_answer", response.text[:200], status)
-    error.may_be_done = response.is_success or status >= 500 or status in (408, 499)
+    error.may_be_done = response.is_success or status >= 500 or status in PROXY_TIMEOUTS
     return error
 
 

@@ -1,4 +1,4 @@
-"""Joined events that the edge of a page has cut."""
+"""The text of joined events, which the edge of a page can cut."""
 
 from __future__ import annotations
 
@@ -10,6 +10,16 @@ from .types import Event
 
 def first_seq(event: Event) -> int:
     return event.get("first_seq", event["seq"])
+
+
+def text_at(event: Event, path: str) -> str:
+    """The string at a path of the payload. It is empty if the path leads to no string."""
+    try:
+        holder, key = _place(event, path)
+    except (LookupError, TypeError, ValueError):
+        return ""
+    text = holder[key]
+    return text if isinstance(text, str) else ""
 
 
 def prepend(rest: Event, beginning: Event, overlap: Event, path: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 from typing import Callable, Generic, NamedTuple, TypeVar
 
 T = TypeVar("T")
@@ -15,20 +16,33 @@ OWNERS_MAX = 64
 _fork_count = 0
 
 
+class Process(NamedTuple):
+    #: A pid can be reused, and a fork from C can bypass the count of forks.
+    pid: int
+    fork_count: int
+    #: Sockets from before gevent's patch would block all greenlets, and a TLS context from then cannot connect.
+    has_gevent: bool
+
+
 class Owner(NamedTuple):
-    #: The pid and the number of forks. A pid can be reused, and a fork from C can bypass the count.
-    process: tuple[int, int]
+    process: Process
     loop: asyncio.AbstractEventLoop | None
 
 
 def current_owner() -> Owner:
     """The calling process."""
-    return Owner((os.getpid(), _fork_count), None)
+    return Owner(_current_process(), None)
 
 
 def async_current_owner() -> Owner:
     """The calling process and its running loop."""
-    return Owner((os.getpid(), _fork_count), asyncio.get_running_loop())
+    return Owner(_current_process(), asyncio.get_running_loop())
+
+
+def _current_process() -> Process:
+    # During gevent's import, the module does not have the function yet.
+    is_patched = getattr(sys.modules.get("gevent.monkey"), "is_module_patched", None)
+    return Process(os.getpid(), _fork_count, is_patched is not None and is_patched("socket"))
 
 
 class Local(Generic[T]):

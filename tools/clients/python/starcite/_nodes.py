@@ -9,7 +9,7 @@ from time import monotonic
 
 import httpx
 
-from ._core import StarciteError
+from ._core import PROXY_TIMEOUTS, StarciteError
 
 #: For so long, a node that has not responded ranks below nodes that have returned errors.
 AVOID_SECONDS = 10.0
@@ -36,7 +36,8 @@ class Nodes:
     def note_failure(self, node: Node, error: StarciteError) -> None:
         """Moves on if the node or its network has caused the error."""
         is_unreachable = error.code in ("connection_lost", "bad_certificate")
-        if not is_unreachable and (error.status or 0) < 500:
+        is_proxy_timeout = error.code == "bad_answer" and error.status in PROXY_TIMEOUTS
+        if not is_unreachable and not is_proxy_timeout and (error.status or 0) < 500:
             return
         node.avoided_until = monotonic() + (AVOID_SECONDS if is_unreachable else 0.0)
         # Many requests can fail together, and only the first moves on.

@@ -6,7 +6,7 @@ import json
 import secrets
 import threading
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, Callable, NamedTuple
 
@@ -57,6 +57,13 @@ def _ignore() -> None:
     pass
 
 
+class Pipe:
+    """One call of `pipe`. After a part has failed, no later part is sent, so the stored answer has no gap."""
+
+    def __init__(self) -> None:
+        self.error: BaseException | None = None
+
+
 class Pending(Future):  # type: ignore[type-arg]
     """The events of one call on their way to the server. Its result is their receipts."""
 
@@ -67,6 +74,7 @@ class Pending(Future):  # type: ignore[type-arg]
         key: str | None = None,
         producer: str | None = None,
         expected_seq: int | None = None,
+        pipes: Iterable[Pipe] = (),
     ) -> None:
         """The server recognizes a retry by `producer` or `key`. Without both, the outbox is the producer."""
         super().__init__()
@@ -74,16 +82,29 @@ class Pending(Future):  # type: ignore[type-arg]
         self.key, self.producer, self.expected_seq = key, producer, expected_seq
         #: Whether it cannot share a request. The server would not recognize a retry of others together with a key.
         self.is_alone = len(events) != 1 or (key, producer, expected_seq) != (None, None, None)
+        #: The pipes whose parts it holds. Pipes that run at the same time share segments.
+        self.pipes = set(pipes)
+        if self.pipes:
+            # A cancelled caller must not take back a part, because later parts may be queued.
+            self.set_running_or_notify_cancel()
+
+    def earlier_error(self) -> BaseException | None:
+        """The error of an earlier part of its pipes."""
+        return next((pipe.error for pipe in self.pipes if pipe.error is not None), None)
+
+    def fail(self, error: BaseException) -> None:
+        for pipe in self.pipes:
+            if pipe.error is None:
+                pipe.error = error
+        self.set_exception(error)
 
 
 class Segment(Pending):
     """The parts of a stream that share one request: an upload or a batch. The server acknowledges an upload only at
     its end, so the parts are kept for a retry."""
 
-    def __init__(self, text: bytes, can_stream: bool) -> None:
-        super().__init__([])
-        # A caller that is cancelled must not take back parts that others have added.
-        self.set_running_or_notify_cancel()
+    def __init__(self, text: bytes, can_stream: bool, pipe: Pipe) -> None:
+        super().__init__([], pipes=[pipe])
         self.texts.append(text)
         self._size, self._lock = len(text) + 1, threading.Lock()
         self.is_open = self._size <= UPLOAD_BYTES_MAX
@@ -92,13 +113,16 @@ class Segment(Pending):
         self.on_part: Callable[[], None] = _ignore
         self.on_end: Callable[[], None] = _ignore
 
-    def add(self, text: bytes) -> bool:
-        """Takes a part, unless the segment has ended or is full."""
+    def add(self, text: bytes, pipe: Pipe) -> bool:
+        """Takes a part, unless its pipe has failed, or the segment has ended or is full."""
         with self._lock:
+            if pipe.error is not None:
+                return False
             size = self._size + len(text) + 1
             if not self.is_open or len(self.texts) == BATCH_EVENTS_MAX or size > UPLOAD_BYTES_MAX:
                 return False
             self.texts.append(text)
+            self.pipes.add(pipe)
             self._size = size
         self.on_part()
         return True
@@ -107,6 +131,15 @@ class Segment(Pending):
         with self._lock:
             self.is_open = False
         self.on_end()
+
+    def earlier_error(self) -> BaseException | None:
+        # Another thread may be adding a part.
+        with self._lock:
+            return super().earlier_error()
+
+    def fail(self, error: BaseException) -> None:
+        self.end()
+        super().fail(error)
 
     def settle(self, parts: Sequence[Pending]) -> None:
         """Takes the outcome of its parts, which were sent as separate calls."""
@@ -208,6 +241,9 @@ class Outbox:
         size = 0
         while self._queue:
             call = self._queue[0]
+            if (error := call.earlier_error()) is not None:
+                self._queue.popleft().fail(error)
+                continue
             size += sum(len(text) + EVENT_BYTES_EXTRA for text in call.texts)
             is_full = len(calls) == self._most or size > BATCH_BYTES_MAX
             if calls and (is_full or call.is_alone or calls[0].is_alone):
@@ -238,13 +274,13 @@ class Outbox:
         if isinstance(segment := self._calls[0], Segment):
             segment.end()
             if len(segment.texts) > 1 and is_invalid(error):
-                parts = self._calls = [Pending([json.loads(text)]) for text in segment.texts]
+                parts = self._calls = [Pending([json.loads(text)], pipes=segment.pipes) for text in segment.texts]
                 parts[-1].add_done_callback(lambda _: segment.settle(parts))
         if len(self._calls) > 1 and is_invalid(error):
-            # One event is wrong. Smaller requests find it, so that it fails alone.
+            # One event is wrong. Smaller requests find it, so that the events before it are stored.
             self._most = len(self._calls) // 2
             with self._lock:
                 self._queue.extendleft(reversed(self._calls))
             return
         for call in self._calls:
-            call.set_exception(error)
+            call.fail(error)

@@ -7,7 +7,7 @@ from functools import lru_cache
 from time import monotonic
 from typing import Any
 
-from ._core import StarciteError
+from ._core import PROXY_TIMEOUTS, StarciteError
 
 #: The pause between the two blank lines of a probe.
 PROBE_PAUSE_SECONDS = 0.2
@@ -73,4 +73,4 @@ def route_to(url: str) -> Route:
 
 def rejects_streams(error: StarciteError) -> bool:
     """Whether a proxy has refused an upload for its form, for example with 411."""
-    return error.code == "bad_answer" and error.status not in (401, 404, 408, 429, 502, 503, 504)
+    return error.code == "bad_answer" and error.status not in (401, 404, 429, 502, 503, 504, *PROXY_TIMEOUTS)

@@ -1,19 +1,22 @@
 """Ends the requests to a node that has gone silent. Nothing can cancel a thread's request, so the watchdog shuts down
-the node's sockets. It serves the async client in the same way."""
+the node's sockets. It serves the async client in the same way.
+
+gevent may patch `time` and `queue` after this module's import, so what blocks is looked up at each call."""
 
 from __future__ import annotations
 
+import queue
 import socket
 import threading
+import time
 from asyncio import AbstractEventLoop
 from collections.abc import Generator, Mapping
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatchcase
 from functools import lru_cache, partial
 from math import inf
-from queue import Empty, SimpleQueue
 from ssl import SSLContext
-from time import monotonic, sleep
+from time import monotonic
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -123,7 +126,7 @@ class Watchdog:
     def _run(self) -> None:
         try:
             while self._waits:
-                sleep(LOOK_INTERVAL_SECONDS)
+                time.sleep(LOOK_INTERVAL_SECONDS)
                 now = monotonic()
                 for node in {wait.node for wait in self._waits.copy() if wait.is_overdue(now)}:
                     if node.check_due_at <= now:
@@ -155,16 +158,16 @@ class Watchdog:
                     loop.call_soon_threadsafe(_shut_down, stream)
 
     def _first_to_respond(self, node: Node) -> Node | None:
-        responses: SimpleQueue[Node] = SimpleQueue()
+        responses: queue.Queue[Node] = queue.Queue()
         others = [other for other in self.nodes.all if other is not node]
         for targets, seconds in ([node], HEAD_START_SECONDS), (others, CHECK_SECONDS_MAX - HEAD_START_SECONDS):
             for target in targets:
                 start(partial(self._probe, target, responses))
-            with suppress(Empty):
+            with suppress(queue.Empty):
                 return responses.get(timeout=seconds)
         return None
 
-    def _probe(self, node: Node, responses: SimpleQueue[Node]) -> None:
+    def _probe(self, node: Node, responses: queue.Queue[Node]) -> None:
         """Any response counts: a node with a separate operator's port returns 404."""
         with suppress(httpx.HTTPError):
             httpx.get(f"{node.url}/health/live", verify=self._tls.get(), timeout=CHECK_SECONDS_MAX)

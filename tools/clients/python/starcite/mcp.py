@@ -1,4 +1,5 @@
 """Event store for servers of the Model Context Protocol: clients that lose their connection get what they have missed.
+That holds for MCP's revisions 2025-03-26 to 2025-11-25. Revision 2026-07-28 has no resumption.
 
 app = server.streamable_http_app()
 keep_events(server.session_manager, AsyncStarcite("http://127.0.0.1:4000"))
@@ -19,7 +20,7 @@ from .types import Owner
 
 
 class StarciteEventStore(EventStore):
-    """Keeps the events of one MCP session in a session of Starcite.
+    """Keeps the events of one MCP session in a session of Starcite, for MCP's revisions 2025-03-26 to 2025-11-25.
 
     Two MCP sessions must not share one: both name their streams `1`, `2` and so on."""
 
@@ -76,7 +77,10 @@ class _Manager(StreamableHTTPSessionManager):
 
 
 def keep_events(manager: StreamableHTTPSessionManager, starcite: AsyncStarcite, *, ttl_seconds: int = 86_400) -> None:
-    """Gives each MCP session of a manager a store of its own, which is deleted after so many seconds without events."""
+    """Gives each MCP session of a manager a store of its own, which is deleted after so many seconds without events.
+
+    Only clients of MCP's revisions 2025-03-26 to 2025-11-25 resume. Revision 2026-07-28 has no resumption, and the
+    `Client` of the package `mcp` chooses it unless it gets `mode="legacy"`."""
     # Apps make their manager by themselves, and that would give one store to all sessions.
     manager.__class__ = _Manager
     assert isinstance(manager, _Manager)

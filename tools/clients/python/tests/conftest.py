@@ -284,6 +284,28 @@ def token_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     issuer.shutdown()
 
 
+@pytest.fixture(scope="session")
+def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, Path]]:
+    """The port of a server with the certificate and the operator's port of `init`, and its CA's file."""
+    files, ops_port = tmp_path_factory.mktemp("init"), free_port()
+    subprocess.run([program(), "init", str(files), "--nodes", "a@127.0.0.1"], check=True)
+    settings = {
+        "STARCITE_AUTH_MODE": "none",
+        "STARCITE_BIND": "127.0.0.1",
+        "STARCITE_CORES": "1",
+        "STARCITE_NUM_GROUPS": "1",
+        "STARCITE_OPS_PORT": str(ops_port),
+        "STARCITE_TLS_CERT": str(files / "a/server.pem"),
+        "STARCITE_TLS_KEY": str(files / "a/server.key"),
+    }
+    server = Server(tmp_path_factory.mktemp("secured"), settings)
+    server.url = f"http://127.0.0.1:{ops_port}"
+    server.start()
+    server.wait()
+    yield server.port, files / "ca.pem"
+    server.kill()
+
+
 @pytest.fixture
 def network(shared_server: Server) -> Iterator[Network]:
     """A network in front of the shared server."""

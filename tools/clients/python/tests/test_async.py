@@ -11,7 +11,7 @@ from typing import Callable
 import pytest
 from conftest import Network, Server
 
-from starcite import AsyncSession, AsyncStarcite, StarciteError
+from starcite import AsyncRun, AsyncSession, AsyncStarcite, StarciteError
 
 
 def with_session(url: str, test: Callable[[AsyncSession], Awaitable[None]]) -> None:
@@ -49,6 +49,36 @@ def test_a_worker_that_was_replaced_is_told_at_once(shared_server: Server) -> No
         with pytest.raises(StarciteError, match="run_ended"):
             async with chat.run("old"), chat.run("new", takeover=True):
                 await asyncio.sleep(5)
+
+    with_session(shared_server.url, test)
+
+
+def test_a_deletion_ends_at_once_what_the_block_awaits(shared_server: Server) -> None:
+    async def test(chat: AsyncSession) -> None:
+        async def model() -> AsyncIterator[str]:
+            await chat.delete()
+            await asyncio.Event().wait()
+            yield "never"
+
+        # No renewal is due within the test's time limit.
+        with pytest.raises(StarciteError, match="session_not_found"):
+            async with chat.run(ttl_seconds=3600) as run:
+                await run.pipe(model())
+
+    with_session(shared_server.url, test)
+
+
+def test_a_renewal_notices_a_deletion_without_the_tail(shared_server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(AsyncRun, "_watch", lambda _: asyncio.sleep(0))
+
+    async def test(chat: AsyncSession) -> None:
+        async def wait_in_deleted_chat() -> None:
+            async with chat.run(ttl_seconds=6):
+                await chat.delete()
+                await asyncio.Event().wait()
+
+        with pytest.raises(StarciteError, match="session_not_found"):
+            await wait_in_deleted_chat()
 
     with_session(shared_server.url, test)
 

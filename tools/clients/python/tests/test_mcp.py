@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from collections.abc import Iterator
 
+import pytest
 import uvicorn
 from conftest import Server, free_port
 from mcp import Client
 from mcp.server.mcpserver import Context, MCPServer
+from test_upload import wait_for
 
-from starcite import AsyncStarcite
+from starcite import AsyncStarcite, Starcite
 from starcite.mcp import StarciteEventStore, keep_events
 
 server = MCPServer("tests")
@@ -24,7 +27,22 @@ async def work(name: str, context: Context) -> str:
     return f"done for {name}"
 
 
-def test_clients_that_come_back_get_their_own_answers(shared_server: Server) -> None:
+@pytest.fixture
+def url(shared_server: Server) -> Iterator[str]:
+    """The URL of an MCP server that keeps its events."""
+    port = free_port()
+    app = server.streamable_http_app(retry_interval=300)
+    keep_events(server.session_manager, AsyncStarcite(shared_server.url))
+    http = uvicorn.Server(uvicorn.Config(app, "127.0.0.1", port, log_level="warning"))
+    thread = threading.Thread(target=http.run)
+    thread.start()
+    wait_for(lambda: http.started)
+    yield f"http://127.0.0.1:{port}/mcp"
+    http.should_exit = True
+    thread.join()
+
+
+def test_clients_that_come_back_get_their_own_answers(url: str) -> None:
     async def ask(url: str, name: str) -> object:
         # The names of streams, which are the numbers of requests, are the same for both clients.
         async with Client(url, mode="legacy") as client:
@@ -34,18 +52,22 @@ def test_clients_that_come_back_get_their_own_answers(shared_server: Server) -> 
     async def ask_both(url: str) -> list[object]:
         return list(await asyncio.gather(ask(url, "one"), ask(url, "two")))
 
-    port = free_port()
-    app = server.streamable_http_app(retry_interval=300)
-    keep_events(server.session_manager, AsyncStarcite(shared_server.url))
-    http = uvicorn.Server(uvicorn.Config(app, "127.0.0.1", port, log_level="warning"))
-    thread = threading.Thread(target=http.run)
-    thread.start()
-    try:
-        answers = asyncio.run(asyncio.wait_for(ask_both(f"http://127.0.0.1:{port}/mcp"), 20))
-    finally:
-        http.should_exit = True
-        thread.join()
+    answers = asyncio.run(asyncio.wait_for(ask_both(url), 20))
     assert answers == [{"result": "done for one"}, {"result": "done for two"}]
+
+
+def test_the_default_revision_is_served_without_the_store(url: str, shared_server: Server) -> None:
+    """The docs name the revisions that resume, so they must change when this does."""
+
+    async def ask() -> tuple[str, object]:
+        async with Client(url) as client:
+            result = await client.call_tool("work", {"name": "one"})
+            return client.protocol_version, result.structured_content
+
+    with Starcite(shared_server.url) as starcite:
+        before = {session["id"] for session in starcite.list()}
+        assert asyncio.run(ask()) == ("2026-07-28", {"result": "done for one"})
+        assert {session["id"] for session in starcite.list()} <= before
 
 
 def test_an_unknown_event_is_not_replayed(shared_server: Server) -> None:

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import signal
-import subprocess
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
@@ -13,7 +11,7 @@ from typing import Any
 
 import httpx
 import pytest
-from conftest import KINDS, Connect, Network, Server, free_port, leader, program
+from conftest import KINDS, Connect, Network, Server, free_port, leader
 from test_faults import write_while
 from test_upload import wait_for
 
@@ -53,28 +51,6 @@ def checks(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     monkeypatch.setattr(Watchdog, "_check", record)
     return urls
-
-
-@pytest.fixture(scope="module")
-def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, Path]]:
-    """The port of a server with the certificate and the operator's port of `init`, and its CA's file."""
-    files, ops_port = tmp_path_factory.mktemp("init"), free_port()
-    subprocess.run([program(), "init", str(files), "--nodes", "a@127.0.0.1"], check=True)
-    settings = {
-        "STARCITE_AUTH_MODE": "none",
-        "STARCITE_BIND": "127.0.0.1",
-        "STARCITE_CORES": "1",
-        "STARCITE_NUM_GROUPS": "1",
-        "STARCITE_OPS_PORT": str(ops_port),
-        "STARCITE_TLS_CERT": str(files / "a/server.pem"),
-        "STARCITE_TLS_KEY": str(files / "a/server.key"),
-    }
-    server = Server(tmp_path_factory.mktemp("secured"), settings)
-    server.url = f"http://127.0.0.1:{ops_port}"
-    server.start()
-    server.wait()
-    yield server.port, files / "ca.pem"
-    server.kill()
 
 
 def test_answers_continue_without_a_silent_leader_whose_late_requests_double_nothing(

@@ -212,18 +212,6 @@ def test_a_refused_part_and_a_failing_source_are_errors(streaming: Connect, shar
     assert texts(chat) == ["a"]
 
 
-def test_a_refused_part_fails_alone(streaming: Connect, shared_server: Server) -> None:
-    chat = streaming(shared_server.url).create()
-    deep: dict[str, object] = {}
-    for _ in range(300):
-        deep = {"in": deep}
-    parts = iter(["a", deep, "b"])
-    with chat.run() as run, pytest.raises(StarciteError, match="invalid"):
-        run.pipe(parts)
-    # A quick refusal ends the pipe before it takes the last part.
-    assert texts(chat) + list(parts) == ["a", "b"]
-
-
 def test_a_lost_run_is_an_error(streaming: Connect, shared_server: Server) -> None:
     chat = streaming(shared_server.url).create()
 

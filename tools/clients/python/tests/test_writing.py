@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from conftest import Connect
+from conftest import Connect, Server
 from gateway import Gateway
 
 from starcite import Starcite, StarciteError
@@ -57,12 +57,46 @@ def test_an_error_of_a_gateway_is_an_unknown_outcome(connect: Connect, gateway: 
         (500, '{"error": "Internal Server Error", "message": "reset"}'),
         (502, '{"error": {"code": 502}, "message": "reset"}'),
         (408, "{cut"),
+        (408, '{"error": "timeout", "message": "late"}'),
+        (499, "Client Closed Request"),
+        (499, '{"error": "client_closed", "message": "late"}'),
         (200, "<html>"),
     ]:
         gateway.timeouts = [timeout]
         with pytest.raises(StarciteError) as failed:
             starcite.create()
         assert failed.value.may_be_done, timeout
+
+
+@pytest.mark.parametrize("status", [408, 499, 502])
+def test_a_proxys_timeout_is_retried_where_that_is_safe(connect: Connect, gateway: Gateway, status: int) -> None:
+    timeout = (status, "The proxy gave up")
+    starcite = connect(gateway.url)
+    chat = starcite.create()
+    gateway.timeouts = 2 * [timeout]
+    assert chat.append("a", {})["seq"] == 1
+
+    # A second attempt would fail with `session_exists`.
+    gateway.timeouts = [timeout]
+    with pytest.raises(StarciteError, match="bad_answer") as failed:
+        starcite.create(f"{chat.id}_named")
+    assert failed.value.may_be_done
+
+    gateway.timeouts = 100 * [timeout]
+    with pytest.raises(StarciteError, match="bad_answer"):
+        connect(gateway.url, retry_seconds=0.5).session(chat.id).append("b", {})
+    # The pauses begin at 50 ms, and double.
+    assert 100 - len(gateway.timeouts) in (2, 3, 4)
+    assert chat.get()["last_seq"] == 2
+
+
+@pytest.mark.parametrize("status", [408, 499, 502])
+def test_a_proxys_timeout_moves_on_to_the_next_url(
+    connect: Connect, gateway: Gateway, shared_server: Server, status: int
+) -> None:
+    gateway.timeouts = 100 * [(status, "The proxy gave up")]
+    connect([gateway.url, shared_server.url]).create()
+    assert len(gateway.timeouts) == 99
 
 
 @pytest.mark.parametrize("is_older", [False, True])
