@@ -1,12 +1,11 @@
 """Streams an answer from OpenAI's Responses API into a session."""
 
 from collections.abc import Iterable, Iterator
+from typing import Any
 
 from openai import OpenAI
 from openai.types.responses import ResponseStreamEvent
 from starcite import Starcite
-
-from history import history
 
 
 def texts(stream: Iterable[ResponseStreamEvent]) -> Iterator[str]:
@@ -22,5 +21,6 @@ def texts(stream: Iterable[ResponseStreamEvent]) -> Iterator[str]:
 
 chat = Starcite("http://127.0.0.1:4000").open("ses_sky")
 chat.append("message", {"text": "Why is the sky blue?"})
-with chat.run() as run, OpenAI().responses.create(model="gpt-6-luna", input=history(chat), stream=True) as stream:
+history: list[Any] = chat.turns()
+with chat.run() as run, OpenAI().responses.create(model="gpt-6-luna", input=history, stream=True) as stream:
     run.pipe(texts(stream))

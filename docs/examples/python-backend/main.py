@@ -60,8 +60,8 @@ async def answer(user: str, id: str) -> None:
             async with chat.run(takeover=True) as run:
                 await run.pipe(model(chat))
     except StarciteError as error:
-        # The answer to a newer message has taken over.
-        if error.code != "run_ended":
+        # The answer to a newer message has taken over, or the chat was deleted.
+        if error.code not in ("run_ended", "session_not_found"):
             raise
 
 

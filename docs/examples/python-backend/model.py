@@ -7,7 +7,7 @@ from starcite import AsyncSession
 
 
 async def model(chat: AsyncSession) -> AsyncIterator[str]:
-    page = await chat.events(last=1, types=["message"])
-    for word in f"You wrote: {page['events'][0]['payload']['text']}".split():
+    history = await chat.turns()
+    for word in f"You wrote: {history[-1]['content']}".split():
         await asyncio.sleep(0.1)
         yield word + " "

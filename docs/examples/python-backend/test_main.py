@@ -31,3 +31,6 @@ def test_a_new_message_replaces_the_answer_in_progress(starcite_url: str) -> Non
         ann.post("/api/message", json={"id": "busy", "text": "Last"})
         assert long.result().status_code == 202
         assert chat.events(last=1, types=["token"], join="text")["events"][0]["payload"]["text"] == "You wrote: Last "
+        history = chat.turns()
+    assert [turn["role"] for turn in history] == ["user", "assistant", "user", "assistant", "user"]
+    assert history[-1]["content"] == "Last"

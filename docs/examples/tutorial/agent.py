@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator
 from starcite import AsyncSession, AsyncStarcite, StarciteError, is_run_event
 
 
-async def model(question: str) -> AsyncIterator[str]:
+async def model(chat: AsyncSession) -> AsyncIterator[str]:
     """A stand-in model that yields its answer word by word."""
+    question = (await chat.turns())[-1]["content"]
     answer = f"""You wrote “{question}”. I am no model, but I write like one: word by word, into the chat,
         where every tab reads it at once. Reload the page now, open it in another tab, or press Stop."""
     for word in answer.split():
@@ -34,9 +35,8 @@ async def answer(chat: AsyncSession) -> None:
     if is_answered:
         return
     async with chat.run("agent") as run:
-        # A newer message may have arrived before the run started.
-        page = await chat.events(last=1, types=["message"])
-        await run.pipe(model(page["events"][0]["payload"]["text"]))
+        # The model reads the history within the run, since a newer message may have arrived before its start.
+        await run.pipe(model(chat))
 
 
 async def main() -> None:

@@ -14,6 +14,7 @@ class Backend(BaseHTTPRequestHandler):
         scopes = ["session:create", "session:read", "session:append"]
         issued = starcite.issue_token(principal={"tenant_id": "acme", "id": id, "type": "user"}, scopes=scopes)
         self.send_response(200)
+        self.send_header("cache-control", "no-store")  # A cache could pass the token to the next user.
         self.end_headers()
         self.wfile.write(issued["token"].encode())
 
