@@ -4,6 +4,7 @@
 mod excerpts;
 mod feed;
 mod lint;
+mod pydantic_ai;
 mod recipes;
 
 use std::fs;
