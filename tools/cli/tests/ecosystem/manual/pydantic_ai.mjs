@@ -58,7 +58,8 @@ const decide = (page, approved) =>
 
 async function onlyTheRouteReachesTheAgent() {
   const post = () => fetch(`http://127.0.0.1:${agentPort}/chat`, { method: 'POST' })
-  await until(() => post().catch(() => false))
+  // The first start compiles all of the agent's packages.
+  while (!(await post().catch(() => setTimeout(200)))) assert.equal(agent.exitCode ?? agent.signalCode, null)
   assert.equal((await post()).status, 401)
 }
 
