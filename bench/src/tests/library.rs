@@ -40,6 +40,7 @@ fn the_typescript_writer_passes_the_checks_of_its_client() {
         "extends": client.join("tsconfig.json"),
         "compilerOptions": { "skipLibCheck": true },
         "files": [writer],
+        "include": [],
     });
     std::fs::write(folder.join("tsconfig.json"), settings.to_string()).unwrap();
     for words in ["eslint/bin/eslint.js pipe.mjs", "typescript7/bin/tsc -p ."] {

@@ -2,4 +2,4 @@ import js from "@eslint/js"
 import globals from "globals"
 
 export default [js.configs.recommended, { languageOptions: { globals: { ...globals["shared-node-browser"] } } },
-  { files: ["test/**"], languageOptions: { globals: globals.node } }]
+  { files: ["scripts/**", "test/**"], languageOptions: { globals: globals.node } }]

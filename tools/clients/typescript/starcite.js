@@ -1,12 +1,12 @@
 // The client of Starcite for browsers, Node, Deno and Bun.
-// Do not edit: `npm run bundle` generates this file from the modules in src/.
+// Do not edit: `npm run bundle` generates this file from the modules in src/core/.
 /// <reference lib="esnext.disposable" preserve="true" />
-/** @import * as options from "./options.js" */
-/** @import { JsonObject } from "./api.js" */
-/** @import { Receipt } from "./api.js" */
-/** @import { IssuedToken } from "./api.js" */
+/** @import * as options from "./src/core/options.js" */
+/** @import { JsonObject } from "./types/api.js" */
+/** @import { Receipt } from "./types/api.js" */
+/** @import { IssuedToken } from "./types/api.js" */
 
-// src/wire.js
+// src/core/wire.js
 // The limits, the JSON and the ids of requests and responses.
 
 /** The server's limits for a batch are 1,000 events and 8 MB, and a character may take 3 bytes. */
@@ -39,7 +39,7 @@ function randomId() {
   return Array.from(crypto.getRandomValues(new Uint8Array(12)), byte => byte.toString(16).padStart(2, "0")).join("")
 }
 
-// src/errors.js
+// src/core/errors.js
 // The error of the client, and what a failed response means.
 
 /** The path of subscriptions, and so of feeds. Their errors have the form of Durable Streams. */
@@ -118,7 +118,7 @@ function kindOf(value) {
   return isNamed ? String(value) : Object.prototype.toString.call(value).slice(8, -1)
 }
 
-// src/waiting.js
+// src/core/waiting.js
 // Waits that a signal cancels.
 
 /** What waits for each signal. Node warns of a leak at more than ten listeners. @type {WeakMap<AbortSignal, Set<() => void>>} */
@@ -142,7 +142,7 @@ const pause = (ms, signal) => {
   return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() => clearTimeout(timer))
 }
 
-// src/streaming.js
+// src/core/streaming.js
 // Finds out whether a request's body reaches the server as it is written. A proxy may buffer it, and so may a `fetch`.
 
 const PROBE_PAUSE_MS = 200
@@ -219,7 +219,7 @@ function probeBody() {
   }, { highWaterMark: 0 })
 }
 
-// src/nodes.js
+// src/core/nodes.js
 // Chooses the node for each request, and finds out whether a quiet node has failed.
 
 /** How much earlier than the other nodes a quiet node gets its probe. */
@@ -317,7 +317,7 @@ class Nodes {
   }
 }
 
-// src/silence.js
+// src/core/silence.js
 // Notices that a connection has gone silent.
 
 /** Limits each of a request's waits. They share a timer, because a stream waits once for each token. @internal */
@@ -358,7 +358,7 @@ class Silence {
   }
 }
 
-// src/tokens.js
+// src/core/tokens.js
 // Gets the token for each request, and replaces one that is of no use.
 
 /** A timer with a longer delay fires at once. */
@@ -422,7 +422,7 @@ function checkToken(value) {
   throw new TypeError(`The text has ${JSON.stringify(token[place])} at index ${place}, and may be an error page`)
 }
 
-// src/watchdog.js
+// src/core/watchdog.js
 // Ends a request whose node has gone silent.
 
 /** How long a node may be quiet while a response or a token is due. */
@@ -476,7 +476,7 @@ class Watchdog {
   }
 }
 
-// src/connection.js
+// src/core/connection.js
 // Sends requests and reads streams, and retries both.
 
 /** How long a stream may take to open before the client checks whether `fetch` can stream. */
@@ -784,7 +784,7 @@ function frameParser() {
   }
 }
 
-// src/feed.js
+// src/core/feed.js
 // Consumes a feed.
 
 /**
@@ -914,7 +914,7 @@ class Lease {
 /** Whether the server is unavailable, which a feed waits out without a time limit. @param {unknown} error */
 const isUnavailable = error => error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
 
-// src/upload.js
+// src/core/upload.js
 // Collects the parts of an answer that share a request, and streams them.
 
 /** The most characters of an upload. They stay below 1 MB, the limit of many proxies. */
@@ -1001,7 +1001,7 @@ class Upload {
   }
 }
 
-// src/writer.js
+// src/core/writer.js
 // Stores each append once and in order.
 
 /** The time between two batches of parts, unless `streamUploads` is set. */
@@ -1222,7 +1222,7 @@ class Writer {
   }
 }
 
-// src/run.js
+// src/core/run.js
 // Holds a run, and writes its answer.
 
 /** The sole right to write an answer into a session, until `end`. It is renewed in the background. */
@@ -1376,18 +1376,18 @@ function utf8Decoder(request) {
   }
 }
 
-// src/session.js
+// src/core/session.js
 // Creates, reads and changes one session.
 
-/** @typedef {import("./api.js").Session} SessionRecord */
+/** @typedef {import("./types/api.js").Session} SessionRecord */
 /**
  * @template [Payload=JsonObject]
- * @typedef {Omit<import("./api.js").Event, "payload"> & { payload: Payload }} Event
+ * @typedef {Omit<import("./types/api.js").Event, "payload"> & { payload: Payload }} Event
  */
 /**
  * `created_at` is that of the session that the page was read from.
  * @template [Payload=JsonObject]
- * @typedef {Omit<import("./api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
+ * @typedef {Omit<import("./types/api.js").EventPage, "events"> & { events: Event<Payload>[], created_at: string }} Page
  */
 
 /** The server's default and limit for the events of a page. */
@@ -1458,7 +1458,7 @@ export class Session extends Writer {
   /**
    * Erases the content of the events `from` to `to`, and returns the session's receipt.
    * @param {number} from @param {number} [to] @param {options.RedactOptions} [options]
-   * @returns {Promise<import("./api.js").Redactions>}
+   * @returns {Promise<import("./types/api.js").Redactions>}
    */
   async redact(from, to = from, { forks, createdAt, signal } = {}) {
     // A retry must not reach a later session with the same id.
@@ -1468,7 +1468,7 @@ export class Session extends Writer {
 
   /**
    * The receipt of the session's redactions, which reports the progress of erasure.
-   * @param {options.Cancel} [options] @returns {Promise<import("./api.js").Redactions>}
+   * @param {options.Cancel} [options] @returns {Promise<import("./types/api.js").Redactions>}
    */
   redactions({ signal } = {}) {
     return this._connection.request("GET", `/v1/redactions/${encodeURIComponent(this.id)}`, { signal })
@@ -1764,7 +1764,7 @@ function prepend(rest, beginning, overlap, path) {
   rest.first_seq = firstSeq(beginning)
 }
 
-// src/client.js
+// src/core/client.js
 // The entry point: a server or a cluster, and what concerns all of its sessions.
 
 /** @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change */

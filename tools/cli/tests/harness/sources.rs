@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 pub(crate) fn sources(client: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients").join(client)
@@ -12,10 +13,13 @@ pub(crate) fn sources(client: &str) -> PathBuf {
 pub(crate) fn install_client(app: &Path) {
     let client = app.join("node_modules/starcite");
     fs::create_dir_all(&client).expect("a folder can be made");
-    for file in fs::read_dir(sources("typescript")).expect("the client is there") {
-        let file = file.expect("it can be read").path();
-        if file.extension().is_some_and(|kind| kind == "js" || kind == "json") {
-            fs::copy(&file, client.join(file.file_name().unwrap())).expect("it can be copied");
-        }
-    }
+    copy_package(&client);
+}
+
+/// Copies what the JavaScript client's package contains into a folder.
+pub(crate) fn copy_package(folder: &Path) {
+    let client = sources("typescript");
+    let entries = ["package.json", "starcite.js", "src", "types"].map(|name| client.join(name));
+    let status = Command::new("cp").arg("-r").args(entries).arg(folder).status();
+    assert!(status.expect("there is cp").success());
 }

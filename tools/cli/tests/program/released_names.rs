@@ -13,7 +13,7 @@ use services::{node_project, python_requirements};
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
 use crate::harness::server::{Server, starcite};
-use crate::harness::sources::sources;
+use crate::harness::sources::{copy_package, sources};
 use crate::harness::wait::until;
 
 const NAMES: &str = include_str!("released_names/names.txt");
@@ -125,7 +125,9 @@ fn routes() {
 #[test]
 fn types_of_the_javascript_client() {
     check("typescript", |words| {
-        let text = fs::read_to_string(sources("typescript").join(words[0])).unwrap_or_default();
+        let folder = if words[0] == "options.d.ts" { "src/core" } else { "types" };
+        let file = sources("typescript").join(folder).join(words[0]);
+        let text = fs::read_to_string(file).unwrap_or_default();
         let exports = text.lines().filter_map(|line| line.strip_prefix("export "));
         let names: Vec<&str> = exports.filter_map(|it| it.split([' ', '<']).nth(1)).collect();
         words[1..].iter().all(|name| names.contains(name))
@@ -145,11 +147,7 @@ fn exports_of_the_javascript_client() {
     // A copy imports itself by its package's name, and finds the peer dependencies beside it.
     let (modules, folder) = (node_project(&sources("typescript")), Directory::new());
     std::os::unix::fs::symlink(modules, folder.path().join("node_modules")).unwrap();
-    for entry in fs::read_dir(sources("typescript")).unwrap().map(Result::unwrap) {
-        if entry.path().is_file() {
-            fs::copy(entry.path(), folder.path().join(entry.file_name())).unwrap();
-        }
-    }
+    copy_package(folder.path());
     let script = "
         for (const [module, name, ...methods] of JSON.parse(process.argv[2])) {
           const value = (await import(module))[name]

@@ -6,9 +6,9 @@ import { StreamableHTTPClientTransport } from "@modelcontextprotocol/sdk/client/
 import { McpServer } from "@modelcontextprotocol/sdk/server/mcp.js"
 import { WebStandardStreamableHTTPServerTransport } from "@modelcontextprotocol/sdk/server/webStandardStreamableHttp.js"
 import { createResumableStreamContext as createAssistantContext } from "assistant-stream/resumable"
-import { createResumableStreamStore } from "../assistant-ui.js"
-import { createEventStore } from "../mcp.js"
-import { createResumableStreamContext } from "../resumable-stream.js"
+import { createResumableStreamStore } from "../src/stores/assistant-ui.js"
+import { createEventStore } from "../src/stores/mcp.js"
+import { createResumableStreamContext } from "../src/stores/resumable-stream.js"
 import { Starcite } from "../starcite.js"
 import { numbers, serve, take } from "./server.js"
 

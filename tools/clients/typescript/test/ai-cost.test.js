@@ -2,7 +2,7 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { lastAssistantMessageIsCompleteWithToolCalls as sendAutomaticallyWhen, readUIMessageStream } from "ai"
-import { loadMessages, redactMessage, updateMessage } from "../ai.js"
+import { loadMessages, redactMessage, updateMessage } from "../src/ai/index.js"
 import { Starcite } from "../starcite.js"
 import { eventually } from "./ai/browser.js"
 import { hanging, idle, openPage, route, words } from "./ai/pages.js"

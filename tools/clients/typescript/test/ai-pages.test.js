@@ -9,7 +9,7 @@ import {
   lastAssistantMessageIsCompleteWithApprovalResponses as hasApprovals,
   lastAssistantMessageIsCompleteWithToolCalls as hasOutputs,
 } from "ai"
-import { addMessage, loadMessages, redactMessage, respond } from "../ai.js"
+import { addMessage, loadMessages, redactMessage, respond } from "../src/ai/index.js"
 import { Starcite } from "../starcite.js"
 import { eventually } from "./ai/browser.js"
 import { Script } from "./ai/model.js"

@@ -1,7 +1,7 @@
 // The versions, updates and forks of messages, with the tokens that the guide gives a page and a route.
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
-import { addMessage, forkAtMessage, listVersions, loadMessages, redactMessage, updateMessage } from "../ai.js"
+import { addMessage, forkAtMessage, listVersions, loadMessages, redactMessage, updateMessage } from "../src/ai/index.js"
 import { Starcite } from "../starcite.js"
 import { eventually } from "./ai/browser.js"
 import { fromGuide, hanging, idle, openPage, route, shows, textsOf, words } from "./ai/pages.js"

@@ -1,7 +1,7 @@
 // LangGraph's public suite, which needs Vitest. langgraph.test.js runs it.
 import { randomUUID } from "node:crypto"
 import { deltaChannelHistoryTests, validate } from "@langchain/langgraph-checkpoint-validation"
-import { StarciteSaver } from "../langgraph.js"
+import { StarciteSaver } from "../src/stores/langgraph.js"
 import { Starcite } from "../starcite.js"
 
 const starcite = new Starcite(process.env.SUITE_URL, { token: process.env.SUITE_TOKEN })

@@ -5,22 +5,25 @@ import { mkdir, readFile, readdir, symlink, writeFile } from "node:fs/promises"
 import { join } from "node:path"
 import { test } from "node:test"
 import { promisify } from "node:util"
-import { bundle } from "./bundle.js"
-import { apiTypes, moduleTypes, root, tsc } from "./declarations.js"
+import { bundle } from "../scripts/bundle.js"
+import { API_FILE, apiTypes, moduleTypes, root, tsc } from "../scripts/declarations.js"
 import { folder, serve } from "./server.js"
 
 const execute = promisify(execFile)
 
 test("the single file has the code of the modules, and exports only the public names", async () => {
   const isCurrent = (await readFile(join(root, "starcite.js"), "utf8")) === bundle()
-  assert.ok(isCurrent, "starcite.js is out of date: edit src/, and then npm run bundle writes it")
+  assert.ok(isCurrent, "starcite.js is out of date: edit src/core/, and then npm run bundle writes it")
   assert.deepEqual(Object.keys(await import("../starcite.js")), ["Run", "Session", "Starcite", "StarciteError", "isRunEvent"])
 })
 
 test("the declarations are those of the code and of the server", async context => {
   const server = await serve(context)
   await server.ready()
-  const made = { ...moduleTypes(), "api.d.ts": await apiTypes(server.url) }
+  const made = { ...moduleTypes(), [API_FILE]: await apiTypes(server.url) }
+  const entries = await readdir(join(root, "types"), { recursive: true })
+  const stored = entries.filter(name => name.includes(".")).map(name => `types/${name}`)
+  assert.deepEqual(stored.sort(), Object.keys(made).sort(), "npm run types writes all of types/")
   for (const [file, text] of Object.entries(made)) {
     assert.equal(await readFile(join(root, file), "utf8"), text, `${file} is out of date: npm run types writes it`)
   }
@@ -137,7 +140,7 @@ test("a TypeScript project can install and use it", async context => {
   await mkdir(join(dir, "node_modules"))
   await execute("tar", ["-xf", file, "-C", "node_modules", "--transform", "s/^package/starcite/"], { cwd: dir })
   const installed = await readdir(join(dir, "node_modules/starcite"))
-  assert.deepEqual(installed.filter(name => !/^[a-z-]+(\.d\.ts|\.js)$/.test(name)), ["LICENSE", "README.md", "package.json"])
+  assert.deepEqual(installed, ["LICENSE", "README.md", "package.json", "src", "starcite.js", "types"])
 
   const run = 'import { Starcite } from "starcite"; console.log(new Starcite().session("a").id)'
   assert.equal((await execute("node", ["--input-type=module", "-e", run], { cwd: dir })).stdout, "a\n")

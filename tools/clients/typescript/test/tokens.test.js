@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { after, describe, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
-import { respond } from "../ai-route.js"
+import { respond } from "../src/ai/route.js"
 import { Starcite } from "../starcite.js"
 import { serveWithTokens } from "./issuer.js"
 import { numbers, take, texts } from "./server.js"

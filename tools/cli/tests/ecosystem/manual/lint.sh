@@ -9,7 +9,7 @@ node "$LINTER_MODULES/oxlint/bin/oxlint" --deny-warnings ./*.mjs ./*/*.mjs ./*/*
 mkdir -p node_modules/starcite
 ln -s "$CLIENT_MODULES/@types" node_modules/@types
 client=$REPOSITORY/tools/clients/typescript
-cp "$client/package.json" "$client"/*.d.ts node_modules/starcite
+cp -r "$client/package.json" "$client/src" "$client/types" node_modules/starcite
 node "$CLIENT_MODULES/typescript7/bin/tsc" -p .
 
 python3 -m ruff check ./*.py ./*/*.py

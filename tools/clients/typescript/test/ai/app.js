@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs"
 import { createServer } from "node:http"
 import { convertToModelMessages, isStepCount, streamText } from "ai"
-import { respond } from "../../ai.js"
+import { respond } from "../../src/ai/index.js"
 import { Starcite } from "../../starcite.js"
 import { Script } from "./model.js"
 

@@ -6,7 +6,7 @@ import {
 } from "ai"
 import { StrictMode, createElement, useEffect, useMemo, useState } from "react"
 import { createRoot } from "react-dom/client"
-import { StarciteChatTransport } from "../../ai.js"
+import { StarciteChatTransport } from "../../src/ai/index.js"
 import { Starcite } from "../../starcite.js"
 
 const query = Object.fromEntries(new URLSearchParams(globalThis.location.search))

@@ -3,7 +3,7 @@ import { readFile } from "node:fs/promises"
 import { join } from "node:path"
 import { Chat } from "@ai-sdk/react"
 import { convertToModelMessages, isStepCount, streamText } from "ai"
-import { StarciteChatTransport, respond } from "../../ai.js"
+import { StarciteChatTransport, respond } from "../../src/ai/index.js"
 import { guides } from "../frameworks.js"
 import { eventually } from "./browser.js"
 

@@ -1,0 +1,15 @@
+/**
+ * Stores the chats of the AI SDK's `useChat`: `respond` in the route, and `StarciteChatTransport`
+ * in the page.
+ */
+/** @typedef {import("./entries.js").MessageDetails} MessageDetails */
+/** @typedef {import("./transport.js").ChatState} ChatState */
+/**
+ * @template {import("ai").UIMessage} [Message=import("ai").UIMessage]
+ * @typedef {import("./versions.js").MessageVersion<Message>} MessageVersion
+ */
+export { addMessage, forkAtMessage, loadMessages, updateMessage } from "./backend.js"
+export { redactMessage } from "./redaction.js"
+export { respond } from "./route.js"
+export { StarciteChatTransport } from "./transport.js"
+export { listVersions } from "./versions.js"

@@ -1,0 +1,115 @@
+/**
+ * The route's side of a chat: checks the page's request, and responds to it.
+ *
+ * @import { TextStreamPart, UIMessage, UIMessageChunk } from "ai"
+ * @import { Usage } from "./entries.js"
+ * @import { Members } from "../core/options.js"
+ * @import { Session, Starcite } from "../../starcite.js"
+ */
+import { writeAnswer } from "./answer.js"
+import { findDefect } from "./messages.js"
+import { switchVersion } from "./switch.js"
+import { checkLast } from "./transcript.js"
+import { continueAnswer, invalid, questionOf, startAnswer } from "./turn.js"
+import { StarciteError } from "../../starcite.js"
+
+/**
+ * @template {UIMessage} [Message=UIMessage]
+ * @typedef {object} Turn
+ * @property {Message[]} messages the stored chat, up to the message to answer or to continue
+ * @property {AbortSignal} abortSignal aborts when a reader stops or replaces the answer
+ * @property {(usage: Usage) => void} addUsage counts tokens that no returned `streamText` reports
+ * @property {Session} session
+ * @property {Record<string, unknown>} body the request's body, with the members that the page added
+ */
+/**
+ * The result of `streamText`, or a stream of UI message chunks.
+ * @typedef {{ stream: ReadableStream<TextStreamPart<any>> }
+ *   | ReadableStream<UIMessageChunk>} Output
+ */
+/**
+ * @typedef {object} RespondOptions
+ * @property {number} [last] the most messages to read for the model; all if absent
+ * @property {Members} [metadata] the session's metadata, if the request creates it
+ * @property {number} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
+ * @property {(answering: Promise<void>) => void} [waitUntil] keeps a serverless function running
+ * @property {(error: unknown) => void} [onError] gets the errors of the answer; logs if absent
+ */
+/**
+ * `version` is the seq of the newest message that the page shows.
+ * @typedef {{ id: string, messages: UIMessage[], version?: number } & Record<string, unknown>} Body
+ */
+
+/**
+ * Handles a request of `StarciteChatTransport`. Responds as soon as the page's message is stored,
+ * and then writes the answer in the background. The page can reach every chat that `starcite` can.
+ *
+ * @template {UIMessage} [Message=UIMessage]
+ * @param {Starcite} starcite @param {Request} request
+ * @param {(turn: Turn<Message>) => Output | PromiseLike<Output>} generate
+ * @param {RespondOptions} [options]
+ * @returns {Promise<Response>}
+ */
+export async function respond(starcite, request, generate, options = {}) {
+  const { last = Infinity, waitUntil, onError = console.error } = options
+  checkLast(last)
+  try {
+    const body = await readBody(request)
+    const session = starcite.session(body.id)
+    if (body.trigger === "switch-version") {
+      return Response.json({ seq: await switchVersion(session, body, options) })
+    }
+    const started =
+      questionOf(body) || body.trigger === "regenerate-message"
+        ? await startAnswer(starcite, body, { ...options, last })
+        : await continueAnswer(session, body, { ...options, last })
+    if (typeof started === "number") return Response.json({ seq: started })
+
+    const messages = /** @type {Message[]} */ (forModel(started.history, last))
+    /** @param {Pick<Turn, "abortSignal" | "addUsage">} turn */
+    const output = turn => generate({ ...turn, messages, session, body })
+    const answering = writeAnswer(started, output, onError).catch(onError)
+    waitUntil?.(answering)
+    const { run, stored } = started
+    const place = typeof stored === "function" ? { seq: run.seq, run: run.id } : { seq: stored.seq }
+    return Response.json(place, { status: 202 })
+  } catch (error) {
+    if (!(error instanceof StarciteError)) throw error
+    const status = 400 <= error.status ? error.status : 502
+    // These messages can name the backend's addresses, which a page must not see.
+    const isPrivate = ["no_answer", "no_token", "invalid_url", "invalid_certificate"].includes(error.code)
+    if (isPrivate) onError(error)
+    const message = isPrivate ? "The chat is unavailable. The backend's log has the cause." : error.message
+    return Response.json({ error: error.code, message }, { status })
+  }
+}
+
+/** @param {Request} request @returns {Promise<Body>} */
+async function readBody(request) {
+  const body = await request.json().catch(cause => {
+    if (!(cause instanceof SyntaxError)) throw cause
+    throw invalid(`The body is not JSON: ${cause.message}`)
+  })
+  if (typeof body?.id !== "string" || ["", ".", ".."].includes(body.id)) {
+    throw invalid("`id` must be the id of a chat")
+  }
+  if (!Array.isArray(body.messages)) throw invalid("`messages` must be a list")
+  const messages = body.messages.slice(-2)
+  if (messages.length === 0 && ["regenerate-message", "switch-version"].includes(body.trigger)) return body
+  const defect = await findDefect(messages)
+  if (defect) throw invalid(`The last two \`messages\` are not UI messages: ${defect}`)
+  if (messages.at(-1).role === "system") throw invalid("A page cannot send a system message")
+  return { ...body, messages }
+}
+
+/**
+ * The whole chat, or its last messages from a user's message on, so that no answer lacks its question.
+ * @param {UIMessage[]} history @param {number} last
+ */
+function forModel(history, last) {
+  if (last === Infinity) return structuredClone(history)
+  const isQuestion = (/** @type {UIMessage} */ { role }) => role === "user"
+  const from = Math.min(history.length - last, history.findLastIndex(isQuestion))
+  const messages = history.slice(Math.max(0, from))
+  return structuredClone(messages.slice(Math.max(0, messages.findIndex(isQuestion))))
+}

@@ -1,0 +1,140 @@
+// The entry point: a server or a cluster, and what concerns all of its sessions.
+/** @import { IssuedToken } from "../../types/api.js" */
+/** @import { JsonObject } from "../../types/api.js" */
+/** @import * as options from "./options.js" */
+/** @import { FeedChange } from "./feed.js" */
+/** @import { SessionRecord } from "./session.js" */
+import { Connection } from "./connection.js"
+import { SUBSCRIPTIONS, StarciteError, kindOf } from "./errors.js"
+import { readFeed } from "./feed.js"
+import { Session, create } from "./session.js"
+import { snake } from "./wire.js"
+
+/** @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change */
+
+/** The client of a server or a cluster. */
+export class Starcite {
+  #connection
+
+  /**
+   * With a list of one cluster's nodes, the client starts at the first, and moves on after a failure.
+   * @param {string | readonly string[]} [url] the page's origin if absent @param {options.ClientOptions} [options]
+   */
+  constructor(url = "", options = {}) {
+    const urls = (Array.isArray(url) ? checkUrls(url) : [url]).map(one => one.replace(/\/+$/, ""))
+    this.#connection = new Connection([...new Set(urls)], options)
+  }
+
+  /** Returns a handle, without sending a request. @param {string} id @returns {Session} */
+  session(id) {
+    return new Session(this, this.#connection, id)
+  }
+
+  /** Creates a session. An id in use fails with `session_exists`. @param {options.CreateOptions} [options] */
+  create(options) {
+    return create(this, this.#connection, options)
+  }
+
+  /** Creates a session unless it exists. @param {string} id @param {options.OpenOptions} [options] */
+  async open(id, options) {
+    return this.create({ ...options, id }).catch(error => {
+      if (error.code !== "session_exists") throw error
+      return this.session(id)
+    })
+  }
+
+  /**
+   * Yields the sessions that the token reaches. A filter that cannot be used, such as `undefined`, is an error.
+   * @param {options.ListOptions} [options] @returns {AsyncGenerator<SessionRecord, void, void>}
+   */
+  async *list({ order, archived, include, limit, signal, ...filters } = {}) {
+    const wanted = { order, archived, include, limit, ...listFilters(filters) }
+    const { owner } = filters
+    // A server of 0.3.0 ignores `owner`.
+    const isOwned = (/** @type {SessionRecord} */ { creator_principal: { tenant_id, type, id } }) =>
+      !owner || (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
+    for (let page; page?.next_cursor !== null; yield* page.sessions.filter(isOwned)) {
+      const query = { ...wanted, cursor: page?.next_cursor }
+      page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
+    }
+  }
+
+  /** Yields changes to all sessions, without replay: list them after each `open`. @param {options.Cancel} [options] */
+  async *changes({ signal } = {}) {
+    for await (const { retry, data } of this.#connection.listen("/v1/changes", { signal })) {
+      if (retry) yield /** @type {Change} */ ({ kind: "open" })
+      if (data) yield /** @type {Change} */ (JSON.parse(data))
+    }
+  }
+
+  /**
+   * The changes of all sessions, at least once and in each session's order. Creates the feed unless it exists. A change is
+   * acknowledged once the loop asks for the next one.
+   * @template [Payload=JsonObject] @param {string} name @param {options.FeedOptions} [options]
+   * @returns {AsyncGenerator<FeedChange<Payload>, void, void>}
+   */
+  feed(name, options) {
+    return readFeed(this.#connection, name, options)
+  }
+
+  /** Deletes a feed, if it exists. The next `feed` with this name starts anew. @param {string} name @param {options.Cancel} [options] */
+  async deleteFeed(name, { signal } = {}) {
+    await this.#connection.request("DELETE", SUBSCRIPTIONS + encodeURIComponent(name), { signal })
+  }
+
+  /** Issues a token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
+  issueToken({ signal, ...wanted }) {
+    return this.#connection.request("POST", "/v1/auth/issue", { body: snake(wanted), signal })
+  }
+}
+
+/** A wrong URL in a list would otherwise go unnoticed until a node fails. @param {any[]} urls */
+function checkUrls(urls) {
+  const invalid = (/** @type {string} */ message) => new StarciteError("invalid_url", message, "new Starcite()")
+  if (urls.length === 0) throw invalid("The list of URLs is empty")
+  const place = urls.findIndex(url => typeof url !== "string" || !isHttpUrl(url))
+  if (place === -1) return urls.map(url => url.trim())
+  throw invalid(`"${urls[place]}" at index ${place} is not a string with a URL such as http://127.0.0.1:4000`)
+}
+
+/** @param {string} text */
+function isHttpUrl(text) {
+  try {
+    return /^https?:\/\//.test(new URL(text).href)
+  } catch {
+    return false
+  }
+}
+
+/**
+ * The query parameters for the filters of a list. Leaving one out would list the sessions of other
+ * users, so each that cannot be sent is an error.
+ * @param {Record<string, unknown>} filters
+ */
+function listFilters({ metadata = {}, ...others }) {
+  /** @type {(name: string, cause: string) => StarciteError} */
+  const invalid = (name, cause) => {
+    const code = name.startsWith("metadata") ? "invalid_metadata" : "invalid_list_query"
+    return new StarciteError(code, `The filter \`${name}\` ${cause}`, "GET /v1/sessions")
+  }
+  if (kindOf(metadata) !== "Object") {
+    throw invalid("metadata", `must be a plain object, not ${kindOf(metadata)}`)
+  }
+  const named = Object.entries(Object(metadata)).map(([key, value]) => [`metadata.${key}`, value])
+  /** @type {Record<string, string>} */ const query = {}
+  for (const [name, value] of [...named, ...Object.entries(others)]) {
+    if (name === "owner") {
+      const parts = [value?.type, value?.id]
+      if (!parts.every(part => typeof part === "string")) throw invalid(name, "must have the strings `type` and `id`")
+      query.owner = parts.join(":")
+      continue
+    }
+    if (name !== "forkedFrom" && !name.startsWith("metadata.")) throw invalid(name, "does not exist")
+    // The server reads such a name as a nested parameter.
+    if (/\[.*\]$/s.test(name)) throw invalid(name, "cannot end in brackets")
+    const hasText = ["string", "boolean", "bigint"].includes(typeof value) || Number.isFinite(value)
+    if (!hasText) throw invalid(name, `must be a string, not ${kindOf(value)}`)
+    query[name === "forkedFrom" ? "forked_from" : name] = String(value)
+  }
+  return query
+}

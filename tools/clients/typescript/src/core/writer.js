@@ -1,0 +1,226 @@
+// Stores each append once and in order.
+/** @import { Receipt } from "../../types/api.js" */
+/** @import * as options from "./options.js" */
+/** @import { Asked, Connection } from "./connection.js" */
+import { StarciteError, isInvalid } from "./errors.js"
+import { Upload } from "./upload.js"
+import { unless } from "./waiting.js"
+import { BATCH_EVENTS, BATCH_LENGTH, members, randomId } from "./wire.js"
+
+/** The time between two batches of parts, unless `streamUploads` is set. */
+const LINGER_MS = 100
+/** So many batches may leave early. An answer's first token often follows a few parts that announce it. */
+const EARLY_BATCHES = 2
+
+/** What takes events: a session, or a run of one. */
+export class Writer {
+  /** @type {Waiting[]} */ #queue = []
+  /** @type {{ id: string, seq: number } | undefined} */ #producer
+  /** The latest call's upload, if any. @type {Upload | undefined} */ #upload
+  /** @type {Promise<unknown>} */ #uploaded = Promise.resolve()
+  /** When the next batch of parts may leave. */
+  #batchDueAt = -Infinity
+  /** After a reader's stop, the server ends each upload at its first part. */
+  #isStopping = false
+  #run
+  /** @type {Connection} @internal */ _connection
+  /** @type {string} @internal */ _path
+  /** Settles once nothing is left to send. @internal */
+  _idle = Promise.resolve()
+
+  /** @param {Connection} connection @param {string} path the session's @param {number} [run] @internal */
+  constructor(connection, path, run) {
+    this._connection = connection
+    this._path = path
+    this.#run = run
+  }
+
+  /** @param {string} method @param {string} rest of the path @param {Asked} [asked] @internal */
+  _request(method, rest, asked) {
+    return this._connection.request(method, this._path + rest, asked)
+  }
+
+  /**
+   * Appends an event, once, however often its request must be repeated. Appends are stored in the order of the calls; those
+   * that are made while a request is under way are the next batch.
+   * @param {string} type @param {options.Members} [payload] @param {options.AppendOptions} [options]
+   * @returns {Promise<Receipt>}
+   */
+  async append(type, payload = {}, { key, expectedSeq, close, signal, ...rest } = {}) {
+    const events = [members({ type, payload, ...rest, idempotency_key: key })]
+    const [receipt] = await this.#enqueue({ events, key, expectedSeq, close, signal })
+    return receipt
+  }
+
+  /**
+   * Appends 1 to 1,000 events, once. The server stores all of them in a row, or none.
+   * @param {readonly options.BatchEvent[]} batch @param {options.BatchOptions} [options]
+   * @returns {Promise<Receipt[]>}
+   */
+  async appendBatch(batch, { key, expectedSeq, close, signal } = {}) {
+    const events = batch.map(({ type, payload = {}, actor, metadata, refs, source, ...rest }, place) => {
+      const [other] = Object.keys(rest)
+      if (other === undefined) return members({ type, payload, actor, metadata, refs, source })
+      const message = `In \`events[${place}]\`, \`${other}\` is not a member of an event in a batch`
+      throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
+    })
+    return this.#enqueue({ events, key, expectedSeq, close, signal, isBatch: true })
+  }
+
+  /**
+   * Appends a part of a stream. The parts of an upload share one promise, which settles only after the upload's end.
+   * @param {string} type @param {options.Members} payload @returns {Promise<unknown>} @internal
+   */
+  _appendPart(type, payload) {
+    const json = members({ type, payload })
+    if (this.#upload?.add(json)) return this.#uploaded
+    const upload = new Upload()
+    if (!upload.add(json)) return this.#enqueue({ events: [json] })
+    return (this.#uploaded = this.#enqueue({ events: upload.events, upload }))
+  }
+
+  /** Ends the upload, so that the server acknowledges its parts. @internal */
+  _endUpload() {
+    this.#upload?.end()
+  }
+
+  /**
+   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload }} Call
+   * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
+   * @param {Call} call @returns {Promise<Receipt[]>}
+   */
+  #enqueue(call) {
+    const { key, expectedSeq, close, isBatch, signal, upload } = call
+    // Later parts must not overtake this call.
+    this._endUpload()
+    this.#upload = upload
+    // Each of these applies to a whole request, so the call cannot share one.
+    const isAlone =
+      isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || (upload && this._connection.streamsUploads))
+    const receipts = new Promise((resolve, reject) => {
+      this.#queue.push({ ...call, isAlone, resolve, reject })
+    })
+    // By its turn, the event may have gone with an earlier one.
+    this._idle = this._idle.then(() => this.#sendNext())
+    return unless(signal, receipts)
+  }
+
+  async #sendNext() {
+    this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
+    const upload = this.#queue[0]?.upload
+    if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) await this.#linger(upload)
+    if (upload && this.#streams(upload)) return this.#sendUpload(this.#queue.splice(0, 1)[0], upload)
+    let [count, length] = [0, 0]
+    const end = this.#queue.findIndex(({ events, isAlone }, place) => {
+      count += events.length
+      for (const json of events) length += json.length + 100
+      return 0 < place && (isAlone || this.#queue[0].isAlone || BATCH_EVENTS < count || BATCH_LENGTH < length)
+    })
+    const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
+    for (const call of batch) call.upload?.end()
+    if (batch.length !== 0) await this.#send(batch)
+  }
+
+  /** Whether these parts go in a streamed request. Complete ones can share a batch with later calls. @param {Upload} upload */
+  #streams(upload) {
+    return !this.#isStopping && (this._connection.streamsUploads ?? (upload.isOpen && this._connection.streaming.works))
+  }
+
+  /** Lets more parts join a batch. Any other call ends the wait. @param {Upload} upload */
+  async #linger(upload) {
+    const [dueAt, now] = [this.#batchDueAt, performance.now()]
+    // A probe would compete with the first part, and a short answer needs none.
+    if (dueAt !== -Infinity) this._connection.probe(`${this._path}/append`)
+    if (now < dueAt) await upload.collect(dueAt - now)
+    // A wait that has ended early does not lengthen the next.
+    this.#batchDueAt = Math.min(Math.max(dueAt, now - EARLY_BATCHES * LINGER_MS), performance.now()) + LINGER_MS
+  }
+
+  /** @param {Waiting} call @param {Upload} upload */
+  async #sendUpload(call, upload) {
+    const { streaming } = this._connection
+    const { id, seq } = (streaming.continuesProducers && this.#producer) || { id: randomId(), seq: 1 }
+    const query = { run: this.#run, producer_id: id, producer_seq: seq }
+    const { response, error } = await this._request("POST", "/append", { query, upload })
+      .then(response => ({ response: response ?? {}, error: undefined }))
+      .catch(error => ({ response: error.details ?? {}, error }))
+    upload.end()
+    // A server of 0.4.0 has taken over the URL. It has counted from 1, and so has stored nothing.
+    const isMiscounted = error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
+    // A proxy's 400 or 413 does not say what is stored.
+    const hasInvalidPart = isInvalid(error) && error.code !== "no_answer"
+    const stored = isMiscounted ? 0 : (response.events ?? 0)
+    const rest = upload.events.slice(stored)
+    if (response.stop) this.#isStopping = true
+    if (!error || isMiscounted) streaming.note(upload.tries === 1 && !response.stop ? upload.streamedMs : 0, response.streamed_ms)
+    // The `fetch` may have sent a text in place of the stream.
+    if (hasInvalidPart && stored === 0) streaming.revoke()
+    this.#producer = { id, seq: seq + stored }
+    if (rest.length === 0) return call.resolve([])
+    // A reader's stop or an invalid part has ended the upload, and a batch takes the rest. With the same producer, a try that
+    // arrives late cannot store the rest again.
+    if (!error || isMiscounted || hasInvalidPart) return this.#send([{ ...call, events: rest }])
+    this.#producer = undefined
+    call.reject(error)
+  }
+
+  /** Sends a call's parts so that an invalid one does not exclude the others. @param {Waiting} call */
+  async #sendValidParts(call) {
+    /** @type {unknown[]} */ const errors = []
+    const reject = (/** @type {unknown} */ refusal) => errors.push(refusal)
+    await this.#sendHalves(call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })))
+    if (errors.length === 0) call.resolve([])
+    else call.reject(errors[0])
+  }
+
+  /** One event is invalid, so the server has taken none. Halving the batch finds it. @param {Waiting[]} batch */
+  async #sendHalves(batch) {
+    const half = batch.length >> 1
+    await this.#send(batch.slice(0, half))
+    await this.#send(batch.slice(half))
+  }
+
+  /** @param {Waiting[]} batch @returns {Promise<void>} */
+  async #send(batch) {
+    try {
+      const answer = await this.#post(batch)
+      const receipts = answer.events ?? [answer]
+      for (const { events, resolve } of batch) resolve(receipts.splice(0, events.length))
+    } catch (error) {
+      // The server may have seen the latest number or not, so another producer goes on.
+      this.#producer = undefined
+      if (isInvalid(error) && 1 < batch.length) return this.#sendHalves(batch)
+      if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) return this.#sendValidParts(batch[0])
+      for (const { reject } of batch) reject(error)
+    }
+  }
+
+  /** @param {Waiting[]} batch */
+  async #post(batch) {
+    const [{ key, expectedSeq, close, isBatch }] = batch
+    // The server recognizes a request that comes again by the numbers of a producer, or by a key. With a token it wants a
+    // producer in any case, so all who use a key are the same one.
+    const producer = key === undefined ? (this.#producer ??= { id: randomId(), seq: 1 }) : { id: key, seq: 1 }
+    const isNumbered = key === undefined || isBatch || this._connection.hasToken
+    const firstNumber = producer.seq
+    const number = () => `,"producer_id":${JSON.stringify(producer.id)},"producer_seq":${producer.seq++}`
+    const events = batch.flatMap(call => call.events).map(json => (isNumbered ? json + number() : json))
+    const list = () => `"events":[${events.map(json => `{${json}}`)}]`
+    const closing = close === undefined ? "" : `${members({ close })},`
+    const run = this.#run === undefined ? "" : `"run":${this.#run},`
+    const body = run + closing + (isBatch || 1 < events.length ? list() : events[0])
+    const post = (expected = "") => this._request("POST", "/append", { body: `{${expected}${body}}` })
+    if (expectedSeq === undefined) return post()
+    return post(`"expected_seq":${expectedSeq},`).catch(async error => {
+      if (error.code !== "expected_seq_conflict" || !error.isUnknown) throw error
+      // An earlier try may be what has moved the session on. If so, the server recognizes it.
+      const page = await this._request("GET", "/events", { query: { cursor: expectedSeq, limit: 1 } }).catch(() => Promise.reject(error))
+      const { producer_id, producer_seq, idempotency_key } = page.events[0] ?? {}
+      const isOurs = isNumbered
+        ? producer_id === producer.id && producer_seq === firstNumber
+        : idempotency_key === key
+      if (!isOurs) throw Object.assign(error, { isUnknown: false })
+      return post()
+    })
+  }
+}

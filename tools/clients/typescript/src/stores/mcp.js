@@ -1,0 +1,78 @@
+/**
+ * An `EventStore` of the Model Context Protocol: a client whose connection broke gets the messages that it has missed.
+ *
+ * @import { OwnerOption } from "./owner.js"
+ * @import { Session, Starcite } from "../../starcite.js"
+ */
+import { ownerOf } from "./owner.js"
+
+/**
+ * The store of one MCP session. Make one for each, with its transport: some versions of the protocol's packages name streams
+ * alike in all sessions, and a client would be sent the answers of another.
+ *
+ * @param {Starcite} starcite
+ * @param {string} sessionId what the transport's `sessionIdGenerator` returns
+ * @param {{ ttlSeconds?: number, owner?: OwnerOption<string> }} [options] messages are kept for `ttlSeconds` after the last one
+ */
+export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, owner } = {}) {
+  const id = `mcp:${sessionId}`
+  /** @type {Promise<{ session: Session, createdAt: string }> | undefined} */
+  let opened
+  /** @param {string} streamId */
+  const typeOf = streamId => `mcp.${encodeURIComponent(streamId)}`
+  const open = async () => {
+    const session = await starcite.open(id, { ttlSeconds, owner: await ownerOf(owner, sessionId) })
+    return { session, createdAt: (await session.get()).created_at }
+  }
+  /**
+   * An event's id names the life of the session too, since seqs begin again after it has expired.
+   * @param {number} seq @param {string} stream @param {string} createdAt
+   */
+  const idOf = (seq, stream, createdAt) => [sessionId, seq, stream, createdAt].map(encodeURIComponent).join("/")
+  /** @param {string} eventId */
+  const place = eventId => {
+    const [mcpSession, seq, stream, createdAt] = eventId.split("/").map(decodeURIComponent)
+    return mcpSession === sessionId && stream !== undefined ? { stream, seq: Number(seq), createdAt } : undefined
+  }
+
+  return {
+    /** @param {string} streamId @param {object} message */
+    async storeEvent(streamId, message) {
+      const store = async () => {
+        const { session, createdAt } = await (opened ??= open())
+        return idOf((await session.append(typeOf(streamId), message)).seq, streamId, createdAt)
+      }
+      return store().catch(error => {
+        opened = undefined
+        // It may have expired since the last message.
+        if (error.code !== "session_not_found") throw error
+        return store()
+      })
+    },
+
+    /** @param {string} eventId */
+    async getStreamIdForEventId(eventId) {
+      return place(eventId)?.stream
+    },
+
+    /**
+     * @param {string} lastEventId
+     * @param {{ send: (eventId: string, message: any) => Promise<void> }} client
+     */
+    async replayEventsAfter(lastEventId, { send }) {
+      const last = place(lastEventId)
+      if (!last) return ""
+      const session = starcite.session(id)
+      for (let cursor = /** @type {number | null} */ (last.seq); cursor !== null; ) {
+        const page = await session.events({ cursor, types: [typeOf(last.stream)], createdAt: last.createdAt })
+        last.createdAt = page.created_at
+        for (const { seq, payload } of page.events) {
+          // A stream begins with an empty message, which only has an id.
+          if ("jsonrpc" in payload) await send(idOf(seq, last.stream, page.created_at), payload)
+        }
+        cursor = page.next_cursor
+      }
+      return last.stream
+    },
+  }
+}

@@ -1,0 +1,91 @@
+// Do not edit: `npm run types` generates this file from src/ai/route.js.
+import type { TextStreamPart, UIMessage, UIMessageChunk } from "ai";
+import type { Usage } from "./entries.js";
+import type { Members } from "../../src/core/options.js";
+import type { Session, Starcite } from "../starcite.js";
+export type Turn<Message extends UIMessage = UIMessage> = {
+    /**
+     * the stored chat, up to the message to answer or to continue
+     */
+    messages: Message[];
+    /**
+     * aborts when a reader stops or replaces the answer
+     */
+    abortSignal: AbortSignal;
+    /**
+     * counts tokens that no returned `streamText` reports
+     */
+    addUsage: (usage: Usage) => void;
+    session: Session;
+    /**
+     * the request's body, with the members that the page added
+     */
+    body: Record<string, unknown>;
+};
+export type Output = {
+    stream: ReadableStream<TextStreamPart<any>>;
+} | ReadableStream<UIMessageChunk>;
+export type RespondOptions = {
+    /**
+     * the most messages to read for the model; all if absent
+     */
+    last?: number;
+    /**
+     * the session's metadata, if the request creates it
+     */
+    metadata?: Members;
+    /**
+     * how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
+     */
+    ttlSeconds?: number;
+    /**
+     * keeps a serverless function running
+     */
+    waitUntil?: (answering: Promise<void>) => void;
+    /**
+     * gets the errors of the answer; logs if absent
+     */
+    onError?: (error: unknown) => void;
+};
+export type Body = {
+    id: string;
+    messages: UIMessage[];
+    version?: number;
+} & Record<string, unknown>;
+/**
+ * @template {UIMessage} [Message=UIMessage]
+ * @typedef {object} Turn
+ * @property {Message[]} messages the stored chat, up to the message to answer or to continue
+ * @property {AbortSignal} abortSignal aborts when a reader stops or replaces the answer
+ * @property {(usage: Usage) => void} addUsage counts tokens that no returned `streamText` reports
+ * @property {Session} session
+ * @property {Record<string, unknown>} body the request's body, with the members that the page added
+ */
+/**
+ * The result of `streamText`, or a stream of UI message chunks.
+ * @typedef {{ stream: ReadableStream<TextStreamPart<any>> }
+ *   | ReadableStream<UIMessageChunk>} Output
+ */
+/**
+ * @typedef {object} RespondOptions
+ * @property {number} [last] the most messages to read for the model; all if absent
+ * @property {Members} [metadata] the session's metadata, if the request creates it
+ * @property {number} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
+ * @property {(answering: Promise<void>) => void} [waitUntil] keeps a serverless function running
+ * @property {(error: unknown) => void} [onError] gets the errors of the answer; logs if absent
+ */
+/**
+ * `version` is the seq of the newest message that the page shows.
+ * @typedef {{ id: string, messages: UIMessage[], version?: number } & Record<string, unknown>} Body
+ */
+/**
+ * Handles a request of `StarciteChatTransport`. Responds as soon as the page's message is stored,
+ * and then writes the answer in the background. The page can reach every chat that `starcite` can.
+ *
+ * @template {UIMessage} [Message=UIMessage]
+ * @param {Starcite} starcite @param {Request} request
+ * @param {(turn: Turn<Message>) => Output | PromiseLike<Output>} generate
+ * @param {RespondOptions} [options]
+ * @returns {Promise<Response>}
+ */
+export declare function respond<Message extends UIMessage = UIMessage>(starcite: Starcite, request: Request, generate: (turn: Turn<Message>) => Output | PromiseLike<Output>, options?: RespondOptions): Promise<Response>;
