@@ -30,13 +30,16 @@ function parsed(text) {
 
 /** An object with its own names as the server writes them. @param {object} named */
 function snake(named) {
-  const name = (/** @type {string} */ key) => key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`)
+  const name = (/** @type {string} */ key) =>
+    key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`)
   return Object.fromEntries(Object.entries(named).map(([key, value]) => [name(key), value]))
 }
 
 /** 96 random bits. Pages without TLS have no `crypto.randomUUID`. */
 function randomId() {
-  return Array.from(crypto.getRandomValues(new Uint8Array(12)), byte => byte.toString(16).padStart(2, "0")).join("")
+  return Array.from(crypto.getRandomValues(new Uint8Array(12)), byte =>
+    byte.toString(16).padStart(2, "0"),
+  ).join("")
 }
 
 // src/core/errors.js
@@ -46,7 +49,13 @@ function randomId() {
 const SUBSCRIPTIONS = "/v1/stream/__ds/subscriptions/"
 
 /** The server's codes with a status from 500 on after which nothing was carried out. */
-const SURE_REFUSALS = ["cluster_upgrading", "cluster_divided", "issuer_unavailable", "archive_read_unavailable", "event_gap_detected"]
+const SURE_REFUSALS = [
+  "cluster_upgrading",
+  "cluster_divided",
+  "issuer_unavailable",
+  "archive_read_unavailable",
+  "event_gap_detected",
+]
 
 /** A failed request. Programs branch on `code`; `message` is for people. */
 export class StarciteError extends Error {
@@ -79,9 +88,12 @@ export class StarciteError extends Error {
 function refused(request, status, text) {
   const body = parsed(text) ?? {}
   const isNested = request.includes(SUBSCRIPTIONS) && typeof body.error?.code === "string"
-  const { error, message, ...details } = isNested ? { ...body.error, error: body.error.code.toLowerCase() } : body
+  const { error, message, ...details } = isNested
+    ? { ...body.error, error: body.error.code.toLowerCase() }
+    : body
   // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
-  const hasShape = typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
+  const hasShape =
+    typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
   if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
   if (error === "resume_invalidated") details.next_cursor ??= 0
   const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
@@ -98,19 +110,27 @@ function foreign(request, status, text) {
 function unanswered(request, url, cause) {
   const reason = cause.cause ?? cause
   // Node and Bun have OpenSSL's codes, and Deno only a text. Browsers hide the reason.
-  if (/CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE/.test(reason.code) || /invalid peer certificate/.test(reason)) {
+  if (
+    /CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE/.test(reason.code) ||
+    /invalid peer certificate/.test(reason)
+  ) {
     const message = `Cannot verify the certificate of ${url}: ${reason.message}. Node reads a private CA from NODE_EXTRA_CA_CERTS`
     return new StarciteError("invalid_certificate", message, request, { cause })
   }
-  return new StarciteError("no_answer", `The server has not answered: ${reason}`, request, { isUnknown: true, cause })
+  return new StarciteError("no_answer", `The server has not answered: ${reason}`, request, {
+    isUnknown: true,
+    cause,
+  })
 }
 
 /** Whether the server has refused a request for its content. @param {unknown} error */
-const isInvalid = error => error instanceof StarciteError && [400, 413].includes(error.status)
+const isInvalid = error =>
+  error instanceof StarciteError && [400, 413].includes(error.status)
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
 const isPassing = ({ code, status }) =>
-  !["no_streaming", "invalid_url"].includes(code) && ([0, 408, 429].includes(status) || 500 <= status)
+  !["no_streaming", "invalid_url"].includes(code) &&
+  ([0, 408, 429].includes(status) || 500 <= status)
 
 /** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
 function kindOf(value) {
@@ -130,16 +150,23 @@ const unless = (signal, promise) => {
     const cancel = () => reject(signal.reason)
     if (signal.aborted) cancel()
     const all = cancels.get(signal) ?? new Set()
-    if (!cancels.has(signal)) signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
+    if (!cancels.has(signal)) {
+      signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
+    }
     cancels.set(signal, all.add(cancel))
-    promise.then(value => (all.delete(cancel), resolve(value)), error => (all.delete(cancel), reject(error)))
+    promise.then(
+      value => (all.delete(cancel), resolve(value)),
+      error => (all.delete(cancel), reject(error)),
+    )
   })
 }
 
 /** @param {number} ms @param {AbortSignal} [signal] */
 const pause = (ms, signal) => {
   /** @type {any} */ let timer
-  return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() => clearTimeout(timer))
+  return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() =>
+    clearTimeout(timer),
+  )
 }
 
 // src/core/streaming.js
@@ -174,7 +201,11 @@ class Streaming {
     const upload = { body: probeBody, length: 0, tries: 1, ended: Promise.resolve() }
     try {
       // Without a `type`, the server rejects the text that some `fetch` sends in place of a stream.
-      const response = await append({ query: { producer_id: randomId(), producer_seq: 1 }, upload, waitMs: PROBE_PAUSE_MS })
+      const response = await append({
+        query: { producer_id: randomId(), producer_seq: 1 },
+        upload,
+        waitMs: PROBE_PAUSE_MS,
+      })
       if (PROBE_PAUSE_MS / 2 <= response?.streamed_ms) return this.#confirm()
     } catch (/** @type {any} */ error) {
       // The server's other refusals concern one user or one session.
@@ -209,14 +240,17 @@ class Streaming {
 
 /** Two blank lines, which store nothing. The pause between them starts once `fetch` has taken the first. */
 function probeBody() {
-  return new ReadableStream({
-    start: controller => controller.enqueue(utf8("\n")),
-    async pull(controller) {
-      await pause(PROBE_PAUSE_MS)
-      controller.enqueue(utf8("\n"))
-      controller.close()
+  return new ReadableStream(
+    {
+      start: controller => controller.enqueue(utf8("\n")),
+      async pull(controller) {
+        await pause(PROBE_PAUSE_MS)
+        controller.enqueue(utf8("\n"))
+        controller.close()
+      },
     },
-  }, { highWaterMark: 0 })
+    { highWaterMark: 0 },
+  )
 }
 
 // src/core/nodes.js
@@ -278,12 +312,15 @@ class Nodes {
   /** Moves on if the node or its network has caused an error. @param {NodeState} node @param {unknown} error */
   noteFailure(node, error) {
     if (!(error instanceof StarciteError)) return
-    const isUnreachable = error.status === 0 && ["no_answer", "invalid_certificate"].includes(error.code)
+    const isUnreachable =
+      error.status === 0 && ["no_answer", "invalid_certificate"].includes(error.code)
     if (!isUnreachable && error.status < 500) return
     node.avoidedUntil = performance.now() + (isUnreachable ? AVOID_MS : 0)
     // Many requests can fail together, and only the first moves on.
     if (node !== this.current) return
-    this.current = this.#all.reduce((best, other) => (other.avoidedUntil < best.avoidedUntil ? other : best))
+    this.current = this.#all.reduce((best, other) =>
+      other.avoidedUntil < best.avoidedUntil ? other : best,
+    )
   }
 
   /**
@@ -298,18 +335,27 @@ class Nodes {
     const over = new AbortController()
     /** Resolves after any response: a node with a separate operator's port returns 404. */
     const probe = async (/** @type {NodeState} */ target) => {
-      await (await this.#fetch.call(undefined, `${target.url}/health/live`, { signal: over.signal })).text()
+      await (
+        await this.#fetch.call(undefined, `${target.url}/health/live`, { signal: over.signal })
+      ).text()
       target.heardAt = performance.now()
       return target
     }
     const probeOthers = () => Promise.any(this.#all.filter(other => other !== node).map(probe))
-    const responded = Promise.any([probe(node), pause(HEAD_START_MS, over.signal).then(probeOthers)])
-    const first = await unless(signal, Promise.race([responded, pause(CHECK_MS_MAX, over.signal)])).catch(() => {})
+    const responded = Promise.any([
+      probe(node),
+      pause(HEAD_START_MS, over.signal).then(probeOthers),
+    ])
+    const first = await unless(
+      signal,
+      Promise.race([responded, pause(CHECK_MS_MAX, over.signal)]),
+    ).catch(() => {})
     over.abort()
     const now = performance.now()
     const isSilent = first && first !== node && node.heardAt < beganAt
     // The slower the network, the rarer the probes.
-    node.checkDueAt = isSilent || signal.aborted ? now : now + 2 * Math.min(now - beganAt, CHECK_MS_MAX)
+    node.checkDueAt =
+      isSilent || signal.aborted ? now : now + 2 * Math.min(now - beganAt, CHECK_MS_MAX)
     if (!isSilent) return
     node.silentAt = now
     node.avoidedUntil = now + AVOID_MS
@@ -392,7 +438,10 @@ class Tokens {
       drop = () => void (this.#latest === call && this.drop())
       /** @type {Promise<never>} */
       const timeout = new Promise((_, reject) => {
-        timer = setTimeout(() => reject(new Error(`The function has not returned for ${this.#timeoutMs} ms`)), this.#timeoutMs)
+        timer = setTimeout(
+          () => reject(new Error(`The function has not returned for ${this.#timeoutMs} ms`)),
+          this.#timeoutMs,
+        )
       })
       return { token: await unless(signal, Promise.race([call, timeout])), drop }
     } catch (cause) {
@@ -419,7 +468,9 @@ function checkToken(value) {
   const token = String(value).trim()
   const place = token.search(/^[<{]|[^!-~]/)
   if (place === -1) return token
-  throw new TypeError(`The text has ${JSON.stringify(token[place])} at index ${place}, and may be an error page`)
+  throw new TypeError(
+    `The text has ${JSON.stringify(token[place])} at index ${place}, and may be an error page`,
+  )
 }
 
 // src/core/watchdog.js
@@ -469,10 +520,15 @@ class Watchdog {
     this.#timer = undefined
     if (this.#waitingSince === undefined) return
     const { url, heardAt, silentAt } = this.#node
-    if (Math.max(this.#sentAt, heardAt) < silentAt) return this.#cut.abort(new Error(`${url} is silent, and another node responds`))
+    if (Math.max(this.#sentAt, heardAt) < silentAt) {
+      return this.#cut.abort(new Error(`${url} is silent, and another node responds`))
+    }
     const leftMs = Math.max(this.#waitingSince, heardAt) + this.#quietMs() - performance.now()
     if (leftMs <= 0) this.#nodes.check(this.#node, this.#cut.signal)
-    this.#timer = setTimeout(() => this.#look(), leftMs <= 0 ? RESULT_POLL_MS : Math.min(Math.ceil(leftMs), QUIET_MS))
+    this.#timer = setTimeout(
+      () => this.#look(),
+      leftMs <= 0 ? RESULT_POLL_MS : Math.min(Math.ceil(leftMs), QUIET_MS),
+    )
   }
 }
 
@@ -497,14 +553,19 @@ class Connection {
   /** @param {string[]} urls @param {options.ClientOptions} options */
   constructor(urls, options) {
     // Only browsers and React Native name a product. A backend is near its server, where gzip costs more than it saves.
-    const { retryMs = 30_000, silenceMs = 15_000, compression = globalThis.navigator?.product !== undefined } = options
+    const {
+      retryMs = 30_000,
+      silenceMs = 15_000,
+      compression = globalThis.navigator?.product !== undefined,
+    } = options
     this.#options = { urls, retryMs, silenceMs, compression, fetch: options.fetch }
     // A single URL may be a balancer's, where a probe can reach any node.
     this.#hasWatchdogs = 1 < urls.length && options.silenceMs === undefined
     this.#tokens = new Tokens(options.token, Math.max(retryMs, silenceMs))
     this.hasToken = options.token !== undefined
     /** Undefined if the client finds that out. */
-    this.streamsUploads = options.streamUploads === undefined ? undefined : Boolean(options.streamUploads)
+    this.streamsUploads =
+      options.streamUploads === undefined ? undefined : Boolean(options.streamUploads)
   }
 
   /** @internal */
@@ -580,10 +641,16 @@ class Connection {
    * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
    */
   async *listen(path, { query, signal, onOpen, hasBegun, isInAnswer }) {
-    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ; ) {
+    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ;) {
       let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
       /** @type {Asked} */
-      const asked = { query, signal, isInAnswer, accept: "text/event-stream", onLife: life => (named = life) }
+      const asked = {
+        query,
+        signal,
+        isInAnswer,
+        accept: "text/event-stream",
+        onLife: life => (named = life),
+      }
       const node = this.#nodes.current
       /** @type {unknown} */ let failure
       try {
@@ -592,7 +659,9 @@ class Connection {
           for (const frame of frames(piece)) {
             const refusal = frame.comment && /^(\w+): (.*)/.exec(frame.comment)
             // EventSource gives up at any status but 200, so the server refuses for now in this way.
-            if (refusal) throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
+            if (refusal) {
+              throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
+            }
             if (frame.event === "token_expired") {
               this.#tokens.drop()
               break reading
@@ -630,12 +699,26 @@ class Connection {
     if (isStale) return void (tries.hasNewToken = true)
     error.isUnknown = tries.isUnknown ||= error.isUnknown
     // The token's function has used another client, which has had its own retries.
-    if (lacksToken && !tries.hasBegun && error.cause instanceof StarciteError && isPassing(error.cause)) throw error
+    if (
+      lacksToken &&
+      !tries.hasBegun &&
+      error.cause instanceof StarciteError &&
+      isPassing(error.cause)
+    ) {
+      throw error
+    }
     tries.unverified = error.code === "invalid_certificate" ? (tries.unverified ?? 0) + 1 : 0
-    if (!tries.hasBegun && Math.max(CERTIFICATE_TRIES, this.#options.urls.length) <= tries.unverified) throw error
+    if (
+      !tries.hasBegun &&
+      Math.max(CERTIFICATE_TRIES, this.#options.urls.length) <= tries.unverified
+    ) {
+      throw error
+    }
     // The time that a stream has waited for the server does not count against the token's function.
     tries.since = tries.hasBegun && !lacksToken ? undefined : (tries.since ?? Date.now())
-    const wait = Math.min(5000, error.retryAfterMs) + Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
+    const wait =
+      Math.min(5000, error.retryAfterMs) +
+      Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
     const isLate = (tries.since ?? Infinity) + this.#options.retryMs < Date.now() + wait
     if (!isPassing(error) || isLate) throw error
     await pause(wait, signal)
@@ -645,16 +728,27 @@ class Connection {
    * Sends a request once, and yields the answer as it comes.
    * @param {NodeState} node @param {string} method @param {string} path @param {Asked} asked @internal
    */
-  async *#send(node, method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
+  async *#send(
+    node,
+    method,
+    path,
+    { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own },
+  ) {
     const { url } = node
     const { compression, fetch = globalThis.fetch } = this.#options
     const { silenceMs = this.#options.silenceMs, needsResponse, isInAnswer } = own
-    const { token, drop } = own.token === undefined ? await this.#tokens.get(signal) : { token: own.token }
+    const { token, drop } =
+      own.token === undefined ? await this.#tokens.get(signal) : { token: own.token }
     const text = typeof body === "object" ? JSON.stringify(body) : body
     const search = new URLSearchParams()
-    for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
+    for (const [name, value] of Object.entries(query)) {
+      if (value !== undefined) search.set(name, String(value))
+    }
     /** @type {Record<string, string>} */
-    const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
+    const headers = {
+      ...(text && { "content-type": "application/json" }),
+      ...(accept && { accept }),
+    }
     if (token !== undefined) headers.authorization = `Bearer ${token}`
     if (!compression) headers["accept-encoding"] = "identity"
     if (upload) headers["content-type"] = "application/x-ndjson"
@@ -664,25 +758,37 @@ class Connection {
     const [request, cut] = [`${method} ${path}`, new AbortController()]
     const silence = new Silence(ms => cut.abort(new Error(`Nothing has come for ${ms} ms`)))
     /** @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
-    const within = (promise, ms = silenceMs) => (silence.start(ms), unless(needsResponse ? undefined : signal, promise))
+    const within = (promise, ms = silenceMs) => (
+      silence.start(ms),
+      unless(needsResponse ? undefined : signal, promise)
+    )
     let refusal = ""
     /** @type {Response} */ let response
-    const quietMs = () => (accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs)
+    const quietMs = () =>
+      accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs
     const watchdog = this.#hasWatchdogs ? new Watchdog(this.#nodes, node, cut, quietMs) : undefined
     signal?.throwIfAborted()
     try {
       watchdog?.start()
-      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: content, signal: cut.signal, ...streaming })
+      const sent = fetch(`${url}${path}?${search}`, {
+        method,
+        headers,
+        body: content,
+        signal: cut.signal,
+        ...streaming,
+      })
       // The server owes no response before the end of the body.
       if (upload) await Promise.race([sent, upload.ended])
-      const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(url, request, cut.signal)]) : sent
+      const opened = accept
+        ? Promise.race([sent, this.#failUnlessStreaming(url, request, cut.signal)])
+        : sent
       // A slow line may take a second for 50 KB.
       response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)
       const read = textReader(response)
-      for (let piece; (piece = await within(read())) !== undefined; ) {
+      for (let piece; (piece = await within(read())) !== undefined;) {
         // The timeout runs only while a caller waits.
         silence.stop()
         watchdog?.feed()
@@ -691,7 +797,9 @@ class Connection {
         watchdog?.start()
       }
       // So the server tells an EventSource that nothing follows.
-      if (response.status === 204 && accept) yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
+      if (response.status === 204 && accept) {
+        yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
+      }
       if (response.ok) return
     } catch (/** @type {any} */ cause) {
       signal?.throwIfAborted()
@@ -699,7 +807,12 @@ class Connection {
       // Only a page or the application's own `fetch` can complete a relative URL.
       const isRelative = !/^\s*https?:/i.test(url) && !globalThis.location && !this.#options.fetch
       if (isRelative || cause.cause?.code === "ERR_INVALID_URL") {
-        throw new StarciteError("invalid_url", `"${url}" is not a URL such as http://127.0.0.1:4000`, request, { cause })
+        throw new StarciteError(
+          "invalid_url",
+          `"${url}" is not a URL such as http://127.0.0.1:4000`,
+          request,
+          { cause },
+        )
       }
       throw unanswered(request, url, cause)
     } finally {
@@ -727,7 +840,10 @@ class Connection {
     if (this.#canStream === undefined) await pause(STREAM_CHECK_MS, signal)
     if (this.#canStream === undefined) {
       // If this request fails, the stream's own will report why.
-      await fetch(`${url}/health/live`, { signal }).then(response => this.#noteBody(response), () => {})
+      await fetch(`${url}/health/live`, { signal }).then(
+        response => this.#noteBody(response),
+        () => {},
+      )
     }
     if (this.#canStream === false) throw noStreaming(request)
     return new Promise(() => {})
@@ -737,7 +853,11 @@ class Connection {
 /** The options of `fetch` for a streamed body. Node would keep a copy of the stream for a redirect or a prompt. */
 function findStreamOptions() {
   try {
-    return { duplex: "half", window: null, redirect: new Request("http://localhost", { redirect: "error" }).redirect }
+    return {
+      duplex: "half",
+      window: null,
+      redirect: new Request("http://localhost", { redirect: "error" }).redirect,
+    }
   } catch {
     // Cloudflare Workers reject "error".
     return { duplex: "half", redirect: "manual" }
@@ -746,7 +866,8 @@ function findStreamOptions() {
 
 /** @param {string} request */
 function noStreaming(request) {
-  const message = "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
+  const message =
+    "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
   return new StarciteError("no_streaming", message, request)
 }
 
@@ -763,7 +884,10 @@ function textReader(response) {
     return async () => texts.pop()
   }
   const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
-  return () => reader.read().then(({ done, value }) => (done ? undefined : decoder.decode(value, { stream: true })))
+  return () =>
+    reader
+      .read()
+      .then(({ done, value }) => (done ? undefined : decoder.decode(value, { stream: true })))
 }
 
 /** A function that returns the events that a piece of a stream completes. The server writes each `data` in one line. */
@@ -809,9 +933,17 @@ const [FEED_ACK_MS, FEED_RELEASE_MS] = [1000, 2000]
  * @param {Connection} connection @param {string} name @param {options.FeedOptions} [options]
  * @returns {AsyncGenerator<FeedChange<any>, void, void>}
  */
-async function* readFeed(connection, name, { leaseSeconds, worker = randomId(), signal, ...others } = {}) {
+async function* readFeed(
+  connection,
+  name,
+  { leaseSeconds, worker = randomId(), signal, ...others } = {},
+) {
   const path = SUBSCRIPTIONS + encodeURIComponent(name)
-  const settings = { ...others, type: "feed", lease_ttl_ms: leaseSeconds && Math.round(leaseSeconds * 1000) }
+  const settings = {
+    ...others,
+    type: "feed",
+    lease_ttl_ms: leaseSeconds && Math.round(leaseSeconds * 1000),
+  }
   await connection.request("PUT", path, { body: settings, signal })
   const claim = { body: { worker, wait_ms: FEED_WAIT_MS }, waitMs: FEED_WAIT_MS, signal }
   for (;;) {
@@ -852,7 +984,9 @@ class Lease {
   /** Yields the changes until the batch is done, or another worker may have it. */
   async *changes() {
     const [signal, over] = [this.#signal, new AbortController()]
-    const sessions = new Map(this.#batch.sessions.map((/** @type {SessionRecord} */ one) => [one.id, one]))
+    const sessions = new Map(
+      this.#batch.sessions.map((/** @type {SessionRecord} */ one) => [one.id, one]),
+    )
     this.#keepRenewing(over.signal).catch(() => {})
     try {
       for (const change of this.#batch.changes) {
@@ -863,7 +997,9 @@ class Lease {
         if (this.#hasEnded || this.#heldUntil <= performance.now()) return
         // Version 0.3.0 does not count.
         change.deliveries = this.#batch.deliveries ?? 1
-        yield change.kind === "deleted" ? change : { ...change, session: sessions.get(change.session_id) }
+        yield change.kind === "deleted"
+          ? change
+          : { ...change, session: sessions.get(change.session_id) }
         this.#through = change.cursor
       }
       await this.#acknowledge(true, signal)
@@ -912,7 +1048,8 @@ class Lease {
 }
 
 /** Whether the server is unavailable, which a feed waits out without a time limit. @param {unknown} error */
-const isUnavailable = error => error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
+const isUnavailable = error =>
+  error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
 
 // src/core/upload.js
 // Collects the parts of an answer that share a request, and streams them.
@@ -940,7 +1077,13 @@ class Upload {
 
   /** Takes a part, unless the upload has ended or is full. @param {string} json */
   add(json) {
-    if (!this.isOpen || this.events.length === BATCH_EVENTS || UPLOAD_LENGTH < this.length + json.length) return false
+    if (
+      !this.isOpen ||
+      this.events.length === BATCH_EVENTS ||
+      UPLOAD_LENGTH < this.length + json.length
+    ) {
+      return false
+    }
     this.events.push(json)
     this.length += json.length
     if (this.#isWanted) this.#write()
@@ -974,14 +1117,17 @@ class Upload {
     // Uploads that start together should not end together.
     this.collect(durationMsMax * (0.5 + Math.random() / 2)).then(() => this.end())
     this.#startedAt = performance.now()
-    return new ReadableStream({
-      start: controller => void (this.#controller = controller),
-      pull: () => {
-        this.#isWanted = true
-        this.#write()
+    return new ReadableStream(
+      {
+        start: controller => void (this.#controller = controller),
+        pull: () => {
+          this.#isWanted = true
+          this.#write()
+        },
+        cancel: () => void (this.#controller = undefined),
       },
-      cancel: () => void (this.#controller = undefined),
-    }, { highWaterMark: 0 })
+      { highWaterMark: 0 },
+    )
   }
 
   #write() {
@@ -1055,12 +1201,14 @@ class Writer {
    * @returns {Promise<Receipt[]>}
    */
   async appendBatch(batch, { key, expectedSeq, close, signal } = {}) {
-    const events = batch.map(({ type, payload = {}, actor, metadata, refs, source, ...rest }, place) => {
-      const [other] = Object.keys(rest)
-      if (other === undefined) return members({ type, payload, actor, metadata, refs, source })
-      const message = `In \`events[${place}]\`, \`${other}\` is not a member of an event in a batch`
-      throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
-    })
+    const events = batch.map(
+      ({ type, payload = {}, actor, metadata, refs, source, ...rest }, place) => {
+        const [other] = Object.keys(rest)
+        if (other === undefined) return members({ type, payload, actor, metadata, refs, source })
+        const message = `In \`events[${place}]\`, \`${other}\` is not a member of an event in a batch`
+        throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
+      },
+    )
     return this.#enqueue({ events, key, expectedSeq, close, signal, isBatch: true })
   }
 
@@ -1093,7 +1241,10 @@ class Writer {
     this.#upload = upload
     // Each of these applies to a whole request, so the call cannot share one.
     const isAlone =
-      isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || (upload && this._connection.streamsUploads))
+      isBatch ||
+      key !== undefined ||
+      expectedSeq !== undefined ||
+      Boolean(close || (upload && this._connection.streamsUploads))
     const receipts = new Promise((resolve, reject) => {
       this.#queue.push({ ...call, isAlone, resolve, reject })
     })
@@ -1105,13 +1256,20 @@ class Writer {
   async #sendNext() {
     this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
     const upload = this.#queue[0]?.upload
-    if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) await this.#linger(upload)
-    if (upload && this.#streams(upload)) return this.#sendUpload(this.#queue.splice(0, 1)[0], upload)
+    if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) {
+      await this.#linger(upload)
+    }
+    if (upload && this.#streams(upload)) {
+      return this.#sendUpload(this.#queue.splice(0, 1)[0], upload)
+    }
     let [count, length] = [0, 0]
     const end = this.#queue.findIndex(({ events, isAlone }, place) => {
       count += events.length
       for (const json of events) length += json.length + 100
-      return 0 < place && (isAlone || this.#queue[0].isAlone || BATCH_EVENTS < count || BATCH_LENGTH < length)
+      return (
+        0 < place &&
+        (isAlone || this.#queue[0].isAlone || BATCH_EVENTS < count || BATCH_LENGTH < length)
+      )
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
     for (const call of batch) call.upload?.end()
@@ -1120,7 +1278,10 @@ class Writer {
 
   /** Whether these parts go in a streamed request. Complete ones can share a batch with later calls. @param {Upload} upload */
   #streams(upload) {
-    return !this.#isStopping && (this._connection.streamsUploads ?? (upload.isOpen && this._connection.streaming.works))
+    return (
+      !this.#isStopping &&
+      (this._connection.streamsUploads ?? (upload.isOpen && this._connection.streaming.works))
+    )
   }
 
   /** Lets more parts join a batch. Any other call ends the wait. @param {Upload} upload */
@@ -1130,26 +1291,36 @@ class Writer {
     if (dueAt !== -Infinity) this._connection.probe(`${this._path}/append`)
     if (now < dueAt) await upload.collect(dueAt - now)
     // A wait that has ended early does not lengthen the next.
-    this.#batchDueAt = Math.min(Math.max(dueAt, now - EARLY_BATCHES * LINGER_MS), performance.now()) + LINGER_MS
+    this.#batchDueAt =
+      Math.min(Math.max(dueAt, now - EARLY_BATCHES * LINGER_MS), performance.now()) + LINGER_MS
   }
 
   /** @param {Waiting} call @param {Upload} upload */
   async #sendUpload(call, upload) {
     const { streaming } = this._connection
-    const { id, seq } = (streaming.continuesProducers && this.#producer) || { id: randomId(), seq: 1 }
+    const { id, seq } = (streaming.continuesProducers && this.#producer) || {
+      id: randomId(),
+      seq: 1,
+    }
     const query = { run: this.#run, producer_id: id, producer_seq: seq }
     const { response, error } = await this._request("POST", "/append", { query, upload })
       .then(response => ({ response: response ?? {}, error: undefined }))
       .catch(error => ({ response: error.details ?? {}, error }))
     upload.end()
     // A server of 0.4.0 has taken over the URL. It has counted from 1, and so has stored nothing.
-    const isMiscounted = error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
+    const isMiscounted =
+      error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
     // A proxy's 400 or 413 does not say what is stored.
     const hasInvalidPart = isInvalid(error) && error.code !== "no_answer"
     const stored = isMiscounted ? 0 : (response.events ?? 0)
     const rest = upload.events.slice(stored)
     if (response.stop) this.#isStopping = true
-    if (!error || isMiscounted) streaming.note(upload.tries === 1 && !response.stop ? upload.streamedMs : 0, response.streamed_ms)
+    if (!error || isMiscounted) {
+      streaming.note(
+        upload.tries === 1 && !response.stop ? upload.streamedMs : 0,
+        response.streamed_ms,
+      )
+    }
     // The `fetch` may have sent a text in place of the stream.
     if (hasInvalidPart && stored === 0) streaming.revoke()
     this.#producer = { id, seq: seq + stored }
@@ -1165,7 +1336,9 @@ class Writer {
   async #sendValidParts(call) {
     /** @type {unknown[]} */ const errors = []
     const reject = (/** @type {unknown} */ refusal) => errors.push(refusal)
-    await this.#sendHalves(call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })))
+    await this.#sendHalves(
+      call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })),
+    )
     if (errors.length === 0) call.resolve([])
     else call.reject(errors[0])
   }
@@ -1187,7 +1360,9 @@ class Writer {
       // The server may have seen the latest number or not, so another producer goes on.
       this.#producer = undefined
       if (isInvalid(error) && 1 < batch.length) return this.#sendHalves(batch)
-      if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) return this.#sendValidParts(batch[0])
+      if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) {
+        return this.#sendValidParts(batch[0])
+      }
       for (const { reject } of batch) reject(error)
     }
   }
@@ -1197,21 +1372,28 @@ class Writer {
     const [{ key, expectedSeq, close, isBatch }] = batch
     // The server recognizes a request that comes again by the numbers of a producer, or by a key. With a token it wants a
     // producer in any case, so all who use a key are the same one.
-    const producer = key === undefined ? (this.#producer ??= { id: randomId(), seq: 1 }) : { id: key, seq: 1 }
+    const producer =
+      key === undefined ? (this.#producer ??= { id: randomId(), seq: 1 }) : { id: key, seq: 1 }
     const isNumbered = key === undefined || isBatch || this._connection.hasToken
     const firstNumber = producer.seq
-    const number = () => `,"producer_id":${JSON.stringify(producer.id)},"producer_seq":${producer.seq++}`
-    const events = batch.flatMap(call => call.events).map(json => (isNumbered ? json + number() : json))
+    const number = () =>
+      `,"producer_id":${JSON.stringify(producer.id)},"producer_seq":${producer.seq++}`
+    const events = batch
+      .flatMap(call => call.events)
+      .map(json => (isNumbered ? json + number() : json))
     const list = () => `"events":[${events.map(json => `{${json}}`)}]`
     const closing = close === undefined ? "" : `${members({ close })},`
     const run = this.#run === undefined ? "" : `"run":${this.#run},`
     const body = run + closing + (isBatch || 1 < events.length ? list() : events[0])
-    const post = (expected = "") => this._request("POST", "/append", { body: `{${expected}${body}}` })
+    const post = (expected = "") =>
+      this._request("POST", "/append", { body: `{${expected}${body}}` })
     if (expectedSeq === undefined) return post()
     return post(`"expected_seq":${expectedSeq},`).catch(async error => {
       if (error.code !== "expected_seq_conflict" || !error.isUnknown) throw error
       // An earlier try may be what has moved the session on. If so, the server recognizes it.
-      const page = await this._request("GET", "/events", { query: { cursor: expectedSeq, limit: 1 } }).catch(() => Promise.reject(error))
+      const page = await this._request("GET", "/events", {
+        query: { cursor: expectedSeq, limit: 1 },
+      }).catch(() => Promise.reject(error))
       const { producer_id, producer_seq, idempotency_key } = page.events[0] ?? {}
       const isOurs = isNumbered
         ? producer_id === producer.id && producer_seq === firstNumber
@@ -1254,7 +1436,9 @@ export class Run extends Writer {
   /** Renews the run. The answer says whether to stop, and whether the run is over. */
   async #renew() {
     try {
-      const { stop } = await this._request("POST", `/runs/${this.id}/renew`, { signal: this.#over.signal })
+      const { stop } = await this._request("POST", `/runs/${this.id}/renew`, {
+        signal: this.#over.signal,
+      })
       if (!stop || this.isStopped) return
       this.isStopped = true
       this.#lost.abort(new DOMException("A reader has stopped the run", "AbortError"))
@@ -1271,7 +1455,12 @@ export class Run extends Writer {
    * @returns the concatenated text
    */
   async pipe(source, { type = "token" } = {}) {
-    let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
+    let [whole, count, sent, refusal] = [
+      "",
+      0,
+      Promise.resolve(),
+      /** @type {unknown} */ (undefined),
+    ]
     const [parts, decode] = [iterate(source), utf8Decoder(`POST ${this._path}/append`)]
     /** @type {Promise<unknown> | undefined} */ let latest
     const flush = () => (this._endUpload(), sent)
@@ -1289,7 +1478,12 @@ export class Run extends Writer {
           const payload = typeof part === "string" ? { text: part } : part
           if (typeof payload.text === "string") whole += payload.text
           const stored = this._appendPart(type, payload)
-          if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
+          if (stored !== latest) {
+            sent = (latest = stored).then(
+              () => {},
+              error => void (refusal ??= error),
+            )
+          }
           // A model that is faster than the server waits for it.
           if (++count % BATCH_EVENTS === 0) await flush()
         }
@@ -1316,7 +1510,10 @@ export class Run extends Writer {
     await this._idle
     this.#over.abort()
     // The signal cancels only the wait: without this request, the session would stay locked.
-    await unless(signal, this._request("POST", `/runs/${this.id}/end`, { body: { status, reason } }))
+    await unless(
+      signal,
+      this._request("POST", `/runs/${this.id}/end`, { body: { status, reason } }),
+    )
   }
 
   /** A run that is left without `end` was left by an exception. */
@@ -1350,11 +1547,14 @@ function iterate(source) {
   }
   if (Symbol.asyncIterator in source) return source[Symbol.asyncIterator]()
   // The parts may be promises.
-  return (async function* () { yield* source })()
+  return (async function* () {
+    yield* source
+  })()
 }
 
 /** @param {unknown} part */
-const isBytes = part => typeof part === "object" && (ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer")
+const isBytes = part =>
+  typeof part === "object" && (ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer")
 
 /**
  * Decodes the parts of a stream, between which a character may be cut. A call without bytes ends it.
@@ -1399,8 +1599,10 @@ const [ANSWER_PAUSE_MS, FILTERED_ANSWER_PAUSE_MS] = [120_000, 5000]
 /** The reasons for which a tail ends for good. */
 const ENDS = /** @type {Record<string, string>} */ ({
   session_deleted: "The session was deleted",
-  resume_invalidated: "The session has no event with the seq of the cursor: follow it from its last_seq, or from 0",
-  cursor_expired: "The events behind the cursor no longer exist: follow the session from next_cursor, see details",
+  resume_invalidated:
+    "The session has no event with the seq of the cursor: follow it from its last_seq, or from 0",
+  cursor_expired:
+    "The events behind the cursor no longer exist: follow the session from next_cursor, see details",
 })
 
 /** The handle of one session. */
@@ -1471,7 +1673,9 @@ export class Session extends Writer {
    * @param {options.Cancel} [options] @returns {Promise<import("./types/api.js").Redactions>}
    */
   redactions({ signal } = {}) {
-    return this._connection.request("GET", `/v1/redactions/${encodeURIComponent(this.id)}`, { signal })
+    return this._connection.request("GET", `/v1/redactions/${encodeURIComponent(this.id)}`, {
+      signal,
+    })
   }
 
   /** Creates a session that starts with the events of this one. @param {options.ForkOptions} [options] */
@@ -1488,9 +1692,13 @@ export class Session extends Writer {
     const { cursor, last, before, limit, ...shown } = options
     const count = Number(last ?? limit ?? PAGE_EVENTS_DEFAULT)
     const isBackwards = cursor === undefined && (last === undefined) !== (before === undefined)
-    const isValid = [count, Number(limit ?? 1)].every(number => Number.isInteger(number) && 0 < number)
+    const isValid = [count, Number(limit ?? 1)].every(
+      number => Number.isInteger(number) && 0 < number,
+    )
     // The server explains what is invalid. Payloads alone have no seq to continue from.
-    if (!isBackwards || !isValid || "view" in shown || shown.maxBytes !== undefined) return this.#page(options)
+    if (!isBackwards || !isValid || "view" in shown || shown.maxBytes !== undefined) {
+      return this.#page(options)
+    }
     const page = await this.#readBackwards(count, before, shown)
     if (limit === undefined || page.events.length <= limit) return page
     return { ...page, events: page.events.slice(0, limit), next_cursor: page.events[limit - 1].seq }
@@ -1505,7 +1713,10 @@ export class Session extends Writer {
     // One more event proves that the oldest joined event is whole.
     const needed = join ? count + 1 : count
     const most = Math.min(needed, PAGE_EVENTS_MAX)
-    const page = await this.#page({ ...shown, ...(before === undefined ? { last: most } : { before, limit: most }) })
+    const page = await this.#page({
+      ...shown,
+      ...(before === undefined ? { last: most } : { before, limit: most }),
+    })
     const [newestFirst, createdAt] = [page.events.reverse(), page.created_at]
     let [edge, edgeChecked] = [page.previous_cursor, 0]
     while (edge !== null && newestFirst.length < needed) {
@@ -1526,7 +1737,11 @@ export class Session extends Writer {
       edge = older.previous_cursor
     }
     const events = newestFirst.slice(0, count).reverse()
-    return { ...page, events, previous_cursor: count < newestFirst.length ? firstSeq(events[0]) : edge }
+    return {
+      ...page,
+      events,
+      previous_cursor: count < newestFirst.length ? firstSeq(events[0]) : edge,
+    }
   }
 
   /** One request's page. @param {options.PageOptions} options @returns {Promise<Page<any>>} */
@@ -1535,7 +1750,11 @@ export class Session extends Writer {
     for (;;) {
       const lifeBefore = createdAt ?? this.#lifeSeen
       /** @type {string | undefined} */ let named
-      const page = await this._request("GET", "/events", { query, signal, onLife: life => (named = life) })
+      const page = await this._request("GET", "/events", {
+        query,
+        signal,
+        onLife: life => (named = life),
+      })
       const life = named ?? (await this.#getLife({ createdAt, signal })).created_at
       // Version 0.2.0 names no life. Its page is of the life that existed both before and after it.
       if (named || life === lifeBefore) return { ...page, created_at: life }
@@ -1544,7 +1763,7 @@ export class Session extends Writer {
 
   /** The events after a cursor that exist now. @param {options.PageOptions} options */
   async *#readForwards({ cursor = 0, ...shown }) {
-    for (let next = /** @type {number | null} */ (cursor); next !== null; ) {
+    for (let next = /** @type {number | null} */ (cursor); next !== null;) {
       const page = await this.#page({ ...shown, cursor: next })
       yield* page.events
       next = page.next_cursor
@@ -1581,7 +1800,9 @@ export class Session extends Writer {
     const isInAnswer = () => performance.now() < answerUntil
     /** @param {Event<any>} event */
     const noted = event => {
-      if (event?.metadata?.starcite_run !== undefined) answerUntil = event.type === "run.ended" ? 0 : performance.now() + pauseMs
+      if (event?.metadata?.starcite_run !== undefined) {
+        answerUntil = event.type === "run.ended" ? 0 : performance.now() + pauseMs
+      }
       return event
     }
     // A tail gives up its search for the last events after ten pages.
@@ -1597,14 +1818,23 @@ export class Session extends Writer {
     }
     /** @param {string} [named] */
     const onOpen = async named => {
-      query.created_at = named ?? (await this.#getLife({ createdAt: query.created_at, signal })).created_at
+      query.created_at =
+        named ?? (await this.#getLife({ createdAt: query.created_at, signal })).created_at
     }
-    const stream = this._connection.listen(path, { query, signal, onOpen, isInAnswer, hasBegun: readsFirst })
+    const stream = this._connection.listen(path, {
+      query,
+      signal,
+      onOpen,
+      isInAnswer,
+      hasBegun: readsFirst,
+    })
     for await (const { event, id, data = "" } of stream) {
       if (event) {
         const details = JSON.parse(data)
         if (details.reason === "session_closed") return
-        throw new StarciteError(details.reason, ENDS[details.reason] ?? data, `GET ${path}`, { details })
+        throw new StarciteError(details.reason, ENDS[details.reason] ?? data, `GET ${path}`, {
+          details,
+        })
       }
       // A stream that breaks goes on behind the last event that has come.
       if (id) [query.cursor, query.last] = [Number(id), undefined]
@@ -1642,7 +1872,9 @@ export class Session extends Writer {
     const begun = this._request("POST", "/runs", { body, signal, needsResponse })
     const { run, seq } = await unless(signal, begun).catch(error => {
       const end = { body: { status: "failed" } }
-      if (needsResponse) begun.then(({ run }) => this._request("POST", `/runs/${run}/end`, end)).catch(() => {})
+      if (needsResponse) {
+        begun.then(({ run }) => this._request("POST", `/runs/${run}/end`, end)).catch(() => {})
+      }
       throw error
     })
     return new Run(this, { run, seq, ttlSeconds })
@@ -1653,7 +1885,12 @@ export class Session extends Writer {
     const { id, run } = await this.#record(signal)
     if (id && !run) return false
     // A request that is repeated must not stop the next run.
-    return (await this._request("POST", `/runs/${run?.run ?? "current"}/stop`, { body: { reason }, signal })) !== undefined
+    return (
+      (await this._request("POST", `/runs/${run?.run ?? "current"}/stop`, {
+        body: { reason },
+        signal,
+      })) !== undefined
+    )
   }
 
   /** What `get` returns; empty if there is no session, or the token may not read it. @param {AbortSignal} [signal] */
@@ -1676,7 +1913,8 @@ export class Session extends Writer {
     const isPart = (/** @type {Event<any>} */ event) => isInRun(event) && !isRunEvent(event)
     // Every run before this seq has ended. One that a fork cut through has no event that says so.
     const end = run?.seq ?? last_seq
-    const cursor = since !== undefined && since < end ? await this.#firstRunAfter(since, shown) : end
+    const cursor =
+      since !== undefined && since < end ? await this.#firstRunAfter(since, shown) : end
     if (cursor < end) {
       for await (const event of this.#readForwards({ ...shown, cursor, limit: PAGE_EVENTS_MAX })) {
         if (end < event.seq) break
@@ -1696,11 +1934,22 @@ export class Session extends Writer {
    * @param {number} since @param {options.ShowOptions} options
    */
   async #firstRunAfter(since, { createdAt, signal }) {
-    for await (const event of this.#readForwards({ cursor: since, limit: PAGE_EVENTS_MAX, createdAt, signal })) {
+    for await (const event of this.#readForwards({
+      cursor: since,
+      limit: PAGE_EVENTS_MAX,
+      createdAt,
+      signal,
+    })) {
       if (!isInRun(event)) continue
       if (isRunEvent(event) && event.type === "run.started") return event.seq
-      for (let before = /** @type {number | null} */ (event.seq); before !== null; ) {
-        const page = await this.#page({ before, types: ["run.started"], limit: 1, createdAt, signal })
+      for (let before = /** @type {number | null} */ (event.seq); before !== null;) {
+        const page = await this.#page({
+          before,
+          types: ["run.started"],
+          limit: 1,
+          createdAt,
+          signal,
+        })
         const started = page.events.find(isRunEvent)
         if (started) return started.seq
         before = page.previous_cursor
@@ -1716,7 +1965,8 @@ async function create(client, connection, { id, fork, signal, ...about } = {}) {
   const session = client.session(id === undefined ? `ses_${randomId()}` : id)
   // A fork shares events only under an id that the server chooses, and the key makes a retry find
   // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
-  const shared = id === undefined && fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
+  const shared = id === undefined &&
+    fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
   const body = { id: session.id, fork, ...snake(about), ...shared }
   try {
     // The server may copy the events of a fork for ten minutes before it responds.
@@ -1741,12 +1991,22 @@ async function create(client, connection, { id, fork, signal, ...about } = {}) {
  */
 function readQuery({ createdAt, joinIgnore, maxBytes, ...rest }) {
   const join_ignore = joinIgnore?.length ? joinIgnore : undefined
-  return { ...rest, signal: undefined, created_at: createdAt ?? undefined, join_ignore, max_bytes: maxBytes }
+  return {
+    ...rest,
+    signal: undefined,
+    created_at: createdAt ?? undefined,
+    join_ignore,
+    max_bytes: maxBytes,
+  }
 }
 
 /** @param {options.FollowOptions["types"]} types */
 const showsRunEnd = types =>
-  String(types ?? "*").split(",").some(type => (type.endsWith("*") ? "run.ended".startsWith(type.slice(0, -1)) : type === "run.ended"))
+  String(types ?? "*")
+    .split(",")
+    .some(type =>
+      type.endsWith("*") ? "run.ended".startsWith(type.slice(0, -1)) : type === "run.ended",
+    )
 
 /** @param {Event<any>} event */
 const firstSeq = event => event.first_seq ?? event.seq
@@ -1759,8 +2019,10 @@ const firstSeq = event => event.first_seq ?? event.seq
 function prepend(rest, beginning, overlap, path) {
   const names = path.split(".")
   const name = /** @type {string} */ (names.pop())
-  const holder = (/** @type {Event<any>} */ { payload }) => names.reduce((value, step) => value[step], payload)
-  holder(rest)[name] = holder(beginning)[name] + holder(rest)[name].slice(holder(overlap)[name].length)
+  const holder = (/** @type {Event<any>} */ { payload }) =>
+    names.reduce((value, step) => value[step], payload)
+  holder(rest)[name] =
+    holder(beginning)[name] + holder(rest)[name].slice(holder(overlap)[name].length)
   rest.first_seq = firstSeq(beginning)
 }
 
@@ -1809,7 +2071,8 @@ export class Starcite {
     const { owner } = filters
     // A server of 0.3.0 ignores `owner`.
     const isOwned = (/** @type {SessionRecord} */ { creator_principal: { tenant_id, type, id } }) =>
-      !owner || (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
+      !owner ||
+      (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
     for (let page; page?.next_cursor !== null; yield* page.sessions.filter(isOwned)) {
       const query = { ...wanted, cursor: page?.next_cursor }
       page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
@@ -1847,11 +2110,14 @@ export class Starcite {
 
 /** A wrong URL in a list would otherwise go unnoticed until a node fails. @param {any[]} urls */
 function checkUrls(urls) {
-  const invalid = (/** @type {string} */ message) => new StarciteError("invalid_url", message, "new Starcite()")
+  const invalid = (/** @type {string} */ message) =>
+    new StarciteError("invalid_url", message, "new Starcite()")
   if (urls.length === 0) throw invalid("The list of URLs is empty")
   const place = urls.findIndex(url => typeof url !== "string" || !isHttpUrl(url))
   if (place === -1) return urls.map(url => url.trim())
-  throw invalid(`"${urls[place]}" at index ${place} is not a string with a URL such as http://127.0.0.1:4000`)
+  throw invalid(
+    `"${urls[place]}" at index ${place} is not a string with a URL such as http://127.0.0.1:4000`,
+  )
 }
 
 /** @param {string} text */
@@ -1882,11 +2148,15 @@ function listFilters({ metadata = {}, ...others }) {
   for (const [name, value] of [...named, ...Object.entries(others)]) {
     if (name === "owner") {
       const parts = [value?.type, value?.id]
-      if (!parts.every(part => typeof part === "string")) throw invalid(name, "must have the strings `type` and `id`")
+      if (!parts.every(part => typeof part === "string")) {
+        throw invalid(name, "must have the strings `type` and `id`")
+      }
       query.owner = parts.join(":")
       continue
     }
-    if (name !== "forkedFrom" && !name.startsWith("metadata.")) throw invalid(name, "does not exist")
+    if (name !== "forkedFrom" && !name.startsWith("metadata.")) {
+      throw invalid(name, "does not exist")
+    }
     // The server reads such a name as a nested parameter.
     if (/\[.*\]$/s.test(name)) throw invalid(name, "cannot end in brackets")
     const hasText = ["string", "boolean", "bigint"].includes(typeof value) || Number.isFinite(value)

@@ -22,7 +22,9 @@ export function bundle() {
       .replace(/^\/\*\* @import .* from "\.\/.*\n/gm, "")
       .replaceAll('"../../', '"./')
       .replace(/^(\/\*\* @import .*)\n/gm, (_, line) => (typeImports.add(line), ""))
-      .replace(/^export (?=\S+ (\w*))/gm, (keyword, name) => (EXPORTS.includes(name) ? keyword : ""))
+      .replace(/^export (?=\S+ (\w*))/gm, (keyword, name) =>
+        EXPORTS.includes(name) ? keyword : "",
+      )
     modules.push(`// src/core/${file}\n${text}`)
     return ""
   }
@@ -30,4 +32,6 @@ export function bundle() {
   return [HEADER, ...typeImports, "", ...modules].join("\n")
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) writeFileSync(new URL("../starcite.js", import.meta.url), bundle())
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  writeFileSync(new URL("../starcite.js", import.meta.url), bundle())
+}

@@ -13,7 +13,16 @@ export const root = fileURLToPath(new URL("..", import.meta.url))
 // openapi-typescript still needs an earlier version, which has the name.
 export const tsc = join(root, "node_modules/typescript7/bin/tsc")
 export const API_FILE = "types/api.d.ts"
-const SCHEMAS = ["ActiveRun", "Event", "EventPage", "IssuedToken", "Principal", "Receipt", "Redactions", "Session"]
+const SCHEMAS = [
+  "ActiveRun",
+  "Event",
+  "EventPage",
+  "IssuedToken",
+  "Principal",
+  "Receipt",
+  "Redactions",
+  "Session",
+]
 
 const header = source => `// Do not edit: \`npm run types\` generates this file from ${source}.\n`
 
@@ -24,11 +33,15 @@ export async function apiTypes(url) {
   const add = name => {
     if (name in schemas) return
     const schema = (schemas[name] = components.schemas[name])
-    for (const [, other] of JSON.stringify(schema).matchAll(/#\/components\/schemas\/(\w+)/g)) add(other)
+    for (const [, other] of JSON.stringify(schema).matchAll(/#\/components\/schemas\/(\w+)/g)) {
+      add(other)
+    }
   }
   SCHEMAS.forEach(add)
   const description = { openapi, info, paths: {}, components: { schemas } }
-  const text = astToString(await openapiTS(description, { rootTypes: true, rootTypesNoSchemaPrefix: true }))
+  const text = astToString(
+    await openapiTS(description, { rootTypes: true, rootTypesNoSchemaPrefix: true }),
+  )
   const lines = text.split("\n").filter(line => !/(never>?;|\/\*\* Format: \w+ \*\/)$/.test(line))
   return header("the server's /openapi.json") + lines.join("\n")
 }
@@ -37,7 +50,13 @@ export async function apiTypes(url) {
 export function moduleTypes() {
   const out = mkdtempSync(join(tmpdir(), "starcite-types-"))
   try {
-    const options = ["--noEmit", "false", "--declaration", "--emitDeclarationOnly", "--stripInternal"]
+    const options = [
+      "--noEmit",
+      "false",
+      "--declaration",
+      "--emitDeclarationOnly",
+      "--stripInternal",
+    ]
     // `npm run check` reports type errors. The declarations are written in spite of them.
     spawnSync("node", [tsc, "-p", root, ...options, "--rootDir", root, "--outDir", out])
 

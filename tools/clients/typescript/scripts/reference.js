@@ -7,7 +7,10 @@ import ts from "typescript"
 
 const root = fileURLToPath(new URL("..", import.meta.url))
 // The gate runs the tests in a copy of the client's folder, from `tools/cli`.
-export const page = join(process.env.CARGO_MANIFEST_DIR ?? join(root, ".."), "../../docs/reference/typescript.md")
+export const page = join(
+  process.env.CARGO_MANIFEST_DIR ?? join(root, ".."),
+  "../../docs/reference/typescript.md",
+)
 const INTRODUCTION = `# TypeScript client
 
 <!-- Written by \`npm run reference\` in \`tools/clients/typescript\`. -->
@@ -17,10 +20,18 @@ Results have the fields of the [HTTP API](protocol.md), in snake case.`
 /** These classes come first, in this order. */
 const MAIN = ["Starcite", "Session", "Run"]
 
-const generated = readdirSync(join(root, "types"), { recursive: true }).filter(name => name.endsWith(".d.ts"))
-const files = [...generated.sort().map(name => join(root, "types", name)), join(root, "src/core/options.d.ts")]
+const generated = readdirSync(join(root, "types"), { recursive: true }).filter(name =>
+  name.endsWith(".d.ts"),
+)
+const files = [
+  ...generated.sort().map(name => join(root, "types", name)),
+  join(root, "src/core/options.d.ts"),
+]
 const settings = { strict: true, noResolve: true, types: [], module: ts.ModuleKind.NodeNext }
-const program = ts.createProgram([...files, ts.getDefaultLibFilePath({}).replace("lib.d.ts", "lib.es5.d.ts")], settings)
+const program = ts.createProgram(
+  [...files, ts.getDefaultLibFilePath({}).replace("lib.d.ts", "lib.es5.d.ts")],
+  settings,
+)
 const checker = program.getTypeChecker()
 const printer = ts.createPrinter({ removeComments: true })
 
@@ -28,8 +39,14 @@ export function reference() {
   /** The types that the page has mentioned, by name. */
   const types = new Map()
   const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"))
-  const modules = Object.entries(exports).map(([path, { types }]) => [join("starcite", path), valuesOf(types)])
-  const index = modules.map(([name, values]) => [`[\`${name}\`](#${anchor(`Module ${name}`)})`, values.map(({ name }) => code(name)).join(", ")])
+  const modules = Object.entries(exports).map(([path, { types }]) => [
+    join("starcite", path),
+    valuesOf(types),
+  ])
+  const index = modules.map(([name, values]) => [
+    `[\`${name}\`](#${anchor(`Module ${name}`)})`,
+    values.map(({ name }) => code(name)).join(", "),
+  ])
   const blocks = [INTRODUCTION, table(["Module", "Exports"], index)]
   for (const [name, values] of modules) {
     blocks.push(`## Module ${name}`, ...values.flatMap(value => describeValue(value, types)))
@@ -42,12 +59,16 @@ export function reference() {
 }
 
 function exportsOf(file) {
-  return checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(join(root, file)))).map(resolved)
+  return checker
+    .getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(join(root, file))))
+    .map(resolved)
 }
 
 function valuesOf(file) {
   const rank = ({ name }) => (MAIN.includes(name) ? MAIN.indexOf(name) : MAIN.length)
-  return exportsOf(file).filter(symbol => symbol.valueDeclaration).sort((one, other) => rank(one) - rank(other))
+  return exportsOf(file)
+    .filter(symbol => symbol.valueDeclaration)
+    .sort((one, other) => rank(one) - rank(other))
 }
 
 function describeValue(symbol, types) {
@@ -57,31 +78,51 @@ function describeValue(symbol, types) {
   const isMethod = member => ts.isMethodDeclaration(member.valueDeclaration)
   const constructor = node.members.find(ts.isConstructorDeclaration)
   // Only a framework calls the methods of its adapter. The program does not load the framework's class.
-  const base = node.heritageClauses?.find(({ token }) => token === ts.SyntaxKind.ExtendsKeyword)?.types[0]
+  const base = node.heritageClauses?.find(({ token }) => token === ts.SyntaxKind.ExtendsKeyword)
+    ?.types[0]
   const isAdapter = base && !checker.getTypeAtLocation(base).symbol
   return [
     `### ${name}`,
     documentation(symbol),
     ...(constructor ? describeCall(`new ${name}`, constructor, types) : []),
-    properties(members.filter(member => !isMethod(member)), types),
-    ...members.filter(member => isMethod(member) && !isAdapter).flatMap(method => [
-      `#### ${name}.${method.name}`,
-      ...describeCall(method.name, method.valueDeclaration, types),
-    ]),
+    properties(
+      members.filter(member => !isMethod(member)),
+      types,
+    ),
+    ...members
+      .filter(member => isMethod(member) && !isAdapter)
+      .flatMap(method => [
+        `#### ${name}.${method.name}`,
+        ...describeCall(method.name, method.valueDeclaration, types),
+      ]),
   ]
 }
 
 function describeCall(name, node, types) {
-  const parameters = node.parameters.map(({ name, questionToken, type }) =>
-    `${ts.isIdentifier(name) ? name.text : "options"}${questionToken ? "?" : ""}: ${linesOf(type, "  ")}`)
-  const generics = node.typeParameters ? `<${node.typeParameters.map(({ name }) => name.text).join(", ")}>` : ""
-  const signature = list => `${name}${generics}(${list})${node.type ? `: ${linesOf(node.type, "")}` : ""}`
+  const parameters = node.parameters.map(
+    ({ name, questionToken, type }) =>
+      `${ts.isIdentifier(name) ? name.text : "options"}${questionToken ? "?" : ""}: ${linesOf(type, "  ")}`,
+  )
+  const generics = node.typeParameters
+    ? `<${node.typeParameters.map(({ name }) => name.text).join(", ")}>`
+    : ""
+  const signature = list =>
+    `${name}${generics}(${list})${node.type ? `: ${linesOf(node.type, "")}` : ""}`
   const line = signature(parameters.join(", "))
-  const tags = ts.getJSDocTags(node).flatMap(tag => [tag, ...(tag.typeExpression?.type?.jsDocPropertyTags ?? [])])
-  const notes = tags.filter(tag => tag.comment && (ts.isJSDocParameterTag(tag) || ts.isJSDocReturnTag(tag)))
-  const note = tag => `* ${tag.name ? `${code(tag.name.getText())}:` : "Returns"} ${oneLine(tag.comment).replace(/\.?$/, ".")}`
+  const tags = ts
+    .getJSDocTags(node)
+    .flatMap(tag => [tag, ...(tag.typeExpression?.type?.jsDocPropertyTags ?? [])])
+  const notes = tags.filter(
+    tag => tag.comment && (ts.isJSDocParameterTag(tag) || ts.isJSDocReturnTag(tag)),
+  )
+  const note = tag =>
+    `* ${tag.name ? `${code(tag.name.getText())}:` : "Returns"} ${oneLine(tag.comment).replace(/\.?$/, ".")}`
   return [
-    block(line.length <= 100 && !line.includes("\n") ? line : signature(`\n${parameters.map(text => `  ${text},\n`).join("")}`)),
+    block(
+      line.length <= 100 && !line.includes("\n")
+        ? line
+        : signature(`\n${parameters.map(text => `  ${text},\n`).join("")}`),
+    ),
     documentation(checker.getSignatureFromDeclaration(node)),
     notes.map(note).join("\n"),
     links(node, types),
@@ -92,7 +133,8 @@ function describeType(symbol, types) {
   const [node] = symbol.declarations
   const type = checker.getDeclaredTypeOfSymbol(symbol)
   const members = type.isUnion() ? [] : type.getProperties().filter(isOwn)
-  const definition = () => (ts.isIndexedAccessTypeNode(node.type) ? type.symbol.declarations[0] : node.type)
+  const definition = () =>
+    ts.isIndexedAccessTypeNode(node.type) ? type.symbol.declarations[0] : node.type
   const body = members.length
     ? [properties(members, types)]
     : [block(textOf(definition()).replaceAll("} | {", "}\n  | {")), links(definition(), types)]
@@ -113,20 +155,33 @@ function links(declaration, types) {
   const names = new Set()
   const visit = node => {
     const symbol = mentionedBy(node)
-    if (symbol && symbol.flags & (ts.SymbolFlags.TypeAlias | ts.SymbolFlags.Interface) && isOwn(symbol)) {
-      assert.ok((types.get(symbol.name) ?? symbol) === symbol, `Two public types have the name ${symbol.name}`)
+    if (
+      symbol &&
+      symbol.flags & (ts.SymbolFlags.TypeAlias | ts.SymbolFlags.Interface) &&
+      isOwn(symbol)
+    ) {
+      assert.ok(
+        (types.get(symbol.name) ?? symbol) === symbol,
+        `Two public types have the name ${symbol.name}`,
+      )
       types.set(symbol.name, symbol)
       names.add(symbol.name)
     }
     if (!schemaOf(node)) ts.forEachChild(node, visit)
   }
   visit(declaration)
-  return names.size > 0 ? `See ${[...names].map(name => `[${name}](#${anchor(name)})`).join(", ")}.` : ""
+  return names.size > 0
+    ? `See ${[...names].map(name => `[${name}](#${anchor(name)})`).join(", ")}.`
+    : ""
 }
 
 function mentionedBy(node) {
   const schema = schemaOf(node)
-  if (schema) return ["types/starcite.d.ts", "types/api.d.ts"].flatMap(exportsOf).find(({ name }) => name === schema)
+  if (schema) {
+    return ["types/starcite.d.ts", "types/api.d.ts"]
+      .flatMap(exportsOf)
+      .find(({ name }) => name === schema)
+  }
   const name = node.typeName ?? node.qualifier
   const symbol = name && checker.getSymbolAtLocation(name)
   return symbol && resolved(symbol)
@@ -156,8 +211,10 @@ function table(heads, rows) {
 }
 
 const schemaOf = node => /^components\["schemas"\]\["(\w+)"\]$/.exec(node.getText())?.[1]
-const resolved = symbol => (symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol)
-const isOwn = ({ name, declarations }) => /^[a-z]/i.test(name) && files.includes(declarations?.[0].getSourceFile().fileName)
+const resolved = symbol =>
+  symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol
+const isOwn = ({ name, declarations }) =>
+  /^[a-z]/i.test(name) && files.includes(declarations?.[0].getSourceFile().fileName)
 const anchor = heading => heading.toLowerCase().replaceAll(" ", "-").replaceAll("/", "")
 const oneLine = text => text.replace(/\s+/g, " ").trim()
 const code = text => `\`${text}\``

@@ -33,7 +33,9 @@ function slow(parts, encode = part => part) {
 
 test("resumable-stream", async () => {
   const kept = []
-  const context = createResumableStreamContext(starcite, { waitUntil: promise => kept.push(promise) })
+  const context = createResumableStreamContext(starcite, {
+    waitUntil: promise => kept.push(promise),
+  })
   assert.equal(await context.hasExistingStream("s"), null)
   assert.equal(await context.resumeExistingStream("s"), undefined)
 
@@ -72,7 +74,15 @@ test("assistant-stream", async () => {
   assert.deepEqual(await take(await context.resume("s")), parts.map(bytes))
   assert.equal(await store.acquire("s"), "consumer")
 
-  const failing = await context.run("broken", () => new ReadableStream({ pull: () => { throw new Error("no money left") } }))
+  const failing = await context.run(
+    "broken",
+    () =>
+      new ReadableStream({
+        pull: () => {
+          throw new Error("no money left")
+        },
+      }),
+  )
   await assert.rejects(take(failing), /no money left/)
   assert.equal(await context.status("broken"), "error")
   assert.equal(errors.length, 1)
@@ -84,7 +94,10 @@ test("assistant-stream", async () => {
   await store.delete("taken")
   assert.equal((await read).length, 1)
   assert.equal((await store.acquireLease("taken")).role, "producer")
-  await assert.rejects(store.append("taken", bytes([2]), lease), { name: "ResumableStreamError", code: "missing" })
+  await assert.rejects(store.append("taken", bytes([2]), lease), {
+    name: "ResumableStreamError",
+    code: "missing",
+  })
   assert.equal(await store.finalize("taken", "done", undefined, lease), false)
   await store.append("taken", bytes([3]))
   assert.equal(await store.finalize("taken", "done"), true)
@@ -103,12 +116,19 @@ test("the Model Context Protocol", async () => {
     if (!transport) {
       const sessionId = crypto.randomUUID()
       const eventStore = createEventStore(starcite, sessionId)
-      transport = new WebStandardStreamableHTTPServerTransport({ sessionIdGenerator: () => sessionId, eventStore, retryInterval: 10 })
+      transport = new WebStandardStreamableHTTPServerTransport({
+        sessionIdGenerator: () => sessionId,
+        eventStore,
+        retryInterval: 10,
+      })
       transports.set(sessionId, transport)
       const tools = new McpServer({ name: "test", version: "1" }, { capabilities: { logging: {} } })
       tools.registerTool("count", {}, async ({ sendNotification }) => {
         for (const n of numbers(5)) {
-          await sendNotification({ method: "notifications/message", params: { level: "info", data: n } })
+          await sendNotification({
+            method: "notifications/message",
+            params: { level: "info", data: n },
+          })
           if (n === 1) cut()
           await pause(30)
         }
@@ -129,7 +149,9 @@ test("the Model Context Protocol", async () => {
     const client = new Client({ name: "test", version: "1" })
     const heard = []
     client.fallbackNotificationHandler = async ({ params }) => void heard.push(params.data)
-    const transport = new StreamableHTTPClientTransport(new URL("http://test/mcp"), { fetch: handle })
+    const transport = new StreamableHTTPClientTransport(new URL("http://test/mcp"), {
+      fetch: handle,
+    })
     await client.connect(transport)
     const { content } = await client.callTool({ name: "count" })
     assert.equal(content[0].text, transport.sessionId, `session ${round}`)
@@ -140,7 +162,10 @@ test("the Model Context Protocol", async () => {
   const id = await store.storeEvent("a,b*", { jsonrpc: "2.0", id: 1, result: {} })
   assert.equal(await store.getStreamIdForEventId(id), "a,b*")
   assert.equal(await createEventStore(starcite, "two").getStreamIdForEventId(id), undefined)
-  assert.equal(await createEventStore(starcite, "two").replayEventsAfter(id, { send: assert.fail }), "")
+  assert.equal(
+    await createEventStore(starcite, "two").replayEventsAfter(id, { send: assert.fail }),
+    "",
+  )
 })
 
 test("only the server and a fork end the stream of an adapter", async () => {
@@ -185,5 +210,7 @@ test("the cursors of adapters name the life of their session", async () => {
   const old = await events.storeEvent("a", {})
   await starcite.session("mcp:again").delete()
   for (const id of [1, 2]) await events.storeEvent("a", { jsonrpc: "2.0", id, result: {} })
-  await assert.rejects(events.replayEventsAfter(old, { send: assert.fail }), { code: "resume_invalidated" })
+  await assert.rejects(events.replayEventsAfter(old, { send: assert.fail }), {
+    code: "resume_invalidated",
+  })
 })

@@ -39,7 +39,11 @@ async function share(context) {
 
 const detailsOf = page => page.messages.map(({ id }) => page.getState().details[id])
 const unavailable = () => new Response("Bad Gateway", { status: 502 })
-const results = script => script.prompts.at(-1).filter(({ role }) => role === "tool").flatMap(({ content }) => content)
+const results = script =>
+  script.prompts
+    .at(-1)
+    .filter(({ role }) => role === "tool")
+    .flatMap(({ content }) => content)
 
 for (const isStored of [false, true]) {
   test(`a message is stored once if another takes over ${isStored ? "before its lost response" : "before it"}`, async context => {
@@ -55,7 +59,9 @@ for (const isStored of [false, true]) {
       },
     })
     await ann.ask("From Ann")
-    const expected = isStored ? ["From Ann", "From Bob", "Answer 1"] : ["From Bob", "Answer 1", "From Ann", "Answer 2"]
+    const expected = isStored
+      ? ["From Ann", "From Bob", "Answer 1"]
+      : ["From Bob", "Answer 1", "From Ann", "Answer 2"]
     for (const page of [ann, bob]) await shows(page, "ready", ...expected)
     assert.deepEqual(await stored(), expected)
   })
@@ -74,7 +80,10 @@ test("the messages of many users who send at once are all stored", async context
 test("an unsent message stays with its error while the chat goes on", async context => {
   const { open, script, stored } = await share(context)
   let requests = 0
-  const [ann, bob] = [await open("ann", { around: send => (requests++ ? send() : unavailable()) }), await open("bob")]
+  const [ann, bob] = [
+    await open("ann", { around: send => (requests++ ? send() : unavailable()) }),
+    await open("bob"),
+  ]
   await ann.ask("Unsent")
   void bob.ask("Count")
   await shows(ann, "error", "Count", "", "Unsent")
@@ -95,7 +104,13 @@ test("an unsent message stays with its error while the chat goes on", async cont
 test("a message whose response is lost appears once, with its answer", async context => {
   const ann = await (await share(context)).open("ann", { around: send => send().then(unavailable) })
   await ann.ask("Hello")
-  await eventually(() => [textsOf(ann), detailsOf(ann).map(it => it?.status)], [["Hello", "Answer 1"], ["done", "done"]])
+  await eventually(
+    () => [textsOf(ann), detailsOf(ann).map(it => it?.status)],
+    [
+      ["Hello", "Answer 1"],
+      ["done", "done"],
+    ],
+  )
 })
 
 test("an edit does not remove a message that was sent at the same time", async context => {
@@ -203,10 +218,16 @@ test("the model learns that an interrupted tool may have taken effect", async co
 test("a page tool that was called while no page was open waits for its output", async context => {
   const { open, script, session } = await share(context)
   const messages = [{ id: "q", role: "user", parts: [{ type: "text", text: "Locate" }] }]
-  await route(backend, generateWith(script))("", { method: "POST", body: JSON.stringify({ id: session.id, messages }) })
+  await route(backend, generateWith(script))("", {
+    method: "POST",
+    body: JSON.stringify({ id: session.id, messages }),
+  })
   await idle(session)
   const ann = await open("ann", { sendAutomaticallyWhen, onToolCall: assert.fail })
-  assert.deepEqual([detailsOf(ann)[1].status, (await loadMessages(session)).lastStatus], ["waiting", "waiting"])
+  assert.deepEqual(
+    [detailsOf(ann)[1].status, (await loadMessages(session)).lastStatus],
+    ["waiting", "waiting"],
+  )
   const runWaitingTools = await fromGuide("function runWaitingTools", { getToolName, isToolUIPart })
   await runWaitingTools(ann, () => "Oslo")
   await shows(ann, "ready", "Locate", "output-availableAnswer 2")
@@ -217,8 +238,12 @@ test("only the user who asked answers a page tool", async context => {
   const { open, script, stored } = await share(context)
   const statuses = []
   const around = send => send().then(response => (statuses.push(response.status), response))
-  const [ann, bob] = [await open("ann", { sendAutomaticallyWhen }), await open("bob", { sendAutomaticallyWhen, around })]
-  const locate = (page, output) => page.addToolOutput({ toolCallId: page.lastMessage.parts.at(-1).toolCallId, output })
+  const [ann, bob] = [
+    await open("ann", { sendAutomaticallyWhen }),
+    await open("bob", { sendAutomaticallyWhen, around }),
+  ]
+  const locate = (page, output) =>
+    page.addToolOutput({ toolCallId: page.lastMessage.parts.at(-1).toolCallId, output })
   await ann.ask("Locate")
   await shows(bob, "ready", "Locate", "input-available")
   assert.equal(bob.getState().askedBy, "user:ann")
@@ -246,8 +271,13 @@ test("another user's approval counts beside the asker's tool output", async cont
   await ann.addToolOutput({ toolCallId, output: "Ann's home" })
   await bob.addToolOutput({ toolCallId, output: "Bob's home" })
   await bob.addToolApprovalResponse({ id: approval.id, approved: true })
-  for (const page of [ann, bob]) await shows(page, "ready", "Travel", "output-availableoutput-availableAnswer 2")
-  assert.deepEqual(results(script).map(({ output }) => output.value), ["Ann's home", "Booked Oslo"])
+  for (const page of [ann, bob]) {
+    await shows(page, "ready", "Travel", "output-availableoutput-availableAnswer 2")
+  }
+  assert.deepEqual(
+    results(script).map(({ output }) => output.value),
+    ["Ann's home", "Booked Oslo"],
+  )
   assert.deepEqual(script.booked, ["Oslo"])
   const { author, usage } = detailsOf(bob)[1]
   assert.deepEqual([author, usage.inputTokens, usage.outputTokens], ["user:ann", 22, 14])
@@ -266,19 +296,29 @@ test("live pages, reloaded pages and the backend have the same details", async c
   void bob.ask("Count")
   await eventually(() => textsOf(ann).slice(-2), ["Count", "1 2 "])
   const during = await loadMessages(session, { last: 2 })
-  assert.deepEqual([textsOf(during), during.lastStatus, during.hasOlder], [["Count", "1 2 "], "streaming", true])
+  assert.deepEqual(
+    [textsOf(during), during.lastStatus, during.hasOlder],
+    [["Count", "1 2 "], "streaming", true],
+  )
   await ann.ask("Bye")
   await addMessage(session, { role: "assistant", parts: [{ type: "text", text: "Shipped" }] })
 
   const { messages, details } = await loadMessages(session)
   const all = messages.map(({ id }) => details[id])
-  assert.deepEqual(all.map(({ author, status, usage }) => [author, status, usage?.totalTokens]), [
-    ["user:ann", "done", undefined], ["user:bob", "done", 18],
-    ["user:bob", "done", undefined], ["user:bob", "failed", undefined],
-    ["user:bob", "done", undefined], ["user:bob", "stopped", undefined],
-    ["user:ann", "done", undefined], ["user:ann", "done", 18],
-    ["service:backend", "done", undefined],
-  ])
+  assert.deepEqual(
+    all.map(({ author, status, usage }) => [author, status, usage?.totalTokens]),
+    [
+      ["user:ann", "done", undefined],
+      ["user:bob", "done", 18],
+      ["user:bob", "done", undefined],
+      ["user:bob", "failed", undefined],
+      ["user:bob", "done", undefined],
+      ["user:bob", "stopped", undefined],
+      ["user:ann", "done", undefined],
+      ["user:ann", "done", 18],
+      ["service:backend", "done", undefined],
+    ],
+  )
   assert.deepEqual(all[0], asked)
   assert.equal(asked.time, (await session.events({ types: ["ai.message"] })).events[0].inserted_at)
   for (const page of [ann, bob, await open("eve")]) await eventually(() => detailsOf(page), all)
@@ -287,19 +327,34 @@ test("live pages, reloaded pages and the backend have the same details", async c
 test("the guide's route tags a new chat with its user", async context => {
   const guide = await readFile(join(guides, "use-chat.md"), "utf8")
   const code = /```ts\n(const principal.*?)```/s.exec(guide)[1].replace(" as const", "")
-  const scope = { backend, Starcite, respond, url: server.url, signedInUserId: "alice", generate: generateWith(new Script()) }
+  const scope = {
+    backend,
+    Starcite,
+    respond,
+    url: server.url,
+    signedInUserId: "alice",
+    generate: generateWith(new Script()),
+  }
   const handle = new Function("request", ...Object.keys(scope), code)
   const post = (_, init) => handle(new Request("http://app/", init), ...Object.values(scope))
   await (await openPage(context, backend, "tagged", post)).ask("My diagnosis")
-  assert.deepEqual((await take(backend.list({ metadata: { user: "alice" } }))).map(({ id }) => id), ["tagged"])
+  assert.deepEqual(
+    (await take(backend.list({ metadata: { user: "alice" } }))).map(({ id }) => id),
+    ["tagged"],
+  )
 })
 
 test("a fork that the caller cannot reach is named, and refuses the removal", async () => {
   const principal = { tenant_id: "acme", id: "ann", type: "user" }
   const session = await backend.create({ owner: principal })
-  for (const id of "ab") await addMessage(session, { id, role: "user", parts: [{ type: "text", text: id }] })
+  for (const id of "ab") {
+    await addMessage(session, { id, role: "user", parts: [{ type: "text", text: id }] })
+  }
   const fork = await session.fork()
-  const { token } = await backend.issueToken({ principal, scopes: ["session:read", "session:delete"] })
+  const { token } = await backend.issueToken({
+    principal,
+    scopes: ["session:read", "session:delete"],
+  })
   const own = new Starcite(server.url, { token }).session(session.id)
   assert.deepEqual((await redactMessage(own, "a")).kept_by, [fork.id])
   await assert.rejects(redactMessage(own, "b", { forks: true }), { status: 403 })

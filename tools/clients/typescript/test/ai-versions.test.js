@@ -1,7 +1,14 @@
 // The versions, updates and forks of messages, with the tokens that the guide gives a page and a route.
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
-import { addMessage, forkAtMessage, listVersions, loadMessages, redactMessage, updateMessage } from "../src/ai/index.js"
+import {
+  addMessage,
+  forkAtMessage,
+  listVersions,
+  loadMessages,
+  redactMessage,
+  updateMessage,
+} from "../src/ai/index.js"
 import { Starcite } from "../starcite.js"
 import { eventually } from "./ai/browser.js"
 import { fromGuide, hanging, idle, openPage, route, shows, textsOf, words } from "./ai/pages.js"
@@ -32,7 +39,8 @@ async function start(context) {
     const count = prompts.push(textsOf(turn))
     return outputs.shift()?.() ?? ReadableStream.from(words(`A${count}`))
   }
-  const open = () => openPage(context, reader, session.id, route(writer, generate, { onError() {} }))
+  const open = () =>
+    openPage(context, reader, session.id, route(writer, generate, { onError() {} }))
   const stored = async () => textsOf(await loadMessages(session))
   const log = async () => JSON.stringify(await session.events({ limit: 1000 }))
   return { session, outputs, hooks, prompts, open, stored, log, page: await open() }
@@ -48,7 +56,10 @@ test("a regeneration that ends before its first part leaves the chat unchanged",
   const before = await loadMessages(session)
   const cases = [
     [() => Promise.reject(new Error("No key")), "The answer failed."],
-    [() => ReadableStream.from([...OPENING, { type: "error", errorText: "Overloaded" }]), "Overloaded"],
+    [
+      () => ReadableStream.from([...OPENING, { type: "error", errorText: "Overloaded" }]),
+      "Overloaded",
+    ],
     [() => (void page.stop(), hanging(OPENING))],
     [() => ReadableStream.from(OPENING)],
   ]
@@ -73,7 +84,10 @@ test("a version returns with its later messages, in every tab and for the model"
   assert.deepEqual([versionOf(other, 0), versionOf(other, 1)], [undefined, { number: 2, count: 2 }])
   await step(other, 1, -1)
   await bothShow("One", "A1", "Two", "A2")
-  assert.deepEqual(page.getState().details[messages[1].id], { ...details[messages[1].id], version: { number: 1, count: 2 } })
+  assert.deepEqual(page.getState().details[messages[1].id], {
+    ...details[messages[1].id],
+    version: { number: 1, count: 2 },
+  })
   await page.ask("Three")
   assert.deepEqual(prompts.at(-1), ["One", "A1", "Two", "A2", "Three"])
   await step(page, 1, 1)
@@ -84,7 +98,9 @@ test("a version returns with its later messages, in every tab and for the model"
   assert.deepEqual(versionOf(page, 0), { number: 3, count: 3 })
   await step(page, 0, -2)
   await bothShow("One", "Half")
-  await assert.rejects(page.transport.switchVersion(messages[0].id, "1"), { code: "invalid_chat_request" })
+  await assert.rejects(page.transport.switchVersion(messages[0].id, "1"), {
+    code: "invalid_chat_request",
+  })
   await assert.rejects(page.transport.listVersions("none"), { code: "not_found" })
 })
 
@@ -117,17 +133,28 @@ test("a switch does not remove a message that was sent at the same time", async 
 test("an imported branch returns, although it exceeds a batch", async context => {
   const { session, open, stored } = await start(context)
   const put = (position, text = `m${position}`) => {
-    return { type: "ai.message", payload: { position, message: { id: `m${position}`, role: "user", parts: [{ type: "text", text }] } } }
+    return {
+      type: "ai.message",
+      payload: {
+        position,
+        message: { id: `m${position}`, role: "user", parts: [{ type: "text", text }] },
+      },
+    }
   }
   await session.appendBatch(numbers(1000).map(n => put(n)))
   await session.appendBatch([put(1000), put(0, "Edited")])
   await step(await open(), 0, -1)
-  assert.deepEqual(await stored(), numbers(1001).map(n => `m${n}`))
+  assert.deepEqual(
+    await stored(),
+    numbers(1001).map(n => `m${n}`),
+  )
 })
 
 test("an update reaches every reader, outlasts copies, and is erased with its message", async context => {
   const { session, page, open, outputs, log } = await start(context)
-  outputs.push(() => hanging([{ type: "start", messageMetadata: { model: "m" } }, ...words("Half")]))
+  outputs.push(() =>
+    hanging([{ type: "start", messageMetadata: { model: "m" } }, ...words("Half")]),
+  )
   void page.ask("One")
   await shows(page, "streaming", "One", "Half")
   const [question, { id }] = page.messages
@@ -154,9 +181,14 @@ test("an update reaches every reader, outlasts copies, and is erased with its me
     await assert.rejects(updateMessage(session, question.id, changes), { code: "invalid_event" })
   }
 
-  const late = async (url, init) => (url.includes("/append") && (await redactMessage(session, question.id)), fetch(url, init))
+  const late = async (url, init) => (
+    url.includes("/append") && (await redactMessage(session, question.id)),
+    fetch(url, init)
+  )
   const racing = new Starcite(server.url, { token: sign(3600), fetch: late }).session(session.id)
-  await assert.rejects(updateMessage(racing, question.id, { metadata: { note: "Secret" } }), { code: "not_found" })
+  await assert.rejects(updateMessage(racing, question.id, { metadata: { note: "Secret" } }), {
+    code: "not_found",
+  })
   assert.doesNotMatch(await log(), /Secret/)
 })
 
@@ -173,7 +205,13 @@ test("a fork ends with its message, and continues", async context => {
     await addMessage(fork, { role: "user", parts: [{ type: "text", text: "More" }] }, { waitMs: 0 })
     assert.deepEqual(textsOf(await loadMessages(fork)), [...texts.slice(0, index + 1), "More"])
   }
-  const fork = await fromGuide("const fork", { starcite: backend, chatId: session.id, loadMessages, updateMessage, forkAtMessage })
+  const fork = await fromGuide("const fork", {
+    starcite: backend,
+    chatId: session.id,
+    loadMessages,
+    updateMessage,
+    forkAtMessage,
+  })
   assert.deepEqual((await loadMessages(fork)).messages[3].metadata, { rating: "good" })
   await assert.rejects(forkAtMessage(session, "none"), { code: "not_found" })
 })
@@ -188,7 +226,8 @@ test("after any changes, a reader that skips shows what the positions of all eve
     n => page.sendMessage({ text: `E${n}`, messageId: questionId() }),
     () => 1 < page.messages.length && redactMessage(session, pick(page.messages.slice(1)).id),
     async () => {
-      const { id } = page.messages.findLast((_, index) => versionOf(page, index)) ?? page.messages[0]
+      const { id } =
+        page.messages.findLast((_, index) => versionOf(page, index)) ?? page.messages[0]
       await page.transport.switchVersion(id, pick(await listVersions(session, id)).id)
     },
   ]
@@ -196,7 +235,10 @@ test("after any changes, a reader that skips shows what the positions of all eve
   for (const n of numbers(40)) {
     await pick(changes)(n)
     const { events } = await session.events({ types: ["ai.message"], limit: 1000 })
-    const puts = events.reduce((all, { payload }) => [...all.filter(({ position }) => position < payload.position), payload], [])
+    const puts = events.reduce(
+      (all, { payload }) => [...all.filter(({ position }) => position < payload.position), payload],
+      [],
+    )
     const [messages, last] = [puts.map(({ message }) => message), pick([2, 5, Infinity])]
     assert.deepEqual((await loadMessages(session, { last })).messages, messages.slice(-last))
     await shows(page, "ready", ...textsOf({ messages }))

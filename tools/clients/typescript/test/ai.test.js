@@ -16,9 +16,16 @@ await server.ready()
 const starcite = new Starcite(server.url)
 
 const question = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })
-const call = toolCallId => ({ type: "tool-input-available", toolCallId, toolName: "where", input: { n: 1 } })
-const streamOf = chunks => createUIMessageStream({ execute: ({ writer }) => chunks.forEach(writer.write) })
-const textsOf = messages => messages.map(({ parts }) => parts.map(part => part.text ?? part.state).join())
+const call = toolCallId => ({
+  type: "tool-input-available",
+  toolCallId,
+  toolName: "where",
+  input: { n: 1 },
+})
+const streamOf = chunks =>
+  createUIMessageStream({ execute: ({ writer }) => chunks.forEach(writer.write) })
+const textsOf = messages =>
+  messages.map(({ parts }) => parts.map(part => part.text ?? part.state).join())
 const load = (id, count = Infinity) => Transcript.load(starcite.session(id), count)
 const stored = async (id, count) => textsOf((await load(id, count)).messages)
 
@@ -31,7 +38,10 @@ async function post(body, output = words("Because"), options = {}) {
     result.messages = turn.messages
     return Array.isArray(output) ? streamOf(output) : output(turn)
   }
-  const hooks = { waitUntil: answer => answers.push(answer), onError: error => result.errors.push(error) }
+  const hooks = {
+    waitUntil: answer => answers.push(answer),
+    onError: error => result.errors.push(error),
+  }
   const response = await respond(starcite, request, generate, { ...hooks, ...options })
   await Promise.all(answers)
   return { ...result, status: response.status, ...(await response.json()) }
@@ -47,7 +57,10 @@ async function continuation(id, change) {
 test("the guide's route and page have as few lines as it says", async () => {
   const guide = await readFile(join(guides, "use-chat.md"), "utf8")
   const files = [...guide.matchAll(/`:\n\n```tsx?\n(.*?)```/gs)].map(([, code]) => code)
-  const lines = files.join("").split("\n").filter(line => line && !line.startsWith("import "))
+  const lines = files
+    .join("")
+    .split("\n")
+    .filter(line => line && !line.startsWith("import "))
   assert.equal(files.length, 2)
   assert.ok(lines.length < 20 && guide.includes(` ${lines.length} lines`), lines.join("\n"))
 })
@@ -70,7 +83,11 @@ test("of many approvals one continues the answer, with the stored input", async 
   const request = { type: "tool-approval-request", toolCallId: "1", approvalId: "a" }
   await post({ id: "race", messages: [question("Go")] }, [call("1"), request])
   const approval = { id: "a", approved: true }
-  const body = await continuation("race", { state: "approval-responded", approval, input: { n: 2 } })
+  const body = await continuation("race", {
+    state: "approval-responded",
+    approval,
+    input: { n: 2 },
+  })
   const output = [{ type: "tool-output-available", toolCallId: "1", output: "done" }]
   const results = await Promise.all(numbers(4).map(() => post(body, output)))
   results.push(await post(body, output))
@@ -93,7 +110,9 @@ test("`last` limits the history, and an edit still finds an older message", asyn
   for (const n of numbers(5)) await post({ id, messages: [question(`q${n}`)] }, words(`a${n}`))
   const next = await post({ id, messages: [question("q5")] }, words("a5"), { last: 4 })
   assert.deepEqual(textsOf(next.messages), ["q4", "a4", "q5"])
-  const edit = await post({ id, messageId: "q2", messages: [question("q2", "new")] }, [call("1")], { last: 3 })
+  const edit = await post({ id, messageId: "q2", messages: [question("q2", "new")] }, [call("1")], {
+    last: 3,
+  })
   assert.deepEqual(textsOf(edit.messages), ["q1", "a1", "new"])
   const body = await continuation(id, { state: "output-error", errorText: "No" })
   assert.deepEqual(textsOf((await post(body, [], { last: 1 })).messages), ["new", "output-error"])
@@ -107,14 +126,24 @@ test("pages of history skip replaced messages and thousands of chunks", async ()
   await post({ id, messages: [question("c")] }, words(...numbers(10_500).map(() => "x")))
   const transcript = await load(id, 1)
   while (transcript.hasOlder) await transcript.loadOlder(1)
-  assert.deepEqual(textsOf(transcript.messages), ["a", "first", "b", "try 3", "c", "x".repeat(10_500)])
+  assert.deepEqual(textsOf(transcript.messages), [
+    "a",
+    "first",
+    "b",
+    "try 3",
+    "c",
+    "x".repeat(10_500),
+  ])
 })
 
 test("a fork that cuts through an answer keeps its start, and continues", async () => {
   const { seq } = await post({ id: "source", messages: [question("a")] }, words("1 ", "2 ", "3"))
   const fork = await starcite.session("source").fork({ seq: seq + 3 })
   const transcript = await load(fork.id)
-  assert.deepEqual([transcript.activeAnswer, ...textsOf(transcript.messages)], [undefined, "a", "1 2 "])
+  assert.deepEqual(
+    [transcript.activeAnswer, ...textsOf(transcript.messages)],
+    [undefined, "a", "1 2 "],
+  )
   await post({ id: fork.id, messages: [question("b")] })
   assert.deepEqual(await stored(fork.id), ["a", "1 2 ", "b", "Because"])
   assert.deepEqual(await stored("source"), ["a", "1 2 3"])
@@ -122,10 +151,18 @@ test("a fork that cuts through an answer keeps its start, and continues", async 
 
 test("an error of the app's function fails the run, and keeps the question", async () => {
   const failure = new Error("No key")
-  const { errors } = await post({ id: "throws", messages: [question("a")] }, () => Promise.reject(failure))
+  const { errors } = await post({ id: "throws", messages: [question("a")] }, () =>
+    Promise.reject(failure),
+  )
   assert.deepEqual(errors, [failure])
-  assert.equal((await starcite.session("throws").events({ last: 1 })).events[0].payload.status, "failed")
-  assert.deepEqual(textsOf((await post({ id: "throws", messages: [question("b")] })).messages), ["a", "b"])
+  assert.equal(
+    (await starcite.session("throws").events({ last: 1 })).events[0].payload.status,
+    "failed",
+  )
+  assert.deepEqual(textsOf((await post({ id: "throws", messages: [question("b")] })).messages), [
+    "a",
+    "b",
+  ])
 })
 
 /** Asks a second question. `before` delays each of the route's requests. */
@@ -169,14 +206,20 @@ test("the model gets no history of a deleted chat whose successor is equally lon
 test("invalid requests are rejected with their cause, and change no message", async () => {
   const id = "invalid"
   await post({ id, messages: [question("a")] })
-  const { messages: [answer], version } = await continuation(id, {})
+  const {
+    messages: [answer],
+    version,
+  } = await continuation(id, {})
   const cases = [
     ["{", /not JSON/],
     ["null", /`id`/],
     [{ id: "..", messages: [question("b")] }, /`id`/],
     [{ id }, /`messages` must be a list/],
     [{ id, messages: [] }, /not UI messages/],
-    [{ id, messages: [{ ...question("b"), parts: [{ type: "text" }] }] }, /not UI messages.*0, parts, 0/],
+    [
+      { id, messages: [{ ...question("b"), parts: [{ type: "text" }] }] },
+      /not UI messages.*0, parts, 0/,
+    ],
     [{ id, messages: [{ ...question("b"), role: "system" }] }, /system message/],
     [{ id, messages: [question(answer.id)] }, /belongs to an answer/],
     [{ id, messages: [answer] }, /`version`/],
@@ -199,7 +242,8 @@ test("invalid requests are rejected with their cause, and change no message", as
 
 test("a redacted message leaves the chat with its versions, also for a live reader", async () => {
   const session = starcite.session("redacted")
-  const ask = (id, text, answer) => post({ id: "redacted", messages: [question(id, text)] }, words(answer))
+  const ask = (id, text, answer) =>
+    post({ id: "redacted", messages: [question(id, text)] }, words(answer))
   await ask("a", "First", "One")
   await ask("b", "Secret 1", "Secret 2")
   await ask("c", "Secret 3", "Secret 4")
@@ -225,7 +269,8 @@ test("a redacted message leaves the chat with its versions, also for a live read
   assert.deepEqual(textsOf((await ask("e", "Again", "Four")).messages), ["Again"])
 })
 
-const hasSecret = async session => JSON.stringify(await session.events({ limit: 1000 })).includes("Secret")
+const hasSecret = async session =>
+  JSON.stringify(await session.events({ limit: 1000 })).includes("Secret")
 
 test("a removed answer takes the earlier answers in its place, and a replaced one is found by its id", async () => {
   const [id, ids] = ["versions", []]
@@ -236,7 +281,10 @@ test("a removed answer takes the earlier answers in its place, and a replaced on
   }
   const fork = await session.fork()
   await redactMessage(fork, ids[2], { forks: true })
-  assert.deepEqual([await hasSecret(fork), await stored(fork.id), await hasSecret(session)], [false, ["q"], true])
+  assert.deepEqual(
+    [await hasSecret(fork), await stored(fork.id), await hasSecret(session)],
+    [false, ["q"], true],
+  )
   await redactMessage(session, ids[1])
   assert.deepEqual([await hasSecret(session), await stored(id)], [false, ["q", "Harmless"]])
 })
@@ -252,10 +300,18 @@ test("the copies that forks have stored are named, or removed", async () => {
     const orphan = await middle.fork()
     for (const fork of [early, orphan]) await ask(fork)
     await middle.delete()
-    if (!forks) assert.deepEqual((await redactMessage(session, "q")).kept_by.sort(), [early.id, orphan.id].sort())
+    if (!forks) {
+      assert.deepEqual(
+        (await redactMessage(session, "q")).kept_by.sort(),
+        [early.id, orphan.id].sort(),
+      )
+    }
     assert.equal((await redactMessage(session, "q", { forks: true })).kept_by, undefined)
     for (const chat of [session, early, orphan]) {
-      assert.deepEqual([await hasSecret(chat), await stored(chat.id)], [false, ["a", "Because", "Because"]])
+      assert.deepEqual(
+        [await hasSecret(chat), await stored(chat.id)],
+        [false, ["a", "Because", "Because"]],
+      )
     }
     assert.deepEqual((await clean.redactions()).ranges, [])
   }
@@ -267,13 +323,21 @@ test("a removal that fails at any request completes when it is repeated", async 
   for (const id of "qrq") await post({ id: session.id, messages: [question(id, "Secret")] }, output)
   let redactions = 0
   const refuses = url => url.includes("/redact?") && redactions++ % 2 === 1
-  const client = new Starcite(server.url, { retryMs: 0, fetch: (url, init) => (refuses(url) ? Promise.reject("Offline") : fetch(url, init)) })
+  const client = new Starcite(server.url, {
+    retryMs: 0,
+    fetch: (url, init) => (refuses(url) ? Promise.reject("Offline") : fetch(url, init)),
+  })
   for (const { id } of (await load(session.id)).messages) {
-    for (let receipt; !receipt; ) {
-      receipt = await redactMessage(client.session(session.id), id).catch(({ code }) => assert.equal(code, "no_answer"))
+    for (let receipt; !receipt;) {
+      receipt = await redactMessage(client.session(session.id), id).catch(({ code }) =>
+        assert.equal(code, "no_answer"),
+      )
     }
   }
-  assert.deepEqual([4 < redactions, await hasSecret(session), await stored(session.id)], [true, false, []])
+  assert.deepEqual(
+    [4 < redactions, await hasSecret(session), await stored(session.id)],
+    [true, false, []],
+  )
 })
 
 test("values are stored as JSON.stringify gives them", async () => {
@@ -283,12 +347,20 @@ test("values are stored as JSON.stringify gives them", async () => {
       return this.digits.join(".")
     }
   }
-  const output = { price: new Decimal(), url: new URL("https://shop.example/"), at: new Date(0), save() {} }
+  const output = {
+    price: new Decimal(),
+    url: new URL("https://shop.example/"),
+    at: new Date(0),
+    save() {},
+  }
   const data = { type: "data-row-delta", data: output }
   const chunks = [call("1"), { type: "tool-output-available", toolCallId: "1", output }, data, data]
   assert.deepEqual((await post({ id: "json", messages: [question("a")] }, chunks)).errors, [])
   const json = JSON.parse(JSON.stringify(output))
-  assert.deepEqual((await load("json")).messages[1].parts.map(part => part.output ?? part.data), [json, json, json])
+  assert.deepEqual(
+    (await load("json")).messages[1].parts.map(part => part.output ?? part.data),
+    [json, json, json],
+  )
   const { errors } = await post({ id: "json", messages: [question("b")] }, [{ ...data, data: 1n }])
   assert.match(errors[0].message, /BigInt/)
   assert.equal((await loadMessages(starcite.session("json"))).lastStatus, "failed")
@@ -296,7 +368,10 @@ test("values are stored as JSON.stringify gives them", async () => {
 
 test("the application gets an opening message of the assistant", async () => {
   await addMessage(await starcite.open("opening"), { ...question("Cancel it?"), role: "assistant" })
-  assert.deepEqual(textsOf((await post({ id: "opening", messages: [question("Yes")] })).messages), ["Cancel it?", "Yes"])
+  assert.deepEqual(textsOf((await post({ id: "opening", messages: [question("Yes")] })).messages), [
+    "Cancel it?",
+    "Yes",
+  ])
 })
 
 test("added messages wait for the answer, and each is stored once", async () => {
@@ -309,34 +384,55 @@ test("added messages wait for the answer, and each is stored once", async () => 
   })
   await adding
   assert.deepEqual(await addMessage(session, question("q", "Other")), question("q"))
-  for (const message of [undefined, { role: "user", content: "Hi" }, { role: "assistant", parts: [] }]) {
-    await assert.rejects(addMessage(session, message), { code: "invalid_event", message: /role|parts/ })
+  for (const message of [
+    undefined,
+    { role: "user", content: "Hi" },
+    { role: "assistant", parts: [] },
+  ]) {
+    await assert.rejects(addMessage(session, message), {
+      code: "invalid_event",
+      message: /role|parts/,
+    })
   }
   const texts = await stored(session.id)
-  assert.deepEqual([errors, texts.slice(0, 2), texts.slice(2).sort()], [[], ["q", "Because"], [..."abc"]])
+  assert.deepEqual(
+    [errors, texts.slice(0, 2), texts.slice(2).sort()],
+    [[], ["q", "Because"], [..."abc"]],
+  )
 })
 
 test("a function that returns chunks reports its usage", async () => {
   await post({ id: "usage", messages: [question("q")] }, ({ addUsage }) => {
-    for (const n of [1, 2]) addUsage({ inputTokens: n, inputTokenDetails: { cacheReadTokens: n }, raw: { tier: 1 } })
+    for (const n of [1, 2]) {
+      addUsage({ inputTokens: n, inputTokenDetails: { cacheReadTokens: n }, raw: { tier: 1 } })
+    }
     return streamOf(words("Because"))
   })
   const { messages, details } = await loadMessages(starcite.session("usage"))
-  assert.deepEqual(details[messages[1].id].usage, { inputTokens: 3, inputTokenDetails: { cacheReadTokens: 3 } })
+  assert.deepEqual(details[messages[1].id].usage, {
+    inputTokens: 3,
+    inputTokenDetails: { cacheReadTokens: 3 },
+  })
 })
 
 test("the answers that version 0.3.0 stored get their status from their run", async () => {
   const session = await starcite.create()
   const [live, statuses] = [await load(session.id), ["failed", "done", "stopped", "failed"]]
   for (const [position, status] of statuses.entries()) {
-    const [run, message] = [await session.begin(), { ...question(`a${position}`), role: "assistant" }]
+    const [run, message] = [
+      await session.begin(),
+      { ...question(`a${position}`), role: "assistant" },
+    ]
     await run.append("ai.message", { position, message: { ...message, parts: [] }, partial: true })
     await run.append("ai.message", { position, message })
     await run.end({ status })
   }
   await live.catchUp()
   for (const { details } of [live.summary, await loadMessages(session)]) {
-    assert.deepEqual(Object.values(details).map(({ status }) => status), statuses)
+    assert.deepEqual(
+      Object.values(details).map(({ status }) => status),
+      statuses,
+    )
   }
 })
 

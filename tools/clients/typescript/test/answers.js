@@ -25,7 +25,9 @@ export function recorder(send = fetch) {
 export async function answerUntil(chat, isDone, { isOneMessage = true } = {}) {
   async function* model() {
     const start = performance.now()
-    for (let n = 0; !(await isDone(n)); n++) yield pause(Math.max(1, start + 20 * n - performance.now()), `${n} `)
+    for (let n = 0; !(await isDone(n)); n++) {
+      yield pause(Math.max(1, start + 20 * n - performance.now()), `${n} `)
+    }
   }
   const [cursor, text] = await chat.run(async run => [run.seq, await run.pipe(model())])
   const { events } = await chat.events({ last: 1000, types: ["token"], join: "text" })

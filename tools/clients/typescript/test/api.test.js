@@ -9,11 +9,19 @@ const starcite = new Starcite(server.url)
 
 test("a session from its beginning to its end", async () => {
   const chat = await starcite.create({ id: "ses/1?", title: "Draft", metadata: { user: "7" } })
-  await assert.rejects(starcite.create({ id: "ses/1?" }), { name: "StarciteError", code: "session_exists", status: 409 })
+  await assert.rejects(starcite.create({ id: "ses/1?" }), {
+    name: "StarciteError",
+    code: "session_exists",
+    status: 409,
+  })
   assert.equal((await starcite.open("ses/1?")).id, chat.id)
   assert.equal((await (await starcite.open("ses_new", { title: "New" })).get()).title, "New")
 
-  const { version } = await chat.update({ title: "Final", metadata: { step: 2 }, expectedVersion: 1 })
+  const { version } = await chat.update({
+    title: "Final",
+    metadata: { step: 2 },
+    expectedVersion: 1,
+  })
   assert.equal(version, 2)
   await assert.rejects(chat.update({ title: "", expectedVersion: 1 }), {
     code: "expected_version_conflict",
@@ -42,9 +50,14 @@ test("events are redacted, and readers pass them", async () => {
   assert.deepEqual([ranges, kept_by], [[{ from: 1, to: 1 }], [fork.id]])
   assert.equal((await chat.redact(1, 2, { forks: true })).kept_by, undefined)
   const { events } = await fork.events({ limit: 3 })
-  assert.deepEqual(events.map(({ type }) => type), ["redacted", "redacted", "message"])
+  assert.deepEqual(
+    events.map(({ type }) => type),
+    ["redacted", "redacted", "message"],
+  )
   assert.deepEqual(await take(chat.answer({ since: 0 })), [])
-  await assert.rejects(chat.redact(3, 3, { createdAt: "2020-01-01T00:00:00Z" }), { code: "resume_invalidated" })
+  await assert.rejects(chat.redact(3, 3, { createdAt: "2020-01-01T00:00:00Z" }), {
+    code: "resume_invalidated",
+  })
 })
 
 test("the receipt of redactions can be read later", async () => {
@@ -54,7 +67,16 @@ test("the receipt of redactions can be read later", async () => {
   await chat.redact(1)
   const { redacted_at } = await chat.redact(3)
   const receipt = await starcite.session(chat.id).redactions()
-  assert.deepEqual([receipt.ranges, receipt.redacted_at], [[{ from: 1, to: 1 }, { from: 3, to: 3 }], redacted_at])
+  assert.deepEqual(
+    [receipt.ranges, receipt.redacted_at],
+    [
+      [
+        { from: 1, to: 1 },
+        { from: 3, to: 3 },
+      ],
+      redacted_at,
+    ],
+  )
 })
 
 test("a session that expires", async () => {
@@ -68,10 +90,16 @@ test("lists are read to their end", async () => {
     await starcite.create({ id: `list_${n}`, metadata: { list: "1", userName: n % 2 ? "a" : "b" } })
   }
   const ids = async options => (await take(starcite.list(options))).map(({ id }) => id)
-  assert.deepEqual(await ids({ metadata: { list: "1" }, limit: 2 }), numbers(5).map(n => `list_${n}`))
+  assert.deepEqual(
+    await ids({ metadata: { list: "1" }, limit: 2 }),
+    numbers(5).map(n => `list_${n}`),
+  )
   assert.deepEqual(await ids({ metadata: { list: "1", userName: "a" } }), ["list_1", "list_3"])
   await starcite.session("list_2").append("message", { text: "hi" })
-  const [newest] = await take(starcite.list({ order: "recent", include: "last_event", limit: 1 }), 1)
+  const [newest] = await take(
+    starcite.list({ order: "recent", include: "last_event", limit: 1 }),
+    1,
+  )
   assert.deepEqual([newest.id, newest.last_event.payload.text], ["list_2", "hi"])
 })
 
@@ -79,9 +107,14 @@ test("appends made together are few batches, in the order of the calls", async (
   let requests = 0
   const counted = (...request) => (requests++, fetch(...request))
   const chat = await new Starcite(server.url, { fetch: counted }).create()
-  const receipts = await Promise.all(numbers(2500).map(n => chat.append("message", { text: String(n) })))
+  const receipts = await Promise.all(
+    numbers(2500).map(n => chat.append("message", { text: String(n) })),
+  )
   assert.equal(requests, 4)
-  assert.deepEqual(receipts.map(({ seq }) => seq), numbers(2500).map(n => n + 1))
+  assert.deepEqual(
+    receipts.map(({ seq }) => seq),
+    numbers(2500).map(n => n + 1),
+  )
   assert.deepEqual(texts(await take(chat.follow(), 2500)), numbers(2500).map(String))
 })
 
@@ -90,17 +123,26 @@ test("large events go in several requests", async () => {
   const text = "€".repeat(1_000_000)
   await Promise.all(numbers(3).map(() => chat.append("message", { text })))
   const lengths = texts(await take(chat.follow(), 3)).map(({ length }) => length)
-  assert.deepEqual(lengths, numbers(3).map(() => 1_000_000))
+  assert.deepEqual(
+    lengths,
+    numbers(3).map(() => 1_000_000),
+  )
 })
 
 test("a refused event leaves its neighbours alone", async () => {
   const chat = await starcite.create()
   const appends = ["a", "", "b", "", "c"].map(type => chat.append(type, {}))
   const results = await Promise.allSettled(appends)
-  assert.deepEqual(results.map(({ reason }) => reason?.code), [undefined, "invalid_event", undefined, "invalid_event", undefined])
+  assert.deepEqual(
+    results.map(({ reason }) => reason?.code),
+    [undefined, "invalid_event", undefined, "invalid_event", undefined],
+  )
   await chat.append("d")
   const { events } = await chat.events()
-  assert.deepEqual(events.map(({ type }) => type), ["a", "b", "c", "d"])
+  assert.deepEqual(
+    events.map(({ type }) => type),
+    ["a", "b", "c", "d"],
+  )
 })
 
 test("members of an event", async () => {
@@ -109,26 +151,40 @@ test("members of an event", async () => {
   await chat.append("message", { text: "hi" }, said)
   const { actor, metadata, refs, source } = (await chat.events()).events[0]
   assert.deepEqual({ actor, metadata: { a: metadata.a }, refs, source }, said)
-  await assert.rejects(chat.append("message", {}, { expectedSeq: 0 }), { code: "expected_seq_conflict" })
+  await assert.rejects(chat.append("message", {}, { expectedSeq: 0 }), {
+    code: "expected_seq_conflict",
+  })
   assert.equal((await chat.append("message", {}, { expectedSeq: 1, close: true })).seq, 2)
   assert.equal((await chat.get()).closed, true)
 })
 
 test("a key makes one event of several", async () => {
   const chat = await starcite.create()
-  const press = approved => starcite.session(chat.id).append("approval", { approved }, { key: "call_7" })
+  const press = approved =>
+    starcite.session(chat.id).append("approval", { approved }, { key: "call_7" })
   const receipts = await Promise.all([press(true), press(true), press(true)])
-  assert.deepEqual(receipts.map(({ seq }) => seq), [1, 1, 1])
+  assert.deepEqual(
+    receipts.map(({ seq }) => seq),
+    [1, 1, 1],
+  )
   await assert.rejects(press(false), { code: "idempotency_conflict" })
 })
 
 test("pages in both directions", async () => {
   const chat = await starcite.create()
-  await Promise.all(numbers(9).map(n => chat.append(n % 3 ? "token" : "message", { text: String(n) })))
+  await Promise.all(
+    numbers(9).map(n => chat.append(n % 3 ? "token" : "message", { text: String(n) })),
+  )
   const last = await chat.events({ last: 2, types: ["message"] })
   assert.deepEqual(texts(last.events), ["3", "6"])
-  assert.deepEqual(texts((await chat.events({ before: last.previous_cursor, types: ["message"] })).events), ["0"])
-  assert.deepEqual(texts((await chat.events({ join: "text", types: ["token"], cursor: 0 })).events), ["12", "45", "78"])
+  assert.deepEqual(
+    texts((await chat.events({ before: last.previous_cursor, types: ["message"] })).events),
+    ["0"],
+  )
+  assert.deepEqual(
+    texts((await chat.events({ join: "text", types: ["token"], cursor: 0 })).events),
+    ["12", "45", "78"],
+  )
 })
 
 test("followers get what is there and what comes, until the session is closed", async () => {
@@ -182,7 +238,10 @@ test("a fork begins with the events of the other session", async () => {
   const fork = await chat.fork({ seq: 2 })
   await fork.append("message", { text: "d" })
   assert.deepEqual(texts((await fork.events()).events), ["a", "b", "d"])
-  assert.deepEqual((await take(starcite.list({ forkedFrom: chat.id }))).map(({ id }) => id), [fork.id])
+  assert.deepEqual(
+    (await take(starcite.list({ forkedFrom: chat.id }))).map(({ id }) => id),
+    [fork.id],
+  )
   await chat.delete({ forks: true })
   await assert.rejects(fork.get(), { code: "session_not_found" })
 })

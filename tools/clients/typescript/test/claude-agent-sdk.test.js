@@ -20,33 +20,58 @@ test("random operations behave as in the SDK's store in memory", async () => {
   const [stores, choose] = [[fresh(), new InMemorySessionStore()], dice(1)]
   for (const n of numbers(100)) {
     const main = { projectKey: choose(["a", "a:b"]), sessionId: choose(["b", "b:c", "c"]) }
-    const one = choose([main, main, { ...main, subpath: "c" }, { ...main, subpath: "subagents/agent-1" }])
-    const entries = choose([null, [entry({ n })], [entry({ n, uuid: `${n}` }), entry({ n })], [entry({ n })]])
-    const [seen, expected] = await Promise.all(stores.map(async store => {
-      await (entries ? store.append(one, entries) : store.delete(one))
-      const listed = await store.listSessions(main.projectKey)
-      assert.ok(listed.every(({ mtime }) => Number.isInteger(mtime) && 1e12 < mtime))
-      const names = [listed.map(({ sessionId }) => sessionId).sort(), (await store.listSubkeys(main)).sort()]
-      return [names, await store.load(one), await store.load(main)]
-    }))
+    const one = choose([
+      main,
+      main,
+      { ...main, subpath: "c" },
+      { ...main, subpath: "subagents/agent-1" },
+    ])
+    const entries = choose([
+      null,
+      [entry({ n })],
+      [entry({ n, uuid: `${n}` }), entry({ n })],
+      [entry({ n })],
+    ])
+    const [seen, expected] = await Promise.all(
+      stores.map(async store => {
+        await (entries ? store.append(one, entries) : store.delete(one))
+        const listed = await store.listSessions(main.projectKey)
+        assert.ok(listed.every(({ mtime }) => Number.isInteger(mtime) && 1e12 < mtime))
+        const names = [
+          listed.map(({ sessionId }) => sessionId).sort(),
+          (await store.listSubkeys(main)).sort(),
+        ]
+        return [names, await store.load(one), await store.load(main)]
+      }),
+    )
     assert.deepEqual(seen, expected)
   }
 })
 
 test("a user reaches only their own transcripts", async () => {
-  const [prefix, users] = [randomUUID(), await Promise.all(["ann", "bob"].map(id => user(backend, server.url, id)))]
+  const [prefix, users] = [
+    randomUUID(),
+    await Promise.all(["ann", "bob"].map(id => user(backend, server.url, id))),
+  ]
   const [own, other] = users.map(starcite => createSessionStore(starcite, { prefix }))
   await own.append(key, [])
   assert.equal(await own.load(key), null)
   await own.append(key, [entry({ n: 1 })])
   await own.session(key).fork()
-  assert.deepEqual((await own.listSessions("project")).map(({ sessionId }) => sessionId), ["session"])
+  assert.deepEqual(
+    (await own.listSessions("project")).map(({ sessionId }) => sessionId),
+    ["session"],
+  )
   assert.deepEqual(await other.listSessions("project"), [])
   await assert.rejects(other.load(key), { code: "forbidden_session" })
 })
 
 test("a replay repeats only entries without a uuid", async () => {
-  const [store, entries, title] = [fresh(), numbers(1200).map(n => entry({ uuid: `${n}` })), entry({ title: "a" })]
+  const [store, entries, title] = [
+    fresh(),
+    numbers(1200).map(n => entry({ uuid: `${n}` })),
+    entry({ title: "a" }),
+  ]
   await store.append(key, [...entries, title])
   await store.append(key, [entry({ uuid: "0", changed: true }), ...entries, title])
   assert.deepEqual(await store.load(key), [...entries, title, title])
@@ -54,7 +79,10 @@ test("a replay repeats only entries without a uuid", async () => {
 })
 
 test("an entry can be larger than a request", async () => {
-  const [store, entries] = [fresh(), [entry({ text: "\ud83d" }), entry({ text: `${"語".repeat(2_999_976)}😀` }), entry({ n: 2 })]]
+  const [store, entries] = [
+    fresh(),
+    [entry({ text: "\ud83d" }), entry({ text: `${"語".repeat(2_999_976)}😀` }), entry({ n: 2 })],
+  ]
   await store.append(key, entries)
   await store.session(key).append("claude.part", { id: "interrupted", text: "{", is_last: false })
   assert.deepEqual(await store.load(key), entries)
@@ -67,7 +95,10 @@ test("concurrent calls keep their order", async () => {
 })
 
 test("a killed leader loses and doubles nothing", async context => {
-  const [store, entries] = [createSessionStore(await losingLeader(context, 3)), numbers(12).map(n => entry({ n }))]
+  const [store, entries] = [
+    createSessionStore(await losingLeader(context, 3)),
+    numbers(12).map(n => entry({ n })),
+  ]
   for (const n of numbers(6)) await store.append(key, entries.slice(2 * n, 2 * n + 2))
   assert.deepEqual(await store.load(key), entries)
 })
@@ -76,11 +107,19 @@ test("only an entry that is too deep has parts", async () => {
   const [store, entries] = [fresh(), [60, 61, 500].map(levels => entry({ tree: nested(levels) }))]
   await store.append(key, entries)
   assert.deepEqual(await store.load(key), entries)
-  assert.deepEqual((await store.session(key).events()).events.map(({ type }) => type), ["claude.entry", "claude.part", "claude.part"])
+  assert.deepEqual(
+    (await store.session(key).events()).events.map(({ type }) => type),
+    ["claude.entry", "claude.part", "claude.part"],
+  )
 })
 
 test("the last copy of an entry counts, also after a replay", async () => {
-  const links = [["question", null], ["summary", null], ["question", "summary"], ["answer", "question"]]
+  const links = [
+    ["question", null],
+    ["summary", null],
+    ["question", "summary"],
+    ["answer", "question"],
+  ]
   const [store, entries] = [fresh(), links.map(([uuid, parentUuid]) => entry({ uuid, parentUuid }))]
   for (const sent of [entries, entries, entries.slice(1, 3)]) {
     await store.append(key, sent)
@@ -98,7 +137,11 @@ test("a transcript of version 0.3.0 continues", async () => {
   const store = fresh()
   await restore(backend, "claude", store.session(key).id)
   await store.append(key, [entry({ uuid: "2" })])
-  assert.deepEqual(await store.load(key), [entry({ uuid: "1", text: "old" }), entry({ title: "a" }), entry({ uuid: "2" })])
+  assert.deepEqual(await store.load(key), [
+    entry({ uuid: "1", text: "old" }),
+    entry({ title: "a" }),
+    entry({ uuid: "2" }),
+  ])
 })
 
 test("the example of the guide resumes a session", async context => {

@@ -9,12 +9,19 @@ const session_id = resumed ?? randomUUID()
 const project = process.cwd().replace(/[^a-zA-Z0-9]/g, "-")
 const filePath = join(process.env.CLAUDE_CONFIG_DIR, "projects", project, `${session_id}.jsonl`)
 // It never writes this file, so the SDK must have restored it from the store.
-const entries = resumed ? readFileSync(filePath, "utf8").trim().split("\n").map(line => JSON.parse(line)) : []
+const entries = resumed
+  ? readFileSync(filePath, "utf8")
+      .trim()
+      .split("\n")
+      .map(line => JSON.parse(line))
+  : []
 const send = message => console.log(JSON.stringify(message))
 
 for await (const line of createInterface({ input: process.stdin })) {
   const { type, request_id, message } = JSON.parse(line)
-  if (type === "control_request") send({ type: "control_response", response: { subtype: "success", request_id, response: {} } })
+  if (type === "control_request") {
+    send({ type: "control_response", response: { subtype: "success", request_id, response: {} } })
+  }
   if (type !== "user") continue
   entries.push({ type, uuid: randomUUID(), message })
   send({ type: "transcript_mirror", filePath, entries: entries.slice(-1) })

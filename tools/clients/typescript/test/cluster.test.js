@@ -36,5 +36,8 @@ test("the leader of a cluster is killed while a session is written to and read f
   assert.equal(await running, tokens.join(""))
   for (const read of reading) assert.deepEqual(texts(await read), tokens)
   assert.deepEqual(texts(await take(reader.follow({ types: ["note"] }), 100)), numbers(100))
-  assert.equal((await reader.events({ last: 1, types: ["run.ended"] })).events[0].payload.status, "done")
+  assert.equal(
+    (await reader.events({ last: 1, types: ["run.ended"] })).events[0].payload.status,
+    "done",
+  )
 })

@@ -20,19 +20,38 @@ describe("faults", { concurrency: true }, () => {
       return result
     }
     const chat = await losing(2, () => starcite.create({ id: "ses_lost" }))
-    await assert.rejects(losing(0, () => starcite.create({ id: "ses_lost" })), { code: "session_exists" })
+    await assert.rejects(
+      losing(0, () => starcite.create({ id: "ses_lost" })),
+      { code: "session_exists" },
+    )
     assert.equal((await losing(1, () => chat.append("message", { text: "a" }))).seq, 1)
     // By now it is surely another's.
-    await assert.rejects(losing(1, () => starcite.create({ id: "ses_lost" })), { code: "session_exists" })
+    await assert.rejects(
+      losing(1, () => starcite.create({ id: "ses_lost" })),
+      { code: "session_exists" },
+    )
     await losing(1, () => Promise.all(["b", "c"].map(text => chat.append("message", { text }))))
-    assert.equal((await losing(2, () => chat.append("message", { text: "d" }, { key: "d" }))).seq, 4)
-    assert.equal((await losing(1, () => chat.append("message", { text: "e" }, { expectedSeq: 4 }))).seq, 5)
-    assert.equal((await losing(1, () => chat.append("message", { text: "f" }, { expectedSeq: 5, key: "f" }))).seq, 6)
+    assert.equal(
+      (await losing(2, () => chat.append("message", { text: "d" }, { key: "d" }))).seq,
+      4,
+    )
+    assert.equal(
+      (await losing(1, () => chat.append("message", { text: "e" }, { expectedSeq: 4 }))).seq,
+      5,
+    )
+    assert.equal(
+      (await losing(1, () => chat.append("message", { text: "f" }, { expectedSeq: 5, key: "f" })))
+        .seq,
+      6,
+    )
 
     // Another client has appended to the session.
     net.lost = 1
     await Promise.all([
-      assert.rejects(chat.append("message", { text: "x" }, { expectedSeq: 0 }), { code: "expected_seq_conflict", isUnknown: false }),
+      assert.rejects(chat.append("message", { text: "x" }, { expectedSeq: 0 }), {
+        code: "expected_seq_conflict",
+        isUnknown: false,
+      }),
       direct.session(chat.id).append("message", { text: "g" }),
     ])
     const run = await losing(1, () => chat.begin())
@@ -41,7 +60,10 @@ describe("faults", { concurrency: true }, () => {
     const fork = await losing(1, () => chat.fork())
     assert.equal((await fork.get()).last_seq, (await chat.get()).last_seq)
     await losing(1, () => chat.append("message", { text: "i" }, { close: true }))
-    assert.deepEqual(texts((await chat.events({ types: ["message"] })).events).join(""), "abcdefghi")
+    assert.deepEqual(
+      texts((await chat.events({ types: ["message"] })).events).join(""),
+      "abcdefghi",
+    )
     await losing(1, () => chat.delete())
   })
 
@@ -57,7 +79,12 @@ describe("faults", { concurrency: true }, () => {
     }
     await Promise.all(appends)
     const stored = texts(await take(chat.follow(), 200))
-    for (const odd of [0, 1]) assert.deepEqual(stored.filter(n => n % 2 === odd), numbers(200).filter(n => n % 2 === odd))
+    for (const odd of [0, 1]) {
+      assert.deepEqual(
+        stored.filter(n => n % 2 === odd),
+        numbers(200).filter(n => n % 2 === odd),
+      )
+    }
     assert.equal((await chat.get()).last_seq, 200)
   })
 
@@ -105,7 +132,9 @@ describe("faults", { concurrency: true }, () => {
     const starcite = new Starcite(net.url, { retryMs: 500, silenceMs: 100 })
     const chat = starcite.session("ses_silent")
     const calls = [chat.get(), chat.append("message"), take(chat.follow())]
-    await Promise.all(calls.map(call => assert.rejects(call, { code: "no_answer", isUnknown: true, status: 0 })))
+    await Promise.all(
+      calls.map(call => assert.rejects(call, { code: "no_answer", isUnknown: true, status: 0 })),
+    )
   })
 
   test("refusals that pass are tried again, with pauses and for a while", async () => {
@@ -113,14 +142,18 @@ describe("faults", { concurrency: true }, () => {
     const refusing = (...answers) => {
       const times = []
       const fetch = async () => {
-        const [status, body, headers] = answers[Math.min(times.push(Date.now()), answers.length) - 1]
+        const [status, body, headers] =
+          answers[Math.min(times.push(Date.now()), answers.length) - 1]
         return new Response(body, { status, headers })
       }
       return { times, session: new Starcite("http://test", { fetch, retryMs: 1500 }).session("s") }
     }
     const refusal = code => JSON.stringify({ error: code, message: "Not now" })
 
-    const busy = refusing([429, refusal("rate_limited"), { "retry-after": "1" }], [200, '{"id":"s"}'])
+    const busy = refusing(
+      [429, refusal("rate_limited"), { "retry-after": "1" }],
+      [200, '{"id":"s"}'],
+    )
     assert.equal((await busy.session.get()).id, "s")
     assert(1000 <= busy.times[1] - busy.times[0])
 
@@ -134,14 +167,22 @@ describe("faults", { concurrency: true }, () => {
     }
     const get = session => session.get()
     await Promise.all([
-      check(get, [500, refusal("internal_error")], { code: "internal_error", status: 500, isUnknown: true }),
+      check(get, [500, refusal("internal_error")], {
+        code: "internal_error",
+        status: 500,
+        isUnknown: true,
+      }),
       check(get, [503, refusal("cluster_divided")], { code: "cluster_divided", isUnknown: false }),
       check(get, [502, "<html>"], { code: "no_answer", status: 502, isUnknown: true }),
       // Streams are refused in this way, so that browsers come back.
-      check(session => take(session.follow()), [200, ": raft_unavailable: No leader\nretry: 1000\n\n"], {
-        code: "raft_unavailable",
-        message: "No leader",
-      }),
+      check(
+        session => take(session.follow()),
+        [200, ": raft_unavailable: No leader\nretry: 1000\n\n"],
+        {
+          code: "raft_unavailable",
+          message: "No leader",
+        },
+      ),
     ])
     const { times, session } = refusing([400, refusal("invalid_cursor")])
     await assert.rejects(session.events(), { code: "invalid_cursor" })
@@ -181,7 +222,10 @@ describe("faults", { concurrency: true }, () => {
     const [whole, answer] = await running
     assert.equal(whole, tokens.join(""))
     assert.deepEqual(texts(await reading), tokens)
-    assert.deepEqual(await answer, [...tokens, whole].map(text => ({ text })))
+    assert.deepEqual(
+      await answer,
+      [...tokens, whole].map(text => ({ text })),
+    )
     const { events } = await chat.events({ types: ["note"], limit: 1000 })
     assert.deepEqual(texts(events), numbers(60))
     for await (const { kind } of changes) if (kind === "open") break

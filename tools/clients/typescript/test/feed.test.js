@@ -3,7 +3,8 @@ import { test } from "node:test"
 import { Starcite } from "../starcite.js"
 import { network, numbers, serve, take } from "./server.js"
 
-const brief = change => `${change.kind} ${change.session_id} ${change.event?.seq ?? change.session?.title ?? ""}`.trim()
+const brief = change =>
+  `${change.kind} ${change.session_id} ${change.event?.seq ?? change.session?.title ?? ""}`.trim()
 
 /** A worker gives up its release after two seconds, which a busy machine can exceed. */
 function awaitReleases(context) {
@@ -34,13 +35,19 @@ test("a worker that leaves the loop gets its last change again, and no earlier o
   }
   assert.deepEqual(seen.map(brief), ["event a/b c 2", "event a/b c 3", "deleted a/b c"])
   assert.equal(seen[0].key, first[2].key)
-  assert.deepEqual([first[2], ...seen].map(change => change.deliveries), [1, 2, 2, 1])
+  assert.deepEqual(
+    [first[2], ...seen].map(change => change.deliveries),
+    [1, 2, 2, 1],
+  )
 })
 
 test("a worker that blocks the event loop acknowledges before its next change", async context => {
   const { server } = await start(context, 3)
   const acknowledged = []
-  const recording = (url, init) => (acknowledged.push(JSON.parse(init.body).through), fetch(url, init))
+  const recording = (url, init) => (
+    acknowledged.push(JSON.parse(init.body).through),
+    fetch(url, init)
+  )
   const feed = new Starcite(server.url, { fetch: recording }).feed("f", { leaseSeconds: 600 })
   const { value } = await feed.next()
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
@@ -65,8 +72,11 @@ test("a feed waits out lost responses and a server that is down for longer than 
   const { server, chat } = await start(context, 1)
   const net = await network(context, server.port)
   let failures = 0
-  const counting = (...request) => fetch(...request).catch(error => (failures++, Promise.reject(error)))
-  const feed = new Starcite(net.url, { retryMs: 1, fetch: counting }).feed("f", { leaseSeconds: 600 })
+  const counting = (...request) =>
+    fetch(...request).catch(error => (failures++, Promise.reject(error)))
+  const feed = new Starcite(net.url, { retryMs: 1, fetch: counting }).feed("f", {
+    leaseSeconds: 600,
+  })
   context.after(() => feed.return())
   const next = async seq => {
     while ((await feed.next()).value.event?.seq !== seq);
@@ -106,7 +116,10 @@ test("a worker that has lost its batch yields no more of it", async context => {
 
 test("a feed reports wrong settings, its deletion and an abort", async context => {
   const { starcite } = await start(context, 1)
-  await assert.rejects(starcite.feed("f", { typez: ["a"] }).next(), { code: "invalid_request", message: /`typez`/ })
+  await assert.rejects(starcite.feed("f", { typez: ["a"] }).next(), {
+    code: "invalid_request",
+    message: /`typez`/,
+  })
   const stop = new AbortController()
   const feed = starcite.feed("f", { start: "now", pattern: "new/*", signal: stop.signal })
   const waiting = assert.rejects(feed.next(), { message: "enough" })
@@ -115,8 +128,13 @@ test("a feed reports wrong settings, its deletion and an abort", async context =
 
   const deleted = starcite.feed("g")
   await deleted.next()
-  await assert.rejects(starcite.feed("g", { types: ["a"] }).next(), { code: "subscription_already_exists", status: 409 })
+  await assert.rejects(starcite.feed("g", { types: ["a"] }).next(), {
+    code: "subscription_already_exists",
+    status: 409,
+  })
   await starcite.deleteFeed("g")
   await assert.rejects(take(deleted), { code: "subscription_not_found" })
-  assert.deepEqual((await take(starcite.feed("g", { types: ["a"] }), 1)).map(brief), ["session a/b c First"])
+  assert.deepEqual((await take(starcite.feed("g", { types: ["a"] }), 1)).map(brief), [
+    "session a/b c First",
+  ])
 })

@@ -37,7 +37,9 @@ export async function losingLeader(test, appends) {
   return new Starcite(first.url, {
     async fetch(address, init) {
       const response = await fetch(String(address).replace(first.url, node.url), init)
-      if (!new URL(address).pathname.endsWith("/append") || !response.ok || --appends !== 0) return response
+      if (!new URL(address).pathname.endsWith("/append") || !response.ok || --appends !== 0) {
+        return response
+      }
       await first.kill()
       node = nodes.find(other => other !== first)
       throw new TypeError("The connection broke")
@@ -48,7 +50,10 @@ export async function losingLeader(test, appends) {
 /** A client for the sessions that the user creates. */
 export async function user(backend, url, id, allowed = ["create", "read", "append", "delete"]) {
   const scopes = allowed.map(scope => `session:${scope}`)
-  const { token } = await backend.issueToken({ principal: { tenant_id: "acme", id, type: "user" }, scopes })
+  const { token } = await backend.issueToken({
+    principal: { tenant_id: "acme", id, type: "user" },
+    scopes,
+  })
   return new Starcite(url, { token })
 }
 
@@ -56,13 +61,22 @@ export const nested = levels => JSON.parse(`${'{"child":'.repeat(levels)}"[{"${"
 
 /** Fills a session with events that the client of version 0.3.0 wrote. */
 export async function restore(starcite, name, id) {
-  const lines = (await readFile(join(root, `test/stored-0.3.0/${name}.jsonl`), "utf8")).trim().split("\n")
+  const lines = (await readFile(join(root, `test/stored-0.3.0/${name}.jsonl`), "utf8"))
+    .trim()
+    .split("\n")
   await (await starcite.create({ id })).appendBatch(lines.map(line => JSON.parse(line)))
 }
 
 /** `write` changes the session through a store with the given TTL. */
 export async function checkTtl(session, write) {
-  for (const [configured, expected] of [[undefined, undefined], [600, 600], [9000, 9000], [undefined, 9000], [700, 700], [700, 700]]) {
+  for (const [configured, expected] of [
+    [undefined, undefined],
+    [600, 600],
+    [9000, 9000],
+    [undefined, 9000],
+    [700, 700],
+    [700, 700],
+  ]) {
     await write(configured)
     const { expires_at, updated_at, last_event_at } = await session.get()
     const start = Math.max(Date.parse(updated_at), Date.parse(last_event_at))

@@ -7,7 +7,9 @@ import { serve } from "./server.js"
 /** A ready server that requires tokens. `sign` returns a token of the backend. */
 export async function serveWithTokens(test) {
   const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 })
-  const keys = JSON.stringify({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1", use: "sig", alg: "RS256" }] })
+  const keys = JSON.stringify({
+    keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1", use: "sig", alg: "RS256" }],
+  })
   const issuer = createServer((_, response) => response.end(keys)).listen(0, "127.0.0.1")
   await once(issuer, "listening")
   test.after(() => issuer.close())
@@ -21,10 +23,18 @@ export async function serveWithTokens(test) {
         exp: Math.floor(Date.now() / 1000) + seconds,
         tenant_id: "acme",
         sub: "service:backend",
-        scopes: ["session:create", "session:read", "session:append", "session:delete", "auth:issue"],
+        scopes: [
+          "session:create",
+          "session:read",
+          "session:append",
+          "session:delete",
+          "auth:issue",
+        ],
         ...claims,
       },
-    ].map(part => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".")
+    ]
+      .map(part => Buffer.from(JSON.stringify(part)).toString("base64url"))
+      .join(".")
     return `${text}.${createSign("sha256").update(text).sign(privateKey, "base64url")}`
   }
 

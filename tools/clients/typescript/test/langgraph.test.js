@@ -6,20 +6,42 @@ import { join } from "node:path"
 import { after, test } from "node:test"
 import { fileURLToPath } from "node:url"
 import { promisify } from "node:util"
-import { Annotation, Command, DeltaChannel, MemorySaver, START, StateGraph, emptyCheckpoint, interrupt } from "@langchain/langgraph"
+import {
+  Annotation,
+  Command,
+  DeltaChannel,
+  MemorySaver,
+  START,
+  StateGraph,
+  emptyCheckpoint,
+  interrupt,
+} from "@langchain/langgraph"
 import { StarciteSaver } from "../src/stores/langgraph.js"
 import { Starcite } from "../starcite.js"
-import { checkTtl, example, guides, losingLeader, nested, restore, run, user } from "./frameworks.js"
+import {
+  checkTtl,
+  example,
+  guides,
+  losingLeader,
+  nested,
+  restore,
+  run,
+  user,
+} from "./frameworks.js"
 import { serveWithTokens } from "./issuer.js"
 import { dice, numbers, serve, take } from "./server.js"
 
 // A developer's settings must not send the tests' graphs to LangSmith.
-for (const name of Object.keys(process.env)) if (/^LANG(SMITH|CHAIN)_/.test(name)) delete process.env[name]
+for (const name of Object.keys(process.env)) {
+  if (/^LANG(SMITH|CHAIN)_/.test(name)) delete process.env[name]
+}
 
 const { server, sign } = await serveWithTokens({ after })
 const token = sign(3600)
 const backend = new Starcite(server.url, { token })
-const at = (checkpoint_id, checkpoint_ns = "") => ({ configurable: { thread_id: "thread", checkpoint_ns, checkpoint_id } })
+const at = (checkpoint_id, checkpoint_ns = "") => ({
+  configurable: { thread_id: "thread", checkpoint_ns, checkpoint_id },
+})
 /** Exceeds a request as Base64. */
 const large = "x".repeat(6_000_000)
 const thread = { configurable: { thread_id: "thread" } }
@@ -27,8 +49,20 @@ const padded = n => String(n).padStart(2, "0")
 
 /** Stores a checkpoint in which each value is its own version. */
 function put(saver, id, parentId, values, changed) {
-  const checkpoint = { v: 4, id, ts: "", channel_values: values, channel_versions: values, versions_seen: {} }
-  return saver.put(at(parentId), checkpoint, { parents: { "": id } }, Object.fromEntries(changed.map(name => [name, values[name]])))
+  const checkpoint = {
+    v: 4,
+    id,
+    ts: "",
+    channel_values: values,
+    channel_versions: values,
+    versions_seen: {},
+  }
+  return saver.put(
+    at(parentId),
+    checkpoint,
+    { parents: { "": id } },
+    Object.fromEntries(changed.map(name => [name, values[name]])),
+  )
 }
 
 /** A saver whose requests pass `before` first. */
@@ -38,9 +72,13 @@ function watched(prefix, before) {
 }
 
 const steps = Annotation({ reducer: (old, added) => [...old, ...added], default: () => [] })
-const notes = () => new DeltaChannel((old, updates) => [...old, ...updates.flat()], { snapshotFrequency: 3 })
+const notes = () =>
+  new DeltaChannel((old, updates) => [...old, ...updates.flat()], { snapshotFrequency: 3 })
 const chat = checkpointer =>
-  new StateGraph(Annotation.Root({ steps, notes })).addNode("reply", () => ({ steps: ["reply"] })).addEdge(START, "reply").compile({ checkpointer })
+  new StateGraph(Annotation.Root({ steps, notes }))
+    .addNode("reply", () => ({ steps: ["reply"] }))
+    .addEdge(START, "reply")
+    .compile({ checkpointer })
 
 /** Runs a graph through parallel nodes, a subgraph, interrupts and branches. Returns all that a program sees. */
 async function converse(checkpointer) {
@@ -65,61 +103,110 @@ async function converse(checkpointer) {
     const { values, next } = await graph.getState(await graph.updateState(config, null, "__copy__"))
     seen.push(values, next)
   }
-  for (const name of ["one", "other"]) await graph.updateState(history[2].config, { steps: [name] }, "left")
-  return [...seen, ...(await take(graph.getStateHistory(thread))).map(({ values, next }) => [values, next])]
+  for (const name of ["one", "other"]) {
+    await graph.updateState(history[2].config, { steps: [name] }, "left")
+  }
+  return [
+    ...seen,
+    ...(await take(graph.getStateHistory(thread))).map(({ values, next }) => [values, next]),
+  ]
 }
 
 test("the public suite passes with a token", async () => {
   const cwd = fileURLToPath(new URL("..", import.meta.url))
-  const options = ["--globals", "--no-cache", "--testTimeout=0", "--hookTimeout=0", "--reporter=json"]
-  const command = ["node_modules/vitest/vitest.mjs", "run", "langgraph.spec.js", "--dir=test", ...options]
+  const options = [
+    "--globals",
+    "--no-cache",
+    "--testTimeout=0",
+    "--hookTimeout=0",
+    "--reporter=json",
+  ]
+  const command = [
+    "node_modules/vitest/vitest.mjs",
+    "run",
+    "langgraph.spec.js",
+    "--dir=test",
+    ...options,
+  ]
   const env = { ...process.env, SUITE_URL: server.url, SUITE_TOKEN: token }
-  const { stdout, stderr } = await promisify(execFile)(process.execPath, command, { cwd, env, maxBuffer: Infinity }).catch(error => error)
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, command, {
+    cwd,
+    env,
+    maxBuffer: Infinity,
+  }).catch(error => error)
   assert.ok(stdout, stderr)
   const { success, testResults, numPassedTests, numTotalTests } = JSON.parse(stdout)
-  const failures = testResults.flatMap(file => [file.message, ...file.assertionResults.flatMap(one => one.failureMessages)])
+  const failures = testResults.flatMap(file => [
+    file.message,
+    ...file.assertionResults.flatMap(one => one.failureMessages),
+  ])
   assert.ok(success, failures.join("\n"))
   assert.equal(numPassedTests, numTotalTests)
 })
 
 test("a graph behaves as in memory although the leader is killed", async context => {
-  assert.deepEqual(await converse(new StarciteSaver(await losingLeader(context, 12))), await converse(new MemorySaver()))
+  assert.deepEqual(
+    await converse(new StarciteSaver(await losingLeader(context, 12))),
+    await converse(new MemorySaver()),
+  )
 })
 
 test("a user lists and deletes only their own threads", async () => {
-  const [prefix, users] = [randomUUID(), await Promise.all(["ann", "bob"].map(id => user(backend, server.url, id)))]
-  const [own, other] = users.map(starcite => new StarciteSaver(starcite, { prefix, ttlSeconds: 3600 }))
+  const [prefix, users] = [
+    randomUUID(),
+    await Promise.all(["ann", "bob"].map(id => user(backend, server.url, id))),
+  ]
+  const [own, other] = users.map(
+    starcite => new StarciteSaver(starcite, { prefix, ttlSeconds: 3600 }),
+  )
   await converse(own)
   const ids = (await take(own.list({}))).map(({ checkpoint }) => checkpoint.id)
   assert.deepEqual(ids, ids.toSorted().reverse())
   assert.deepEqual(await take(other.list({})), [])
   await assert.rejects(other.deleteThread("thread"), { code: "forbidden_session" })
   const sessions = () => take(backend.list({ metadata: { store: prefix } }))
-  assert.deepEqual((await sessions()).map(session => "expires_at" in session), [true, true, true, true])
+  assert.deepEqual(
+    (await sessions()).map(session => "expires_at" in session),
+    [true, true, true, true],
+  )
   await own.deleteThread("thread")
   assert.deepEqual(await sessions(), [])
 })
 
 test("events in any order read as in memory", async () => {
-  const [savers, choose] = [[new StarciteSaver(backend, { prefix: randomUUID() }), new MemorySaver()], dice(7)]
+  const [savers, choose] = [
+    [new StarciteSaver(backend, { prefix: randomUUID() }), new MemorySaver()],
+    dice(7),
+  ]
   const compare = async read => assert.deepEqual(...(await Promise.all(savers.map(read))))
   // Each call comes up to ten checkpoints early or late.
-  const calls = numbers(30).flatMap(n => ["put", "a", "__error__"].map(kind => [n + choose(numbers(10)), padded(n), kind]))
+  const calls = numbers(30).flatMap(n =>
+    ["put", "a", "__error__"].map(kind => [n + choose(numbers(10)), padded(n), kind]),
+  )
   calls.sort(([one], [other]) => one - other)
   for (const [n, [, id, kind]] of [...calls, ...numbers(10).map(() => choose(calls))].entries()) {
     const task = choose(["x", "y"])
-    for (const saver of savers) await (kind === "put" ? put(saver, id, undefined, { a: n }, ["a"]) : saver.putWrites(at(id), [[kind, n]], task))
+    for (const saver of savers) {
+      await (kind === "put"
+        ? put(saver, id, undefined, { a: n }, ["a"])
+        : saver.putWrites(at(id), [[kind, n]], task))
+    }
     await compare(saver => saver.getTuple(at()))
     await compare(saver => saver.getTuple(at(id)))
   }
   await compare(saver => take(saver.list(at())))
   const filtered = await take(savers[0].list(at(), { filter: { parents: { "": "07" } } }))
-  assert.deepEqual(filtered.map(({ checkpoint }) => checkpoint.id), ["07"])
+  assert.deepEqual(
+    filtered.map(({ checkpoint }) => checkpoint.id),
+    ["07"],
+  )
 })
 
 test("the newest checkpoint takes three small reads", async () => {
   const counts = []
-  const saver = watched(randomUUID(), ({ searchParams }) => counts.push(searchParams.get("last") ?? searchParams.get("limit")))
+  const saver = watched(randomUUID(), ({ searchParams }) =>
+    counts.push(searchParams.get("last") ?? searchParams.get("limit")),
+  )
   for (const n of numbers(30)) {
     await saver.putWrites(at(padded(n + 1)), [["step", n + 1]], "task")
     await put(saver, padded(n + 1), padded(n), { old: "kept", step: n + 1 }, ["step"])
@@ -127,7 +214,10 @@ test("the newest checkpoint takes three small reads", async () => {
   counts.length = 0
   const { checkpoint, pendingWrites } = await saver.getTuple(at())
   assert.equal(await saver.getTuple(at(undefined, "new subgraph")), undefined)
-  assert.deepEqual([checkpoint.channel_values, pendingWrites], [{ old: "kept", step: 30 }, [["task", "step", 30]]])
+  assert.deepEqual(
+    [checkpoint.channel_values, pendingWrites],
+    [{ old: "kept", step: 30 }, [["task", "step", 30]]],
+  )
   assert.deepEqual(counts, ["4", "1", "1", "4"])
 })
 
@@ -143,7 +233,10 @@ for (const isRecreated of [false, true]) {
       if (isRecreated) await other.putWrites(at("2"), [["a", 1]], "task")
     })
     await put(saver, "2", "1", { a: "kept" }, [])
-    assert.deepEqual((await take(other.list(at()))).map(({ checkpoint }) => checkpoint.channel_values), [{ a: "kept" }])
+    assert.deepEqual(
+      (await take(other.list(at()))).map(({ checkpoint }) => checkpoint.channel_values),
+      [{ a: "kept" }],
+    )
   })
 }
 
@@ -156,15 +249,25 @@ test("a thread with three photos takes further turns", async () => {
 
 test("only events that exceed a request have parts", async () => {
   const prefix = randomUUID()
-  const [saver, session] = [new StarciteSaver(backend, { prefix }), backend.session(`${prefix}:thread`)]
-  const checkpoint = { ...emptyCheckpoint(), id: "1", channel_values: { text: large.slice(10_000), tree: nested(200) } }
+  const [saver, session] = [
+    new StarciteSaver(backend, { prefix }),
+    backend.session(`${prefix}:thread`),
+  ]
+  const checkpoint = {
+    ...emptyCheckpoint(),
+    id: "1",
+    channel_values: { text: large.slice(10_000), tree: nested(200) },
+  }
   await saver.put(at(), checkpoint, {}, { text: 1, tree: 1 })
   assert.equal((await session.get()).last_seq, 2)
   assert.deepEqual((await saver.getTuple(at())).checkpoint, checkpoint)
   await saver.put(at(), { ...emptyCheckpoint(), id: "2" }, { step: 1, large }, {})
   assert.equal((await take(saver.list(at(), { filter: { step: 1 } }), 1))[0].metadata.large, large)
   await session.redact(4)
-  await assert.rejects(saver.getTuple(at()), { code: "values_missing", message: /Event 12 lacks 1 of its parts/ })
+  await assert.rejects(saver.getTuple(at()), {
+    code: "values_missing",
+    message: /Event 12 lacks 1 of its parts/,
+  })
 })
 
 for (const isDeleted of [false, true]) {
@@ -190,44 +293,85 @@ test("writes that arrive during a scan are kept", async () => {
   await put(saver, "1", undefined, {}, [])
   await saver.putWrites(at("2"), [["a", 1]], "a")
   // This page is as if event 2 had arrived during the server's scan.
-  const overtaken = (address, init) => fetch(String(address).replace("last=", "before=2&limit="), init)
-  await put(new StarciteSaver(new Starcite(server.url, { token, fetch: overtaken }), { prefix }), "2", "1", {}, [])
+  const overtaken = (address, init) =>
+    fetch(String(address).replace("last=", "before=2&limit="), init)
+  await put(
+    new StarciteSaver(new Starcite(server.url, { token, fetch: overtaken }), { prefix }),
+    "2",
+    "1",
+    {},
+    [],
+  )
   for (const task of "bcd") await saver.putWrites(at("2"), [["a", 1]], task)
-  assert.deepEqual((await saver.getTuple(at())).pendingWrites.map(([task]) => task), [..."abcd"])
+  assert.deepEqual(
+    (await saver.getTuple(at())).pendingWrites.map(([task]) => task),
+    [..."abcd"],
+  )
 })
 
 test("a checkpoint and its writes ignore later changes", async () => {
   const saver = new StarciteSaver(backend, { prefix: randomUUID() })
   const values = { steps: ["planned"], data: Uint8Array.of(1) }
-  const [given, checkpoint] = [structuredClone(values), { ...emptyCheckpoint(), channel_values: values }]
-  const calls = [saver.put(at("0"), checkpoint, {}, { steps: 1 }), saver.putWrites(at(checkpoint.id), Object.entries(values), "task")]
+  const [given, checkpoint] = [
+    structuredClone(values),
+    { ...emptyCheckpoint(), channel_values: values },
+  ]
+  const calls = [
+    saver.put(at("0"), checkpoint, {}, { steps: 1 }),
+    saver.putWrites(at(checkpoint.id), Object.entries(values), "task"),
+  ]
   values.steps.push("charged")
   values.data.fill(2)
   await Promise.all(calls)
   const stored = await saver.getTuple(at())
   assert.deepEqual(stored.checkpoint.channel_values, given)
-  assert.deepEqual(stored.pendingWrites.map(write => write.slice(1)), Object.entries(given))
+  assert.deepEqual(
+    stored.pendingWrites.map(write => write.slice(1)),
+    Object.entries(given),
+  )
 })
 
 test("a TTL applies from the next step", async () => {
-  for (const step of [saver => chat(saver).invoke({ steps: [] }, thread), saver => saver.putWrites(at("1"), [["__interrupt__", 1]], "task")]) {
+  for (const step of [
+    saver => chat(saver).invoke({ steps: [] }, thread),
+    saver => saver.putWrites(at("1"), [["__interrupt__", 1]], "task"),
+  ]) {
     const prefix = randomUUID()
-    await checkTtl(backend.session(`${prefix}:thread`), ttlSeconds => step(new StarciteSaver(backend, { prefix, ttlSeconds })))
+    await checkTtl(backend.session(`${prefix}:thread`), ttlSeconds =>
+      step(new StarciteSaver(backend, { prefix, ttlSeconds })),
+    )
   }
 })
 
 test("a TTL yields to a concurrent fixed expiry", async () => {
   const [prefix, expiresAt] = [randomUUID(), "2090-01-01T00:00:00.000000Z"]
   const session = await backend.create({ id: `${prefix}:thread` })
-  const racing = async (address, init) => (init.method === "PATCH" && (await session.update({ expiresAt })), fetch(address, init))
-  await put(new StarciteSaver(new Starcite(server.url, { token, fetch: racing }), { prefix, ttlSeconds: 600 }), "1", undefined, {}, [])
+  const racing = async (address, init) => (
+    init.method === "PATCH" && (await session.update({ expiresAt })),
+    fetch(address, init)
+  )
+  await put(
+    new StarciteSaver(new Starcite(server.url, { token, fetch: racing }), {
+      prefix,
+      ttlSeconds: 600,
+    }),
+    "1",
+    undefined,
+    {},
+    [],
+  )
   assert.equal((await session.get()).expires_at, expiresAt)
 })
 
 test("a refused TTL does not fail the step", async context => {
   const [prefix, warn] = [randomUUID(), context.mock.method(console, "warn", () => {})]
   const session = await (await user(backend, server.url, "ann")).create({ id: `${prefix}:thread` })
-  const graph = chat(new StarciteSaver(await user(backend, server.url, "ann", ["read", "append"]), { prefix, ttlSeconds: 600 }))
+  const graph = chat(
+    new StarciteSaver(await user(backend, server.url, "ann", ["read", "append"]), {
+      prefix,
+      ttlSeconds: 600,
+    }),
+  )
   await graph.invoke({ steps: [] }, thread)
   assert.deepEqual((await graph.getState(thread)).values.steps, ["reply"])
   assert.equal((await session.get()).expires_at, undefined)
@@ -241,13 +385,27 @@ test("a thread from another saver continues, with either type of version", async
   for (const old of [new MemorySaver(), new StringSaver()]) {
     const saver = new StarciteSaver(backend, { prefix: randomUUID() })
     await chat(old).invoke({ notes: ["first"] }, thread)
-    for (const { parentConfig, checkpoint, metadata, pendingWrites } of (await take(old.list(thread))).reverse()) {
-      const config = await saver.put(parentConfig ?? thread, checkpoint, metadata, checkpoint.channel_versions)
+    for (const { parentConfig, checkpoint, metadata, pendingWrites } of (
+      await take(old.list(thread))
+    ).reverse()) {
+      const config = await saver.put(
+        parentConfig ?? thread,
+        checkpoint,
+        metadata,
+        checkpoint.channel_versions,
+      )
       for (const task of new Set(pendingWrites.map(([id]) => id))) {
-        await saver.putWrites(config, pendingWrites.filter(([id]) => id === task).map(write => write.slice(1)), task)
+        await saver.putWrites(
+          config,
+          pendingWrites.filter(([id]) => id === task).map(write => write.slice(1)),
+          task,
+        )
       }
     }
-    assert.deepEqual(await chat(saver).invoke({ notes: ["second"] }, thread), { steps: ["reply", "reply"], notes: ["first", "second"] })
+    assert.deepEqual(await chat(saver).invoke({ notes: ["second"] }, thread), {
+      steps: ["reply", "reply"],
+      notes: ["first", "second"],
+    })
     await chat(old).invoke({ notes: ["second"] }, thread)
     assert.deepEqual(await converse(saver), await converse(old))
     assert.throws(() => saver.getNextVersion("9"), /zero-padded counter/)
@@ -256,20 +414,33 @@ test("a thread from another saver continues, with either type of version", async
 
 test("with the guide's settings, a long chat is smaller than its copies", async () => {
   assert.match(await example("frameworks/graph.mjs", ""), /{ compress: true }/)
-  const prose = (await Promise.all((await readdir(guides)).map(page => readFile(join(guides, page), "utf8")))).join("")
+  const prose = (
+    await Promise.all((await readdir(guides)).map(page => readFile(join(guides, page), "utf8")))
+  ).join("")
   const prefix = randomUUID()
   const graph = chat(new StarciteSaver(backend, { prefix, compress: true }))
-  for (const text of [prose, "And then?", "And then?"]) await graph.invoke({ steps: [text] }, thread)
+  for (const text of [prose, "And then?", "And then?"]) {
+    await graph.invoke({ steps: [text] }, thread)
+  }
   const page = await backend.session(`${prefix}:thread`).events()
   assert.equal(page.next_cursor, null)
-  assert.ok(JSON.stringify(page).length < 8 * prose.length, "two copies in each turn, and two of the input")
-  assert.equal((await chat(new StarciteSaver(backend, { prefix })).getState(thread)).values.steps[0], prose)
+  assert.ok(
+    JSON.stringify(page).length < 8 * prose.length,
+    "two copies in each turn, and two of the input",
+  )
+  assert.equal(
+    (await chat(new StarciteSaver(backend, { prefix })).getState(thread)).values.steps[0],
+    prose,
+  )
 })
 
 test("a thread of version 0.3.0 continues", async () => {
   const prefix = randomUUID()
   await restore(backend, "langgraph", `${prefix}:thread`)
-  const state = await chat(new StarciteSaver(backend, { prefix, compress: true })).invoke({ notes: ["new"] }, thread)
+  const state = await chat(new StarciteSaver(backend, { prefix, compress: true })).invoke(
+    { notes: ["new"] },
+    thread,
+  )
   assert.deepEqual(state, { steps: ["reply", "reply"], notes: ["old", "new"] })
 })
 

@@ -22,7 +22,9 @@ function recorded(urls, { send = fetch, ...options } = {}) {
 }
 
 async function until(holds) {
-  for (const end = Date.now() + 60_000; !(await holds()); await pause(20)) assert(Date.now() < end, `never: ${holds}`)
+  for (const end = Date.now() + 60_000; !(await holds()); await pause(20)) {
+    assert(Date.now() < end, `never: ${holds}`)
+  }
 }
 
 describe("nodes", { concurrency: true }, () => {
@@ -35,19 +37,32 @@ describe("nodes", { concurrency: true }, () => {
       for (let n = 0; !isOver; n++) yield await pause(20, `${n} `)
     }
     context.after(() => (isOver = true))
-    const answers = await Promise.all([true, false].map(async streamUploads => {
-      const [writer, reader] = [recorded(urls, { streamUploads }), recorded(urls)]
-      const chat = await writer.starcite.create()
-      const tokens = []
-      const read = async () => {
-        for await (const { type, payload } of reader.starcite.session(chat.id).follow({ signal: context.signal })) {
-          if (type === "token") tokens.push(payload.text)
-          if (type === "run.ended") return
+    const answers = await Promise.all(
+      [true, false].map(async streamUploads => {
+        const [writer, reader] = [recorded(urls, { streamUploads }), recorded(urls)]
+        const chat = await writer.starcite.create()
+        const tokens = []
+        const read = async () => {
+          for await (const { type, payload } of reader.starcite
+            .session(chat.id)
+            .follow({ signal: context.signal })) {
+            if (type === "token") tokens.push(payload.text)
+            if (type === "run.ended") return
+          }
         }
-      }
-      return { writer, reader, tokens, reading: read(), writing: chat.run(run => run.pipe(model())) }
-    }))
-    const flow = () => Promise.all(answers.map(({ tokens, tokens: { length } }) => until(() => length + 30 < tokens.length)))
+        return {
+          writer,
+          reader,
+          tokens,
+          reading: read(),
+          writing: chat.run(run => run.pipe(model())),
+        }
+      }),
+    )
+    const flow = () =>
+      Promise.all(
+        answers.map(({ tokens, tokens: { length } }) => until(() => length + 30 < tokens.length)),
+      )
     await flow()
     first.process.kill("SIGSTOP")
     await flow()
@@ -58,21 +73,27 @@ describe("nodes", { concurrency: true }, () => {
     for (const { writer, reader, tokens, reading, writing } of answers) {
       await reading
       assert.equal(tokens.join(""), await writing)
-      for (const client of [writer, reader]) assert.deepEqual(client.endedBy(/Nothing has come/), [])
+      for (const client of [writer, reader]) {
+        assert.deepEqual(client.endedBy(/Nothing has come/), [])
+      }
     }
   })
 
   test("a refused connection, a 503 and a lost response move on, but a refusal of the request does not", async context => {
     const [busy, lossy] = [await network(context, server.port), await network(context, server.port)]
     const urls = [`http://127.0.0.1:${await freePort()}`, busy.url, lossy.url, `${server.url}/`]
-    const send = async (url, init) => (url.startsWith(busy.url) ? new Response("", { status: 503 }) : fetch(url, init))
+    const send = async (url, init) =>
+      url.startsWith(busy.url) ? new Response("", { status: 503 }) : fetch(url, init)
     const { starcite, sent } = recorded(urls, { send })
     const chat = starcite.session((await new Starcite(server.url).create()).id)
     lossy.lost = 1
     assert.equal((await chat.append("message")).seq, 1)
     await assert.rejects(starcite.session("missing").get(), { code: "session_not_found" })
     assert.equal((await chat.get()).last_seq, 1)
-    assert.deepEqual(urls.map(url => sent(new URL("/v1", url).href).length), [1, 1, 1, 3])
+    assert.deepEqual(
+      urls.map(url => sent(new URL("/v1", url).href).length),
+      [1, 1, 1, 3],
+    )
   })
 
   test("a reader probes while a model thinks, stays with its node, and stops probing after the answer", async context => {
@@ -96,8 +117,11 @@ describe("nodes", { concurrency: true }, () => {
   })
 
   test("a slow network ends no request, and gets few probes", async context => {
-    const send = async (url, init) => (url.includes("/health") ? pause(2000, new Response()) : pause(5500, await fetch(url, init)))
-    const { starcite, sent } = recorded([server.url, (await network(context, server.port)).url], { send })
+    const send = async (url, init) =>
+      url.includes("/health") ? pause(2000, new Response()) : pause(5500, await fetch(url, init))
+    const { starcite, sent } = recorded([server.url, (await network(context, server.port)).url], {
+      send,
+    })
     await starcite.create()
     assert.equal(sent("/v1").length, 1)
     assert.equal(sent(`${server.url}/health/live`).length, 1)
@@ -115,14 +139,20 @@ describe("nodes", { concurrency: true }, () => {
   test("a wrong list is an error at once", () => {
     assert.throws(() => new Starcite([]), { code: "invalid_url", message: /empty/ })
     for (const url of ["b:4000", "", "http://", undefined]) {
-      assert.throws(() => new Starcite([server.url, url]), { code: "invalid_url", message: /index 1/ })
+      assert.throws(() => new Starcite([server.url, url]), {
+        code: "invalid_url",
+        message: /index 1/,
+      })
     }
   })
 
   test("a backend gets compressed responses only on request", async () => {
     const chat = await new Starcite(server.url).create()
     await chat.append("message", { text: numbers(5000).join() })
-    for (const [compression, expected] of [[undefined, null], [true, "gzip"]]) {
+    for (const [compression, expected] of [
+      [undefined, null],
+      [true, "gzip"],
+    ]) {
       let response
       const send = async (url, init) => (response = await fetch(url, init))
       await recorded(server.url, { send, compression }).starcite.session(chat.id).events()
@@ -133,14 +163,30 @@ describe("nodes", { concurrency: true }, () => {
   test("a certificate that cannot be verified is an error after three tries, unless another node works", async context => {
     const dir = await folder(context)
     execFileSync(process.env.STARCITE, ["init", dir, "--nodes", "a@127.0.0.1"])
-    const env = { STARCITE_TLS_CERT: join(dir, "a/server.pem"), STARCITE_TLS_KEY: join(dir, "a/server.key") }
+    const env = {
+      STARCITE_TLS_CERT: join(dir, "a/server.pem"),
+      STARCITE_TLS_KEY: join(dir, "a/server.key"),
+    }
     const opsPort = await freePort()
     const { port } = await serve(context, { env: { ...env, STARCITE_OPS_PORT: opsPort } })
-    await until(() => fetch(`http://127.0.0.1:${opsPort}/health/ready`).then(({ ok }) => ok, () => false))
+    await until(() =>
+      fetch(`http://127.0.0.1:${opsPort}/health/ready`).then(
+        ({ ok }) => ok,
+        () => false,
+      ),
+    )
     const url = `https://127.0.0.1:${port}`
     const { starcite, sent } = recorded(url)
-    for (const call of [() => starcite.create(), () => take(starcite.changes()), () => take(starcite.feed("all"))]) {
-      await assert.rejects(call, { code: "invalid_certificate", isUnknown: false, message: /NODE_EXTRA_CA_CERTS/ })
+    for (const call of [
+      () => starcite.create(),
+      () => take(starcite.changes()),
+      () => take(starcite.feed("all")),
+    ]) {
+      await assert.rejects(call, {
+        code: "invalid_certificate",
+        isUnknown: false,
+        message: /NODE_EXTRA_CA_CERTS/,
+      })
     }
     assert.equal(sent("/v1").length, 9)
     await new Starcite([url, server.url]).create()
@@ -148,7 +194,9 @@ describe("nodes", { concurrency: true }, () => {
     // A stream that has begun waits for a valid certificate.
     let failures = 0
     const net = await network(context, server.port)
-    const changes = new Starcite(net.url, { fetch: (own, init) => fetch(0 < failures-- ? url : own, init) }).changes()
+    const changes = new Starcite(net.url, {
+      fetch: (own, init) => fetch(0 < failures-- ? url : own, init),
+    }).changes()
     await changes.next()
     failures = 3
     net.cut()

@@ -20,7 +20,11 @@ test("a backend creates chats and forks that belong to a user", async () => {
   const { token } = await backend.issueToken({ principal: { ...owner, tenant_id: "acme" }, scopes })
   const user = new Starcite(server.url, { token })
   const template = await backend.create()
-  const chats = [await backend.create({ owner }), await backend.open("ann", { owner }), await template.fork({ owner })]
+  const chats = [
+    await backend.create({ owner }),
+    await backend.open("ann", { owner }),
+    await template.fork({ owner }),
+  ]
   for (const { id } of chats) assert.equal((await user.session(id).append("message")).seq, 1)
   const ids = sessions => sessions.map(({ id }) => id).sort()
   assert.deepEqual(ids(await take(user.list())), ids(chats))
@@ -38,14 +42,19 @@ test("a list by owner has no other sessions, even if the server ignores the filt
     await assert.rejects(listed(bad), { code: "invalid_list_query" })
   }
   const send = fetch
-  const { mock } = t.mock.method(globalThis, "fetch", (url, init) => send(String(url).replace("owner=", "unknown="), init))
+  const { mock } = t.mock.method(globalThis, "fetch", (url, init) =>
+    send(String(url).replace("owner=", "unknown="), init),
+  )
   assert.deepEqual(await listed(owner), [chat.id])
   assert.match(String(mock.calls[0].arguments[0]), /owner=user%3Aidp%3A7/)
 })
 
 /** Each writes the chat with this id through a store. */
 const STORES = {
-  claude: (id, options) => createSessionStore(backend, options).append({ projectKey: "p", sessionId: id }, [{ type: "user" }]),
+  claude: (id, options) =>
+    createSessionStore(backend, options).append({ projectKey: "p", sessionId: id }, [
+      { type: "user" },
+    ]),
   langgraph(thread_id, options) {
     const configurable = { thread_id, checkpoint_ns: "subgraph", checkpoint_id: "1" }
     return new StarciteSaver(backend, options).putWrites({ configurable }, [["channel", 1]], "task")
@@ -53,7 +62,10 @@ const STORES = {
   mcp: (id, options) => createEventStore(backend, id, options).storeEvent("1", {}),
   async resumable(id, options) {
     let written
-    const streams = createResumableStreamContext(backend, { ...options, waitUntil: end => (written = end) })
+    const streams = createResumableStreamContext(backend, {
+      ...options,
+      waitUntil: end => (written = end),
+    })
     await take(await streams.resumableStream(id, () => ReadableStream.from(["a"])))
     await written
   },
@@ -68,19 +80,30 @@ for (const [name, write] of Object.entries(STORES)) {
   test(`the store for ${name} gives its chats an owner`, async () => {
     await write("fixed", { owner: { type: "user", id: name } })
     await write(name, { owner: async key => ({ type: "user", id: key.sessionId ?? key }) })
-    await assert.rejects(write("unknown", { owner() {} }), /`owner` returned undefined for .*"unknown"/)
+    await assert.rejects(
+      write("unknown", { owner() {} }),
+      /`owner` returned undefined for .*"unknown"/,
+    )
     assert.equal((await take((await user(backend, server.url, name)).list())).length, 2)
   })
 }
 
 test("the guide's function gives a thread to its user", async () => {
-  const program = (await example("frameworks/owners.mjs", server.url)).replace('"), {', `", { token: "${sign(3600)}" }), {`)
-  await run(`${program}await checkpointer.putWrites({ configurable: { thread_id: "eve/1", checkpoint_id: "1" } }, [], "task")`)
+  const program = (await example("frameworks/owners.mjs", server.url)).replace(
+    '"), {',
+    `", { token: "${sign(3600)}" }), {`,
+  )
+  await run(
+    `${program}await checkpointer.putWrites({ configurable: { thread_id: "eve/1", checkpoint_id: "1" } }, [], "task")`,
+  )
   assert.equal((await take(backend.list({ owner: { type: "user", id: "eve" } }))).length, 1)
 })
 
 test("`removeMetadata` removes keys, and `null` is a value", async () => {
   const chat = await backend.create({ metadata: { folderId: "work", pinned: true } })
-  const { metadata } = await chat.update({ removeMetadata: ["folderId"], metadata: { pinned: null } })
+  const { metadata } = await chat.update({
+    removeMetadata: ["folderId"],
+    metadata: { pinned: null },
+  })
   assert.deepEqual(metadata, { pinned: null })
 })

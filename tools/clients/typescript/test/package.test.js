@@ -13,8 +13,17 @@ const execute = promisify(execFile)
 
 test("the single file has the code of the modules, and exports only the public names", async () => {
   const isCurrent = (await readFile(join(root, "starcite.js"), "utf8")) === bundle()
-  assert.ok(isCurrent, "starcite.js is out of date: edit src/core/, and then npm run bundle writes it")
-  assert.deepEqual(Object.keys(await import("../starcite.js")), ["Run", "Session", "Starcite", "StarciteError", "isRunEvent"])
+  assert.ok(
+    isCurrent,
+    "starcite.js is out of date: edit src/core/, and then npm run bundle writes it",
+  )
+  assert.deepEqual(Object.keys(await import("../starcite.js")), [
+    "Run",
+    "Session",
+    "Starcite",
+    "StarciteError",
+    "isRunEvent",
+  ])
 })
 
 test("the declarations are those of the code and of the server", async context => {
@@ -25,7 +34,11 @@ test("the declarations are those of the code and of the server", async context =
   const stored = entries.filter(name => name.includes(".")).map(name => `types/${name}`)
   assert.deepEqual(stored.sort(), Object.keys(made).sort(), "npm run types writes all of types/")
   for (const [file, text] of Object.entries(made)) {
-    assert.equal(await readFile(join(root, file), "utf8"), text, `${file} is out of date: npm run types writes it`)
+    assert.equal(
+      await readFile(join(root, file), "utf8"),
+      text,
+      `${file} is out of date: npm run types writes it`,
+    )
   }
 })
 
@@ -138,22 +151,55 @@ test("a TypeScript project can install and use it", async context => {
   await writeFile(join(dir, "package.json"), '{"type": "module"}')
   // As npm installs it, which takes seconds.
   await mkdir(join(dir, "node_modules"))
-  await execute("tar", ["-xf", file, "-C", "node_modules", "--transform", "s/^package/starcite/"], { cwd: dir })
+  await execute("tar", ["-xf", file, "-C", "node_modules", "--transform", "s/^package/starcite/"], {
+    cwd: dir,
+  })
   const installed = await readdir(join(dir, "node_modules/starcite"))
-  assert.deepEqual(installed, ["LICENSE", "README.md", "package.json", "src", "starcite.js", "types"])
+  assert.deepEqual(installed, [
+    "LICENSE",
+    "README.md",
+    "package.json",
+    "src",
+    "starcite.js",
+    "types",
+  ])
 
   const run = 'import { Starcite } from "starcite"; console.log(new Starcite().session("a").id)'
-  assert.equal((await execute("node", ["--input-type=module", "-e", run], { cwd: dir })).stdout, "a\n")
+  assert.equal(
+    (await execute("node", ["--input-type=module", "-e", run], { cwd: dir })).stdout,
+    "a\n",
+  )
 
-  for (const name of ["@ai-sdk", "@anthropic-ai", "@langchain", "@modelcontextprotocol", "ai", "assistant-stream", "resumable-stream", "svelte", "vue"]) {
+  for (const name of [
+    "@ai-sdk",
+    "@anthropic-ai",
+    "@langchain",
+    "@modelcontextprotocol",
+    "ai",
+    "assistant-stream",
+    "resumable-stream",
+    "svelte",
+    "vue",
+  ]) {
     await symlink(join(root, "node_modules", name), join(dir, "node_modules", name))
   }
   await writeFile(join(dir, "use.ts"), program)
   await writeFile(join(dir, "adapters.ts"), adapters)
   await writeFile(join(dir, "chat.ts"), chat)
-  const options = ["--noEmit", "--strict", "--target", "es2022", "--module", "nodenext", "--lib", "es2022,dom"]
+  const options = [
+    "--noEmit",
+    "--strict",
+    "--target",
+    "es2022",
+    "--module",
+    "nodenext",
+    "--lib",
+    "es2022,dom",
+  ]
   const compile = (...rest) =>
-    execute("node", [tsc, ...options, ...rest], { cwd: dir }).catch(({ stdout }) => assert.fail(stdout))
+    execute("node", [tsc, ...options, ...rest], { cwd: dir }).catch(({ stdout }) =>
+      assert.fail(stdout),
+    )
   // Declarations of other packages may need what is not installed here.
   await Promise.all([compile("use.ts"), compile("adapters.ts", "chat.ts", "--skipLibCheck")])
 })

@@ -14,21 +14,35 @@ const words = count => numbers(count).map(n => String(n % 10))
 // The second answer is longer than what one request looks at, and the next edge cuts the first.
 const turns = ["one?", words(9000).join(""), "two?", words(12_000).join("")]
 const long = await starcite.create()
-for (const [n, text] of turns.entries()) await (n % 2 ? write(long, "token", [...text]) : write(long, "message", [text]))
+for (const [n, text] of turns.entries()) {
+  await (n % 2 ? write(long, "token", [...text]) : write(long, "message", [text]))
+}
 
 test("the last events are found however far back", async () => {
   const all = await long.events({ last: 50, types: ["message"] })
-  assert.deepEqual([texts(all.events), all.previous_cursor, all.next_cursor], [["one?", "two?"], null, null])
+  assert.deepEqual(
+    [texts(all.events), all.previous_cursor, all.next_cursor],
+    [["one?", "two?"], null, null],
+  )
   const first = await long.events({ last: 2, limit: 1, types: ["message"] })
   assert.deepEqual([texts(first.events), first.next_cursor], [["one?"], 1])
-  assert.deepEqual((await long.events({ last: 1500 })).events.map(({ seq }) => seq), numbers(1500).map(n => 19_503 + n))
+  assert.deepEqual(
+    (await long.events({ last: 1500 })).events.map(({ seq }) => seq),
+    numbers(1500).map(n => 19_503 + n),
+  )
   await assert.rejects(long.events({ last: 0 }), { code: "invalid_parameter" })
 })
 
 test("joined events are whole across requests", async () => {
   const { events, previous_cursor } = await long.events({ last: 1, join: "text" })
-  assert.deepEqual([texts(events), events[0].first_seq, previous_cursor], [turns.slice(3), 9003, 9003])
-  assert.deepEqual(texts((await long.events({ before: 9003, join: "text" })).events), turns.slice(0, 3))
+  assert.deepEqual(
+    [texts(events), events[0].first_seq, previous_cursor],
+    [turns.slice(3), 9003, 9003],
+  )
+  assert.deepEqual(
+    texts((await long.events({ before: 9003, join: "text" })).events),
+    turns.slice(0, 3),
+  )
   assert.deepEqual(texts(await take(long.follow({ last: 3, join: "text" }), 3)), turns.slice(1))
 })
 
@@ -36,10 +50,23 @@ test("neighbours at the edge of a page stay apart if they differ, or if they fil
   const chat = await starcite.create()
   await write(chat, "message", ["question"])
   await write(chat, "token", words(10_000))
-  assert.deepEqual(texts((await chat.events({ last: 2, join: "text" })).events), ["question", words(10_000).join("")])
-  await write(chat, "token", ["a", "b"].map(letter => letter.repeat(4_500_000)))
+  assert.deepEqual(texts((await chat.events({ last: 2, join: "text" })).events), [
+    "question",
+    words(10_000).join(""),
+  ])
+  await write(
+    chat,
+    "token",
+    ["a", "b"].map(letter => letter.repeat(4_500_000)),
+  )
   const { events } = await chat.events({ last: 2, join: "text" })
-  assert.deepEqual(texts(events).map(text => [text[0], text.length]), [["a", 4_500_000], ["b", 4_500_000]])
+  assert.deepEqual(
+    texts(events).map(text => [text[0], text.length]),
+    [
+      ["a", 4_500_000],
+      ["b", 4_500_000],
+    ],
+  )
 })
 
 test("half a surrogate pair is kept and joined", async () => {
@@ -53,27 +80,40 @@ test("half a surrogate pair is kept and joined", async () => {
 
 test("joins ignore the named members", async () => {
   const chat = await starcite.create()
-  await chat.run(run => run.pipe(["a", "b"].map(text => ({ text, mine: text, also: { this: text } }))))
+  await chat.run(run =>
+    run.pipe(["a", "b"].map(text => ({ text, mine: text, also: { this: text } }))),
+  )
   const shown = { types: ["token"], join: "text", joinIgnore: ["mine", "also.this"] }
   assert.deepEqual(texts((await chat.events({ ...shown, joinIgnore: [] })).events), ["a", "b"])
   assert.deepEqual(texts((await chat.events(shown)).events), ["ab"])
   assert.deepEqual(texts(await take(chat.follow(shown), 1)), ["ab"])
-  assert.deepEqual((await take(chat.answer({ ...shown, since: 0 }))).map(({ text }) => text), ["ab"])
+  assert.deepEqual(
+    (await take(chat.answer({ ...shown, since: 0 }))).map(({ text }) => text),
+    ["ab"],
+  )
 })
 
 test("a filter that cannot be used is an error", async () => {
   const values = [undefined, null, [], ["7"], {}, NaN, () => "7"]
   const filters = [
     ...values.flatMap(value => [{ metadata: { user: value } }, { forkedFrom: value }]),
-    ...[null, [], "", 7, new Map([["user", "7"]]), { "user[]": "7" }].map(metadata => ({ metadata })),
+    ...[null, [], "", 7, new Map([["user", "7"]]), { "user[]": "7" }].map(metadata => ({
+      metadata,
+    })),
     { user: "7" },
     { forked_from: "s" },
   ]
   for (const wanted of filters) {
-    await assert.rejects(take(starcite.list(wanted)), { name: "StarciteError", message: /^The filter `/ })
+    await assert.rejects(take(starcite.list(wanted)), {
+      name: "StarciteError",
+      message: /^The filter `/,
+    })
   }
   const chat = await starcite.create({ metadata: { user: "7" } })
-  assert.deepEqual((await take(starcite.list({ metadata: { user: 7 } }))).map(({ id }) => id), [chat.id])
+  assert.deepEqual(
+    (await take(starcite.list({ metadata: { user: 7 } }))).map(({ id }) => id),
+    [chat.id],
+  )
 })
 
 /** Another client deletes the session and creates it again. */
@@ -83,10 +123,13 @@ async function replace({ id }) {
 }
 
 for (const [version, fetch] of Object.entries({ newest: globalThis.fetch, older: olderFetch })) {
-  const invalidated = error => error.code === "resume_invalidated" && error.details.next_cursor === 0
+  const invalidated = error =>
+    error.code === "resume_invalidated" && error.details.next_cursor === 0
   /** A session with two events. `before` gets each URL before the server does. */
   const begin = async (before = () => {}, url = server.url) => {
-    const chat = await new Starcite(url, { fetch: async (to, init) => (await before(to), fetch(to, init)) }).create()
+    const chat = await new Starcite(url, {
+      fetch: async (to, init) => (await before(to), fetch(to, init)),
+    }).create()
     await write(chat, "message", ["old", "old"])
     return chat
   }
@@ -140,7 +183,10 @@ test("a page of an older server is not taken for one of the next life", async ()
     return olderFetch(url, init)
   }
   const page = await new Starcite(server.url, { fetch }).session(chat.id).events()
-  assert.deepEqual([texts(page.events), page.created_at], [["new", "new", "new"], (await chat.get()).created_at])
+  assert.deepEqual(
+    [texts(page.events), page.created_at],
+    [["new", "new", "new"], (await chat.get()).created_at],
+  )
 })
 
 test("a fetch without response.body does plain requests, and following says what is missing", async () => {

@@ -20,12 +20,20 @@ async function* model(words, signal) {
 
 test("a run that writes an answer", async () => {
   const chat = await starcite.create()
-  const whole = await chat.run(async run => {
-    const text = await run.pipe(model(20))
-    await run.append("message", { text })
-    return text
-  }, { worker: "agent-1" })
-  assert.equal(whole, numbers(20).map(n => `${n} `).join(""))
+  const whole = await chat.run(
+    async run => {
+      const text = await run.pipe(model(20))
+      await run.append("message", { text })
+      return text
+    },
+    { worker: "agent-1" },
+  )
+  assert.equal(
+    whole,
+    numbers(20)
+      .map(n => `${n} `)
+      .join(""),
+  )
   const { events } = await chat.events({ types: ["token", "message"], join: "text" })
   assert.deepEqual(texts(events), [whole, whole])
   const { status, worker } = await ended(chat)
@@ -35,12 +43,20 @@ test("a run that writes an answer", async () => {
 test("what a model's stream may be", async () => {
   const chat = await starcite.create()
   await chat.run(async run => {
-    await run.pipe(ReadableStream.from(["a", { type: "text-delta", delta: "b" }]), { type: "chunk" })
+    await run.pipe(ReadableStream.from(["a", { type: "text-delta", delta: "b" }]), {
+      type: "chunk",
+    })
     assert.equal(await run.pipe(["c", { text: "d" }]), "cd")
     await assert.rejects(run.pipe([{ text: "e" }, 7, { text: "f" }]), { code: "invalid_event" })
   })
   const { events } = await chat.events({ types: ["chunk", "token"] })
-  const payloads = [{ text: "a" }, { type: "text-delta", delta: "b" }, { text: "c" }, { text: "d" }, { text: "e" }]
+  const payloads = [
+    { text: "a" },
+    { type: "text-delta", delta: "b" },
+    { text: "c" },
+    { text: "d" },
+    { text: "e" },
+  ]
   assert.deepEqual(events.map(({ payload }) => payload).slice(0, 5), payloads)
 })
 
@@ -55,13 +71,21 @@ test("a run that closes its session", async () => {
 test("a run fails with its worker, and with its model", async () => {
   const chat = await starcite.create()
   const failure = new Error("no money left")
-  await assert.rejects(chat.run(() => { throw failure }), failure)
+  await assert.rejects(
+    chat.run(() => {
+      throw failure
+    }),
+    failure,
+  )
   assert.equal((await ended(chat)).status, "failed")
   const broken = async function* () {
     yield "half"
     throw failure
   }
-  await assert.rejects(chat.run(run => run.pipe(broken())), failure)
+  await assert.rejects(
+    chat.run(run => run.pipe(broken())),
+    failure,
+  )
   assert.equal((await ended(chat)).status, "failed")
   assert.deepEqual(texts((await chat.events({ types: ["token"] })).events), ["half"])
 })
@@ -99,7 +123,10 @@ test("a model that hangs, or that ends with an error when it is stopped", async 
 test("one worker at a time", async () => {
   const chat = await starcite.create()
   const run = await chat.begin({ worker: "a" })
-  await assert.rejects(chat.begin(), error => error.code === "run_active" && error.details.active.worker === "a")
+  await assert.rejects(
+    chat.begin(),
+    error => error.code === "run_active" && error.details.active.worker === "a",
+  )
   const refused = assert.rejects(run.pipe(new ReadableStream()), { code: "run_ended" })
   const other = await chat.begin({ takeover: true })
   await refused
@@ -112,10 +139,13 @@ test("one worker at a time", async () => {
 
 test("a run is renewed while its worker thinks", async () => {
   const chat = await starcite.create()
-  await chat.run(async run => {
-    await pause(7500)
-    await run.append("message")
-  }, { ttlSeconds: 3 })
+  await chat.run(
+    async run => {
+      await pause(7500)
+      await run.append("message")
+    },
+    { ttlSeconds: 3 },
+  )
   assert.equal((await ended(chat)).status, "done")
 })
 
@@ -143,7 +173,10 @@ test("answers are followed from their beginning to their end", async () => {
   assert.deepEqual(await now, [{ text: "a" }, { text: "b" }])
   // It has ended since.
   assert.deepEqual(await take(chat.answer()), [])
-  assert.deepEqual(await take(chat.answer({ since: 1, join: "text" })), [{ text: "a" }, { text: "b" }])
+  assert.deepEqual(await take(chat.answer({ since: 1, join: "text" })), [
+    { text: "a" },
+    { text: "b" },
+  ])
   assert.deepEqual(await take(chat.answer({ since: (await chat.get()).last_seq })), [])
 
   const next = await chat.begin()
@@ -157,10 +190,18 @@ test("a pipe takes bytes and skips empty parts", async () => {
   const chat = await starcite.create()
   const bytes = Array.from(Buffer.from("\ufeffa€😀"), byte => Uint8Array.of(byte))
   await chat.run(async run => {
-    assert.equal(await run.pipe([null, new Uint8Array(), ...bytes, "", Uint8Array.of(98).buffer, undefined]), "a€😀b")
+    assert.equal(
+      await run.pipe([null, new Uint8Array(), ...bytes, "", Uint8Array.of(98).buffer, undefined]),
+      "a€😀b",
+    )
     assert.equal(await run.pipe(new Response("c").body), "c")
-    await assert.rejects(run.pipe([Uint8Array.of(0xff)]), { code: "invalid_event", message: /not UTF-8 .* byte 1$/ })
-    await assert.rejects(run.pipe([Uint8Array.of(0xe2, 0x82)]), { message: /ends within a UTF-8 character/ })
+    await assert.rejects(run.pipe([Uint8Array.of(0xff)]), {
+      code: "invalid_event",
+      message: /not UTF-8 .* byte 1$/,
+    })
+    await assert.rejects(run.pipe([Uint8Array.of(0xe2, 0x82)]), {
+      message: /ends within a UTF-8 character/,
+    })
   })
   assert.deepEqual(texts((await chat.events({ types: ["token"] })).events), [..."a€😀bc"])
 })
@@ -172,14 +213,24 @@ test("only the server ends a run", async context => {
   await run.append("token", { text: "before" })
   const answer = chat.answer()
   assert.deepEqual((await answer.next()).value, { text: "before" })
-  await chat.append("run.ended", { run: run.id, status: "done", first_seq: 3 }, { metadata: { starcite_run: run.id } })
+  await chat.append(
+    "run.ended",
+    { run: run.id, status: "done", first_seq: 3 },
+    { metadata: { starcite_run: run.id } },
+  )
   await run.append("run.started", { text: "own" })
   await run.append("token", { text: "after" })
   assert(!run.signal.aborted)
   await run.end()
   assert.deepEqual(await take(answer), [{ text: "own" }, { text: "after" }])
-  assert.deepEqual(await take(chat.answer({ since: 4 })), ["before", "own", "after"].map(text => ({ text })))
-  assert.deepEqual((await chat.events()).events.filter(isRunEvent).map(({ seq }) => seq), [1, 6])
+  assert.deepEqual(
+    await take(chat.answer({ since: 4 })),
+    ["before", "own", "after"].map(text => ({ text })),
+  )
+  assert.deepEqual(
+    (await chat.events()).events.filter(isRunEvent).map(({ seq }) => seq),
+    [1, 6],
+  )
 })
 
 test("a run that a fork cuts has ended", async () => {
@@ -187,8 +238,15 @@ test("a run that a fork cuts has ended", async () => {
   await chat.append("message", { text: "question" })
   await chat.run(run => run.pipe(["a", "b", "c"]))
   const fork = await chat.fork({ seq: 4 })
-  const answer = async since => (await take(fork.answer({ since }))).map(({ text }) => text).join("")
-  assert.deepEqual(await Promise.all([undefined, 0, 1, 3, 4].map(answer)), ["", "ab", "ab", "ab", ""])
+  const answer = async since =>
+    (await take(fork.answer({ since }))).map(({ text }) => text).join("")
+  assert.deepEqual(await Promise.all([undefined, 0, 1, 3, 4].map(answer)), [
+    "",
+    "ab",
+    "ab",
+    "ab",
+    "",
+  ])
   assert.equal(await fork.stop(), false)
   await fork.run(run => run.pipe(["d"]))
   assert.deepEqual(await Promise.all([3, 4].map(answer)), ["abd", "d"])
@@ -199,7 +257,9 @@ test("a timeout frees the session, at the start of a run, within it and at its e
   const chat = await starcite.create()
   const timeout = new AbortController()
   const { signal } = timeout
-  const slow = new Starcite(server.url, { fetch: (...request) => fetch(...request).finally(() => timeout.abort()) })
+  const slow = new Starcite(server.url, {
+    fetch: (...request) => fetch(...request).finally(() => timeout.abort()),
+  })
   const [ends, options] = [chat.follow({ types: ["run.ended"] }), { ttlSeconds: 60 }]
   for (const cancelled of [
     () => slow.session(chat.id).run(assert.fail, { ...options, signal }),

@@ -10,22 +10,37 @@ import { join } from "node:path"
 import { setTimeout as pause } from "node:timers/promises"
 
 const program = process.env.STARCITE
-if (!program) throw new Error("Name the server's program in the environment variable STARCITE, such as STARCITE=../../../target/debug/starcite")
+if (!program) {
+  throw new Error(
+    "Name the server's program in the environment variable STARCITE, such as STARCITE=../../../target/debug/starcite",
+  )
+}
 
 /** A server of its own, which ends with the test. */
 export async function serve(test, { env = {}, binary = program } = {}) {
   const port = await freePort()
   const server = { port, url: `http://127.0.0.1:${port}` }
   server.start = async () => {
-    const settings = { STARCITE_AUTH_MODE: "none", STARCITE_BIND: "127.0.0.1", STARCITE_CORES: 1, STARCITE_NUM_GROUPS: 8, ...env }
+    const settings = {
+      STARCITE_AUTH_MODE: "none",
+      STARCITE_BIND: "127.0.0.1",
+      STARCITE_CORES: 1,
+      STARCITE_NUM_GROUPS: 8,
+      ...env,
+    }
     const where = { PORT: port, STARCITE_DATA_DIR: dir }
     const stdio = ["ignore", "ignore", "pipe"]
-    server.process = spawn(binary, ["serve"], { env: { ...process.env, ...settings, ...where }, stdio })
+    server.process = spawn(binary, ["serve"], {
+      env: { ...process.env, ...settings, ...where },
+      stdio,
+    })
     server.log = ""
     server.process.stderr.on("data", text => (server.log = (server.log + text).slice(-4000)))
   }
   server.kill = async (signal = "SIGKILL") => {
-    if (!server.process || server.process.exitCode !== null || server.process.signalCode !== null) return
+    if (!server.process || server.process.exitCode !== null || server.process.signalCode !== null) {
+      return
+    }
     server.process.kill(signal)
     await once(server.process, "exit")
   }
@@ -33,7 +48,9 @@ export async function serve(test, { env = {}, binary = program } = {}) {
     for (let tries = 0; ; tries++) {
       const answer = await fetch(`${server.url}/health/ready`).catch(() => null)
       if (answer?.ok) return
-      if (server.process.exitCode !== null || 600 < tries) throw new Error(`The server does not start:\n${server.log}`)
+      if (server.process.exitCode !== null || 600 < tries) {
+        throw new Error(`The server does not start:\n${server.log}`)
+      }
       await pause(50)
     }
   }
@@ -48,14 +65,18 @@ export async function serve(test, { env = {}, binary = program } = {}) {
 export async function cluster(test) {
   const names = ["a", "b", "c"]
   const peers = await Promise.all(names.map(async name => `${name}@127.0.0.1:${await freePort()}`))
-  const nodes = await Promise.all(names.map(name => serve(test, {
-    env: {
-      NODE_NAME: name,
-      CLUSTER_NODES: peers.join(),
-      SECRET_KEY_BASE: "0123456789abcdef0123456789abcdef",
-      STARCITE_NUM_GROUPS: 1,
-    },
-  })))
+  const nodes = await Promise.all(
+    names.map(name =>
+      serve(test, {
+        env: {
+          NODE_NAME: name,
+          CLUSTER_NODES: peers.join(),
+          SECRET_KEY_BASE: "0123456789abcdef0123456789abcdef",
+          STARCITE_NUM_GROUPS: 1,
+        },
+      }),
+    ),
+  )
   await Promise.all(nodes.map(node => node.ready()))
   const leader = async () => {
     for (;;) {

@@ -39,8 +39,13 @@ test("300 tokens at 50 a second take at most 12 append requests, with the probe"
 describe("by default", { concurrency: true, timeout: 180_000 }, () => {
   test("a later client with another token streams from its first part, also in `respond`", async context => {
     const [{ server, sign }, sent] = [await serveWithTokens(context), recorder()]
-    const connect = sub => new Starcite(server.url, { fetch: sent.fetch, token: sign(3600, { sub }) })
-    const chunks = [{ type: "text-start", id: "t" }, { type: "text-delta", id: "t", delta: "hi" }, { type: "text-end", id: "t" }]
+    const connect = sub =>
+      new Starcite(server.url, { fetch: sent.fetch, token: sign(3600, { sub }) })
+    const chunks = [
+      { type: "text-start", id: "t" },
+      { type: "text-delta", id: "t", delta: "hi" },
+      { type: "text-end", id: "t" },
+    ]
     const message = { id: "q", role: "user", parts: [{ type: "text", text: "?" }] }
     async function* model() {
       sent.appends.length = 0
@@ -49,10 +54,15 @@ describe("by default", { concurrency: true, timeout: 180_000 }, () => {
     // A stall during Ann's upload looks like a buffer, so there are several attempts.
     for (let attempt = 1; sent.appends[0] !== "upload"; attempt++) {
       assert(attempt <= 5, sent.appends.join())
-      await answerUntil(await connect("user:ann").create(), count => count && sent.appends.at(-1) === "upload")
+      await answerUntil(
+        await connect("user:ann").create(),
+        count => count && sent.appends.at(-1) === "upload",
+      )
       const chat = await connect("user:bob").create()
       const body = JSON.stringify({ id: chat.id, messages: [message], trigger: "submit-message" })
-      await respond(chat.client, new Request(server.url, { method: "POST", body }), () => ReadableStream.from(model()))
+      await respond(chat.client, new Request(server.url, { method: "POST", body }), () =>
+        ReadableStream.from(model()),
+      )
       assert.equal((await take(chat.follow({ types: ["run.ended"] }), 1))[0].payload.status, "done")
     }
   })
@@ -74,24 +84,36 @@ describe("by default", { concurrency: true, timeout: 180_000 }, () => {
       assert.equal(sent.count("upload") + sent.count("whole"), 0)
       assert(sent.count("batch") <= 5 + (performance.now() - start) / 95)
       const { events } = await chat.events({ last: 1000, join: "text" })
-      assert.deepEqual(events.map(({ type }) => type), ["run.started", "token", "run.ended"])
+      assert.deepEqual(
+        events.map(({ type }) => type),
+        ["run.started", "token", "run.ended"],
+      )
     })
 
     test(`an answer returns to batches once its transport ${name}`, async () => {
-      const sent = recorder((url, init) => (isStream(init.body) && sent.count("upload") ? obstacle : fetch)(url, init))
-      await answerUntil(await create(sent), () => sent.count("upload") && sent.appends.slice(-2).join() === "batch,batch")
+      const sent = recorder((url, init) =>
+        (isStream(init.body) && sent.count("upload") ? obstacle : fetch)(url, init),
+      )
+      await answerUntil(
+        await create(sent),
+        () => sent.count("upload") && sent.appends.slice(-2).join() === "batch,batch",
+      )
     })
   }
 
   test("a proxy that cuts an upload for its size causes an error, and no doubled part", async () => {
     const sent = recorder(async (url, init, kind) => {
       if (kind === "upload") await fetch(url, init)
-      const isRejected = kind && sent.count("upload") && (kind !== "batch" || init.body.includes('"events"'))
+      const isRejected =
+        kind && sent.count("upload") && (kind !== "batch" || init.body.includes('"events"'))
       return isRejected ? new Response("Too large", { status: 413 }) : fetch(url, init)
     })
     const chat = await create(sent)
     let uploaded = 0
-    await assert.rejects(answerUntil(chat, () => sent.count("upload") && 3 < uploaded++), { status: 413, isUnknown: true })
+    await assert.rejects(
+      answerUntil(chat, () => sent.count("upload") && 3 < uploaded++),
+      { status: 413, isUnknown: true },
+    )
     const words = texts((await chat.events({ last: 1000, types: ["token"] })).events)
     assert.equal(new Set(words).size, words.length)
   })
@@ -107,7 +129,9 @@ describe("by default", { concurrency: true, timeout: 180_000 }, () => {
   })
 
   test("a worker that has not heard of a stop returns to batches", async () => {
-    const sent = recorder(async (url, init) => (url.includes("/tail") ? new Response("", { status: 403 }) : fetch(url, init)))
+    const sent = recorder(async (url, init) =>
+      url.includes("/tail") ? new Response("", { status: 403 }) : fetch(url, init),
+    )
     const chat = await create(sent)
     let uploadsAtStop
     const isDone = async () => {
@@ -131,20 +155,32 @@ describe("by default", { concurrency: true, timeout: 180_000 }, () => {
     const [dir, port] = [await folder(context), await freePort()]
     await copyFile(new URL("../starcite.js", import.meta.url), join(dir, "starcite.js"))
     await copyFile(new URL("worker.js", import.meta.url), join(dir, "worker.js"))
-    await writeFile(join(dir, "config.capnp"), `using Workerd = import "/workerd/workerd.capnp";
+    await writeFile(
+      join(dir, "config.capnp"),
+      `using Workerd = import "/workerd/workerd.capnp";
       const config :Workerd.Config = (
         sockets = [(name = "http", address = "127.0.0.1:${port}", http = (), service = "app")],
         services = [
           (name = "starcite", external = (address = "127.0.0.1:${server.port}", http = ())),
           (name = "app", worker = (compatibilityDate = "2026-09-01", globalOutbound = "starcite", modules = [
-            (name = "worker.js", esModule = embed "worker.js"), (name = "starcite.js", esModule = embed "starcite.js")]))]);`)
-    const worker = spawn(workerd.default, ["serve", join(dir, "config.capnp")], { stdio: ["ignore", "ignore", "inherit"] })
+            (name = "worker.js", esModule = embed "worker.js"), (name = "starcite.js", esModule = embed "starcite.js")]))]);`,
+    )
+    const worker = spawn(workerd.default, ["serve", join(dir, "config.capnp")], {
+      stdio: ["ignore", "ignore", "inherit"],
+    })
     context.after(() => worker.kill("SIGKILL"))
-    while (!(await fetch(`http://127.0.0.1:${port}`).catch(() => pause(50)))) assert.equal(worker.exitCode, null)
+    while (!(await fetch(`http://127.0.0.1:${port}`).catch(() => pause(50)))) {
+      assert.equal(worker.exitCode, null)
+    }
     for (const options of [{ streamUploads: true }, {}]) {
-      const response = await fetch(`http://127.0.0.1:${port}`, { method: "POST", body: JSON.stringify({ url: server.url, options }) })
+      const response = await fetch(`http://127.0.0.1:${port}`, {
+        method: "POST",
+        body: JSON.stringify({ url: server.url, options }),
+      })
       const { id, text, bodies } = await response.json()
-      const { events } = await new Starcite(server.url).session(id).events({ last: 1000, types: ["token"], join: "text" })
+      const { events } = await new Starcite(server.url)
+        .session(id)
+        .events({ last: 1000, types: ["token"], join: "text" })
       assert.deepEqual([texts(events), bodies], [[text], ["object"]])
     }
   })

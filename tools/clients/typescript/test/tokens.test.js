@@ -21,16 +21,25 @@ describe("tokens", { concurrency: true }, () => {
     const user = new Starcite(server.url, { token })
     await user.session(chat.id).append("message", { text: "hi" })
     assert.equal((await chat.events()).events[0].actor, "user:u1")
-    await assert.rejects(user.session((await backend.create()).id).get(), { code: "forbidden_session", status: 403 })
+    await assert.rejects(user.session((await backend.create()).id).get(), {
+      code: "forbidden_session",
+      status: 403,
+    })
   })
 
   test("a key makes one event of several, in a run too", async () => {
     const chat = await backend.create()
-    const press = approved => backend.session(chat.id).append("approval", { approved }, { key: "call_7" })
-    assert.deepEqual((await Promise.all([press(true), press(true)])).map(({ seq }) => seq), [1, 1])
+    const press = approved =>
+      backend.session(chat.id).append("approval", { approved }, { key: "call_7" })
+    assert.deepEqual(
+      (await Promise.all([press(true), press(true)])).map(({ seq }) => seq),
+      [1, 1],
+    )
     await assert.rejects(press(false), { code: "producer_replay_conflict" })
     await chat.run(async run => {
-      const [a, b] = await Promise.all([1, 2].map(() => run.append("message", {}, { key: "answer" })))
+      const [a, b] = await Promise.all(
+        [1, 2].map(() => run.append("message", {}, { key: "answer" })),
+      )
       assert.equal(a.seq, b.seq)
     })
   })
@@ -48,20 +57,30 @@ describe("tokens", { concurrency: true }, () => {
       }
     }
     await chat.run(run => run.pipe(words()))
-    assert.deepEqual(texts(await reading), numbers(60).map(n => `${n} `))
+    assert.deepEqual(
+      texts(await reading),
+      numbers(60).map(n => `${n} `),
+    )
     assert(2 <= asked && asked <= (Date.now() - began) / 400, `asked ${asked} times`)
   })
 
   test("one new token is for all who wait for it", async () => {
     const given = []
-    const starcite = new Starcite(server.url, { token: () => (given.push(sign(given.length === 0 ? 1 : 60)), given.at(-1)) })
+    const starcite = new Starcite(server.url, {
+      token: () => (given.push(sign(given.length === 0 ? 1 : 60)), given.at(-1)),
+    })
     const chat = await starcite.create()
     await pause(2100)
     await Promise.all(numbers(20).map(() => chat.get()))
     assert.equal(given.length, 2)
   })
 
-  const ERROR_PAGES = ["<html>\r\n<title>502</title>\r\n</html>\r\n", "Bad Gateway", '{"error":"down"}', "\u9519\u8bef"]
+  const ERROR_PAGES = [
+    "<html>\r\n<title>502</title>\r\n</html>\r\n",
+    "Bad Gateway",
+    '{"error":"down"}',
+    "\u9519\u8bef",
+  ]
 
   test("a stream outlives error pages in place of its next token", async () => {
     const chat = await backend.create()
@@ -70,7 +89,10 @@ describe("tokens", { concurrency: true }, () => {
       if (given.length === 1) await chat.append("message", { text: "hi" })
       return given.shift()
     }
-    assert.deepEqual(texts(await take(new Starcite(server.url, { token }).session(chat.id).follow(), 1)), ["hi"])
+    assert.deepEqual(
+      texts(await take(new Starcite(server.url, { token }).session(chat.id).follow(), 1)),
+      ["hi"],
+    )
   })
 
   test("a lasting failure to get a token is reported, and the next call asks again", async () => {
@@ -78,12 +100,20 @@ describe("tokens", { concurrency: true }, () => {
     for (const result of [...ERROR_PAGES, { token: "t" }]) {
       let token = result
       const chat = new Starcite(server.url, { retryMs: 100, token: () => token }).session(id)
-      await assert.rejects(take(chat.follow()), { code: "no_token", isUnknown: false, message: /error page/ })
+      await assert.rejects(take(chat.follow()), {
+        code: "no_token",
+        isUnknown: false,
+        message: /error page/,
+      })
       token = sign(3600)
       assert.equal((await chat.get()).id, id)
     }
     let calls = 0
-    const hanging = new Starcite(server.url, { retryMs: 0, silenceMs: 10, token: () => new Promise(() => calls++) })
+    const hanging = new Starcite(server.url, {
+      retryMs: 0,
+      silenceMs: 10,
+      token: () => new Promise(() => calls++),
+    })
     for (const count of [1, 2]) {
       await assert.rejects(hanging.session(id).get(), { code: "no_token", message: /not returned/ })
       assert.equal(calls, count)
@@ -94,11 +124,18 @@ describe("tokens", { concurrency: true }, () => {
     let calls = 0
     const fetch = async () => assert.fail(`private address, call ${++calls}`)
     const issuing = new Starcite(server.url, { retryMs: 0, fetch })
-    const user = new Starcite(server.url, { token: async () => (await issuing.issueToken({})).token })
-    const body = JSON.stringify({ id: "a", messages: [{ id: "m", role: "user", parts: [{ type: "text", text: "hi" }] }] })
+    const user = new Starcite(server.url, {
+      token: async () => (await issuing.issueToken({})).token,
+    })
+    const body = JSON.stringify({
+      id: "a",
+      messages: [{ id: "m", role: "user", parts: [{ type: "text", text: "hi" }] }],
+    })
     const errors = []
     const request = new Request(server.url, { method: "POST", body })
-    const response = await respond(user, request, assert.fail, { onError: error => errors.push(error.message) })
+    const response = await respond(user, request, assert.fail, {
+      onError: error => errors.push(error.message),
+    })
     assert.equal(response.status, 502)
     assert.match(await response.text(), /"no_token".*"The chat is unavailable/)
     assert.match(errors.join(), /private address, call 1$/)
@@ -107,7 +144,10 @@ describe("tokens", { concurrency: true }, () => {
 
   test("a fixed token or a URL that no request can carry is not retried", async () => {
     const create = (url, token) => new Starcite(url, { token, retryMs: Infinity }).create()
-    await assert.rejects(create(server.url, "two\nlines"), { code: "no_token", message: /"\\n" at index 3/ })
+    await assert.rejects(create(server.url, "two\nlines"), {
+      code: "no_token",
+      message: /"\\n" at index 3/,
+    })
     for (const url of ["", `localhost:${server.port}`, `${server.url}x`]) {
       await assert.rejects(create(url), { code: "invalid_url", isUnknown: false })
     }
@@ -120,7 +160,12 @@ describe("tokens", { concurrency: true }, () => {
     const refused = new Starcite(server.url, { token: () => "wrong" })
     await assert.rejects(refused.session(chat.id).get(), { code: "unauthorized" })
     const failure = new Error("signed out")
-    const nobody = new Starcite(server.url, { retryMs: 100, token: () => { throw failure } })
+    const nobody = new Starcite(server.url, {
+      retryMs: 100,
+      token: () => {
+        throw failure
+      },
+    })
     await assert.rejects(nobody.session(chat.id).get(), { code: "no_token", cause: failure })
 
     // An app whose own server was away for a moment.

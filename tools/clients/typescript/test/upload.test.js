@@ -13,7 +13,8 @@ const server = await serve({ after })
 await server.ready()
 
 /** By default no upload reaches its time limit, which would hide a break that the client has not noticed. */
-const connect = (url, options) => new Starcite(url, { streamUploads: true, silenceMs: 600_000, ...options })
+const connect = (url, options) =>
+  new Starcite(url, { streamUploads: true, silenceMs: 600_000, ...options })
 const words = count => numbers(count).map(n => `${n} `)
 const producers = events => new Set(events.map(({ producer_id }) => producer_id)).size
 
@@ -47,7 +48,10 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
   test("one request carries an answer, and an empty source sends none", async () => {
     const appends = []
     const chat = await connect(server.url, {
-      fetch: (url, init) => (url.includes("/append") && appends.push(init.headers["content-type"]), fetch(url, init)),
+      fetch: (url, init) => (
+        url.includes("/append") && appends.push(init.headers["content-type"]),
+        fetch(url, init)
+      ),
     }).create()
     assert.equal(await chat.run(run => run.pipe(["", null])), "")
     await pipeThrough(chat, 5)
@@ -60,7 +64,12 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
       const chat = await connect(server.url, { streamUploads, token: sign(3600) }).create()
       const text = await chat.run(async run => {
         async function* model() {
-          yield* ["a\n\u2028", { type: "delta", text: "😀", n: [1.5] }, Uint8Array.of(0xe2), Uint8Array.of(0x82, 0xac)]
+          yield* [
+            "a\n\u2028",
+            { type: "delta", text: "😀", n: [1.5] },
+            Uint8Array.of(0xe2),
+            Uint8Array.of(0x82, 0xac),
+          ]
           await run.append("note", { text: "during" })
           yield* ["b", "x".repeat(1_500_000), "c"]
           run.append("note", { text: "not awaited" })
@@ -73,7 +82,14 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
       })
       const varying = { producer_id: 0, producer_seq: 0, inserted_at: 0 }
       const events = await stored(chat, ["part", "note"])
-      return { text, events: events.map(event => ({ ...event, ...varying, metadata: Object.keys(event.metadata) })) }
+      return {
+        text,
+        events: events.map(event => ({
+          ...event,
+          ...varying,
+          metadata: Object.keys(event.metadata),
+        })),
+      }
     }
     assert.deepEqual(await write(true), await write(false))
   })
@@ -88,12 +104,17 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
   test("a killed leader loses and doubles nothing", async context => {
     const { nodes, leader } = await cluster(context)
     const first = await leader()
-    await pipeThrough(await connect(nodes.find(node => node !== first).url).create(), 4, { 1: () => first.kill() })
+    await pipeThrough(await connect(nodes.find(node => node !== first).url).create(), 4, {
+      1: () => first.kill(),
+    })
   })
 
   test("a broken connection loses and doubles nothing", async context => {
     const net = await network(context, server.port)
-    await pipeThrough(await connect(net.url).create(), 5, { 1: net.cut, 3: () => (net.cut(), (net.lost = 2)) })
+    await pipeThrough(await connect(net.url).create(), 5, {
+      1: net.cut,
+      3: () => (net.cut(), (net.lost = 2)),
+    })
   })
 
   test("a server that stays unavailable is an error", async context => {
@@ -112,9 +133,15 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
     // Only the first upload gets a token that expires, so that a pause cannot fail another request.
     const fetchWithShortToken = (url, init) => {
       if (!url.includes("/append") || uploads++ !== 0) return fetch(url, init)
-      return fetch(url, { ...init, headers: { ...init.headers, authorization: `Bearer ${sign(2)}` } })
+      return fetch(url, {
+        ...init,
+        headers: { ...init.headers, authorization: `Bearer ${sign(2)}` },
+      })
     }
-    const writer = connect(server.url, { token: () => (asked++, sign(3600)), fetch: fetchWithShortToken })
+    const writer = connect(server.url, {
+      token: () => (asked++, sign(3600)),
+      fetch: fetchWithShortToken,
+    })
     const renewed = async () => {
       while (asked < 2) await pause(20)
     }
@@ -137,7 +164,10 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
   })
 
   test("the server's stop in the middle of an upload loses no part", async () => {
-    const blind = (url, init) => (/\/(tail|renew)/.test(url) ? Promise.resolve(new Response("", { status: 403 })) : fetch(url, init))
+    const blind = (url, init) =>
+      /\/(tail|renew)/.test(url)
+        ? Promise.resolve(new Response("", { status: 403 }))
+        : fetch(url, init)
     const chat = await connect(server.url, { fetch: blind }).create()
     const parts = words(500).map(word => word.repeat(100))
     await chat.run(async run => (await chat.stop(), run.pipe(parts)))
@@ -175,12 +205,22 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
 
   test("uploads are bounded in size and time, and keep one producer", async () => {
     const { fetch, appends } = recorder()
-    const [large, parts] = [await connect(server.url, { fetch }).create(), words(5).map(word => word.repeat(60_000))]
+    const [large, parts] = [
+      await connect(server.url, { fetch }).create(),
+      words(5).map(word => word.repeat(60_000)),
+    ]
     await large.run(run => run.pipe(parts))
-    assert.deepEqual([texts(await stored(large)), producers(await stored(large)), appends.length], [parts, 1, 3])
+    assert.deepEqual(
+      [texts(await stored(large)), producers(await stored(large)), appends.length],
+      [parts, 1, 3],
+    )
     const chat = await connect(server.url).create()
     const silence = async () => (await seen(chat, 1), pause(1500))
-    const events = await pipeThrough(connect(server.url, { fetch, silenceMs: 3000 }).session(chat.id), 2, { 0: silence })
+    const events = await pipeThrough(
+      connect(server.url, { fetch, silenceMs: 3000 }).session(chat.id),
+      2,
+      { 0: silence },
+    )
     assert.equal(producers(events), 1)
     assert(5 <= appends.length)
   })
@@ -201,10 +241,18 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(await take(own), ["a", "b"])
 
     const chat = await starcite.create()
-    const chunks = [{ type: "text-start", id: "t" }, { type: "text-delta", id: "t", delta: "hi" }, { type: "text-end", id: "t" }]
+    const chunks = [
+      { type: "text-start", id: "t" },
+      { type: "text-delta", id: "t", delta: "hi" },
+      { type: "text-end", id: "t" },
+    ]
     const message = { id: "q", role: "user", parts: [{ type: "text", text: "?" }] }
     const body = JSON.stringify({ id: chat.id, messages: [message], trigger: "submit-message" })
-    const response = await respond(starcite, new Request(server.url, { method: "POST", body }), () => ReadableStream.from(chunks))
+    const response = await respond(
+      starcite,
+      new Request(server.url, { method: "POST", body }),
+      () => ReadableStream.from(chunks),
+    )
     await response.text()
     const [{ payload }] = await take(chat.follow({ types: ["run.ended"] }), 1)
     assert.equal(payload.status, "done")

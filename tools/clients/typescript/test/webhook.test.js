@@ -16,7 +16,11 @@ test("the example accepts only calls that the server has signed", async context 
   const url = `http://127.0.0.1:${receiver.address().port}/`
   const called = once(receiver, "request")
   const put = async (path, value) => {
-    const init = { method: "PUT", headers: { "content-type": "application/json" }, body: JSON.stringify(value) }
+    const init = {
+      method: "PUT",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify(value),
+    }
     const response = await fetch(`${server.url}/v1/stream/${path}`, init)
     if (response.status === 503) return put(path, value)
     assert.ok(response.ok, await response.text())
@@ -29,9 +33,16 @@ test("the example accepts only calls that the server has signed", async context 
   const program = await example("webhook.mjs", server.url)
   const { webhook } = await import(`data:text/javascript,${encodeURIComponent(program)}`)
   const paths = []
-  const post = (body, headers) => webhook(path => paths.push(path))(new Request(url, { method: "POST", body, headers }))
-  const otherKey = { "webhook-signature": call.headers["webhook-signature"].replace("kid=", "kid=other") }
-  for (const [body, headers] of [[signed, {}], [signed, otherKey], [`${signed} `, call.headers]]) {
+  const post = (body, headers) =>
+    webhook(path => paths.push(path))(new Request(url, { method: "POST", body, headers }))
+  const otherKey = {
+    "webhook-signature": call.headers["webhook-signature"].replace("kid=", "kid=other"),
+  }
+  for (const [body, headers] of [
+    [signed, {}],
+    [signed, otherKey],
+    [`${signed} `, call.headers],
+  ]) {
     assert.equal((await post(body, headers)).status, 401)
   }
   assert.deepEqual(await (await post(signed, call.headers)).json(), { done: true })

@@ -26,16 +26,30 @@ function gateway([status, body], { forward = fetch, ...options } = {}) {
 
 test("a batch is stored whole or not at all", async () => {
   const chat = await starcite.create()
-  for (const events of [batch("a", "", "b"), [], batch(..."a".repeat(1001)), [{ type: "a", key: "k" }]]) {
+  for (const events of [
+    batch("a", "", "b"),
+    [],
+    batch(..."a".repeat(1001)),
+    [{ type: "a", key: "k" }],
+  ]) {
     await assert.rejects(chat.appendBatch(events), { code: /invalid_event|payload_too_large/ })
   }
-  await assert.rejects(chat.appendBatch(batch("a", "b"), { expectedSeq: 1 }), { code: "expected_seq_conflict" })
-  const calls = [chat.append("a"), chat.appendBatch(batch("b", "c")), chat.append("d"), chat.appendBatch(batch("e"))]
+  await assert.rejects(chat.appendBatch(batch("a", "b"), { expectedSeq: 1 }), {
+    code: "expected_seq_conflict",
+  })
+  const calls = [
+    chat.append("a"),
+    chat.appendBatch(batch("b", "c")),
+    chat.append("d"),
+    chat.appendBatch(batch("e")),
+  ]
   assert.deepEqual(seqs((await Promise.all(calls)).flat()), [1, 2, 3, 4, 5])
   for (const handle of [chat, starcite.session(chat.id)]) {
     assert.deepEqual(seqs(await handle.appendBatch(batch("f", "g"), { key: "k" })), [6, 7])
   }
-  await chat.run(run => run.appendBatch([{ type: "h", payload: { n: 1 } }, { type: "i" }], { close: true }))
+  await chat.run(run =>
+    run.appendBatch([{ type: "h", payload: { n: 1 } }, { type: "i" }], { close: true }),
+  )
   assert.deepEqual(await take(chat.answer({ since: 0 })), [{ n: 1 }, {}])
   assert.equal((await chat.get()).closed, true)
 })
@@ -49,14 +63,25 @@ test("an error of a gateway is an unknown outcome", async () => {
     [502, '{"error": {"code": 502}, "message": "reset"}'],
     [408, "{cut"],
   ]
-  await Promise.all(timeouts.map(async timeout => {
-    const chat = await gateway(timeout).client.create()
-    assert.equal((await chat.append("a", {}, { expectedSeq: 0 })).seq, 1)
-    assert.deepEqual(seqs(await chat.appendBatch(batch("b", "c"), { expectedSeq: 1 })), [2, 3])
-    await assert.rejects(chat.append("d", {}, { expectedSeq: 0 }), { code: "expected_seq_conflict", isUnknown: false })
-    await assert.rejects(gateway(timeout, { retryMs: 0 }).client.create(), { name: "StarciteError", isUnknown: true })
-  }))
-  await assert.rejects(gateway([200, "<html>"]).client.create(), { code: "no_answer", isUnknown: true })
+  await Promise.all(
+    timeouts.map(async timeout => {
+      const chat = await gateway(timeout).client.create()
+      assert.equal((await chat.append("a", {}, { expectedSeq: 0 })).seq, 1)
+      assert.deepEqual(seqs(await chat.appendBatch(batch("b", "c"), { expectedSeq: 1 })), [2, 3])
+      await assert.rejects(chat.append("d", {}, { expectedSeq: 0 }), {
+        code: "expected_seq_conflict",
+        isUnknown: false,
+      })
+      await assert.rejects(gateway(timeout, { retryMs: 0 }).client.create(), {
+        name: "StarciteError",
+        isUnknown: true,
+      })
+    }),
+  )
+  await assert.rejects(gateway([200, "<html>"]).client.create(), {
+    code: "no_answer",
+    isUnknown: true,
+  })
 })
 
 for (const [version, forward] of Object.entries({ newest: fetch, older: olderFetch })) {
@@ -67,8 +92,14 @@ for (const [version, forward] of Object.entries({ newest: fetch, older: olderFet
     const fork = await client.session(chat.id).fork({ seq: 1 })
     // The server copies under the client's id, and shares under one that it chooses.
     assert.equal(fork.id === JSON.parse([...bodies][0]).id, version === "older")
-    assert.deepEqual((await take(starcite.list({ forkedFrom: chat.id }))).map(({ id }) => id), [fork.id])
-    assert.deepEqual((await fork.events()).events.map(({ type }) => type), ["a"])
+    assert.deepEqual(
+      (await take(starcite.list({ forkedFrom: chat.id }))).map(({ id }) => id),
+      [fork.id],
+    )
+    assert.deepEqual(
+      (await fork.events()).events.map(({ type }) => type),
+      ["a"],
+    )
     const id = `${chat.id}_named`
     assert.equal((await (await client.session(chat.id).fork({ id })).get()).id, id)
   })

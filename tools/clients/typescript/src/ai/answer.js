@@ -26,7 +26,8 @@ import { StarciteError } from "../../starcite.js"
  */
 export async function writeAnswer({ run, answerId, stored }, generate, onError) {
   const written = new WrittenChunks()
-  /** The chunks that wait for the start of a regeneration. @type {UIMessageChunk[]} */ let held = []
+  /** The chunks that wait for the start of a regeneration. @type {UIMessageChunk[]} */ let held =
+    []
   /** @type {string | undefined} */ let reason
   let usage = typeof stored === "function" ? undefined : stored.start.usage
   const addUsage = (/** @type {Usage} */ added) => void (usage = sum(usage, added))
@@ -39,7 +40,12 @@ export async function writeAnswer({ run, answerId, stored }, generate, onError) 
     if (typeof stored === "function") {
       held = await readUntilContent(next)
       if (held.some(hasContent)) stored = await stored()
-      else await run.pipe(held.filter(({ type }) => type === "error"), { type: CHUNK_TYPE })
+      else {
+        await run.pipe(
+          held.filter(({ type }) => type === "error"),
+          { type: CHUNK_TYPE },
+        )
+      }
     }
     if (typeof stored !== "function") {
       await writeChunks(run, stored.seq, written, async () => held.shift() ?? next())
@@ -61,7 +67,14 @@ export async function writeAnswer({ run, answerId, stored }, generate, onError) 
       const message = status === "done" ? whole : settled(whole)
       const unfinishedSteps = findUnfinishedSteps(start, chunks, status === "done")
       const place = { firstSeq: start.firstSeq ?? seq, span: spanAfter(start) }
-      await run.append(MESSAGE_TYPE, { ...start, ...place, message, status, usage, unfinishedSteps })
+      await run.append(MESSAGE_TYPE, {
+        ...start,
+        ...place,
+        message,
+        status,
+        usage,
+        unfinishedSteps,
+      })
     })
     await run.end({ status })
   } catch (error) {
@@ -93,7 +106,7 @@ function readChunks(stream, messageId, signal) {
 /** @param {NextChunk} next */
 async function readUntilContent(next) {
   const chunks = []
-  for (let chunk; (chunk = await next()); ) {
+  for (let chunk; (chunk = await next());) {
     chunks.push(chunk)
     if (hasContent(chunk)) break
   }
@@ -104,7 +117,11 @@ async function readUntilContent(next) {
 async function writeChunks(run, startSeq, written, next) {
   /** @type {ReturnType<WrittenChunks["takeSnapshot"]>} */ let snapshot
   async function* untilSnapshot() {
-    for (let chunk; !snapshot && (chunk = await next()); snapshot = written.takeSnapshot(startSeq)) {
+    for (
+      let chunk;
+      !snapshot && (chunk = await next());
+      snapshot = written.takeSnapshot(startSeq)
+    ) {
       written.add(chunk)
       yield chunk
     }
@@ -137,7 +154,9 @@ function sum(total, added) {
   const result = { ...total }
   for (const [name, value] of Object.entries(added)) {
     if (Number.isFinite(value)) result[name] = (result[name] ?? 0) + value
-    else if (value && typeof value === "object" && name !== "raw") result[name] = sum(result[name], value)
+    else if (value && typeof value === "object" && name !== "raw") {
+      result[name] = sum(result[name], value)
+    }
   }
   return result
 }

@@ -24,9 +24,16 @@ import { StarciteError } from "../../starcite.js"
  */
 export async function loadMessages(session, { last = Infinity, signal } = {}) {
   checkLast(last)
-  const { messages, summary, updates, activeAnswer: active } = await Transcript.load(session, last, signal)
+  const {
+    messages,
+    summary,
+    updates,
+    activeAnswer: active,
+  } = await Transcript.load(session, last, signal)
   if (active && !active.result) {
-    messages[messages.length - 1] = updates.applyTo(await withChunks(active.start.message, active.chunks))
+    messages[messages.length - 1] = updates.applyTo(
+      await withChunks(active.start.message, active.chunks),
+    )
   }
   return { ...summary, messages: /** @type {Message[]} */ (messages) }
 }
@@ -81,12 +88,16 @@ export async function addMessage(session, message, { waitMs = 60_000, signal } =
 export async function updateMessage(session, messageId, { metadata, signal, ...others }) {
   /** @param {string} cause */
   const invalid = cause =>
-    new StarciteError("invalid_event", cause, `POST /v1/sessions/${session.id}/append`, { status: 400 })
+    new StarciteError("invalid_event", cause, `POST /v1/sessions/${session.id}/append`, {
+      status: 400,
+    })
   const [other] = Object.keys(others)
   if (other) throw invalid(`Only the \`metadata\` of a message can be updated, not \`${other}\``)
   if (!isObject(metadata)) throw invalid("`metadata` must be an object")
   const { entry } = await findMessage(session, messageId, signal)
-  if (!isObject(entry.message.metadata ?? {})) throw invalid(`The metadata of ${messageId} is not an object`)
+  if (!isObject(entry.message.metadata ?? {})) {
+    throw invalid(`The metadata of ${messageId} is not an object`)
+  }
   const { seq } = await session.append(METADATA_TYPE, { id: messageId, metadata }, { signal })
   // A condition on the append would fail throughout an answer, so the check for a redaction follows.
   const { events } = await session.events({ cursor: entry.seq - 1, limit: 1, signal })

@@ -14,7 +14,8 @@ import { CHUNK_TYPE, SNAPSHOT_TYPE } from "./entries.js"
 
 const DELTA_TYPES = ["text-delta", "reasoning-delta", "tool-input-delta"]
 /** Anthropic's provider opens every response with a `custom` part. */
-const EMPTY_TYPES = /^(start|finish|error|abort|custom|message-metadata|\w+-step|(text|reasoning)-(start|end))$/
+const EMPTY_TYPES =
+  /^(start|finish|error|abort|custom|message-metadata|\w+-step|(text|reasoning)-(start|end))$/
 /** A reader gets up to this many deltas singly, before it joins by their member. */
 const PAGE_EVENTS = 50
 /** About the length of an event without its payload. */
@@ -57,7 +58,10 @@ export class WrittenChunks {
     this.#nextCheckLength = this.#readLength + Math.max(length, SAVED_LENGTH_MIN)
     if (!isDue) return undefined
     const payload = { type: "message-metadata", snapshot }
-    return [{ type: SNAPSHOT_TYPE, payload: { start } }, { type: CHUNK_TYPE, payload }]
+    return [
+      { type: SNAPSHOT_TYPE, payload: { start } },
+      { type: CHUNK_TYPE, payload },
+    ]
   }
 }
 
@@ -81,8 +85,9 @@ export function compact(chunks) {
       earlier[textMemberOf(chunk)] += chunk[textMemberOf(chunk)]
       earlier.providerMetadata = chunk.providerMetadata ?? earlier.providerMetadata
     } else if (earlier && isData) earlier.data = chunk.data
-    else if (earlier?.preliminary) Object.assign(earlier, { preliminary: undefined, output: undefined }, chunk)
-    else {
+    else if (earlier?.preliminary) {
+      Object.assign(earlier, { preliminary: undefined, output: undefined }, chunk)
+    } else {
       result.push({ ...chunk })
       open.set(part, result.at(-1))
     }
@@ -104,8 +109,15 @@ export function addChunk(chunks, payload) {
 export async function findChunks(session, start, options) {
   // The starts of runs end the server's search in a chat without snapshots.
   const types = [SNAPSHOT_TYPE, "run.started"]
-  const { events } = await session.events({ ...options, types, [options.before ? "limit" : "last"]: 3 })
-  return events.findLast(({ type, payload }) => type === SNAPSHOT_TYPE && payload.start === start)?.seq ?? start
+  const { events } = await session.events({
+    ...options,
+    types,
+    [options.before ? "limit" : "last"]: 3,
+  })
+  return (
+    events.findLast(({ type, payload }) => type === SNAPSHOT_TYPE && payload.start === start)
+      ?.seq ?? start
+  )
 }
 
 /**
@@ -114,7 +126,7 @@ export async function findChunks(session, start, options) {
  * @returns {AsyncGenerator<Event<any>, void, void>}
  */
 export async function* readJoined(session, cursor, options) {
-  for (let join = "delta"; cursor !== null; ) {
+  for (let join = "delta"; cursor !== null;) {
     const page = await session.events({ ...options, cursor, join, limit: PAGE_EVENTS })
     yield* page.events
     join = textMemberOf(page.events.at(-1)?.payload)

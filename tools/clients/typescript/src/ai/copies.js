@@ -4,7 +4,14 @@
  * @import { ShowOptions } from "../core/options.js"
  * @import { Session } from "../../starcite.js"
  */
-import { CHUNK_TYPE, MESSAGE_TYPE, METADATA_TYPE, SNAPSHOT_TYPE, entryOf, readEvents } from "./entries.js"
+import {
+  CHUNK_TYPE,
+  MESSAGE_TYPE,
+  METADATA_TYPE,
+  SNAPSHOT_TYPE,
+  entryOf,
+  readEvents,
+} from "./entries.js"
 
 /**
  * An `ai.message` without its content.
@@ -80,10 +87,14 @@ export async function findRanges(session, versions, named, options) {
  */
 export async function findOrphanedUpdates(session, options) {
   const updates = []
-  for await (const event of readEvents(session, { ...options, types: [METADATA_TYPE] })) updates.push(event)
+  for await (const event of readEvents(session, { ...options, types: [METADATA_TYPE] })) {
+    updates.push(event)
+  }
   if (updates.length === 0) return []
   const ids = new Set((await readVersions(session, options)).map(({ id }) => id))
-  return updates.filter(({ payload }) => !ids.has(payload.id)).map(({ seq }) => ({ from: seq, to: seq }))
+  return updates
+    .filter(({ payload }) => !ids.has(payload.id))
+    .map(({ seq }) => ({ from: seq, to: seq }))
 }
 
 /** @param {Session} session @param {ShowOptions} options */

@@ -67,7 +67,17 @@ export function entryOf(session, { seq, actor, inserted_at, metadata, payload })
   const lacksStatus = message.role === "assistant" && !isPartial && !status
   const run = metadata?.starcite_run
   const statusRun = lacksStatus ? run : undefined
-  return { position, seq, actor, run, message, details, isPartial, statusRun, ...hintsOf(payload, seq) }
+  return {
+    position,
+    seq,
+    actor,
+    run,
+    message,
+    details,
+    isPartial,
+    statusRun,
+    ...hintsOf(payload, seq),
+  }
 }
 
 /**
@@ -76,11 +86,13 @@ export function entryOf(session, { seq, actor, inserted_at, metadata, payload })
  */
 function hintsOf({ firstSeq, span, earlierSpans, unfinishedSteps }, seq) {
   const isCount = (/** @type {any} */ value) => Number.isInteger(value) && 0 < value
-  const isSpan = (/** @type {unknown} */ pair) => Array.isArray(pair) && isCount(pair[0]) && isCount(pair[1])
+  const isSpan = (/** @type {unknown} */ pair) =>
+    Array.isArray(pair) && isCount(pair[0]) && isCount(pair[1])
   return {
     firstSeq: isCount(firstSeq) ? Math.min(firstSeq, seq) : seq,
     span: isCount(span) ? span : undefined,
-    earlierSpans: Array.isArray(earlierSpans) && earlierSpans.every(isSpan) ? earlierSpans : undefined,
+    earlierSpans:
+      Array.isArray(earlierSpans) && earlierSpans.every(isSpan) ? earlierSpans : undefined,
     unfinishedSteps: Array.isArray(unfinishedSteps) ? unfinishedSteps : undefined,
   }
 }
@@ -101,7 +113,9 @@ export function noteEnd(entry, { run, status, reason }) {
 /** @param {Session} session @param {string} messageId */
 export function notFound(session, messageId) {
   const cause = `The chat has no message ${messageId}`
-  return new StarciteError("not_found", cause, `GET /v1/sessions/${session.id}/events`, { status: 404 })
+  return new StarciteError("not_found", cause, `GET /v1/sessions/${session.id}/events`, {
+    status: 404,
+  })
 }
 
 /**
@@ -110,7 +124,7 @@ export function notFound(session, messageId) {
  * @returns {AsyncGenerator<Event<any>, void, void>}
  */
 export async function* readEvents(session, options) {
-  for (let cursor = /** @type {number | null} */ (options.cursor ?? 0); cursor !== null; ) {
+  for (let cursor = /** @type {number | null} */ (options.cursor ?? 0); cursor !== null;) {
     const page = await session.events({ ...options, cursor })
     yield* page.events
     cursor = page.next_cursor

@@ -163,7 +163,12 @@ async function* scan(session, before, count, options) {
   const limit = Math.min(3 * count, PAGE_EVENTS_MAX)
   /** The first end of a run after the event. @type {RunEnd | undefined} */ let end
   while (before !== null) {
-    const page = await session.events({ ...options, before, limit, types: [MESSAGE_TYPE, "run.ended"] })
+    const page = await session.events({
+      ...options,
+      before,
+      limit,
+      types: [MESSAGE_TYPE, "run.ended"],
+    })
     const entries = []
     for (const event of page.events.reverse()) {
       if (isRunEvent(event)) end = /** @type {RunEnd} */ (event.payload)

@@ -17,7 +17,8 @@ const OUTCOME_UNKNOWN =
 export const asJson = value => JSON.parse(JSON.stringify(value))
 
 /** @param {UIMessage} one @param {UIMessage} other */
-export const hasSameParts = (one, other) => JSON.stringify(one.parts) === JSON.stringify(other.parts)
+export const hasSameParts = (one, other) =>
+  JSON.stringify(one.parts) === JSON.stringify(other.parts)
 
 /** Why the values are not UI messages, if so. @param {unknown[]} messages */
 export async function findDefect(messages) {
@@ -47,7 +48,8 @@ export async function withChunks(message, chunks) {
 /** Whether a tool call needs a page's output. @param {UIMessage} message */
 export function awaitsOutput({ parts }) {
   return parts.filter(isToolUIPart).some(({ state, approval, providerExecuted }) => {
-    const isDue = state === "input-available" || (state === "approval-responded" && approval.approved)
+    const isDue =
+      state === "input-available" || (state === "approval-responded" && approval.approved)
     return isDue && !providerExecuted
   })
 }
@@ -76,7 +78,8 @@ export function withDecisions(stored, copy) {
  */
 export function completesDecisions(stored, copy) {
   /** @type {(message: UIMessage, ...states: string[]) => boolean} */
-  const has = ({ parts }, ...states) => parts.some(it => isToolUIPart(it) && states.includes(it.state))
+  const has = ({ parts }, ...states) =>
+    parts.some(it => isToolUIPart(it) && states.includes(it.state))
   const isComplete = copy !== stored && !has(copy, "input-available", "approval-requested")
   return isComplete && has(stored, "approval-responded")
 }

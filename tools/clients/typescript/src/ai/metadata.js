@@ -8,7 +8,8 @@
 import { METADATA_TYPE, readEvents } from "./entries.js"
 
 /** @param {unknown} value @returns {value is object} */
-export const isObject = value => typeof value === "object" && value !== null && !Array.isArray(value)
+export const isObject = value =>
+  typeof value === "object" && value !== null && !Array.isArray(value)
 
 /** An update applies to every copy of its message, so it may overlap with the writing of one. */
 export class MetadataUpdates {
@@ -38,7 +39,11 @@ export class MetadataUpdates {
     const cursor = entries.reduce((lowest, { firstSeq }) => Math.min(lowest, firstSeq), Infinity)
     const read = async () => {
       if (this.#readAfter <= cursor) return
-      for await (const event of readEvents(session, { ...options, cursor, types: [METADATA_TYPE] })) {
+      for await (const event of readEvents(session, {
+        ...options,
+        cursor,
+        types: [METADATA_TYPE],
+      })) {
         if (this.#readAfter < event.seq) break
         this.add(event)
       }
@@ -52,6 +57,9 @@ export class MetadataUpdates {
     const updates = [...(this.#updates.get(message.id) ?? [])].sort(([one], [other]) => one - other)
     if (updates.length === 0) return message
     const own = isObject(message.metadata) ? message.metadata : {}
-    return { ...message, metadata: updates.reduce((all, [, update]) => ({ ...all, ...update }), own) }
+    return {
+      ...message,
+      metadata: updates.reduce((all, [, update]) => ({ ...all, ...update }), own),
+    }
   }
 }

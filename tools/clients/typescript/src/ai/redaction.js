@@ -86,7 +86,7 @@ async function* findForks(session, record, signal) {
   const get = id => client.session(id).get({ signal }).catch(ignore(403, 404))
   // A receipt also names the sources of a fork, which keep their messages.
   const sources = new Set()
-  for (let child = record; child.forked_from && !sources.has(child.forked_from.session); ) {
+  for (let child = record; child.forked_from && !sources.has(child.forked_from.session);) {
     sources.add(child.forked_from.session)
     child = (await get(child.forked_from.session)) ?? child
   }

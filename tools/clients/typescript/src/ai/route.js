@@ -77,9 +77,13 @@ export async function respond(starcite, request, generate, options = {}) {
     if (!(error instanceof StarciteError)) throw error
     const status = 400 <= error.status ? error.status : 502
     // These messages can name the backend's addresses, which a page must not see.
-    const isPrivate = ["no_answer", "no_token", "invalid_url", "invalid_certificate"].includes(error.code)
+    const isPrivate = ["no_answer", "no_token", "invalid_url", "invalid_certificate"].includes(
+      error.code,
+    )
     if (isPrivate) onError(error)
-    const message = isPrivate ? "The chat is unavailable. The backend's log has the cause." : error.message
+    const message = isPrivate
+      ? "The chat is unavailable. The backend's log has the cause."
+      : error.message
     return Response.json({ error: error.code, message }, { status })
   }
 }
@@ -95,7 +99,9 @@ async function readBody(request) {
   }
   if (!Array.isArray(body.messages)) throw invalid("`messages` must be a list")
   const messages = body.messages.slice(-2)
-  if (messages.length === 0 && ["regenerate-message", "switch-version"].includes(body.trigger)) return body
+  if (messages.length === 0 && ["regenerate-message", "switch-version"].includes(body.trigger)) {
+    return body
+  }
   const defect = await findDefect(messages)
   if (defect) throw invalid(`The last two \`messages\` are not UI messages: ${defect}`)
   if (messages.at(-1).role === "system") throw invalid("A page cannot send a system message")

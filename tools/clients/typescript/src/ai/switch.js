@@ -16,8 +16,13 @@ import { batches } from "../stores/parts.js"
  * @returns {Promise<number>} the seq of the newest message
  */
 export async function switchVersion(session, body, { ttlSeconds }) {
-  if (typeof body.messageId !== "string" || ![body.versionId, body.version].every(Number.isInteger)) {
-    throw invalid("A switch needs a `messageId`, the `versionId` of a listed version, and `version`")
+  if (
+    typeof body.messageId !== "string" ||
+    ![body.versionId, body.version].every(Number.isInteger)
+  ) {
+    throw invalid(
+      "A switch needs a `messageId`, the `versionId` of a listed version, and `version`",
+    )
   }
   const tree = new VersionTree(session)
   await tree.catchUp()
@@ -27,7 +32,9 @@ export async function switchVersion(session, body, { ttlSeconds }) {
   try {
     await endOnError(run, () => storeBranch(run, tree, body))
   } catch (error) {
-    throw isReplaced(error) ? changed("Another request has changed the chat during the switch") : error
+    throw isReplaced(error)
+      ? changed("Another request has changed the chat during the switch")
+      : error
   }
   await run.end().catch(error => {
     if (!isReplaced(error)) throw error
@@ -41,18 +48,23 @@ export async function switchVersion(session, body, { ttlSeconds }) {
  * @param {Run} run @param {VersionTree} tree @param {Body} body
  */
 async function storeBranch(run, tree, body) {
-  for (let conflicts = 0; ; ) {
+  for (let conflicts = 0; ;) {
     const expectedSeq = await tree.catchUp()
     const missing = findMissing(tree, body)
     if (!missing) return
     const copies = (await tree.branchOf(missing)).map(entry => copyOf(entry, entry.message))
-    const payloads = withSpans(tree.path.map(({ entry }) => entry), copies)
+    const payloads = withSpans(
+      tree.path.map(({ entry }) => entry),
+      copies,
+    )
     const events = payloads.map(payload => ({ type: MESSAGE_TYPE, payload }))
     const [batch] = batches(events)
     // The server explains why a message fits into no batch.
-    await run.appendBatch(batch.length === 0 ? [events[0]] : batch, { expectedSeq }).catch(error => {
-      if (error?.code !== "expected_seq_conflict" || ++conflicts === ROUNDS_MAX) throw error
-    })
+    await run
+      .appendBatch(batch.length === 0 ? [events[0]] : batch, { expectedSeq })
+      .catch(error => {
+        if (error?.code !== "expected_seq_conflict" || ++conflicts === ROUNDS_MAX) throw error
+      })
   }
 }
 
@@ -68,9 +80,14 @@ function findMissing(tree, body) {
   if (!current) throw changed(`The message ${body.messageId} has left the chat`)
   const wanted = current.siblings.find(({ id }) => id === body.versionId)
   if (wanted?.entry.position !== current.entry.position) {
-    throw changed(`The message ${body.messageId} has no version ${body.versionId}; list its versions again`)
+    throw changed(
+      `The message ${body.messageId} has no version ${body.versionId}; list its versions again`,
+    )
   }
-  checkShown(path.slice(path.indexOf(current)).map(({ entry }) => entry), body)
+  checkShown(
+    path.slice(path.indexOf(current)).map(({ entry }) => entry),
+    body,
+  )
   return wanted
 }
 

@@ -12,7 +12,14 @@
  * @import { Event, Session } from "../../starcite.js"
  */
 import { addChunk, findChunks, readJoined } from "./chunks.js"
-import { CHUNK_TYPE, MESSAGE_TYPE, METADATA_TYPE, REDACTION_TYPE, entryOf, noteEnd } from "./entries.js"
+import {
+  CHUNK_TYPE,
+  MESSAGE_TYPE,
+  METADATA_TYPE,
+  REDACTION_TYPE,
+  entryOf,
+  noteEnd,
+} from "./entries.js"
 import { completeInterrupted, readBefore, readNewest } from "./history.js"
 import { awaitsOutput, settled } from "./messages.js"
 import { MetadataUpdates } from "./metadata.js"
@@ -94,7 +101,8 @@ export class Transcript {
     const [previous, answer] = [this.entries.at(-2), this.entries.at(-1)]
     if (answer?.message.role !== "assistant") return undefined
     // The question may have been removed.
-    const isQuestion = previous?.position === answer.position - 1 && previous.message.role === "user"
+    const isQuestion =
+      previous?.position === answer.position - 1 && previous.message.role === "user"
     const actor = isQuestion ? previous.actor : answer.details.author
     return String(actor).startsWith("user:") ? actor : undefined
   }
@@ -127,8 +135,12 @@ export class Transcript {
     }
     const newest = known.shift()
     if (newest) await transcript.#apply(newest)
-    if (transcript.activeAnswer) transcript.cursor = await findChunks(session, transcript.cursor, options)
-    if (transcript.activeAnswer || transcript.entries[0]?.statusRun) await transcript.catchUp(signal)
+    if (transcript.activeAnswer) {
+      transcript.cursor = await findChunks(session, transcript.cursor, options)
+    }
+    if (transcript.activeAnswer || transcript.entries[0]?.statusRun) {
+      await transcript.catchUp(signal)
+    }
     if (transcript.activeAnswer) {
       // A run that a fork cuts through has no event that ends it.
       const { forked_from } = await session.get({ signal })
@@ -141,7 +153,10 @@ export class Transcript {
     const all = count === Infinity && transcript.updates.load(session, [{ firstSeq: 0 }], options)
     // A redaction may have removed messages of the page.
     const older = transcript.#redactions === 0 ? known : []
-    await Promise.all([transcript.#loadOlder(count - transcript.entries.length, signal, older), all])
+    await Promise.all([
+      transcript.#loadOlder(count - transcript.entries.length, signal, older),
+      all,
+    ])
     await transcript.updates.load(session, transcript.entries, options)
     return transcript
   }
@@ -187,7 +202,10 @@ export class Transcript {
     this.#redactions++
     const kept = this.activeAnswer ? this.entries.slice(-1) : []
     const count = Math.max(1, this.entries.length - kept.length)
-    const [first, updates] = [kept[0] ?? { position: Infinity, seq: this.cursor }, new MetadataUpdates()]
+    const [first, updates] = [
+      kept[0] ?? { position: Infinity, seq: this.cursor },
+      new MetadataUpdates(),
+    ]
     const older = await this.#readBefore(first, count, undefined, [], updates)
     this.updates = updates
     this.#isAtStart = older.length < count
@@ -199,7 +217,9 @@ export class Transcript {
   /** Applies the events that the session has now. @param {AbortSignal} [signal] */
   async catchUp(signal) {
     const options = { types: TYPES, createdAt: this.#createdAt, signal }
-    for await (const event of readJoined(this.#session, this.cursor, options)) await this.#apply(event)
+    for await (const event of readJoined(this.#session, this.cursor, options)) {
+      await this.#apply(event)
+    }
   }
 
   /**
@@ -207,7 +227,13 @@ export class Transcript {
    * @param {AbortSignal} signal
    */
   async *follow(signal) {
-    const options = { types: TYPES, join: "delta", cursor: this.cursor, createdAt: this.#createdAt, signal }
+    const options = {
+      types: TYPES,
+      join: "delta",
+      cursor: this.cursor,
+      createdAt: this.#createdAt,
+      signal,
+    }
     for await (const event of this.#session.follow(options)) {
       const isChange = CHANGE_TYPES.includes(event.type) || this.activeAnswer !== undefined
       await this.#apply(event)
@@ -219,8 +245,9 @@ export class Transcript {
   async #apply(event) {
     if (event.seq <= this.cursor) return
     this.cursor = event.seq
-    if (event.type === CHUNK_TYPE && this.activeAnswer) addChunk(this.activeAnswer.chunks, event.payload)
-    else if (event.type === CHUNK_TYPE) this.#errorText = event.payload.errorText
+    if (event.type === CHUNK_TYPE && this.activeAnswer) {
+      addChunk(this.activeAnswer.chunks, event.payload)
+    } else if (event.type === CHUNK_TYPE) this.#errorText = event.payload.errorText
     else if (event.type === METADATA_TYPE) this.updates.add(event)
     else if (event.type === MESSAGE_TYPE) await this.#put(entryOf(this.#session, event))
     else if (event.type === REDACTION_TYPE) await this.#reload()

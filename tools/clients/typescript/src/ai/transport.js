@@ -145,7 +145,13 @@ export class StarciteChatTransport {
     const known = new Set(transcript.entries.map(({ message }) => message.id))
     await transcript.loadOlder(this.#options.pageSize)
     const messages = /** @type {Message[]} */ (transcript.messages)
-    const older = messages.slice(0, Math.max(0, messages.findIndex(({ id }) => known.has(id))))
+    const older = messages.slice(
+      0,
+      Math.max(
+        0,
+        messages.findIndex(({ id }) => known.has(id)),
+      ),
+    )
     this.#updateChat(shown => {
       const shownIds = new Set(shown.map(({ id }) => id))
       return [...older.filter(({ id }) => !shownIds.has(id)), ...shown]
@@ -228,7 +234,10 @@ export class StarciteChatTransport {
         const response = this.#post(options, storedId)
         started = response.then(({ seq }) => seq)
         // The request outlives a stop, and only its outcome says whether the message is stored.
-        started.then(seq => note({ seq }), error => note({ error }))
+        started.then(
+          seq => note({ seq }),
+          error => note({ error }),
+        )
         answer = await this.#awaitAnswer(response, signal)
         // An answer that has ended already would appear whole, and then start again.
         if (!answer?.result && !answer?.end) this.#setMessages()
@@ -327,14 +336,21 @@ export class StarciteChatTransport {
    */
   async #awaitRegeneration(run, seq, signal) {
     const isLater = (/** @type {{ seq: number } | undefined} */ event) => seq < (event?.seq ?? 0)
-    await this.#until(() => [this.#transcript.answer?.start, this.#transcript.lastEnd].some(isLater), signal)
+    await this.#until(
+      () => [this.#transcript.answer?.start, this.#transcript.lastEnd].some(isLater),
+      signal,
+    )
     const { answer, lastEnd: end } = this.#transcript
     if (isLater(answer?.start)) return answer?.start.run === run ? answer : undefined
     if (end?.run !== run || end.reason === "takeover") return undefined
     if (end.status === "lost") throw new Error(LOST_TEXT)
     if (end.status !== "failed") return undefined
     if (!end.reason) throw new Error(end.errorText ?? FAILED_TEXT)
-    throw new StarciteError(end.reason, `The answer failed with ${end.reason}`, `POST ${this.#options.api}`)
+    throw new StarciteError(
+      end.reason,
+      `The answer failed with ${end.reason}`,
+      `POST ${this.#options.api}`,
+    )
   }
 
   /**
@@ -346,7 +362,7 @@ export class StarciteChatTransport {
     const isReplaced = () => this.#request !== request
     this.#leftSeq = start.seq
     yield { type: "start", messageId: start.message.id }
-    for (let next = 0; !isReplaced() && (next < chunks.length || !answer.end); ) {
+    for (let next = 0; !isReplaced() && (next < chunks.length || !answer.end);) {
       // The AI SDK keeps data chunks as parts, and changes them.
       if (next < chunks.length) yield structuredClone(chunks[next++])
       else await this.#until(() => next < chunks.length || !!answer.end || isReplaced(), signal)
@@ -522,8 +538,15 @@ export class StarciteChatTransport {
     let newest = last
     this.#updateChat(shown => {
       // The user may have responded to only some of the calls so far.
-      if (last && !activeAnswer) newest = withResponses(last, shown.find(({ id }) => id === last.id))
-      return /** @type {Message[]} */ (this.#outbox.merge(newest ? [...messages, newest] : [], shown))
+      if (last && !activeAnswer) {
+        newest = withResponses(
+          last,
+          shown.find(({ id }) => id === last.id),
+        )
+      }
+      return /** @type {Message[]} */ (
+        this.#outbox.merge(newest ? [...messages, newest] : [], shown)
+      )
     })
     this.#publish()
     return Boolean(activeAnswer || (isNew && last && newest && completesDecisions(last, newest)))

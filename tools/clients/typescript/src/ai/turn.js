@@ -77,7 +77,7 @@ export async function continueAnswer(session, { messages, version }, { last, ttl
   }
   const transcript = await load(session, last)
   const newestSeq = () => transcript.entries.at(-1)?.seq ?? 0
-  for (const deadline = Date.now() + RUN_WAIT_MS; newestSeq() === version; ) {
+  for (const deadline = Date.now() + RUN_WAIT_MS; newestSeq() === version;) {
     const run = await session.begin({ ttlSeconds }).catch(error => {
       if (error.code !== "run_active" || deadline < Date.now()) throw error
     })
@@ -104,7 +104,8 @@ export const questionOf = ({ messages }) => messages.slice(-1).find(({ role }) =
 const wasStored = body => body.storedId !== undefined && body.storedId === questionOf(body)?.id
 
 /** @param {string} message */
-export const changed = message => new StarciteError("chat_changed", message, "POST", { status: 409 })
+export const changed = message =>
+  new StarciteError("chat_changed", message, "POST", { status: 409 })
 
 /** Whether a newer question or a timeout has ended the run. @param {unknown} error */
 export const isReplaced = error => error instanceof StarciteError && error.code === "run_ended"
@@ -255,13 +256,19 @@ async function planTurn(chat, body, answer, last) {
   let position = replaced?.position ?? (newest ? newest.position + 1 : 0)
   const isRepeated = replaced && (!question || hasSameParts(replaced.message, question))
   if (question) {
-    const edit = replaced && { firstSeq: replaced.firstSeq, version: versionAfter(replaced, newest) }
+    const edit = replaced && {
+      firstSeq: replaced.firstSeq,
+      version: versionAfter(replaced, newest),
+    }
     // A question keeps its author and time when somebody regenerates its answer.
     puts.push(isRepeated ? copyOf(replaced, question) : { position, message: question, ...edit })
     position++
   }
   const kept = entries.filter(entry => entry.position < (puts[0]?.position ?? position))
-  const history = historyOf(transcript, [...kept.map(entry => copyOf(entry, entry.message)), ...puts])
+  const history = historyOf(transcript, [
+    ...kept.map(entry => copyOf(entry, entry.message)),
+    ...puts,
+  ])
   const removed = isRepeated ? entries.filter(entry => position <= entry.position) : []
   const version = removed[0]?.position === position ? versionAfter(removed[0], newest) : undefined
   const isRegeneration = removed.some(({ message }) => 0 < message.parts.length)
@@ -321,7 +328,9 @@ export function copyOf(entry, message) {
 /** @param {Transcript} transcript @param {Put[]} puts */
 function historyOf({ updates }, puts) {
   return puts
-    .map(({ message, unfinishedSteps }) => forPrompt(settled(updates.applyTo(message)), unfinishedSteps))
+    .map(({ message, unfinishedSteps }) =>
+      forPrompt(settled(updates.applyTo(message)), unfinishedSteps),
+    )
     .filter(({ parts }) => 0 < parts.length)
 }
 
@@ -332,7 +341,10 @@ function historyOf({ updates }, puts) {
 async function storeStart({ run, transcript, expectedSeq }, puts) {
   const payloads = withSpans(transcript.entries, puts)
   const [start] = payloads.splice(-1)
-  const events = [...payloads, { ...start, partial: true }].map(payload => ({ type: MESSAGE_TYPE, payload }))
+  const events = [...payloads, { ...start, partial: true }].map(payload => ({
+    type: MESSAGE_TYPE,
+    payload,
+  }))
   const receipts = await run.appendBatch(events, { expectedSeq })
   return { start, seq: receipts[payloads.length].seq }
 }

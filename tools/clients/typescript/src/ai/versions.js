@@ -5,7 +5,14 @@
  * @import { Entry, MessageDetails } from "./entries.js"
  * @import { Event, Session } from "../../starcite.js"
  */
-import { MESSAGE_TYPE, METADATA_TYPE, REDACTION_TYPE, entryOf, notFound, noteEnd } from "./entries.js"
+import {
+  MESSAGE_TYPE,
+  METADATA_TYPE,
+  REDACTION_TYPE,
+  entryOf,
+  notFound,
+  noteEnd,
+} from "./entries.js"
 import { readInterrupted } from "./history.js"
 import { hasSameParts } from "./messages.js"
 import { MetadataUpdates } from "./metadata.js"
@@ -69,8 +76,13 @@ export class VersionTree {
     const { last_seq, created_at } = await this.#session.get({ signal: this.#options.signal })
     this.#options.createdAt ??= created_at
     this.#cleanSeq ??= last_seq
-    for (let cursor = /** @type {number | null} */ (this.#cursor); cursor !== null; ) {
-      const page = await this.#session.events({ ...this.#options, cursor, types: TYPES, limit: 1000 })
+    for (let cursor = /** @type {number | null} */ (this.#cursor); cursor !== null;) {
+      const page = await this.#session.events({
+        ...this.#options,
+        cursor,
+        types: TYPES,
+        limit: 1000,
+      })
       for (const event of page.events) {
         if (event.type === REDACTION_TYPE && this.#cleanSeq < event.seq) return this.#readAgain()
         this.#apply(event)
@@ -105,7 +117,9 @@ export class VersionTree {
   async branchOf(first) {
     const entries = []
     for (let node = /** @type {Node | undefined} */ (first); node; node = node.next) {
-      for (const { id, entry } of await this.versionsOf(node)) if (id === node.id) entries.push(entry)
+      for (const { id, entry } of await this.versionsOf(node)) {
+        if (id === node.id) entries.push(entry)
+      }
     }
     return entries
   }

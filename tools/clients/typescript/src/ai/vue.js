@@ -20,7 +20,10 @@ export function useStoredChat(chat, transport) {
   const state = shallowRef(transport.getState())
   /** @type {(() => void)[]} */ let cleanups = []
   onMounted(() => {
-    cleanups = [transport.subscribe(() => (state.value = transport.getState())), transport.connect(chat)]
+    cleanups = [
+      transport.subscribe(() => (state.value = transport.getState())),
+      transport.connect(chat),
+    ]
   })
   onBeforeUnmount(() => {
     for (const cleanup of cleanups) cleanup()

@@ -52,7 +52,8 @@ export class Starcite {
     const { owner } = filters
     // A server of 0.3.0 ignores `owner`.
     const isOwned = (/** @type {SessionRecord} */ { creator_principal: { tenant_id, type, id } }) =>
-      !owner || (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
+      !owner ||
+      (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
     for (let page; page?.next_cursor !== null; yield* page.sessions.filter(isOwned)) {
       const query = { ...wanted, cursor: page?.next_cursor }
       page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
@@ -90,11 +91,14 @@ export class Starcite {
 
 /** A wrong URL in a list would otherwise go unnoticed until a node fails. @param {any[]} urls */
 function checkUrls(urls) {
-  const invalid = (/** @type {string} */ message) => new StarciteError("invalid_url", message, "new Starcite()")
+  const invalid = (/** @type {string} */ message) =>
+    new StarciteError("invalid_url", message, "new Starcite()")
   if (urls.length === 0) throw invalid("The list of URLs is empty")
   const place = urls.findIndex(url => typeof url !== "string" || !isHttpUrl(url))
   if (place === -1) return urls.map(url => url.trim())
-  throw invalid(`"${urls[place]}" at index ${place} is not a string with a URL such as http://127.0.0.1:4000`)
+  throw invalid(
+    `"${urls[place]}" at index ${place} is not a string with a URL such as http://127.0.0.1:4000`,
+  )
 }
 
 /** @param {string} text */
@@ -125,11 +129,15 @@ function listFilters({ metadata = {}, ...others }) {
   for (const [name, value] of [...named, ...Object.entries(others)]) {
     if (name === "owner") {
       const parts = [value?.type, value?.id]
-      if (!parts.every(part => typeof part === "string")) throw invalid(name, "must have the strings `type` and `id`")
+      if (!parts.every(part => typeof part === "string")) {
+        throw invalid(name, "must have the strings `type` and `id`")
+      }
       query.owner = parts.join(":")
       continue
     }
-    if (name !== "forkedFrom" && !name.startsWith("metadata.")) throw invalid(name, "does not exist")
+    if (name !== "forkedFrom" && !name.startsWith("metadata.")) {
+      throw invalid(name, "does not exist")
+    }
     // The server reads such a name as a nested parameter.
     if (/\[.*\]$/s.test(name)) throw invalid(name, "cannot end in brackets")
     const hasText = ["string", "boolean", "bigint"].includes(typeof value) || Number.isFinite(value)

@@ -27,14 +27,19 @@ export class Connection {
   /** @param {string[]} urls @param {options.ClientOptions} options */
   constructor(urls, options) {
     // Only browsers and React Native name a product. A backend is near its server, where gzip costs more than it saves.
-    const { retryMs = 30_000, silenceMs = 15_000, compression = globalThis.navigator?.product !== undefined } = options
+    const {
+      retryMs = 30_000,
+      silenceMs = 15_000,
+      compression = globalThis.navigator?.product !== undefined,
+    } = options
     this.#options = { urls, retryMs, silenceMs, compression, fetch: options.fetch }
     // A single URL may be a balancer's, where a probe can reach any node.
     this.#hasWatchdogs = 1 < urls.length && options.silenceMs === undefined
     this.#tokens = new Tokens(options.token, Math.max(retryMs, silenceMs))
     this.hasToken = options.token !== undefined
     /** Undefined if the client finds that out. */
-    this.streamsUploads = options.streamUploads === undefined ? undefined : Boolean(options.streamUploads)
+    this.streamsUploads =
+      options.streamUploads === undefined ? undefined : Boolean(options.streamUploads)
   }
 
   /** @internal */
@@ -110,10 +115,16 @@ export class Connection {
    * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
    */
   async *listen(path, { query, signal, onOpen, hasBegun, isInAnswer }) {
-    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ; ) {
+    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ;) {
       let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
       /** @type {Asked} */
-      const asked = { query, signal, isInAnswer, accept: "text/event-stream", onLife: life => (named = life) }
+      const asked = {
+        query,
+        signal,
+        isInAnswer,
+        accept: "text/event-stream",
+        onLife: life => (named = life),
+      }
       const node = this.#nodes.current
       /** @type {unknown} */ let failure
       try {
@@ -122,7 +133,9 @@ export class Connection {
           for (const frame of frames(piece)) {
             const refusal = frame.comment && /^(\w+): (.*)/.exec(frame.comment)
             // EventSource gives up at any status but 200, so the server refuses for now in this way.
-            if (refusal) throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
+            if (refusal) {
+              throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
+            }
             if (frame.event === "token_expired") {
               this.#tokens.drop()
               break reading
@@ -160,12 +173,26 @@ export class Connection {
     if (isStale) return void (tries.hasNewToken = true)
     error.isUnknown = tries.isUnknown ||= error.isUnknown
     // The token's function has used another client, which has had its own retries.
-    if (lacksToken && !tries.hasBegun && error.cause instanceof StarciteError && isPassing(error.cause)) throw error
+    if (
+      lacksToken &&
+      !tries.hasBegun &&
+      error.cause instanceof StarciteError &&
+      isPassing(error.cause)
+    ) {
+      throw error
+    }
     tries.unverified = error.code === "invalid_certificate" ? (tries.unverified ?? 0) + 1 : 0
-    if (!tries.hasBegun && Math.max(CERTIFICATE_TRIES, this.#options.urls.length) <= tries.unverified) throw error
+    if (
+      !tries.hasBegun &&
+      Math.max(CERTIFICATE_TRIES, this.#options.urls.length) <= tries.unverified
+    ) {
+      throw error
+    }
     // The time that a stream has waited for the server does not count against the token's function.
     tries.since = tries.hasBegun && !lacksToken ? undefined : (tries.since ?? Date.now())
-    const wait = Math.min(5000, error.retryAfterMs) + Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
+    const wait =
+      Math.min(5000, error.retryAfterMs) +
+      Math.min(5000, 100 * 2 ** tries.count++) * (0.5 + Math.random() / 2)
     const isLate = (tries.since ?? Infinity) + this.#options.retryMs < Date.now() + wait
     if (!isPassing(error) || isLate) throw error
     await pause(wait, signal)
@@ -175,16 +202,27 @@ export class Connection {
    * Sends a request once, and yields the answer as it comes.
    * @param {NodeState} node @param {string} method @param {string} path @param {Asked} asked @internal
    */
-  async *#send(node, method, path, { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own }) {
+  async *#send(
+    node,
+    method,
+    path,
+    { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own },
+  ) {
     const { url } = node
     const { compression, fetch = globalThis.fetch } = this.#options
     const { silenceMs = this.#options.silenceMs, needsResponse, isInAnswer } = own
-    const { token, drop } = own.token === undefined ? await this.#tokens.get(signal) : { token: own.token }
+    const { token, drop } =
+      own.token === undefined ? await this.#tokens.get(signal) : { token: own.token }
     const text = typeof body === "object" ? JSON.stringify(body) : body
     const search = new URLSearchParams()
-    for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
+    for (const [name, value] of Object.entries(query)) {
+      if (value !== undefined) search.set(name, String(value))
+    }
     /** @type {Record<string, string>} */
-    const headers = { ...(text && { "content-type": "application/json" }), ...(accept && { accept }) }
+    const headers = {
+      ...(text && { "content-type": "application/json" }),
+      ...(accept && { accept }),
+    }
     if (token !== undefined) headers.authorization = `Bearer ${token}`
     if (!compression) headers["accept-encoding"] = "identity"
     if (upload) headers["content-type"] = "application/x-ndjson"
@@ -194,25 +232,37 @@ export class Connection {
     const [request, cut] = [`${method} ${path}`, new AbortController()]
     const silence = new Silence(ms => cut.abort(new Error(`Nothing has come for ${ms} ms`)))
     /** @type {<T>(promise: Promise<T>, ms?: number) => Promise<T>} */
-    const within = (promise, ms = silenceMs) => (silence.start(ms), unless(needsResponse ? undefined : signal, promise))
+    const within = (promise, ms = silenceMs) => (
+      silence.start(ms),
+      unless(needsResponse ? undefined : signal, promise)
+    )
     let refusal = ""
     /** @type {Response} */ let response
-    const quietMs = () => (accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs)
+    const quietMs = () =>
+      accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs
     const watchdog = this.#hasWatchdogs ? new Watchdog(this.#nodes, node, cut, quietMs) : undefined
     signal?.throwIfAborted()
     try {
       watchdog?.start()
-      const sent = fetch(`${url}${path}?${search}`, { method, headers, body: content, signal: cut.signal, ...streaming })
+      const sent = fetch(`${url}${path}?${search}`, {
+        method,
+        headers,
+        body: content,
+        signal: cut.signal,
+        ...streaming,
+      })
       // The server owes no response before the end of the body.
       if (upload) await Promise.race([sent, upload.ended])
-      const opened = accept ? Promise.race([sent, this.#failUnlessStreaming(url, request, cut.signal)]) : sent
+      const opened = accept
+        ? Promise.race([sent, this.#failUnlessStreaming(url, request, cut.signal)])
+        : sent
       // A slow line may take a second for 50 KB.
       response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)
       const read = textReader(response)
-      for (let piece; (piece = await within(read())) !== undefined; ) {
+      for (let piece; (piece = await within(read())) !== undefined;) {
         // The timeout runs only while a caller waits.
         silence.stop()
         watchdog?.feed()
@@ -221,7 +271,9 @@ export class Connection {
         watchdog?.start()
       }
       // So the server tells an EventSource that nothing follows.
-      if (response.status === 204 && accept) yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
+      if (response.status === 204 && accept) {
+        yield 'event: closed\ndata: {"reason":"session_closed"}\n\n'
+      }
       if (response.ok) return
     } catch (/** @type {any} */ cause) {
       signal?.throwIfAborted()
@@ -229,7 +281,12 @@ export class Connection {
       // Only a page or the application's own `fetch` can complete a relative URL.
       const isRelative = !/^\s*https?:/i.test(url) && !globalThis.location && !this.#options.fetch
       if (isRelative || cause.cause?.code === "ERR_INVALID_URL") {
-        throw new StarciteError("invalid_url", `"${url}" is not a URL such as http://127.0.0.1:4000`, request, { cause })
+        throw new StarciteError(
+          "invalid_url",
+          `"${url}" is not a URL such as http://127.0.0.1:4000`,
+          request,
+          { cause },
+        )
       }
       throw unanswered(request, url, cause)
     } finally {
@@ -257,7 +314,10 @@ export class Connection {
     if (this.#canStream === undefined) await pause(STREAM_CHECK_MS, signal)
     if (this.#canStream === undefined) {
       // If this request fails, the stream's own will report why.
-      await fetch(`${url}/health/live`, { signal }).then(response => this.#noteBody(response), () => {})
+      await fetch(`${url}/health/live`, { signal }).then(
+        response => this.#noteBody(response),
+        () => {},
+      )
     }
     if (this.#canStream === false) throw noStreaming(request)
     return new Promise(() => {})
@@ -267,7 +327,11 @@ export class Connection {
 /** The options of `fetch` for a streamed body. Node would keep a copy of the stream for a redirect or a prompt. */
 function findStreamOptions() {
   try {
-    return { duplex: "half", window: null, redirect: new Request("http://localhost", { redirect: "error" }).redirect }
+    return {
+      duplex: "half",
+      window: null,
+      redirect: new Request("http://localhost", { redirect: "error" }).redirect,
+    }
   } catch {
     // Cloudflare Workers reject "error".
     return { duplex: "half", redirect: "manual" }
@@ -276,7 +340,8 @@ function findStreamOptions() {
 
 /** @param {string} request */
 function noStreaming(request) {
-  const message = "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
+  const message =
+    "Following needs a fetch whose responses have a `body` stream: pass one as the option `fetch`"
   return new StarciteError("no_streaming", message, request)
 }
 
@@ -293,7 +358,10 @@ function textReader(response) {
     return async () => texts.pop()
   }
   const [reader, decoder] = [response.body.getReader(), new TextDecoder()]
-  return () => reader.read().then(({ done, value }) => (done ? undefined : decoder.decode(value, { stream: true })))
+  return () =>
+    reader
+      .read()
+      .then(({ done, value }) => (done ? undefined : decoder.decode(value, { stream: true })))
 }
 
 /** A function that returns the events that a piece of a stream completes. The server writes each `data` in one line. */

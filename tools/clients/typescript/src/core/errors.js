@@ -5,7 +5,13 @@ import { parsed } from "./wire.js"
 export const SUBSCRIPTIONS = "/v1/stream/__ds/subscriptions/"
 
 /** The server's codes with a status from 500 on after which nothing was carried out. */
-const SURE_REFUSALS = ["cluster_upgrading", "cluster_divided", "issuer_unavailable", "archive_read_unavailable", "event_gap_detected"]
+const SURE_REFUSALS = [
+  "cluster_upgrading",
+  "cluster_divided",
+  "issuer_unavailable",
+  "archive_read_unavailable",
+  "event_gap_detected",
+]
 
 /** A failed request. Programs branch on `code`; `message` is for people. */
 export class StarciteError extends Error {
@@ -38,9 +44,12 @@ export class StarciteError extends Error {
 export function refused(request, status, text) {
   const body = parsed(text) ?? {}
   const isNested = request.includes(SUBSCRIPTIONS) && typeof body.error?.code === "string"
-  const { error, message, ...details } = isNested ? { ...body.error, error: body.error.code.toLowerCase() } : body
+  const { error, message, ...details } = isNested
+    ? { ...body.error, error: body.error.code.toLowerCase() }
+    : body
   // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
-  const hasShape = typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
+  const hasShape =
+    typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
   if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
   if (error === "resume_invalidated") details.next_cursor ??= 0
   const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
@@ -57,19 +66,27 @@ export function foreign(request, status, text) {
 export function unanswered(request, url, cause) {
   const reason = cause.cause ?? cause
   // Node and Bun have OpenSSL's codes, and Deno only a text. Browsers hide the reason.
-  if (/CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE/.test(reason.code) || /invalid peer certificate/.test(reason)) {
+  if (
+    /CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE/.test(reason.code) ||
+    /invalid peer certificate/.test(reason)
+  ) {
     const message = `Cannot verify the certificate of ${url}: ${reason.message}. Node reads a private CA from NODE_EXTRA_CA_CERTS`
     return new StarciteError("invalid_certificate", message, request, { cause })
   }
-  return new StarciteError("no_answer", `The server has not answered: ${reason}`, request, { isUnknown: true, cause })
+  return new StarciteError("no_answer", `The server has not answered: ${reason}`, request, {
+    isUnknown: true,
+    cause,
+  })
 }
 
 /** Whether the server has refused a request for its content. @param {unknown} error */
-export const isInvalid = error => error instanceof StarciteError && [400, 413].includes(error.status)
+export const isInvalid = error =>
+  error instanceof StarciteError && [400, 413].includes(error.status)
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
 export const isPassing = ({ code, status }) =>
-  !["no_streaming", "invalid_url"].includes(code) && ([0, 408, 429].includes(status) || 500 <= status)
+  !["no_streaming", "invalid_url"].includes(code) &&
+  ([0, 408, 429].includes(status) || 500 <= status)
 
 /** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
 export function kindOf(value) {

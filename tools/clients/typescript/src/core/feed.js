@@ -29,9 +29,17 @@ const [FEED_ACK_MS, FEED_RELEASE_MS] = [1000, 2000]
  * @param {Connection} connection @param {string} name @param {options.FeedOptions} [options]
  * @returns {AsyncGenerator<FeedChange<any>, void, void>}
  */
-export async function* readFeed(connection, name, { leaseSeconds, worker = randomId(), signal, ...others } = {}) {
+export async function* readFeed(
+  connection,
+  name,
+  { leaseSeconds, worker = randomId(), signal, ...others } = {},
+) {
   const path = SUBSCRIPTIONS + encodeURIComponent(name)
-  const settings = { ...others, type: "feed", lease_ttl_ms: leaseSeconds && Math.round(leaseSeconds * 1000) }
+  const settings = {
+    ...others,
+    type: "feed",
+    lease_ttl_ms: leaseSeconds && Math.round(leaseSeconds * 1000),
+  }
   await connection.request("PUT", path, { body: settings, signal })
   const claim = { body: { worker, wait_ms: FEED_WAIT_MS }, waitMs: FEED_WAIT_MS, signal }
   for (;;) {
@@ -72,7 +80,9 @@ class Lease {
   /** Yields the changes until the batch is done, or another worker may have it. */
   async *changes() {
     const [signal, over] = [this.#signal, new AbortController()]
-    const sessions = new Map(this.#batch.sessions.map((/** @type {SessionRecord} */ one) => [one.id, one]))
+    const sessions = new Map(
+      this.#batch.sessions.map((/** @type {SessionRecord} */ one) => [one.id, one]),
+    )
     this.#keepRenewing(over.signal).catch(() => {})
     try {
       for (const change of this.#batch.changes) {
@@ -83,7 +93,9 @@ class Lease {
         if (this.#hasEnded || this.#heldUntil <= performance.now()) return
         // Version 0.3.0 does not count.
         change.deliveries = this.#batch.deliveries ?? 1
-        yield change.kind === "deleted" ? change : { ...change, session: sessions.get(change.session_id) }
+        yield change.kind === "deleted"
+          ? change
+          : { ...change, session: sessions.get(change.session_id) }
         this.#through = change.cursor
       }
       await this.#acknowledge(true, signal)
@@ -132,4 +144,5 @@ class Lease {
 }
 
 /** Whether the server is unavailable, which a feed waits out without a time limit. @param {unknown} error */
-const isUnavailable = error => error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
+const isUnavailable = error =>
+  error instanceof StarciteError && error.code !== "no_token" && isPassing(error)

@@ -59,12 +59,15 @@ export class Nodes {
   /** Moves on if the node or its network has caused an error. @param {NodeState} node @param {unknown} error */
   noteFailure(node, error) {
     if (!(error instanceof StarciteError)) return
-    const isUnreachable = error.status === 0 && ["no_answer", "invalid_certificate"].includes(error.code)
+    const isUnreachable =
+      error.status === 0 && ["no_answer", "invalid_certificate"].includes(error.code)
     if (!isUnreachable && error.status < 500) return
     node.avoidedUntil = performance.now() + (isUnreachable ? AVOID_MS : 0)
     // Many requests can fail together, and only the first moves on.
     if (node !== this.current) return
-    this.current = this.#all.reduce((best, other) => (other.avoidedUntil < best.avoidedUntil ? other : best))
+    this.current = this.#all.reduce((best, other) =>
+      other.avoidedUntil < best.avoidedUntil ? other : best,
+    )
   }
 
   /**
@@ -79,18 +82,27 @@ export class Nodes {
     const over = new AbortController()
     /** Resolves after any response: a node with a separate operator's port returns 404. */
     const probe = async (/** @type {NodeState} */ target) => {
-      await (await this.#fetch.call(undefined, `${target.url}/health/live`, { signal: over.signal })).text()
+      await (
+        await this.#fetch.call(undefined, `${target.url}/health/live`, { signal: over.signal })
+      ).text()
       target.heardAt = performance.now()
       return target
     }
     const probeOthers = () => Promise.any(this.#all.filter(other => other !== node).map(probe))
-    const responded = Promise.any([probe(node), pause(HEAD_START_MS, over.signal).then(probeOthers)])
-    const first = await unless(signal, Promise.race([responded, pause(CHECK_MS_MAX, over.signal)])).catch(() => {})
+    const responded = Promise.any([
+      probe(node),
+      pause(HEAD_START_MS, over.signal).then(probeOthers),
+    ])
+    const first = await unless(
+      signal,
+      Promise.race([responded, pause(CHECK_MS_MAX, over.signal)]),
+    ).catch(() => {})
     over.abort()
     const now = performance.now()
     const isSilent = first && first !== node && node.heardAt < beganAt
     // The slower the network, the rarer the probes.
-    node.checkDueAt = isSilent || signal.aborted ? now : now + 2 * Math.min(now - beganAt, CHECK_MS_MAX)
+    node.checkDueAt =
+      isSilent || signal.aborted ? now : now + 2 * Math.min(now - beganAt, CHECK_MS_MAX)
     if (!isSilent) return
     node.silentAt = now
     node.avoidedUntil = now + AVOID_MS

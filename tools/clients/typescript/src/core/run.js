@@ -35,7 +35,9 @@ export class Run extends Writer {
   /** Renews the run. The answer says whether to stop, and whether the run is over. */
   async #renew() {
     try {
-      const { stop } = await this._request("POST", `/runs/${this.id}/renew`, { signal: this.#over.signal })
+      const { stop } = await this._request("POST", `/runs/${this.id}/renew`, {
+        signal: this.#over.signal,
+      })
       if (!stop || this.isStopped) return
       this.isStopped = true
       this.#lost.abort(new DOMException("A reader has stopped the run", "AbortError"))
@@ -52,7 +54,12 @@ export class Run extends Writer {
    * @returns the concatenated text
    */
   async pipe(source, { type = "token" } = {}) {
-    let [whole, count, sent, refusal] = ["", 0, Promise.resolve(), /** @type {unknown} */ (undefined)]
+    let [whole, count, sent, refusal] = [
+      "",
+      0,
+      Promise.resolve(),
+      /** @type {unknown} */ (undefined),
+    ]
     const [parts, decode] = [iterate(source), utf8Decoder(`POST ${this._path}/append`)]
     /** @type {Promise<unknown> | undefined} */ let latest
     const flush = () => (this._endUpload(), sent)
@@ -70,7 +77,12 @@ export class Run extends Writer {
           const payload = typeof part === "string" ? { text: part } : part
           if (typeof payload.text === "string") whole += payload.text
           const stored = this._appendPart(type, payload)
-          if (stored !== latest) sent = (latest = stored).then(() => {}, error => void (refusal ??= error))
+          if (stored !== latest) {
+            sent = (latest = stored).then(
+              () => {},
+              error => void (refusal ??= error),
+            )
+          }
           // A model that is faster than the server waits for it.
           if (++count % BATCH_EVENTS === 0) await flush()
         }
@@ -97,7 +109,10 @@ export class Run extends Writer {
     await this._idle
     this.#over.abort()
     // The signal cancels only the wait: without this request, the session would stay locked.
-    await unless(signal, this._request("POST", `/runs/${this.id}/end`, { body: { status, reason } }))
+    await unless(
+      signal,
+      this._request("POST", `/runs/${this.id}/end`, { body: { status, reason } }),
+    )
   }
 
   /** A run that is left without `end` was left by an exception. */
@@ -131,11 +146,14 @@ function iterate(source) {
   }
   if (Symbol.asyncIterator in source) return source[Symbol.asyncIterator]()
   // The parts may be promises.
-  return (async function* () { yield* source })()
+  return (async function* () {
+    yield* source
+  })()
 }
 
 /** @param {unknown} part */
-const isBytes = part => typeof part === "object" && (ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer")
+const isBytes = part =>
+  typeof part === "object" && (ArrayBuffer.isView(part) || kindOf(part) === "ArrayBuffer")
 
 /**
  * Decodes the parts of a stream, between which a character may be cut. A call without bytes ends it.

@@ -29,8 +29,10 @@ const [ANSWER_PAUSE_MS, FILTERED_ANSWER_PAUSE_MS] = [120_000, 5000]
 /** The reasons for which a tail ends for good. */
 const ENDS = /** @type {Record<string, string>} */ ({
   session_deleted: "The session was deleted",
-  resume_invalidated: "The session has no event with the seq of the cursor: follow it from its last_seq, or from 0",
-  cursor_expired: "The events behind the cursor no longer exist: follow the session from next_cursor, see details",
+  resume_invalidated:
+    "The session has no event with the seq of the cursor: follow it from its last_seq, or from 0",
+  cursor_expired:
+    "The events behind the cursor no longer exist: follow the session from next_cursor, see details",
 })
 
 /** The handle of one session. */
@@ -101,7 +103,9 @@ export class Session extends Writer {
    * @param {options.Cancel} [options] @returns {Promise<import("../../types/api.js").Redactions>}
    */
   redactions({ signal } = {}) {
-    return this._connection.request("GET", `/v1/redactions/${encodeURIComponent(this.id)}`, { signal })
+    return this._connection.request("GET", `/v1/redactions/${encodeURIComponent(this.id)}`, {
+      signal,
+    })
   }
 
   /** Creates a session that starts with the events of this one. @param {options.ForkOptions} [options] */
@@ -118,9 +122,13 @@ export class Session extends Writer {
     const { cursor, last, before, limit, ...shown } = options
     const count = Number(last ?? limit ?? PAGE_EVENTS_DEFAULT)
     const isBackwards = cursor === undefined && (last === undefined) !== (before === undefined)
-    const isValid = [count, Number(limit ?? 1)].every(number => Number.isInteger(number) && 0 < number)
+    const isValid = [count, Number(limit ?? 1)].every(
+      number => Number.isInteger(number) && 0 < number,
+    )
     // The server explains what is invalid. Payloads alone have no seq to continue from.
-    if (!isBackwards || !isValid || "view" in shown || shown.maxBytes !== undefined) return this.#page(options)
+    if (!isBackwards || !isValid || "view" in shown || shown.maxBytes !== undefined) {
+      return this.#page(options)
+    }
     const page = await this.#readBackwards(count, before, shown)
     if (limit === undefined || page.events.length <= limit) return page
     return { ...page, events: page.events.slice(0, limit), next_cursor: page.events[limit - 1].seq }
@@ -135,7 +143,10 @@ export class Session extends Writer {
     // One more event proves that the oldest joined event is whole.
     const needed = join ? count + 1 : count
     const most = Math.min(needed, PAGE_EVENTS_MAX)
-    const page = await this.#page({ ...shown, ...(before === undefined ? { last: most } : { before, limit: most }) })
+    const page = await this.#page({
+      ...shown,
+      ...(before === undefined ? { last: most } : { before, limit: most }),
+    })
     const [newestFirst, createdAt] = [page.events.reverse(), page.created_at]
     let [edge, edgeChecked] = [page.previous_cursor, 0]
     while (edge !== null && newestFirst.length < needed) {
@@ -156,7 +167,11 @@ export class Session extends Writer {
       edge = older.previous_cursor
     }
     const events = newestFirst.slice(0, count).reverse()
-    return { ...page, events, previous_cursor: count < newestFirst.length ? firstSeq(events[0]) : edge }
+    return {
+      ...page,
+      events,
+      previous_cursor: count < newestFirst.length ? firstSeq(events[0]) : edge,
+    }
   }
 
   /** One request's page. @param {options.PageOptions} options @returns {Promise<Page<any>>} */
@@ -165,7 +180,11 @@ export class Session extends Writer {
     for (;;) {
       const lifeBefore = createdAt ?? this.#lifeSeen
       /** @type {string | undefined} */ let named
-      const page = await this._request("GET", "/events", { query, signal, onLife: life => (named = life) })
+      const page = await this._request("GET", "/events", {
+        query,
+        signal,
+        onLife: life => (named = life),
+      })
       const life = named ?? (await this.#getLife({ createdAt, signal })).created_at
       // Version 0.2.0 names no life. Its page is of the life that existed both before and after it.
       if (named || life === lifeBefore) return { ...page, created_at: life }
@@ -174,7 +193,7 @@ export class Session extends Writer {
 
   /** The events after a cursor that exist now. @param {options.PageOptions} options */
   async *#readForwards({ cursor = 0, ...shown }) {
-    for (let next = /** @type {number | null} */ (cursor); next !== null; ) {
+    for (let next = /** @type {number | null} */ (cursor); next !== null;) {
       const page = await this.#page({ ...shown, cursor: next })
       yield* page.events
       next = page.next_cursor
@@ -211,7 +230,9 @@ export class Session extends Writer {
     const isInAnswer = () => performance.now() < answerUntil
     /** @param {Event<any>} event */
     const noted = event => {
-      if (event?.metadata?.starcite_run !== undefined) answerUntil = event.type === "run.ended" ? 0 : performance.now() + pauseMs
+      if (event?.metadata?.starcite_run !== undefined) {
+        answerUntil = event.type === "run.ended" ? 0 : performance.now() + pauseMs
+      }
       return event
     }
     // A tail gives up its search for the last events after ten pages.
@@ -227,14 +248,23 @@ export class Session extends Writer {
     }
     /** @param {string} [named] */
     const onOpen = async named => {
-      query.created_at = named ?? (await this.#getLife({ createdAt: query.created_at, signal })).created_at
+      query.created_at =
+        named ?? (await this.#getLife({ createdAt: query.created_at, signal })).created_at
     }
-    const stream = this._connection.listen(path, { query, signal, onOpen, isInAnswer, hasBegun: readsFirst })
+    const stream = this._connection.listen(path, {
+      query,
+      signal,
+      onOpen,
+      isInAnswer,
+      hasBegun: readsFirst,
+    })
     for await (const { event, id, data = "" } of stream) {
       if (event) {
         const details = JSON.parse(data)
         if (details.reason === "session_closed") return
-        throw new StarciteError(details.reason, ENDS[details.reason] ?? data, `GET ${path}`, { details })
+        throw new StarciteError(details.reason, ENDS[details.reason] ?? data, `GET ${path}`, {
+          details,
+        })
       }
       // A stream that breaks goes on behind the last event that has come.
       if (id) [query.cursor, query.last] = [Number(id), undefined]
@@ -272,7 +302,9 @@ export class Session extends Writer {
     const begun = this._request("POST", "/runs", { body, signal, needsResponse })
     const { run, seq } = await unless(signal, begun).catch(error => {
       const end = { body: { status: "failed" } }
-      if (needsResponse) begun.then(({ run }) => this._request("POST", `/runs/${run}/end`, end)).catch(() => {})
+      if (needsResponse) {
+        begun.then(({ run }) => this._request("POST", `/runs/${run}/end`, end)).catch(() => {})
+      }
       throw error
     })
     return new Run(this, { run, seq, ttlSeconds })
@@ -283,7 +315,12 @@ export class Session extends Writer {
     const { id, run } = await this.#record(signal)
     if (id && !run) return false
     // A request that is repeated must not stop the next run.
-    return (await this._request("POST", `/runs/${run?.run ?? "current"}/stop`, { body: { reason }, signal })) !== undefined
+    return (
+      (await this._request("POST", `/runs/${run?.run ?? "current"}/stop`, {
+        body: { reason },
+        signal,
+      })) !== undefined
+    )
   }
 
   /** What `get` returns; empty if there is no session, or the token may not read it. @param {AbortSignal} [signal] */
@@ -306,7 +343,8 @@ export class Session extends Writer {
     const isPart = (/** @type {Event<any>} */ event) => isInRun(event) && !isRunEvent(event)
     // Every run before this seq has ended. One that a fork cut through has no event that says so.
     const end = run?.seq ?? last_seq
-    const cursor = since !== undefined && since < end ? await this.#firstRunAfter(since, shown) : end
+    const cursor =
+      since !== undefined && since < end ? await this.#firstRunAfter(since, shown) : end
     if (cursor < end) {
       for await (const event of this.#readForwards({ ...shown, cursor, limit: PAGE_EVENTS_MAX })) {
         if (end < event.seq) break
@@ -326,11 +364,22 @@ export class Session extends Writer {
    * @param {number} since @param {options.ShowOptions} options
    */
   async #firstRunAfter(since, { createdAt, signal }) {
-    for await (const event of this.#readForwards({ cursor: since, limit: PAGE_EVENTS_MAX, createdAt, signal })) {
+    for await (const event of this.#readForwards({
+      cursor: since,
+      limit: PAGE_EVENTS_MAX,
+      createdAt,
+      signal,
+    })) {
       if (!isInRun(event)) continue
       if (isRunEvent(event) && event.type === "run.started") return event.seq
-      for (let before = /** @type {number | null} */ (event.seq); before !== null; ) {
-        const page = await this.#page({ before, types: ["run.started"], limit: 1, createdAt, signal })
+      for (let before = /** @type {number | null} */ (event.seq); before !== null;) {
+        const page = await this.#page({
+          before,
+          types: ["run.started"],
+          limit: 1,
+          createdAt,
+          signal,
+        })
         const started = page.events.find(isRunEvent)
         if (started) return started.seq
         before = page.previous_cursor
@@ -346,7 +395,8 @@ export async function create(client, connection, { id, fork, signal, ...about } 
   const session = client.session(id === undefined ? `ses_${randomId()}` : id)
   // A fork shares events only under an id that the server chooses, and the key makes a retry find
   // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
-  const shared = id === undefined && fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
+  const shared = id === undefined &&
+    fork && { idempotency_key: session.id, fork: { ...fork, share: true } }
   const body = { id: session.id, fork, ...snake(about), ...shared }
   try {
     // The server may copy the events of a fork for ten minutes before it responds.
@@ -371,12 +421,22 @@ export async function create(client, connection, { id, fork, signal, ...about } 
  */
 function readQuery({ createdAt, joinIgnore, maxBytes, ...rest }) {
   const join_ignore = joinIgnore?.length ? joinIgnore : undefined
-  return { ...rest, signal: undefined, created_at: createdAt ?? undefined, join_ignore, max_bytes: maxBytes }
+  return {
+    ...rest,
+    signal: undefined,
+    created_at: createdAt ?? undefined,
+    join_ignore,
+    max_bytes: maxBytes,
+  }
 }
 
 /** @param {options.FollowOptions["types"]} types */
 const showsRunEnd = types =>
-  String(types ?? "*").split(",").some(type => (type.endsWith("*") ? "run.ended".startsWith(type.slice(0, -1)) : type === "run.ended"))
+  String(types ?? "*")
+    .split(",")
+    .some(type =>
+      type.endsWith("*") ? "run.ended".startsWith(type.slice(0, -1)) : type === "run.ended",
+    )
 
 /** @param {Event<any>} event */
 const firstSeq = event => event.first_seq ?? event.seq
@@ -389,7 +449,9 @@ const firstSeq = event => event.first_seq ?? event.seq
 function prepend(rest, beginning, overlap, path) {
   const names = path.split(".")
   const name = /** @type {string} */ (names.pop())
-  const holder = (/** @type {Event<any>} */ { payload }) => names.reduce((value, step) => value[step], payload)
-  holder(rest)[name] = holder(beginning)[name] + holder(rest)[name].slice(holder(overlap)[name].length)
+  const holder = (/** @type {Event<any>} */ { payload }) =>
+    names.reduce((value, step) => value[step], payload)
+  holder(rest)[name] =
+    holder(beginning)[name] + holder(rest)[name].slice(holder(overlap)[name].length)
   rest.first_seq = firstSeq(beginning)
 }

@@ -33,7 +33,11 @@ export class Streaming {
     const upload = { body: probeBody, length: 0, tries: 1, ended: Promise.resolve() }
     try {
       // Without a `type`, the server rejects the text that some `fetch` sends in place of a stream.
-      const response = await append({ query: { producer_id: randomId(), producer_seq: 1 }, upload, waitMs: PROBE_PAUSE_MS })
+      const response = await append({
+        query: { producer_id: randomId(), producer_seq: 1 },
+        upload,
+        waitMs: PROBE_PAUSE_MS,
+      })
       if (PROBE_PAUSE_MS / 2 <= response?.streamed_ms) return this.#confirm()
     } catch (/** @type {any} */ error) {
       // The server's other refusals concern one user or one session.
@@ -68,12 +72,15 @@ export class Streaming {
 
 /** Two blank lines, which store nothing. The pause between them starts once `fetch` has taken the first. */
 function probeBody() {
-  return new ReadableStream({
-    start: controller => controller.enqueue(utf8("\n")),
-    async pull(controller) {
-      await pause(PROBE_PAUSE_MS)
-      controller.enqueue(utf8("\n"))
-      controller.close()
+  return new ReadableStream(
+    {
+      start: controller => controller.enqueue(utf8("\n")),
+      async pull(controller) {
+        await pause(PROBE_PAUSE_MS)
+        controller.enqueue(utf8("\n"))
+        controller.close()
+      },
     },
-  }, { highWaterMark: 0 })
+    { highWaterMark: 0 },
+  )
 }

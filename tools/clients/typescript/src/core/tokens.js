@@ -34,7 +34,10 @@ export class Tokens {
       drop = () => void (this.#latest === call && this.drop())
       /** @type {Promise<never>} */
       const timeout = new Promise((_, reject) => {
-        timer = setTimeout(() => reject(new Error(`The function has not returned for ${this.#timeoutMs} ms`)), this.#timeoutMs)
+        timer = setTimeout(
+          () => reject(new Error(`The function has not returned for ${this.#timeoutMs} ms`)),
+          this.#timeoutMs,
+        )
       })
       return { token: await unless(signal, Promise.race([call, timeout])), drop }
     } catch (cause) {
@@ -61,5 +64,7 @@ function checkToken(value) {
   const token = String(value).trim()
   const place = token.search(/^[<{]|[^!-~]/)
   if (place === -1) return token
-  throw new TypeError(`The text has ${JSON.stringify(token[place])} at index ${place}, and may be an error page`)
+  throw new TypeError(
+    `The text has ${JSON.stringify(token[place])} at index ${place}, and may be an error page`,
+  )
 }

@@ -24,7 +24,13 @@ export class Upload {
 
   /** Takes a part, unless the upload has ended or is full. @param {string} json */
   add(json) {
-    if (!this.isOpen || this.events.length === BATCH_EVENTS || UPLOAD_LENGTH < this.length + json.length) return false
+    if (
+      !this.isOpen ||
+      this.events.length === BATCH_EVENTS ||
+      UPLOAD_LENGTH < this.length + json.length
+    ) {
+      return false
+    }
     this.events.push(json)
     this.length += json.length
     if (this.#isWanted) this.#write()
@@ -58,14 +64,17 @@ export class Upload {
     // Uploads that start together should not end together.
     this.collect(durationMsMax * (0.5 + Math.random() / 2)).then(() => this.end())
     this.#startedAt = performance.now()
-    return new ReadableStream({
-      start: controller => void (this.#controller = controller),
-      pull: () => {
-        this.#isWanted = true
-        this.#write()
+    return new ReadableStream(
+      {
+        start: controller => void (this.#controller = controller),
+        pull: () => {
+          this.#isWanted = true
+          this.#write()
+        },
+        cancel: () => void (this.#controller = undefined),
       },
-      cancel: () => void (this.#controller = undefined),
-    }, { highWaterMark: 0 })
+      { highWaterMark: 0 },
+    )
   }
 
   #write() {

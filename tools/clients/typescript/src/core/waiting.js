@@ -9,14 +9,21 @@ export const unless = (signal, promise) => {
     const cancel = () => reject(signal.reason)
     if (signal.aborted) cancel()
     const all = cancels.get(signal) ?? new Set()
-    if (!cancels.has(signal)) signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
+    if (!cancels.has(signal)) {
+      signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
+    }
     cancels.set(signal, all.add(cancel))
-    promise.then(value => (all.delete(cancel), resolve(value)), error => (all.delete(cancel), reject(error)))
+    promise.then(
+      value => (all.delete(cancel), resolve(value)),
+      error => (all.delete(cancel), reject(error)),
+    )
   })
 }
 
 /** @param {number} ms @param {AbortSignal} [signal] */
 export const pause = (ms, signal) => {
   /** @type {any} */ let timer
-  return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() => clearTimeout(timer))
+  return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() =>
+    clearTimeout(timer),
+  )
 }

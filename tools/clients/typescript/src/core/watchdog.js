@@ -45,9 +45,14 @@ export class Watchdog {
     this.#timer = undefined
     if (this.#waitingSince === undefined) return
     const { url, heardAt, silentAt } = this.#node
-    if (Math.max(this.#sentAt, heardAt) < silentAt) return this.#cut.abort(new Error(`${url} is silent, and another node responds`))
+    if (Math.max(this.#sentAt, heardAt) < silentAt) {
+      return this.#cut.abort(new Error(`${url} is silent, and another node responds`))
+    }
     const leftMs = Math.max(this.#waitingSince, heardAt) + this.#quietMs() - performance.now()
     if (leftMs <= 0) this.#nodes.check(this.#node, this.#cut.signal)
-    this.#timer = setTimeout(() => this.#look(), leftMs <= 0 ? RESULT_POLL_MS : Math.min(Math.ceil(leftMs), QUIET_MS))
+    this.#timer = setTimeout(
+      () => this.#look(),
+      leftMs <= 0 ? RESULT_POLL_MS : Math.min(Math.ceil(leftMs), QUIET_MS),
+    )
   }
 }

@@ -21,11 +21,14 @@ export function parsed(text) {
 
 /** An object with its own names as the server writes them. @param {object} named */
 export function snake(named) {
-  const name = (/** @type {string} */ key) => key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`)
+  const name = (/** @type {string} */ key) =>
+    key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`)
   return Object.fromEntries(Object.entries(named).map(([key, value]) => [name(key), value]))
 }
 
 /** 96 random bits. Pages without TLS have no `crypto.randomUUID`. */
 export function randomId() {
-  return Array.from(crypto.getRandomValues(new Uint8Array(12)), byte => byte.toString(16).padStart(2, "0")).join("")
+  return Array.from(crypto.getRandomValues(new Uint8Array(12)), byte =>
+    byte.toString(16).padStart(2, "0"),
+  ).join("")
 }

@@ -58,12 +58,14 @@ export class Writer {
    * @returns {Promise<Receipt[]>}
    */
   async appendBatch(batch, { key, expectedSeq, close, signal } = {}) {
-    const events = batch.map(({ type, payload = {}, actor, metadata, refs, source, ...rest }, place) => {
-      const [other] = Object.keys(rest)
-      if (other === undefined) return members({ type, payload, actor, metadata, refs, source })
-      const message = `In \`events[${place}]\`, \`${other}\` is not a member of an event in a batch`
-      throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
-    })
+    const events = batch.map(
+      ({ type, payload = {}, actor, metadata, refs, source, ...rest }, place) => {
+        const [other] = Object.keys(rest)
+        if (other === undefined) return members({ type, payload, actor, metadata, refs, source })
+        const message = `In \`events[${place}]\`, \`${other}\` is not a member of an event in a batch`
+        throw new StarciteError("invalid_event", message, `POST ${this._path}/append`)
+      },
+    )
     return this.#enqueue({ events, key, expectedSeq, close, signal, isBatch: true })
   }
 
@@ -96,7 +98,10 @@ export class Writer {
     this.#upload = upload
     // Each of these applies to a whole request, so the call cannot share one.
     const isAlone =
-      isBatch || key !== undefined || expectedSeq !== undefined || Boolean(close || (upload && this._connection.streamsUploads))
+      isBatch ||
+      key !== undefined ||
+      expectedSeq !== undefined ||
+      Boolean(close || (upload && this._connection.streamsUploads))
     const receipts = new Promise((resolve, reject) => {
       this.#queue.push({ ...call, isAlone, resolve, reject })
     })
@@ -108,13 +113,20 @@ export class Writer {
   async #sendNext() {
     this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
     const upload = this.#queue[0]?.upload
-    if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) await this.#linger(upload)
-    if (upload && this.#streams(upload)) return this.#sendUpload(this.#queue.splice(0, 1)[0], upload)
+    if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) {
+      await this.#linger(upload)
+    }
+    if (upload && this.#streams(upload)) {
+      return this.#sendUpload(this.#queue.splice(0, 1)[0], upload)
+    }
     let [count, length] = [0, 0]
     const end = this.#queue.findIndex(({ events, isAlone }, place) => {
       count += events.length
       for (const json of events) length += json.length + 100
-      return 0 < place && (isAlone || this.#queue[0].isAlone || BATCH_EVENTS < count || BATCH_LENGTH < length)
+      return (
+        0 < place &&
+        (isAlone || this.#queue[0].isAlone || BATCH_EVENTS < count || BATCH_LENGTH < length)
+      )
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
     for (const call of batch) call.upload?.end()
@@ -123,7 +135,10 @@ export class Writer {
 
   /** Whether these parts go in a streamed request. Complete ones can share a batch with later calls. @param {Upload} upload */
   #streams(upload) {
-    return !this.#isStopping && (this._connection.streamsUploads ?? (upload.isOpen && this._connection.streaming.works))
+    return (
+      !this.#isStopping &&
+      (this._connection.streamsUploads ?? (upload.isOpen && this._connection.streaming.works))
+    )
   }
 
   /** Lets more parts join a batch. Any other call ends the wait. @param {Upload} upload */
@@ -133,26 +148,36 @@ export class Writer {
     if (dueAt !== -Infinity) this._connection.probe(`${this._path}/append`)
     if (now < dueAt) await upload.collect(dueAt - now)
     // A wait that has ended early does not lengthen the next.
-    this.#batchDueAt = Math.min(Math.max(dueAt, now - EARLY_BATCHES * LINGER_MS), performance.now()) + LINGER_MS
+    this.#batchDueAt =
+      Math.min(Math.max(dueAt, now - EARLY_BATCHES * LINGER_MS), performance.now()) + LINGER_MS
   }
 
   /** @param {Waiting} call @param {Upload} upload */
   async #sendUpload(call, upload) {
     const { streaming } = this._connection
-    const { id, seq } = (streaming.continuesProducers && this.#producer) || { id: randomId(), seq: 1 }
+    const { id, seq } = (streaming.continuesProducers && this.#producer) || {
+      id: randomId(),
+      seq: 1,
+    }
     const query = { run: this.#run, producer_id: id, producer_seq: seq }
     const { response, error } = await this._request("POST", "/append", { query, upload })
       .then(response => ({ response: response ?? {}, error: undefined }))
       .catch(error => ({ response: error.details ?? {}, error }))
     upload.end()
     // A server of 0.4.0 has taken over the URL. It has counted from 1, and so has stored nothing.
-    const isMiscounted = error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
+    const isMiscounted =
+      error?.code === "producer_replay_conflict" && response.producer_seq === undefined && seq !== 1
     // A proxy's 400 or 413 does not say what is stored.
     const hasInvalidPart = isInvalid(error) && error.code !== "no_answer"
     const stored = isMiscounted ? 0 : (response.events ?? 0)
     const rest = upload.events.slice(stored)
     if (response.stop) this.#isStopping = true
-    if (!error || isMiscounted) streaming.note(upload.tries === 1 && !response.stop ? upload.streamedMs : 0, response.streamed_ms)
+    if (!error || isMiscounted) {
+      streaming.note(
+        upload.tries === 1 && !response.stop ? upload.streamedMs : 0,
+        response.streamed_ms,
+      )
+    }
     // The `fetch` may have sent a text in place of the stream.
     if (hasInvalidPart && stored === 0) streaming.revoke()
     this.#producer = { id, seq: seq + stored }
@@ -168,7 +193,9 @@ export class Writer {
   async #sendValidParts(call) {
     /** @type {unknown[]} */ const errors = []
     const reject = (/** @type {unknown} */ refusal) => errors.push(refusal)
-    await this.#sendHalves(call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })))
+    await this.#sendHalves(
+      call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })),
+    )
     if (errors.length === 0) call.resolve([])
     else call.reject(errors[0])
   }
@@ -190,7 +217,9 @@ export class Writer {
       // The server may have seen the latest number or not, so another producer goes on.
       this.#producer = undefined
       if (isInvalid(error) && 1 < batch.length) return this.#sendHalves(batch)
-      if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) return this.#sendValidParts(batch[0])
+      if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) {
+        return this.#sendValidParts(batch[0])
+      }
       for (const { reject } of batch) reject(error)
     }
   }
@@ -200,21 +229,28 @@ export class Writer {
     const [{ key, expectedSeq, close, isBatch }] = batch
     // The server recognizes a request that comes again by the numbers of a producer, or by a key. With a token it wants a
     // producer in any case, so all who use a key are the same one.
-    const producer = key === undefined ? (this.#producer ??= { id: randomId(), seq: 1 }) : { id: key, seq: 1 }
+    const producer =
+      key === undefined ? (this.#producer ??= { id: randomId(), seq: 1 }) : { id: key, seq: 1 }
     const isNumbered = key === undefined || isBatch || this._connection.hasToken
     const firstNumber = producer.seq
-    const number = () => `,"producer_id":${JSON.stringify(producer.id)},"producer_seq":${producer.seq++}`
-    const events = batch.flatMap(call => call.events).map(json => (isNumbered ? json + number() : json))
+    const number = () =>
+      `,"producer_id":${JSON.stringify(producer.id)},"producer_seq":${producer.seq++}`
+    const events = batch
+      .flatMap(call => call.events)
+      .map(json => (isNumbered ? json + number() : json))
     const list = () => `"events":[${events.map(json => `{${json}}`)}]`
     const closing = close === undefined ? "" : `${members({ close })},`
     const run = this.#run === undefined ? "" : `"run":${this.#run},`
     const body = run + closing + (isBatch || 1 < events.length ? list() : events[0])
-    const post = (expected = "") => this._request("POST", "/append", { body: `{${expected}${body}}` })
+    const post = (expected = "") =>
+      this._request("POST", "/append", { body: `{${expected}${body}}` })
     if (expectedSeq === undefined) return post()
     return post(`"expected_seq":${expectedSeq},`).catch(async error => {
       if (error.code !== "expected_seq_conflict" || !error.isUnknown) throw error
       // An earlier try may be what has moved the session on. If so, the server recognizes it.
-      const page = await this._request("GET", "/events", { query: { cursor: expectedSeq, limit: 1 } }).catch(() => Promise.reject(error))
+      const page = await this._request("GET", "/events", {
+        query: { cursor: expectedSeq, limit: 1 },
+      }).catch(() => Promise.reject(error))
       const { producer_id, producer_seq, idempotency_key } = page.events[0] ?? {}
       const isOurs = isNumbered
         ? producer_id === producer.id && producer_seq === firstNumber

@@ -24,7 +24,11 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
   const acquireLease = async (streamId, { ttlMs = 86_400_000 } = {}) => {
     try {
       const ttlSeconds = Math.ceil(ttlMs / 1000)
-      const made = await starcite.create({ id: prefix + streamId, ttlSeconds, owner: await ownerOf(owner, streamId) })
+      const made = await starcite.create({
+        id: prefix + streamId,
+        ttlSeconds,
+        owner: await ownerOf(owner, streamId),
+      })
       const run = await made.begin()
       const token = String(run.id)
       runs.set(streamId, run).set(token, run)
@@ -41,8 +45,13 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
       const { run, last_seq, created_at: createdAt } = await session(streamId).get()
       // Its first event is that of the run, which follows at once.
       if (run || last_seq === 0) return "streaming"
-      for (let before = /** @type {number | null} */ (last_seq + 1); before !== null; ) {
-        const page = await session(streamId).events({ before, limit: 1, types: ["run.started", "run.ended"], createdAt })
+      for (let before = /** @type {number | null} */ (last_seq + 1); before !== null;) {
+        const page = await session(streamId).events({
+          before,
+          limit: 1,
+          types: ["run.started", "run.ended"],
+          createdAt,
+        })
         const newest = page.events.find(isRunEvent)
         if (newest) return newest.payload.status === "done" ? "done" : "error"
         before = page.previous_cursor
@@ -77,7 +86,10 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
       if (!run) return false
       for (const [key, other] of runs) if (other === run) runs.delete(key)
       try {
-        await run.end({ status: status === "done" ? "done" : "failed", reason: error?.slice(0, 300) || undefined })
+        await run.end({
+          status: status === "done" ? "done" : "failed",
+          reason: error?.slice(0, 300) || undefined,
+        })
         return true
       } catch (/** @type {any} */ error) {
         if (["run_ended", "session_not_found"].includes(error.code)) return false
@@ -94,7 +106,9 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
         const wanted = { cursor: Number(seq), types: ["chunk", "run.ended"], createdAt, signal }
         // A run that a fork cut through has ended, and no event will say so.
         const isComplete = forked_from && !run && 0 < last_seq
-        for await (const event of isComplete ? stored(session(streamId), wanted) : session(streamId).follow(wanted)) {
+        for await (const event of isComplete
+          ? stored(session(streamId), wanted)
+          : session(streamId).follow(wanted)) {
           const { seq, type, payload } = event
           if (type === "chunk") {
             const chunk = Uint8Array.from(atob(String(payload.base64)), byte => byte.charCodeAt(0))
@@ -112,9 +126,11 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
     },
 
     async delete(streamId) {
-      await session(streamId).delete().catch(error => {
-        if (error.code !== "session_not_found") throw error
-      })
+      await session(streamId)
+        .delete()
+        .catch(error => {
+          if (error.code !== "session_not_found") throw error
+        })
     },
   }
 }
@@ -124,7 +140,7 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
  * @param {Session} session @param {import("../core/options.js").FollowOptions} wanted
  */
 async function* stored(session, wanted) {
-  for (let cursor = wanted.cursor; cursor !== undefined; ) {
+  for (let cursor = wanted.cursor; cursor !== undefined;) {
     const page = await session.events({ ...wanted, cursor })
     yield* page.events
     cursor = page.next_cursor ?? undefined

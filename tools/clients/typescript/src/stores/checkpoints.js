@@ -19,10 +19,18 @@ import { StarciteError } from "../../starcite.js"
 import { ignoreGone } from "./sessions.js"
 
 /** The changed values of a checkpoint directly precede it, in an event that readers skip until they need it. */
-export const [VALUES, CHECKPOINT, WRITES] = ["langgraph.values", "langgraph.checkpoint", "langgraph.writes"]
+export const [VALUES, CHECKPOINT, WRITES] = [
+  "langgraph.values",
+  "langgraph.checkpoint",
+  "langgraph.writes",
+]
 const PART = "langgraph.part"
 /** The members that readers need without the parts of an event. @type {Record<string, string[]>} */
-const KEPT = { [VALUES]: [], [CHECKPOINT]: ["id", "parent_id", "versions", "newest", "floor", "changed", "unchanged"], [WRITES]: ["id"] }
+const KEPT = {
+  [VALUES]: [],
+  [CHECKPOINT]: ["id", "parent_id", "versions", "newest", "floor", "changed", "unchanged"],
+  [WRITES]: ["id"],
+}
 /** The first page is usually enough for the newest checkpoint and its writes. Each further page is four times as long. */
 const [FIRST_PAGE_EVENTS, PAGE_EVENTS_MAX] = [4, 1000]
 
@@ -48,7 +56,10 @@ export class Append {
     const seqs = []
     for (const batch of [...batches(this.#parts), this.#events]) {
       // The writes of parallel tasks can share a request, but batches cannot.
-      const [{ seq }] = batch.length === 1 ? [await session.append(batch[0].type, batch[0].payload)] : await session.appendBatch(batch)
+      const [{ seq }] =
+        batch.length === 1
+          ? [await session.append(batch[0].type, batch[0].payload)]
+          : await session.appendBatch(batch)
       seqs.push(seq)
     }
     return afterSeq < seqs[0] && (!createdAt || createdAt === (await session.get()).created_at)
@@ -79,9 +90,11 @@ export class CheckpointReader {
 
   /** The checkpoints, from the greatest id to the least. @returns {AsyncGenerator<Event, void, void>} */
   async *newestFirst() {
-    for (const yielded = new Set(); ; ) {
+    for (const yielded = new Set(); ;) {
       const completeFrom = this.#completeFrom
-      const ready = [...this.#checkpoints].filter(([id]) => this.#isComplete(id) && !yielded.has(id))
+      const ready = [...this.#checkpoints].filter(
+        ([id]) => this.#isComplete(id) && !yielded.has(id),
+      )
       for (const [id, checkpoint] of ready.sort(([one], [other]) => (one < other ? 1 : -1))) {
         yielded.add(id)
         yield checkpoint
@@ -104,7 +117,9 @@ export class CheckpointReader {
     /** @type {string} */ const stored = (await this.find())?.payload.id ?? id
     const newest = id < stored ? stored : id
     let floor = this.lastSeq
-    for (const [other, seq] of this.#firstSeqs) if (newest <= other) floor = Math.min(floor, seq - 1)
+    for (const [other, seq] of this.#firstSeqs) {
+      if (newest <= other) floor = Math.min(floor, seq - 1)
+    }
     return { newest, floor }
   }
 
@@ -113,7 +128,12 @@ export class CheckpointReader {
     await this.find(id)
     /** @type {Map<string, Write>} */ const kept = new Map()
     // After a deletion between its requests, a writer sends the same parts again. Only its last event is whole.
-    const events = new Map(this.#writes.get(id)?.toReversed().map(event => [event.payload[REFERENCE]?.id ?? event.seq, event]))
+    const events = new Map(
+      this.#writes
+        .get(id)
+        ?.toReversed()
+        .map(event => [event.payload[REFERENCE]?.id ?? event.seq, event]),
+    )
     for (const event of events.values()) {
       const { task_id, task_path, writes } = await this.payload(event)
       for (const write of writes) {
@@ -122,7 +142,8 @@ export class CheckpointReader {
         if (write.index < 0 || !kept.has(key)) kept.set(key, { ...write, task_id, task_path })
       }
     }
-    const order = (/** @type {Write} */ write) => /** @type {const} */ ([write.task_path, write.task_id, write.index])
+    const order = (/** @type {Write} */ write) =>
+      /** @type {const} */ ([write.task_path, write.task_id, write.index])
     return [...kept.values()].sort((one, other) => compareWritesSortKeys(order(one), order(other)))
   }
 
@@ -133,9 +154,13 @@ export class CheckpointReader {
   async values(checkpoint, channels) {
     const seqs = valueSeqs(checkpoint).filter(([name]) => channels?.has(name) ?? true)
     // The next checkpoint of a list shares most of these events.
-    const read = async (/** @type {number} */ seq) => /** @type {const} */ ([seq, this.#values.get(seq) ?? (await this.#readValues(seq))])
+    const read = async (/** @type {number} */ seq) =>
+      /** @type {const} */ ([seq, this.#values.get(seq) ?? (await this.#readValues(seq))])
     this.#values = new Map(await Promise.all([...new Set(seqs.map(([, seq]) => seq))].map(read)))
-    return seqs.map(([name, seq]) => [name, /** @type {Record<string, Dumped>} */ (this.#values.get(seq))[name]])
+    return seqs.map(([name, seq]) => [
+      name,
+      /** @type {Record<string, Dumped>} */ (this.#values.get(seq))[name],
+    ])
   }
 
   /** The whole payload, also of an event that has parts. @param {Event} event */
@@ -145,10 +170,18 @@ export class CheckpointReader {
 
   /** @param {number} seq @returns {Promise<Record<string, any>>} */
   async #readValues(seq) {
-    const { events } = await this.#session.events({ cursor: seq - 1, limit: 1, createdAt: this.#createdAt })
+    const { events } = await this.#session.events({
+      cursor: seq - 1,
+      limit: 1,
+      createdAt: this.#createdAt,
+    })
     if (events[0]?.type === VALUES) return this.payload(events[0])
     const message = `A checkpoint needs the values in event ${seq}, which is not of type ${VALUES}`
-    throw new StarciteError("values_missing", message, `GET /v1/sessions/${encodeURIComponent(this.#session.id)}/events`)
+    throw new StarciteError(
+      "values_missing",
+      message,
+      `GET /v1/sessions/${encodeURIComponent(this.#session.id)}/events`,
+    )
   }
 
   /** @param {string} id */
@@ -164,7 +197,9 @@ export class CheckpointReader {
       ? this.#session.events({ last: limit, types }).catch(ignoreGone)
       : this.#session.events({ before: this.#before, limit, types, createdAt: this.#createdAt }))
     // `last_seq` also counts events that arrived during the server's scan.
-    if (page && this.#before === undefined) [this.#createdAt, this.lastSeq] = [page.created_at, page.next_cursor ?? page.last_seq]
+    if (page && this.#before === undefined) {
+      ;[this.#createdAt, this.lastSeq] = [page.created_at, page.next_cursor ?? page.last_seq]
+    }
     for (const event of page?.events.reverse() ?? []) {
       const { id } = event.payload
       this.#firstSeqs.set(id, event.seq)
@@ -187,5 +222,8 @@ export class CheckpointReader {
  * @param {Event} checkpoint @returns {[string, number][]}
  */
 export function valueSeqs({ seq, payload: { changed, unchanged } }) {
-  return [...Object.entries(unchanged), ...changed.map((/** @type {string} */ name) => [name, seq - 1])]
+  return [
+    ...Object.entries(unchanged),
+    ...changed.map((/** @type {string} */ name) => [name, seq - 1]),
+  ]
 }

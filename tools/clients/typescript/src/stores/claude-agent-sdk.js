@@ -35,7 +35,12 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
     await ttl.applying(session, async () => {
       if (await send().then(() => true, ignoreGone)) return
       const { projectKey: project_key, sessionId: session_id, subpath } = key
-      const metadata = { project_key, session_id, subpath, transcript: subpath ? "subagent" : "main" }
+      const metadata = {
+        project_key,
+        session_id,
+        subpath,
+        transcript: subpath ? "subagent" : "main",
+      }
       await sessions.create(session, metadata, await ownerOf(owner, key))
       await send()
     })
@@ -45,7 +50,11 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
   async function list(wanted) {
     const found = []
     for await (const { id, metadata, last_event_at } of sessions.list(wanted)) {
-      const key = { projectKey: metadata.project_key, sessionId: metadata.session_id, subpath: metadata.subpath }
+      const key = {
+        projectKey: metadata.project_key,
+        sessionId: metadata.session_id,
+        subpath: metadata.subpath,
+      }
       // A fork of a session inherits the metadata, but is no transcript.
       if (id === sessions.id(names(key))) found.push({ key, changedAt: last_event_at })
     }
@@ -54,7 +63,11 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
 
   /** @param {SessionKey} key */
   async function subagents({ projectKey, sessionId }) {
-    const found = await list({ transcript: "subagent", project_key: projectKey, session_id: sessionId })
+    const found = await list({
+      transcript: "subagent",
+      project_key: projectKey,
+      session_id: sessionId,
+    })
     return found.map(({ key }) => key)
   }
 
@@ -82,7 +95,9 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
     /** @param {string} projectKey @returns {Promise<{ sessionId: string, mtime: number }[]>} */
     async listSessions(projectKey) {
       const found = await list({ transcript: "main", project_key: projectKey })
-      return found.flatMap(({ key, changedAt }) => (changedAt ? [{ sessionId: key.sessionId, mtime: Date.parse(changedAt) }] : []))
+      return found.flatMap(({ key, changedAt }) =>
+        changedAt ? [{ sessionId: key.sessionId, mtime: Date.parse(changedAt) }] : [],
+      )
     },
 
     /** @param {SessionKey} key @returns {Promise<string[]>} */
@@ -125,7 +140,9 @@ async function lastCopies(entries) {
   for await (const entry of entries) {
     const key = entry.uuid && typeof entry.uuid === "string" ? entry.uuid : distinct.length
     const places = copies.get(key)?.places ?? []
-    const last = places.find(place => JSON.stringify(distinct[place]) === JSON.stringify(entry)) ?? distinct.length
+    const last =
+      places.find(place => JSON.stringify(distinct[place]) === JSON.stringify(entry)) ??
+      distinct.length
     if (last === distinct.length) {
       places.push(last)
       distinct.push(entry)
@@ -144,7 +161,12 @@ async function* read(session) {
   /** @type {Map<string, string>} */ const parts = new Map()
   /** @type {{ next_cursor: number | null, created_at?: string }} */ let place = { next_cursor: 0 }
   while (place.next_cursor !== null) {
-    const wanted = { cursor: place.next_cursor, createdAt: place.created_at, limit: PAGE_EVENTS_MAX, types: [ENTRY, PART] }
+    const wanted = {
+      cursor: place.next_cursor,
+      createdAt: place.created_at,
+      limit: PAGE_EVENTS_MAX,
+      types: [ENTRY, PART],
+    }
     /** @type {import("../../starcite.js").Page<any>} */ const page = await session.events(wanted)
     for (const { type, payload } of page.events) {
       if (type === PART) parts.set(payload.id, (parts.get(payload.id) ?? "") + payload.text)

@@ -8,7 +8,13 @@
  * @import { OwnerOption } from "./owner.js"
  * @import { Starcite } from "../../starcite.js"
  */
-import { BaseCheckpointSaver, TASKS, WRITES_IDX_MAP, getCheckpointId, maxChannelVersion } from "@langchain/langgraph-checkpoint"
+import {
+  BaseCheckpointSaver,
+  TASKS,
+  WRITES_IDX_MAP,
+  getCheckpointId,
+  maxChannelVersion,
+} from "@langchain/langgraph-checkpoint"
 import { decode, encode } from "./checkpoint-values.js"
 import { Append, CHECKPOINT, CheckpointReader, VALUES, WRITES, valueSeqs } from "./checkpoints.js"
 import { ownerOf } from "./owner.js"
@@ -42,7 +48,10 @@ export class StarciteSaver extends BaseCheckpointSaver {
    * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean,
    *   owner?: OwnerOption<string> }} [options] an `owner` function gets the `thread_id`
    */
-  constructor(starcite, { prefix = "langgraph-js", ttlSeconds, serde, compress = false, owner } = {}) {
+  constructor(
+    starcite,
+    { prefix = "langgraph-js", ttlSeconds, serde, compress = false, owner } = {},
+  ) {
     super(serde)
     this.#sessions = new Sessions(starcite, prefix, ttlSeconds)
     this.#ttl = new Ttl(ttlSeconds)
@@ -69,7 +78,9 @@ export class StarciteSaver extends BaseCheckpointSaver {
     const isOne = thread_id !== undefined && checkpoint_ns !== undefined
     /** @type {{ namespace: Namespace, reader: CheckpointReader, rest: AsyncIterator<Event, void>, next: Event }[]} */
     const sources = []
-    for (const namespace of isOne ? [namespaceOf(config.configurable)] : await this.#namespaces(thread_id)) {
+    for (const namespace of isOne
+      ? [namespaceOf(config.configurable)]
+      : await this.#namespaces(thread_id)) {
       if ((checkpoint_ns ?? namespace.checkpoint_ns) !== namespace.checkpoint_ns) continue
       const reader = new CheckpointReader(this.#session(namespace))
       const rest = this.#matches(reader, getCheckpointId(config), options)
@@ -78,7 +89,9 @@ export class StarciteSaver extends BaseCheckpointSaver {
     }
     // The last source has the greatest id. The array stays almost sorted, so each sort is one pass.
     for (let left = limit; 0 < left; left--) {
-      const source = sources.sort((one, other) => (one.next.payload.id < other.next.payload.id ? -1 : 1)).pop()
+      const source = sources
+        .sort((one, other) => (one.next.payload.id < other.next.payload.id ? -1 : 1))
+        .pop()
       if (!source) return
       yield await this.#tuple(source.namespace, source.reader, source.next)
       const next = 1 < left && (await source.rest.next()).value
@@ -93,23 +106,38 @@ export class StarciteSaver extends BaseCheckpointSaver {
    */
   async put(config, checkpoint, metadata, newVersions) {
     const [namespace, parentId] = [namespaceOf(config.configurable), getCheckpointId(config)]
-    const [{ id, channel_values: values }, versions] = [checkpoint, { ...checkpoint.channel_versions }]
+    const [{ id, channel_values: values }, versions] = [
+      checkpoint,
+      { ...checkpoint.channel_versions },
+    ]
     const inherited = new Set(Object.keys(versions).filter(name => !(name in newVersions)))
     // LangGraph names no new versions for the copy of a thread's first checkpoint, although no parent has its values.
     const hasEarlierValues = parentId !== "" || metadata.source === "fork"
     const names = Object.keys(values).filter(name => hasEarlierValues || name in newVersions)
     // The next node may change the values in place during any `await`, and only the parent's event shows which are stored already.
-    const given = [{ ...checkpoint, channel_values: {} }, metadata, ...names.map(name => values[name])]
-    const [serializedCheckpoint, serializedMetadata, ...serialized] = await Promise.all(given.map(value => this.#serialize(value)))
+    const given = [
+      { ...checkpoint, channel_values: {} },
+      metadata,
+      ...names.map(name => values[name]),
+    ]
+    const [serializedCheckpoint, serializedMetadata, ...serialized] = await Promise.all(
+      given.map(value => this.#serialize(value)),
+    )
     const session = this.#session(namespace)
 
     const attempt = async () => {
       const reader = new CheckpointReader(session)
       const parent = parentId ? await reader.find(parentId) : undefined
-      const isSame = (/** @type {string} */ name) => inherited.has(name) && parent?.payload.versions[name] === versions[name]
+      const isSame = (/** @type {string} */ name) =>
+        inherited.has(name) && parent?.payload.versions[name] === versions[name]
       const unchanged = new Map(parent && valueSeqs(parent).filter(([name]) => isSame(name)))
       const changed = names.filter(name => !unchanged.has(name))
-      const dumped = await Promise.all(changed.map(async name => [name, await encode(serialized[names.indexOf(name)], this.#compress)]))
+      const dumped = await Promise.all(
+        changed.map(async name => [
+          name,
+          await encode(serialized[names.indexOf(name)], this.#compress),
+        ]),
+      )
       const payload = {
         id,
         parent_id: parentId || null,
@@ -120,7 +148,8 @@ export class StarciteSaver extends BaseCheckpointSaver {
         changed,
         unchanged: Object.fromEntries(unchanged),
       }
-      const first = changed.length === 0 ? [] : [{ type: VALUES, payload: Object.fromEntries(dumped) }]
+      const first =
+        changed.length === 0 ? [] : [{ type: VALUES, payload: Object.fromEntries(dumped) }]
       return new Append([...first, { type: CHECKPOINT, payload }]).send(session, reader.lastSeq)
     }
     await this.#ttl.applying(session, () => this.#store(namespace, attempt))
@@ -133,7 +162,9 @@ export class StarciteSaver extends BaseCheckpointSaver {
    */
   async putWrites(config, writes, taskId, taskPath = "") {
     const [namespace, id] = [namespaceOf(config.configurable), getCheckpointId(config)]
-    if (!id) throw new TypeError("Writes belong to a checkpoint, but the config has no `checkpoint_id`")
+    if (!id) {
+      throw new TypeError("Writes belong to a checkpoint, but the config has no `checkpoint_id`")
+    }
     const dumped = writes.map(async ([channel, value], place) => {
       const index = Object.hasOwn(WRITES_IDX_MAP, channel) ? WRITES_IDX_MAP[channel] : place
       return { index, channel, value: await encode(await this.#serialize(value), this.#compress) }
@@ -142,7 +173,9 @@ export class StarciteSaver extends BaseCheckpointSaver {
     const [session, append] = [this.#session(namespace), new Append([{ type: WRITES, payload }])]
     const store = () => this.#store(namespace, () => append.send(session))
     // No checkpoint follows a step that ends with an interrupt or an error.
-    await (payload.writes.some(({ index }) => index < 0) ? this.#ttl.applying(session, store) : store())
+    await (payload.writes.some(({ index }) => index < 0)
+      ? this.#ttl.applying(session, store)
+      : store())
   }
 
   /**
@@ -154,15 +187,21 @@ export class StarciteSaver extends BaseCheckpointSaver {
     const [counter] = current.split(".")
     if (/^\d+$/.test(counter)) {
       // Other savers need different versions in two branches, and the thread may move back to one of them.
-      const next = String(BigInt(counter) + 1n).padStart(counter.length, "0") + Math.random().toFixed(16).slice(1)
+      const next =
+        String(BigInt(counter) + 1n).padStart(counter.length, "0") +
+        Math.random().toFixed(16).slice(1)
       if (current < next) return next
     }
-    throw new TypeError(`The channel version "${current}" must be a number, or begin with a zero-padded counter`)
+    throw new TypeError(
+      `The channel version "${current}" must be a number, or begin with a zero-padded counter`,
+    )
   }
 
   /** @param {string} threadId @returns {Promise<void>} */
   async deleteThread(threadId) {
-    for (const namespace of await this.#namespaces(String(threadId))) await this.#session(namespace).delete().catch(ignoreGone)
+    for (const namespace of await this.#namespaces(String(threadId))) {
+      await this.#session(namespace).delete().catch(ignoreGone)
+    }
   }
 
   /**
@@ -173,13 +212,18 @@ export class StarciteSaver extends BaseCheckpointSaver {
   async getDeltaChannelHistory({ config, channels }) {
     /** @type {Record<string, langgraph.DeltaChannelHistory>} */
     const histories = Object.fromEntries(channels.map(channel => [channel, { writes: [] }]))
-    const [reader, unseeded] = [new CheckpointReader(this.#session(namespaceOf(config.configurable))), new Set(channels)]
+    const [reader, unseeded] = [
+      new CheckpointReader(this.#session(namespaceOf(config.configurable))),
+      new Set(channels),
+    ]
     let checkpoint = unseeded.size === 0 ? undefined : await reader.find(getCheckpointId(config))
     while (unseeded.size !== 0 && checkpoint?.payload.parent_id) {
       checkpoint = await reader.find(checkpoint.payload.parent_id)
       if (!checkpoint) break
       for (const write of (await reader.writes(checkpoint.payload.id)).reverse()) {
-        if (unseeded.has(write.channel)) histories[write.channel].writes.push(await this.#pending(write))
+        if (unseeded.has(write.channel)) {
+          histories[write.channel].writes.push(await this.#pending(write))
+        }
       }
       for (const [channel, value] of await reader.values(checkpoint, unseeded)) {
         histories[channel].seed = await this.#load(value)
@@ -198,10 +242,19 @@ export class StarciteSaver extends BaseCheckpointSaver {
     const session = this.#session(namespace)
     for (let attempts = 0; attempts < PUT_ATTEMPTS_MAX; attempts++) {
       if (await attempt().catch(ignoreGone)) return
-      await this.#sessions.create(session, namespace, await ownerOf(this.#owner, namespace.thread_id))
+      await this.#sessions.create(
+        session,
+        namespace,
+        await ownerOf(this.#owner, namespace.thread_id),
+      )
     }
     const message = `The session was deleted during each of ${PUT_ATTEMPTS_MAX} attempts to store a step`
-    throw new StarciteError("session_not_found", message, `POST /v1/sessions/${encodeURIComponent(session.id)}/append`, { status: 404 })
+    throw new StarciteError(
+      "session_not_found",
+      message,
+      `POST /v1/sessions/${encodeURIComponent(session.id)}/append`,
+      { status: 404 },
+    )
   }
 
   /** @param {Namespace} namespace */
@@ -216,7 +269,9 @@ export class StarciteSaver extends BaseCheckpointSaver {
   async #namespaces(threadId) {
     const top = threadId === undefined ? undefined : namespaceOf({ thread_id: threadId })
     // A fork of a session inherits the metadata, so a namespace can be listed twice.
-    /** @type {Map<string, Namespace>} */ const found = new Map(top && [[this.#session(top).id, top]])
+    /** @type {Map<string, Namespace>} */ const found = new Map(
+      top && [[this.#session(top).id, top]],
+    )
     for await (const { metadata } of this.#sessions.list(top ? { thread_id: top.thread_id } : {})) {
       const namespace = namespaceOf(metadata)
       found.set(this.#session(namespace).id, namespace)
@@ -229,7 +284,8 @@ export class StarciteSaver extends BaseCheckpointSaver {
     const [beforeId, wanted] = [before && getCheckpointId(before), Object.entries(filter ?? {})]
     for await (const checkpoint of onlyId ? [reader.find(onlyId)] : reader.newestFirst()) {
       if (!checkpoint || (beforeId && beforeId <= checkpoint.payload.id)) continue
-      const metadata = wanted.length !== 0 && (await this.#load((await reader.payload(checkpoint)).metadata))
+      const metadata =
+        wanted.length !== 0 && (await this.#load((await reader.payload(checkpoint)).metadata))
       if (wanted.every(([name, value]) => isEqual(metadata[name], value))) yield checkpoint
     }
   }
@@ -241,20 +297,27 @@ export class StarciteSaver extends BaseCheckpointSaver {
   async #tuple(namespace, reader, event) {
     const { id, parent_id, metadata, checkpoint: dumped } = await reader.payload(event)
     /** @type {langgraph.Checkpoint} */ const checkpoint = await this.#load(dumped)
-    for (const [name, value] of await reader.values(event)) checkpoint.channel_values[name] = await this.#load(value)
+    for (const [name, value] of await reader.values(event)) {
+      checkpoint.channel_values[name] = await this.#load(value)
+    }
     // Before format 4, a checkpoint's sends were writes of its parent.
     if (checkpoint.v < 4 && parent_id) {
       const sends = (await reader.writes(parent_id)).filter(({ channel }) => channel === TASKS)
       const versions = Object.values(checkpoint.channel_versions)
-      checkpoint.channel_values[TASKS] = await Promise.all(sends.map(({ value }) => this.#load(value)))
-      checkpoint.channel_versions[TASKS] = versions.length === 0 ? this.getNextVersion(undefined) : maxChannelVersion(...versions)
+      checkpoint.channel_values[TASKS] = await Promise.all(
+        sends.map(({ value }) => this.#load(value)),
+      )
+      checkpoint.channel_versions[TASKS] =
+        versions.length === 0 ? this.getNextVersion(undefined) : maxChannelVersion(...versions)
     }
     return {
       config: configOf(namespace, id),
       checkpoint,
       metadata: await this.#load(metadata),
       ...(parent_id && { parentConfig: configOf(namespace, parent_id) }),
-      pendingWrites: await Promise.all((await reader.writes(id)).map(write => this.#pending(write))),
+      pendingWrites: await Promise.all(
+        (await reader.writes(id)).map(write => this.#pending(write)),
+      ),
     }
   }
 
@@ -279,7 +342,9 @@ export class StarciteSaver extends BaseCheckpointSaver {
 /** @param {Record<string, any>} [configurable] @returns {Namespace} */
 function namespaceOf({ thread_id, checkpoint_ns } = {}) {
   if (thread_id === undefined || thread_id === null) {
-    throw new TypeError("The checkpointer needs a thread: pass `{ configurable: { thread_id } }` as the config")
+    throw new TypeError(
+      "The checkpointer needs a thread: pass `{ configurable: { thread_id } }` as the config",
+    )
   }
   return { thread_id: String(thread_id), checkpoint_ns: checkpoint_ns ?? "" }
 }

@@ -28,11 +28,14 @@ export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, own
    * An event's id names the life of the session too, since seqs begin again after it has expired.
    * @param {number} seq @param {string} stream @param {string} createdAt
    */
-  const idOf = (seq, stream, createdAt) => [sessionId, seq, stream, createdAt].map(encodeURIComponent).join("/")
+  const idOf = (seq, stream, createdAt) =>
+    [sessionId, seq, stream, createdAt].map(encodeURIComponent).join("/")
   /** @param {string} eventId */
   const place = eventId => {
     const [mcpSession, seq, stream, createdAt] = eventId.split("/").map(decodeURIComponent)
-    return mcpSession === sessionId && stream !== undefined ? { stream, seq: Number(seq), createdAt } : undefined
+    return mcpSession === sessionId && stream !== undefined
+      ? { stream, seq: Number(seq), createdAt }
+      : undefined
   }
 
   return {
@@ -63,8 +66,12 @@ export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, own
       const last = place(lastEventId)
       if (!last) return ""
       const session = starcite.session(id)
-      for (let cursor = /** @type {number | null} */ (last.seq); cursor !== null; ) {
-        const page = await session.events({ cursor, types: [typeOf(last.stream)], createdAt: last.createdAt })
+      for (let cursor = /** @type {number | null} */ (last.seq); cursor !== null;) {
+        const page = await session.events({
+          cursor,
+          types: [typeOf(last.stream)],
+          createdAt: last.createdAt,
+        })
         last.createdAt = page.created_at
         for (const { seq, payload } of page.events) {
           // A stream begins with an empty message, which only has an id.

@@ -18,6 +18,8 @@ export async function ownerOf(option, key) {
   if (typeof option !== "function") return option
   const owner = await option(key)
   // An owner cannot be added later, and deleting the user's chats would miss this one.
-  if (!owner) throw new TypeError(`The function \`owner\` returned ${owner} for ${JSON.stringify(key)}`)
+  if (!owner) {
+    throw new TypeError(`The function \`owner\` returned ${owner} for ${JSON.stringify(key)}`)
+  }
   return owner
 }

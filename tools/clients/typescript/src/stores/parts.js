@@ -30,7 +30,9 @@ export function isTooLarge(events) {
 export function isTooDeep(payload) {
   let level = [payload]
   for (let depth = 0; depth < PAYLOAD_DEPTH_MAX && level.length !== 0; depth++) {
-    level = level.flatMap(one => Object.values(one)).filter(member => member && typeof member === "object")
+    level = level
+      .flatMap(one => Object.values(one))
+      .filter(member => member && typeof member === "object")
   }
   return level.length !== 0
 }
@@ -57,7 +59,11 @@ export function partsOf(json, partType) {
   const [id, count] = [crypto.randomUUID(), Math.ceil(text.length / PART_LENGTH)]
   return Array.from({ length: count }, (_, n) => ({
     type: partType,
-    payload: { id, text: text.slice(n * PART_LENGTH, (n + 1) * PART_LENGTH), is_last: n + 1 === count },
+    payload: {
+      id,
+      text: text.slice(n * PART_LENGTH, (n + 1) * PART_LENGTH),
+      is_last: n + 1 === count,
+    },
   }))
 }
 
@@ -68,7 +74,13 @@ export function partsOf(json, partType) {
 export function split({ type, payload }, partType, kept) {
   const parts = partsOf(JSON.stringify(payload), partType)
   const members = Object.fromEntries(kept.map(name => [name, payload[name]]))
-  return [parts, { type, payload: { ...members, [REFERENCE]: { id: parts[0].payload.id, count: parts.length } } }]
+  return [
+    parts,
+    {
+      type,
+      payload: { ...members, [REFERENCE]: { id: parts[0].payload.id, count: parts.length } },
+    },
+  ]
 }
 
 /**
@@ -80,15 +92,26 @@ export async function assemble(session, createdAt, { seq, payload }, partType) {
   if (!payload[REFERENCE]) return payload
   const { id, count } = payload[REFERENCE]
   /** @type {string[]} */ const newestFirst = []
-  for (let before = seq; newestFirst.length < count; ) {
+  for (let before = seq; newestFirst.length < count;) {
     const missing = count - newestFirst.length
     if (before === 0) {
       const message = `Event ${seq} lacks ${missing} of its parts, which have the type ${partType}`
-      throw new StarciteError("values_missing", message, `GET /v1/sessions/${encodeURIComponent(session.id)}/events`)
+      throw new StarciteError(
+        "values_missing",
+        message,
+        `GET /v1/sessions/${encodeURIComponent(session.id)}/events`,
+      )
     }
     /** @type {import("../../starcite.js").Page<any>} */
-    const page = await session.events({ before, limit: Math.min(missing, PAGE_EVENTS_MAX), types: [partType], createdAt })
-    for (const { payload: part } of page.events.reverse()) if (part.id === id) newestFirst.push(part.text)
+    const page = await session.events({
+      before,
+      limit: Math.min(missing, PAGE_EVENTS_MAX),
+      types: [partType],
+      createdAt,
+    })
+    for (const { payload: part } of page.events.reverse()) {
+      if (part.id === id) newestFirst.push(part.text)
+    }
     before = page.previous_cursor ?? 0
   }
   return JSON.parse(newestFirst.reverse().join(""))

@@ -17,7 +17,10 @@ const DAY_SECONDS = 86_400
  * @param {string} [options.keyPrefix] a stream is the session with this before its id
  * @param {OwnerOption<string>} [options.owner] a function gets the stream's id
  */
-export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = "resumable-stream", owner } = {}) {
+export function createResumableStreamContext(
+  starcite,
+  { waitUntil, keyPrefix = "resumable-stream", owner } = {},
+) {
   /** @param {string} streamId */
   const idOf = streamId => `${keyPrefix}:${streamId}`
 
@@ -41,12 +44,20 @@ export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = 
     const session = starcite.session(idOf(streamId))
     const { run, created_at: createdAt } = await session.get()
     const types = ["token", "run.ended"]
-    const events = session.follow({ cursor: run?.seq, types, join: "text", createdAt, signal: reader.signal })
+    const events = session.follow({
+      cursor: run?.seq,
+      types,
+      join: "text",
+      createdAt,
+      signal: reader.signal,
+    })
     let left = skipCharacters
     return new ReadableStream({
       async pull(controller) {
         let next = await events.next()
-        while (!next.done && next.value.type === "run.ended" && !isRunEvent(next.value)) next = await events.next()
+        while (!next.done && next.value.type === "run.ended" && !isRunEvent(next.value)) {
+          next = await events.next()
+        }
         const { done, value } = next
         if (done || value.type === "run.ended") {
           await events.return()
@@ -65,11 +76,17 @@ export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = 
 
   /** @param {string} streamId @param {() => ReadableStream<string>} makeStream @returns {Promise<ReadableStream<string> | null>} */
   async function createNewResumableStream(streamId, makeStream) {
-    const session = await starcite.open(idOf(streamId), { ttlSeconds: DAY_SECONDS, owner: await ownerOf(owner, streamId) })
+    const session = await starcite.open(idOf(streamId), {
+      ttlSeconds: DAY_SECONDS,
+      owner: await ownerOf(owner, streamId),
+    })
     const run = await session.begin({ takeover: true })
     /** The caller's, until it leaves. @type {ReadableStreamDefaultController<string> | undefined} */
     let caller
-    const own = new ReadableStream({ start: controller => void (caller = controller), cancel: () => void (caller = undefined) })
+    const own = new ReadableStream({
+      start: controller => void (caller = controller),
+      cancel: () => void (caller = undefined),
+    })
     /** @type {ReadableStream<string>} */ let made
     try {
       made = makeStream()
@@ -77,12 +94,14 @@ export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = 
       await run.end({ status: "failed" }).catch(() => {})
       throw error
     }
-    const parts = made.pipeThrough(new TransformStream({
-      transform(part, stored) {
-        caller?.enqueue(part)
-        stored.enqueue(part)
-      },
-    }))
+    const parts = made.pipeThrough(
+      new TransformStream({
+        transform(part, stored) {
+          caller?.enqueue(part)
+          stored.enqueue(part)
+        },
+      }),
+    )
     const done = run.pipe(parts).then(
       () => (caller?.close(), run.end()),
       error => (caller?.error(error), run.end({ status: "failed" })),
@@ -99,7 +118,11 @@ export function createResumableStreamContext(starcite, { waitUntil, keyPrefix = 
     /** @param {string} streamId @param {() => ReadableStream<string>} makeStream @param {number} [skipCharacters] */
     async resumableStream(streamId, makeStream, skipCharacters) {
       try {
-        await starcite.create({ id: idOf(streamId), ttlSeconds: DAY_SECONDS, owner: await ownerOf(owner, streamId) })
+        await starcite.create({
+          id: idOf(streamId),
+          ttlSeconds: DAY_SECONDS,
+          owner: await ownerOf(owner, streamId),
+        })
       } catch (/** @type {any} */ error) {
         if (error.code !== "session_exists") throw error
         return (await resumeExistingStream(streamId, skipCharacters)) ?? null

@@ -31,7 +31,9 @@ export class Sessions {
     const session = this.#handles.get(id) ?? this.#starcite.session(id)
     this.#handles.delete(id)
     this.#handles.set(id, session)
-    if (HANDLES_MAX < this.#handles.size) this.#handles.delete(this.#handles.keys().next().value ?? id)
+    if (HANDLES_MAX < this.#handles.size) {
+      this.#handles.delete(this.#handles.keys().next().value ?? id)
+    }
     return session
   }
 
@@ -40,7 +42,11 @@ export class Sessions {
    * @param {Session} session @param {Record<string, unknown>} metadata @param {Owner} [owner]
    */
   async create({ id }, metadata, owner) {
-    await this.#starcite.open(id, { metadata: { ...metadata, store: this.#prefix }, ttlSeconds: this.#ttlSeconds, owner })
+    await this.#starcite.open(id, {
+      metadata: { ...metadata, store: this.#prefix },
+      ttlSeconds: this.#ttlSeconds,
+      owner,
+    })
   }
 
   /**

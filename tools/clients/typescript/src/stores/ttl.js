@@ -27,27 +27,42 @@ export class Ttl {
       this.#tolerate(error)
     })
     await append()
-    if (before && this.#differs(before)) await this.#replace(session, before).catch(error => this.#tolerate(error))
+    if (before && this.#differs(before)) {
+      await this.#replace(session, before).catch(error => this.#tolerate(error))
+    }
   }
 
   /** @param {SessionRecord} record */
   #differs({ expires_at, last_event_at, created_at }) {
-    return !expires_at || (Date.parse(expires_at) - Date.parse(last_event_at ?? created_at)) / 1000 !== this.#seconds
+    return (
+      !expires_at ||
+      (Date.parse(expires_at) - Date.parse(last_event_at ?? created_at)) / 1000 !== this.#seconds
+    )
   }
 
   /** @param {Session} session @param {SessionRecord} before */
   async #replace(session, before) {
     const after = await session.get()
     const hasSameRule = before.created_at === after.created_at && before.version === after.version
-    if (!after.expires_at || (hasSameRule && before.expires_at !== after.expires_at && this.#differs(after))) {
+    if (
+      !after.expires_at ||
+      (hasSameRule && before.expires_at !== after.expires_at && this.#differs(after))
+    ) {
       await session.update({ ttlSeconds: this.#seconds, expectedVersion: after.version })
     }
   }
 
   /** A failure leaves the expiry unchanged, and the next write retries. @param {any} error */
   #tolerate(error) {
-    if (this.#hasWarned || ["session_not_found", "expected_version_conflict"].includes(error.code)) return
+    if (
+      this.#hasWarned ||
+      ["session_not_found", "expected_version_conflict"].includes(error.code)
+    ) {
+      return
+    }
     this.#hasWarned = true
-    console.warn(`Starcite cannot apply ttlSeconds=${this.#seconds}: ${error.request}: ${error.code}: ${error.message}`)
+    console.warn(
+      `Starcite cannot apply ttlSeconds=${this.#seconds}: ${error.request}: ${error.code}: ${error.message}`,
+    )
   }
 }

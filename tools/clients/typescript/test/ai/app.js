@@ -22,7 +22,12 @@ async function chat(request) {
   const { ttlSeconds } = await request.clone().json()
   const generate = async ({ messages, abortSignal, session }) => {
     const { model, tools } = scriptOf(session.id)
-    const settings = { model, tools, toolApproval: { book: "user-approval" }, stopWhen: isStepCount(5) }
+    const settings = {
+      model,
+      tools,
+      toolApproval: { book: "user-approval" },
+      stopWhen: isStepCount(5),
+    }
     const prompt = await convertToModelMessages(messages)
     return streamText({ ...settings, messages: prompt, abortSignal, onError() {} })
   }
@@ -41,14 +46,19 @@ async function handle(request) {
   const [type, text] =
     route === "page.js"
       ? ["text/javascript", readFileSync(PAGE)]
-      : ["text/html", "<!doctype html><meta charset=utf-8><body><script type=module src=/page.js></script>"]
+      : [
+          "text/html",
+          "<!doctype html><meta charset=utf-8><body><script type=module src=/page.js></script>",
+        ]
   return new Response(text, { headers: { "content-type": type } })
 }
 
 const server = createServer(async (incoming, outgoing) => {
   const { method, headers, url } = incoming
   const body = method === "POST" ? incoming : undefined
-  const response = await handle(new Request(`http://app${url}`, { method, headers, body, duplex: "half" }))
+  const response = await handle(
+    new Request(`http://app${url}`, { method, headers, body, duplex: "half" }),
+  )
   outgoing.writeHead(response.status, Object.fromEntries(response.headers))
   outgoing.end(await response.text())
 })

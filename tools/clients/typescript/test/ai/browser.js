@@ -81,7 +81,10 @@ class Tab {
   /** Evaluates an expression, and returns its value as JSON would carry it. */
   async run(code) {
     const expression = `(async () => JSON.stringify(await (${code})))()`
-    const { result, error } = await this.#call("Runtime.evaluate", { expression, awaitPromise: true })
+    const { result, error } = await this.#call("Runtime.evaluate", {
+      expression,
+      awaitPromise: true,
+    })
     const failure = error?.message ?? result.exceptionDetails?.exception.description
     if (failure) throw new Error(`${code}: ${failure}`)
     return result.result.value && JSON.parse(result.result.value)

@@ -24,7 +24,13 @@ const PAGE = join(await folder({ after }), "page.js")
 const [{ server, sign }, openTab] = await Promise.all([
   serveWithTokens({ after }),
   launch({ after }),
-  build({ entryPoints: [here("page.js")], outfile: PAGE, bundle: true, format: "esm", minifyWhitespace: true }),
+  build({
+    entryPoints: [here("page.js")],
+    outfile: PAGE,
+    bundle: true,
+    format: "esm",
+    minifyWhitespace: true,
+  }),
 ])
 const backend = new Starcite(server.url, { token: sign(3600) })
 const tabs = await Promise.all([openTab(), openTab()])
@@ -42,7 +48,9 @@ async function startApp() {
 }
 
 async function open(tab, chat, more = {}) {
-  await tab.open(`${app.url}/?${new URLSearchParams({ chat, user: "ann", starcite: server.url, ...more })}`)
+  await tab.open(
+    `${app.url}/?${new URLSearchParams({ chat, user: "ann", starcite: server.url, ...more })}`,
+  )
   await tab.until("transport.isLoaded || chat.status === 'error'")
 }
 
@@ -51,7 +59,8 @@ const release = async id => (await fetch(`${app.url}/release/${id}`)).json()
 const send = (tab, text) => tab.run(`void chat.sendMessage({ text: "${text}" })`)
 const shows = (tab, status, ...shown) => tab.until("[chat.status, ...shown]", [status, ...shown])
 const allShow = (...expected) => Promise.all(tabs.map(tab => shows(tab, ...expected)))
-const textsOf = prompt => prompt.map(({ content }) => content.map(({ text }) => text ?? "").join(""))
+const textsOf = prompt =>
+  prompt.map(({ content }) => content.map(({ text }) => text ?? "").join(""))
 
 async function runStatuses(id) {
   const { events } = await backend.session(id).events({ types: ["run.ended"] })
@@ -102,9 +111,15 @@ test("an answer has several tools of the route and of the page", async () => {
   await send(second, "Weather")
   await allShow("ready", "Weather", answer, "Weather", answer.replace("4", "8"))
   const { prompts } = await script("tools")
-  const results = prompts.at(-1).filter(({ role }) => role === "tool").flatMap(({ content }) => content)
+  const results = prompts
+    .at(-1)
+    .filter(({ role }) => role === "tool")
+    .flatMap(({ content }) => content)
   const outputs = ["Rain in Rome", "Rain in Bern", "Oslo", "Oslo", "Rain in Oslo"]
-  assert.deepEqual(results.map(({ output }) => output.value), [...outputs, ...outputs])
+  assert.deepEqual(
+    results.map(({ output }) => output.value),
+    [...outputs, ...outputs],
+  )
   await checkReload("tools")
   assert.equal((await script("tools")).prompts.length, 8)
 })
@@ -131,7 +146,10 @@ test("approvals survive a reload, and two tabs execute a tool once", async () =>
 
   // A new question denies the calls that still wait.
   await send(first, "Book")
-  await first.until("[chat.status, shown[3]]", ["ready", books("approval-requested", "approval-requested")])
+  await first.until("[chat.status, shown[3]]", [
+    "ready",
+    books("approval-requested", "approval-requested"),
+  ])
   await send(first, "Hello")
   const denied = books("output-denied", "output-denied")
   await allShow("ready", "Book", `${decided}1 2 3 4`, "Book", denied, "Hello", "Answer 5")
@@ -158,7 +176,10 @@ test("reasoning and files are stored, and return to the model", async () => {
   await allShow("ready", question, `${answer}3 4`, "Hello", "Answer 2")
   const [user, assistant] = (await script("files")).prompts[1]
   assert.deepEqual([user.content[0].filename, user.content[0].data.data], ["a.txt", "YWJj"])
-  assert.deepEqual(assistant.content.map(({ type }) => type), ["reasoning", "file", "text"])
+  assert.deepEqual(
+    assistant.content.map(({ type }) => type),
+    ["reasoning", "file", "text"],
+  )
   assert.deepEqual(assistant.content[0].providerOptions, { mock: { signature: "signed" } })
 })
 
@@ -264,22 +285,37 @@ test("a long chat opens at its end, and pages backwards", async () => {
 })
 
 test("the guide's page offers older messages under React Compiler", async () => {
-  await (await backend.open("chat")).appendBatch(numbers(70).map(position => {
-    const message = { id: `m${position}`, role: "user", parts: [{ type: "text", text: "Hello" }] }
-    return { type: "ai.message", payload: { position, message } }
-  }))
+  await (
+    await backend.open("chat")
+  ).appendBatch(
+    numbers(70).map(position => {
+      const message = { id: `m${position}`, role: "user", parts: [{ type: "text", text: "Hello" }] }
+      return { type: "ai.message", payload: { position, message } }
+    }),
+  )
   const [, page] = /```tsx\n(.*?)```/s.exec(await readFile(join(guides, "use-chat.md"), "utf8"))
   const source = `${page.replace('"http://127.0.0.1:4000"', `"${server.url}", { token: "${sign(3600)}" }`)}
     import { createRoot } from "react-dom/client"
     createRoot(document.body).render(<Chat />)`
   const parserOpts = { plugins: ["jsx", "typescript"] }
-  const { code } = await transformAsync(source, { filename: "page.tsx", plugins: [reactCompiler], parserOpts })
+  const { code } = await transformAsync(source, {
+    filename: "page.tsx",
+    plugins: [reactCompiler],
+    parserOpts,
+  })
   assert.match(code, /react\/compiler-runtime/)
   const stdin = { contents: code, loader: "tsx", resolveDir: here(".") }
-  const { outputFiles } = await build({ stdin, bundle: true, jsx: "automatic", minifyWhitespace: true, write: false })
+  const { outputFiles } = await build({
+    stdin,
+    bundle: true,
+    jsx: "automatic",
+    minifyWhitespace: true,
+    write: false,
+  })
   await first.open(`${app.url}/script/chat`)
   await first.run(`(() => { ${outputFiles[0].text} })()`)
-  const seen = "[document.querySelectorAll('p').length, document.querySelector('button').textContent]"
+  const seen =
+    "[document.querySelectorAll('p').length, document.querySelector('button').textContent]"
   await first.until(seen, [50, "Older"])
   await first.run("document.querySelector('button').click()")
   await first.until(seen, [70, "Ask"])
@@ -296,9 +332,10 @@ const COMPILERS = {
 }
 const svelteModules = {
   name: "svelte",
-  setup: bundler => bundler.onLoad({ filter: /\.svelte\.js$/ }, async ({ path }) => {
-    return { contents: compileModule(await readFile(path, "utf8"), {}).js.code }
-  }),
+  setup: bundler =>
+    bundler.onLoad({ filter: /\.svelte\.js$/ }, async ({ path }) => {
+      return { contents: compileModule(await readFile(path, "utf8"), {}).js.code }
+    }),
 }
 
 for (const [id, compilePage] of Object.entries(COMPILERS)) {
@@ -312,12 +349,22 @@ for (const [id, compilePage] of Object.entries(COMPILERS)) {
       .replace("Why is the sky blue?", "Count")
       .replace("transport })", "transport, sendAutomaticallyWhen: () => void window.decisions++ })")
     const stdin = { contents: compilePage(source), resolveDir: here(".") }
-    const options = { bundle: true, conditions: ["svelte"], plugins: [svelteModules], minifyWhitespace: true, write: false }
+    const options = {
+      bundle: true,
+      conditions: ["svelte"],
+      plugins: [svelteModules],
+      minifyWhitespace: true,
+      write: false,
+    }
     const { outputFiles } = await build({ stdin, ...options })
     await first.open(`${app.url}/script/${id}`)
     await first.run(`(() => { ${outputFiles[0].text}; mount() })()`)
-    const has = (...texts) => first.until("[...document.querySelectorAll('p')].map(one => one.textContent)", texts)
-    const press = name => first.run(`[...document.querySelectorAll('button')].find(one => one.textContent === "${name}").click()`)
+    const has = (...texts) =>
+      first.until("[...document.querySelectorAll('p')].map(one => one.textContent)", texts)
+    const press = name =>
+      first.run(
+        `[...document.querySelectorAll('button')].find(one => one.textContent === "${name}").click()`,
+      )
     await has("Answer 1")
     await press("Older")
     await has("Hello", "Answer 1")
@@ -387,7 +434,11 @@ test("a user can neither read nor write another user's chat", async () => {
   const [question, answer] = await first.run("chat.messages")
   for (const messages of [[question], [question, answer]]) {
     const body = JSON.stringify({ id: "private", messages, version: 3 })
-    const response = await fetch(`${app.url}/api/chat`, { method: "POST", headers: { "x-user": "bob" }, body })
+    const response = await fetch(`${app.url}/api/chat`, {
+      method: "POST",
+      headers: { "x-user": "bob" },
+      body,
+    })
     assert.deepEqual([response.status, (await response.json()).error], [403, "forbidden_session"])
   }
   assert.equal((await backend.session("private").get()).last_seq, last_seq)
@@ -417,9 +468,18 @@ test("a message that the route has rejected stays in the page, and is sent again
   await open(first, "rejected")
   await send(first, "Hello")
   await shows(first, "ready", "Hello", "Answer 1")
-  await first.run("chat.sendMessage({ parts: [{ type: 'text', text: 'Large' }], metadata: 'x'.repeat(8e6) })")
-  await first.until("[chat.error?.code, ...shown]", ["payload_too_large", "Hello", "Answer 1", "Large"])
-  await first.run("chat.setMessages(messages => messages.map(message => ({ ...message, metadata: {} })))")
+  await first.run(
+    "chat.sendMessage({ parts: [{ type: 'text', text: 'Large' }], metadata: 'x'.repeat(8e6) })",
+  )
+  await first.until("[chat.error?.code, ...shown]", [
+    "payload_too_large",
+    "Hello",
+    "Answer 1",
+    "Large",
+  ])
+  await first.run(
+    "chat.setMessages(messages => messages.map(message => ({ ...message, metadata: {} })))",
+  )
   await first.run("void chat.regenerate()")
   await shows(first, "ready", "Hello", "Answer 1", "Large", "Answer 2")
   await checkReload("rejected")

@@ -25,9 +25,15 @@ export class Script {
   }
 
   tools = {
-    weather: tool({ inputSchema: z.object({ city: z.string() }), execute: ({ city }) => `Rain in ${city}` }),
+    weather: tool({
+      inputSchema: z.object({ city: z.string() }),
+      execute: ({ city }) => `Rain in ${city}`,
+    }),
     locate: tool({ inputSchema: z.object({}) }),
-    wait: tool({ inputSchema: z.object({}), execute: (_, { abortSignal }) => this.#pass(abortSignal) }),
+    wait: tool({
+      inputSchema: z.object({}),
+      execute: (_, { abortSignal }) => this.#pass(abortSignal),
+    }),
     book: tool({
       inputSchema: z.object({ city: z.string() }),
       execute: ({ city }) => (this.booked.push(city), `Booked ${city}`),
@@ -69,19 +75,38 @@ export class Script {
     }
     yield* calls
     const finishReason = { unified: calls.length === 0 ? "stop" : "tool-calls" }
-    yield { type: "finish", finishReason, usage: { inputTokens: { total: 11 }, outputTokens: { total: 7 } } }
+    yield {
+      type: "finish",
+      finishReason,
+      usage: { inputTokens: { total: 11 }, outputTokens: { total: 7 } },
+    }
   }
 }
 
 /** The tool calls in each step of the answer to a question. */
 const CALLS = {
   Weather: [
-    [["weather", { city: "Rome" }], ["weather", { city: "Bern" }], ["locate", {}]],
+    [
+      ["weather", { city: "Rome" }],
+      ["weather", { city: "Bern" }],
+      ["locate", {}],
+    ],
     [["locate", {}]],
     [["weather", { city: "Oslo" }]],
   ],
-  Book: [[["book", { city: "Oslo" }], ["book", { city: "Rome" }]], [["book", { city: "Bern" }]]],
+  Book: [
+    [
+      ["book", { city: "Oslo" }],
+      ["book", { city: "Rome" }],
+    ],
+    [["book", { city: "Bern" }]],
+  ],
   Locate: [[["locate", {}]]],
-  Travel: [[["locate", {}], ["book", { city: "Oslo" }]]],
+  Travel: [
+    [
+      ["locate", {}],
+      ["book", { city: "Oslo" }],
+    ],
+  ],
   Wait: [[["wait", {}]]],
 }

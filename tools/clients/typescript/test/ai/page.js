@@ -17,10 +17,12 @@ const starcite = new Starcite(query.starcite, { token, retryMs: 60_000 })
 const [located, streamed] = [[], []]
 
 function summary({ parts }) {
-  const words = parts.filter(({ type }) => type !== "step-start").map(part => {
-    if (part.type === "text") return part.text
-    return `[${[part.type, part.text ?? part.state ?? part.url].join(" ")}]`
-  })
+  const words = parts
+    .filter(({ type }) => type !== "step-start")
+    .map(part => {
+      if (part.type === "text") return part.text
+      return `[${[part.type, part.text ?? part.state ?? part.url].join(" ")}]`
+    })
   return words.join("")
 }
 

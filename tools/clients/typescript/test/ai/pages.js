@@ -7,14 +7,28 @@ import { StarciteChatTransport, respond } from "../../src/ai/index.js"
 import { guides } from "../frameworks.js"
 import { eventually } from "./browser.js"
 
-export const textsOf = ({ messages }) => messages.map(({ parts }) => parts.map(part => part.text ?? part.state ?? "").join(""))
-export const shows = (chat, ...expected) => eventually(() => [chat.status, ...textsOf(chat)], expected)
+export const textsOf = ({ messages }) =>
+  messages.map(({ parts }) => parts.map(part => part.text ?? part.state ?? "").join(""))
+export const shows = (chat, ...expected) =>
+  eventually(() => [chat.status, ...textsOf(chat)], expected)
 
 /** The application's function for a `Script`. */
-export const generateWith = ({ model, tools }) => async ({ messages, abortSignal }) => {
-  const settings = { model, tools, toolApproval: { book: "user-approval" }, stopWhen: isStepCount(5) }
-  return streamText({ ...settings, messages: await convertToModelMessages(messages), abortSignal, onError() {} })
-}
+export const generateWith =
+  ({ model, tools }) =>
+  async ({ messages, abortSignal }) => {
+    const settings = {
+      model,
+      tools,
+      toolApproval: { book: "user-approval" },
+      stopWhen: isStepCount(5),
+    }
+    return streamText({
+      ...settings,
+      messages: await convertToModelMessages(messages),
+      abortSignal,
+      onError() {},
+    })
+  }
 
 export const route = (starcite, generate, options) => (_, init) =>
   respond(starcite, new Request("http://app/", init), generate, options)
@@ -27,14 +41,21 @@ export async function openPage(test, starcite, id, fetch, options) {
   const leave = transport.connect({ setMessages, sendMessage: chat.sendMessage })
   test.after(() => (leave(), chat.stop()))
   await eventually(() => transport.getState().isLoaded)
-  return Object.assign(chat, { getState: transport.getState, ask: text => chat.sendMessage({ text }) })
+  return Object.assign(chat, {
+    getState: transport.getState,
+    ask: text => chat.sendMessage({ text }),
+  })
 }
 
 /** The first block of the guide or its reference that has the text. */
 export async function guideCode(text) {
-  const pages = ["use-chat.md", "../reference/use-chat.md"].map(page => readFile(join(guides, page), "utf8"))
+  const pages = ["use-chat.md", "../reference/use-chat.md"].map(page =>
+    readFile(join(guides, page), "utf8"),
+  )
   const guide = (await Promise.all(pages)).join("")
-  return Array.from(guide.matchAll(/^```\w+\n(.*?)^```/gms), ([, code]) => code).find(code => code.includes(text))
+  return Array.from(guide.matchAll(/^```\w+\n(.*?)^```/gms), ([, code]) => code).find(code =>
+    code.includes(text),
+  )
 }
 
 /** Runs the block of the guide that makes this declaration, and returns the declared value. */
@@ -50,5 +71,6 @@ export const words = (...deltas) => [
 ]
 
 /** A stream that ignores a stop, and never ends. */
-export const hanging = chunks => new ReadableStream({ start: out => chunks.forEach(chunk => out.enqueue(chunk)) })
+export const hanging = chunks =>
+  new ReadableStream({ start: out => chunks.forEach(chunk => out.enqueue(chunk)) })
 export const idle = session => eventually(async () => !(await session.get()).run)
