@@ -75,7 +75,8 @@ export class StarciteError extends Error {
     /**
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
      * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
-     * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server.
+     * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server,
+     * `client_closed` after `close`.
      */
     this.code = code
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
@@ -91,10 +92,11 @@ function refused(request, status, text) {
   const { error, message, ...details } = isNested
     ? { ...body.error, error: body.error.code.toLowerCase() }
     : body
-  // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
+  // Gateways send JSON too, some with the same members. The server uses neither 499 nor another status from 500 on.
   const hasShape =
     typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
-  if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
+  if (!hasShape || status === 499 || (500 < status && status !== 503))
+    return foreign(request, status, text)
   if (error === "resume_invalidated") details.next_cursor ??= 0
   const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
   return new StarciteError(error, message, request, { status, isUnknown, details })
@@ -129,8 +131,8 @@ const isInvalid = error =>
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
 const isPassing = ({ code, status }) =>
-  !["no_streaming", "invalid_url"].includes(code) &&
-  ([0, 408, 429].includes(status) || 500 <= status)
+  !["no_streaming", "invalid_url", "client_closed"].includes(code) &&
+  ([0, 408, 429, 499].includes(status) || 500 <= status)
 
 /** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
 function kindOf(value) {
@@ -143,20 +145,30 @@ function kindOf(value) {
 
 /** What waits for each signal. Node warns of a leak at more than ten listeners. @type {WeakMap<AbortSignal, Set<() => void>>} */
 const cancels = new WeakMap()
+
+/**
+ * Calls `cancel` once the signal has aborted, unless the returned function is called first.
+ * @param {AbortSignal | undefined} signal @param {() => void} cancel @returns {() => void}
+ */
+function onAbort(signal, cancel) {
+  if (signal?.aborted) cancel()
+  if (!signal || signal.aborted) return () => {}
+  const all = cancels.get(signal) ?? new Set()
+  if (!cancels.has(signal)) {
+    signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
+  }
+  cancels.set(signal, all.add(cancel))
+  return () => void all.delete(cancel)
+}
+
 /** Rejects as soon as the signal aborts. @type {<T>(signal: AbortSignal | undefined, promise: Promise<T>) => Promise<T>} */
 const unless = (signal, promise) => {
   if (!signal) return promise
   return new Promise((resolve, reject) => {
-    const cancel = () => reject(signal.reason)
-    if (signal.aborted) cancel()
-    const all = cancels.get(signal) ?? new Set()
-    if (!cancels.has(signal)) {
-      signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
-    }
-    cancels.set(signal, all.add(cancel))
+    const forget = onAbort(signal, () => reject(signal.reason))
     promise.then(
-      value => (all.delete(cancel), resolve(value)),
-      error => (all.delete(cancel), reject(error)),
+      value => (forget(), resolve(value)),
+      error => (forget(), reject(error)),
     )
   })
 }
@@ -167,6 +179,51 @@ const pause = (ms, signal) => {
   return unless(signal, new Promise(resolve => (timer = setTimeout(resolve, ms)))).finally(() =>
     clearTimeout(timer),
   )
+}
+
+// src/core/closing.js
+// Ends all that a client does when the application closes it.
+
+/**
+ * It creates no `AbortController` in advance: a Cloudflare Worker shares a client between its
+ * requests, which cannot share a signal.
+ * @internal
+ */
+class Closing {
+  /** @type {StarciteError | undefined} */ #error
+  /** @type {Set<AbortController>} */ #controllers = new Set()
+  /** @type {AbortSignal | undefined} */ #signal
+
+  get signal() {
+    return (this.#signal ??= this.link().signal)
+  }
+
+  close() {
+    this.#error ??= new StarciteError("client_closed", "The client is closed", "close()")
+    for (const controller of this.#controllers) controller.abort(this.#error)
+    this.#controllers.clear()
+  }
+
+  throwIfClosed() {
+    if (this.#error) throw this.#error
+  }
+
+  /**
+   * A signal that aborts with the caller's signal or at the close, until `unlink` is called.
+   * @param {AbortSignal} [own]
+   */
+  link(own) {
+    const controller = new AbortController()
+    if (this.#error) controller.abort(this.#error)
+    else this.#controllers.add(controller)
+
+    const forget = onAbort(own, () => controller.abort(own?.reason))
+    const unlink = () => {
+      forget()
+      this.#controllers.delete(controller)
+    }
+    return { signal: controller.signal, unlink }
+  }
 }
 
 // src/core/streaming.js
@@ -208,6 +265,7 @@ class Streaming {
       })
       if (PROBE_PAUSE_MS / 2 <= response?.streamed_ms) return this.#confirm()
     } catch (/** @type {any} */ error) {
+      if (error?.code === "client_closed") return
       // The server's other refusals concern one user or one session.
       if (error?.status && error.code !== "no_answer" && !isInvalid(error)) return
     }
@@ -314,7 +372,8 @@ class Nodes {
     if (!(error instanceof StarciteError)) return
     const isUnreachable =
       error.status === 0 && ["no_answer", "invalid_certificate"].includes(error.code)
-    if (!isUnreachable && error.status < 500) return
+    const isProxyTimeout = error.code === "no_answer" && [408, 499].includes(error.status)
+    if (!isUnreachable && !isProxyTimeout && error.status < 500) return
     node.avoidedUntil = performance.now() + (isUnreachable ? AVOID_MS : 0)
     // Many requests can fail together, and only the first moves on.
     if (node !== this.current) return
@@ -456,6 +515,12 @@ class Tokens {
   drop() {
     this.#latest = undefined
   }
+
+  /** Forgets the token and its function for good. */
+  clear() {
+    this.#source = undefined
+    this.drop()
+  }
 }
 
 /**
@@ -549,6 +614,8 @@ class Connection {
   #hasWatchdogs
   /** Whether responses of `fetch` have a `body`; unknown before the first. @type {boolean | undefined} */
   #canStream
+  /** @internal */
+  closing = new Closing()
 
   /** @param {string[]} urls @param {options.ClientOptions} options */
   constructor(urls, options) {
@@ -568,6 +635,11 @@ class Connection {
       options.streamUploads === undefined ? undefined : Boolean(options.streamUploads)
   }
 
+  close() {
+    this.#tokens.clear()
+    this.closing.close()
+  }
+
   /** @internal */
   get streaming() {
     return this.#nodes.streaming
@@ -579,7 +651,10 @@ class Connection {
 
   /** Finds out in the background whether uploads stream, unless that is known. @param {string} path of an append @internal */
   probe(path) {
-    this.streaming.probe(asked => this.#requestOnce("POST", path, asked))
+    this.streaming.probe(asked => {
+      const { signal, unlink } = this.closing.link()
+      return this.#requestOnce("POST", path, { ...asked, signal }).finally(unlink)
+    })
   }
 
   /**
@@ -604,6 +679,16 @@ class Connection {
    * @returns {Promise<any>} nothing if the answer is empty
    */
   async request(method, path, asked = {}) {
+    const { signal, unlink } = this.closing.link(asked.signal)
+    try {
+      return await this.#requestWithRetries(method, path, { ...asked, signal })
+    } finally {
+      unlink()
+    }
+  }
+
+  /** @param {string} method @param {string} path @param {Asked} asked */
+  async #requestWithRetries(method, path, asked) {
     for (let tries = { count: 0 }, isFirst = true; ; isFirst = false) {
       try {
         return await this.#requestOnce(method, path, asked)
@@ -640,48 +725,54 @@ class Connection {
    * @param {string} path
    * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
    */
-  async *listen(path, { query, signal, onOpen, hasBegun, isInAnswer }) {
-    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ;) {
-      let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
-      /** @type {Asked} */
-      const asked = {
-        query,
-        signal,
-        isInAnswer,
-        accept: "text/event-stream",
-        onLife: life => (named = life),
-      }
-      const node = this.#nodes.current
-      /** @type {unknown} */ let failure
-      try {
-        const frames = frameParser()
-        reading: for await (const piece of this.#send(node, "GET", path, asked)) {
-          for (const frame of frames(piece)) {
-            const refusal = frame.comment && /^(\w+): (.*)/.exec(frame.comment)
-            // EventSource gives up at any status but 200, so the server refuses for now in this way.
-            if (refusal) {
-              throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
-            }
-            if (frame.event === "token_expired") {
-              this.#tokens.drop()
-              break reading
-            }
-            if (!isOpen) await onOpen?.(named)
-            isOpen = tries.hasBegun = true
-            if (!frame.retry) {
-              tries.count = 0
-              tries.since = tries.hasNewToken = undefined
-            }
-            yield frame
-          }
+  async *listen(path, { query, signal: own, onOpen, hasBegun, isInAnswer }) {
+    const { signal, unlink } = this.closing.link(own)
+    try {
+      for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ;) {
+        let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
+        /** @type {Asked} */
+        const asked = {
+          query,
+          signal,
+          isInAnswer,
+          accept: "text/event-stream",
+          onLife: life => (named = life),
         }
-        // A healthy node ends streams too, as when a token expires.
-        failure = new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
-      } catch (error) {
-        this.#nodes.noteFailure(node, error)
-        failure = error
+        const node = this.#nodes.current
+        /** @type {unknown} */ let failure
+        try {
+          const frames = frameParser()
+          reading: for await (const piece of this.#send(node, "GET", path, asked)) {
+            for (const frame of frames(piece)) {
+              const refusal = frame.comment && /^(\w+): (.*)/.exec(frame.comment)
+              // EventSource gives up at any status but 200, so the server refuses for now in this way.
+              if (refusal) {
+                throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
+              }
+              if (frame.event === "token_expired") {
+                this.#tokens.drop()
+                break reading
+              }
+              if (!isOpen) await onOpen?.(named)
+              isOpen = tries.hasBegun = true
+              if (!frame.retry) {
+                tries.count = 0
+                tries.since = tries.hasNewToken = undefined
+              }
+              this.closing.throwIfClosed()
+              yield frame
+            }
+          }
+          // A healthy node ends streams too, as when a token expires.
+          failure = new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
+        } catch (error) {
+          this.#nodes.noteFailure(node, error)
+          failure = error
+        }
+        await this.#recover(failure, tries, signal)
       }
-      await this.#recover(failure, tries, signal)
+    } finally {
+      unlink()
     }
   }
 
@@ -734,6 +825,7 @@ class Connection {
     path,
     { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own },
   ) {
+    signal?.throwIfAborted()
     const { url } = node
     const { compression, fetch = globalThis.fetch } = this.#options
     const { silenceMs = this.#options.silenceMs, needsResponse, isInAnswer } = own
@@ -768,6 +860,8 @@ class Connection {
       accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs
     const watchdog = this.#hasWatchdogs ? new Watchdog(this.#nodes, node, cut, quietMs) : undefined
     signal?.throwIfAborted()
+    // This also ends a stream that nobody reads at the moment.
+    const forget = onAbort(needsResponse ? undefined : signal, () => cut.abort())
     try {
       watchdog?.start()
       const sent = fetch(`${url}${path}?${search}`, {
@@ -816,6 +910,7 @@ class Connection {
       }
       throw unanswered(request, url, cause)
     } finally {
+      forget()
       silence.close()
       watchdog?.close()
       cut.abort()
@@ -991,6 +1086,7 @@ class Lease {
     try {
       for (const change of this.#batch.changes) {
         signal?.throwIfAborted()
+        this.#connection.closing.throwIfClosed()
         // A worker that blocks the event loop also blocks the renewals in the background.
         const isDue = Math.min(this.#ackDueAt, this.#heldUntil) <= performance.now()
         if (!this.#hasEnded && isDue) await this.#acknowledge(false, signal)
@@ -1155,12 +1251,18 @@ const LINGER_MS = 100
 /** So many batches may leave early. An answer's first token often follows a few parts that announce it. */
 const EARLY_BATCHES = 2
 
+/**
+ * One call of `pipe`. Once it has failed, the writer sends none of its parts, which would leave a gap.
+ * @typedef {{ hasFailed: boolean, error?: unknown }} Pipe
+ */
+
 /** What takes events: a session, or a run of one. */
 class Writer {
   /** @type {Waiting[]} */ #queue = []
   /** @type {{ id: string, seq: number } | undefined} */ #producer
   /** The latest call's upload, if any. @type {Upload | undefined} */ #upload
   /** @type {Promise<unknown>} */ #uploaded = Promise.resolve()
+  /** The pipes that have parts in that upload. @type {Set<Pipe>} */ #pipes = new Set()
   /** When the next batch of parts may leave. */
   #batchDueAt = -Infinity
   /** After a reader's stop, the server ends each upload at its first part. */
@@ -1214,14 +1316,21 @@ class Writer {
 
   /**
    * Appends a part of a stream. The parts of an upload share one promise, which settles only after the upload's end.
-   * @param {string} type @param {options.Members} payload @returns {Promise<unknown>} @internal
+   * @param {string} type @param {options.Members} payload @param {Pipe} pipe
+   * @returns {Promise<unknown>} @internal
    */
-  _appendPart(type, payload) {
+  _appendPart(type, payload, pipe) {
     const json = members({ type, payload })
-    if (this.#upload?.add(json)) return this.#uploaded
+    if (pipe.hasFailed) return Promise.reject(pipe.error)
+    if (this.#upload?.add(json)) {
+      this.#pipes.add(pipe)
+      return this.#uploaded
+    }
+
     const upload = new Upload()
-    if (!upload.add(json)) return this.#enqueue({ events: [json] })
-    return (this.#uploaded = this.#enqueue({ events: upload.events, upload }))
+    const pipes = (this.#pipes = new Set([pipe]))
+    if (!upload.add(json)) return this.#enqueue({ events: [json], pipes })
+    return (this.#uploaded = this.#enqueue({ events: upload.events, upload, pipes }))
   }
 
   /** Ends the upload, so that the server acknowledges its parts. @internal */
@@ -1230,7 +1339,7 @@ class Writer {
   }
 
   /**
-   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload }} Call
+   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload, pipes?: Set<Pipe> }} Call
    * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
    * @param {Call} call @returns {Promise<Receipt[]>}
    */
@@ -1254,7 +1363,7 @@ class Writer {
   }
 
   async #sendNext() {
-    this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
+    this.#queue = withoutFailedPipes(this.#queue).filter(({ signal }) => !signal?.aborted)
     const upload = this.#queue[0]?.upload
     if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) {
       await this.#linger(upload)
@@ -1273,7 +1382,7 @@ class Writer {
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
     for (const call of batch) call.upload?.end()
-    if (batch.length !== 0) await this.#send(batch)
+    await this.#send(batch)
   }
 
   /** Whether these parts go in a streamed request. Complete ones can share a batch with later calls. @param {Upload} upload */
@@ -1329,15 +1438,21 @@ class Writer {
     // arrives late cannot store the rest again.
     if (!error || isMiscounted || hasInvalidPart) return this.#send([{ ...call, events: rest }])
     this.#producer = undefined
-    call.reject(error)
+    giveUp(call, error)
   }
 
-  /** Sends a call's parts so that an invalid one does not exclude the others. @param {Waiting} call */
-  async #sendValidParts(call) {
+  /** Sends a call's parts up to the first invalid one. @param {Waiting} call */
+  async #sendUntilInvalid(call) {
     /** @type {unknown[]} */ const errors = []
     const reject = (/** @type {unknown} */ refusal) => errors.push(refusal)
     await this.#sendHalves(
-      call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })),
+      call.events.map(json => ({
+        events: [json],
+        pipes: call.pipes,
+        isAlone: false,
+        resolve() {},
+        reject,
+      })),
     )
     if (errors.length === 0) call.resolve([])
     else call.reject(errors[0])
@@ -1350,8 +1465,10 @@ class Writer {
     await this.#send(batch.slice(half))
   }
 
-  /** @param {Waiting[]} batch @returns {Promise<void>} */
-  async #send(batch) {
+  /** @param {Waiting[]} calls @returns {Promise<void>} */
+  async #send(calls) {
+    const batch = withoutFailedPipes(calls)
+    if (batch.length === 0) return
     try {
       const answer = await this.#post(batch)
       const receipts = answer.events ?? [answer]
@@ -1361,9 +1478,9 @@ class Writer {
       this.#producer = undefined
       if (isInvalid(error) && 1 < batch.length) return this.#sendHalves(batch)
       if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) {
-        return this.#sendValidParts(batch[0])
+        return this.#sendUntilInvalid(batch[0])
       }
-      for (const { reject } of batch) reject(error)
+      for (const call of batch) giveUp(call, error)
     }
   }
 
@@ -1404,6 +1521,25 @@ class Writer {
   }
 }
 
+/** @param {Waiting} call @param {unknown} error */
+function giveUp({ upload, pipes = new Set(), reject }, error) {
+  upload?.end()
+  for (const pipe of pipes) {
+    if (!pipe.hasFailed) pipe.error = error
+    pipe.hasFailed = true
+  }
+  reject(error)
+}
+
+/** Gives up the calls that follow a lost part, and returns the others. @param {Waiting[]} calls */
+function withoutFailedPipes(calls) {
+  return calls.filter(call => {
+    const failed = call.pipes && [...call.pipes].find(({ hasFailed }) => hasFailed)
+    if (failed) giveUp(call, failed.error)
+    return !failed
+  })
+}
+
 // src/core/run.js
 // Holds a run, and writes its answer.
 
@@ -1430,7 +1566,14 @@ export class Run extends Writer {
       while (!(await events.next()).done) await this.#renew()
     }
     // A token that may only append cannot follow, and learns it when the run is renewed.
-    watch().catch(() => {})
+    watch().catch(error => this.#noteClose(error))
+  }
+
+  /** A closed client cannot renew the run, which then times out. @param {any} error */
+  #noteClose(error) {
+    if (error?.code !== "client_closed") return
+    this.#lost.abort(error)
+    this.#over.abort()
   }
 
   /** Renews the run. The answer says whether to stop, and whether the run is over. */
@@ -1443,6 +1586,7 @@ export class Run extends Writer {
       this.isStopped = true
       this.#lost.abort(new DOMException("A reader has stopped the run", "AbortError"))
     } catch (error) {
+      this.#noteClose(error)
       const isAway = error instanceof StarciteError && (error.isUnknown || isPassing(error))
       if (!isAway && !this.#over.signal.aborted) this.#lost.abort(error)
     }
@@ -1450,24 +1594,22 @@ export class Run extends Writer {
 
   /**
    * Appends the parts of a stream as they arrive: an object is a payload, a text becomes `{ text }`, and so do
-   * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
-   * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
+   * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run. After a part that
+   * it could not store, it sends no later one, and throws.
+   * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string | undefined }} [options]
    * @returns the concatenated text
    */
   async pipe(source, { type = "token" } = {}) {
-    let [whole, count, sent, refusal] = [
-      "",
-      0,
-      Promise.resolve(),
-      /** @type {unknown} */ (undefined),
-    ]
+    let [whole, count] = ["", 0]
+    /** @type {Promise<unknown>} */ let sent = Promise.resolve()
+    /** @type {Pipe} */ const pipe = { hasFailed: false }
     const [parts, decode] = [iterate(source), utf8Decoder(`POST ${this._path}/append`)]
     /** @type {Promise<unknown> | undefined} */ let latest
     const flush = () => (this._endUpload(), sent)
     const consume = async () => {
       let isYielding = false
       try {
-        while (!refusal) {
+        while (!pipe.hasFailed) {
           isYielding = false
           const { done, value } = await parts.next()
           isYielding = !done
@@ -1477,13 +1619,9 @@ export class Run extends Writer {
           if ((part ?? "") === "") continue
           const payload = typeof part === "string" ? { text: part } : part
           if (typeof payload.text === "string") whole += payload.text
-          const stored = this._appendPart(type, payload)
-          if (stored !== latest) {
-            sent = (latest = stored).then(
-              () => {},
-              error => void (refusal ??= error),
-            )
-          }
+          const stored = this._appendPart(type, payload, pipe)
+          // The writer notes a failure in `pipe`.
+          if (stored !== latest) sent = (latest = stored).catch(() => {})
           // A model that is faster than the server waits for it.
           if (++count % BATCH_EVENTS === 0) await flush()
         }
@@ -1500,7 +1638,7 @@ export class Run extends Writer {
     } finally {
       await flush()
     }
-    if (refusal) throw refusal
+    if (pipe.hasFailed) throw pipe.error
     return whole
   }
 
@@ -1574,6 +1712,124 @@ function utf8Decoder(request) {
       throw new StarciteError("invalid_event", message, request, { cause })
     }
   }
+}
+
+// src/core/turns.js
+// Reads a session as the questions and answers that a model takes.
+
+/**
+ * A question or an answer, in the form that OpenAI, Anthropic and the AI SDK accept.
+ * @typedef {{ role: "user" | "assistant", content: string }} ChatTurn
+ */
+
+/** The server's limit for the events of a page. */
+const TURN_EVENTS_MAX = 1000
+
+/**
+ * @param {Session} session @param {options.TurnOptions} options
+ * @returns {Promise<ChatTurn[]>}
+ */
+async function readTurns(session, options) {
+  const { last = 50, questionType = "message", answerType = "token", join = "text" } = options
+  if (last !== Infinity && !(Number.isInteger(last) && 0 < last)) {
+    throw new RangeError(`\`last\` must be a positive integer, not ${last}`)
+  }
+
+  // A question takes one event, and an answer usually two.
+  const limit = Math.min(2 * last + 2, TURN_EVENTS_MAX)
+  const types = [questionType, answerType, "run.started"]
+  const shown = { createdAt: options.createdAt, signal: options.signal }
+  /** @type {Event<any>[]} */ let events = []
+  /** @type {options.PageOptions} */ let place = { last: limit }
+  for (;;) {
+    const page = await session.events({ ...shown, ...place, types, join })
+    shown.createdAt = page.created_at
+    events = [...(await splitQuestions(session, page.events, questionType, shown)), ...events]
+
+    const newest = arrange(events, { questionType, answerType, join }).slice(-last)
+    const isEnough = newest.length === last && newest.every(({ isPlaced }) => isPlaced)
+    if (isEnough || page.previous_cursor === null) return toChatTurns(session, newest)
+    place = { before: page.previous_cursor, limit }
+  }
+}
+
+/**
+ * The server also joins consecutive questions, so this reads those again.
+ * @param {Session} session @param {Event<any>[]} events
+ * @param {string} type of a question @param {options.ShowOptions} shown
+ */
+async function splitQuestions(session, events, type, shown) {
+  const split = []
+  for (const event of events) {
+    const count = event.seq - (event.first_seq ?? event.seq) + 1
+    if (event.type !== type || count === 1) {
+      split.push(event)
+      continue
+    }
+    const wanted = { ...shown, types: [type], before: event.seq + 1, limit: count }
+    const page = await session.events(wanted)
+    for (const one of page.events) if (event.seq - count < one.seq) split.push(one)
+  }
+  return split
+}
+
+/**
+ * `isPlaced` is false for an answer that may have begun before the events.
+ * @typedef {{ role: ChatTurn["role"], content: any, seq: number, isPlaced: boolean }} Draft
+ */
+
+/**
+ * The turns in the events, up to the last question.
+ * @param {Event<any>[]} events
+ * @param {{ questionType: string, answerType: string, join: string }} form
+ * @returns {Draft[]}
+ */
+function arrange(events, { questionType, answerType, join }) {
+  const path = join.split(".")
+  /** @type {Draft[]} */ const drafts = []
+  /** By their run. Parts outside a run have the key `undefined`. @type {Map<unknown, Draft>} */
+  const answers = new Map()
+  /** @param {Event<any>} event @param {boolean} isPlaced */
+  const beginAnswer = ({ seq, metadata }, isPlaced) => {
+    /** @type {Draft} */ const answer = { role: "assistant", content: "", seq, isPlaced }
+    answers.set(metadata?.starcite_run, answer)
+    drafts.push(answer)
+    return answer
+  }
+
+  for (const event of events) {
+    const { type, seq, payload } = event
+    const run = event.metadata?.starcite_run
+    if (type === "run.started" && isRunEvent(event)) {
+      answers.delete(undefined)
+      beginAnswer(event, true)
+    } else if (type === questionType) {
+      drafts.push({ role: "user", content: payload.text, seq, isPlaced: true })
+      answers.delete(undefined)
+      // A run may store its own question before it answers.
+      if (answers.get(run)?.content === "") beginAnswer(event, true)
+    } else if (type === answerType) {
+      const text = path.reduce((value, name) => value?.[name], payload)
+      const answer = answers.get(run) ?? beginAnswer(event, run === undefined)
+      if (typeof text === "string") answer.content += text
+    }
+  }
+
+  const end = drafts.findLastIndex(({ role }) => role === "user") + 1
+  return drafts
+    .slice(0, end)
+    .filter(({ role, content }) => role === "user" || content.trim() !== "")
+}
+
+/** @param {Session} session @param {Draft[]} drafts @returns {ChatTurn[]} */
+function toChatTurns(session, drafts) {
+  // Providers require the first turn to come from the user.
+  const first = drafts.findIndex(({ role }) => role === "user")
+  return drafts.slice(first).map(({ role, content, seq }) => {
+    if (typeof content === "string") return { role, content }
+    const message = `The \`text\` of the question at seq ${seq} is ${kindOf(content)}, not a string`
+    throw new StarciteError("invalid_event", message, `GET ${session._path}/events`)
+  })
 }
 
 // src/core/session.js
@@ -1705,6 +1961,15 @@ export class Session extends Writer {
   }
 
   /**
+   * The newest questions and answers, oldest first, as a model's input. An answer has all parts of
+   * its run, and stands where the run began. The list begins and ends with a question.
+   * @param {options.TurnOptions} [options] @returns {Promise<ChatTurn[]>}
+   */
+  turns(options = {}) {
+    return readTurns(this, options)
+  }
+
+  /**
    * The `count` events before a seq, or before the end. One request scans 8 MiB at most.
    * @param {number} count @param {number | undefined} before @param {options.ShowOptions} shown
    */
@@ -1765,7 +2030,10 @@ export class Session extends Writer {
   async *#readForwards({ cursor = 0, ...shown }) {
     for (let next = /** @type {number | null} */ (cursor); next !== null;) {
       const page = await this.#page({ ...shown, cursor: next })
-      yield* page.events
+      for (const event of page.events) {
+        this._connection.closing.throwIfClosed()
+        yield event
+      }
       next = page.next_cursor
     }
   }
@@ -1811,6 +2079,7 @@ export class Session extends Writer {
       const { events, next_cursor, last_seq, created_at } = await this.events(options)
       for (const event of events) {
         signal?.throwIfAborted()
+        this._connection.closing.throwIfClosed()
         yield noted(event)
       }
       // `last_seq` also counts events that arrived during the server's scan.
@@ -2044,6 +2313,19 @@ export class Starcite {
     this.#connection = new Connection([...new Set(urls)], options)
   }
 
+  /** Aborts when the client is closed. @returns {AbortSignal} */
+  get signal() {
+    return this.#connection.closing.signal
+  }
+
+  /**
+   * Forgets the token, and ends all requests and streams. They and all later calls fail with
+   * `client_closed`. Call it when the user signs out.
+   */
+  close() {
+    this.#connection.close()
+  }
+
   /** Returns a handle, without sending a request. @param {string} id @returns {Session} */
   session(id) {
     return new Session(this, this.#connection, id)
@@ -2073,9 +2355,13 @@ export class Starcite {
     const isOwned = (/** @type {SessionRecord} */ { creator_principal: { tenant_id, type, id } }) =>
       !owner ||
       (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
-    for (let page; page?.next_cursor !== null; yield* page.sessions.filter(isOwned)) {
+    for (let page; page?.next_cursor !== null;) {
       const query = { ...wanted, cursor: page?.next_cursor }
       page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
+      for (const record of page.sessions.filter(isOwned)) {
+        this.#connection.closing.throwIfClosed()
+        yield record
+      }
     }
   }
 

@@ -145,7 +145,11 @@ function properties(members, types) {
   const rows = members.map(member => {
     const { type } = member.declarations[0]
     const name = member.flags & ts.SymbolFlags.Optional ? `${member.name}?` : member.name
-    return [code(name), code(textOf(type)), `${documentation(member)} ${links(type, types)}`.trim()]
+    return [
+      code(name),
+      code(withoutUndefined(member, textOf(type))),
+      `${documentation(member)} ${links(type, types)}`.trim(),
+    ]
   })
   return rows.length > 0 && table(["Property", "Type", "Description"], rows)
 }
@@ -191,7 +195,14 @@ function mentionedBy(node) {
 function textOf(node) {
   return oneLine(printer.printNode(ts.EmitHint.Unspecified, node, node.getSourceFile()))
     .replace(/components\["schemas"\]\["(\w+)"\]/g, "$1")
+    .replace(/(\?: [^;]*?) \| undefined(?=;)/g, "$1")
     .replace(/import\(".*?"\)\.|\boptions\.|;(?= })|, void, (void|unknown)(?=>)/g, "")
+}
+
+/** The question mark says as much. */
+function withoutUndefined({ flags }, text) {
+  const isOptional = flags & ts.SymbolFlags.Optional
+  return isOptional ? text.replace(/ \| undefined$/, "").replace(/^\((\(.*)\)$/, "$1") : text
 }
 
 /** Like `textOf`, but a long object type has a line for each member. */

@@ -43,7 +43,7 @@ test("the declarations are those of the code and of the server", async context =
 })
 
 const program = `
-import { Starcite, StarciteError, isRunEvent, type Event } from "starcite"
+import { Starcite, StarciteError, isRunEvent, type ChatTurn, type Event } from "starcite"
 
 interface Message {
   text: string
@@ -67,6 +67,13 @@ export async function useInterfaces(starcite: Starcite, message: Message): Promi
   // @ts-expect-error without a type argument, members are unknown
   const text: string = (await chat.events()).events[0].payload.text
   return [text, ...read.map(({ text }) => text)]
+}
+
+export async function usePerUser(token?: string, signal?: AbortSignal): Promise<ChatTurn[]> {
+  const starcite = new Starcite("", { token })
+  // @ts-expect-error a filter without a value would list other users' sessions
+  starcite.list({ owner: undefined })
+  return starcite.session("a").turns({ signal }).finally(() => starcite.close())
 }
 
 export async function use(starcite: Starcite): Promise<number> {
@@ -135,6 +142,8 @@ const [transport, typedTransport] = [new StarciteChatTransport(starcite, "a"), n
 export const disconnect: () => void = transport.connect(useChat({ id: transport.id, transport }))
 typedTransport.connect(useChat<Message>({ id: "b", transport: typedTransport }))
 export const details: MessageDetails | undefined = useStoredChat(useChat<Message>(), typedTransport).details.a
+export const queued: Message[] = useStoredChat(useChat<Message>(), typedTransport).queued
+export const queuing = (api?: string) => new StarciteChatTransport(starcite, "c", { api, queue: true })
 export const versions: MessageVersion<Message>[] = await typedTransport.listVersions("a")
 export const hasOlder: boolean = vue.useStoredChat(useVueChat({ transport }), transport).value.hasOlder
 svelte.useStoredChat(new Chat({ transport }), transport).subscribe(state => state.hasOlder)
@@ -187,6 +196,7 @@ test("a TypeScript project can install and use it", async context => {
   await writeFile(join(dir, "adapters.ts"), adapters)
   await writeFile(join(dir, "chat.ts"), chat)
   const options = [
+    "--exactOptionalPropertyTypes",
     "--noEmit",
     "--strict",
     "--target",

@@ -57,7 +57,10 @@ test("what a model's stream may be", async () => {
     { text: "d" },
     { text: "e" },
   ]
-  assert.deepEqual(events.map(({ payload }) => payload).slice(0, 5), payloads)
+  assert.deepEqual(
+    events.map(({ payload }) => payload),
+    payloads,
+  )
 })
 
 test("a run that closes its session", async () => {

@@ -185,12 +185,12 @@ describe("uploads", { concurrency: true, timeout: 120_000 }, () => {
     await assert.rejects(run.pipe(model(() => Promise.reject(failure))), failure)
     await assert.rejects(run.pipe(["b", 7, "c"]), { code: "invalid_event", status: 400 })
     let next
-    const takeOver = async () => void (await seen(chat, 4), (next = chat.begin({ takeover: true })))
+    const takeOver = async () => void (await seen(chat, 3), (next = chat.begin({ takeover: true })))
     await assert.rejects(run.pipe(model(takeOver)), { code: "run_ended" })
     await assert.rejects(run.pipe(["c"]), { code: "run_ended" })
     await assert.rejects(run.end(), { code: "run_ended" })
     await (await next).end()
-    assert.deepEqual(texts(await stored(chat)), ["a", "b", "c", "a"])
+    assert.deepEqual(texts(await stored(chat)), ["a", "b", "a"])
   })
 
   test("a fast model waits for the server", async () => {

@@ -62,6 +62,8 @@ test("an error of a gateway is an unknown outcome", async () => {
     [500, '{"error": "Internal Server Error", "message": "reset"}'],
     [502, '{"error": {"code": 502}, "message": "reset"}'],
     [408, "{cut"],
+    [499, "Client Closed Request"],
+    [499, '{"error": "client_closed_request", "message": "reset"}'],
   ]
   await Promise.all(
     timeouts.map(async timeout => {

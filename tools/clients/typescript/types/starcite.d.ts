@@ -13,7 +13,8 @@ export declare class StarciteError extends Error {
     /**
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
      * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
-     * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server.
+     * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server,
+     * `client_closed` after `close`.
      */
     code: string;
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
@@ -125,12 +126,21 @@ export type Call = options.BatchOptions & {
     events: string[];
     isBatch?: boolean;
     upload?: Upload;
+    pipes?: Set<Pipe>;
 };
 export type Waiting = Call & {
     isAlone: boolean;
     resolve: Function;
     reject: Function;
 };
+export type Pipe = {
+    hasFailed: boolean;
+    error?: unknown;
+};
+/**
+ * One call of `pipe`. Once it has failed, the writer sends none of its parts, which would leave a gap.
+ * @typedef {{ hasFailed: boolean, error?: unknown }} Pipe
+ */
 /** What takes events: a session, or a run of one. */
 declare class Writer {
     #private;
@@ -160,12 +170,13 @@ export declare class Run extends Writer {
     signal: AbortSignal;
     /**
      * Appends the parts of a stream as they arrive: an object is a payload, a text becomes `{ text }`, and so do
-     * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
-     * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
+     * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run. After a part that
+     * it could not store, it sends no later one, and throws.
+     * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string | undefined }} [options]
      * @returns the concatenated text
      */
     pipe(source: AsyncIterable<any> | Iterable<any> | ReadableStream<any>, { type }?: {
-        type?: string;
+        type?: string | undefined;
     }): Promise<string>;
     /** Ends the run once all its appends are acknowledged. @param {options.EndOptions} [options] */
     end({ status, reason, signal }?: options.EndOptions): Promise<void>;
@@ -178,6 +189,16 @@ export declare class Run extends Writer {
  * @param {Pick<Event, "type" | "metadata">} event
  */
 export declare function isRunEvent({ type, metadata }: Pick<Event, "type" | "metadata">): boolean;
+export type ChatTurn = {
+    role: "user" | "assistant";
+    content: string;
+};
+export type Draft = {
+    role: ChatTurn["role"];
+    content: any;
+    seq: number;
+    isPlaced: boolean;
+};
 export type SessionRecord = import("./api.js").Session;
 export type Event<Payload = JsonObject> = Omit<import("./api.js").Event, "payload"> & {
     payload: Payload;
@@ -224,6 +245,12 @@ export declare class Session extends Writer {
      */
     events<Payload = JsonObject>(options?: options.PageOptions): Promise<Page<Payload>>;
     /**
+     * The newest questions and answers, oldest first, as a model's input. An answer has all parts of
+     * its run, and stands where the run began. The list begins and ends with a question.
+     * @param {options.TurnOptions} [options] @returns {Promise<ChatTurn[]>}
+     */
+    turns(options?: options.TurnOptions): Promise<ChatTurn[]>;
+    /**
      * Yields stored events, and then live ones. Reconnects without a gap, and fails if the id has been reused.
      * @template [Payload=JsonObject] @param {options.FollowOptions} [options]
      * @returns {AsyncGenerator<Event<Payload>, void, void>}
@@ -263,6 +290,13 @@ export declare class Starcite {
      * @param {string | readonly string[]} [url] the page's origin if absent @param {options.ClientOptions} [options]
      */
     constructor(url?: string | readonly string[], options?: options.ClientOptions);
+    /** Aborts when the client is closed. @returns {AbortSignal} */
+    get signal(): AbortSignal;
+    /**
+     * Forgets the token, and ends all requests and streams. They and all later calls fail with
+     * `client_closed`. Call it when the user signs out.
+     */
+    close(): void;
     /** Returns a handle, without sending a request. @param {string} id @returns {Session} */
     session(id: string): Session;
     /** Creates a session. An id in use fails with `session_exists`. @param {options.CreateOptions} [options] */

@@ -19,7 +19,7 @@ import { StarciteError } from "../../starcite.js"
  * The messages of a chat as a page shows them, with their details.
  *
  * @template {UIMessage} [Message=UIMessage]
- * @param {Session} session @param {{ last?: number, signal?: AbortSignal }} [options]
+ * @param {Session} session @param {{ last?: number | undefined, signal?: AbortSignal | undefined }} [options]
  * @returns {Promise<ChatSummary & { messages: Message[] }>}
  */
 export async function loadMessages(session, { last = Infinity, signal } = {}) {
@@ -43,8 +43,8 @@ export async function loadMessages(session, { last = Infinity, signal } = {}) {
  * an answer in progress. Adds nothing if the chat has a message with the same `id`.
  *
  * @template {UIMessage} [Message=UIMessage]
- * @param {Session} session @param {Omit<Message, "id"> & { id?: string }} message
- * @param {{ waitMs?: number, signal?: AbortSignal }} [options]
+ * @param {Session} session @param {Omit<Message, "id"> & { id?: string | undefined }} message
+ * @param {{ waitMs?: number | undefined, signal?: AbortSignal | undefined }} [options]
  * @returns {Promise<Message>} the stored message
  */
 export async function addMessage(session, message, { waitMs = 60_000, signal } = {}) {
@@ -83,7 +83,7 @@ export async function addMessage(session, message, { waitMs = 60_000, signal } =
  * Merges top-level keys into the metadata of a message, also during an answer.
  *
  * @param {Session} session @param {string} messageId
- * @param {{ metadata: object, signal?: AbortSignal }} changes @returns {Promise<void>}
+ * @param {{ metadata: object, signal?: AbortSignal | undefined }} changes @returns {Promise<void>}
  */
 export async function updateMessage(session, messageId, { metadata, signal, ...others }) {
   /** @param {string} cause */

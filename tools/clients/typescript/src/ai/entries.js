@@ -15,9 +15,9 @@ export const REDACTION_TYPE = "events.redacted"
 
 /** @typedef {Partial<Omit<LanguageModelUsage, "raw">>} Usage */
 /**
- * Only the page that sends a message knows it as `sending` or `unsent`. The newest answer is
+ * Only the page that sends a message knows it as `queued`, `sending` or `unsent`. The newest answer is
  * `waiting` while a tool call needs a page's output.
- * @typedef {"streaming" | "waiting" | "done" | "stopped" | "failed" | "lost" | "sending" | "unsent"} Status
+ * @typedef {"streaming" | "waiting" | "done" | "stopped" | "failed" | "lost" | "queued" | "sending" | "unsent"} Status
  */
 /**
  * @typedef {object} MessageDetails

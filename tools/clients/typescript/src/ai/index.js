@@ -3,7 +3,10 @@
  * in the page.
  */
 /** @typedef {import("./entries.js").MessageDetails} MessageDetails */
-/** @typedef {import("./transport.js").ChatState} ChatState */
+/**
+ * @template {import("ai").UIMessage} [Message=import("ai").UIMessage]
+ * @typedef {import("./transport.js").ChatState<Message>} ChatState
+ */
 /**
  * @template {import("ai").UIMessage} [Message=import("ai").UIMessage]
  * @typedef {import("./versions.js").MessageVersion<Message>} MessageVersion

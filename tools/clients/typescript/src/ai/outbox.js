@@ -43,6 +43,11 @@ export class Outbox {
     return delivery
   }
 
+  /** @param {string} id */
+  forget(id) {
+    this.#deliveries.delete(id)
+  }
+
   /**
    * Forgets the messages that are stored, also those whose confirmation was lost.
    * @param {Pick<Transcript, "entries" | "cursor">} transcript

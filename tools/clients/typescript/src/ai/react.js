@@ -12,7 +12,7 @@ import { useEffect, useSyncExternalStore } from "react"
  *
  * @template {UIMessage} Message
  * @param {ChatHelpers<Message>} chat @param {StarciteChatTransport<Message>} transport
- * @returns {ChatState}
+ * @returns {ChatState<Message>}
  */
 export function useStoredChat(chat, transport) {
   useEffect(() => transport.connect(chat))

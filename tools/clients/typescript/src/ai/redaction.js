@@ -13,7 +13,7 @@ import { StarciteError } from "../../starcite.js"
  * of it has replaced are redacted too, since they would otherwise return to the chat.
  *
  * @param {Session} session @param {string} messageId
- * @param {{ forks?: boolean, signal?: AbortSignal }} [options]
+ * @param {{ forks?: boolean | undefined, signal?: AbortSignal | undefined }} [options]
  * @returns {Promise<Redactions>} the receipt, whose `kept_by` also names forks with their own copy
  */
 export async function redactMessage(session, messageId, { forks, signal } = {}) {

@@ -29,11 +29,11 @@ import { StarciteError } from "../../starcite.js"
  */
 /**
  * @typedef {object} RespondOptions
- * @property {number} [last] the most messages to read for the model; all if absent
- * @property {Members} [metadata] the session's metadata, if the request creates it
- * @property {number} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
- * @property {(answering: Promise<void>) => void} [waitUntil] keeps a serverless function running
- * @property {(error: unknown) => void} [onError] gets the errors of the answer; logs if absent
+ * @property {number | undefined} [last] the most messages to read for the model; all if absent
+ * @property {Members | undefined} [metadata] the session's metadata, if the request creates it
+ * @property {number | undefined} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
+ * @property {((answering: Promise<void>) => void) | undefined} [waitUntil] keeps a serverless function running
+ * @property {((error: unknown) => void) | undefined} [onError] gets the errors of the answer; logs if absent
  */
 /**
  * `version` is the seq of the newest message that the page shows.
@@ -75,7 +75,9 @@ export async function respond(starcite, request, generate, options = {}) {
     return Response.json(place, { status: 202 })
   } catch (error) {
     if (!(error instanceof StarciteError)) throw error
-    const status = 400 <= error.status ? error.status : 502
+    // A browser would repeat the request after a proxy's 408.
+    const isTimeout = error.code === "no_answer" && [408, 499].includes(error.status)
+    const status = 400 <= error.status && !isTimeout ? error.status : 502
     // These messages can name the backend's addresses, which a page must not see.
     const isPrivate = ["no_answer", "no_token", "invalid_url", "invalid_certificate"].includes(
       error.code,

@@ -15,7 +15,7 @@ import { readable } from "svelte/store"
  * @template {UIMessage} Message
  * @param {ChatHelpers<Message> & { stop: () => Promise<void> }} chat
  * @param {StarciteChatTransport<Message>} transport
- * @returns {Readable<ChatState>}
+ * @returns {Readable<ChatState<Message>>}
  */
 export function useStoredChat(chat, transport) {
   onMount(() => {

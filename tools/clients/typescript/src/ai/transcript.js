@@ -27,7 +27,7 @@ import { isRunEvent } from "../../starcite.js"
 
 /** The events that change the chat, also when no answer is in progress. */
 const CHANGE_TYPES = [MESSAGE_TYPE, METADATA_TYPE, REDACTION_TYPE]
-const TYPES = [...CHANGE_TYPES, CHUNK_TYPE, "run.ended"]
+const TYPES = [...CHANGE_TYPES, CHUNK_TYPE, "run.started", "run.ended"]
 /** The page size of the search for a message. */
 const SEARCH_MESSAGES = 200
 
@@ -73,6 +73,8 @@ export class Transcript {
   #isAtStart = false
   /** Counts the redactions that it has applied. */
   #redactions = 0
+  /** The newest start of a run, and a seq before which all runs have ended. */
+  #runs = { startSeq: 0, endSeq: 0 }
   #session
 
   /** @param {Session} session */
@@ -82,6 +84,12 @@ export class Transcript {
 
   get activeAnswer() {
     return this.answer?.end ? undefined : this.answer
+  }
+
+  /** The seq that began the active run. It is unknown after a load, until `findRun`. */
+  get activeRunSeq() {
+    const { startSeq, endSeq } = this.#runs
+    return endSeq < startSeq ? startSeq : undefined
   }
 
   get hasOlder() {
@@ -159,6 +167,18 @@ export class Transcript {
     ])
     await transcript.updates.load(session, transcript.entries, options)
     return transcript
+  }
+
+  /** Asks the server for the active run. @param {AbortSignal} [signal] */
+  async findRun(signal) {
+    const { run, last_seq } = await this.#session.get({ signal })
+    if (run) this.#noteRun("startSeq", run.seq)
+    else this.#noteRun("endSeq", last_seq)
+  }
+
+  /** The record can be ahead of the events. @param {"startSeq" | "endSeq"} name @param {number} seq */
+  #noteRun(name, seq) {
+    this.#runs[name] = Math.max(this.#runs[name], seq)
   }
 
   /** Reads up to `count` more messages. @param {number} count @param {AbortSignal} [signal] */
@@ -251,8 +271,10 @@ export class Transcript {
     else if (event.type === METADATA_TYPE) this.updates.add(event)
     else if (event.type === MESSAGE_TYPE) await this.#put(entryOf(this.#session, event))
     else if (event.type === REDACTION_TYPE) await this.#reload()
+    else if (isRunEvent(event) && event.type === "run.started") this.#noteRun("startSeq", event.seq)
     else if (isRunEvent(event)) {
       await this.#endAnswer(event.payload)
+      this.#noteRun("endSeq", event.seq)
       this.lastEnd = { ...event.payload, seq: event.seq, errorText: this.#errorText }
       this.#errorText = undefined
     }

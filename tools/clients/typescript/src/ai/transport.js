@@ -10,29 +10,37 @@ import { isToolUIPart } from "ai"
 import { CHUNK_TYPE, REDACTION_TYPE } from "./entries.js"
 import { completesDecisions, withDecisions, withToolResponses } from "./messages.js"
 import { Outbox } from "./outbox.js"
+import { OpenCalls } from "./outputs.js"
+import { ShownQuestions } from "./questions.js"
+import { Queue } from "./queue.js"
+import { ChatRequest, abortError, awaitSdk } from "./request.js"
 import { Transcript } from "./transcript.js"
 import { listVersions } from "./versions.js"
 import { StarciteError } from "../../starcite.js"
 
 /** How often a page checks whether another page has created the chat. */
 const CREATION_POLL_MS = 3000
+/** A run that has shown no answer for this long makes the chat busy. Most show one sooner. */
+const WATCH_DELAY_MS = 200
 /** The errors after which the loaded messages no longer exist. */
 const GONE_CODES = ["session_deleted", "session_not_found", "resume_invalidated"]
 const [FAILED_TEXT, LOST_TEXT] = ["The answer failed.", "The route stopped writing the answer."]
 
 /**
  * @typedef {object} TransportOptions
- * @property {string} [api] the route; `/api/chat` if absent
- * @property {HeadersInit | (() => HeadersInit | PromiseLike<HeadersInit>)} [headers] for the route
- * @property {object | (() => object | PromiseLike<object>)} [body] more members for the route
- * @property {RequestCredentials} [credentials]
- * @property {typeof fetch} [fetch] sends the requests to the route
- * @property {number} [pageSize] the messages in a page of history; 50 if absent
+ * @property {string | undefined} [api] the route; `/api/chat` if absent
+ * @property {HeadersInit | (() => HeadersInit | PromiseLike<HeadersInit>) | undefined} [headers] for the route
+ * @property {object | (() => object | PromiseLike<object>) | undefined} [body] more members for the route
+ * @property {RequestCredentials | undefined} [credentials]
+ * @property {typeof fetch | undefined} [fetch] sends the requests to the route
+ * @property {number | undefined} [pageSize] the messages in a page of history; 50 if absent
+ * @property {boolean | undefined} [queue] whether a new message waits until no run is active, instead of ending the answer
+ * @property {boolean | undefined} [editOnCut] whether a new message edits the first question that the page has cut from the end
  */
 /**
  * What the transport needs from a `Chat`, or from the result of `useChat` in React or Vue.
  * @template {UIMessage} Message
- * @typedef {{ sendMessage: () => Promise<void> } & (
+ * @typedef {{ sendMessage: (message?: any, options?: ChatRequestOptions) => Promise<void> } & (
  *   | { setMessages: (update: (messages: Message[]) => Message[]) => void }
  *   | { messages: Message[] | { value: Message[] } }
  * )} ChatHelpers
@@ -43,11 +51,16 @@ const [FAILED_TEXT, LOST_TEXT] = ["The answer failed.", "The route stopped writi
  */
 /**
  * @typedef {ChatRequestOptions & {
- *   trigger: string, chatId: string, messageId?: string, messages: UIMessage[],
- *   abortSignal?: AbortSignal
+ *   trigger: string, chatId: string, messageId?: string | undefined, messages: UIMessage[],
+ *   abortSignal?: AbortSignal | undefined
  * }} SendOptions
  */
-/** @typedef {ChatSummary & { isLoaded: boolean }} ChatState */
+/**
+ * `queued` has the messages that wait for the end of a run, oldest first.
+ * @template {UIMessage} [Message=UIMessage]
+ * @typedef {ChatSummary & { isLoaded: boolean, queued: Message[] }} ChatState
+ */
+/** @typedef {AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>} Chunks */
 
 /**
  * The transport of one chat.
@@ -59,7 +72,10 @@ export class StarciteChatTransport {
   #options
   #transcript
   #outbox = new Outbox()
-  /** @type {ChatState} */ #state = { isLoaded: false, hasOlder: false, details: {} }
+  #queue = new Queue()
+  #questions = new ShownQuestions()
+  /** @type {ChatState<Message>} */
+  #state = { isLoaded: false, hasOlder: false, details: {}, queued: [] }
   /** @type {Set<() => void>} */ #listeners = new Set()
   /** @type {ChatHelpers<Message> | undefined} */ #chat
   #isMounted = false
@@ -73,7 +89,15 @@ export class StarciteChatTransport {
   /** The seq of the answer whose stream the chat has left early. */
   #leftSeq = 0
   /** The chat's request. While it lasts, the AI SDK owns the messages. */
-  #request = /** @type {object | undefined} */ (undefined)
+  #request = /** @type {ChatRequest | undefined} */ (undefined)
+  /** Why the transport itself has called `sendMessage`. @type {"watch" | "dequeue" | undefined} */
+  #purpose
+  /** The start of the newest run that has lasted long enough to make the chat busy. */
+  #watchedSeq = 0
+  /** A seq in the newest run that this page has stopped. */
+  #stoppedSeq = 0
+  /** How many requests for the active run are under way. */
+  #runSearches = 0
   /** @type {Promise<void> | undefined} */ #stopping
   /** @type {AbortController | undefined} */ #tail
   /** An error that the chat has yet to report. @type {unknown} */ #failure
@@ -94,6 +118,10 @@ export class StarciteChatTransport {
     this.#session = starcite.session(id)
     this.#options = { api, pageSize, ...options }
     this.#transcript = new Transcript(this.#session)
+  }
+
+  get #closed() {
+    return this.#session.client.signal
   }
 
   /** Whether the newest page of history has arrived. */
@@ -129,6 +157,8 @@ export class StarciteChatTransport {
     this.#isMounted = true
     if (isNew) {
       this.#leftSeq = 0
+      if (this.#closed.aborted) this.#clear()
+      else this.#closed.addEventListener("abort", this.#clear)
       this.#startTail()
       this.#markStale()
     }
@@ -139,19 +169,39 @@ export class StarciteChatTransport {
     }
   }
 
+  /** Forgets the chat of a closed client. The next user of the browser must not see it. */
+  #clear = () => {
+    this.#tail?.abort()
+    this.#request?.abort()
+    this.#tail = this.#failure = undefined
+    this.#transcript = new Transcript(this.#session)
+    this.#outbox = new Outbox()
+    this.#queue = new Queue()
+    this.#isLoaded = false
+    this.#updateChat(() => [])
+    this.#publish()
+  }
+
+  /**
+   * Takes back a queued message.
+   * @param {string} messageId @returns {boolean} whether it was still queued
+   */
+  unqueue(messageId) {
+    const wasQueued = this.#queue.remove(messageId)
+    this.#publish()
+    return wasQueued
+  }
+
   /** Adds the previous page of history to the chat. */
   async loadOlder() {
     const transcript = this.#transcript
     const known = new Set(transcript.entries.map(({ message }) => message.id))
     await transcript.loadOlder(this.#options.pageSize)
     const messages = /** @type {Message[]} */ (transcript.messages)
-    const older = messages.slice(
-      0,
-      Math.max(
-        0,
-        messages.findIndex(({ id }) => known.has(id)),
-      ),
-    )
+    const firstKnown = messages.findIndex(({ id }) => known.has(id))
+    const older = messages.slice(0, Math.max(0, firstKnown))
+    this.#closed.throwIfAborted()
+    this.#questions.prepend(older)
     this.#updateChat(shown => {
       const shownIds = new Set(shown.map(({ id }) => id))
       return [...older.filter(({ id }) => !shownIds.has(id)), ...shown]
@@ -161,7 +211,7 @@ export class StarciteChatTransport {
 
   /**
    * The versions of a message, oldest first. Reads all stored messages, so call it on demand.
-   * @param {string} messageId @param {{ signal?: AbortSignal }} [options]
+   * @param {string} messageId @param {{ signal?: AbortSignal | undefined }} [options]
    * @returns {Promise<MessageVersion<Message>[]>}
    */
   listVersions(messageId, options) {
@@ -188,12 +238,83 @@ export class StarciteChatTransport {
    * @param {SendOptions} options @returns {Promise<ReadableStream<UIMessageChunk>>}
    */
   async sendMessages(options) {
-    const request = (this.#request = {})
-    const { abortSignal: signal } = options
+    const purpose = this.#purpose
+    this.#purpose = undefined
+    if (this.#closed.aborted) {
+      this.#scheduleShow()
+      throw this.#closed.reason
+    }
+
+    const question = this.#newQuestion(options)
+    if (!question || !this.#chat) return this.#send(options, { isWatch: purpose === "watch" })
+    if (purpose === "dequeue") return this.#send(options, { canWait: true })
+
+    const cutId = this.#options.editOnCut && this.#questions.findCut(options.messages)
+    if (cutId) return this.#send(this.#asEdit(options, question, cutId), {})
+    if (!this.#options.queue) return this.#send(options, {})
+
+    const isBusy = this.#request || this.#stopping || this.#isRunActive
+    if (isBusy || 0 < this.#queue.messages.length) return this.#hold(options, question)
+    return this.#send(options, { canWait: true })
+  }
+
+  /** The message that a request adds at the end of the chat, if any. @param {SendOptions} options */
+  #newQuestion({ trigger, messageId, messages }) {
+    const last = messages.at(-1)
+    const isAdded = trigger === "submit-message" && messageId == null && last?.role === "user"
+    return isAdded && !this.#wasStored(last.id) ? last : undefined
+  }
+
+  /**
+   * The request that `sendMessage` makes for an edit, which keeps the id of its question.
+   * @param {SendOptions} options @param {UIMessage} question @param {string} id
+   */
+  #asEdit(options, question, id) {
+    const edit = /** @type {Message} */ ({ ...question, id })
+    this.#updateChat(shown => shown.map(message => (message.id === question.id ? edit : message)))
+    return { ...options, messageId: id, messages: [...options.messages.slice(0, -1), edit] }
+  }
+
+  /**
+   * Queues a message. It leaves the chat, because the AI SDK continues only the last message.
+   * @param {SendOptions} options @param {UIMessage} message @returns {Promise<never>}
+   */
+  async #hold(options, message) {
+    const error = this.#queue.push({ message, options: requestOptionsOf(options) })
+    if (error) Object.assign(this.#outbox.track(message) ?? {}, { error })
+    else this.#updateChat(shown => shown.filter(({ id }) => id !== message.id))
+    this.#startTail()
+    this.#publish()
+    this.#scheduleShow()
+
+    await this.#request?.wait(options.abortSignal)
+    throw abortError("The message is queued")
+  }
+
+  /**
+   * Queues a message that another page's run has overtaken.
+   * @param {SendOptions} options @param {UIMessage} message
+   */
+  #requeue(options, message) {
+    this.#outbox.forget(message.id)
+    this.#queue.unshift({ message, options: requestOptionsOf(options) })
+    this.#updateChat(shown => shown.filter(({ id }) => id !== message.id))
+    this.#findRun()
+    this.#publish()
+  }
+
+  /**
+   * @param {SendOptions} options
+   * @param {{ isWatch?: boolean, canWait?: boolean }} kind
+   * @returns {Promise<ReadableStream<UIMessageChunk>>}
+   */
+  async #send(options, { isWatch, canWait }) {
+    const request = (this.#request = new ChatRequest(options.abortSignal))
+    const { signal } = request
     const last = options.messages.at(-1)
     const isContinuation = last?.role === "assistant" && options.trigger !== "regenerate-message"
     const storedId = last && this.#wasStored(last.id) ? last.id : undefined
-    const delivery = this.#outbox.track(last)
+    const delivery = isWatch ? undefined : this.#outbox.track(last)
     const sender = this.#chat?.sendMessage
     /** Resolves to the seq of the answer. @type {Promise<number> | undefined} */ let started
     const onAbort = () => {
@@ -203,18 +324,26 @@ export class StarciteChatTransport {
         if (started && this.#isMounted && this.#chat?.sendMessage === sender) this.#stop(started)
       })
     }
+    const mustWait = (/** @type {any} */ error) => canWait && error?.code === "run_active"
     /** @param {{ seq?: number, error?: Error }} outcome */
     const note = outcome => {
+      if (this.#closed.aborted) return
+      if (delivery && mustWait(outcome.error)) return this.#requeue(options, delivery.message)
       if (delivery) Object.assign(delivery, outcome)
+      if (delivery && outcome.seq && this.#request === request) {
+        this.#questions.append(delivery.message.id)
+      }
       this.#publish()
     }
     const close = () => {
-      signal?.removeEventListener("abort", onAbort)
+      signal.removeEventListener("abort", onAbort)
       if (this.#request === request) this.#request = undefined
       this.#releaseTail()
       this.#scheduleShow()
     }
-    signal?.addEventListener("abort", onAbort)
+    /** @param {Chunks} chunks */
+    const streamOf = chunks => toStream(chunks, request, close)
+    signal.addEventListener("abort", onAbort)
     this.#wake()
     this.#publish()
     try {
@@ -222,6 +351,11 @@ export class StarciteChatTransport {
       if (options.chatId !== this.id) {
         throw new Error(`The chat's id is ${options.chatId}, but its transport's id is ${this.id}`)
       }
+      if (isWatch) {
+        started = Promise.resolve(this.#watchedSeq)
+        return await this.#watchRun(request)
+      }
+      this.#questions.retain(options.messages)
       this.#startTail()
       await this.#until(() => !this.#isLoading && !this.#stopping, signal)
       // The AI SDK may remember an unsent approval in an answer that another tab has moved past.
@@ -231,7 +365,7 @@ export class StarciteChatTransport {
       let answer = isResume && !isMisdirected ? active : undefined
       if (answer) started = Promise.resolve(answer.start.seq)
       else if (!isMisdirected) {
-        const response = this.#post(options, storedId)
+        const response = this.#post(options, { storedId, canWait })
         started = response.then(({ seq }) => seq)
         // The request outlives a stop, and only its outcome says whether the message is stored.
         started.then(
@@ -242,35 +376,53 @@ export class StarciteChatTransport {
         // An answer that has ended already would appear whole, and then start again.
         if (!answer?.result && !answer?.end) this.#setMessages()
       }
-      if (answer) return toStream(this.#chunks(answer, request, signal), close)
+      if (answer) return streamOf(this.#chunks(answer, request))
       this.#isStale = true
-      return toStream([].values(), close)
+      return streamOf([].values())
     } catch (/** @type {any} */ error) {
       if (error?.code === "forbidden_tool_output") {
         // The page only watches another user's answer. With its outputs, it would send them again.
         this.#setMessages(withDecisions)
         this.#isStale = true
-        return toStream([].values(), close)
+        return streamOf([].values())
       }
       if (!started) note({ error })
       // The AI SDK has removed the answer that was to be regenerated, but it is still stored.
       if (options.trigger === "regenerate-message") this.#isStale = true
+      await request.endWaitingCalls()
       close()
-      throw error
+      throw mustWait(error) ? abortError("The message is queued") : error
     }
+  }
+
+  /**
+   * Keeps the chat busy while a run has no answer to show, so that the page can stop it.
+   * @param {ChatRequest} request @returns {Promise<never>}
+   */
+  async #watchRun(request) {
+    const isOver = () => !this.#transcript.activeRunSeq || !!this.#transcript.activeAnswer
+    await this.#until(() => isOver() || this.#request !== request, request.signal)
+    if (this.#request !== request) await this.#request?.wait()
+    throw abortError("The run has no answer of this request")
+  }
+
+  get #isRunActive() {
+    return Boolean(this.#transcript.activeRunSeq || this.#transcript.activeAnswer)
   }
 
   /** Tells stored messages from those that only the page has added. @param {string} id */
   #wasStored(id) {
-    return this.#shownIds.has(id) || this.#transcript.entries.some(entry => entry.message.id === id)
+    if (this.#shownIds.has(id) || this.#questions.has(id)) return true
+    return this.#transcript.entries.some(entry => entry.message.id === id)
   }
 
   /**
    * Sends the last message, and the tool responses in the message before it.
    * @param {SendOptions} options
-   * @param {string} [storedId] keeps the route from restoring that message after its removal
+   * @param {{ storedId?: string, canWait?: boolean }} hints `storedId` keeps the route from
+   *   restoring that message after its removal
    */
-  async #post({ trigger, messageId, messages, ...options }, storedId) {
+  async #post({ trigger, messageId, messages, ...options }, hints) {
     const last = messages.at(-1)
     messages = messages.filter(message => message === last || !this.#outbox.has(message.id))
     if (trigger === "regenerate-message" && last?.role !== "user") {
@@ -284,7 +436,7 @@ export class StarciteChatTransport {
       const parts = [{ type: "step-start" }, ...message.parts.filter(isToolUIPart)]
       return [/** @type {UIMessage} */ ({ id: message.id, role: message.role, parts })]
     })
-    return this.#fetch({ trigger, messageId, messages: sent, storedId, canDefer: true }, options)
+    return this.#fetch({ trigger, messageId, messages: sent, ...hints, canDefer: true }, options)
   }
 
   /** @param {object} members @param {ChatRequestOptions} options @returns {Promise<Accepted>} */
@@ -295,6 +447,8 @@ export class StarciteChatTransport {
     const headers = new Headers(await resolve(this.#options.headers))
     new Headers(options.headers).forEach((value, name) => headers.set(name, value))
     headers.set("content-type", "application/json")
+    // The browser may have the next user's cookie by now.
+    this.#closed.throwIfAborted()
     // The request has no signal: a stop must learn whether the route has started an answer.
     const response = await fetch(api, { method: "POST", headers, body, credentials })
     const { status } = response
@@ -354,18 +508,29 @@ export class StarciteChatTransport {
   }
 
   /**
-   * @param {Answer} answer @param {object} request @param {AbortSignal} [signal]
+   * @param {Answer} answer @param {ChatRequest} request
    * @returns {AsyncGenerator<UIMessageChunk, void, void>}
    */
-  async *#chunks(answer, request, signal) {
+  async *#chunks(answer, request) {
     const { start, chunks } = answer
+    const { signal } = request
+    const calls = new OpenCalls()
     const isReplaced = () => this.#request !== request
     this.#leftSeq = start.seq
     yield { type: "start", messageId: start.message.id }
     for (let next = 0; !isReplaced() && (next < chunks.length || !answer.end);) {
+      if (next === chunks.length) {
+        await this.#until(() => next < chunks.length || !!answer.end || isReplaced(), signal)
+        continue
+      }
+      if (request.hasWaitingCalls && !calls.isEmpty) {
+        await awaitSdk()
+        yield* calls.takeOutputs(this.#findShown(start.message.id))
+      }
+      signal.throwIfAborted()
+      calls.note(chunks[next])
       // The AI SDK keeps data chunks as parts, and changes them.
-      if (next < chunks.length) yield structuredClone(chunks[next++])
-      else await this.#until(() => next < chunks.length || !!answer.end || isReplaced(), signal)
+      yield structuredClone(chunks[next++])
     }
     const { status = "stopped", reason } = answer.end ?? {}
     if (!isReplaced()) {
@@ -377,7 +542,7 @@ export class StarciteChatTransport {
       yield { type: "finish", finishReason: "interrupted" }
       // Svelte's `Chat` has an AI SDK that predates this reason, and only an abort has that effect.
       if (this.#chat && !("setMessages" in this.#chat) && Array.isArray(this.#chat.messages)) {
-        throw new DOMException("The answer was interrupted", "AbortError")
+        throw abortError("The answer was interrupted")
       }
     } else if (status === "failed") yield { type: "error", errorText: FAILED_TEXT }
     else if (status === "lost" && !answer.result) {
@@ -387,9 +552,11 @@ export class StarciteChatTransport {
 
   /** Stops the model. The next request waits for this. @param {Promise<number>} started */
   #stop(started) {
+    if (this.#closed.aborted) return
     const stop = async (/** @type {number} */ seq) => {
       // The answer of a regeneration follows the seq that the route has named.
       this.#leftSeq = Math.max(this.#leftSeq, seq)
+      this.#stoppedSeq = seq
       this.#pollNow()
       await this.#session.stop().catch(error => (this.#failure = error))
     }
@@ -402,7 +569,7 @@ export class StarciteChatTransport {
   }
 
   #startTail() {
-    if (this.#tail) return
+    if (this.#tail || this.#closed.aborted) return
     this.#tailError = undefined
     const tail = (this.#tail = new AbortController())
     this.#follow(tail.signal)
@@ -412,6 +579,8 @@ export class StarciteChatTransport {
         if (!GONE_CODES.includes(error.code)) return
         this.#transcript = new Transcript(this.#session)
         this.#outbox.prune({ entries: [], cursor: Infinity })
+        this.#queue = new Queue()
+        this.#watchedSeq = this.#stoppedSeq = 0
       })
       .finally(() => {
         if (tail.signal.aborted) return
@@ -422,6 +591,7 @@ export class StarciteChatTransport {
 
   #releaseTail() {
     if (this.#isMounted || this.#request) return
+    this.#closed.removeEventListener("abort", this.#clear)
     this.#tail?.abort()
     this.#tail = this.#chat = undefined
     this.#isLoaded = false
@@ -438,12 +608,17 @@ export class StarciteChatTransport {
         for await (const type of this.#transcript.follow(signal)) {
           if (!type || type === CHUNK_TYPE) {
             this.#wake()
+            // A run may have started or ended.
+            if (!type) this.#scheduleShow()
             continue
           }
           const { entries, redactedIds } = this.#transcript
           // `#show` would wait for the end of a request, and leave the text visible until then.
           if (type === REDACTION_TYPE) {
             this.#updateChat(shown => shown.filter(({ id }) => !redactedIds.has(id)))
+            this.#questions.remove(redactedIds)
+            // The end of a run may be among the redacted events.
+            if (this.#transcript.activeRunSeq) this.#findRun()
           }
           // Another tab may have edited a message before the loaded pages.
           if (entries.length === 1) await this.#transcript.loadOlder(pageSize - 1, signal)
@@ -470,7 +645,23 @@ export class StarciteChatTransport {
     this.#transcript = transcript
     this.#isLoaded = true
     this.#isLoading = false
+    this.#findRun()
     this.#markStale()
+  }
+
+  /** Learns of a run whose start the tail has not brought. The tail reports any failure. */
+  #findRun() {
+    const transcript = this.#transcript
+    this.#runSearches++
+    transcript
+      .findRun(this.#tail?.signal)
+      .catch(() => {})
+      .then(() => {
+        this.#runSearches--
+        this.#watchedSeq = transcript.activeRunSeq ?? this.#watchedSeq
+        this.#wake()
+        this.#scheduleShow()
+      })
   }
 
   /** @param {AbortSignal} signal @returns {Promise<void>} */
@@ -499,8 +690,9 @@ export class StarciteChatTransport {
   #publish() {
     this.#outbox.prune(this.#transcript)
     const { summary } = this.#transcript
-    const details = { ...summary.details, ...this.#outbox.details }
-    this.#state = { ...summary, details, isLoaded: this.#isLoaded }
+    const details = { ...summary.details, ...this.#outbox.details, ...this.#queue.details }
+    const queued = /** @type {Message[]} */ (this.#queue.messages)
+    this.#state = { ...summary, details, queued, isLoaded: this.#isLoaded }
     for (const listener of this.#listeners) listener()
   }
 
@@ -511,6 +703,8 @@ export class StarciteChatTransport {
 
   /** Shows the stored messages in an idle chat, and resumes the answer in progress. */
   #show() {
+    // The AI SDK may have written a last chunk since the client was closed.
+    if (this.#closed.aborted) return this.#updateChat(() => [])
     if (!this.#chat || this.#request || this.#stopping) return
     const active = this.#transcript.activeAnswer
     // After a stop, the partial answer stays as it is until the route has stored it.
@@ -519,6 +713,31 @@ export class StarciteChatTransport {
     const canContinue = isDue && this.#setMessages() && this.#tail && !this.#outbox.isBlocking
     // Unlike `resumeStream`, a request without a message keeps the earlier parts of an answer.
     if (this.#failure || canContinue) void this.#chat.sendMessage()
+    else if (!this.#isRunActive) this.#sendQueued(this.#chat)
+    else if (!active && this.#tail && !this.#outbox.isBlocking) this.#startWatch(this.#chat)
+  }
+
+  /** @param {ChatHelpers<Message>} chat */
+  #sendQueued(chat) {
+    if (!this.#isLoaded || this.#tailError || 0 < this.#runSearches) return
+    const queued = this.#queue.shift()
+    if (!queued) return
+    this.#purpose = "dequeue"
+    void chat.sendMessage(queued.message, queued.options)
+  }
+
+  /** @param {ChatHelpers<Message>} chat */
+  #startWatch(chat) {
+    const seq = this.#transcript.activeRunSeq ?? 0
+    if (!this.#isLoaded || seq <= this.#stoppedSeq) return
+    if (seq <= this.#watchedSeq) {
+      this.#purpose = "watch"
+      return void chat.sendMessage()
+    }
+    setTimeout(() => {
+      this.#watchedSeq = Math.max(this.#watchedSeq, seq)
+      this.#show()
+    }, WATCH_DELAY_MS)
   }
 
   /**
@@ -533,6 +752,7 @@ export class StarciteChatTransport {
     this.#leftSeq = 0
     this.#version = version
     this.#shownIds = new Set(messages.map(({ id }) => id))
+    this.#questions.replace(messages)
     this.#outbox.prune(this.#transcript)
     const last = structuredClone(messages.pop())
     let newest = last
@@ -550,6 +770,16 @@ export class StarciteChatTransport {
     })
     this.#publish()
     return Boolean(activeAnswer || (isNew && last && newest && completesDecisions(last, newest)))
+  }
+
+  /** The chat's copy of a message. @param {string} messageId @returns {Message | undefined} */
+  #findShown(messageId) {
+    let found
+    this.#updateChat(shown => {
+      found = shown.findLast(({ id }) => id === messageId)
+      return shown
+    })
+    return found
   }
 
   /** @param {(shown: Message[]) => Message[]} update */
@@ -585,23 +815,33 @@ export class StarciteChatTransport {
 
 /**
  * Reads no chunk ahead, so the stream closes only when the AI SDK has taken its last chunk.
- * @param {AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>} chunks
- * @param {() => void} onClose @returns {ReadableStream<UIMessageChunk>}
+ * @param {Chunks} chunks @param {ChatRequest} request @param {() => void} onClose
+ * @returns {ReadableStream<UIMessageChunk>}
  */
-function toStream(chunks, onClose) {
+function toStream(chunks, request, onClose) {
   /** @param {ReadableStreamDefaultController<UIMessageChunk>} controller */
   const pull = async controller => {
     try {
       const { done, value } = await chunks.next()
+      // The AI SDK reads nothing after an error.
+      if (done || value.type === "error") await request.endWaitingCalls()
       if (!done) return controller.enqueue(value)
       controller.close()
     } catch (error) {
+      await request.endWaitingCalls()
       controller.error(error)
     }
     onClose()
   }
-  return new ReadableStream({ pull, cancel: onClose }, { highWaterMark: 0 })
+  const cancel = () => {
+    void request.endWaitingCalls()
+    onClose()
+  }
+  return new ReadableStream({ pull, cancel }, { highWaterMark: 0 })
 }
+
+/** @param {SendOptions} options @returns {ChatRequestOptions} */
+const requestOptionsOf = ({ headers, body, metadata }) => ({ headers, body, metadata })
 
 /** @template T @param {T | (() => T | PromiseLike<T>)} value @returns {Promise<T>} */
 async function resolve(value) {

@@ -36,7 +36,8 @@ export const ROUNDS_MAX = 20
 
 /**
  * Starts a new answer. A user's message goes in place of the message with its id, or else at the
- * end of the chat. Without one, the answer replaces the answer that the request names.
+ * end of the chat. Without one, the answer replaces the answer that the request names. A page that
+ * queues its messages sends `canWait`, and gets `run_active` in place of a takeover.
  * @param {Starcite} starcite @param {Body} body @param {Options} options
  * @returns {Promise<Started | number>} the seq of the answer, if another request has ended it
  */
@@ -51,7 +52,7 @@ export async function startAnswer(starcite, body, { last, ttlSeconds, metadata }
     // A request that will be refused must not end the answer in progress.
     await findReplaced(transcript, body, last)
     try {
-      const run = await session.begin({ takeover: true, ttlSeconds })
+      const run = await session.begin({ takeover: body.canWait !== true, ttlSeconds })
       const chat = { session, run, transcript }
       return await endOnError(run, () => startTurn(chat, body, answer, last))
     } catch (error) {

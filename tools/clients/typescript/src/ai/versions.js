@@ -42,7 +42,7 @@ const TYPES = [MESSAGE_TYPE, METADATA_TYPE, REDACTION_TYPE, "run.ended"]
  * The versions of a message that the chat shows, oldest first. Reads all stored messages.
  *
  * @template {UIMessage} [Message=UIMessage]
- * @param {Session} session @param {string} messageId @param {{ signal?: AbortSignal }} [options]
+ * @param {Session} session @param {string} messageId @param {{ signal?: AbortSignal | undefined }} [options]
  * @returns {Promise<MessageVersion<Message>[]>}
  */
 export async function listVersions(session, messageId, { signal } = {}) {

@@ -14,7 +14,7 @@ import { onBeforeUnmount, onMounted, shallowRef } from "vue"
  * @template {UIMessage} Message
  * @param {ChatHelpers<Message> & { stop: () => Promise<void> }} chat
  * @param {StarciteChatTransport<Message>} transport
- * @returns {Readonly<ShallowRef<ChatState>>}
+ * @returns {Readonly<ShallowRef<ChatState<Message>>>}
  */
 export function useStoredChat(chat, transport) {
   const state = shallowRef(transport.getState())

@@ -25,6 +25,19 @@ export class Starcite {
     this.#connection = new Connection([...new Set(urls)], options)
   }
 
+  /** Aborts when the client is closed. @returns {AbortSignal} */
+  get signal() {
+    return this.#connection.closing.signal
+  }
+
+  /**
+   * Forgets the token, and ends all requests and streams. They and all later calls fail with
+   * `client_closed`. Call it when the user signs out.
+   */
+  close() {
+    this.#connection.close()
+  }
+
   /** Returns a handle, without sending a request. @param {string} id @returns {Session} */
   session(id) {
     return new Session(this, this.#connection, id)
@@ -54,9 +67,13 @@ export class Starcite {
     const isOwned = (/** @type {SessionRecord} */ { creator_principal: { tenant_id, type, id } }) =>
       !owner ||
       (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
-    for (let page; page?.next_cursor !== null; yield* page.sessions.filter(isOwned)) {
+    for (let page; page?.next_cursor !== null;) {
       const query = { ...wanted, cursor: page?.next_cursor }
       page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
+      for (const record of page.sessions.filter(isOwned)) {
+        this.#connection.closing.throwIfClosed()
+        yield record
+      }
     }
   }
 

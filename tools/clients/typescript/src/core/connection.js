@@ -1,11 +1,12 @@
 // Sends requests and reads streams, and retries both.
 /** @import * as options from "./options.js" */
 /** @import { NodeState } from "./nodes.js" */
+import { Closing } from "./closing.js"
 import { StarciteError, foreign, isPassing, refused, unanswered } from "./errors.js"
 import { Nodes } from "./nodes.js"
 import { Silence } from "./silence.js"
 import { Tokens } from "./tokens.js"
-import { pause, unless } from "./waiting.js"
+import { onAbort, pause, unless } from "./waiting.js"
 import { IDLE_QUIET_MS, QUIET_MS, Watchdog } from "./watchdog.js"
 import { parsed } from "./wire.js"
 
@@ -23,6 +24,8 @@ export class Connection {
   #hasWatchdogs
   /** Whether responses of `fetch` have a `body`; unknown before the first. @type {boolean | undefined} */
   #canStream
+  /** @internal */
+  closing = new Closing()
 
   /** @param {string[]} urls @param {options.ClientOptions} options */
   constructor(urls, options) {
@@ -42,6 +45,11 @@ export class Connection {
       options.streamUploads === undefined ? undefined : Boolean(options.streamUploads)
   }
 
+  close() {
+    this.#tokens.clear()
+    this.closing.close()
+  }
+
   /** @internal */
   get streaming() {
     return this.#nodes.streaming
@@ -53,7 +61,10 @@ export class Connection {
 
   /** Finds out in the background whether uploads stream, unless that is known. @param {string} path of an append @internal */
   probe(path) {
-    this.streaming.probe(asked => this.#requestOnce("POST", path, asked))
+    this.streaming.probe(asked => {
+      const { signal, unlink } = this.closing.link()
+      return this.#requestOnce("POST", path, { ...asked, signal }).finally(unlink)
+    })
   }
 
   /**
@@ -78,6 +89,16 @@ export class Connection {
    * @returns {Promise<any>} nothing if the answer is empty
    */
   async request(method, path, asked = {}) {
+    const { signal, unlink } = this.closing.link(asked.signal)
+    try {
+      return await this.#requestWithRetries(method, path, { ...asked, signal })
+    } finally {
+      unlink()
+    }
+  }
+
+  /** @param {string} method @param {string} path @param {Asked} asked */
+  async #requestWithRetries(method, path, asked) {
     for (let tries = { count: 0 }, isFirst = true; ; isFirst = false) {
       try {
         return await this.#requestOnce(method, path, asked)
@@ -114,48 +135,54 @@ export class Connection {
    * @param {string} path
    * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
    */
-  async *listen(path, { query, signal, onOpen, hasBegun, isInAnswer }) {
-    for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ;) {
-      let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
-      /** @type {Asked} */
-      const asked = {
-        query,
-        signal,
-        isInAnswer,
-        accept: "text/event-stream",
-        onLife: life => (named = life),
-      }
-      const node = this.#nodes.current
-      /** @type {unknown} */ let failure
-      try {
-        const frames = frameParser()
-        reading: for await (const piece of this.#send(node, "GET", path, asked)) {
-          for (const frame of frames(piece)) {
-            const refusal = frame.comment && /^(\w+): (.*)/.exec(frame.comment)
-            // EventSource gives up at any status but 200, so the server refuses for now in this way.
-            if (refusal) {
-              throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
-            }
-            if (frame.event === "token_expired") {
-              this.#tokens.drop()
-              break reading
-            }
-            if (!isOpen) await onOpen?.(named)
-            isOpen = tries.hasBegun = true
-            if (!frame.retry) {
-              tries.count = 0
-              tries.since = tries.hasNewToken = undefined
-            }
-            yield frame
-          }
+  async *listen(path, { query, signal: own, onOpen, hasBegun, isInAnswer }) {
+    const { signal, unlink } = this.closing.link(own)
+    try {
+      for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ;) {
+        let [isOpen, named] = [false, /** @type {string | undefined} */ (undefined)]
+        /** @type {Asked} */
+        const asked = {
+          query,
+          signal,
+          isInAnswer,
+          accept: "text/event-stream",
+          onLife: life => (named = life),
         }
-        // A healthy node ends streams too, as when a token expires.
-        failure = new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
-      } catch (error) {
-        this.#nodes.noteFailure(node, error)
-        failure = error
+        const node = this.#nodes.current
+        /** @type {unknown} */ let failure
+        try {
+          const frames = frameParser()
+          reading: for await (const piece of this.#send(node, "GET", path, asked)) {
+            for (const frame of frames(piece)) {
+              const refusal = frame.comment && /^(\w+): (.*)/.exec(frame.comment)
+              // EventSource gives up at any status but 200, so the server refuses for now in this way.
+              if (refusal) {
+                throw new StarciteError(refusal[1], refusal[2], `GET ${path}`, { status: 503 })
+              }
+              if (frame.event === "token_expired") {
+                this.#tokens.drop()
+                break reading
+              }
+              if (!isOpen) await onOpen?.(named)
+              isOpen = tries.hasBegun = true
+              if (!frame.retry) {
+                tries.count = 0
+                tries.since = tries.hasNewToken = undefined
+              }
+              this.closing.throwIfClosed()
+              yield frame
+            }
+          }
+          // A healthy node ends streams too, as when a token expires.
+          failure = new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
+        } catch (error) {
+          this.#nodes.noteFailure(node, error)
+          failure = error
+        }
+        await this.#recover(failure, tries, signal)
       }
-      await this.#recover(failure, tries, signal)
+    } finally {
+      unlink()
     }
   }
 
@@ -208,6 +235,7 @@ export class Connection {
     path,
     { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own },
   ) {
+    signal?.throwIfAborted()
     const { url } = node
     const { compression, fetch = globalThis.fetch } = this.#options
     const { silenceMs = this.#options.silenceMs, needsResponse, isInAnswer } = own
@@ -242,6 +270,8 @@ export class Connection {
       accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs
     const watchdog = this.#hasWatchdogs ? new Watchdog(this.#nodes, node, cut, quietMs) : undefined
     signal?.throwIfAborted()
+    // This also ends a stream that nobody reads at the moment.
+    const forget = onAbort(needsResponse ? undefined : signal, () => cut.abort())
     try {
       watchdog?.start()
       const sent = fetch(`${url}${path}?${search}`, {
@@ -290,6 +320,7 @@ export class Connection {
       }
       throw unanswered(request, url, cause)
     } finally {
+      forget()
       silence.close()
       watchdog?.close()
       cut.abort()

@@ -31,7 +31,8 @@ export class StarciteError extends Error {
     /**
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
      * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
-     * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server.
+     * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server,
+     * `client_closed` after `close`.
      */
     this.code = code
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
@@ -47,10 +48,11 @@ export function refused(request, status, text) {
   const { error, message, ...details } = isNested
     ? { ...body.error, error: body.error.code.toLowerCase() }
     : body
-  // Gateways send JSON too, some with the same members. The server uses no other status from 500 on.
+  // Gateways send JSON too, some with the same members. The server uses neither 499 nor another status from 500 on.
   const hasShape =
     typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
-  if (!hasShape || (500 < status && status !== 503)) return foreign(request, status, text)
+  if (!hasShape || status === 499 || (500 < status && status !== 503))
+    return foreign(request, status, text)
   if (error === "resume_invalidated") details.next_cursor ??= 0
   const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
   return new StarciteError(error, message, request, { status, isUnknown, details })
@@ -85,8 +87,8 @@ export const isInvalid = error =>
 
 /** Whether the same request may succeed later. @param {StarciteError} error */
 export const isPassing = ({ code, status }) =>
-  !["no_streaming", "invalid_url"].includes(code) &&
-  ([0, 408, 429].includes(status) || 500 <= status)
+  !["no_streaming", "invalid_url", "client_closed"].includes(code) &&
+  ([0, 408, 429, 499].includes(status) || 500 <= status)
 
 /** Names a value for an error, such as `undefined`, `NaN`, `Array` or `Map`. @param {unknown} value */
 export function kindOf(value) {

@@ -87,6 +87,7 @@ class Lease {
     try {
       for (const change of this.#batch.changes) {
         signal?.throwIfAborted()
+        this.#connection.closing.throwIfClosed()
         // A worker that blocks the event loop also blocks the renewals in the background.
         const isDue = Math.min(this.#ackDueAt, this.#heldUntil) <= performance.now()
         if (!this.#hasEnded && isDue) await this.#acknowledge(false, signal)

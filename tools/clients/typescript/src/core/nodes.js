@@ -61,7 +61,8 @@ export class Nodes {
     if (!(error instanceof StarciteError)) return
     const isUnreachable =
       error.status === 0 && ["no_answer", "invalid_certificate"].includes(error.code)
-    if (!isUnreachable && error.status < 500) return
+    const isProxyTimeout = error.code === "no_answer" && [408, 499].includes(error.status)
+    if (!isUnreachable && !isProxyTimeout && error.status < 500) return
     node.avoidedUntil = performance.now() + (isUnreachable ? AVOID_MS : 0)
     // Many requests can fail together, and only the first moves on.
     if (node !== this.current) return

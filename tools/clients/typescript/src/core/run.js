@@ -1,6 +1,7 @@
 // Holds a run, and writes its answer.
 /** @import * as options from "./options.js" */
 /** @import { Event, Session } from "./session.js" */
+/** @import { Pipe } from "./writer.js" */
 import { StarciteError, isPassing, kindOf } from "./errors.js"
 import { unless } from "./waiting.js"
 import { BATCH_EVENTS } from "./wire.js"
@@ -29,7 +30,14 @@ export class Run extends Writer {
       while (!(await events.next()).done) await this.#renew()
     }
     // A token that may only append cannot follow, and learns it when the run is renewed.
-    watch().catch(() => {})
+    watch().catch(error => this.#noteClose(error))
+  }
+
+  /** A closed client cannot renew the run, which then times out. @param {any} error */
+  #noteClose(error) {
+    if (error?.code !== "client_closed") return
+    this.#lost.abort(error)
+    this.#over.abort()
   }
 
   /** Renews the run. The answer says whether to stop, and whether the run is over. */
@@ -42,6 +50,7 @@ export class Run extends Writer {
       this.isStopped = true
       this.#lost.abort(new DOMException("A reader has stopped the run", "AbortError"))
     } catch (error) {
+      this.#noteClose(error)
       const isAway = error instanceof StarciteError && (error.isUnknown || isPassing(error))
       if (!isAway && !this.#over.signal.aborted) this.#lost.abort(error)
     }
@@ -49,24 +58,22 @@ export class Run extends Writer {
 
   /**
    * Appends the parts of a stream as they arrive: an object is a payload, a text becomes `{ text }`, and so do
-   * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run.
-   * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string }} [options]
+   * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run. After a part that
+   * it could not store, it sends no later one, and throws.
+   * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string | undefined }} [options]
    * @returns the concatenated text
    */
   async pipe(source, { type = "token" } = {}) {
-    let [whole, count, sent, refusal] = [
-      "",
-      0,
-      Promise.resolve(),
-      /** @type {unknown} */ (undefined),
-    ]
+    let [whole, count] = ["", 0]
+    /** @type {Promise<unknown>} */ let sent = Promise.resolve()
+    /** @type {Pipe} */ const pipe = { hasFailed: false }
     const [parts, decode] = [iterate(source), utf8Decoder(`POST ${this._path}/append`)]
     /** @type {Promise<unknown> | undefined} */ let latest
     const flush = () => (this._endUpload(), sent)
     const consume = async () => {
       let isYielding = false
       try {
-        while (!refusal) {
+        while (!pipe.hasFailed) {
           isYielding = false
           const { done, value } = await parts.next()
           isYielding = !done
@@ -76,13 +83,9 @@ export class Run extends Writer {
           if ((part ?? "") === "") continue
           const payload = typeof part === "string" ? { text: part } : part
           if (typeof payload.text === "string") whole += payload.text
-          const stored = this._appendPart(type, payload)
-          if (stored !== latest) {
-            sent = (latest = stored).then(
-              () => {},
-              error => void (refusal ??= error),
-            )
-          }
+          const stored = this._appendPart(type, payload, pipe)
+          // The writer notes a failure in `pipe`.
+          if (stored !== latest) sent = (latest = stored).catch(() => {})
           // A model that is faster than the server waits for it.
           if (++count % BATCH_EVENTS === 0) await flush()
         }
@@ -99,7 +102,7 @@ export class Run extends Writer {
     } finally {
       await flush()
     }
-    if (refusal) throw refusal
+    if (pipe.hasFailed) throw pipe.error
     return whole
   }
 

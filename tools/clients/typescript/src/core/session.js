@@ -3,8 +3,10 @@
 /** @import * as options from "./options.js" */
 /** @import { Starcite } from "./client.js" */
 /** @import { Connection, Query } from "./connection.js" */
+/** @import { ChatTurn } from "./turns.js" */
 import { StarciteError } from "./errors.js"
 import { Run, isInRun, isRunEvent } from "./run.js"
+import { readTurns } from "./turns.js"
 import { pause, unless } from "./waiting.js"
 import { randomId, snake } from "./wire.js"
 import { Writer } from "./writer.js"
@@ -135,6 +137,15 @@ export class Session extends Writer {
   }
 
   /**
+   * The newest questions and answers, oldest first, as a model's input. An answer has all parts of
+   * its run, and stands where the run began. The list begins and ends with a question.
+   * @param {options.TurnOptions} [options] @returns {Promise<ChatTurn[]>}
+   */
+  turns(options = {}) {
+    return readTurns(this, options)
+  }
+
+  /**
    * The `count` events before a seq, or before the end. One request scans 8 MiB at most.
    * @param {number} count @param {number | undefined} before @param {options.ShowOptions} shown
    */
@@ -195,7 +206,10 @@ export class Session extends Writer {
   async *#readForwards({ cursor = 0, ...shown }) {
     for (let next = /** @type {number | null} */ (cursor); next !== null;) {
       const page = await this.#page({ ...shown, cursor: next })
-      yield* page.events
+      for (const event of page.events) {
+        this._connection.closing.throwIfClosed()
+        yield event
+      }
       next = page.next_cursor
     }
   }
@@ -241,6 +255,7 @@ export class Session extends Writer {
       const { events, next_cursor, last_seq, created_at } = await this.events(options)
       for (const event of events) {
         signal?.throwIfAborted()
+        this._connection.closing.throwIfClosed()
         yield noted(event)
       }
       // `last_seq` also counts events that arrived during the server's scan.

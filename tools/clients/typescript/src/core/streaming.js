@@ -40,6 +40,7 @@ export class Streaming {
       })
       if (PROBE_PAUSE_MS / 2 <= response?.streamed_ms) return this.#confirm()
     } catch (/** @type {any} */ error) {
+      if (error?.code === "client_closed") return
       // The server's other refusals concern one user or one session.
       if (error?.status && error.code !== "no_answer" && !isInvalid(error)) return
     }

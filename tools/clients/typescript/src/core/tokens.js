@@ -52,6 +52,12 @@ export class Tokens {
   drop() {
     this.#latest = undefined
   }
+
+  /** Forgets the token and its function for good. */
+  clear() {
+    this.#source = undefined
+    this.drop()
+  }
 }
 
 /**

@@ -2,20 +2,30 @@
 
 /** What waits for each signal. Node warns of a leak at more than ten listeners. @type {WeakMap<AbortSignal, Set<() => void>>} */
 const cancels = new WeakMap()
+
+/**
+ * Calls `cancel` once the signal has aborted, unless the returned function is called first.
+ * @param {AbortSignal | undefined} signal @param {() => void} cancel @returns {() => void}
+ */
+export function onAbort(signal, cancel) {
+  if (signal?.aborted) cancel()
+  if (!signal || signal.aborted) return () => {}
+  const all = cancels.get(signal) ?? new Set()
+  if (!cancels.has(signal)) {
+    signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
+  }
+  cancels.set(signal, all.add(cancel))
+  return () => void all.delete(cancel)
+}
+
 /** Rejects as soon as the signal aborts. @type {<T>(signal: AbortSignal | undefined, promise: Promise<T>) => Promise<T>} */
 export const unless = (signal, promise) => {
   if (!signal) return promise
   return new Promise((resolve, reject) => {
-    const cancel = () => reject(signal.reason)
-    if (signal.aborted) cancel()
-    const all = cancels.get(signal) ?? new Set()
-    if (!cancels.has(signal)) {
-      signal.addEventListener("abort", () => all.forEach(other => other()), { once: true })
-    }
-    cancels.set(signal, all.add(cancel))
+    const forget = onAbort(signal, () => reject(signal.reason))
     promise.then(
-      value => (all.delete(cancel), resolve(value)),
-      error => (all.delete(cancel), reject(error)),
+      value => (forget(), resolve(value)),
+      error => (forget(), reject(error)),
     )
   })
 }

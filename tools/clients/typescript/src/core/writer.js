@@ -12,12 +12,18 @@ const LINGER_MS = 100
 /** So many batches may leave early. An answer's first token often follows a few parts that announce it. */
 const EARLY_BATCHES = 2
 
+/**
+ * One call of `pipe`. Once it has failed, the writer sends none of its parts, which would leave a gap.
+ * @typedef {{ hasFailed: boolean, error?: unknown }} Pipe
+ */
+
 /** What takes events: a session, or a run of one. */
 export class Writer {
   /** @type {Waiting[]} */ #queue = []
   /** @type {{ id: string, seq: number } | undefined} */ #producer
   /** The latest call's upload, if any. @type {Upload | undefined} */ #upload
   /** @type {Promise<unknown>} */ #uploaded = Promise.resolve()
+  /** The pipes that have parts in that upload. @type {Set<Pipe>} */ #pipes = new Set()
   /** When the next batch of parts may leave. */
   #batchDueAt = -Infinity
   /** After a reader's stop, the server ends each upload at its first part. */
@@ -71,14 +77,21 @@ export class Writer {
 
   /**
    * Appends a part of a stream. The parts of an upload share one promise, which settles only after the upload's end.
-   * @param {string} type @param {options.Members} payload @returns {Promise<unknown>} @internal
+   * @param {string} type @param {options.Members} payload @param {Pipe} pipe
+   * @returns {Promise<unknown>} @internal
    */
-  _appendPart(type, payload) {
+  _appendPart(type, payload, pipe) {
     const json = members({ type, payload })
-    if (this.#upload?.add(json)) return this.#uploaded
+    if (pipe.hasFailed) return Promise.reject(pipe.error)
+    if (this.#upload?.add(json)) {
+      this.#pipes.add(pipe)
+      return this.#uploaded
+    }
+
     const upload = new Upload()
-    if (!upload.add(json)) return this.#enqueue({ events: [json] })
-    return (this.#uploaded = this.#enqueue({ events: upload.events, upload }))
+    const pipes = (this.#pipes = new Set([pipe]))
+    if (!upload.add(json)) return this.#enqueue({ events: [json], pipes })
+    return (this.#uploaded = this.#enqueue({ events: upload.events, upload, pipes }))
   }
 
   /** Ends the upload, so that the server acknowledges its parts. @internal */
@@ -87,7 +100,7 @@ export class Writer {
   }
 
   /**
-   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload }} Call
+   * @typedef {options.BatchOptions & { events: string[], isBatch?: boolean, upload?: Upload, pipes?: Set<Pipe> }} Call
    * @typedef {Call & { isAlone: boolean, resolve: Function, reject: Function }} Waiting
    * @param {Call} call @returns {Promise<Receipt[]>}
    */
@@ -111,7 +124,7 @@ export class Writer {
   }
 
   async #sendNext() {
-    this.#queue = this.#queue.filter(({ signal }) => !signal?.aborted)
+    this.#queue = withoutFailedPipes(this.#queue).filter(({ signal }) => !signal?.aborted)
     const upload = this.#queue[0]?.upload
     if (upload?.isOpen && this._connection.streamsUploads === undefined && !this.#streams(upload)) {
       await this.#linger(upload)
@@ -130,7 +143,7 @@ export class Writer {
     })
     const batch = this.#queue.splice(0, end === -1 ? Infinity : end)
     for (const call of batch) call.upload?.end()
-    if (batch.length !== 0) await this.#send(batch)
+    await this.#send(batch)
   }
 
   /** Whether these parts go in a streamed request. Complete ones can share a batch with later calls. @param {Upload} upload */
@@ -186,15 +199,21 @@ export class Writer {
     // arrives late cannot store the rest again.
     if (!error || isMiscounted || hasInvalidPart) return this.#send([{ ...call, events: rest }])
     this.#producer = undefined
-    call.reject(error)
+    giveUp(call, error)
   }
 
-  /** Sends a call's parts so that an invalid one does not exclude the others. @param {Waiting} call */
-  async #sendValidParts(call) {
+  /** Sends a call's parts up to the first invalid one. @param {Waiting} call */
+  async #sendUntilInvalid(call) {
     /** @type {unknown[]} */ const errors = []
     const reject = (/** @type {unknown} */ refusal) => errors.push(refusal)
     await this.#sendHalves(
-      call.events.map(json => ({ events: [json], isAlone: false, resolve() {}, reject })),
+      call.events.map(json => ({
+        events: [json],
+        pipes: call.pipes,
+        isAlone: false,
+        resolve() {},
+        reject,
+      })),
     )
     if (errors.length === 0) call.resolve([])
     else call.reject(errors[0])
@@ -207,8 +226,10 @@ export class Writer {
     await this.#send(batch.slice(half))
   }
 
-  /** @param {Waiting[]} batch @returns {Promise<void>} */
-  async #send(batch) {
+  /** @param {Waiting[]} calls @returns {Promise<void>} */
+  async #send(calls) {
+    const batch = withoutFailedPipes(calls)
+    if (batch.length === 0) return
     try {
       const answer = await this.#post(batch)
       const receipts = answer.events ?? [answer]
@@ -218,9 +239,9 @@ export class Writer {
       this.#producer = undefined
       if (isInvalid(error) && 1 < batch.length) return this.#sendHalves(batch)
       if (isInvalid(error) && batch[0].upload && 1 < batch[0].events.length) {
-        return this.#sendValidParts(batch[0])
+        return this.#sendUntilInvalid(batch[0])
       }
-      for (const { reject } of batch) reject(error)
+      for (const call of batch) giveUp(call, error)
     }
   }
 
@@ -259,4 +280,23 @@ export class Writer {
       return post()
     })
   }
+}
+
+/** @param {Waiting} call @param {unknown} error */
+function giveUp({ upload, pipes = new Set(), reject }, error) {
+  upload?.end()
+  for (const pipe of pipes) {
+    if (!pipe.hasFailed) pipe.error = error
+    pipe.hasFailed = true
+  }
+  reject(error)
+}
+
+/** Gives up the calls that follow a lost part, and returns the others. @param {Waiting[]} calls */
+function withoutFailedPipes(calls) {
+  return calls.filter(call => {
+    const failed = call.pipes && [...call.pipes].find(({ hasFailed }) => hasFailed)
+    if (failed) giveUp(call, failed.error)
+    return !failed
+  })
 }

@@ -11,7 +11,7 @@ import { isRunEvent } from "../../starcite.js"
 
 /**
  * @param {Starcite} starcite
- * @param {{ prefix?: string, owner?: OwnerOption<string> }} [options] a stream is the session with `prefix` before its id
+ * @param {{ prefix?: string | undefined, owner?: OwnerOption<string> | undefined }} [options] a stream is the session with `prefix` before its id
  * @returns {ResumableStreamStore}
  */
 export function createResumableStreamStore(starcite, { prefix = "assistant-stream:", owner } = {}) {

@@ -3,7 +3,7 @@
  *
  * @import { OwnerOption } from "./owner.js"
  * @import { Session, Starcite } from "../../starcite.js"
- * @typedef {{ projectKey: string, sessionId: string, subpath?: string }} SessionKey
+ * @typedef {{ projectKey: string, sessionId: string, subpath?: string | undefined }} SessionKey
  * @typedef {{ type: string, uuid?: string, [member: string]: unknown }} Entry
  */
 import { ownerOf } from "./owner.js"
@@ -19,7 +19,7 @@ const PAGE_EVENTS_MAX = 1000
  * `ttlSeconds` after its last entry.
  *
  * @param {Starcite} starcite
- * @param {{ prefix?: string, ttlSeconds?: number, owner?: OwnerOption<SessionKey> }} [options]
+ * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, owner?: OwnerOption<SessionKey> | undefined }} [options]
  */
 export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, owner } = {}) {
   const [sessions, ttl] = [new Sessions(starcite, prefix, ttlSeconds), new Ttl(ttlSeconds)]

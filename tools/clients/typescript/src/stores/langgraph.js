@@ -45,8 +45,8 @@ export class StarciteSaver extends BaseCheckpointSaver {
 
   /**
    * @param {Starcite} starcite
-   * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean,
-   *   owner?: OwnerOption<string> }} [options] an `owner` function gets the `thread_id`
+   * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, serde?: langgraph.SerializerProtocol | undefined, compress?: boolean | undefined,
+   *   owner?: OwnerOption<string> | undefined }} [options] an `owner` function gets the `thread_id`
    */
   constructor(
     starcite,

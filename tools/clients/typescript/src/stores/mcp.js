@@ -10,9 +10,11 @@ import { ownerOf } from "./owner.js"
  * The store of one MCP session. Make one for each, with its transport: some versions of the protocol's packages name streams
  * alike in all sessions, and a client would be sent the answers of another.
  *
+ * It works with MCP's revisions 2025-03-26 to 2025-11-25. Revision 2026-07-28 has no resumption.
+ *
  * @param {Starcite} starcite
  * @param {string} sessionId what the transport's `sessionIdGenerator` returns
- * @param {{ ttlSeconds?: number, owner?: OwnerOption<string> }} [options] messages are kept for `ttlSeconds` after the last one
+ * @param {{ ttlSeconds?: number | undefined, owner?: OwnerOption<string> | undefined }} [options] messages are kept for `ttlSeconds` after the last one
  */
 export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, owner } = {}) {
   const id = `mcp:${sessionId}`

@@ -13,9 +13,9 @@ const DAY_SECONDS = 86_400
 /**
  * @param {Starcite} starcite
  * @param {object} [options]
- * @param {((promise: Promise<unknown>) => void) | null} [options.waitUntil] keeps the program alive until a stream has ended
- * @param {string} [options.keyPrefix] a stream is the session with this before its id
- * @param {OwnerOption<string>} [options.owner] a function gets the stream's id
+ * @param {((promise: Promise<unknown>) => void) | null | undefined} [options.waitUntil] keeps the program alive until a stream has ended
+ * @param {string | undefined} [options.keyPrefix] a stream is the session with this before its id
+ * @param {OwnerOption<string> | undefined} [options.owner] a function gets the stream's id
  */
 export function createResumableStreamContext(
   starcite,

@@ -33,15 +33,17 @@ export const generateWith =
 export const route = (starcite, generate, options) => (_, init) =>
   respond(starcite, new Request("http://app/", init), generate, options)
 
-/** A page that has loaded its chat, and leaves it after the test. */
-export async function openPage(test, starcite, id, fetch, options) {
-  const transport = new StarciteChatTransport(starcite, id, { fetch })
+/** A page that has loaded its chat, and leaves it after the test. `settings` are the transport's. */
+export async function openPage(test, starcite, id, fetch, { settings, ...options } = {}) {
+  const transport = new StarciteChatTransport(starcite, id, { fetch, ...settings })
   const chat = new Chat({ id, transport, ...options })
   const setMessages = update => void (chat.messages = update(chat.messages))
   const leave = transport.connect({ setMessages, sendMessage: chat.sendMessage })
   test.after(() => (leave(), chat.stop()))
   await eventually(() => transport.getState().isLoaded)
   return Object.assign(chat, {
+    leave,
+    unqueue: id => transport.unqueue(id),
     getState: transport.getState,
     ask: text => chat.sendMessage({ text }),
   })

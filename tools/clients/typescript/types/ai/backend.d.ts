@@ -7,12 +7,12 @@ import type { Session } from "../starcite.js";
  * The messages of a chat as a page shows them, with their details.
  *
  * @template {UIMessage} [Message=UIMessage]
- * @param {Session} session @param {{ last?: number, signal?: AbortSignal }} [options]
+ * @param {Session} session @param {{ last?: number | undefined, signal?: AbortSignal | undefined }} [options]
  * @returns {Promise<ChatSummary & { messages: Message[] }>}
  */
 export declare function loadMessages<Message extends UIMessage = UIMessage>(session: Session, { last, signal }?: {
-    last?: number;
-    signal?: AbortSignal;
+    last?: number | undefined;
+    signal?: AbortSignal | undefined;
 }): Promise<ChatSummary & {
     messages: Message[];
 }>;
@@ -21,25 +21,25 @@ export declare function loadMessages<Message extends UIMessage = UIMessage>(sess
  * an answer in progress. Adds nothing if the chat has a message with the same `id`.
  *
  * @template {UIMessage} [Message=UIMessage]
- * @param {Session} session @param {Omit<Message, "id"> & { id?: string }} message
- * @param {{ waitMs?: number, signal?: AbortSignal }} [options]
+ * @param {Session} session @param {Omit<Message, "id"> & { id?: string | undefined }} message
+ * @param {{ waitMs?: number | undefined, signal?: AbortSignal | undefined }} [options]
  * @returns {Promise<Message>} the stored message
  */
 export declare function addMessage<Message extends UIMessage = UIMessage>(session: Session, message: Omit<Message, "id"> & {
-    id?: string;
+    id?: string | undefined;
 }, { waitMs, signal }?: {
-    waitMs?: number;
-    signal?: AbortSignal;
+    waitMs?: number | undefined;
+    signal?: AbortSignal | undefined;
 }): Promise<Message>;
 /**
  * Merges top-level keys into the metadata of a message, also during an answer.
  *
  * @param {Session} session @param {string} messageId
- * @param {{ metadata: object, signal?: AbortSignal }} changes @returns {Promise<void>}
+ * @param {{ metadata: object, signal?: AbortSignal | undefined }} changes @returns {Promise<void>}
  */
 export declare function updateMessage(session: Session, messageId: string, { metadata, signal, ...others }: {
     metadata: object;
-    signal?: AbortSignal;
+    signal?: AbortSignal | undefined;
 }): Promise<void>;
 /**
  * Creates a chat that ends with this message. It has all earlier events, including replaced versions.

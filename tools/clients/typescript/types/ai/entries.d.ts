@@ -16,7 +16,7 @@ export declare const SNAPSHOT_TYPE = "ai.snapshot";
 export declare const METADATA_TYPE = "ai.metadata";
 export declare const REDACTION_TYPE = "events.redacted";
 export type Usage = Partial<Omit<LanguageModelUsage, "raw">>;
-export type Status = "streaming" | "waiting" | "done" | "stopped" | "failed" | "lost" | "sending" | "unsent";
+export type Status = "streaming" | "waiting" | "done" | "stopped" | "failed" | "lost" | "queued" | "sending" | "unsent";
 export type MessageDetails = {
     status: Status;
     /**
@@ -95,9 +95,9 @@ export type RunEnd = {
 };
 /** @typedef {Partial<Omit<LanguageModelUsage, "raw">>} Usage */
 /**
- * Only the page that sends a message knows it as `sending` or `unsent`. The newest answer is
+ * Only the page that sends a message knows it as `queued`, `sending` or `unsent`. The newest answer is
  * `waiting` while a tool call needs a page's output.
- * @typedef {"streaming" | "waiting" | "done" | "stopped" | "failed" | "lost" | "sending" | "unsent"} Status
+ * @typedef {"streaming" | "waiting" | "done" | "stopped" | "failed" | "lost" | "queued" | "sending" | "unsent"} Status
  */
 /**
  * @typedef {object} MessageDetails

@@ -7,6 +7,6 @@ import type { ChatHelpers, ChatState, StarciteChatTransport } from "./transport.
  *
  * @template {UIMessage} Message
  * @param {ChatHelpers<Message>} chat @param {StarciteChatTransport<Message>} transport
- * @returns {ChatState}
+ * @returns {ChatState<Message>}
  */
-export declare function useStoredChat<Message extends UIMessage>(chat: ChatHelpers<Message>, transport: StarciteChatTransport<Message>): ChatState;
+export declare function useStoredChat<Message extends UIMessage>(chat: ChatHelpers<Message>, transport: StarciteChatTransport<Message>): ChatState<Message>;

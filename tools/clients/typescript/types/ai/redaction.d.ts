@@ -6,10 +6,10 @@ import type { Session } from "../starcite.js";
  * of it has replaced are redacted too, since they would otherwise return to the chat.
  *
  * @param {Session} session @param {string} messageId
- * @param {{ forks?: boolean, signal?: AbortSignal }} [options]
+ * @param {{ forks?: boolean | undefined, signal?: AbortSignal | undefined }} [options]
  * @returns {Promise<Redactions>} the receipt, whose `kept_by` also names forks with their own copy
  */
 export declare function redactMessage(session: Session, messageId: string, { forks, signal }?: {
-    forks?: boolean;
-    signal?: AbortSignal;
+    forks?: boolean | undefined;
+    signal?: AbortSignal | undefined;
 }): Promise<Redactions>;

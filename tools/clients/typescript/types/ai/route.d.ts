@@ -29,23 +29,23 @@ export type RespondOptions = {
     /**
      * the most messages to read for the model; all if absent
      */
-    last?: number;
+    last?: number | undefined;
     /**
      * the session's metadata, if the request creates it
      */
-    metadata?: Members;
+    metadata?: Members | undefined;
     /**
      * how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
      */
-    ttlSeconds?: number;
+    ttlSeconds?: number | undefined;
     /**
      * keeps a serverless function running
      */
-    waitUntil?: (answering: Promise<void>) => void;
+    waitUntil?: ((answering: Promise<void>) => void) | undefined;
     /**
      * gets the errors of the answer; logs if absent
      */
-    onError?: (error: unknown) => void;
+    onError?: ((error: unknown) => void) | undefined;
 };
 export type Body = {
     id: string;
@@ -68,11 +68,11 @@ export type Body = {
  */
 /**
  * @typedef {object} RespondOptions
- * @property {number} [last] the most messages to read for the model; all if absent
- * @property {Members} [metadata] the session's metadata, if the request creates it
- * @property {number} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
- * @property {(answering: Promise<void>) => void} [waitUntil] keeps a serverless function running
- * @property {(error: unknown) => void} [onError] gets the errors of the answer; logs if absent
+ * @property {number | undefined} [last] the most messages to read for the model; all if absent
+ * @property {Members | undefined} [metadata] the session's metadata, if the request creates it
+ * @property {number | undefined} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
+ * @property {((answering: Promise<void>) => void) | undefined} [waitUntil] keeps a serverless function running
+ * @property {((error: unknown) => void) | undefined} [onError] gets the errors of the answer; logs if absent
  */
 /**
  * `version` is the seq of the newest message that the page shows.

@@ -9,8 +9,8 @@ import type { ChatHelpers, ChatState, StarciteChatTransport } from "./transport.
  * @template {UIMessage} Message
  * @param {ChatHelpers<Message> & { stop: () => Promise<void> }} chat
  * @param {StarciteChatTransport<Message>} transport
- * @returns {Readable<ChatState>}
+ * @returns {Readable<ChatState<Message>>}
  */
 export declare function useStoredChat<Message extends UIMessage>(chat: ChatHelpers<Message> & {
     stop: () => Promise<void>;
-}, transport: StarciteChatTransport<Message>): Readable<ChatState>;
+}, transport: StarciteChatTransport<Message>): Readable<ChatState<Message>>;

@@ -74,6 +74,8 @@ export declare class Transcript {
     /** @param {Session} session */
     constructor(session: Session);
     get activeAnswer(): Answer | undefined;
+    /** The seq that began the active run. It is unknown after a load, until `findRun`. */
+    get activeRunSeq(): number | undefined;
     get hasOlder(): boolean;
     /** The messages to show. An answer that ended before its first part is left out. */
     get messages(): import("ai").UIMessage<any, import("ai").UIDataTypes, import("ai").UITools>[];
@@ -86,6 +88,8 @@ export declare class Transcript {
      * @param {Session} session @param {number} count @param {AbortSignal} [signal]
      */
     static load(session: Session, count: number, signal?: AbortSignal): Promise<Transcript>;
+    /** Asks the server for the active run. @param {AbortSignal} [signal] */
+    findRun(signal?: AbortSignal): Promise<void>;
     /** Reads up to `count` more messages. @param {number} count @param {AbortSignal} [signal] */
     loadOlder(count: number, signal?: AbortSignal): Promise<void>;
     /**

@@ -7,27 +7,35 @@ export type TransportOptions = {
     /**
      * the route; `/api/chat` if absent
      */
-    api?: string;
+    api?: string | undefined;
     /**
      * for the route
      */
-    headers?: HeadersInit | (() => HeadersInit | PromiseLike<HeadersInit>);
+    headers?: HeadersInit | (() => HeadersInit | PromiseLike<HeadersInit>) | undefined;
     /**
      * more members for the route
      */
-    body?: object | (() => object | PromiseLike<object>);
-    credentials?: RequestCredentials;
+    body?: object | (() => object | PromiseLike<object>) | undefined;
+    credentials?: RequestCredentials | undefined;
     /**
      * sends the requests to the route
      */
-    fetch?: typeof fetch;
+    fetch?: typeof fetch | undefined;
     /**
      * the messages in a page of history; 50 if absent
      */
-    pageSize?: number;
+    pageSize?: number | undefined;
+    /**
+     * whether a new message waits until no run is active, instead of ending the answer
+     */
+    queue?: boolean | undefined;
+    /**
+     * whether a new message edits the first question that the page has cut from the end
+     */
+    editOnCut?: boolean | undefined;
 };
 export type ChatHelpers<Message extends UIMessage> = {
-    sendMessage: () => Promise<void>;
+    sendMessage: (message?: any, options?: ChatRequestOptions) => Promise<void>;
 } & ({
     setMessages: (update: (messages: Message[]) => Message[]) => void;
 } | {
@@ -43,26 +51,30 @@ export type Accepted = {
 export type SendOptions = ChatRequestOptions & {
     trigger: string;
     chatId: string;
-    messageId?: string;
+    messageId?: string | undefined;
     messages: UIMessage[];
-    abortSignal?: AbortSignal;
+    abortSignal?: AbortSignal | undefined;
 };
-export type ChatState = ChatSummary & {
+export type ChatState<Message extends UIMessage = UIMessage> = ChatSummary & {
     isLoaded: boolean;
+    queued: Message[];
 };
+export type Chunks = AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>;
 /**
  * @typedef {object} TransportOptions
- * @property {string} [api] the route; `/api/chat` if absent
- * @property {HeadersInit | (() => HeadersInit | PromiseLike<HeadersInit>)} [headers] for the route
- * @property {object | (() => object | PromiseLike<object>)} [body] more members for the route
- * @property {RequestCredentials} [credentials]
- * @property {typeof fetch} [fetch] sends the requests to the route
- * @property {number} [pageSize] the messages in a page of history; 50 if absent
+ * @property {string | undefined} [api] the route; `/api/chat` if absent
+ * @property {HeadersInit | (() => HeadersInit | PromiseLike<HeadersInit>) | undefined} [headers] for the route
+ * @property {object | (() => object | PromiseLike<object>) | undefined} [body] more members for the route
+ * @property {RequestCredentials | undefined} [credentials]
+ * @property {typeof fetch | undefined} [fetch] sends the requests to the route
+ * @property {number | undefined} [pageSize] the messages in a page of history; 50 if absent
+ * @property {boolean | undefined} [queue] whether a new message waits until no run is active, instead of ending the answer
+ * @property {boolean | undefined} [editOnCut] whether a new message edits the first question that the page has cut from the end
  */
 /**
  * What the transport needs from a `Chat`, or from the result of `useChat` in React or Vue.
  * @template {UIMessage} Message
- * @typedef {{ sendMessage: () => Promise<void> } & (
+ * @typedef {{ sendMessage: (message?: any, options?: ChatRequestOptions) => Promise<void> } & (
  *   | { setMessages: (update: (messages: Message[]) => Message[]) => void }
  *   | { messages: Message[] | { value: Message[] } }
  * )} ChatHelpers
@@ -73,11 +85,16 @@ export type ChatState = ChatSummary & {
  */
 /**
  * @typedef {ChatRequestOptions & {
- *   trigger: string, chatId: string, messageId?: string, messages: UIMessage[],
- *   abortSignal?: AbortSignal
+ *   trigger: string, chatId: string, messageId?: string | undefined, messages: UIMessage[],
+ *   abortSignal?: AbortSignal | undefined
  * }} SendOptions
  */
-/** @typedef {ChatSummary & { isLoaded: boolean }} ChatState */
+/**
+ * `queued` has the messages that wait for the end of a run, oldest first.
+ * @template {UIMessage} [Message=UIMessage]
+ * @typedef {ChatSummary & { isLoaded: boolean, queued: Message[] }} ChatState
+ */
+/** @typedef {AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>} Chunks */
 /**
  * The transport of one chat.
  * @template {UIMessage} [Message=UIMessage]
@@ -96,7 +113,7 @@ export declare class StarciteChatTransport<Message extends UIMessage = UIMessage
     /** Whether `loadOlder` would add messages. */
     get hasOlder(): boolean;
     /** What the page knows besides the messages. Each change replaces the object. */
-    getState: () => ChatState;
+    getState: () => ChatState<Message>;
     /**
      * Calls the listener after each change of the state, until the returned function is called.
      * @type {(listener: () => void) => () => void}
@@ -108,15 +125,20 @@ export declare class StarciteChatTransport<Message extends UIMessage = UIMessage
      * @param {ChatHelpers<Message>} chat @returns {() => void}
      */
     connect(chat: ChatHelpers<Message>): () => void;
+    /**
+     * Takes back a queued message.
+     * @param {string} messageId @returns {boolean} whether it was still queued
+     */
+    unqueue(messageId: string): boolean;
     /** Adds the previous page of history to the chat. */
     loadOlder(): Promise<void>;
     /**
      * The versions of a message, oldest first. Reads all stored messages, so call it on demand.
-     * @param {string} messageId @param {{ signal?: AbortSignal }} [options]
+     * @param {string} messageId @param {{ signal?: AbortSignal | undefined }} [options]
      * @returns {Promise<MessageVersion<Message>[]>}
      */
     listVersions(messageId: string, options?: {
-        signal?: AbortSignal;
+        signal?: AbortSignal | undefined;
     }): Promise<MessageVersion<Message>[]>;
     /**
      * Replaces a message and all later ones with a listed version and the messages that followed it.

@@ -58,11 +58,11 @@ export type Node = {
  * The versions of a message that the chat shows, oldest first. Reads all stored messages.
  *
  * @template {UIMessage} [Message=UIMessage]
- * @param {Session} session @param {string} messageId @param {{ signal?: AbortSignal }} [options]
+ * @param {Session} session @param {string} messageId @param {{ signal?: AbortSignal | undefined }} [options]
  * @returns {Promise<MessageVersion<Message>[]>}
  */
 export declare function listVersions<Message extends UIMessage = UIMessage>(session: Session, messageId: string, { signal }?: {
-    signal?: AbortSignal;
+    signal?: AbortSignal | undefined;
 }): Promise<MessageVersion<Message>[]>;
 /** All versions of a chat's messages, each under the version that preceded it. */
 export declare class VersionTree {

@@ -9,8 +9,8 @@ import type { ChatHelpers, ChatState, StarciteChatTransport } from "./transport.
  * @template {UIMessage} Message
  * @param {ChatHelpers<Message> & { stop: () => Promise<void> }} chat
  * @param {StarciteChatTransport<Message>} transport
- * @returns {Readonly<ShallowRef<ChatState>>}
+ * @returns {Readonly<ShallowRef<ChatState<Message>>>}
  */
 export declare function useStoredChat<Message extends UIMessage>(chat: ChatHelpers<Message> & {
     stop: () => Promise<void>;
-}, transport: StarciteChatTransport<Message>): Readonly<ShallowRef<ChatState>>;
+}, transport: StarciteChatTransport<Message>): Readonly<ShallowRef<ChatState<Message>>>;

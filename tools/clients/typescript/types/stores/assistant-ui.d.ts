@@ -4,10 +4,10 @@ import type { OwnerOption } from "./owner.js";
 import type { Starcite } from "../starcite.js";
 /**
  * @param {Starcite} starcite
- * @param {{ prefix?: string, owner?: OwnerOption<string> }} [options] a stream is the session with `prefix` before its id
+ * @param {{ prefix?: string | undefined, owner?: OwnerOption<string> | undefined }} [options] a stream is the session with `prefix` before its id
  * @returns {ResumableStreamStore}
  */
 export declare function createResumableStreamStore(starcite: Starcite, { prefix, owner }?: {
-    prefix?: string;
-    owner?: OwnerOption<string>;
+    prefix?: string | undefined;
+    owner?: OwnerOption<string> | undefined;
 }): ResumableStreamStore;

@@ -4,7 +4,7 @@ import type { Session, Starcite } from "../starcite.js";
 export type SessionKey = {
     projectKey: string;
     sessionId: string;
-    subpath?: string;
+    subpath?: string | undefined;
 };
 export type Entry = {
     type: string;
@@ -16,12 +16,12 @@ export type Entry = {
  * `ttlSeconds` after its last entry.
  *
  * @param {Starcite} starcite
- * @param {{ prefix?: string, ttlSeconds?: number, owner?: OwnerOption<SessionKey> }} [options]
+ * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, owner?: OwnerOption<SessionKey> | undefined }} [options]
  */
 export declare function createSessionStore(starcite: Starcite, { prefix, ttlSeconds, owner }?: {
-    prefix?: string;
-    ttlSeconds?: number;
-    owner?: OwnerOption<SessionKey>;
+    prefix?: string | undefined;
+    ttlSeconds?: number | undefined;
+    owner?: OwnerOption<SessionKey> | undefined;
 }): {
     /** The session that holds a transcript. Sends nothing. @param {SessionKey} key @returns {Session} */
     session: (key: SessionKey) => Session;

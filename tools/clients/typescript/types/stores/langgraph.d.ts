@@ -30,15 +30,15 @@ export declare class StarciteSaver extends BaseCheckpointSaver {
     #private;
     /**
      * @param {Starcite} starcite
-     * @param {{ prefix?: string, ttlSeconds?: number, serde?: langgraph.SerializerProtocol, compress?: boolean,
-     *   owner?: OwnerOption<string> }} [options] an `owner` function gets the `thread_id`
+     * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, serde?: langgraph.SerializerProtocol | undefined, compress?: boolean | undefined,
+     *   owner?: OwnerOption<string> | undefined }} [options] an `owner` function gets the `thread_id`
      */
     constructor(starcite: Starcite, { prefix, ttlSeconds, serde, compress, owner }?: {
-        prefix?: string;
-        ttlSeconds?: number;
-        serde?: langgraph.SerializerProtocol;
-        compress?: boolean;
-        owner?: OwnerOption<string>;
+        prefix?: string | undefined;
+        ttlSeconds?: number | undefined;
+        serde?: langgraph.SerializerProtocol | undefined;
+        compress?: boolean | undefined;
+        owner?: OwnerOption<string> | undefined;
     });
     /** @param {RunnableConfig} config @returns {Promise<langgraph.CheckpointTuple | undefined>} */
     getTuple(config: RunnableConfig): Promise<langgraph.CheckpointTuple | undefined>;

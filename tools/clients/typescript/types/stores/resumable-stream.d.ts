@@ -4,14 +4,14 @@ import type { Starcite } from "../starcite.js";
 /**
  * @param {Starcite} starcite
  * @param {object} [options]
- * @param {((promise: Promise<unknown>) => void) | null} [options.waitUntil] keeps the program alive until a stream has ended
- * @param {string} [options.keyPrefix] a stream is the session with this before its id
- * @param {OwnerOption<string>} [options.owner] a function gets the stream's id
+ * @param {((promise: Promise<unknown>) => void) | null | undefined} [options.waitUntil] keeps the program alive until a stream has ended
+ * @param {string | undefined} [options.keyPrefix] a stream is the session with this before its id
+ * @param {OwnerOption<string> | undefined} [options.owner] a function gets the stream's id
  */
 export declare function createResumableStreamContext(starcite: Starcite, { waitUntil, keyPrefix, owner }?: {
-    waitUntil?: ((promise: Promise<unknown>) => void) | null;
-    keyPrefix?: string;
-    owner?: OwnerOption<string>;
+    waitUntil?: ((promise: Promise<unknown>) => void) | null | undefined;
+    keyPrefix?: string | undefined;
+    owner?: OwnerOption<string> | undefined;
 }): {
     hasExistingStream: (streamId: string) => Promise<null | true | "DONE">;
     resumeExistingStream: (streamId: string, skipCharacters?: number) => Promise<ReadableStream<string> | null | undefined>;

@@ -1,0 +1,123 @@
+// A session as a model's input.
+import assert from "node:assert/strict"
+import { after, test } from "node:test"
+import { Starcite } from "../starcite.js"
+import { numbers, serve } from "./server.js"
+
+const server = await serve({ after })
+await server.ready()
+const starcite = new Starcite(server.url)
+
+const user = content => ({ role: "user", content })
+const assistant = content => ({ role: "assistant", content })
+const ask = (writer, text) => writer.append("message", { text })
+const answer = (chat, ...parts) => chat.run(run => run.pipe(parts))
+
+test("an answer is whole, and stands where its run began", async () => {
+  const chat = await starcite.create()
+  assert.deepEqual(await chat.turns(), [])
+  await ask(chat, "One")
+  await chat.run(async run => {
+    await ask(chat, "Two")
+    await run.pipe(["a", "b"])
+    await chat.append("run.started", {})
+    await ask(chat, "Three")
+    await run.append("tool.called", { text: "no turn" })
+    await run.pipe(["c"])
+  })
+  await answer(chat, "after the last question")
+  assert.deepEqual(await chat.turns(), [user("One"), assistant("abc"), user("Two"), user("Three")])
+})
+
+test("questions in a row stay apart, and so do answers", async () => {
+  const chat = await starcite.create()
+  await answer(chat, "A greeting")
+  for (const text of ["One", "Two", ""]) await ask(chat, text)
+  for (const text of ["a", " \n", "b"]) await answer(chat, text)
+  await ask(chat, "Three")
+  const questions = ["One", "Two", ""].map(user)
+  assert.deepEqual(await chat.turns(), [
+    ...questions,
+    assistant("a"),
+    assistant("b"),
+    user("Three"),
+  ])
+})
+
+test("a run may store its question, and parts need no run", async () => {
+  const chat = await starcite.create()
+  await chat.run(async run => (await ask(run, "One"), run.pipe(["a"])))
+  for (const question of ["Two", "Three"]) {
+    await ask(chat, question)
+    for (const text of ["b", "c"]) await starcite.session(chat.id).append("token", { text })
+  }
+  const expected = [user("One"), assistant("a"), user("Two"), assistant("bc"), user("Three")]
+  assert.deepEqual(await chat.turns(), expected)
+})
+
+test("it reads back to a whole turn, and no further", async () => {
+  const chat = await starcite.create()
+  await ask(chat, "Old")
+  await answer(chat, "old")
+  await ask(chat, "One")
+  const long = "x".repeat(150_000)
+  // Parts that differ in `n` cannot be joined.
+  const parts = numbers(30).map(n => ({ n, text: `${n} ` }))
+  await chat.run(async run => {
+    await ask(chat, "Early")
+    await run.pipe([long, ...parts])
+  })
+  await ask(chat, "Two")
+
+  const whole = long + parts.map(({ text }) => text).join("")
+  const turns = [user("One"), assistant(whole), user("Early"), user("Two")]
+  assert.deepEqual(await chat.turns({ last: 3 }), turns.slice(2))
+  assert.deepEqual(await chat.turns({ last: 2 }), turns.slice(2))
+  assert.deepEqual(await chat.turns({ last: 5 }), turns)
+  assert.deepEqual(await chat.turns({ last: Infinity }), [user("Old"), assistant("old"), ...turns])
+
+  await answer(chat, "b")
+  await ask(chat, "Three")
+  let requests = 0
+  const counted = new Starcite(server.url, { fetch: (url, init) => (requests++, fetch(url, init)) })
+  const newest = await counted.session(chat.id).turns({ last: 1 })
+  assert.deepEqual([newest, requests], [[user("Three")], 1])
+})
+
+test("forks, redactions and reused ids", async () => {
+  const chat = await starcite.create()
+  const { seq } = await ask(chat, "Secret")
+  await ask(chat, "One")
+  const run = await chat.begin()
+  const cut = await run.append("token", { text: "a" })
+  await run.pipe(["b"])
+  await run.end()
+  await ask(chat, "Two")
+
+  const fork = await chat.fork({ seq: cut.seq })
+  await ask(fork, "Other")
+  assert.deepEqual((await fork.turns()).slice(2), [assistant("a"), user("Other")])
+
+  for (const erased of [seq, run.seq]) await chat.redact(erased)
+  assert.deepEqual(await chat.turns(), [user("One"), assistant("ab"), user("Two")])
+
+  const { created_at: createdAt } = await chat.get()
+  await chat.delete()
+  await starcite.create({ id: chat.id })
+  await assert.rejects(chat.turns({ createdAt }), { code: "resume_invalidated" })
+})
+
+test("other types and paths, and invalid input", async () => {
+  const chat = await starcite.create()
+  const chunk = delta => ({ choices: [{ delta }] })
+  const chunks = [{ role: "assistant" }, { content: "a" }, { content: "b" }, {}].map(chunk)
+  await chat.append("ask", { text: "One" })
+  await chat.run(run => run.pipe(chunks, { type: "chunk" }))
+  await chat.append("ask", { text: "Two" })
+  const form = { questionType: "ask", answerType: "chunk", join: "choices.0.delta.content" }
+  assert.deepEqual(await chat.turns(form), [user("One"), assistant("ab"), user("Two")])
+
+  const { seq } = await chat.append("message", { body: "Hi" })
+  await assert.rejects(chat.turns(), { code: "invalid_event", message: new RegExp(`seq ${seq} `) })
+  for (const last of [0, 1.5, "3"]) await assert.rejects(chat.turns({ last }), RangeError)
+})
