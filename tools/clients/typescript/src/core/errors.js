@@ -51,8 +51,9 @@ export function refused(request, status, text) {
   // Gateways send JSON too, some with the same members. The server uses neither 499 nor another status from 500 on.
   const hasShape =
     typeof error === "string" && /^[a-z_]+$/.test(error) && typeof message === "string"
-  if (!hasShape || status === 499 || (500 < status && status !== 503))
+  if (!hasShape || status === 499 || (500 < status && status !== 503)) {
     return foreign(request, status, text)
+  }
   if (error === "resume_invalidated") details.next_cursor ??= 0
   const isUnknown = 500 <= status && !SURE_REFUSALS.includes(error)
   return new StarciteError(error, message, request, { status, isUnknown, details })

@@ -104,7 +104,7 @@ export interface ListOptions extends Cancel {
   /** Only forks of this session. `undefined` or `null` is an error. */
   forkedFrom?: string
   /** Only sessions of this owner. `undefined` or `null` is an error. */
-  owner?: OpenOptions["owner"]
+  owner?: Pick<Principal, "type" | "id"> & Partial<Principal>
   /** `last_event` gives each session its newest event. */
   include?: "last_event" | undefined
   /** The number of sessions in one request. The loop continues with further requests. */

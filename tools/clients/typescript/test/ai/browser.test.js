@@ -256,6 +256,21 @@ test("a question replaces the answer in progress, and keeps its text", async () 
   await checkReload("takeover")
 })
 
+test("queued messages follow a stop and an answer, and a sign-out empties the page", async () => {
+  await open(first, "queue", { queue: "" })
+  for (const text of ["Count", "Count", "Hello"]) await send(first, text)
+  await shows(first, "streaming", "Count", "1 2 ")
+  await first.until("transport.getState().queued.length", 2)
+  await first.run("chat.stop()")
+  await shows(first, "streaming", "Count", "1 2 ", "Count", "1 2 ")
+  await release("queue")
+  await shows(first, "ready", "Count", "1 2 ", "Count", "1 2 3 4", "Hello", "Answer 3")
+  assert.deepEqual(await runStatuses("queue"), ["stopped", "done", "done"])
+
+  await first.run("starcite.close()")
+  await shows(first, "ready")
+})
+
 test("a long chat opens at its end, and pages backwards", async () => {
   await open(first, "long")
   const all = []
@@ -342,7 +357,7 @@ for (const [id, compilePage] of Object.entries(COMPILERS)) {
   test(`the guide's page for ${id} loads, resumes and stops answers`, async () => {
     await open(second, id)
     await second.run("chat.sendMessage({ text: 'Hello' })")
-    const settings = `"${server.url}", { token: "${sign(3600)}" }), "${id}", { headers: { "x-user": "ann" }, pageSize: 1 }`
+    const settings = `"${server.url}", { token: "${sign(3600)}" }), "${id}", { headers: { "x-user": "ann" }, pageSize: 1, queue: true }`
     const page = await guideCode(`starcite/ai/${id}`)
     const source = page
       .replace('"http://127.0.0.1:4000"), "chat"', settings)
@@ -390,6 +405,11 @@ for (const [id, compilePage] of Object.entries(COMPILERS)) {
     await second.run("chat.stop().then(() => void chat.sendMessage({ text: 'Count' }))")
     await has("1 2 3 4", "Count", "1 2 ", "Count", "1 2 ", "Count", "1 2 ")
     assert.equal(await first.run("window.decisions"), 0)
+
+    const earlier = ["1 2 3 4", "Count", "1 2 ", "Count", "1 2 ", "Count"]
+    await press("Ask")
+    await release(id)
+    await has(...earlier, "1 2 3 4", "Count", "1 2 ")
     await press("Stop")
   })
 }

@@ -29,7 +29,12 @@ function summary({ parts }) {
 function Chat({ id }) {
   const transport = useMemo(() => {
     const body = { ttlSeconds: Number(query.ttlSeconds ?? 120) }
-    return new StarciteChatTransport(starcite, id, { headers, body, pageSize: 6 })
+    return new StarciteChatTransport(starcite, id, {
+      headers,
+      body,
+      pageSize: 6,
+      queue: "queue" in query,
+    })
   }, [id])
   const chat = useChat({
     id,
@@ -55,7 +60,7 @@ function Chat({ id }) {
 
 function App() {
   const [id, select] = useState(query.chat)
-  useEffect(() => void Object.assign(globalThis, { select, located, streamed }))
+  useEffect(() => void Object.assign(globalThis, { select, located, starcite, streamed }))
   return id && createElement(Chat, { id })
 }
 
