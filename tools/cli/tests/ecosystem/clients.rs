@@ -52,8 +52,14 @@ fn check_javascript(script: &str) {
 
 #[test]
 #[ignore = "needs Node.js"]
+fn the_client_for_javascript_passes_its_linter_formatter_and_type_checker() {
+    check_javascript("lint");
+}
+
+#[test]
+#[ignore = "needs Node.js"]
 fn the_client_for_javascript_passes_its_tests() {
-    check_javascript("test");
+    check_javascript("test:node");
 }
 
 #[test]

@@ -202,7 +202,7 @@ function textOf(node) {
 /** The question mark says as much. */
 function withoutUndefined({ flags }, text) {
   const isOptional = flags & ts.SymbolFlags.Optional
-  return isOptional ? text.replace(/ \| undefined$/, "").replace(/^\((\(.*)\)$/, "$1") : text
+  return isOptional ? text.replace(/ \| undefined$/, "").replace(/^\((.*)\)$/, "$1") : text
 }
 
 /** Like `textOf`, but a long object type has a line for each member. */
