@@ -150,7 +150,7 @@ svelte.useStoredChat(new Chat({ transport }), transport).subscribe(state => stat
 
 const { id } = await addMessage(starcite.session("b"), { role: "assistant", parts: [{ type: "text", text: "Hi" }] })
 const loaded = await loadMessages<Message>(starcite.session("b"))
-export const read: [string?, number?] = [loaded.messages[0].metadata?.mood, loaded.details[id]?.usage?.totalTokens]
+export const read: [string | undefined, number | undefined] = [loaded.messages[0].metadata?.mood, loaded.details[id]?.usage?.totalTokens]
 `
 
 test("a TypeScript project can install and use it", async context => {
