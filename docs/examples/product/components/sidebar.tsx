@@ -1,10 +1,11 @@
 import { useEffect, useState } from "react"
-import type { SessionRecord } from "starcite"
-import { post, starcite } from "./client.ts"
+import type { SessionRecord, Starcite } from "starcite"
+import { ChatLink } from "./chat-link.tsx"
+import { useClient } from "./client-provider.tsx"
 
 const CHATS_MAX = 50
 
-async function listChats(signal: AbortSignal) {
+async function listChats(starcite: Starcite, signal: AbortSignal) {
   const chats: SessionRecord[] = []
   for await (const chat of starcite.list({ order: "recent", limit: CHATS_MAX, signal })) {
     if (chats.push(chat) === CHATS_MAX) break
@@ -12,7 +13,7 @@ async function listChats(signal: AbortSignal) {
   return chats
 }
 
-async function watchChats(show: (chats: SessionRecord[]) => void, signal: AbortSignal) {
+async function watchChats(starcite: Starcite, show: (chats: SessionRecord[]) => void, signal: AbortSignal) {
   let chats: SessionRecord[] = []
   for await (const { kind, session_id } of starcite.changes({ signal })) {
     const known = chats.find(({ id }) => id === session_id)
@@ -21,41 +22,30 @@ async function watchChats(show: (chats: SessionRecord[]) => void, signal: AbortS
     if (kind === "session.activity" && known) chats = [known, ...others]
     else if (kind === "session.deleted") chats = others
     // This includes `open`, the first change of each connection.
-    else chats = await listChats(signal)
+    else chats = await listChats(starcite, signal)
     show(chats)
   }
 }
 
-function rename(id: string) {
-  const title = prompt("Title")
-  if (title) post("rename", { id, title }).catch(alert)
-}
-
-function remove(id: string) {
-  if (location.hash === `#${encodeURIComponent(id)}`) location.hash = ""
-  post("remove", { id }).catch(alert)
-}
-
 export function Sidebar() {
-  const [chats, setChats] = useState<SessionRecord[]>([])
+  const starcite = useClient()
+  const [chats, setChats] = useState<SessionRecord[]>()
   const [failure, setFailure] = useState("")
   useEffect(() => {
     if (failure) return
     const watching = new AbortController()
-    watchChats(setChats, watching.signal).catch(error => watching.signal.aborted || setFailure(String(error)))
+    watchChats(starcite, setChats, watching.signal).catch(error => {
+      if (error.code === "client_closed") setChats(undefined)
+      else if (!watching.signal.aborted) setFailure(error.message)
+    })
     return () => watching.abort()
-  }, [failure])
+  }, [starcite, failure])
+
   return (
-    <nav>
-      <a href="#">New chat</a>
+    <nav aria-label="Chats">
       {failure && <div role="alert">{failure} <button onClick={() => setFailure("")}>Reconnect</button></div>}
-      {chats.map(({ id, title }) => (
-        <div key={id}>
-          <a href={`#${encodeURIComponent(id)}`}>{title ?? "Untitled"}</a>
-          <button onClick={() => rename(id)}>Rename</button>
-          <button onClick={() => remove(id)}>Delete</button>
-        </div>
-      ))}
+      {chats?.length === 0 && <p>Your chats will appear here.</p>}
+      {chats?.map(({ id, title }) => <ChatLink key={id} id={id} title={title ?? "Untitled"} />)}
     </nav>
   )
 }

@@ -1,19 +1,24 @@
 import type { MessageDetails, StarciteChatTransport } from "starcite/ai"
+import { IconButton } from "./icon.tsx"
+import { useNotice } from "./notices.tsx"
 
 type Props = { transport: StarciteChatTransport; messageId: string; version: MessageDetails["version"] }
 
 export function Versions({ transport, messageId, version }: Props) {
+  const notify = useNotice()
   if (!version) return null
-  async function move(step: number) {
+
+  async function switchBy(step: number) {
     const versions = await transport.listVersions(messageId)
     const next = versions[versions.findIndex(({ isCurrent }) => isCurrent) + step]
     if (next) await transport.switchVersion(messageId, next.id)
   }
+  const move = (step: number) => switchBy(step).catch(error => notify(error.message))
   return (
     <>
-      <button disabled={version.number === 1} onClick={() => move(-1).catch(alert)}>Previous</button>
+      <IconButton icon="left" label="Previous" disabled={version.number === 1} onClick={() => move(-1)} />
       <output>{version.number} / {version.count}</output>
-      <button disabled={version.number === version.count} onClick={() => move(1).catch(alert)}>Next</button>
+      <IconButton icon="right" label="Next" disabled={version.number === version.count} onClick={() => move(1)} />
     </>
   )
 }

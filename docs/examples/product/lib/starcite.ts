@@ -1,3 +1,4 @@
+// The clients of the backend. Client components must not import this file.
 import { Starcite } from "starcite"
 
 export const url = process.env.STARCITE_URL ?? "http://127.0.0.1:4000"
@@ -9,11 +10,11 @@ async function issue(user: string, scopes: string[]) {
 }
 
 /** A page can read the user's chats and stop answers, but cannot forge a message. */
-export async function pageToken(_request: Request, user: string) {
-  return new Response(await issue(user, ["session:read", "session:stop"]))
+export function pageToken(user: string) {
+  return issue(user, ["session:read", "session:stop"])
 }
 
-/** A client for routes. It reaches only the user's chats, whichever id a request names. */
+/** A client for one request. It reaches only the user's chats, whichever id the request names. */
 export function asUser(user: string) {
   const scopes = ["session:create", "session:read", "session:append", "session:delete"]
   return new Starcite(url, { token: () => issue(user, scopes) })

@@ -9,22 +9,42 @@ const usage = {
   outputTokens: { total: 1, text: 1, reasoning: 0 },
 }
 
+const MARKDOWN = `### Three days in Oslo
+
+| Day | Plan |
+| --- | --- |
+| Friday | Walk on the roof of the **opera house** |
+| Saturday | Take a ferry to the islands |
+
+1. Pack a raincoat.
+2. Check the \`forecast\`:
+
+\`\`\`js
+const forecast = await weather({ city: "Oslo" })
+\`\`\``
+
 function reply(parts: Chunk[], unified: "stop" | "tool-calls") {
   const chunks: Chunk[] = [...parts, { type: "finish", finishReason: { unified, raw: unified }, usage }]
   return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }) }
 }
 
+function say(text: string) {
+  const deltas = text.split(/(?= )/).map((delta): Chunk => ({ type: "text-delta", id: "1", delta }))
+  return reply([{ type: "text-start", id: "1" }, ...deltas, { type: "text-end", id: "1" }], "stop")
+}
+
 export const model: MockLanguageModelV4 = new MockLanguageModelV4({
   async doStream({ prompt, tools }) {
     const { role, content } = prompt.filter(message => message.role !== "system").at(-1)!
+    if (role === "tool") return say("The tool call is complete.")
+
     const text = content.map(part => (part.type === "text" ? part.text : `[${part.type}]`)).join(" ")
-    const tool = role === "user" && tools?.find(({ name }) => text.includes(name))
+    const tool = tools?.find(({ name }) => text.includes(name))
     if (tool) {
       const call = { toolCallId: crypto.randomUUID(), toolName: tool.name, input: '{"city": "Oslo"}' }
       return reply([{ type: "tool-call", ...call }], "tool-calls")
     }
-    const words = `Answer ${model.doStreamCalls.length} to: ${text}`.split(/(?= )/)
-    const deltas = words.map((delta): Chunk => ({ type: "text-delta", id: "1", delta }))
-    return reply([{ type: "text-start", id: "1" }, ...deltas, { type: "text-end", id: "1" }], "stop")
+    if (text.includes("Markdown")) return say(MARKDOWN)
+    return say(`Answer ${model.doStreamCalls.length} to: ${text}`)
   },
 })
