@@ -2,14 +2,13 @@
 import { openai } from "@ai-sdk/openai"
 import { streamText } from "ai"
 import { Starcite } from "starcite"
-import { history } from "./history.ts"
 
 const chat = await new Starcite("http://127.0.0.1:4000").open("ses_sky")
 await chat.append("message", { text: "Why is the sky blue?" })
 await chat.run(run => run.pipe(answer(run.signal)))
 
 async function* answer(abortSignal: AbortSignal) {
-  const { stream } = streamText({ model: openai("gpt-6-luna"), messages: await history(chat), abortSignal })
+  const { stream } = streamText({ model: openai("gpt-6-luna"), messages: await chat.turns(), abortSignal })
   // `textStream` would end silently after a failure.
   for await (const part of stream) {
     if (part.type === "text-delta") yield part.text

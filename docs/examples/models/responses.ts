@@ -1,7 +1,6 @@
 // Streams an answer from OpenAI's Responses API into a session.
 import OpenAI from "openai"
 import { Starcite } from "starcite"
-import { history } from "./history.ts"
 
 const openai = new OpenAI()
 const chat = await new Starcite("http://127.0.0.1:4000").open("ses_sky")
@@ -9,7 +8,7 @@ await chat.append("message", { text: "Why is the sky blue?" })
 await chat.run(run => run.pipe(answer(run.signal)))
 
 async function* answer(signal: AbortSignal) {
-  const input = await history(chat)
+  const input = await chat.turns()
   const stream = await openai.responses.create({ model: "gpt-6-luna", input, stream: true }, { signal })
   for await (const event of stream) {
     if (event.type === "response.output_text.delta") yield event.delta

@@ -1,10 +1,11 @@
 // Answers the newest message of every chat, with a stand-in model.
-import { Starcite, isRunEvent } from "./starcite.js"
+import { Starcite, isRunEvent, type ChatTurn } from "./starcite.js"
 
 const starcite = new Starcite("http://127.0.0.1:4000")
 
 /** A stand-in model that yields its answer word by word. */
-async function* model(question: string) {
+async function* model(turns: ChatTurn[]) {
+  const question = turns.at(-1)?.content
   const answer = `You wrote “${question}”. I am no model, but I write like one: word by word, into the chat,
     where every tab reads it at once. Reload the page now, open it in another tab, or press Stop.`
   for (const word of answer.split(/\s+/)) {
@@ -30,11 +31,8 @@ async function answer(id: string) {
     cursor = page.next_cursor
   }
   if (isAnswered) return
-  await chat.run(async run => {
-    // A newer message may have arrived before the run started.
-    const { events } = await chat.events({ last: 1, types: ["message"] })
-    await run.pipe(model(String(events[0].payload.text)))
-  })
+  // A newer message may arrive before the run starts, so the run reads the turns.
+  await chat.run(async run => run.pipe(model(await chat.turns())))
 }
 
 /** Queues the work of each chat, so that no message is answered twice. */

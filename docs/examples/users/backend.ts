@@ -8,6 +8,7 @@ createServer((request, response) => {
   const id = "u1" // The id of the signed-in user.
   const principal = { tenant_id: "acme", id, type: "user" as const }
   const scopes = ["session:create", "session:read", "session:append"]
+  response.setHeader("cache-control", "no-store") // A cache could pass the token to the next user.
   starcite.issueToken({ principal, scopes }).then(
     ({ token }) => response.end(token),
     () => response.destroy(), // The page retries.

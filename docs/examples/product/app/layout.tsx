@@ -21,7 +21,9 @@ export default async function Layout({ children }: { children: ReactNode }) {
           // The key discards the client and all state when the user changes.
           <ClientProvider key={user} url={url} user={user}>
             <Notices>
-              <Shell user={user} signOut={signOut}>{children}</Shell>
+              <Shell user={user} signOut={signOut}>
+                {children}
+              </Shell>
             </Notices>
           </ClientProvider>
         ) : (

@@ -24,11 +24,21 @@ export function ChatLink({ id, title }: { id: string; title: string }) {
   }
 
   if (isRenaming) {
-    return <Editor label="Title" text={title} maxLength={200} onSave={saveTitle} onClose={() => setRenaming(false)} />
+    return (
+      <Editor
+        label="Title"
+        text={title}
+        maxLength={200}
+        onSave={saveTitle}
+        onClose={() => setRenaming(false)}
+      />
+    )
   }
   return (
     <div className="chat-link">
-      <Link href={href} prefetch={false} aria-current={isCurrent && "page"}>{title}</Link>
+      <Link href={href} prefetch={false} aria-current={isCurrent && "page"}>
+        {title}
+      </Link>
       <IconButton icon="edit" label="Rename" onClick={() => setRenaming(true)} />
       <IconButton icon="trash" label="Delete" onClick={confirmRemoval} />
     </div>

@@ -21,14 +21,17 @@ type Props = { id: string; history?: UIMessage[]; onStart?: () => void }
 
 export function Chat({ id, history, onStart }: Props) {
   const starcite = useClient()
-  const transport = useMemo(() => new StarciteChatTransport(starcite, id, { queue: true }), [starcite, id])
+  const transport = useMemo(
+    () => new StarciteChatTransport(starcite, id, { queue: true }),
+    [starcite, id],
+  )
   const chat = useChat({
     id,
     transport,
     messages: history,
     sendAutomaticallyWhen: state => hasApprovals(state) || hasOutputs(state),
   })
-  const { details, hasOlder, lastStatus, queued } = useStoredChat(chat, transport)
+  const { details, hasOlder, isLoaded, lastStatus, queued } = useStoredChat(chat, transport)
   const notify = useNotice()
   const [sentCount, setSentCount] = useState(0)
 
@@ -39,25 +42,39 @@ export function Chat({ id, history, onStart }: Props) {
   }
   const loadOlder = () => transport.loadOlder().catch(error => notify(error.message))
 
+  const isNew = chat.messages.length === 0 && (isLoaded || onStart)
   const isBusy = chat.status === "submitted" || chat.status === "streaming"
   const isIncomplete = !isBusy && (lastStatus === "failed" || lastStatus === "lost")
   return (
     <main className="chat" aria-busy={isBusy}>
       <header>{chat.messages.length > 0 && <ShareButton id={id} />}</header>
       <Scroller sentCount={sentCount}>
-        {chat.messages.length === 0 && <Welcome onAsk={send} />}
+        {isNew && <Welcome onAsk={send} />}
         {hasOlder && <button onClick={loadOlder}>Older messages</button>}
-        {chat.messages.map(message => (
-          <Message key={message.id} chat={chat} transport={transport} message={message} details={details[message.id]} />
-        ))}
+        {/* The history from the server is visible before the transport can change it. */}
+        <fieldset disabled={!isLoaded && !chat.error}>
+          {chat.messages.map(message => (
+            <Message
+              key={message.id}
+              chat={chat}
+              transport={transport}
+              message={message}
+              details={details[message.id]}
+            />
+          ))}
+        </fieldset>
         {isBusy && <div className="thinking" />}
         {isIncomplete && <div role="alert">The answer is incomplete.</div>}
         {chat.error && <div role="alert">{chat.error.message}</div>}
         {queued.map(message => (
-          <QueuedMessage key={message.id} message={message} onRemove={() => transport.unqueue(message.id)} />
+          <QueuedMessage
+            key={message.id}
+            message={message}
+            onRemove={() => transport.unqueue(message.id)}
+          />
         ))}
       </Scroller>
-      <Composer onSend={send} onStop={isBusy ? chat.stop : undefined} />
+      <Composer onSend={send} onStop={isBusy ? () => chat.stop() : undefined} />
     </main>
   )
 }

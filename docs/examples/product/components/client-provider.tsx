@@ -9,7 +9,9 @@ export function useClient() {
   return use(Context)!
 }
 
-export function ClientProvider({ url, user, children }: { url: string; user: string; children: ReactNode }) {
+type Props = { url: string; user: string; children: ReactNode }
+
+export function ClientProvider({ url, user, children }: Props) {
   const [starcite] = useState(() => new Starcite(url, { token: () => fetchToken(user) }))
   return <Context value={starcite}>{children}</Context>
 }

@@ -39,7 +39,14 @@ export function Composer({ onSend, onStop }: Props) {
       )}
       <input ref={picker} type="file" multiple hidden onChange={event => attach(event.target)} />
       <IconButton icon="attach" label="Attach files" onClick={() => picker.current?.click()} />
-      <textarea name="text" aria-label="Message" placeholder="Send a message" rows={1} onKeyDown={submitOnEnter} autoFocus />
+      <textarea
+        name="text"
+        aria-label="Message"
+        placeholder="Send a message"
+        rows={1}
+        onKeyDown={submitOnEnter}
+        autoFocus
+      />
       {onStop && <IconButton icon="stop" label="Stop" onClick={onStop} />}
       <IconButton type="submit" className="primary" icon="up" label="Send" />
     </form>

@@ -34,7 +34,9 @@ export function Editor({ label, text, maxLength, onSave, onClose }: Props) {
         autoFocus
         required
       />
-      <button type="button" onClick={onClose}>Cancel</button>
+      <button type="button" onClick={onClose}>
+        Cancel
+      </button>
       <button className="primary">Save</button>
     </form>
   )

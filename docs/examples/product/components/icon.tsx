@@ -20,14 +20,24 @@ const PATHS = {
 type Name = keyof typeof PATHS
 
 export function Icon({ name }: { name: Name }) {
-  return <svg viewBox="0 0 24 24" aria-hidden><path d={PATHS[name]} /></svg>
+  return (
+    <svg viewBox="0 0 24 24" aria-hidden>
+      <path d={PATHS[name]} />
+    </svg>
+  )
 }
 
 type ButtonProps = ComponentProps<"button"> & { icon: Name; label: string }
 
 export function IconButton({ icon, label, className = "", ...props }: ButtonProps) {
   return (
-    <button type="button" className={`icon ${className}`} aria-label={label} title={label} {...props}>
+    <button
+      type="button"
+      className={`icon ${className}`}
+      aria-label={label}
+      title={label}
+      {...props}
+    >
       <Icon name={icon} />
     </button>
   )

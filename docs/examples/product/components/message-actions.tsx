@@ -19,14 +19,27 @@ export function MessageActions({ chat, message, status, onEdit }: Props) {
 
   if (status === "streaming") return null
   if (status === "sending") return <small>Sending</small>
-  if (status === "unsent") return <><small>Not sent</small>{retry}</>
+  if (status === "unsent")
+    return (
+      <>
+        <small>Not sent</small>
+        {retry}
+      </>
+    )
   if (message.role === "user") {
-    const isUnanswered = chat.messages.at(-1)?.id === message.id && ["ready", "error"].includes(chat.status)
-    return <><IconButton icon="edit" label="Edit" onClick={onEdit} />{isUnanswered && retry}</>
+    const isUnanswered =
+      chat.messages.at(-1)?.id === message.id && ["ready", "error"].includes(chat.status)
+    return (
+      <>
+        <IconButton icon="edit" label="Edit" onClick={onEdit} />
+        {isUnanswered && retry}
+      </>
+    )
   }
 
   const { isLiked = false } = (message.metadata ?? {}) as { isLiked?: boolean }
-  const toggleLike = () => like(chat.id, message.id, !isLiked).catch(() => notify("The feedback was not stored."))
+  const toggleLike = () =>
+    like(chat.id, message.id, !isLiked).catch(() => notify("The feedback was not stored."))
   return (
     <>
       <IconButton icon="repeat" label="Regenerate" onClick={regenerate} />

@@ -26,7 +26,14 @@ export function Message({ chat, transport, message, details }: Props) {
   }
 
   if (isEditing) {
-    return <Editor label="Question" text={textOf(message)} onSave={edit} onClose={() => setEditing(false)} />
+    return (
+      <Editor
+        label="Question"
+        text={textOf(message)}
+        onSave={edit}
+        onClose={() => setEditing(false)}
+      />
+    )
   }
   return (
     <article className={message.role} data-status={details?.status}>
@@ -37,7 +44,12 @@ export function Message({ chat, transport, message, details }: Props) {
       })}
       <footer>
         <Versions transport={transport} messageId={message.id} version={details?.version} />
-        <MessageActions chat={chat} message={message} status={details?.status} onEdit={() => setEditing(true)} />
+        <MessageActions
+          chat={chat}
+          message={message}
+          status={details?.status}
+          onEdit={() => setEditing(true)}
+        />
       </footer>
     </article>
   )

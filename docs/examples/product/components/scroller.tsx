@@ -13,10 +13,20 @@ export function Scroller({ sentCount, children }: { sentCount: number; children:
   }, [sentCount])
   return (
     <div className="scroll-area">
-      <div ref={scroller} className="scroller" onScroll={event => setAtEnd(event.currentTarget.scrollTop > -100)}>
+      <div
+        ref={scroller}
+        className="scroller"
+        onScroll={event => setAtEnd(event.currentTarget.scrollTop > -100)}
+      >
         <div className="column">{children}</div>
       </div>
-      {!isAtEnd && <IconButton icon="down" label="Latest" onClick={() => scroller.current?.scrollTo({ top: 0 })} />}
+      {!isAtEnd && (
+        <IconButton
+          icon="down"
+          label="Latest"
+          onClick={() => scroller.current?.scrollTo({ top: 0 })}
+        />
+      )}
     </div>
   )
 }

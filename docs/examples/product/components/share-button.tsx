@@ -12,12 +12,19 @@ export function ShareButton({ id }: { id: string }) {
   }
   return (
     <>
-      <button onClick={() => share(id).then(show, () => notify("The chat could not be shared."))}>Share</button>
+      <button onClick={() => share(id).then(show, () => notify("The chat could not be shared."))}>
+        Share
+      </button>
       <dialog ref={dialog}>
         <form method="dialog" className="card">
           <h2>Share this chat</h2>
           <p>Anyone with this link can read the messages so far.</p>
-          <input aria-label="Link" value={link} onClick={event => event.currentTarget.select()} readOnly />
+          <input
+            aria-label="Link"
+            value={link}
+            onClick={event => event.currentTarget.select()}
+            readOnly
+          />
           <button className="primary">Done</button>
         </form>
       </dialog>

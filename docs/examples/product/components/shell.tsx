@@ -16,17 +16,35 @@ export function Shell({ user, signOut, children }: Props) {
   }
   return (
     <div className="shell" data-open={isOpen}>
-      <IconButton className="menu" icon="menu" label="Chats" aria-expanded={isOpen} onClick={() => setOpen(true)} />
+      <IconButton
+        className="menu"
+        icon="menu"
+        label="Chats"
+        aria-expanded={isOpen}
+        onClick={() => setOpen(true)}
+      />
       <aside onClick={closeAfterLink}>
-        <div className="brand"><span className="logo"><Icon name="star" /></span>Starcite Chat</div>
-        <Link className="new-chat" href="/" prefetch={false}><Icon name="plus" />New chat</Link>
+        <div className="brand">
+          <span className="logo">
+            <Icon name="star" />
+          </span>
+          Starcite Chat
+        </div>
+        <Link className="new-chat" href="/" prefetch={false}>
+          <Icon name="plus" />
+          New chat
+        </Link>
         <Sidebar />
         <form className="account" onSubmit={() => starcite.close()} action={signOut}>
           <span>{user}</span>
           <button>Sign out</button>
         </form>
       </aside>
-      <button className="backdrop" aria-label="Close the list of chats" onClick={() => setOpen(false)} />
+      <button
+        className="backdrop"
+        aria-label="Close the list of chats"
+        onClick={() => setOpen(false)}
+      />
       {children}
     </div>
   )

@@ -13,7 +13,11 @@ async function listChats(starcite: Starcite, signal: AbortSignal) {
   return chats
 }
 
-async function watchChats(starcite: Starcite, show: (chats: SessionRecord[]) => void, signal: AbortSignal) {
+async function watchChats(
+  starcite: Starcite,
+  show: (chats: SessionRecord[]) => void,
+  signal: AbortSignal,
+) {
   let chats: SessionRecord[] = []
   for await (const { kind, session_id } of starcite.changes({ signal })) {
     const known = chats.find(({ id }) => id === session_id)
@@ -43,9 +47,15 @@ export function Sidebar() {
 
   return (
     <nav aria-label="Chats">
-      {failure && <div role="alert">{failure} <button onClick={() => setFailure("")}>Reconnect</button></div>}
+      {failure && (
+        <div role="alert">
+          {failure} <button onClick={() => setFailure("")}>Reconnect</button>
+        </div>
+      )}
       {chats?.length === 0 && <p>Your chats will appear here.</p>}
-      {chats?.map(({ id, title }) => <ChatLink key={id} id={id} title={title ?? "Untitled"} />)}
+      {chats?.map(({ id, title }) => (
+        <ChatLink key={id} id={id} title={title ?? "Untitled"} />
+      ))}
     </nav>
   )
 }

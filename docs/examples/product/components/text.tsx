@@ -9,7 +9,9 @@ export const Text = memo(function Text({ role, text }: { role: UIMessage["role"]
   // The URL of an image could carry the chat to any host, without a click.
   return (
     <div className="text">
-      <Markdown remarkPlugins={[remarkGfm]} disallowedElements={["img"]}>{text}</Markdown>
+      <Markdown remarkPlugins={[remarkGfm]} disallowedElements={["img"]}>
+        {text}
+      </Markdown>
     </div>
   )
 })

@@ -4,18 +4,27 @@ import { getToolName, type DynamicToolUIPart, type ToolUIPart, type UIMessage } 
 type Props = { chat: UseChatHelpers<UIMessage>; part: ToolUIPart | DynamicToolUIPart }
 
 export function ToolCall({ chat, part }: Props) {
-  return <div className="tool"><code>{getToolName(part)}</code> <Progress chat={chat} part={part} /></div>
+  return (
+    <div className="tool">
+      <code>{getToolName(part)}</code> <Progress chat={chat} part={part} />
+    </div>
+  )
 }
 
 function Progress({ chat, part }: Props) {
   const tool = getToolName(part)
   if (part.state === "approval-requested") {
-    const decide = (approved: boolean) => chat.addToolApprovalResponse({ id: part.approval.id, approved })
+    const decide = (approved: boolean) =>
+      chat.addToolApprovalResponse({ id: part.approval.id, approved })
     return (
       <>
         <span>Run it with {JSON.stringify(part.input)}?</span>
-        <button onClick={() => decide(false)}>Deny</button>
-        <button className="primary" onClick={() => decide(true)}>Approve</button>
+        <div>
+          <button onClick={() => decide(false)}>Deny</button>
+          <button className="primary" onClick={() => decide(true)}>
+            Approve
+          </button>
+        </div>
       </>
     )
   }
@@ -24,10 +33,16 @@ function Progress({ chat, part }: Props) {
       const output = Intl.DateTimeFormat().resolvedOptions().timeZone
       chat.addToolOutput({ tool, toolCallId: part.toolCallId, output })
     }
-    return <button className="primary" onClick={send}>Send my time zone</button>
+    return (
+      <button className="primary" onClick={send}>
+        Send my time zone
+      </button>
+    )
   }
   if (part.state === "output-available") {
-    return <span>{typeof part.output === "string" ? part.output : JSON.stringify(part.output)}</span>
+    return (
+      <span>{typeof part.output === "string" ? part.output : JSON.stringify(part.output)}</span>
+    )
   }
   return <span>{part.errorText ?? (part.state === "output-denied" ? "Denied" : "Running")}</span>
 }

@@ -2,7 +2,11 @@ import type { MessageDetails, StarciteChatTransport } from "starcite/ai"
 import { IconButton } from "./icon.tsx"
 import { useNotice } from "./notices.tsx"
 
-type Props = { transport: StarciteChatTransport; messageId: string; version: MessageDetails["version"] }
+type Props = {
+  transport: StarciteChatTransport
+  messageId: string
+  version: MessageDetails["version"]
+}
 
 export function Versions({ transport, messageId, version }: Props) {
   const notify = useNotice()
@@ -16,9 +20,21 @@ export function Versions({ transport, messageId, version }: Props) {
   const move = (step: number) => switchBy(step).catch(error => notify(error.message))
   return (
     <>
-      <IconButton icon="left" label="Previous" disabled={version.number === 1} onClick={() => move(-1)} />
-      <output>{version.number} / {version.count}</output>
-      <IconButton icon="right" label="Next" disabled={version.number === version.count} onClick={() => move(1)} />
+      <IconButton
+        icon="left"
+        label="Previous"
+        disabled={version.number === 1}
+        onClick={() => move(-1)}
+      />
+      <output>
+        {version.number} / {version.count}
+      </output>
+      <IconButton
+        icon="right"
+        label="Next"
+        disabled={version.number === version.count}
+        onClick={() => move(1)}
+      />
     </>
   )
 }

@@ -12,7 +12,11 @@ export function Welcome({ onAsk }: { onAsk: (text: string) => void }) {
       <h1>How can I help?</h1>
       <p>Answers continue after a reload, and appear in every tab.</p>
       <div>
-        {QUESTIONS.map(text => <button key={text} onClick={() => onAsk(text)}>{text}</button>)}
+        {QUESTIONS.map(text => (
+          <button key={text} onClick={() => onAsk(text)}>
+            {text}
+          </button>
+        ))}
       </div>
     </section>
   )

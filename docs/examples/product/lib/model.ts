@@ -24,7 +24,10 @@ const forecast = await weather({ city: "Oslo" })
 \`\`\``
 
 function reply(parts: Chunk[], unified: "stop" | "tool-calls") {
-  const chunks: Chunk[] = [...parts, { type: "finish", finishReason: { unified, raw: unified }, usage }]
+  const chunks: Chunk[] = [
+    ...parts,
+    { type: "finish", finishReason: { unified, raw: unified }, usage },
+  ]
   return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }) }
 }
 
@@ -38,10 +41,16 @@ export const model: MockLanguageModelV4 = new MockLanguageModelV4({
     const { role, content } = prompt.filter(message => message.role !== "system").at(-1)!
     if (role === "tool") return say("The tool call is complete.")
 
-    const text = content.map(part => (part.type === "text" ? part.text : `[${part.type}]`)).join(" ")
+    const text = content
+      .map(part => (part.type === "text" ? part.text : `[${part.type}]`))
+      .join(" ")
     const tool = tools?.find(({ name }) => text.includes(name))
     if (tool) {
-      const call = { toolCallId: crypto.randomUUID(), toolName: tool.name, input: '{"city": "Oslo"}' }
+      const call = {
+        toolCallId: crypto.randomUUID(),
+        toolName: tool.name,
+        input: '{"city": "Oslo"}',
+      }
       return reply([{ type: "tool-call", ...call }], "tool-calls")
     }
     if (text.includes("Markdown")) return say(MARKDOWN)

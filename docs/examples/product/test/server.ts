@@ -12,21 +12,26 @@ export async function startServer(port: number) {
   const program = process.env.STARCITE ?? "starcite"
   const folder = mkdtempSync(join(tmpdir(), "starcite-"))
   const settings = join(folder, "server.env")
-  writeFileSync(settings, [
-    `PORT=${port}`,
-    `SECRET_KEY_BASE=${randomBytes(32).toString("hex")}`,
-    `STARCITE_DATA_DIR=${folder}/data`,
-    "STARCITE_AUTH_BACKEND_TOKENS=true",
-    "STARCITE_AUDIT=off",
-    "STARCITE_BIND=127.0.0.1",
-    "STARCITE_CORES=1",
-    "STARCITE_NUM_GROUPS=8",
-  ].join("\n"))
+  writeFileSync(
+    settings,
+    [
+      `PORT=${port}`,
+      `SECRET_KEY_BASE=${randomBytes(32).toString("hex")}`,
+      `STARCITE_DATA_DIR=${folder}/data`,
+      "STARCITE_AUTH_BACKEND_TOKENS=true",
+      "STARCITE_AUDIT=off",
+      "STARCITE_BIND=127.0.0.1",
+      "STARCITE_CORES=1",
+      "STARCITE_NUM_GROUPS=8",
+    ].join("\n"),
+  )
   const sign = ["token", "--env-file", settings, "--tenant", "acme", "--name", "test"]
   process.env.STARCITE_TOKEN = execFileSync(program, sign, { encoding: "utf8" }).trim()
   process.env.STARCITE_URL = `http://127.0.0.1:${port}`
 
-  const server = spawn(program, ["serve", "--env-file", settings, "--log-level", "error"], { stdio: "inherit" })
+  const server = spawn(program, ["serve", "--env-file", settings, "--log-level", "error"], {
+    stdio: "inherit",
+  })
   const exited = once(server, "exit")
   while (!(await fetch(`${process.env.STARCITE_URL}/health/ready`).catch(() => null))?.ok) {
     if (server.exitCode !== null) throw new Error("The server did not start")

@@ -257,6 +257,30 @@ fn each_provider_answers_into_a_session() {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
+fn a_message_during_an_answer_leaves_the_models_history_whole() {
+    let server = Server::start_with(&[]);
+    let reader = Reader::new("models", &[("4000", server.address().port())]);
+    let api = server.api();
+    reader.set_pace("slow");
+    let mut first = reader.start("responses.ts");
+    until("it writes", || {
+        let page = api.get("/v1/sessions/ses_sky/events?types=token");
+        page.status == 200 && page.expect(200)["events"] != json!([])
+    });
+    api.append("ses_sky", &json!({"type": "message", "payload": {"text": "And?"}})).expect(201);
+    reader.set_pace("usual");
+    assert!(first.has_succeeded());
+
+    reader.run("responses.ts");
+    let question = json!({"role": "user", "content": "Why is the sky blue?"});
+    let answer = json!({"role": "assistant", "content": counted(WORDS)});
+    let interruption = json!({"role": "user", "content": "And?"});
+    let input = &reader.asked()["requests"][1]["input"];
+    assert_eq!(input, &json!([question, answer, interruption, question]));
+}
+
+#[test]
 #[ignore = "needs other programs"]
 fn a_failure_within_a_providers_stream_fails_the_run() {
     let server = Server::start_with(&[]);
@@ -390,6 +414,7 @@ fn users_reach_their_own_chats() {
         let mut visit = reader.command("visit.mjs");
         visit.arg(format!("http://127.0.0.1:{backend}")).arg("ses_foreign");
         let visit = visit.output().expect("there is Node");
-        assert_eq!(visit.stdout, b"user:u1 forbidden_session\n", "{visit:?}");
+        let expected = b"user:u1 forbidden_session client_closed client_closed\n";
+        assert_eq!(visit.stdout, expected, "{visit:?}");
     }
 }

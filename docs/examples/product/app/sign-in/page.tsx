@@ -10,12 +10,20 @@ export default async function SignInPage() {
       {/* After a cookie has expired, a link leads here within the previous user's layout. */}
       <TabSync />
       <form className="card" action={signIn}>
-        <span className="logo"><Icon name="star" /></span>
+        <span className="logo">
+          <Icon name="star" />
+        </span>
         <h1>Sign in to Starcite Chat</h1>
         <p>This example asks for no password. Each name has its own chats.</p>
         <label>
           Name
-          <input name="user" pattern="\w{1,40}" title="Letters from A to Z, and digits" autoFocus required />
+          <input
+            name="user"
+            pattern="\w{1,40}"
+            title="Letters from A to Z, and digits"
+            autoFocus
+            required
+          />
         </label>
         <button className="primary">Sign in</button>
       </form>

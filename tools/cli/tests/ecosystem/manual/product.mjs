@@ -1,140 +1,390 @@
-// Uses the application of docs/examples/product in a browser. The working directory has a copy of it.
+// Builds docs/examples/product, and uses it in a browser. The working directory has a copy of it.
 import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
 import { once } from "node:events"
-import { resolve } from "node:path"
+import { readFileSync } from "node:fs"
+import { createRequire } from "node:module"
+import { dirname, resolve } from "node:path"
 import { test } from "node:test"
+import { parseEnv } from "node:util"
+import { Starcite } from "../../../../clients/typescript/starcite.js"
 import { eventually, launch } from "../../../../clients/typescript/test/ai/browser.js"
 import { freePort } from "../../../../clients/typescript/test/server.js"
 
-const { startServer } = await import(resolve("test-server.ts"))
-await startServer(await freePort())
-const { backend } = await import(resolve("auth.ts"))
+const NEXT = createRequire(resolve("package.json")).resolve("next/dist/bin/next")
 
 const all = selector => `[...document.querySelectorAll(${JSON.stringify(selector)})]`
 const texts = selector => `${all(selector)}.map(node => node.textContent)`
-const TITLES = texts("nav div a")
-const PARTS = texts("main p")
+const TITLES = texts("nav a")
+const PARTS = texts("article:not([data-status=queued]) :is(.text, .tool)")
+const QUEUED = texts("[data-status=queued] .text")
+const IS_IDLE = `!document.querySelector("[aria-busy=true]")`
+/** The stand-in model takes a tenth of a second for each word. */
+const words = count => Array.from({ length: count }, (_, index) => `w${index}`).join(" ")
 
-test("each recipe works", async context => {
+/** What a user does in a tab. */
+class Page {
+  constructor(tab, url) {
+    this.tab = tab
+    this.url = url
+  }
+
+  async open(path) {
+    await this.tab.open(new URL(path, this.url).href)
+    await this.tab.until(
+      `Object.keys(document.querySelector("main")).some(key => key.startsWith("__react"))`,
+    )
+    await this.tab.run("void (window.confirm = () => true)")
+  }
+
+  /** Presses the last button or link of this name. */
+  async click(name) {
+    const isNamed = `node => (node.ariaLabel ?? node.textContent) === ${JSON.stringify(name)}`
+    await this.tab.until(`(${all("button:enabled, a")}.findLast(${isNamed}).click(), true)`)
+  }
+
+  async press(name) {
+    await this.tab.until(IS_IDLE)
+    await this.click(name)
+  }
+
+  async submit(field, text, button) {
+    await this.tab.until(
+      `document.querySelector("[name=${field}]").value = ${JSON.stringify(text)}`,
+      text,
+    )
+    await this.click(button)
+  }
+
+  async signIn(user) {
+    await this.submit("user", user, "Sign in")
+    await this.tab.until(texts(".account span"), [user])
+  }
+
+  async newChat() {
+    await this.click("New chat")
+    await this.tab.until(`location.pathname === "/" && !!document.querySelector(".welcome")`)
+  }
+
+  async ask(text) {
+    await this.tab.until(IS_IDLE)
+    await this.submit("text", text, "Send")
+  }
+
+  async rename(title) {
+    await this.click("Rename")
+    await this.submit("edited", title, "Save")
+  }
+
+  /** Ignores the numbers of the answers. */
+  endsWith(...parts) {
+    const shown = `${PARTS}.slice(-${parts.length}).map(text => text.replace(/^Answer \\d+ to: /, "Re: "))`
+    return this.tab.until(shown, parts)
+  }
+
+  isAnswering() {
+    return this.tab.until(`/^Answer .* w1/.test(${PARTS}.at(-1))`)
+  }
+
+  chatId() {
+    return this.tab.run(`location.pathname.match(/^\\/chat\\/(.+)/)[1]`)
+  }
+
+  /** Fails the requests whose URL matches, until the page calls `repair`. */
+  refuse(pattern) {
+    return this.tab.run(`void (real => {
+      window.fetch = async (url, options) => (${pattern}.test(url) ? new Response("", { status: 400 }) : real(url, options))
+      window.repair = () => void (window.fetch = real)
+    })(fetch)`)
+  }
+}
+
+/** Starts a server that ends with the test, and waits until `url` responds. */
+async function serve(context, url, [program, ...args], env) {
+  const stdio = ["ignore", "ignore", "inherit"]
+  const server = spawn(program, args, { env: { ...process.env, ...env }, stdio })
+  context.after(() => server.kill("SIGKILL"))
+  await eventually(() => {
+    assert.equal(server.exitCode, null, `${args} has exited`)
+    return fetch(url).then(
+      ({ ok }) => ok,
+      () => false,
+    )
+  })
+  return server
+}
+
+async function startStarcite(context) {
   const port = await freePort()
-  const url = `http://127.0.0.1:${port}/`
-  const options = { env: { ...process.env, PORT: port }, stdio: ["ignore", "pipe", "inherit"] }
-  const app = spawn(process.execPath, [...process.execArgv, "server.ts"], options)
-  context.after(() => app.kill())
-  await Promise.race([once(app.stdout, "data"), once(app, "exit").then(() => assert.fail("The app has exited"))])
-  const tab = await (await launch(context))()
+  await serve(context, `http://127.0.0.1:${port}/health/ready`, ["sh", "starcite.sh", port], {
+    PATH: `${dirname(process.env.STARCITE)}:${process.env.PATH}`,
+    STARCITE_AUDIT: "off",
+    STARCITE_CORES: 1,
+    STARCITE_LOG_LEVEL: "error",
+    STARCITE_NUM_GROUPS: 8,
+  })
+  const settings = parseEnv(readFileSync(".env.local", "utf8"))
+  return new Starcite(settings.STARCITE_URL, { token: settings.STARCITE_TOKEN })
+}
 
-  const post = (user, route, body) =>
-    fetch(`${url}api/${route}`, { method: "POST", headers: { cookie: `user=${user}` }, body: JSON.stringify(body) })
-  let visits = 0
-  async function open(hash = "") {
-    await tab.open(`${url}?visit=${visits++}#${hash}`)
-    await tab.run("void (window.alert = error => document.body.append(error))")
+test("the application builds, and its types are right", async () => {
+  const [status] = await once(
+    spawn(process.execPath, [NEXT, "build"], { stdio: "inherit" }),
+    "exit",
+  )
+  assert.equal(status, 0)
+})
+
+test("the production build works", async context => {
+  const backend = await startStarcite(context)
+  const port = await freePort()
+  const url = `http://127.0.0.1:${port}`
+  const app = await serve(context, url, [
+    process.execPath,
+    NEXT,
+    "start",
+    "-H",
+    "127.0.0.1",
+    "-p",
+    port,
+  ])
+  const openTab = await launch(context)
+  const page = new Page(await openTab(), url)
+  const { tab } = page
+  const request = (user, path, options = {}) =>
+    fetch(new URL(path, url), {
+      ...options,
+      headers: { ...options.headers, cookie: `user=${user}` },
+    })
+  const html = async (user, path) =>
+    (await (await request(user, path)).text()).replace(/<script.*?<\/script>/gs, "")
+  const runEnds = async id => {
+    const { events } = await backend.session(id).events({ types: ["run.ended"] })
+    return events.map(({ payload }) => payload.status)
   }
-  async function press(name, reply) {
-    const button = `${all("button:enabled, a")}.findLast(node => node.textContent === "${name}")`
-    await tab.until(`!document.querySelector("[aria-busy=true]") && !!${button}`)
-    await tab.run(`void (window.prompt = (_, offered) => (window.offered = offered, ${JSON.stringify(reply)}))`)
-    await tab.run(`${button}.click()`)
+  /** Each step builds on the previous ones, so the first failure ends the test. */
+  async function step(name, work) {
+    await work()
+    context.diagnostic(name)
   }
-  async function submit(field, text, button) {
-    await tab.until(`document.querySelector("[name=${field}]").value`, "")
-    await tab.run(`document.querySelector("[name=${field}]").value = "${text}"`)
-    await press(button)
-  }
-  const ask = text => submit("text", text, "Send")
-  const endsWith = (...parts) => tab.until(`${PARTS}.slice(-${parts.length})`, parts)
+  let id, link, actions
 
-  // Sign-in and titles
-  await open()
-  await submit("user", "ann", "Sign in")
-  await ask("My secret")
-  await endsWith("My secret", "Answer 1 to: My secret")
-  await tab.until(TITLES, ["My secret"])
-  const id = await tab.run("location.hash.slice(1)")
-  await press("Rename", "Trip")
-  await tab.until(TITLES, ["Trip"])
+  await step("the start page becomes the chat without a blank moment", async () => {
+    await page.open("/")
+    await page.signIn("ann")
+    await tab.run(`void (window.main = document.querySelector("main"))`)
+    await tab.run(`void new MutationObserver(() => {
+      const isShown = !!document.querySelector("article")
+      window.wasBlank ||= window.wasShown && !isShown
+      window.wasShown ||= isShown
+    }).observe(document.body, { subtree: true, childList: true })`)
+    await page.ask("My secret")
+    await tab.until(PARTS, ["My secret", "Answer 1 to: My secret"])
+    await tab.until(TITLES, ["My secret"])
+    id = await page.chatId()
+    assert.deepEqual(await tab.run("[main.isConnected, wasBlank]"), [true, false])
 
-  // Versions and feedback
-  await press("Regenerate")
-  await endsWith("Answer 2 to: My secret")
-  await tab.until(texts("output"), ["2 / 2"])
-  await press("Previous")
-  await endsWith("Answer 1 to: My secret")
-  await press("Edit", "Hello")
-  await tab.until(PARTS, ["Hello", "Answer 3 to: Hello"])
-  await press("Like")
-  await tab.until(`${texts("button")}.includes("Liked")`)
-  await press("Share")
-  await tab.until("typeof offered", "string")
-  const link = await tab.run("offered")
-  const key = new URL(link).searchParams.get("shared")
+    await page.newChat()
+    await tab.run("history.back()")
+    await tab.until(PARTS, ["My secret", "Answer 1 to: My secret"])
+  })
 
-  // Tools, with a reload before the approval
-  await ask("book")
-  await tab.until(`${texts("button")}.includes("Approve")`)
-  await open(id)
-  await press("Approve")
-  await endsWith('book: "Booked a hotel in Oslo."', "Answer 5 to: [tool-result]")
-  await ask("book")
-  await press("Deny")
-  await endsWith("book: denied", "Answer 7 to: [tool-result]")
-  await ask("timeZone")
-  await press("Send my time zone")
-  await endsWith("Answer 9 to: [tool-result]")
+  await step("titles, versions, feedback and sharing", async () => {
+    await tab.run(`void (real => {
+      window.actions = []
+      window.fetch = (url, options) => {
+        const headers = Object.fromEntries(new Headers(options?.headers))
+        if (headers["next-action"]) actions.push({ method: "POST", headers, body: options.body })
+        return real(url, options)
+      }
+    })(fetch)`)
+    await page.rename("Trip")
+    await tab.until(TITLES, ["Trip"])
+    await page.press("Regenerate")
+    await tab.until(PARTS, ["My secret", "Answer 2 to: My secret"])
+    await tab.until(texts("output"), ["2 / 2"])
+    await page.press("Previous")
+    await tab.until(PARTS, ["My secret", "Answer 1 to: My secret"])
+    await page.press("Edit")
+    await page.submit("edited", "Hello", "Save")
+    await tab.until(PARTS, ["Hello", "Answer 3 to: Hello"])
+    await page.press("Like")
+    await tab.until(`${all("[aria-pressed=true]")}.length`, 1)
+    await page.press("Share")
+    await tab.until(`document.querySelector("dialog").open`)
+    link = await tab.run(`document.querySelector("dialog input").value`)
+    await page.press("Done")
+    actions = await tab.run("actions")
+  })
 
-  // An attachment, in a second chat
-  await press("New chat")
-  await tab.until(PARTS, [])
-  const attach = bytes => tab.run(`(picker => {
-    const transfer = new DataTransfer()
-    transfer.items.add(new File(["a".repeat(${bytes})], "a.txt", { type: "text/plain" }))
-    picker.files = transfer.files
-    picker.dispatchEvent(new Event("change", { bubbles: true }))
-    return picker.checkValidity()
-  })(document.querySelector("[type=file]"))`)
-  assert.deepEqual([await attach(3_000_001), await attach(3)], [false, true])
-  await ask("Read")
-  await endsWith("Answer 10 to: [file] Read")
-  await tab.until(TITLES, ["Read", "Trip"])
-  await open(await tab.run("location.hash.slice(1)"))
-  await tab.until("document.querySelector('[download]').href", "data:text/plain;base64,YWFh")
+  await step("the server renders the history, for its owner only", async () => {
+    assert.match(
+      await html("ann", `/chat/${id}`),
+      /<p class="text">Hello<\/p>.*<p>Answer 3 to: Hello<\/p>/s,
+    )
+    const foreign = await request("bob", `/chat/${id}`)
+    assert.equal(foreign.status, 404)
+    assert.doesNotMatch(await foreign.text(), /Hello/)
+    assert.equal((await request("", `/chat/${id}`)).url, `${url}/sign-in`)
+  })
 
-  // A failed request to the route, and a failed list
-  const refuse = pattern => tab.run(`void (real => {
-    window.fetch = async (url, options) => (${pattern}.test(url) ? new Response("", { status: 400 }) : real(url, options))
-    window.repair = () => void (window.fetch = real)
-  })(fetch)`)
-  await refuse(/api\/chat/)
-  await ask("Again")
-  await tab.until(texts("small"), ["Not sent Retry"])
-  await tab.run("repair()")
-  await press("Retry")
-  await tab.until(PARTS, ["Read", "Answer 10 to: [file] Read", "Again", "Answer 11 to: Again"])
-  await refuse(/order=recent/)
-  await press("Rename", "Oslo")
-  await tab.until(`${texts("button")}.includes("Reconnect")`)
-  await tab.run("repair()")
-  await press("Reconnect")
-  await tab.until(TITLES, ["Read", "Oslo"])
+  await step("tools, with a reload before the approval", async () => {
+    await page.ask("book")
+    await tab.until(`${texts("button")}.includes("Approve")`)
+    await page.open(`/chat/${id}`)
+    await tab.until(TITLES, ["Trip"])
+    await page.press("Approve")
+    await page.endsWith("book Booked a hotel in Oslo.", "The tool call is complete.")
+    await page.ask("book")
+    await page.press("Deny")
+    await page.endsWith("book Denied", "The tool call is complete.")
+    await page.ask("timeZone")
+    await page.press("Send my time zone")
+    const zone = await tab.run("Intl.DateTimeFormat().resolvedOptions().timeZone")
+    await page.endsWith(`timeZone ${zone}`, "The tool call is complete.")
+  })
 
-  // Other users and guests
-  for (const route of ["rename", "remove", "like", "share"]) {
-    assert.equal((await post("bob", route, { id, title: "Mine", messageId: "any" })).status, 403, route)
-  }
-  assert.equal((await post("", "token")).status, 401)
-  assert.equal((await post("", "shared", { key: id })).status, 404)
-  await tab.open(link)
-  await tab.until(PARTS, ["Hello", "Answer 3 to: Hello"])
-  assert.doesNotMatch(await (await post("", "shared", { key })).text(), /secret|isLiked/)
-  // The guide warns of this.
-  assert.match(JSON.stringify(await backend.session(`shared/${key}`).events()), /secret/)
+  await step("Markdown, scrolling, and no image from elsewhere", async () => {
+    await page.ask("**bold** ![](/beacon) <img src=/beacon> end")
+    await page.endsWith("Re: bold  <img src=/beacon> end")
+    assert.deepEqual(await tab.run(texts("article :is(strong, img)")), ["bold"])
+    const isVisible = `${all("article")}.at(-1).getBoundingClientRect().bottom <= document.querySelector(".composer").offsetTop`
+    await tab.until(isVisible)
+    await tab.run(`document.querySelector("article").scrollIntoView()`)
+    await tab.until(isVisible, false)
+    await page.press("Latest")
+    await tab.until(isVisible)
+  })
 
-  // A deletion also ends the link.
-  await open(id)
-  await tab.until(TITLES, ["Read", "Oslo"])
-  await press("Delete")
-  await tab.until(TITLES, ["Read"])
-  await eventually(async () => (await post("", "shared", { key })).status, 404)
+  await step("an attachment, in a second chat", async () => {
+    await page.newChat()
+    const attach = bytes =>
+      tab.run(`void (picker => {
+      const transfer = new DataTransfer()
+      transfer.items.add(new File(["a".repeat(${bytes})], "a.txt", { type: "text/plain" }))
+      picker.files = transfer.files
+      picker.dispatchEvent(new Event("change", { bubbles: true }))
+    })(document.querySelector("[type=file]"))`)
+    await attach(3_000_001)
+    await tab.until(texts(".notice, .files"), ["Attach at most 3 MB."])
+    await page.press("Dismiss")
+    await attach(3)
+    await tab.until(texts(".notice, .files"), ["a.txt"])
+    await page.ask("Read")
+    await page.endsWith("Re: [file] Read")
+    await tab.until(TITLES, ["Read", "Trip"])
+    await page.open(`/chat/${await page.chatId()}`)
+    await tab.until("document.querySelector('[download]').href", "data:text/plain;base64,YWFh")
+  })
+
+  await step("a failed request to the route, and a failed list", async () => {
+    await page.refuse(/api\/chat/)
+    await page.ask("Again")
+    await tab.until(texts("small"), ["Not sent"])
+    await tab.run("repair()")
+    await page.press("Retry")
+    await page.endsWith("Read", "Re: [file] Read", "Again", "Re: Again")
+    await tab.until(TITLES, ["Read", "Trip"])
+    await page.refuse(/order=recent/)
+    await page.rename("Oslo")
+    await tab.until(`${texts("button")}.includes("Reconnect")`)
+    await tab.run("repair()")
+    await page.press("Reconnect")
+    await tab.until(TITLES, ["Read", "Oslo"])
+  })
+
+  await step("a reload during an answer, the queue, and Stop", async () => {
+    const chat = await page.chatId()
+    await page.ask(words(2000))
+    await page.isAnswering()
+    assert.match(await html("ann", `/chat/${chat}`), /<p>Answer \d+ to: w0 w1/)
+    await page.open(`/chat/${chat}`)
+    await tab.until(IS_IDLE, false)
+    await page.submit("text", "Next", "Send")
+    await page.submit("text", "Never", "Send")
+    await tab.until(QUEUED, ["Next", "Never"])
+    await page.click("Remove from the queue")
+    await tab.until(QUEUED, ["Next"])
+    assert.deepEqual(await runEnds(chat), ["done", "done"])
+
+    await page.click("Stop")
+    await page.endsWith("Next", "Re: Next")
+    await eventually(() => runEnds(chat), ["done", "done", "stopped", "done"])
+  })
+
+  await step("a guest reads only the text of a shared chat", async () => {
+    assert.match(await html("", link), /Hello.*Answer 3 to: Hello/s)
+    assert.doesNotMatch(await (await request("", link)).text(), /secret|isLiked|Booked/)
+    assert.equal((await request("", `/shared/${id}`)).status, 404)
+    // The guide warns of this.
+    const fork = backend.session(new URL(link).pathname.slice(1))
+    assert.match(JSON.stringify(await fork.events()), /secret/)
+  })
+
+  await step("routes and actions serve only the owner", async () => {
+    assert.equal(actions.length, 3)
+    for (const action of actions) {
+      assert.equal((await request("bob", `/chat/${id}`, action)).status, 500, action.body)
+    }
+    assert.equal((await backend.session(id).get()).title, "Oslo")
+    assert.equal((await request("ann", `/chat/${id}`, actions[0])).status, 200)
+    await tab.until(TITLES, ["Read", "Trip"])
+
+    const post = async (user, path, body) =>
+      (await request(user, path, { method: "POST", body })).status
+    assert.equal(await post("ann", "/api/token", "ann"), 200)
+    assert.equal(await post("bob", "/api/token", "ann"), 401)
+    assert.equal(await post("", "/api/token", ""), 401)
+    assert.equal(await post("", "/api/chat", "{}"), 401)
+  })
+
+  await step("the next user gets nothing of the previous one, in any tab", async () => {
+    const other = new Page(await openTab(), url)
+    await other.open(`/chat/${id}`)
+    await other.tab.until(TITLES, ["Read", "Trip"])
+    await page.click("Trip")
+    await tab.until(`${PARTS}[0]`, "Hello")
+    await page.newChat()
+    await tab.run("void (window.isSameDocument = true)")
+    await page.click("Sign out")
+    await other.tab.until("location.pathname", "/sign-in")
+    await tab.until("location.pathname", "/sign-in")
+    await tab.run(`void new MutationObserver(() => {
+      window.hasLeaked ||= /Trip|Hello/.test(document.body.innerText)
+    }).observe(document.body, { subtree: true, childList: true })`)
+
+    await page.signIn("bob")
+    await backend.session(id).update({ title: "Trip again" })
+    await page.ask("Mine")
+    await page.endsWith("Mine", "Re: Mine")
+    await tab.until(TITLES, ["Mine"])
+    await other.tab.until(TITLES, ["Mine"])
+    await other.tab.open("about:blank")
+
+    // The browser's history still has Ann's chat.
+    const steps = `navigation.entries().findLastIndex(({ url }) => url.endsWith("${id}")) - navigation.currentEntry.index`
+    await tab.run(`history.go(${steps})`)
+    await tab.until(texts("h1"), ["There is no such chat"])
+    assert.deepEqual(await tab.run("[isSameDocument, hasLeaked]"), [true, false])
+    await page.click("Sign out")
+    await page.signIn("ann")
+  })
+
+  await step("a deletion also ends the link", async () => {
+    await page.click("Trip again")
+    await tab.until(`${PARTS}[0]`, "Hello")
+    await tab.run(`document.querySelector("[aria-current=page] ~ [aria-label=Delete]").click()`)
+    await tab.until(TITLES, ["Read"])
+    await tab.until("location.pathname", "/")
+    await eventually(async () => (await request("", link)).status, 404)
+  })
+
+  await step("a SIGTERM lets an answer finish", async () => {
+    await page.ask(words(80))
+    await page.isAnswering()
+    app.kill("SIGTERM")
+    await page.endsWith(`Re: ${words(80)}`)
+    await eventually(() => app.exitCode, 143)
+    assert.deepEqual(await runEnds(await page.chatId()), ["done"])
+  })
 })

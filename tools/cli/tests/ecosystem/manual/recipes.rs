@@ -1,15 +1,16 @@
 //! The two applications from which the recipes are taken.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use services::python_requirements;
+use services::{node_packages, node_project, python_requirements};
 
-use super::{Program, Reader, source, write_programs};
+use super::{Program, source, with_ports, write_programs};
 use crate::harness::browser::Browser;
 use crate::harness::directory::Directory;
 use crate::harness::server::free_port;
-use crate::harness::sources::sources;
+use crate::harness::sources::{install_client, sources};
 
 pub(super) fn backend_packages() -> PathBuf {
     python_requirements(&source("../../docs/examples/python-backend/requirements.txt"))
@@ -22,21 +23,45 @@ fn check(command: &mut Command) {
     assert!(Program::start(command).has_succeeded(), "{command:?}");
 }
 
+/// Copies the Next.js application to a folder beside its packages, because Turbopack follows no
+/// link that leaves the project.
+fn copy_product() -> Directory {
+    let example = source("../../docs/examples/product");
+    let modules = node_project(&example);
+    let app = Directory::below(modules.parent().unwrap());
+    let copied = Command::new("cp").arg("-R").arg(example.join(".")).arg(app.path()).status();
+    assert!(copied.unwrap().success());
+
+    // Next.js takes the folder of the lock file for the root of the project.
+    fs::remove_file(app.path().join("package-lock.json")).unwrap();
+    install_client(app.path());
+    app
+}
+
 #[test]
 #[ignore = "needs Chromium and Node.js"]
 fn the_product_works_in_a_browser() {
     Browser::install();
-    let reader = Reader::new("product", &[]);
-    check(&mut reader.command(source("tests/ecosystem/manual/product.mjs").to_str().unwrap()));
+    let app = copy_product();
+    let script = source("tests/ecosystem/manual/product.mjs");
+    check(Command::new("node").arg(script).current_dir(app.path()));
 }
 
 #[test]
 #[ignore = "needs Node.js"]
 fn the_product_passes_its_own_tests() {
-    let reader = Reader::new("product", &[("4010", free_port())]);
+    let app = copy_product();
+    let tests = app.path().join("test/answer.test.ts");
+    let text = fs::read_to_string(&tests).unwrap();
+    fs::write(&tests, with_ports(&text, &[("4010", free_port())])).unwrap();
+
+    // Node 22 runs TypeScript by itself.
+    let tsx = node_packages(&["tsx@4.23.16"]).join("tsx/dist/loader.mjs");
+    let mut node = Command::new("node");
+    node.arg("--import").arg(tsx).arg(tests).current_dir(app.path());
     // A time limit must survive a garbage collection.
     let collecting = "--expose-gc --import=data:text/javascript,setInterval(gc,500).unref()";
-    check(reader.command("chat.test.ts").env("NODE_OPTIONS", collecting));
+    check(node.env("NODE_OPTIONS", collecting));
 }
 
 #[test]

@@ -3,9 +3,16 @@ const [backend, foreign] = process.argv.slice(2)
 const fetch = globalThis.fetch
 globalThis.fetch = (url, options) => fetch(new URL(url, backend), options)
 
-const { starcite } = await import('./page.ts')
+const { connect } = await import('./page.ts')
+const { starcite, signOut } = connect()
+const otherTab = connect().starcite
 const chat = await starcite.create()
 await chat.append('message', { text: 'Hello' })
 const { events } = await chat.events()
 const refusal = await starcite.session(foreign).get().catch(error => error.code)
-console.log(events[0].actor, refusal)
+
+const reading = otherTab.session(chat.id).follow()
+await reading.next()
+signOut()
+const ends = await Promise.all([chat.get(), reading.next()].map(call => call.catch(error => error.code)))
+console.log(events[0].actor, refusal, ...ends)
