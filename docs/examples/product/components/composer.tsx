@@ -47,7 +47,7 @@ export function Composer({ onSend, onStop }: Props) {
         onKeyDown={submitOnEnter}
         autoFocus
       />
-      {onStop && <IconButton icon="stop" label="Stop" onClick={onStop} />}
+      {onStop && <IconButton className="stop" icon="stop" label="Stop" onClick={onStop} />}
       <IconButton type="submit" className="primary" icon="up" label="Send" />
     </form>
   )
