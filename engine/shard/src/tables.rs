@@ -110,7 +110,7 @@ impl Tables {
         key: &[u8],
         decode: impl FnOnce(&[u8]) -> Option<T>,
     ) -> Result<Option<T>, Unread> {
-        let hash = keys::filter_hash(key);
+        let hash = keys::filter_hash(key).or_else(|| keys::list_of(key).map(keys::list_hash));
         let current = &self.files[self.superseded_at(key)..];
         for table in current.iter().rev().filter(|table| table.may_have(key[0], hash)) {
             let place = table.place_of(key);
@@ -201,12 +201,10 @@ impl Tables {
         damaged.map(|table| TableDamage { file: table.file(), offset: table.mark.index.start })
     }
 
-    /// About how many whole pages a range has.
+    /// The pages that a search of a whole range reads.
     pub(crate) fn pages_in(&self, range: &KeyRange) -> usize {
-        self.files
-            .iter()
-            .map(|table| table.place_of(&range.end) - table.place_of(&range.start))
-            .sum()
+        let tables = self.files.iter().filter(|table| table.may_have(range.start[0], range.hash));
+        tables.map(|table| table.place_of(&range.end) - table.place_of(&range.start) + 1).sum()
     }
 
     /// Whether a table may have a record's key, or any fork of a key's base. Reads nothing.

@@ -3,4 +3,5 @@
 
 pub(crate) mod admin;
 pub(crate) mod invariants;
+pub(crate) mod lists;
 pub(crate) mod observe;

@@ -46,7 +46,7 @@ pub(crate) fn run(plan: &Plan, name: &str) -> bool {
 fn options_for(sabotage: Sabotage) -> &'static str {
     match sabotage {
         Sabotage::SkipNewestChunk | Sabotage::KeepEarlierRecords => "extras=none deletions=on",
-        Sabotage::MergeKeepsOldest | Sabotage::RemoveMergedEarly => {
+        Sabotage::MergeKeepsOldest | Sabotage::MergeOmitsListKeys | Sabotage::RemoveMergedEarly => {
             "extras=none cache=on faults=kill"
         }
         Sabotage::SkipLastUnarchived => "extras=none archive=on",

@@ -11,6 +11,7 @@ pub(crate) mod event;
 mod full_disk_audit;
 mod health;
 mod links;
+mod list_audit;
 mod operations;
 mod orders;
 mod processes;
@@ -45,6 +46,7 @@ use crate::base::count::{Counters, Fault, Reached};
 use crate::base::dice::{Dice, Digest};
 use crate::base::queue::{MILLI, Queue, Time};
 use crate::checkers::invariants::RaftChecker;
+use crate::checkers::lists::ListChecker;
 use crate::checkers::observe::{self, Durable};
 use crate::clients::client::Client;
 use crate::clients::eraser::Eraser;
@@ -79,6 +81,8 @@ pub(crate) struct World {
     pub(crate) doubler: Doubler,
     pub(crate) ground: Ground,
     pub(crate) checker: RaftChecker,
+    /// One for the process of each node.
+    list_checkers: Vec<ListChecker>,
     pub(crate) findings: Findings,
     pub(crate) counters: Counters,
     pub(crate) links: Links,
@@ -188,6 +192,7 @@ impl World {
             doubler: Doubler::new(&options),
             ground,
             checker: RaftChecker::new(first_members(&options, &founders)),
+            list_checkers: (0..count).map(|_| ListChecker::default()).collect(),
             findings: Findings::default(),
             counters: Counters::new(),
             cuts: 0,

@@ -35,6 +35,8 @@ pub enum Sabotage {
     KeepEarlierRecords,
     /// A merge of tables keeps the oldest version of each key.
     MergeKeepsOldest,
+    /// The filter of a merge's output lacks the lists' keys, although it is marked as having them.
+    MergeOmitsListKeys,
     /// The inputs of a merge are removed before a durable checkpoint names its output.
     RemoveMergedEarly,
     /// The archiver does not learn of a session that lacks only one event in the archive.
@@ -47,7 +49,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// All invariants of the shard itself.
-    pub const OWN: [Sabotage; 18] = [
+    pub const OWN: [Sabotage; 19] = [
         Sabotage::SayBeforeDurable,
         Sabotage::BelieveBeforeDurable,
         Sabotage::AnswerReplaced,
@@ -62,6 +64,7 @@ impl Sabotage {
         Sabotage::SkipNewestChunk,
         Sabotage::KeepEarlierRecords,
         Sabotage::MergeKeepsOldest,
+        Sabotage::MergeOmitsListKeys,
         Sabotage::RemoveMergedEarly,
         Sabotage::SkipLastUnarchived,
         Sabotage::KeepDeletedObjects,

@@ -9,6 +9,7 @@ use crate::effect::{DiskOp, ReadId};
 use crate::files::file_set::FileSet;
 use crate::files::table_writer::TableWriter;
 use crate::tables::TableDamage;
+use crate::tables::builder::FilterPlan;
 use crate::tables::cache::READ_ATTEMPTS;
 use crate::tables::keys::Section;
 use crate::tables::page::{Entry, Page};
@@ -98,8 +99,13 @@ impl Merge {
         page_bytes: usize,
     ) -> Merge {
         let tables = &tables[places.clone()];
-        let filtered = tables.iter().map(|table| table.mark.filtered).sum();
-        let writer = TableWriter::create(files, filtered, page_bytes);
+        let keys = tables.iter().map(|table| table.filter_keys()).sum();
+        let filter = if tables.iter().all(|table| table.mark.filters_lists()) {
+            FilterPlan::Sized { keys }
+        } else {
+            FilterPlan::WithoutLists { keys }
+        };
+        let writer = TableWriter::create(files, filter, page_bytes);
         let input = |table: &Arc<Table>| Input {
             table: Arc::clone(table),
             read: files.take_read_id(),

@@ -1,5 +1,6 @@
 //! Writes all tables anew from their current records. It derives the other keys again and reads no
-//! superseded record, so it gets rid of damage that a merge would stop at, or copy.
+//! superseded record, so it gets rid of damage that a merge would stop at, or copy. It also
+//! converts tables whose filters lack the lists' keys.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use crate::files::table_writer::TableWriter;
 use crate::state::residency::Residency;
 use crate::state::residency::filing::Filing;
 use crate::state::residency::stored_record::StoredRecord;
+use crate::tables::builder::FilterPlan;
 use crate::tables::keys::{self, Key, KeyRange};
 use crate::tables::table::Table;
 use crate::tables::{PageSource, Unread};
@@ -93,9 +95,7 @@ impl Rebuild {
 
     fn begin_table(&mut self, files: &mut FileSet) {
         self.left_for_table = OtherKeys::records_max(self.plan.key_bytes_max);
-        let records: u64 = self.plan.earlier.files.iter().map(|table| table.mark.filtered).sum();
-        let filtered = records.min(self.left_for_table as u64);
-        self.writer = Some(TableWriter::create(files, filtered, self.plan.page_bytes));
+        self.writer = Some(TableWriter::create(files, FilterPlan::Counted, self.plan.page_bytes));
     }
 
     fn put_some(

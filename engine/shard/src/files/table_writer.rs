@@ -3,7 +3,7 @@
 use crate::effect::FileName;
 use crate::files::file_set::{FileSet, Origin};
 use crate::files::file_writer::FileState;
-use crate::tables::builder::Builder;
+use crate::tables::builder::{Builder, FilterPlan};
 use crate::tables::table::Table;
 
 #[derive(Debug)]
@@ -25,13 +25,21 @@ enum Stage {
 }
 
 impl TableWriter {
-    /// `filtered` is about the number of keys in its filter.
-    pub(crate) fn create(files: &mut FileSet, filtered: u64, page_bytes: usize) -> TableWriter {
+    pub(crate) fn create(
+        files: &mut FileSet,
+        filter: FilterPlan,
+        page_bytes: usize,
+    ) -> TableWriter {
         let number = files.take_number();
-        let builder = Builder::new(files.identity(), number, filtered, page_bytes);
+        let builder = Builder::new(files.identity(), number, filter, page_bytes);
         let file = FileName::Table(number);
         files.create(file, Origin::Local);
         TableWriter { builder, file, stage: Stage::Keys, slice: Vec::new() }
+    }
+
+    #[cfg(feature = "sabotage")]
+    pub(crate) fn omit_list_keys(&mut self) {
+        self.builder.omit_list_keys();
     }
 
     pub(crate) fn file(&self) -> FileName {

@@ -3,6 +3,8 @@
 pub(super) const FILTER_BLOCK_BYTES: usize = 64;
 const KEYS_PER_BLOCK: u64 = 32;
 const PROBES: u32 = 7;
+/// Hashes spread evenly, so these bytes show the load of a whole filter to about one percent.
+const SAMPLE_BYTES: usize = 256 * FILTER_BLOCK_BYTES;
 
 #[derive(Debug)]
 pub(super) struct Filter(pub(super) Vec<u8>);
@@ -20,6 +22,17 @@ impl Filter {
     pub(super) fn may_have(&self, hash: u64) -> bool {
         // A branch on each bit would often be mispredicted.
         self.bits(hash).fold(0, |missing, (byte, bit)| missing | bit & !self.0[byte]) == 0
+    }
+
+    /// About how many distinct keys it has. No file has that number.
+    pub(super) fn estimate_keys(&self) -> u64 {
+        let sample = &self.0[..self.0.len().min(SAMPLE_BYTES)];
+        let bits = 8 * sample.len() as u64;
+        let ones: u64 = sample.iter().map(|byte| u64::from(byte.count_ones())).sum();
+
+        // Probes that hit a set bit leave no trace. This approximates -bits * ln(1 - ones / bits).
+        let probes = 2 * ones * bits / (2 * bits - ones);
+        probes * self.0.len() as u64 / (sample.len() as u64 * u64::from(PROBES))
     }
 
     /// Brings a hash's block into the CPU's cache. Nothing waits for it, so the misses of several

@@ -25,6 +25,13 @@ pub(crate) enum Section {
     Recent = 7,
 }
 
+impl Section {
+    /// Whether the keys of a section begin with a list's key.
+    pub(crate) fn is_of_lists(section: u8) -> bool {
+        section == Section::ById as u8 || section == Section::Recent as u8
+    }
+}
+
 /// Keys of one section, from `start` and before `end`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeyRange {
@@ -67,6 +74,12 @@ impl KeyRange {
     pub(crate) fn forks(base: &str) -> KeyRange {
         let prefix = fork(base, "");
         KeyRange { hash: filter_hash(&prefix), ..KeyRange::under(prefix) }
+    }
+
+    /// The sessions under a list's key, in the order of a section.
+    pub(crate) fn list(section: Section, list: u32) -> KeyRange {
+        let prefix = [&[section as u8][..], &list.to_be_bytes()].concat().into();
+        KeyRange { hash: Some(list_hash(list)), ..KeyRange::under(prefix) }
     }
 
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
@@ -142,11 +155,6 @@ pub(crate) fn by_id(list: u32, id: &str) -> Key {
     Head::by_id(list).key(id)
 }
 
-/// The common beginning of a list's keys by activity.
-pub(crate) fn recent_prefix(list: u32) -> Key {
-    [&[Section::Recent as u8][..], &list.to_be_bytes()].concat().into()
-}
-
 pub(crate) fn recent(list: u32, at: Micros, id: &str) -> Key {
     Head::recent(list, at).key(id)
 }
@@ -155,6 +163,11 @@ pub(crate) fn recent(list: u32, at: Micros, id: &str) -> Key {
 pub(crate) fn time_of(key: &[u8]) -> Micros {
     let inverted = key[5..].first_chunk().filter(|_| key[0] == Section::Recent as u8);
     Micros(inverted.map_or(0, |bytes| !u64::from_be_bytes(*bytes)))
+}
+
+/// The list's key with which a key begins, if any.
+pub(crate) fn list_of(key: &[u8]) -> Option<u32> {
+    Section::is_of_lists(key[0]).then(|| u32::from_be_bytes([key[1], key[2], key[3], key[4]]))
 }
 
 /// The key that has the place of a list's key in another list.
@@ -188,16 +201,26 @@ pub(crate) fn id_text_of(key: &[u8]) -> &str {
     std::str::from_utf8(&key[head_bytes(key)..]).expect("the key's page has a checksum")
 }
 
-/// The hash under which a table's filter has a key. Only records and bases are looked up one by
-/// one.
+/// The hash under which every table's filter has a record, or the forks of a base.
 pub(crate) fn filter_hash(key: &[u8]) -> Option<u64> {
     let hashed = match key[0] {
         section if section == Section::Records as u8 => key,
         section if section == Section::Forks as u8 => &key[..head_bytes(key)],
         _ => return None,
     };
+    Some(hash_of(hashed))
+}
+
+/// The hash under which a filter has all keys and tombstones of a list, in both orders.
+pub(crate) fn list_hash(list: u32) -> u64 {
+    let mut bytes = [Section::ById as u8; 5];
+    bytes[1..].copy_from_slice(&list.to_be_bytes());
+    hash_of(&bytes)
+}
+
+fn hash_of(bytes: &[u8]) -> u64 {
     let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    let hash = hashed.iter().fold(0xcbf2_9ce4_8422_2325, mix);
+    let hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325, mix);
     let hash = (hash ^ hash >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
-    Some(hash ^ hash >> 33)
+    hash ^ hash >> 33
 }

@@ -3,7 +3,7 @@
 use model::limits::BLOCK_BYTES;
 
 use super::filter::{FILTER_BLOCK_BYTES, Filter};
-use super::keys::filter_hash;
+use super::keys::{filter_hash, list_hash, list_of};
 use super::page::Page;
 use super::table::{Table, TableMark, separator};
 use crate::base::codec::{FRAME_HEAD_BYTES, Take};
@@ -18,7 +18,9 @@ impl Table {
     /// Reads all pages. `None` if one is damaged too, or if they do not match the checkpoint.
     pub(crate) fn from_pages(file: &mut impl Image, mark: TableMark) -> Option<Table> {
         let (mut ends, mut separators, mut last_key) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut filter, mut filtered, mut end) = (Filter::for_keys(mark.filtered), 0, 0);
+        let (mut filtered, mut end) = (0, 0);
+        // The lost filter had two bytes for each key, and took most of these bytes.
+        let mut filter = Filter::for_keys(mark.index.end.saturating_sub(mark.index.start) / 2);
         for place in 0..mark.pages as usize {
             let keys = Take(file.part(end, FRAME_HEAD_BYTES)).frame_length()?;
             let bytes =
@@ -28,6 +30,11 @@ impl Table {
             for hash in page.from(&[]).filter_map(|entry| filter_hash(entry.key)) {
                 filter.insert(hash);
                 filtered += 1;
+            }
+            if mark.filters_lists() {
+                for list in page.from(&[]).filter_map(|entry| list_of(entry.key)) {
+                    filter.insert(list_hash(list));
+                }
             }
             page.from(&[]).last()?.key.clone_into(&mut last_key);
             end += bytes;

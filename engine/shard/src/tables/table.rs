@@ -16,11 +16,15 @@ use model::limits::BLOCK_BYTES;
 
 use super::TableDamage;
 use super::filter::{FILTER_BLOCK_BYTES, Filter};
-use super::keys::KeyRange;
+use super::keys::{KeyRange, Section};
 use super::page::Page;
 use crate::base::codec::Take;
 use crate::effect::{DiskOp, FileName, ReadId};
 use crate::wal::LogIdentity;
+
+/// The bit of [`TableMark::sections`] which says that the filter also has the lists' keys. No
+/// section has the number 0, so 0.5.0 ignores the bit, and the tables that it writes lack it.
+pub(crate) const LISTS_FILTERED: u16 = 1;
 
 /// A table as a checkpoint names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,10 +33,19 @@ pub struct TableMark {
     pub pages: u32,
     /// The place of the index and the filter in the file.
     pub index: Range<u64>,
-    /// The keys in the filter.
+    /// The records and forks in the filter. 0.5.0 checks a repaired index by this number, so it
+    /// must not include the lists' keys.
     pub filtered: u64,
-    /// One bit for each section that has keys.
+    /// One bit for each section that has keys, and one for a filter with the lists' keys.
     pub sections: u16,
+}
+
+impl TableMark {
+    /// Whether the filter has all lists' keys of the table.
+    pub(crate) fn filters_lists(&self) -> bool {
+        let lists = 1 << Section::ById as u8 | 1 << Section::Recent as u8;
+        self.sections & LISTS_FILTERED != 0 || self.sections & lists == 0
+    }
 }
 
 #[derive(Debug)]
@@ -112,8 +125,15 @@ impl Table {
         (size_of_val(&*self.ends) + self.separators.len() + self.filter.0.len()) as u64
     }
 
+    /// About how many keys its filter has, including those of lists.
+    pub(crate) fn filter_keys(&self) -> u64 {
+        self.filter.estimate_keys().max(self.mark.filtered)
+    }
+
     pub(super) fn may_have(&self, section: u8, hash: Option<u64>) -> bool {
-        self.mark.sections >> section & 1 == 1 && hash.is_none_or(|hash| self.filter.may_have(hash))
+        let is_unfiltered = || Section::is_of_lists(section) && !self.mark.filters_lists();
+        self.mark.sections >> section & 1 == 1
+            && hash.is_none_or(|hash| self.filter.may_have(hash) || is_unfiltered())
     }
 
     pub(super) fn separator(&self, place: usize) -> Option<&[u8]> {

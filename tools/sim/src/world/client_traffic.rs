@@ -2,7 +2,7 @@
 
 use histories::verdict::Kind;
 use model::api::{Reply, TailMessage, TailOpen};
-use model::request::Request;
+use model::request::{Query, Request, What};
 use shard::effect::{Input, TailId, Ticket, ToShard};
 
 use crate::base::count::Reached;
@@ -117,6 +117,9 @@ impl World {
             return self.queue.plan(at, Event::CutOff(caller));
         };
         process.tickets.insert(ticket, caller);
+        if let What::See(Query::List(list)) = &request.what {
+            self.list_checkers[node].note_list(ticket, list);
+        }
         // Like a gateway's confirmation, this holds only for the process of the previous step.
         let previous = process.confirmed.get(&caller.client);
         request.is_confirmed &=
@@ -165,6 +168,7 @@ impl World {
 
     pub(crate) fn reply(&mut self, node: usize, ticket: Ticket, reply: Reply) {
         self.check_table_refusal(node, &reply);
+        self.check_lists(node, ticket, &reply);
         let at = self.now() + CLIENT_MICROS + self.turns.below(CLIENT_MICROS);
         let Some(process) = &mut self.nodes[node].process else { return };
         let caller = process.tickets.remove(&ticket);

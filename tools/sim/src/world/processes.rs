@@ -10,6 +10,7 @@ use shard::timing::Timing;
 
 use crate::base::count::{Fault, Reached};
 use crate::base::queue::MILLI;
+use crate::checkers::lists::ListChecker;
 use crate::machines::disk::End;
 use crate::machines::files::DAMAGED_TABLE;
 use crate::machines::node::{
@@ -80,6 +81,7 @@ impl World {
             }
         }
         self.tell_found(node, found);
+        self.list_checkers[node] = ListChecker::default();
         let this = &mut self.nodes[node];
         this.life += 1;
         this.config = self.config;

@@ -46,7 +46,7 @@ pub(crate) enum Step<'a> {
 }
 
 impl OtherKeys {
-    /// The most records whose keys may fit into some memory. A table's filter is sized by it.
+    /// The most records whose keys may fit into some memory.
     pub(crate) fn records_max(key_bytes: usize) -> usize {
         key_bytes.div_ceil(RECORD_KEY_BYTES).min(RANKS)
     }

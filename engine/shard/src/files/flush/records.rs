@@ -16,6 +16,7 @@ use crate::state::machine::Machine;
 use crate::state::residency::changes::Flushed;
 use crate::state::residency::stored_record::put_record;
 use crate::tables::Tables;
+use crate::tables::builder::FilterPlan;
 use crate::tables::table::Table;
 
 /// The work of a key, in bytes.
@@ -150,8 +151,8 @@ impl Flush {
         if records.writer.is_none() && 0 < records.left {
             let most = OtherKeys::records_max(records.key_bytes_max);
             records.left_for_table = records.left.min(most);
-            let filtered = records.left_for_table as u64;
-            records.writer = Some(TableWriter::create(files, filtered, records.page_bytes));
+            let writer = TableWriter::create(files, FilterPlan::Counted, records.page_bytes);
+            records.writer = Some(writer);
         }
         let mut room = files.slice_bytes;
         while 0 < room && records.writer.iter().any(|writer| writer.has_room(files)) {

@@ -2,7 +2,7 @@
 //! of keys, while each candidate's record costs a read of its own.
 
 use crate::state::index::list_keys::Key;
-use crate::tables::keys::{self, KeyRange};
+use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::{PageSource, Tables, Unread};
 
 /// A list consults other keys after so many records that do not match. Most lists fill their page
@@ -24,7 +24,7 @@ pub(super) struct Sieve {
 impl Sieve {
     /// Returns the rarest of a list's sets of keys, and a sieve of the others.
     pub(super) fn split(tables: &Tables, choices: Vec<Vec<Key>>) -> (Vec<Key>, Sieve) {
-        let pages_of = |list: &Key| tables.pages_in(&KeyRange::under(keys::by_id(*list, "")));
+        let pages_of = |list: &Key| tables.pages_in(&KeyRange::list(Section::ById, *list));
         let pages = |lists: &Vec<Key>| lists.iter().map(pages_of).sum::<usize>();
         let mut conditions = choices;
         conditions.sort_by_cached_key(pages);

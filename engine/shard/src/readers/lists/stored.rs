@@ -18,7 +18,7 @@ use crate::base::sort_key::SortKey;
 use crate::state::index::list_keys::{Key, ListFilter};
 use crate::state::machine::Machine;
 use crate::state::residency::loading::Reach;
-use crate::tables::keys::{self, KeyRange};
+use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::{TableDamage, Unread};
 
 /// Records that a list reads at a time, and decodes in one turn. The reads of requests queue
@@ -77,18 +77,18 @@ impl Scan {
 
     /// The keys after the list's cursor.
     fn range_of(&self, list: Key) -> KeyRange {
-        let (all, start) = match &self.list.order {
+        let (section, start) = match &self.list.order {
             ListOrder::ById => {
                 let after = |id: &str| keys::after(&keys::by_id(list, id));
-                (keys::by_id(list, ""), self.first_cursor.as_deref().map(after))
+                (Section::ById, self.first_cursor.as_deref().map(after))
             }
             ListOrder::Recent(place) => {
                 let start =
                     place.as_ref().map(|place| keys::recent(list, place.active_at, &place.session));
-                (keys::recent_prefix(list), start)
+                (Section::Recent, start)
             }
         };
-        let all = KeyRange::under(all);
+        let all = KeyRange::list(section, list);
         KeyRange { start: start.unwrap_or(all.start), ..all }
     }
 

@@ -133,7 +133,9 @@ impl TableMerges {
         }
         let tables = &residency.tables.files;
         let superseded = residency.tables.superseded.iter().map(|it| it.tables).max();
-        let wants_rebuild = parts.files.damage.wants_rebuild || superseded.is_some();
+        let wants_rebuild = parts.files.damage.wants_rebuild
+            || superseded.is_some()
+            || tables.iter().any(|table| !table.mark.filters_lists());
         if tables.is_empty() || (!wants_rebuild && merge::choose(tables).is_none()) {
             self.settled_at = Some(parts.facts.checkpoints);
             return Next::Idle;
@@ -164,6 +166,14 @@ impl TableMerges {
         };
         let page_bytes = parts.options.page_bytes();
         let merge = Merge::new(parts.files, tables, places, page_bytes);
+        #[cfg(feature = "sabotage")]
+        let merge = {
+            let mut merge = merge;
+            if parts.options.sabotage == Some(crate::base::sabotage::Sabotage::MergeOmitsListKeys) {
+                merge.writer.omit_list_keys();
+            }
+            merge
+        };
         let lock = parts.files.locks.acquire(Lock::Merge);
         self.running = Some((Running::Merge(Box::new(merge)), lock));
         Next::Again

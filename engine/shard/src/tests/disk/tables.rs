@@ -7,6 +7,7 @@ mod equality;
 mod expired;
 mod faults;
 mod forks;
+mod list_filters;
 mod lists;
 
 use std::sync::Arc;
