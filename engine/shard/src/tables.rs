@@ -6,6 +6,7 @@
 
 pub(crate) mod builder;
 pub(crate) mod cache;
+pub(crate) mod dead_keys;
 mod filter;
 pub(crate) mod keys;
 mod lost_index;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use model::error::{Code, Refusal};
 use model::ids::SessionId;
 
+use self::dead_keys::TablePair;
 use self::keys::{Key, KeyRange};
 use self::page::Page;
 use self::table::Table;
@@ -131,32 +133,63 @@ impl Tables {
         range: &KeyRange,
         most: usize,
     ) -> Result<Part<Key>, Unread> {
-        let (part, damage) = self.readable_keys(source, range, most)?;
+        self.keys_and_dead(source, range, most, |_| {})
+    }
+
+    /// The same, and reports each [dead key](dead_keys) before `next`.
+    pub(crate) fn keys_and_dead(
+        &self,
+        source: &mut dyn PageSource,
+        range: &KeyRange,
+        most: usize,
+        on_dead: impl FnMut(TablePair),
+    ) -> Result<Part<Key>, Unread> {
+        let (part, damage) = self.search(source, range, most, on_dead)?;
         damage.first().map_or(Ok(part), |damage| Err(Unread::Damaged(*damage)))
     }
 
-    /// The same without the damaged pages, which it names. Those may have removed a key, so only a
-    /// lookup tells whether it exists.
+    /// Like [`Tables::keys`] without the damaged pages, which it names. Those may have removed a
+    /// key, so only a lookup tells whether it exists.
     pub(crate) fn readable_keys(
         &self,
         source: &mut dyn PageSource,
         range: &KeyRange,
         most: usize,
     ) -> Result<(Part<Key>, Vec<TableDamage>), Unread> {
+        self.search(source, range, most, |_| {})
+    }
+
+    fn search(
+        &self,
+        source: &mut dyn PageSource,
+        range: &KeyRange,
+        most: usize,
+        mut on_dead: impl FnMut(TablePair),
+    ) -> Result<(Part<Key>, Vec<TableDamage>), Unread> {
         let current = &self.files[self.superseded_at(&range.start)..];
         let FirstPages { pages, end, damage } = first_pages(current, source, range, most)?;
         let bounds = self.superseded.iter().flat_map(|it| [&it.range.start, &it.range.end]);
         let end = bounds.filter(|bound| range.start < **bound).fold(&end, Ord::min).clone();
-        let mut newest = Vec::new();
-        for (_, page) in pages.iter().rev() {
+
+        let mut versions = Vec::new();
+        for (table, page) in pages.iter().rev() {
             let entries = page.from(&range.start).take_while(|entry| *entry.key < *end);
-            newest.extend(entries.map(|entry| (entry.key, entry.value.is_some())));
+            versions.extend(entries.map(|entry| Version {
+                key: entry.key,
+                is_set: entry.value.is_some(),
+                table: table.mark.number,
+            }));
         }
-        // The sort is stable, so the newest table's entry stays.
-        newest.sort_by_key(|(key, _)| *key);
-        newest.dedup_by_key(|(key, _)| *key);
-        newest.retain(|(_, is_set)| *is_set);
-        let items = newest.into_iter().map(|(key, _)| key.into());
+        // The sort is stable, so the newest table's entry comes first.
+        versions.sort_by_key(|version| version.key);
+        for (later, earlier) in versions.iter().zip(versions.iter().skip(1)) {
+            if !later.is_set && later.key == earlier.key {
+                on_dead(TablePair { with_key: earlier.table, with_tombstone: later.table });
+            }
+        }
+
+        versions.dedup_by_key(|version| version.key);
+        let items = versions.iter().filter(|it| it.is_set).map(|version| version.key.into());
         Ok((Part { items: items.collect(), next: (end < range.end).then_some(end) }, damage))
     }
 
@@ -219,6 +252,13 @@ impl Tables {
     pub(crate) fn have_section(&self, section: keys::Section) -> bool {
         self.files.iter().any(|table| table.may_have(section as u8, None))
     }
+}
+
+/// A key as one table has it.
+struct Version<'a> {
+    key: &'a [u8],
+    is_set: bool,
+    table: u64,
 }
 
 /// One page of each table that may have keys of a range.

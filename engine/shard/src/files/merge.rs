@@ -11,6 +11,7 @@ use crate::files::table_writer::TableWriter;
 use crate::tables::TableDamage;
 use crate::tables::builder::FilterPlan;
 use crate::tables::cache::READ_ATTEMPTS;
+use crate::tables::dead_keys::DeadKeys;
 use crate::tables::keys::Section;
 use crate::tables::page::{Entry, Page};
 use crate::tables::table::Table;
@@ -22,9 +23,14 @@ const PAGES_PER_READ: usize = 16;
 /// No read takes a further page beyond this size.
 const READ_BYTES: u64 = 256 * 1024;
 
-/// The tables to merge next. A table joins the later ones unless it is larger than they are
-/// together, so each byte is rewritten a logarithmic number of times.
-pub(crate) fn choose(tables: &[Arc<Table>]) -> Option<Range<usize>> {
+/// The tables to merge next.
+pub(crate) fn choose(tables: &[Arc<Table>], dead_keys: &DeadKeys) -> Option<Range<usize>> {
+    choose_by_size(tables).or_else(|| dead_keys.choose(tables, INPUTS_MAX))
+}
+
+/// A table joins the later ones unless it is larger than they are together, so each byte is
+/// rewritten a logarithmic number of times.
+fn choose_by_size(tables: &[Arc<Table>]) -> Option<Range<usize>> {
     let ending_at = |end: usize| {
         let mut sum = tables[end - 1].bytes();
         let joins = |table: &&Arc<Table>| {

@@ -4,6 +4,7 @@
 mod pace;
 mod sieve;
 mod stored;
+pub(crate) mod waste;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,6 +24,7 @@ use model::limits::{
 
 use self::pace::Pace;
 use self::stored::Stored;
+use self::waste::Remedies;
 use crate::base::slot_set::SlotSet;
 use crate::effect::Ticket;
 use crate::state::index::list_keys::{ListFilter, Shown};
@@ -74,6 +76,7 @@ pub(crate) struct ListTurn<'a> {
     pub(crate) is_overdue: IsOverdue<'a>,
     pub(crate) writes: Writes,
     pub(crate) replies: &'a mut Vec<(Ticket, Reply)>,
+    pub(crate) remedies: &'a mut Remedies,
 }
 
 #[derive(Debug)]

@@ -13,11 +13,13 @@ use model::ids::{Micros, SessionId};
 use model::limits::{LIST_SCAN_BYTES_PER_TURN, LIST_SCAN_PER_TURN};
 
 use super::sieve::Sieve;
+use super::waste::Waste;
 use super::{Allowance, ListTurn, Pace, Progress, Row, Scan, size};
 use crate::base::sort_key::SortKey;
-use crate::state::index::list_keys::{Key, ListFilter};
+use crate::state::index::list_keys::{Key, ListFilter, Shown};
 use crate::state::machine::Machine;
 use crate::state::residency::loading::Reach;
+use crate::state::session::Session;
 use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::{TableDamage, Unread};
 
@@ -40,6 +42,7 @@ pub(super) struct Stored {
     /// The ids before the last range that are yet to be checked, with their keys.
     candidates: VecDeque<(keys::Key, SessionId)>,
     sieve: Sieve,
+    waste: Waste,
     kept_bytes: usize,
     /// The ids that were ranked, or are on the page.
     seen: BTreeSet<SortKey>,
@@ -70,6 +73,7 @@ impl Scan {
             keys_wanted: KEYS_AT_ONCE.min(self.list.limit as usize + 1),
             candidates: VecDeque::new(),
             sieve,
+            waste: Waste::default(),
             kept_bytes: 0,
             is_longer: None,
         }
@@ -131,7 +135,10 @@ impl Scan {
             stored.ranges.pop();
         } else {
             let tables = &turn.machine.residency.tables;
-            let part = tables.keys(turn.source, range, stored.keys_wanted)?;
+            let mut dead = Vec::new();
+            let on_dead = |pair| dead.push(pair);
+            let part = tables.keys_and_dead(turn.source, range, stored.keys_wanted, on_dead)?;
+            stored.waste.note_keys(part.items.len(), &dead, turn.remedies);
             stored.keys_wanted = KEYS_AT_ONCE;
             allowance.charge(CHECKS_PER_LOOKUP + part.items.len(), 0);
             for key in part.items {
@@ -172,7 +179,9 @@ impl Scan {
             let is_resident = turn.machine.sessions.resident(id.as_str()).is_some();
             allowance.charge(if is_resident { 1 } else { CHECKS_PER_LOOKUP }, 0);
             let is_overdue = turn.is_overdue;
-            let check = |session: &_| {
+            let mut has_left = true;
+            let check = |session: &Session| {
+                has_left = !Shown::of(session).is_in(self.list.visibility);
                 let size = size(id, session);
                 bytes += size;
                 let is_wanted = self.wants(id, session, is_overdue);
@@ -186,6 +195,9 @@ impl Scan {
                 is_wanted
             };
             let is_wanted = turn.machine.inspect(turn.source, id, check);
+            if has_left && is_wanted.is_ok() && turn.machine.is_touched(id) {
+                stored.waste.note_outdated(turn.remedies);
+            }
             if is_first_page && is_wanted == Ok(Some(true)) {
                 // The row is complete, whether or not the bases can be loaded now.
                 _ = turn.machine.load(turn.source, id.as_str(), Reach::Bases);

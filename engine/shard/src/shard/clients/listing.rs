@@ -7,6 +7,8 @@ use model::doubling::RangeSet;
 use model::ids::{GroupId, Micros, Now};
 use model::reconcile::Hold;
 
+use crate::files::file_set::locks::Lock;
+use crate::readers::lists::waste::Remedies;
 use crate::readers::lists::{ListTurn, ListedGroups, Writes};
 use crate::shard::Shard;
 use crate::shard::clients::deadlines::Clocks;
@@ -46,6 +48,7 @@ impl Shard {
         let is_overdue = |group: GroupId, at: Micros| {
             knows_expiries && clocks.is_overdue(&self.groups[self.options.slot_of(group)], at)
         };
+        let mut remedies = Remedies::default();
         let turn = ListTurn {
             machine: &mut self.machine,
             source: &mut self.pages,
@@ -53,8 +56,17 @@ impl Shard {
             is_overdue: &is_overdue,
             writes,
             replies: &mut self.turn.replies,
+            remedies: &mut remedies,
         };
         self.queries.lists.work(turn);
+
+        // A running flush may already be writing the tombstones.
+        if remedies.wants_flush && !self.files.locks.is_held(Lock::Checkpoint) {
+            self.files.request_checkpoint();
+        }
+        if !remedies.dead_keys.is_empty() {
+            self.note_dead_keys(&remedies.dead_keys);
+        }
     }
 
     fn update_listing(&mut self) {

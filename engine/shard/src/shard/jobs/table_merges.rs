@@ -18,6 +18,7 @@ use crate::shard::Options;
 use crate::state::machine::Machine;
 use crate::tables::Unread;
 use crate::tables::cache::PageCache;
+use crate::tables::dead_keys::{DeadKeys, TablePair};
 use crate::tables::keys::KeyRange;
 use crate::tables::table::Table;
 use crate::wal::Wal;
@@ -45,6 +46,7 @@ pub(crate) struct TableMerges {
     settled_at: Option<u64>,
     /// A table that a merge could not read, and until when only later tables are merged.
     unreadable: Option<(FileName, u64)>,
+    dead_keys: DeadKeys,
 }
 
 #[derive(Debug)]
@@ -66,6 +68,12 @@ impl Running {
 impl TableMerges {
     pub(crate) fn has_work(&self, files: &FileSet, facts: &Facts) -> bool {
         self.settled_at != Some(facts.checkpoints) || files.damage.wants_rebuild
+    }
+
+    /// Notes that lists have stepped over dead keys, which may make a merge due.
+    pub(crate) fn note_dead_keys(&mut self, pairs: &[TablePair]) {
+        self.dead_keys.add(pairs);
+        self.settled_at = None;
     }
 
     pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
@@ -123,6 +131,7 @@ impl TableMerges {
 
     fn begin(&mut self, parts: &mut Parts, now: Now) -> Next {
         self.settled_at = None;
+        self.dead_keys.retain(&parts.machine.residency.tables.files);
         if now.monotonic < self.retry_at {
             return Next::At(self.retry_at);
         }
@@ -136,7 +145,8 @@ impl TableMerges {
         let wants_rebuild = parts.files.damage.wants_rebuild
             || superseded.is_some()
             || tables.iter().any(|table| !table.mark.filters_lists());
-        if tables.is_empty() || (!wants_rebuild && merge::choose(tables).is_none()) {
+        if tables.is_empty() || (!wants_rebuild && merge::choose(tables, &self.dead_keys).is_none())
+        {
             self.settled_at = Some(parts.facts.checkpoints);
             return Next::Idle;
         }
@@ -151,7 +161,9 @@ impl TableMerges {
         });
         // A merge would mix superseded records with current ones.
         let first = unreadable.map_or(0, |place| place + 1).max(superseded.unwrap_or(0));
-        let Some(places) = merge::choose(&tables[first..]) else { return Next::Idle };
+        let Some(places) = merge::choose(&tables[first..], &self.dead_keys) else {
+            return Next::Idle;
+        };
         let places = first + places.start..first + places.end;
         if !has_room_to_copy(parts, &tables[places.clone()]) {
             return Next::Idle;

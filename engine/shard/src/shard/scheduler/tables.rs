@@ -7,8 +7,13 @@ use crate::shard::jobs::flushing::{self, Flushing};
 use crate::shard::jobs::indexing::{self, Indexing};
 use crate::shard::jobs::table_merges::{self, TableMerges};
 use crate::shard::jobs::unloading::{self, Unloading};
+use crate::tables::dead_keys::TablePair;
 
 impl Shard {
+    pub(crate) fn note_dead_keys(&mut self, pairs: &[TablePair]) {
+        self.jobs.table_merges.job.note_dead_keys(pairs);
+    }
+
     pub(super) fn indexing<T>(
         &mut self,
         _: Now,

@@ -140,6 +140,11 @@ impl Machine {
         bytes + changes.dirty() as u64 * RECORD_OVERHEAD_BYTES
     }
 
+    /// Whether a record that the tables may have has changed since.
+    pub(crate) fn is_touched(&self, id: &SessionId) -> bool {
+        self.residency.changes.has_touched(&keys::record(self.splits.placement, id.as_str()))
+    }
+
     /// Counts a change in the size of a dirty session's context.
     pub(crate) fn recount_context(&mut self, before: u64, after: u64) {
         self.context_bytes = self.context_bytes - before + after;

@@ -2,6 +2,7 @@
 
 mod archiving;
 mod compaction;
+mod dead_keys;
 mod discarding;
 mod equality;
 mod expired;
@@ -23,6 +24,7 @@ use model::request::Query;
 
 use crate::effect::{FileName, Ticket};
 use crate::files::file_set::locks::Lock;
+use crate::readers::lists::waste::Remedies;
 use crate::readers::lists::{ListTurn, Lists, Writes};
 use crate::tests::state::ending::delete;
 use crate::tests::world::{OLD_FILES, World, append, id};
@@ -233,6 +235,7 @@ fn a_shard_without_groups_to_list_responds_without_a_search() {
         is_overdue: &|_, _| false,
         writes: Writes::None,
         replies: &mut replies,
+        remedies: &mut Remedies::default(),
     });
     assert!(
         matches!(&replies[..], [(_, Reply::Sessions { rows, more: false, .. })] if rows.is_empty())
