@@ -1,6 +1,7 @@
-//! Lists sessions: asks all shards of all nodes at once, and responds as soon as their parts cover
-//! every group. A node that leads nothing delays no list.
+//! Lists sessions: asks all nodes at once, and responds as soon as their parts cover every group. A
+//! node that leads nothing delays no list.
 
+pub(crate) mod local;
 pub(crate) mod parts;
 
 use std::future::poll_fn;
@@ -11,7 +12,6 @@ use std::time::{Duration, Instant};
 use model::api::{List, Reply};
 use model::cluster::{MemberId, NameTag};
 use model::error::{Code, Refusal};
-use model::ids::ShardId;
 use model::limits::FORWARD_SILENCE_MS;
 use model::request::Query;
 use runtime::rt;
@@ -19,7 +19,6 @@ use shard::route::{TIMEOUT_WITH_QUORUM_MICROS, TIMEOUT_WITHOUT_QUORUM_MICROS};
 
 use self::parts::Parts;
 use crate::routing::gateway::{Gateway, micros_since};
-use crate::routing::hub::Call;
 
 /// The pause before the nodes are asked again, if all have responded and a group is missing.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -71,23 +70,6 @@ impl Gateway {
                 }
             }
         }
-    }
-
-    /// The rows of a list that lie in groups which this node leads, and those groups.
-    pub async fn list_here(&self, list: List) -> Reply {
-        let placement = self.hub().placement;
-        let ask = |shard| self.hub().start_list(ShardId(shard), list.clone());
-        let calls: Vec<Call> = (0..placement.shards()).map(ask).collect();
-        let mut parts = Parts::new(placement, &list);
-        for (call, shard) in calls.into_iter().zip(0..) {
-            match call.await {
-                Reply::Sessions { rows, more, groups } => parts.put(shard, rows, more, groups),
-                // The shard has ended. Another node leads its groups, or will.
-                Reply::NotLeader { .. } => {}
-                refusal => return refusal,
-            }
-        }
-        parts.into_page()
     }
 
     /// Asks this node and each connected one, unless it still works on the list.

@@ -1,10 +1,16 @@
-//! Pages of a list whose parts come from before and after a split.
+//! Pages of a list from the parts of shards and nodes.
 
-use model::api::{List, Reply, SessionRow};
+use model::api::{List, ListOrder, RecentPlace, Reply, SessionRow};
 use model::command::Principal;
 use model::doubling::{HashRange, RangeSet};
-use model::ids::{GroupId, Micros, Placement, SessionId};
+use model::ids::{GroupId, Micros, Placement, SessionId, ShardId};
+use model::limits::PAGE_BYTES_MAX;
+use model::request::Query;
 
+use super::TempDir;
+use super::node::{create, run, settings};
+use crate::routing::gateway::Gateway;
+use crate::routing::lists::local::share_of;
 use crate::routing::lists::parts::Parts;
 
 const SESSIONS: usize = 40;
@@ -88,4 +94,80 @@ fn a_deposed_leader_hides_no_session_of_its_successor() {
     parts.put(2, vec![row(&id)], false, groups([0, 1]));
     let page = Reply::Sessions { rows: vec![row(&id)], more: false, groups: groups([0, 1]) };
     assert_eq!(parts.into_page(), page);
+}
+
+#[test]
+fn ten_shards_return_at_most_two_pages_and_one_shard_a_whole_page() {
+    for limit in [100, 1_000] {
+        assert!((limit..=2 * limit).contains(&(10 * share_of(limit, 1, 10))), "{limit}");
+        assert_eq!(share_of(limit, 1, 1), limit);
+    }
+    assert_eq!(share_of(1, 1, 64), 1);
+}
+
+#[test]
+fn only_a_source_whose_next_row_could_be_on_the_page_is_short() {
+    let short = |limit, title_bytes: usize| {
+        let titled = |id| SessionRow { title: Some("x".repeat(title_bytes).into()), ..row(id) };
+        let mut parts = Parts::new(Placement::new(3, 3), &List { limit, ..List::default() });
+        parts.put(0, ["a", "b"].map(titled).into(), true, groups([0]));
+        parts.put(1, ["c", "e"].map(titled).into(), true, groups([1]));
+        parts.put(2, ["d"].map(titled).into(), false, groups([2]));
+        parts.short_sources()
+    };
+
+    assert_eq!(short(2, 0), [0; 0]);
+    assert_eq!(short(3, 0), [0]);
+    assert_eq!(short(5, 0), [0]);
+    assert_eq!(short(6, 0), [0, 1]);
+    // The second row does not fit, so no later one is on the page.
+    assert_eq!(short(6, PAGE_BYTES_MAX / 2), [0; 0]);
+}
+
+/// The rows of all pages. Each page but the last must be full.
+async fn all_rows(gateway: &Gateway, mut list: List) -> Vec<SessionRow> {
+    let mut all = Vec::new();
+    loop {
+        let reply = gateway.call(Query::List(list.clone())).await;
+        let Reply::Sessions { rows, more, .. } = reply else { panic!("{reply:?}") };
+        assert!(!more || rows.len() == list.limit as usize, "{} rows: {list:?}", rows.len());
+        let last = rows.last().expect("no page is empty").clone();
+        all.extend(rows);
+        if !more {
+            return all;
+        }
+
+        let session = last.id.as_str().into();
+        match &mut list.order {
+            ListOrder::ById => list.cursor = Some(session),
+            ListOrder::Recent(place) => {
+                *place = Some(Box::new(RecentPlace { active_at: last.active_at(), session }));
+            }
+        }
+    }
+}
+
+#[test]
+fn pages_are_full_and_in_order_even_if_one_shard_has_most_sessions() {
+    let temp = TempDir::new();
+    run(&settings(temp.path(), 4, None), |gateway| async move {
+        let placement = gateway.hub().placement;
+        let names = |prefix: &'static str| (0..).map(move |number| format!("{prefix}{number:04}"));
+        let crowded = names("a").filter(|name| placement.shard_of(name) == ShardId(1)).take(60);
+        let mut created = Vec::new();
+        for name in crowded.chain(names("b").take(40)) {
+            let Reply::Session(row) = gateway.call(create(&name)).await else { panic!("{name}") };
+            created.push(*row);
+        }
+
+        for order in [ListOrder::ById, ListOrder::Recent(None)] {
+            created.sort_by(|a, b| order.compare(a, b));
+            for limit in [1, 25, 50, 99, 100, 1_000] {
+                let list = List { order: order.clone(), limit, ..List::default() };
+                let rows = all_rows(&gateway, list).await;
+                let ids = |rows: &[SessionRow]| Vec::from_iter(rows.iter().map(|it| it.id.clone()));
+                assert_eq!(ids(&rows), ids(&created), "{order:?} by {limit}");
+            }
+        }
+    });
 }

@@ -40,7 +40,7 @@ impl Parts {
     /// All its rows lie in its groups.
     pub(crate) fn put(&mut self, source: u32, rows: Vec<SessionRow>, more: bool, groups: RangeSet) {
         let placement = self.placement;
-        self.remove(|part| part.source == source);
+        self.withdraw(source);
         // A source that has just lost groups may have more rows, and none to continue from.
         if (more && rows.is_empty()) || groups.is_empty() || !groups.fits(placement) {
             return;
@@ -51,6 +51,32 @@ impl Parts {
         }
         self.covered = self.covered.union(&groups);
         self.parts.push(Part { source, rows, more, groups });
+    }
+
+    /// Removes the part of a source, if there is one.
+    pub(crate) fn withdraw(&mut self, source: u32) {
+        self.remove(|part| part.source == source);
+    }
+
+    /// The sources whose further rows could be on the page.
+    pub(crate) fn short_sources(&self) -> Vec<u32> {
+        if self.parts.iter().all(|part| !part.more || self.limit <= part.rows.len()) {
+            return Vec::new();
+        }
+
+        let mut rows: Vec<&SessionRow> = self.parts.iter().flat_map(|part| &part.rows).collect();
+        // This sort profits from the order within each part.
+        rows.sort_by(|a, b| self.order.compare(a, b));
+        let mut bytes = 0;
+        let end = rows.into_iter().zip(1..).find_map(|(row, count)| {
+            bytes += row.bytes();
+            (self.limit <= count || PAGE_BYTES_MAX < bytes).then_some(row)
+        });
+
+        let is_before_end =
+            |last: &SessionRow| end.is_none_or(|end| self.order.compare(last, end).is_lt());
+        let is_short = |part: &&Part| part.more && part.rows.last().is_some_and(is_before_end);
+        self.parts.iter().filter(is_short).map(|part| part.source).collect()
     }
 
     /// Groups of which no leader has responded.
