@@ -22,6 +22,7 @@ use crate::core_threads::{CoreThread, CoreThreads, Executor};
 use crate::driver::Clock;
 use crate::routing::followed::FollowedLeaders;
 use crate::routing::hub::Homes;
+use crate::routing::lists::summaries::ListSummaries;
 use crate::routing::mesh;
 use crate::routing::moves::ClientCounts;
 use crate::routing::peers::Heard;
@@ -109,12 +110,14 @@ impl Cores {
         listeners: ListenerTask,
     ) -> Result<Cores, CoresError> {
         let count = threads.len();
+        let clock = Clock::start();
         let homes = Homes {
             placement: settings.placement,
             cores: count,
             cluster: settings.cluster.clone(),
             client_counts: ClientCounts::new(count),
             followed: FollowedLeaders::new(settings.placement),
+            summaries: ListSummaries::new(settings.placement, clock.start),
         };
         let mut per_core = spread(shards, &homes);
         check_storage(settings)?;
@@ -125,7 +128,7 @@ impl Cores {
             provenance::watch(&settings.data_dir, stopper.clone())
                 .map_err(machine("watch over a copied directory"))?;
         }
-        let (clock, heard) = (Clock::start(), Heard::default());
+        let heard = Heard::default();
         let mut cores =
             Cores { executors: Vec::new(), file_threads: Vec::new(), stopper: stopper.clone() };
         let mut starts = Vec::new();

@@ -50,7 +50,7 @@ pub const DRAIN: Duration = Duration::from_secs(10);
 /// The shards' clock: microseconds since the process began to serve, the same on every core.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
-    start: Instant,
+    pub(crate) start: Instant,
 }
 
 impl Clock {
@@ -177,6 +177,7 @@ impl Driver {
             }
         }
         self.show(&meters, &mut refusals);
+        self.hub.summaries.publish(self.id, None);
         // The inbox is closed first: other nodes continue to send, and the log would never become
         // idle.
         self.inbox.close();
@@ -230,13 +231,22 @@ impl Driver {
             self.shard.step(Input::Tick, now);
         }
         self.shard.settle(now, effects);
-        self.shard.take_leader_changes(|leader, term| self.hub.followed.set(leader, term));
+        if self.shard.has_news() {
+            self.publish();
+        }
         let mut clients = ShardClients { hub: &self.hub, inbox: &self.inbox };
         perform(effects, &mut self.disk, &mut clients, &mut self.peers);
         effects.shrink_to(QUEUE_SLOTS_KEPT);
         self.disk.prioritize_flush(self.shard.is_room_short());
         self.tick_clock.busy.set(self.shard.busy());
         self.tick_clock.turns.set(self.tick_clock.turns.get().saturating_add(1));
+    }
+
+    /// Tells all cores what they use without asking the shard.
+    #[inline(never)]
+    fn publish(&mut self) {
+        self.shard.take_leader_changes(|leader, term| self.hub.followed.set(leader, term));
+        self.hub.summaries.publish(self.id, self.shard.list_summary());
     }
 
     /// Starts the log write of this turn. If only a few tasks are runnable, they run first and send

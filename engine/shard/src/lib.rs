@@ -48,6 +48,7 @@ pub use base::sabotage::Sabotage;
 pub use cluster::{membership, operator_targets, peer, route, timing};
 pub use files::{checkpoint, chunk};
 pub use raft::NodeId;
+pub use readers::lists::summary::{ListProbe, ListSummary};
 pub use shard::peers::neighbours;
 pub use start::{offline, opening, recovery};
 pub use state::context::ContextReplay;

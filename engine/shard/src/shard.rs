@@ -633,5 +633,6 @@ impl Shard {
         }
         self.look_at_times(now);
         self.tick_jobs(now);
+        self.tick_summary(now);
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod keys;
 mod lost_index;
 pub(crate) mod page;
 pub(crate) mod table;
+pub(crate) mod unflushed_keys;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -247,6 +248,11 @@ impl Tables {
             self.files.iter().for_each(|table| table.filter.prefetch(hash));
         }
         self.files.iter().any(|table| table.may_have(key[0], hash))
+    }
+
+    /// Whether a table may have a session under a list's hash. Reads nothing.
+    pub(crate) fn may_have_list(&self, hash: u64) -> bool {
+        self.files.iter().any(|table| table.may_have(keys::Section::ById as u8, Some(hash)))
     }
 
     pub(crate) fn have_section(&self, section: keys::Section) -> bool {

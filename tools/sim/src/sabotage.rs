@@ -49,6 +49,9 @@ fn options_for(sabotage: Sabotage) -> &'static str {
         Sabotage::MergeKeepsOldest | Sabotage::MergeOmitsListKeys | Sabotage::RemoveMergedEarly => {
             "extras=none cache=on faults=kill"
         }
+        Sabotage::ForgetKeysSetDuringFlush => "features=none cache=on faults=none",
+        Sabotage::TrustSilentShard => "theme=stale-leader",
+        Sabotage::SummarizeLostGroup => "theme=handover",
         Sabotage::SkipLastUnarchived => "extras=none archive=on",
         Sabotage::KeepDeletedObjects => "extras=none archive=on deletions=on",
         Sabotage::ResendBeforeTermEnds => "extras=none resends=on",

@@ -394,9 +394,16 @@ impl World {
         running.turn_planned = false;
         for _ in 0..INPUTS_PER_TURN {
             let Some(input) = running.inbox.pop_front() else { break };
+            if matches!(input, Input::Tick) {
+                running.ticked_at = now.monotonic;
+            }
             running.shard.step(input, now);
         }
         running.shard.settle(now, &mut effects);
+        if running.shard.has_news() {
+            running.shard.take_leader_changes(|_, _| {});
+            running.summary = running.shard.list_summary();
+        }
         running.turns += 1;
         running.free_at = at + 5 + self.turns.below(60);
         let goes_on = running.shard.has_work() || !running.inbox.is_empty();
@@ -477,6 +484,7 @@ impl World {
         assert_ne!(sender, to, "a node does not write to itself");
         if let PeerMessage::Raft { group, message } = &message {
             observe::said(&mut self.checker, group.0, message, &mut self.counters);
+            self.check_vote_against_summary(node, *group, message);
         }
         if let PeerMessage::Pulse(pulse) = &message
             && pulse.vitals.is_some()

@@ -25,6 +25,7 @@ use crate::routing::delegation::ReadServer;
 use crate::routing::followed::FollowedLeaders;
 use crate::routing::forward::ClientQueues;
 use crate::routing::leaders::Leaders;
+use crate::routing::lists::summaries::ListSummaries;
 use crate::routing::mesh::{Mail, Outbox};
 use crate::routing::moves::{Arrivals, ClientCounts};
 use crate::routing::peers::{Heard, PeerQueues};
@@ -66,6 +67,7 @@ pub(crate) struct Hub {
     doublings: Cell<Doublings>,
     pub(crate) leaders: Leaders,
     pub(crate) followed: FollowedLeaders,
+    pub(crate) summaries: ListSummaries,
     pub(crate) stopper: Stopper,
     stop_waiters: Waiters,
     pub(crate) peers: PeerQueues,
@@ -94,6 +96,7 @@ pub(crate) struct Homes {
     pub(crate) cluster: Cluster,
     pub(crate) client_counts: ClientCounts,
     pub(crate) followed: FollowedLeaders,
+    pub(crate) summaries: ListSummaries,
 }
 
 impl Homes {
@@ -126,6 +129,7 @@ impl Hub {
             doublings: Cell::default(),
             leaders: Leaders::default(),
             followed: homes.followed.clone(),
+            summaries: homes.summaries.clone(),
             stopper,
             stop_waiters: Waiters::default(),
             peers: PeerQueues::new(core),

@@ -3,6 +3,7 @@
 
 pub(crate) mod local;
 pub(crate) mod parts;
+pub(crate) mod summaries;
 
 use std::future::poll_fn;
 use std::pin::Pin;

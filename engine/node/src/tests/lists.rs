@@ -1,17 +1,20 @@
 //! Pages of a list from the parts of shards and nodes.
 
+use std::time::{Duration, Instant};
+
 use model::api::{List, ListOrder, RecentPlace, Reply, SessionRow};
-use model::command::Principal;
+use model::command::{Create, Principal};
 use model::doubling::{HashRange, RangeSet};
 use model::ids::{GroupId, Micros, Placement, SessionId, ShardId};
 use model::limits::PAGE_BYTES_MAX;
-use model::request::Query;
+use model::request::{Query, Request};
+use runtime::rt;
 
 use super::TempDir;
 use super::node::{create, run, settings};
 use crate::routing::gateway::Gateway;
-use crate::routing::lists::local::share_of;
 use crate::routing::lists::parts::Parts;
+use crate::routing::lists::summaries::{Share, share_of};
 
 const SESSIONS: usize = 40;
 
@@ -169,5 +172,45 @@ fn pages_are_full_and_in_order_even_if_one_shard_has_most_sessions() {
                 assert_eq!(ids(&rows), ids(&created), "{order:?} by {limit}");
             }
         }
+    });
+}
+
+fn of_user(user: &str) -> List {
+    List { metadata: vec![("user".into(), user.into())], ..List::default() }
+}
+
+#[test]
+fn a_list_asks_only_the_shards_with_its_rows_and_those_that_do_not_tick() {
+    const SHARDS: u32 = 8;
+    let temp = TempDir::new();
+    run(&settings(temp.path(), SHARDS, None), |gateway| async move {
+        let hub = gateway.hub();
+        for user in ids().take(20) {
+            // Under load a tick can be late. A plan for an earlier time finds no summary expired.
+            let began = Instant::now();
+            let plan = || hub.summaries.plan(&of_user(&user), began);
+            while !plan().shares.is_empty() {
+                assert!(began.elapsed() < Duration::from_secs(60), "{:?}", plan());
+                rt::sleep(Duration::from_millis(5)).await;
+            }
+            assert_eq!(plan().skipped_groups, groups(0..hub.placement.groups()));
+
+            let create = Create {
+                session: SessionId::new(user.as_str()).unwrap(),
+                title: None,
+                metadata: format!(r#"{{"user":"{user}"}}"#).into(),
+                creator: Principal::service(),
+                at: 0,
+            };
+            let Reply::Session(row) = gateway.call(Request::from(create)).await else { panic!() };
+            assert_eq!(all_rows(&gateway, of_user(&user)).await, [*row]);
+            let whole_page = Share { shard: hub.placement.shard_of(&user), limit: 100 };
+            assert_eq!(plan().shares, [whole_page]);
+        }
+
+        let asked = |list: &List, at| hub.summaries.plan(list, at).shares.len();
+        assert_eq!(asked(&List::default(), Instant::now()), SHARDS as usize);
+        let much_later = Instant::now() + Duration::from_secs(60);
+        assert_eq!(asked(&of_user("nobody"), much_later), SHARDS as usize);
     });
 }

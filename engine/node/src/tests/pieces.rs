@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Instant;
 
 use bytes::Bytes;
 use model::aligned::AlignedBuffer;
@@ -25,6 +26,7 @@ use shard::effect::{
 use crate::inbox::Inbox;
 use crate::routing::followed::FollowedLeaders;
 use crate::routing::hub::Homes;
+use crate::routing::lists::summaries::ListSummaries;
 use crate::routing::mesh::Outbox;
 use crate::routing::moves::ClientCounts;
 use crate::routing::pending::{Pending, TailQueue, Waiters};
@@ -357,6 +359,7 @@ fn every_shard_has_one_core() {
             cluster,
             client_counts: ClientCounts::new(cores),
             followed: FollowedLeaders::new(Placement::new(256, shards)),
+            summaries: ListSummaries::new(Placement::new(256, shards), Instant::now()),
         };
         let hosts: Vec<usize> = (0..shards).map(|s| homes.core_of(ShardId(s))).collect();
         assert!(hosts.iter().all(|core| *core < cores));

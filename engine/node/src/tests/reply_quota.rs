@@ -1,5 +1,7 @@
 //! Limits for the answers to other nodes' clients.
 
+use std::time::Instant;
+
 use bytes::Bytes;
 use model::api::{Event, Reply};
 use model::cluster::MemberId;
@@ -12,6 +14,7 @@ use shard::cluster::Cluster;
 
 use crate::routing::followed::FollowedLeaders;
 use crate::routing::hub::{Homes, Hub};
+use crate::routing::lists::summaries::ListSummaries;
 use crate::routing::moves::ClientCounts;
 use crate::routing::peers::Heard;
 use crate::routing::reply_quota::ReplyQuota;
@@ -71,7 +74,8 @@ fn no_process_numbers_what_it_asks_as_another_did() {
         let placement = Placement::new(4, 1);
         let stopper = Stopper::new(1, NodeStatus::new(placement, &cluster, Intent::default()));
         let (client_counts, followed) = (ClientCounts::new(1), FollowedLeaders::new(placement));
-        let homes = Homes { placement, cores: 1, cluster, client_counts, followed };
+        let summaries = ListSummaries::new(placement, Instant::now());
+        let homes = Homes { placement, cores: 1, cluster, client_counts, followed, summaries };
         let hub = Hub::new(0, &homes, stopper, Heard::default());
         let (first, second) = (hub.new_tail().0, hub.new_tail().0);
         assert_eq!(first.0 + 1, second.0);

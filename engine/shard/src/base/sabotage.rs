@@ -37,6 +37,12 @@ pub enum Sabotage {
     MergeKeepsOldest,
     /// The filter of a merge's output lacks the lists' keys, although it is marked as having them.
     MergeOmitsListKeys,
+    /// The end of a flush clears the filter of all lists' keys in memory, also of the newer ones.
+    ForgetKeysSetDuringFlush,
+    /// A shard's summary for lists never expires.
+    TrustSilentShard,
+    /// That summary keeps a group until the tick after the node has lost it.
+    SummarizeLostGroup,
     /// The inputs of a merge are removed before a durable checkpoint names its output.
     RemoveMergedEarly,
     /// The archiver does not learn of a session that lacks only one event in the archive.
@@ -49,7 +55,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// All invariants of the shard itself.
-    pub const OWN: [Sabotage; 19] = [
+    pub const OWN: [Sabotage; 22] = [
         Sabotage::SayBeforeDurable,
         Sabotage::BelieveBeforeDurable,
         Sabotage::AnswerReplaced,
@@ -65,6 +71,9 @@ impl Sabotage {
         Sabotage::KeepEarlierRecords,
         Sabotage::MergeKeepsOldest,
         Sabotage::MergeOmitsListKeys,
+        Sabotage::ForgetKeysSetDuringFlush,
+        Sabotage::TrustSilentShard,
+        Sabotage::SummarizeLostGroup,
         Sabotage::RemoveMergedEarly,
         Sabotage::SkipLastUnarchived,
         Sabotage::KeepDeletedObjects,

@@ -4,6 +4,7 @@
 mod pace;
 mod sieve;
 mod stored;
+pub(crate) mod summary;
 pub(crate) mod waste;
 
 use std::cmp::Reverse;

@@ -14,6 +14,7 @@ pub(crate) mod proposals;
 mod receipts;
 mod reconciling;
 pub(crate) mod requests;
+mod summarizing;
 
 /// Requests that wait before they can be handled.
 #[derive(Debug, Default)]

@@ -15,6 +15,7 @@ use crate::state::index::activity_times::ActivityTimes;
 use crate::state::index::list_keys::{Key, Keys, ListFilter, Shown, Wanted};
 use crate::state::index::{KeyIndex, Name};
 use crate::state::session::Session;
+use crate::tables::unflushed_keys::UnflushedKeys;
 
 #[derive(Debug, Clone, Copy)]
 struct Entry {
@@ -36,6 +37,7 @@ pub(crate) struct Sessions {
     slab: Slab<Session>,
     names: Slab<Name>,
     keys: KeyIndex,
+    pub(crate) unflushed_keys: UnflushedKeys,
     times: ActivityTimes,
     /// The session that was last returned for a change. Only its time can be unknown.
     changed: Option<Slot>,
@@ -209,6 +211,7 @@ impl Sessions {
         let slot = self.slab.push(session);
         self.times.insert(slot, last_at);
         let (key, is_indexed) = (SortKey::new(id.as_str()), self.indexed.has(id.as_str()));
+        keys.indexed().for_each(|key| self.unflushed_keys.insert(key));
         let named = self.names.push(Name { id, keys });
         assert!(named == slot, "both know the same sessions");
         if is_indexed {
@@ -259,12 +262,24 @@ impl Sessions {
     /// Updates the index for a session. Must be called when a field that lists filter by has
     /// changed.
     pub(crate) fn mark(&mut self, id: &str) {
+        if let Some(slot) = self.update_keys(id) {
+            self.names.get(slot).keys.indexed().for_each(|key| self.unflushed_keys.insert(key));
+        }
+    }
+
+    /// Adds a loaded session to the index before it changes. The tables have all its keys.
+    pub(crate) fn index_loaded(&mut self, id: &str) {
+        self.update_keys(id);
+    }
+
+    /// Returns the session's slot if its keys have changed.
+    fn update_keys(&mut self, id: &str) -> Option<Slot> {
         let entry = self.index.get_mut(&SortKey::new(id)).expect("the session is there");
         let (slot, session) = (entry.slot, self.slab.get(entry.slot));
         entry.shown = Shown::of(session);
         let keys = Keys::of(session);
         if self.names.get(slot).keys == keys {
-            return;
+            return None;
         }
         let before = std::mem::take(&mut self.names.get_mut(slot).keys);
         if self.indexed.has(id) {
@@ -276,6 +291,7 @@ impl Sessions {
             }
         }
         self.names.get_mut(slot).keys = keys;
+        Some(slot)
     }
 
     pub(crate) fn get(&self, slot: Slot) -> &Session {

@@ -11,17 +11,17 @@ pub(super) struct Filter(pub(super) Vec<u8>);
 
 impl Filter {
     pub(super) fn for_keys(keys: u64) -> Filter {
-        let blocks = usize::try_from(keys / KEYS_PER_BLOCK + 1).expect("the keys were in memory");
-        Filter(vec![0; blocks * FILTER_BLOCK_BYTES])
+        Filter(vec![0; bytes_for(keys)])
     }
 
     pub(super) fn insert(&mut self, hash: u64) {
-        self.bits(hash).for_each(|(byte, bit)| self.0[byte] |= bit);
+        bits(hash, self.0.len()).for_each(|(byte, bit)| self.0[byte] |= bit);
     }
 
     pub(super) fn may_have(&self, hash: u64) -> bool {
         // A branch on each bit would often be mispredicted.
-        self.bits(hash).fold(0, |missing, (byte, bit)| missing | bit & !self.0[byte]) == 0
+        let bits = bits(hash, self.0.len());
+        bits.fold(0, |missing, (byte, bit)| missing | bit & !self.0[byte]) == 0
     }
 
     /// About how many distinct keys it has. No file has that number.
@@ -38,20 +38,27 @@ impl Filter {
     /// Brings a hash's block into the CPU's cache. Nothing waits for it, so the misses of several
     /// calls overlap.
     pub(super) fn prefetch(&self, hash: u64) {
-        std::hint::black_box(self.0[self.block(hash) * FILTER_BLOCK_BYTES]);
+        std::hint::black_box(self.0[block(hash, self.0.len()) * FILTER_BLOCK_BYTES]);
     }
+}
 
-    fn block(&self, hash: u64) -> usize {
-        let blocks = (self.0.len() / FILTER_BLOCK_BYTES) as u64;
-        usize::try_from(((hash >> 32) * blocks) >> 32).expect("it is below a length")
-    }
+/// The size of a filter.
+pub(super) fn bytes_for(keys: u64) -> usize {
+    let blocks = usize::try_from(keys / KEYS_PER_BLOCK + 1).expect("the keys were in memory");
+    blocks * FILTER_BLOCK_BYTES
+}
 
-    fn bits(&self, hash: u64) -> impl Iterator<Item = (usize, u8)> + use<> {
-        let block = self.block(hash);
-        let spread = hash.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        (0..PROBES).map(move |probe| {
-            let bit = (spread >> (1 + 9 * probe) & 511) as usize;
-            (block * FILTER_BLOCK_BYTES + bit / 8, 1 << (bit % 8))
-        })
-    }
+/// The bits of a hash in a filter of some size, each as a byte's place and a mask.
+pub(super) fn bits(hash: u64, filter_bytes: usize) -> impl Iterator<Item = (usize, u8)> {
+    let block = block(hash, filter_bytes);
+    let spread = hash.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    (0..PROBES).map(move |probe| {
+        let bit = (spread >> (1 + 9 * probe) & 511) as usize;
+        (block * FILTER_BLOCK_BYTES + bit / 8, 1 << (bit % 8))
+    })
+}
+
+fn block(hash: u64, filter_bytes: usize) -> usize {
+    let blocks = (filter_bytes / FILTER_BLOCK_BYTES) as u64;
+    usize::try_from(((hash >> 32) * blocks) >> 32).expect("it is below a length")
 }

@@ -86,6 +86,8 @@ names! {
         VersionConflict "conflict of versions answered",
         MetadataRemoved "key of metadata removed",
         Listed "sessions listed",
+        ShardRuledOut "shard ruled out for a list",
+        SummaryExpired "summary of a silent shard expired",
         RefusedBusy "refused for lack of room",
         ElsewhereHint "sent elsewhere by a hint",
         TailResumed "tail resumed",

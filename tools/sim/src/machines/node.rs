@@ -7,6 +7,7 @@ use model::cluster::{MemberId, NameTag};
 use model::ids::{Placement, ShardId};
 use model::limits::MERGE_PAUSE_MICROS;
 use raft::{Index, NodeId, Term};
+use shard::ListSummary;
 use shard::cluster::Cluster;
 use shard::cluster::replacement::{Requests, Rounds};
 use shard::effect::{Input, TailId, Ticket};
@@ -38,6 +39,10 @@ pub(crate) struct Running {
     pub(crate) table_reads: u64,
     pub(crate) table_merges: u64,
     pub(crate) reports_damage: bool,
+    /// The summary that it has published last.
+    pub(crate) summary: Option<ListSummary>,
+    /// The monotonic time of its last tick.
+    pub(crate) ticked_at: u64,
 }
 
 /// A client's call or tail at a node.
@@ -75,6 +80,8 @@ impl Process {
             table_reads: 0,
             table_merges: 0,
             reports_damage: false,
+            summary: None,
+            ticked_at: 0,
             shard,
             inbox: VecDeque::new(),
             turn_planned: false,

@@ -115,3 +115,8 @@ fn a_forwarded_append_is_resent_only_if_it_can_never_commit() {
         &[Reached::AttemptCommitted, Reached::AttemptResent],
     );
 }
+
+#[test]
+fn lists_meet_summaries_that_rule_them_out_and_summaries_of_silent_shards() {
+    reaches("theme=stale-leader load=light", &[Reached::ShardRuledOut, Reached::SummaryExpired]);
+}

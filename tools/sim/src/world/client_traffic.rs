@@ -112,6 +112,9 @@ impl World {
     ) {
         self.next_name += 1;
         let ticket = Ticket(self.next_name);
+        if matches!(request.what, What::See(Query::List(_))) {
+            self.check_summary_age(node, shard);
+        }
         let Some(process) = &mut self.nodes[node].process else {
             let at = self.now() + CLIENT_MICROS;
             return self.queue.plan(at, Event::CutOff(caller));

@@ -1,28 +1,25 @@
-//! This node's part of a list. Each shard first gets only its share of the page, since the node
-//! would drop most rows of a whole page from each.
+//! This node's part of a list. It asks only the shards that may have rows. Each first gets only its
+//! share of the page, since the node would drop most rows of a whole page from each.
+
+use std::time::Instant;
 
 use model::api::{List, Reply};
-use model::ids::ShardId;
 
 use super::parts::Parts;
+use super::summaries::{ListPlan, Share};
 use crate::routing::gateway::Gateway;
 use crate::routing::hub::Call;
 
-/// The rows that a shard is asked for.
-#[derive(Debug, Clone, Copy)]
-struct Share {
-    shard: ShardId,
-    limit: u32,
-}
+/// The source of the part that stands for all shards that are not asked.
+const SKIPPED_SHARDS: u32 = u32::MAX;
 
 impl Gateway {
     /// The rows of a list that lie in groups which this node leads, and those groups.
     pub async fn list_here(&self, list: List) -> Reply {
-        let placement = self.hub().placement;
-        let mut parts = Parts::new(placement, &list);
-        let limit = share_of(list.limit, 1, placement.shards());
-        let shards = (0..placement.shards()).map(ShardId);
-        let mut shares: Vec<Share> = shards.map(|shard| Share { shard, limit }).collect();
+        let hub = self.hub();
+        let ListPlan { mut shares, skipped_groups } = hub.summaries.plan(&list, Instant::now());
+        let mut parts = Parts::new(hub.placement, &list);
+        parts.put(SKIPPED_SHARDS, Vec::new(), false, skipped_groups);
 
         let mut asked = shares.clone();
         while !asked.is_empty() {
@@ -65,11 +62,4 @@ impl Gateway {
         }
         Ok(())
     }
-}
-
-/// The rows to request from a shard with a weight out of a total. Hashes spread the sessions, so a
-/// margin of three standard deviations is nearly always enough.
-pub(crate) fn share_of(limit: u32, weight: u32, total_weight: u32) -> u32 {
-    let mean = limit.saturating_mul(weight).div_ceil(total_weight);
-    limit.min(mean.saturating_add(3 * mean.isqrt() + 1))
 }

@@ -71,6 +71,7 @@ impl Records {
     ) -> Records {
         let left = machine.residency.changes.dirty();
         machine.residency.changes.begin_flush();
+        machine.sessions.unflushed_keys.begin_flush();
         let (sessions, awaited) = (machine.session_count(), machine.awaited_archive());
         machine.residency.awaited = awaited;
         let archives = machine.residency.archives.clone();

@@ -27,6 +27,7 @@ impl Shard {
     /// Holds all sessions back, until [`Reconcile::Hold`] says otherwise.
     pub fn hold_back(&mut self) {
         self.queries.hold = Hold::All;
+        self.queries.summarizing.withdraw();
     }
 
     /// The refusal of a request that must wait for the comparison.
@@ -93,6 +94,7 @@ impl Shard {
         let page = match &step {
             Reconcile::Hold(hold) => {
                 self.queries.hold = hold.clone();
+                self.queries.summarizing.withdraw();
                 Ok(Inventory::default())
             }
             Reconcile::Inventory(archive, cursor) => self.inventory(*archive, cursor),

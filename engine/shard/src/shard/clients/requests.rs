@@ -29,6 +29,7 @@ use crate::shard::Shard;
 use crate::shard::clients::damaged_records::Discarding;
 use crate::shard::clients::listing::Listing;
 use crate::shard::clients::parked::Resume;
+use crate::shard::clients::summarizing::Summarizing;
 use crate::shard::groups::group::{Group, Read};
 use crate::shard::groups::replica::{Contents, Replica};
 use crate::state::context::not_found;
@@ -53,6 +54,7 @@ pub(crate) struct Queries {
     pub(crate) block_pages: BlockPages,
     pub(crate) lists: Lists,
     pub(super) listing: Listing,
+    pub(super) summarizing: Summarizing,
     /// Requests of archivers for events that are not archived.
     archivers: VecDeque<(Ticket, Unarchived)>,
     /// The response to the first of them, so far.
@@ -75,6 +77,7 @@ impl Queries {
             block_pages: BlockPages::default(),
             lists: Lists::default(),
             listing: Listing::default(),
+            summarizing: Summarizing::default(),
             archivers: VecDeque::new(),
             draft: None,
             archivers_wait: false,

@@ -76,6 +76,16 @@ impl ActiveGroups {
         self.failing.iter().filter(|(_, from)| **from <= self.now).map(|(slot, _)| *slot)
     }
 
+    /// Slots of the groups that showed every acknowledged write after their last turns.
+    pub(crate) fn showing_all(&self) -> impl Iterator<Item = usize> {
+        self.showing_all.iter().filter(|slot| self.involved.contains(*slot))
+    }
+
+    #[inline]
+    pub(crate) fn has_leader_changes(&self) -> bool {
+        0 < self.leader_changes.len()
+    }
+
     /// See [`Shard::is_ready`].
     pub(crate) fn is_ready(&self, log_writes: &LogWrites) -> bool {
         self.failing().next().is_none() && !log_writes.lacks_room

@@ -202,6 +202,12 @@ fn published(parts: &mut Parts, head: &Head, tables: Option<PublishedTables>, ha
 fn adopt_tables(parts: &mut Parts, published: PublishedTables) -> Vec<FileName> {
     let PublishedTables { tables, sessions, archives, written } = published;
     parts.facts.table_bytes_flushed += written;
+    parts.machine.sessions.unflushed_keys.end_flush();
+    #[cfg(feature = "sabotage")]
+    if parts.options.sabotage == Some(Sabotage::ForgetKeysSetDuringFlush) {
+        parts.machine.sessions.unflushed_keys.begin_flush();
+        parts.machine.sessions.unflushed_keys.end_flush();
+    }
     let residency = &mut parts.machine.residency;
     residency.is_converted = true;
     residency.archives = archives;

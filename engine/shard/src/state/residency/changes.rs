@@ -177,7 +177,7 @@ impl Machine {
         changes.add_bytes(bytes);
         // Its keys in the tables are about to be outdated, so lists must find it in memory.
         if let Some(slot) = slot.filter(|slot| self.sessions.key_bytes(*slot) == 0) {
-            self.sessions.mark(id.as_str());
+            self.sessions.index_loaded(id.as_str());
             self.recount(slot);
             if let Some(ids) = &mut self.residency.newly_indexed {
                 ids.push(id);

@@ -10,6 +10,7 @@ mod faults;
 mod forks;
 mod list_filters;
 mod lists;
+mod summaries;
 
 use std::sync::Arc;
 
