@@ -2,6 +2,7 @@
 //! archive can be read too.
 
 mod reader;
+mod restrictions;
 mod upkeep;
 
 use std::fmt;
@@ -20,6 +21,7 @@ use objects::ownership::{self, Holder};
 use objects::redaction::RedactionMark;
 use objects::store::{ArchiveResult, Layout, Store};
 pub use reader::Reader;
+pub use restrictions::ArchivedRestrictions;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::any_store::AnyStore;

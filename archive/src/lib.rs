@@ -19,14 +19,17 @@ mod tls;
 
 pub use any_store::AnyStore;
 pub use archiver::{Archiver, Worker};
-pub use browse::{Attachment, Attachments, Browser, Packed, Reader, Refused, Repacked, Sessions};
+pub use browse::{
+    ArchivedRestrictions, Attachment, Attachments, Browser, Packed, Reader, Refused, Repacked,
+    Sessions,
+};
 pub use clock::SystemClock;
-pub use objects::archiver::{Clock, Node, Status, StatusBoard, Writer, reconcile, tasks};
+pub use objects::archiver::{Clock, Node, Stall, Status, StatusBoard, Writer, reconcile, tasks};
 pub use objects::context::{ContextDocument, StateDocument};
 pub use objects::deletion::DeletionMark;
 pub use objects::event::{Line, Members, Recognized};
 pub use objects::keys::object_start;
-pub use objects::ownership::{Holder, NodeDirectory, Ownership, Rejections};
+pub use objects::ownership::{ArchiveSet, Holder, NodeDirectory, Ownership};
 pub use objects::packed;
 pub use objects::record::RecordDocument;
 pub use objects::redaction::{RedactionMark, Redactions};

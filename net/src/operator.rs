@@ -197,7 +197,9 @@ impl Operator {
     /// Adds what operators must know about the cluster's tokens.
     pub(crate) fn with_auth(self, auth: &Auth) -> Operator {
         let operator = Operator { signing_key: auth.signing_key(), ..self };
-        operator.with_notices(Cause::BackendTokenExpires, auth.callers.expiry_notices())
+        operator
+            .with_notices(Cause::BackendTokenExpires, auth.callers.expiry_notices())
+            .with_notices(Cause::BackendTokenFuture, auth.callers.postdated_notices())
     }
 
     /// A member's name, as the nodes of the cluster know it.

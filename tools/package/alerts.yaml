@@ -135,6 +135,13 @@ groups:
           severity: critical
         annotations:
           summary: "The node cannot use its archive; `starcite status` shows the store's error."
+      - alert: StarciteArchiveStalled
+        expr: "starcite_problem{cause='archive_stalled'} > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Events wait far too long for the archive; `starcite status` shows the last cause."
       - alert: StarciteArchiveConflict
         expr: "starcite_problem{cause='archive_conflict'} > 0"
         for: 5m
@@ -205,6 +212,13 @@ groups:
           severity: warning
         annotations:
           summary: "A backend's token expires soon or has expired; `starcite status` names the backend."
+      - alert: StarciteBackendTokenFromFuture
+        expr: "starcite_problem{cause='backend_token_future'} > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A backend's token was issued in the future; `starcite status` names the backend."
       - alert: StarciteSigningKeysDiffer
         expr: "starcite_problem{cause='signing_keys_differ'} > 0"
         for: 10m

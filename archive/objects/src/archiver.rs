@@ -10,7 +10,8 @@
 //!
 //! The [`tasks`] decide what is copied and when. The [`Worker`] runs each operation with locks and
 //! retries, and keeps the [`Status`]. [`Writer`] lists the operations that change sessions.
-//! [`reconcile`] notices when the node or the archive goes back in time.
+//! [`reconcile`] notices when the node or the archive goes back in time. [`Progress`] notices
+//! when events wait too long.
 
 mod backend;
 mod cache;
@@ -20,6 +21,7 @@ mod deleted;
 pub mod inventory;
 pub(crate) mod losses;
 mod node;
+pub(crate) mod progress;
 pub mod reconcile;
 mod status;
 pub mod tasks;
@@ -29,6 +31,7 @@ mod writer;
 pub use backend::Backend;
 pub use clock::Clock;
 pub use node::Node;
+pub use progress::{Progress, Stall};
 pub use status::{Status, StatusBoard};
 pub use worker::{Worker, WorkerSettings};
 pub use writer::Writer;

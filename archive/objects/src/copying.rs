@@ -7,13 +7,16 @@ use std::time::Duration;
 
 use model::api::{EventsPage, UnarchivedPage, UnarchivedRow};
 use model::archived::whole_objects;
+use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Seq, SessionId};
 use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_OBJECT_EVENTS, PAGE_LIMIT_MAX};
 
+use crate::archiver::progress::Scope;
 use crate::archiver::{Node, Writer};
 use crate::event::Line;
 use crate::keys::object_start;
 use crate::record::RecordDocument;
+use crate::store::ArchiveError;
 
 /// Events read at once: several whole objects.
 const PAGE_EVENTS: u32 = 768;
@@ -37,9 +40,11 @@ pub async fn copy(
     if session.progress.is_some() {
         return None;
     }
+    let fail = |error: &ArchiveError| fail_turn(node, &life, error);
     // The mark implies that the session row is archived too.
     if row_changed {
-        node.writer().write_session(&life, &row, context.as_deref()).await.ok()?;
+        let written = node.writer().write_session(&life, &row, context.as_deref()).await;
+        written.inspect_err(fail).ok()?;
     }
     // Other archives can begin a session only with a whole object.
     let begins_anywhere = node.status().has_tails();
@@ -47,6 +52,7 @@ pub async fn copy(
     let elsewhere = if begins_anywhere { elsewhere } else { whole_objects(elsewhere) };
     let from = archived_seq.max(elsewhere);
     let (mut done, mut exact) = (from, false);
+    let mut obstacle = None;
     while done < row.last_seq && done.0 < from.0 + ARCHIVE_EVENTS_PER_SCAN {
         // An object is written as a whole. Starting at its first event costs one request.
         let first = if exact { done.next() } else { object_start(done.next()) };
@@ -61,6 +67,7 @@ pub async fn copy(
                 exact = true;
                 continue;
             }
+            obstacle = Some(unreadable());
             break;
         };
         let Some(last) = events.last().map(|event| event.seq) else { break };
@@ -72,7 +79,10 @@ pub async fn copy(
         let lines = Vec::from_iter(events.into_iter().map(|it| Line::of_event(it.seq, it.json)));
         match node.writer().write_events(&life, &row, &lines).await {
             Ok((id, last)) if id == archive && done < last => done = last,
-            Ok(_) | Err(_) => break,
+            written => {
+                obstacle = written.err();
+                break;
+            }
         }
         exact = false;
         if deadline <= node.now() {
@@ -81,7 +91,11 @@ pub async fn copy(
     }
     let record = record.map(|record| RecordDocument::new(life.clone(), &row, record));
     if row_changed || from < done {
-        node.writer().end_turn(&life, record.as_ref()).await.ok()?;
+        node.writer().end_turn(&life, record.as_ref()).await.inspect_err(fail).ok()?;
+    }
+    match obstacle.filter(|_| from == done) {
+        Some(error) => fail(&error),
+        None => node.board().progress().pass_turn(Scope::Core(node.core()), &life, node.now()),
     }
     if from < done {
         return Some(done);
@@ -89,6 +103,16 @@ pub async fn copy(
     // The first mark of an archive is set with the first events, if there are any.
     let is_marked = 0 < archived_seq.0 || row.last_seq.0 == 0;
     (row_changed && is_marked).then_some(archived_seq)
+}
+
+/// Records that the archive has taken nothing of a session in its turn.
+pub(crate) fn fail_turn(node: &impl Node, life: &NumberedLife, error: &ArchiveError) {
+    node.board().progress().fail_turn(node.core(), life, error, node.now());
+}
+
+/// The error of a turn whose events the shard has refused to read.
+pub(crate) fn unreadable() -> ArchiveError {
+    ArchiveError::BadData("the node cannot read the session's events".to_owned())
 }
 
 /// One pass over all sessions that wait for the archive, page by page. Each session has one turn,
@@ -107,10 +131,9 @@ impl Round {
     pub fn take(&mut self, page: UnarchivedPage) -> Vec<UnarchivedRow> {
         let sessions = *self.sessions.get_or_insert(page.sessions);
         let (is_all, before) = (page.sessions <= page.rows.len() as u64, self.seen.len());
-        let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let mut rows = page.rows;
         // The shard takes the next mark as proof that a changed row on a page was written.
-        rows.retain(|row| self.seen.insert(hasher.hash_one(&row.row.id)) || row.row_changed);
+        rows.retain(|row| self.seen.insert(hash(&row.row.id)) || row.row_changed);
         self.is_over = is_all || self.seen.len() == before || sessions <= self.seen.len() as u64;
         rows
     }
@@ -119,12 +142,20 @@ impl Round {
         self.is_over
     }
 
+    pub(crate) fn has_seen(&self, session: &SessionId) -> bool {
+        self.seen.contains(&hash(session))
+    }
+
     /// The part of a round's time that some of its sessions get.
     pub fn share(&self, time: Duration, sessions: usize) -> Duration {
         let all = self.sessions.unwrap_or(0).max(1);
         let permille = (sessions as u64 * 1_000 / all).min(1_000);
         time * u32::try_from(permille).expect("it is at most 1,000") / 1_000
     }
+}
+
+fn hash(session: &SessionId) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(session)
 }
 
 /// Orders sessions round-robin by tenant, so that a tenant with many sessions does not delay the

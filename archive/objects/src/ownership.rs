@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 pub use model::archived::Ownership;
-use model::ids::ArchiveId;
+use model::ids::{ArchiveId, Micros};
 pub use note::{Holder, OwnerNote, Seat};
 
 use crate::store::{ArchiveError, ArchiveResult, Store};
@@ -34,21 +34,27 @@ pub struct NodeDirectory {
     pub is_copy: bool,
     /// Whether a server may have archived from the directory, or from its original.
     pub has_archived: bool,
-    pub rejections: Arc<dyn Rejections>,
+    /// The archives in which the directory was rejected as a copy.
+    pub rejections: Arc<dyn ArchiveSet>,
+    /// The archives in which the node has found no session that its cluster lacks. A directory
+    /// without this record searches only after a takeover.
+    pub searched: Option<Arc<dyn ArchiveSet>>,
+    /// When a known copy's original was created. Reconciliation names the later sessions.
+    pub original_created_at: Option<Micros>,
 }
 
-/// The durable record of the archives in which a directory was rejected as a copy.
-pub trait Rejections: fmt::Debug + Send + Sync {
+/// A durable record of archives, in a node's directory.
+pub trait ArchiveSet: fmt::Debug + Send + Sync {
     fn contains(&self, archive: ArchiveId) -> bool;
 
-    fn set(&self, archive: ArchiveId, is_rejected: bool);
+    fn set(&self, archive: ArchiveId, is_member: bool);
 }
 
 /// The last archive that has rejected a directory, or 0.
 #[derive(Debug, Default)]
 struct LastRejection(AtomicU64);
 
-impl Rejections for LastRejection {
+impl ArchiveSet for LastRejection {
     fn contains(&self, archive: ArchiveId) -> bool {
         self.0.load(Ordering::Relaxed) == archive.0
     }
@@ -63,7 +69,15 @@ impl NodeDirectory {
     /// does not know whether it is a copy.
     pub fn in_memory(holder: Holder) -> NodeDirectory {
         let rejections = Arc::new(LastRejection::default());
-        NodeDirectory { holder, is_alone: false, is_copy: false, has_archived: false, rejections }
+        NodeDirectory {
+            holder,
+            is_alone: false,
+            is_copy: false,
+            has_archived: false,
+            rejections,
+            searched: None,
+            original_created_at: None,
+        }
     }
 }
 

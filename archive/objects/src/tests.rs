@@ -16,6 +16,7 @@ mod ownership;
 mod paced;
 mod packed;
 mod packing;
+mod progress;
 mod redactions;
 mod trust;
 mod windows;

@@ -67,6 +67,7 @@ causes! {
     DamagedTable        "damaged_table"         Degraded;
     DataReplaced        "data_replaced"         Healthy;
     ArchiveDown         "archive_down"          Degraded;
+    ArchiveStalled      "archive_stalled"       Degraded;
     ArchiveConflict     "archive_conflict"      Degraded;
     ArchiveNotOwned     "archive_not_owned"     Degraded;
     ArchiveNotRestored  "archive_not_restored"  Healthy;
@@ -77,6 +78,7 @@ causes! {
     BehindArchive       "behind_archive"        Degraded;
     CertificateExpires  "certificate_expires"   Degraded;
     BackendTokenExpires "backend_token_expires" Degraded;
+    BackendTokenFuture  "backend_token_future"  Degraded;
     SigningKeysDiffer   "signing_keys_differ"   Degraded;
     IssuerKeys          "issuer_keys_missing"   Degraded;
     Subscriptions       "subscriptions_fail"    Degraded;

@@ -34,7 +34,7 @@ pub const SUSPENSIONS_MAX: usize = 1_000;
 pub const SUSPENDED_NAME_BYTES_MAX: usize = 4_096;
 /// Backend names with revoked tokens in a cluster. A name counts once, and for good.
 pub const REVOCATIONS_MAX: usize = 10_000;
-/// Expiring backend tokens that a node remembers for `status`.
+/// Expiring backend tokens that a node remembers for `status`, and postdated ones.
 pub const EXPIRING_TOKENS_MAX: usize = 1_000;
 /// Tenants that metrics name. The others are counted together.
 pub const TENANTS_IN_METRICS: usize = 1_000;

@@ -17,6 +17,7 @@ use model::ending::LifeMark;
 use model::ids::{ArchiveId, Micros};
 use model::limits::{ARCHIVE_CALLS_PER_CORE, SEGMENT_BYTES};
 use model::request::Request;
+use net::{Auth, Operator};
 use node::{Gateway, ShardStatus, Stopper};
 use runtime::rt;
 use shard::effect::EvictionOrder;
@@ -47,22 +48,35 @@ struct Core<'a> {
     worker: &'a Worker,
     budget: DiskBudget,
     reconciling: Reconciling,
+    operator: Operator,
+    auth: Auth,
 }
 
 impl Archiving {
     /// Starts the tasks for the calling core, and serves their requests until the server stops.
-    pub(crate) async fn run(self, gateway: Gateway) {
+    pub(crate) async fn run(self, gateway: Gateway, operator: Operator, auth: Auth) {
         let Archiving { archiver, backlog, schedule, budget, reconciling } = self;
-        rt::spawn_local(backlog.count(gateway.clone()));
+        rt::spawn_local(backlog.clone().count(gateway.clone()));
         let (calls, mut received) = mpsc::channel::<Call<Gateway>>(ARCHIVE_CALLS_PER_CORE);
         let number = gateway.core();
         let shards = gateway.placement().shards();
         let stopper = gateway.stopper();
         if number == 0 {
             stopper.status().set_held_back(reconciling.start.memory.is_copy);
+            rt::spawn_local(backlog.judge(gateway.clone(), schedule.patience()));
         }
         archiver.spawn(async move |worker| {
-            let core = Core { number, shards, calls, stopper, worker, budget, reconciling };
+            let core = Core {
+                number,
+                shards,
+                calls,
+                stopper,
+                worker,
+                budget,
+                reconciling,
+                operator,
+                auth,
+            };
             let reconcile = async {
                 if number == 0 {
                     Box::pin(reconcile::run(&core, core.reconciling.start.clone())).await;

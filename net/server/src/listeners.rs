@@ -53,9 +53,9 @@ pub(crate) fn of(
         drain: Duration::from_millis(config.shutdown_timeout_ms),
         context_sockets: ContextSockets::new(config.contexts.sockets_max),
         contexts: config.contexts.clone(),
-        auth,
+        auth: auth.clone(),
         exposition,
-        operator: Some(operator),
+        operator: Some(operator.clone()),
         webhooks,
     };
     let serving = Arc::new(AtomicBool::new(false));
@@ -64,6 +64,8 @@ pub(crate) fn of(
         let (listener_config, links, sender) =
             (listener_config.clone(), links.clone(), sender.clone());
         let archiving = archiving.clone();
+        let operator = operator.clone();
+        let auth = auth.clone();
         let disk_watch = disk_watch.clone().filter(|_| gateway.core() == 0);
         let serving = Arc::clone(&flag);
         Box::pin(async move {
@@ -76,7 +78,7 @@ pub(crate) fn of(
                 links.start(gateway.clone());
             }
             if let Some(archiving) = archiving {
-                rt::spawn_local(archiving.run(gateway.clone()));
+                rt::spawn_local(archiving.run(gateway.clone(), operator, auth));
             }
             if let Some(disk_watch) = disk_watch {
                 rt::spawn_local(disk_watch.run(gateway.clone()));

@@ -173,9 +173,11 @@ fn serve(
     let (own_tokens, rate) = (config.own_tokens.as_ref(), config.rates);
     let auth = Auth::start(&config.auth, own_tokens, rate, data_dir.path());
     let auth = auth.map_err(Failure::failed)?;
+    auth.callers.set_awaits_archive(reconciling.start.memory.is_copy);
     let webhooks = Webhooks::new(config.webhook_allow.clone());
     let disk_watch = disk_watch(&config, data_dir.path(), archiving.as_ref())?;
     let disk_notices = disk_watch.as_ref().map(|watch| watch.notices.clone()).unwrap_or_default();
+    let stall_notices = archiving.as_ref().map(|it| it.backlog.stall_notices.clone());
     let operator = operator
         .with_archive(archiving.as_ref().map(|it| it.backlog.watch()))
         .with_archive_lookup(access.map(|it| it as Arc<dyn ArchiveLookup>))
@@ -184,6 +186,7 @@ fn serve(
             session_store_bytes: config.session_store_bytes,
             fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
         })
+        .with_notices(Cause::ArchiveStalled, stall_notices.unwrap_or_default())
         .with_notices(Cause::CertificateExpires, notices)
         .with_notices(Cause::DataReplaced, replacement_notices(&data_dir))
         .with_notices(Cause::DiskOverBound, disk_notices)

@@ -29,7 +29,7 @@ pub struct ArchiveState {
     pub ownership: Ownership,
     /// How the archive knows this node and its directory. `archive take-over` needs it.
     pub holder: Value,
-    /// Some sessions of a former owner that this cluster has not restored.
+    /// Some sessions of a former owner or a predecessor that this cluster has not restored.
     pub unrestored: Vec<SessionId>,
     /// Why it cannot be used; `None` if it can.
     pub error: Option<String>,
@@ -143,15 +143,15 @@ pub(super) fn troubles(archive: &Value) -> Vec<(Cause, String)> {
     troubles
 }
 
-/// Why a node does not own its archive, or what its cluster has left there since a takeover.
+/// Why a node does not own its archive, or which sessions only the archive has.
 pub(super) fn ownership_problem(archive: &Value) -> Option<(Cause, String)> {
     if archive["ownership"] != "rejected" {
         let named: Vec<&str> =
             archive["unrestored"].as_array()?.iter().filter_map(Value::as_str).collect();
         let text = format!(
-            "has taken over an archive with sessions that this cluster has not restored, such as \
-             {}; check that the right data directory is mounted, then run `starcite archive \
-             restore --all` or `starcite archive discard`",
+            "has an archive with sessions that this cluster has not restored, such as {}; check \
+             that the right data directory is mounted, then run `starcite archive restore --all` \
+             or `starcite archive discard`",
             named.join(", ")
         );
         return (!named.is_empty()).then_some((Cause::ArchiveNotRestored, text));

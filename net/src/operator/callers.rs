@@ -92,6 +92,35 @@ pub(super) async fn import(ops: OpsClient<'_>, request: Request) -> Result<Value
     Ok(json!({"takes_tokens": ops.shared.gate.takes_tokens(), "resumed": resumed}))
 }
 
+impl Operator {
+    /// Does what an import does, for a node that starts on a copy and has read its archive. The
+    /// node applies the orders before this returns.
+    ///
+    /// # Errors
+    /// Why an order may be missing. Repeating the call does no harm.
+    pub async fn merge_restrictions(
+        &self,
+        gateway: &Gateway,
+        archived: &Restrictions,
+    ) -> Result<(), String> {
+        let stopper = gateway.stopper();
+        if !archived.is_empty() && !stopper.status().is_up_to_date() {
+            return Err("the node has not read its own revocations yet".to_owned());
+        }
+
+        let known = stopper.status().intent();
+        for order in archived.orders().filter(|order| known.restrictions().lacks(order)) {
+            let action = order.action;
+            let caller = order.name.to_string();
+            record(gateway, self, order).await.map_err(|problem| {
+                format!("cannot repeat an order for {caller}: {}", problem.refusal().message)
+            })?;
+            tracing::warn!(?action, caller, "a newer order from the archive was repeated");
+        }
+        Ok(())
+    }
+}
+
 /// An order that is later than the one it replaces, whatever the nodes' clocks say.
 fn new_order(ops: OpsClient<'_>, action: CallerAction, name: CallerName) -> CallerOrder {
     let latest =

@@ -2,6 +2,7 @@
 
 mod archive_faults;
 mod archive_lives;
+mod archive_progress;
 mod archiving;
 mod backup;
 mod damaged_replicas;

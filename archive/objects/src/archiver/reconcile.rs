@@ -56,6 +56,10 @@ pub trait Host: Node {
     /// One entry for each other data node, whether it responds or not.
     async fn peers(&self) -> Vec<Peer>;
 
+    /// Records the archive's revocations, suspensions and resumes that are newer than the node's.
+    /// Returns the damage that has kept some of them from the node.
+    async fn merge_restrictions(&self) -> Result<Option<String>, String>;
+
     /// Stores the memory durably, and returns whether that succeeded.
     async fn save(&self, memory: Memory) -> bool;
 

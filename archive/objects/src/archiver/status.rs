@@ -13,12 +13,13 @@ use model::limits::{
 use model::metric::Metric;
 use tokio::sync::Notify;
 
+use super::progress::Progress;
 use crate::ownership::{Claim, Holder, NodeDirectory, Ownership};
 use crate::store::{Identity, Layout};
 
 /// An archive that throttles all writes for this long counts as unavailable. Some stores allow five
 /// writes of one object in five minutes.
-const THROTTLED_MAX: Duration = Duration::from_secs(10 * 60);
+pub(super) const THROTTLED_MAX: Duration = Duration::from_secs(10 * 60);
 /// A failed write that is not retried for this long is no longer needed, or is another node's now.
 const WRITE_RETRY_MAX: Duration = Duration::from_secs(3 * 60);
 
@@ -91,7 +92,7 @@ impl Status {
         self.trusted() == self.id
     }
 
-    pub(crate) fn may_write(&self) -> bool {
+    pub fn may_write(&self) -> bool {
         self.is_owner() && self.id.is_some_and(|archive| self.permits(archive))
     }
 
@@ -110,6 +111,7 @@ impl Status {
 pub struct StatusBoard {
     pub(crate) directory: NodeDirectory,
     inner: Mutex<Inner>,
+    progress: Mutex<Progress>,
     /// Unlike a `watch`, it wakes in a fixed order, which the simulator needs.
     changed: Notify,
 }
@@ -170,7 +172,7 @@ impl StatusBoard {
     ) -> StatusBoard {
         let status = Status { kind, place, cluster, holder: directory.holder, ..Status::default() };
         let inner = Mutex::new(Inner { status, ..Inner::default() });
-        StatusBoard { directory, inner, changed: Notify::new() }
+        StatusBoard { directory, inner, progress: Mutex::default(), changed: Notify::new() }
     }
 
     /// Waits until `find` returns a value. It runs again after each failure or conflict, and after
@@ -203,6 +205,10 @@ impl StatusBoard {
             conflicts: inner.conflicting().cloned().collect(),
             ..inner.status.clone()
         }
+    }
+
+    pub fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().expect("a panic would have ended the process")
     }
 
     /// Whether the last attempt of an operation has failed.
@@ -247,6 +253,9 @@ impl StatusBoard {
 
     /// An operation failed, for another reason than a conflicting event.
     pub(crate) fn fails(&self, operation: ArchiveOperation, error: &str, now: Duration) {
+        if operation != ArchiveOperation::Read {
+            self.progress().note_error(error.to_owned(), now);
+        }
         let mut inner = self.change();
         let worked = inner.errors.is_empty();
         inner.errors.insert(operation, error.to_owned());
@@ -267,6 +276,7 @@ impl StatusBoard {
 
     /// The store throttles an object.
     pub(crate) fn throttles(&self, operation: ArchiveOperation, error: &str, now: Duration) {
+        self.progress().note_error(error.to_owned(), now);
         let mut inner = self.inner();
         let before = inner.throttled.filter(|(_, last)| now - *last < THROTTLED_MAX);
         let since = before.map_or(now, |(since, _)| since);

@@ -22,6 +22,9 @@ use model::metric::Metric;
 use super::Node;
 use crate::packed::copier::Pace;
 
+/// Covers the claim of an archive after a reboot, and the retries of a write.
+const PATIENCE_MIN: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Clone, Copy)]
 pub struct Schedule {
     /// Its `interval` is also the time between two rounds.
@@ -29,6 +32,13 @@ pub struct Schedule {
     /// How long a session's events wait for more events before they are archived.
     pub linger: Duration,
     pub erase_within: Duration,
+}
+
+impl Schedule {
+    /// How long events may wait before the archive counts as stalled.
+    pub fn patience(&self) -> Duration {
+        PATIENCE_MIN + 2 * self.pace.interval + self.linger
+    }
 }
 
 /// Runs the tasks for one core, and never returns. Those of the whole node use the first core.

@@ -19,11 +19,13 @@ use model::limits::{
 use super::part::{self, Frame, Part, State};
 use super::waiting::{Due, News, Waiting};
 use crate::archiver::counting::count_write;
+use crate::archiver::progress::Scope;
 use crate::archiver::tasks::show_backlog;
 use crate::archiver::{Node, Writer};
 use crate::bucket::REQUESTS_AT_ONCE;
-use crate::copying::{Round, in_turns};
+use crate::copying::{Round, fail_turn, in_turns, unreadable};
 use crate::event::Line;
+use crate::store::ArchiveError;
 
 /// Sessions that get their objects before the marks are replicated.
 const SESSIONS_PER_BATCH: usize = 1_024;
@@ -78,6 +80,8 @@ pub struct Copier {
     began: OnceCell<Micros>,
     /// Sessions from before that time that have no deletion mark.
     unmarked: RefCell<BTreeSet<NumberedLife>>,
+    /// Whether the present round has left events to a session's own objects.
+    is_cut: Cell<bool>,
 }
 
 /// A part of the next pack.
@@ -90,8 +94,8 @@ struct Encoded {
 
 impl Copier {
     pub fn new(archive: ArchiveId, pace: Pace) -> Copier {
-        let (waiting, adopt_at, began, unmarked) = Default::default();
-        Copier { archive, pace, waiting, adopt_at, began, unmarked }
+        let (waiting, adopt_at, began, unmarked, is_cut) = Default::default();
+        Copier { archive, pace, waiting, adopt_at, began, unmarked, is_cut }
     }
 
     /// Writes the news of all sessions that the node leads, as one pack unless it is very large.
@@ -99,9 +103,12 @@ impl Copier {
         self.began.get_or_init(|| node.wall());
         let (mut round, pack, began) = (Round::default(), RefCell::new(Vec::new()), node.now());
         let (bytes, has_failed) = (Cell::new(0), Cell::new(false));
+        let mut is_probe = false;
+        self.is_cut.set(false);
         while !round.is_over() && !has_failed.get() {
             let captured_at = node.wall();
-            let rows = in_turns(round.take(self.unarchived(node).await));
+            is_probe = node.status().refuses_writes;
+            let rows = in_turns(round.take(self.unarchived(node, is_probe).await));
             let time = round.share(self.pace.spread(), rows.len());
             each(node, rows, time, async |session| {
                 if has_failed.get() {
@@ -118,7 +125,16 @@ impl Copier {
             })
             .await;
         }
-        self.put_pack(node, pack.take(), began).await;
+        let is_put = self.put_pack(node, pack.take(), began).await;
+        if is_probe || has_failed.get() {
+            return;
+        }
+
+        let mut progress = node.board().progress();
+        progress.forget_unlisted(Scope::Node, &round);
+        if is_put && !self.is_cut.get() {
+            progress.complete_round(Scope::Node, node.now());
+        }
     }
 
     /// The part with a session's news. Much news goes to the session's own objects at once.
@@ -131,13 +147,18 @@ impl Copier {
         let (life, last) = (session.numbered_life(), session.row.last_seq);
         let base = progress(&session).packed;
         let has_news = session.row_changed || base.seq < last;
+        let leave_events = || self.is_cut.set(self.is_cut.get() || base.seq < last);
         if !has_news || self.waiting.borrow().is_large(&life) {
+            leave_events();
             return None;
         }
         if !self.is_unmarked(node, &life).await {
             return None;
         }
-        let lines = read(node, &session, base.seq).await?;
+        let Some(lines) = read(node, &session, base.seq).await else {
+            fail_turn(node, &life, &unreadable());
+            return None;
+        };
         // Nodes differ in what they have evicted to another archive. So a history that begins
         // after such events begins with an object, whose mark tells all nodes where. A pack could
         // not follow the objects from before the change either.
@@ -145,6 +166,7 @@ impl Copier {
         let begins_later = begins && base.digest == 0 && Seq(0) < base.seq;
         if begins_later || lines.last().is_some_and(|line| line.seq < last) {
             self.waiting.borrow_mut().hurry(life, node.now(), true);
+            leave_events();
             return None;
         }
         let sizes = lines.iter().map(|line| line.json.len()).collect();
@@ -161,7 +183,8 @@ impl Copier {
         if is_new || self.unmarked.borrow().contains(life) {
             return true;
         }
-        let is_unmarked = node.writer().check_living(self.archive, life).await == Ok(true);
+        let checked = node.writer().check_living(self.archive, life).await;
+        let is_unmarked = checked.inspect_err(|error| fail_turn(node, life, error)) == Ok(true);
         let mut unmarked = self.unmarked.borrow_mut();
         if ARCHIVE_WAITING_SESSIONS_MAX <= unmarked.len() {
             unmarked.clear();
@@ -179,6 +202,7 @@ impl Copier {
         let asked = node.now();
         let put = node.writer().put_pack(self.archive, &frames, node.wall()).await;
         let now = node.now();
+        let error = put.as_ref().err().cloned();
         let pack = put.ok().map(|key| self.waiting.borrow_mut().begin_pack(key, now));
         // A late pack may hold sessions that were erased meanwhile, and must go soon.
         let (is_late, mut marks) = (began + self.pace.late <= now, Vec::with_capacity(parts.len()));
@@ -186,6 +210,7 @@ impl Copier {
             if !sizes.is_empty() {
                 count_write(&tenant, &sizes, pack.map(|_| sizes.len()), now - asked);
             }
+            end_turn(node, &frame.life, error.as_ref());
             if let Some(pack) = pack {
                 marks.push(mark(&frame.life, frame.name.end, false));
                 let bytes = sizes.iter().sum();
@@ -292,6 +317,10 @@ impl Copier {
                 let tenant = &session.row.creator.tenant_id;
                 count_write(tenant, &sizes, put.is_ok().then_some(sizes.len()), node.now() - asked);
             }
+            // Events that a pack has are archived, whatever happens to the object.
+            if packed < last {
+                end_turn(node, &life, put.as_ref().err());
+            }
             let Ok(Some(end)) = put else { break };
             base = end;
             written = Some(end);
@@ -332,12 +361,12 @@ impl Copier {
     }
 
     /// The next page of the sessions that this node leads and the archive lacks.
-    async fn unarchived(&self, node: &impl Node) -> UnarchivedPage {
+    async fn unarchived(&self, node: &impl Node, is_probe: bool) -> UnarchivedPage {
         // Without the archive, reading many sessions from the disk would be useless.
-        let limit = if node.status().refuses_writes { 1 } else { ARCHIVE_SESSIONS_PER_SCAN };
+        let limit = if is_probe { 1 } else { ARCHIVE_SESSIONS_PER_SCAN };
         let mut page = node.unarchived_of_node(Unarchived { archive: self.archive, limit }).await;
         show_backlog(node, &page);
-        if limit == 1 {
+        if is_probe {
             page.sessions = page.rows.len() as u64;
         }
         page
@@ -377,6 +406,14 @@ pub(crate) fn progress(session: &UnarchivedRow) -> PackedProgress {
     let origin = Point { seq: session.elsewhere, digest: 0 };
     let from = |point: Point| if point.seq < origin.seq { origin } else { point };
     PackedProgress { packed: from(packed), stored: from(stored) }
+}
+
+/// Records the result of a write with a session's news.
+fn end_turn(node: &impl Node, life: &NumberedLife, error: Option<&ArchiveError>) {
+    match error {
+        Some(error) => fail_turn(node, life, error),
+        None => node.board().progress().pass_turn(Scope::Node, life, node.now()),
+    }
 }
 
 fn mark(life: &NumberedLife, point: Point, is_stored: bool) -> PackedMark {

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::Archiver;
 use archive::reconcile::{Host, Memory, Peer, Place, Report, Start};
+use archive::{ArchivedRestrictions, Archiver};
 use model::api::Reply;
 use model::cluster::{NodeName, PROTOCOL_7};
 use model::config::{Adapter, LOST_ARCHIVES, ServeConfig};
@@ -179,6 +179,20 @@ impl Host for Core<'_> {
         peers
     }
 
+    async fn merge_restrictions(&self) -> Result<Option<String>, String> {
+        let archived = ArchivedRestrictions::read(self.worker).await;
+        let ArchivedRestrictions { restrictions, damage } =
+            archived.map_err(|it| it.to_string())?;
+
+        let operator = self.operator.clone();
+        self.on_core(async move |gateway| {
+            operator.merge_restrictions(gateway, &restrictions).await
+        })
+        .await?;
+        self.auth.callers.set_awaits_archive(false);
+        Ok(damage)
+    }
+
     async fn save(&self, memory: Memory) -> bool {
         let data_dir = self.reconciling.data_dir.clone();
         let saved = tokio::task::spawn_blocking(move || {
@@ -195,6 +209,10 @@ impl Host for Core<'_> {
     }
 
     fn publish(&self, report: Report) {
+        // The comparison can also end without a merge: by a waiver, or for a moved directory.
+        if !report.is_held_back {
+            self.auth.callers.set_awaits_archive(false);
+        }
         self.reconciling.operator.publish(&report.problems);
         self.stopper.status().set_held_back(report.is_held_back);
         let losses = [Cause::ArchiveChanged, Cause::ArchiveIncomplete, Cause::ArchiveEventsLost];

@@ -10,6 +10,7 @@ mod connections;
 mod counts;
 mod credential;
 mod expiring;
+mod postdated;
 mod rates;
 mod table;
 
@@ -32,6 +33,7 @@ use serde_json::{Value, json};
 
 use self::connections::{CoreLedger, Ledgers};
 use self::expiring::Expiring;
+use self::postdated::Postdated;
 use self::rates::Rates;
 use self::table::Table;
 use crate::notices::Notices;
@@ -60,8 +62,12 @@ pub struct Callers {
     /// The last of the operators' commands that `restrictions` includes.
     revision: AtomicU64,
     has_orders: AtomicBool,
+    /// Whether the node runs on a copy, and has yet to merge the orders that its archive has.
+    awaits_archive: AtomicBool,
     expiring: Mutex<Expiring>,
     expiry_notices: Notices,
+    postdated: Mutex<Postdated>,
+    postdated_notices: Notices,
     table: Mutex<Table>,
     notices: Notices,
 }
@@ -84,8 +90,11 @@ impl Callers {
             restrictions: Mutex::default(),
             revision: AtomicU64::new(0),
             has_orders: AtomicBool::new(false),
+            awaits_archive: AtomicBool::new(false),
             expiring: Mutex::default(),
             expiry_notices: Notices::default(),
+            postdated: Mutex::default(),
+            postdated_notices: Notices::default(),
             table: Mutex::default(),
             notices: Notices::default(),
         }
@@ -101,6 +110,11 @@ impl Callers {
         self.expiry_notices.clone()
     }
 
+    /// The warning that backends use tokens from the future.
+    pub fn postdated_notices(&self) -> Notices {
+        self.postdated_notices.clone()
+    }
+
     /// Applies the operators' suspensions and revocations, unless newer ones are known.
     pub fn apply(&self, intent: &Intent) {
         let mut restrictions = lock(&self.restrictions);
@@ -114,18 +128,27 @@ impl Callers {
         self.has_orders.store(true, Ordering::Release);
     }
 
-    /// Whether the node can tell which tokens are revoked.
+    /// Whether the node has applied those commands.
     pub fn has_orders(&self) -> bool {
         self.has_orders.load(Ordering::Acquire)
     }
 
-    /// Waits briefly for that.
+    /// Says whether the node's archive may have orders that its log lacks.
+    pub fn set_awaits_archive(&self, awaits_archive: bool) {
+        self.awaits_archive.store(awaits_archive, Ordering::Release);
+    }
+
+    pub(super) fn awaits_archive(&self) -> bool {
+        self.awaits_archive.load(Ordering::Acquire)
+    }
+
+    /// Waits briefly until the node can tell which tokens are revoked.
     ///
     /// # Errors
     /// `IssuerUnavailable`: the cluster is the issuer of these tokens.
     pub async fn await_orders(&self) -> Result<(), Refusal> {
         let began = Instant::now();
-        while !self.has_orders() {
+        while !self.has_orders() || self.awaits_archive() {
             if ORDERS_WAIT <= began.elapsed() {
                 let message = "The node has not read the cluster's revocations yet".into();
                 return Err(Refusal { message, ..Code::IssuerUnavailable.into() });
@@ -153,7 +176,7 @@ impl Callers {
 
     /// The order against a token, its principal or its tenant.
     pub fn denial(&self, Credential { name, issued_at }: &Credential) -> Option<Denial> {
-        let before = lock(&self.restrictions).latest(CallerAction::Revoke, name);
+        let before = self.revoked_before(name);
         if issued_at.zip(before).is_some_and(|(issued_at, before)| issued_at < before) {
             return Some(Denial::Revoked);
         }
@@ -175,6 +198,25 @@ impl Callers {
         if self.denial(credential).is_none() {
             lock(&self.expiring).note(credential, expires_at, system::now());
         }
+    }
+
+    /// Checks the issue time of a backend token.
+    ///
+    /// # Errors
+    /// That time, if it is too far in the future.
+    pub(super) fn check_issue_time(&self, credential: &Credential) -> Result<(), Micros> {
+        let name = &credential.name;
+        let issued_at = credential.issued_at.unwrap_or_default();
+        let now = system::now();
+        if !Postdated::applies(issued_at, self.revoked_before(name), now) {
+            return Ok(());
+        }
+        lock(&self.postdated).note(name, issued_at, now);
+        Err(issued_at)
+    }
+
+    fn revoked_before(&self, name: &CallerName) -> Option<Micros> {
+        lock(&self.restrictions).latest(CallerAction::Revoke, name)
     }
 
     /// The heaviest tenants and principals, at most `limit` of each, and all restrictions.
@@ -226,6 +268,9 @@ impl CoreCallers {
             let is_denied = |credential: &Credential| self.node.denial(credential).is_some();
             let expiry = lock(&self.node.expiring).notice(system::now(), is_denied);
             self.node.expiry_notices.set(expiry.into_iter().collect());
+            let revoked_before = |name: &CallerName| self.node.revoked_before(name);
+            let postdated = lock(&self.node.postdated).notice(system::now(), revoked_before);
+            self.node.postdated_notices.set(postdated.into_iter().collect());
             let mut table = lock(&self.node.table);
             if server.has_refused.take() {
                 table.note_full(now);

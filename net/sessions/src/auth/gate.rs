@@ -287,6 +287,10 @@ impl Gate {
                 return Err(invalid("The token has expired".into()));
             }
             self.auth.callers.await_orders().await?;
+            if let Err(at) = self.auth.callers.check_issue_time(&credential) {
+                let flaw = format!("The token was issued in the future, at {at}; check the clocks");
+                return Err(invalid(flaw.into()));
+            }
             origin = Origin::Backend { credential, expires_at: end };
             (Caller::backend(claims, hash, &self.refusals), None, expires_at)
         } else {
@@ -312,6 +316,10 @@ impl Gate {
                 }
                 Lack::Unavailable(why) => Problem::because(Code::IssuerUnavailable, why),
             })?;
+            // The shards of a copy accept deletions, and the archive may suspend this caller.
+            if self.auth.callers.awaits_archive() {
+                self.auth.callers.await_orders().await?;
+            }
             let expires_at = claims.expires_at;
             (Caller::of(claims, issuer.reach(), hash, &self.refusals), Some(revision), expires_at)
         };

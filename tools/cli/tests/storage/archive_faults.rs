@@ -1,6 +1,6 @@
 //! Archives that fail temporarily, are unavailable at the start, are emptied, or are no longer
-//! configured. Appends continue, each change is logged once, and in the end every event is
-//! archived.
+//! configured. Appends continue, `status` reports each outage, each change is logged once, and in
+//! the end every event is archived.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::test_archive::{Archive, for_each_layout};
+use super::test_archive::{Archive, await_degraded, await_no_archive_problem, for_each_layout};
 use crate::harness::archive::{CRAMPED, evicted, fill};
 use crate::harness::operator::metric;
 use crate::harness::server::{Server, raise_priority};
@@ -171,6 +171,7 @@ fn falters(relay: &Relay, through: &Archive, direct: &Archive, ways: &[Way]) {
             thread::sleep(Duration::from_secs(2));
         } else {
             until("it is noticed", || metric(&api, "starcite_archive_up") == 0.0);
+            await_degraded(&server, "cannot use its archive");
             let marks = [(); 2].map(|()| {
                 thread::sleep(Duration::from_secs(1));
                 let event = json!({"type": "t", "payload": {}, "actor": "agent:a"});
@@ -188,6 +189,7 @@ fn falters(relay: &Relay, through: &Archive, direct: &Archive, ways: &[Way]) {
     until("the archive has all", || direct.events(&id).len() as u64 == last + others);
     assert!(direct.events(&id) == events, "each once, in order, to the letter");
     until("nothing is pending", || metric(&api, "starcite_archive_pending_rows") == 0.0);
+    await_no_archive_problem(&server);
 }
 
 fn a_bucket_that_falters_has_every_event_in_the_end(layout: &str) {
@@ -240,6 +242,9 @@ fn an_unresponsive_archive_does_not_delay_the_start() {
             let id = server.api().session("prompt");
             server.api().append_numbered(&id, "p", 1, 10);
             assert_eq!(server.api().events(&id).len(), 10);
+            if way == Way::Busy {
+                await_degraded(&server, "cannot use its archive");
+            }
         }
     }
 }
@@ -257,6 +262,7 @@ fn an_emptied_archive_gets_all_that_is_on_the_nodes(layout: &str) {
     until("all is there again", || archive.events(&id).len() == 600);
     assert!(archive.events(&id) == api.events(&id));
     until("it is logged", || server.log().contains("the archive was emptied or replaced"));
+    await_degraded(&server, "evicts nothing to archive");
 }
 
 fn without_its_archive_a_node_serves_all_that_it_has(layout: &str) {
@@ -273,6 +279,7 @@ fn without_its_archive_a_node_serves_all_that_it_has(layout: &str) {
     // Retries are recognized, and appends continue.
     fill(&api, &id, 1_200, 1_201);
     assert_eq!(api.row(&id)["last_seq"], json!(1_201));
+    await_degraded(&server, "they are in an archive that is not configured");
 }
 
 #[test]
@@ -302,9 +309,12 @@ fn refuses(wrong: &Archive, right: &Archive) {
     let log = server.log();
     assert!(!log.contains("wrong-one"), "no secret is logged: {log}");
     assert_eq!(metric(&server.api(), "starcite_archive_up"), 0.0);
+    let said = await_degraded(&server, "cannot use its archive");
+    assert!(!said.contains("wrong-one"), "no secret is shown: {said}");
     server.kill();
     server.set_environment(&right.settings());
     server.run();
     until("all is archived", || right.events(&id).len() == 300);
     assert!(right.events(&id) == server.api().events(&id));
+    await_no_archive_problem(&server);
 }

@@ -14,7 +14,7 @@ use services::{Bucket, MemoryStore, Postgres, Seaweed};
 use crate::harness::archive::{borrowed, local, s3};
 use crate::harness::deletion::has_text;
 use crate::harness::directory::Directory;
-use crate::harness::operator::metric;
+use crate::harness::operator::{ask, metric, run};
 use crate::harness::server::{Server, starcite};
 use crate::harness::wait::until;
 
@@ -236,6 +236,28 @@ impl Archive {
     pub(super) fn restore_some(&self, to: &Server, words: &[&str]) -> Ended {
         self.command(&[&["restore", "--data-dir", to.data().to_str().unwrap()], words].concat())
     }
+}
+
+/// Waits until `status` fails with a text, and returns its output.
+#[track_caller]
+pub(super) fn await_degraded(server: &Server, text: &str) -> String {
+    let mut said = String::new();
+    until(text, || {
+        let (status, output) = run(server, &["status"]);
+        said = output;
+        status == 1 && said.contains("degraded") && said.contains(text)
+    });
+    said
+}
+
+/// A busy machine may give a node other problems.
+#[track_caller]
+pub(super) fn await_no_archive_problem(server: &Server) {
+    until("`status` has no problem of the archive", || {
+        let overview = ask(server, "/ops/overview");
+        let causes = overview["causes"].as_array().expect("each problem has a cause");
+        !causes.iter().any(|it| it["cause"].as_str().is_some_and(|name| name.contains("archive")))
+    });
 }
 
 /// How a command ended.

@@ -43,8 +43,9 @@ impl<H: Host> Reconciler<'_, H> {
         let (requested, mut behind) =
             (self.findings.borrow().catch_up.requested, Behind::default());
         let compared = async {
+            let damage = self.merge_restrictions().await?;
             self.find_deleted(archive, &mut behind).await?;
-            let damage = self.find_newer(archive, &mut behind).await?;
+            let damage = damage.or(self.find_newer(archive, &mut behind).await?);
             let are_repeated = redactions::repeat_all(self.host, archive).await;
             are_repeated.then_some(damage).ok_or("some redactions could not be repeated".to_owned())
         };
@@ -64,6 +65,14 @@ impl<H: Host> Reconciler<'_, H> {
             findings.catch_up.settled = requested;
         }
         findings.catch_up.failure.is_none()
+    }
+
+    /// Any node but a known copy may be an original, which must not take the orders of a drill.
+    async fn merge_restrictions(&self) -> Result<Option<String>, String> {
+        if !self.memory().is_copy {
+            return Ok(None);
+        }
+        self.with_retries(async || self.host.merge_restrictions().await).await
     }
 
     /// Only a known copy repeats deletions. Any other node may be an original whose archive a copy

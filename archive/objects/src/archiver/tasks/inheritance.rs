@@ -1,6 +1,7 @@
-//! After a takeover, finds the archive's sessions that the cluster has not restored. The search
-//! rests at the first few, so an archive that nobody restores costs few requests.
+//! Finds the archive's sessions that the cluster has not restored. The search rests at the first
+//! few, so an archive that nobody restores costs few requests.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use model::call;
@@ -21,8 +22,20 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A page is listed again after this time, since its objects may have gone.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(60 * 60);
 
+/// Why an archive is searched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    /// The note about the owner says that another cluster had the archive.
+    Takeover,
+    /// The node has never searched it. A predecessor leaves no note, so the first server that finds
+    /// its sessions becomes their owner without a takeover.
+    FirstUse,
+}
+
 struct Search {
     archive: ArchiveId,
+    /// Later sessions are not its concern.
+    created_before: Option<Micros>,
     /// `None` after the last page.
     cursor: Option<Cursor>,
     /// The rest of the cursor's page, and when it was listed.
@@ -30,18 +43,46 @@ struct Search {
 }
 
 pub(super) async fn run(node: &impl Node, interval: Duration) {
-    let inherited = || Some(node.status()).filter(|status| status.is_inherited)?.id;
+    let directory = &node.board().directory;
+    let searched = Cell::new(None);
+    let due = || {
+        let status = node.status();
+        let archive = status.id?;
+        if status.is_inherited {
+            return Some((archive, Reason::Takeover));
+        }
+        let is_new = status.may_write() && searched.get() != Some(archive);
+        is_new.then_some((archive, Reason::FirstUse))
+    };
     let pause = interval.clamp(PAUSE_MIN, PAUSE_MAX);
     loop {
-        let archive = node.board().wait_for(inherited).await;
-        let has_ended = || inherited() != Some(archive);
-        let mut search = Search { archive, cursor: Some(Cursor::V1(None)), page: None };
-        while !has_ended() {
+        let (archive, reason) = node.board().wait_for(due).await;
+        let is_first_use = reason == Reason::FirstUse;
+        if is_first_use && directory.searched.as_ref().is_none_or(|it| it.contains(archive)) {
+            searched.set(Some(archive));
+            continue;
+        }
+
+        let has_ended = || due() != Some((archive, reason));
+        let created_before = directory.original_created_at.filter(|_| is_first_use);
+        let cursor = Some(Cursor::V1(None));
+        let mut search = Search { archive, created_before, cursor, page: None };
+        while !has_ended() && (search.cursor.is_some() || !is_first_use) {
             if search.advance(node).await.is_none() {
                 node.pause(pause, has_ended).await;
             }
         }
         node.board().set_unrestored(Vec::new());
+
+        // After a takeover, the first node that completes its search ends that of the others.
+        let status = node.status();
+        let is_settled = status.id == Some(archive) && status.is_owner() && !status.is_inherited;
+        if is_settled && (search.cursor.is_none() || !is_first_use) {
+            searched.set(Some(archive));
+            if let Some(record) = &directory.searched {
+                record.set(archive, true);
+            }
+        }
     }
 }
 
@@ -60,7 +101,8 @@ impl Search {
         while let Some((life, Tip { expires_at, .. })) =
             page.lives.get(named.len()).filter(|_| named.len() < NAMED_MAX)
         {
-            if is_missing(node, self.archive, life, *expires_at).await? {
+            let is_concerned = self.created_before.is_none_or(|at| life.life.created_at < at);
+            if is_concerned && is_missing(node, self.archive, life, *expires_at).await? {
                 named.push(life.session().clone());
             } else {
                 page.lives.swap_remove(named.len());

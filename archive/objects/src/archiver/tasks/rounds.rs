@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 
 use super::{Schedule, show_backlog};
 use crate::archiver::Node;
+use crate::archiver::progress::Scope;
 use crate::copying::{Lingering, Round, copy, in_turns};
 use crate::store::Layout;
 
@@ -78,11 +79,15 @@ impl<N: Node> Rounds<'_, N> {
     /// Returns whether a session has more events than its turn has copied.
     async fn run_one(&mut self, archive: ArchiveId, linger: Duration, time: Duration) -> bool {
         let (mut round, mut is_behind) = (Round::default(), false);
+        let scope = Scope::Core(self.node.core());
         loop {
             let limit = ARCHIVE_SESSIONS_PER_SCAN;
             let page = self.node.unarchived(Unarchived { archive, limit }).await;
             show_backlog(self.node, &page);
             let (all, rows) = (page.sessions, round.take(page));
+            if round.is_over() {
+                self.node.board().progress().forget_unlisted(scope, &round);
+            }
             let time = round.share(time, rows.len());
             let due = self.lingering.due(rows, all, linger, self.node.now());
             match self.copy_page(archive, in_turns(due), time).await {
@@ -91,6 +96,9 @@ impl<N: Node> Rounds<'_, N> {
                 Copied::Interrupted => return false,
             }
             if round.is_over() {
+                if !is_behind {
+                    self.node.board().progress().complete_round(scope, self.node.now());
+                }
                 return is_behind;
             }
         }

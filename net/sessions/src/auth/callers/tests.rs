@@ -11,6 +11,7 @@ use model::limits::{CALLERS_REMEMBERED, LISTS_ADMITTED, TAILS_ADMITTED};
 
 use super::counts::Counts;
 use super::expiring::Expiring;
+use super::postdated::Postdated;
 use super::rates::Rates;
 use super::table::Table;
 use super::{Account, Callers, CoreCallers, Credential, Permit, Pool, Reason};
@@ -150,4 +151,29 @@ fn an_expiring_token_is_reported_while_it_is_in_use() {
     assert_eq!(notice(&[(600, 400)], 400), None);
     assert_eq!(notice(&[(600, 599)], 601), None);
     assert!(notice(&[(600, 601)], 601).unwrap().contains("(expired at 1970-01-01T00:10:00"));
+}
+
+#[test]
+fn a_token_may_be_a_minute_ahead_or_as_late_as_its_names_revocation() {
+    let time = |seconds: u64| Micros(seconds * 1_000_000);
+    let is_refused = |issued_at, revoked_before: Option<u64>| {
+        Postdated::applies(time(issued_at), revoked_before.map(time), time(1_000))
+    };
+    assert_eq!([0, 1_060, 1_061].map(|at| is_refused(at, None)), [false, false, true]);
+    assert_eq!([5_000, 5_001].map(|at| is_refused(at, Some(5_000))), [false, true]);
+}
+
+#[test]
+fn a_postdated_token_is_reported_until_a_revocation_covers_it() {
+    let time = |seconds: u64| Micros(seconds * 1_000_000);
+    let notice = |now, revoked_before: Option<u64>| {
+        let mut postdated = Postdated::default();
+        postdated.note(&CallerName::service("acme", "api"), time(600), time(0));
+        postdated.notice(time(now), |_| revoked_before.map(time))
+    };
+    let named = "service:api of tenant acme (issued at 1970-01-01T00:10:00";
+    assert!(notice(1, None).unwrap().contains(named));
+    assert!(notice(700, Some(500)).is_some(), "the token has become valid");
+    assert_eq!(notice(700, Some(601)), None);
+    assert_eq!(notice(3_600, None), None);
 }

@@ -38,6 +38,10 @@ const CAUSES = {
     "A backend needs a new token",
     "Issue one with `starcite token`, and deploy it.",
   ],
+  backend_token_future: [
+    "A backend's token was issued in the future",
+    "Correct the clock, and issue a new token. Revoke the old one after its issue time.",
+  ],
   short_of_cpu: [
     "A node is short of CPU",
     "Raise its CPU limit, lower `STARCITE_CORES`, or move other programs away.",
@@ -72,6 +76,10 @@ const CAUSES = {
   archive_down: [
     "The archive is unavailable",
     "Correct this error. New events wait on the nodes' disks meanwhile.",
+  ],
+  archive_stalled: [
+    "Events wait too long for the archive",
+    "Correct the last cause. Until then, only the nodes' disks have these events.",
   ],
   archive_conflict: [
     "The archive holds different events",

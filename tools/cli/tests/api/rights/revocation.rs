@@ -20,6 +20,11 @@ use crate::harness::ws::Tail;
 const UNDATED: &str = "scb1.eyJ0ZW5hbnRfaWQiOiJhY21lIiwic3ViIjoiYXBpIiwic2NvcGVzIjpbInNlc3Npb\
     246cmVhZCJdLCJleHAiOjQxMDI0NDQ4MDB9.peEqJzHbLhdbT7P_Ehhg8xrTFVm-Tml-WnAEMnEzDwM";
 
+/// The same with an issue time in 2099.
+const POSTDATED: &str = "scb1.eyJ0ZW5hbnRfaWQiOiJhY21lIiwic3ViIjoiYXBpIiwic2NvcGVzIjpbInNlc3N\
+    pb246cmVhZCJdLCJpYXRfdXMiOjQwNzA5MDg4MDAwMDAwMDAsImV4cCI6NDEwMjQ0NDgwMH0.YcHQ87ZA9sN5LkTBh\
+    jDffzsXStSp3tdOPXsYwUDW0nk";
+
 fn user_token(server: &Server, backend: &str) -> String {
     let user = json!({"tenant_id": "acme", "id": "ann", "type": "user"});
     let grant = json!({"principal": user, "scopes": ["session:read"], "session_ids": ["s"]});
@@ -119,6 +124,23 @@ fn status_names_a_backend_with_an_expired_token_until_that_is_revoked() {
     until("status names it", is_named);
     revoke(&server, "billing", &[]);
     until("status forgets it", || !is_named());
+}
+
+#[test]
+fn a_token_from_the_future_is_refused_and_named_despite_a_revocation() {
+    let server = Server::start_with(&OWN_TOKENS);
+    revoke(&server, "api", &[]);
+    let response = server.api().call(&with(POSTDATED, Request::get("/v1/sessions")));
+    assert!(response.text().contains("issued in the future, at 2099-01-01T"), "{response:?}");
+    response.refused(401, "unauthorized");
+    assert_eq!(list_status(&server, &backend_token(&server, "api")), 200);
+
+    let series = r#"starcite_problem{cause="backend_token_future"}"#;
+    until(series, || metric(&server.api(), series) == 1.0);
+    let (status, text) = run(&server, &["status"]);
+    assert_eq!(status, 1, "{text}");
+    assert!(text.contains("service:api of tenant acme (issued at 2099-01-01T"), "{text}");
+    assert!(text.contains("revoke again after that time"), "{text}");
 }
 
 #[test]

@@ -1,15 +1,17 @@
 //! Revocations and suspensions return with the chats, and no other order does.
 
 use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
 
 use model::intent::restriction_copies;
 use serde_json::json;
+use services::{MemoryStore, Rules};
 
 use super::{Archive, Ended};
 use crate::harness::http::Request;
 use crate::harness::operator::{ask, export, run};
 use crate::harness::server::Server;
-use crate::harness::tokens::{OWN_TOKENS, backend_token, list_status, revoke, with};
+use crate::harness::tokens::{OWN_TOKENS, backend_token, event, list_status, revoke, with};
 use crate::harness::wait::until;
 
 const REMINDER: &str = "Repeat any later `token revoke`";
@@ -82,24 +84,86 @@ fn they_return_from_postgres() {
     check(&Archive::postgres("restrictions"));
 }
 
-#[test]
-#[ignore = "slow"]
-fn a_node_on_an_older_backup_gets_later_ones_from_its_archive() {
-    let archive = Archive::local("packed");
-    let mut server = archive.start(&OWN_TOKENS);
-    let tokens = prepare(&server);
-    await_archived(&archive, 0, "leaked");
+/// Takes a backup, revokes the valid token of [`prepare`], resumes the suspended one, suspends the
+/// backend `late`, and leaves the server stopped on the backup.
+fn go_back(archive: &Archive, server: &mut Server) {
+    await_archived(archive, 0, "leaked");
     let backup = server.directory().join("backup");
-    command(&server, &["backup", backup.to_str().unwrap()]).says(0, "");
-    revoke(&server, "valid", &[]);
-    await_archived(&archive, 0, "valid");
+    command(server, &["backup", backup.to_str().unwrap()]).says(0, "");
+    order(server, "resume", "paused");
+    order(server, "suspend", "late");
+    revoke(server, "valid", &[]);
+    await_archived(archive, 0, "valid");
     server.kill();
     server.set_data(backup);
+}
+
+fn check_backup(archive: &Archive) {
+    let mut server =
+        archive.start(&[&OWN_TOKENS[..], &[("STARCITE_WEBHOOK_ALLOW", "127.0.0.1")]].concat());
+    let tokens = prepare(&server);
+    let late = backend_token(&server, "late");
+    // It never responds, so the backup owes it a call.
+    let webhook = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    webhook.set_nonblocking(true).unwrap();
+    let url = format!("http://{}/", webhook.local_addr().unwrap());
+    let feed = json!({"type": "feed", "start": "beginning", "webhook": {"url": url}});
+    let put = Request::new("PUT", "/v1/stream/__ds/subscriptions/copy").json(&feed);
+    server.api().call(&with(&tokens[2], put)).expect(201);
+    let append = Request::post("/v1/sessions/chat/append").json(&event(1));
+    server.api().call(&with(&tokens[2], append)).expect(201);
+    until("the webhook is called", || webhook.accept().is_ok());
+    go_back(archive, &mut server);
+    while webhook.accept().is_ok() {}
+
     server.run();
+    assert_eq!(statuses(&server, &tokens), [401, 200, 401]);
+    assert_eq!(list_status(&server, &late), 403);
+    until("the webhook is stopped", || run(&server, &["status"]).1.contains("revoked"));
+    assert!(webhook.accept().is_err(), "the webhook was called");
+
+    server.kill();
+    server.run();
+    assert_eq!(statuses(&server, &tokens), [401, 200, 401]);
     command(&server, &["archive", "restore", "--all"]).says(0, REMINDER);
-    assert_eq!(statuses(&server, &tokens), [401, 403, 401]);
     revoke(&server, "later", &[]);
-    await_archived(&archive, 0, "later");
+    await_archived(archive, 0, "later");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_on_an_older_backup_gets_later_ones_from_both_layouts() {
+    check_backup(&Archive::local("v1"));
+    check_backup(&Archive::local("packed"));
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_node_on_an_older_backup_gets_later_ones_from_postgres() {
+    check_backup(&Archive::postgres("later_restrictions"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_on_a_backup_accepts_no_token_until_it_has_read_its_archive_or_is_told_not_to() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    let archive = Archive::bucket(&store, "packed");
+    let mut server = archive.start(&OWN_TOKENS);
+    let tokens = prepare(&server);
+    go_back(&archive, &mut server);
+
+    store.hold_all();
+    server.spawn();
+    let delete = with(&tokens[2], Request::new("DELETE", "/v1/sessions/chat"));
+    until("the token waits", || {
+        let response = server.api().try_call(&delete);
+        response.is_ok_and(|it| it.text().contains("has not read the cluster's revocations"))
+    });
+    until("`status` names the wait", || run(&server, &["status"]).1.contains("skip-comparison"));
+    command(&server, &["ops", "archive", "skip-comparison"]).says(0, "");
+    server.await_ready();
+    server.api().call(&with(&tokens[2], Request::get("/v1/sessions/chat"))).expect(200);
+    store.release();
 }
 
 #[test]

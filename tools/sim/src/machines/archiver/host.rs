@@ -54,6 +54,11 @@ impl Host for Core {
         self.archiver.way.desk.peers().await
     }
 
+    /// Simulated clients have no tokens, so no order restricts them.
+    async fn merge_restrictions(&self) -> Result<Option<String>, String> {
+        Ok(None)
+    }
+
     async fn save(&self, memory: Memory) -> bool {
         self.archiver.setup.reconciled.memory.set(memory);
         true

@@ -1,0 +1,179 @@
+//! Judges the archive by the events that wait for it. Errors cannot do that: a request may hang,
+//! and the next request that succeeds ends the error of another one.
+//!
+//! * A core stalls if its backlog has neither had a whole round, nor got writes without growing.
+//! * A session stalls if all its turns fail, whatever happens to the others.
+//!
+//! Events that the settings or the layout keep waiting pass their turns, and so stall nothing.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use model::ending::NumberedLife;
+use model::ids::SessionId;
+use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
+
+use super::status::THROTTLED_MAX;
+use crate::copying::Round;
+use crate::store::ArchiveError;
+
+/// A backlog is compared with its size this long ago, since it grows between any two writes.
+const TREND: Duration = Duration::from_secs(10);
+
+/// The sessions that a round covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Core(usize),
+    /// The layout `packed` has one round for all cores.
+    Node,
+}
+
+/// Events that have waited too long.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stall {
+    pub waited: Duration,
+    /// One of the sessions whose turns fail, if there are any.
+    pub session: Option<SessionId>,
+    /// The last error during the wait, if there was one.
+    pub error: Option<String>,
+    /// Whether the archive has taken other writes lately.
+    pub takes_writes: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Progress {
+    cores: BTreeMap<usize, Core>,
+    failing: BTreeMap<NumberedLife, Failing>,
+    /// The last error of any operation that copying needs, and its time.
+    error: Option<(String, Duration)>,
+}
+
+#[derive(Debug)]
+struct Core {
+    /// The last time at which its backlog was in order.
+    sound_at: Duration,
+    /// The last time at which a session passed its turn.
+    passed_at: Option<Duration>,
+    /// The times and the events of its counts, back to the last one before the [`TREND`].
+    counts: VecDeque<(Duration, u64)>,
+}
+
+#[derive(Debug)]
+struct Failing {
+    core: usize,
+    first_at: Duration,
+    last_at: Duration,
+    error: ArchiveError,
+}
+
+impl Scope {
+    fn covers(self, core: usize) -> bool {
+        self == Scope::Node || self == Scope::Core(core)
+    }
+}
+
+impl Progress {
+    /// Takes a core's periodic count of its unarchived events; `None` if no session waits.
+    pub fn count(&mut self, core: usize, events: Option<u64>, now: Duration) {
+        let new = || Core { sound_at: now, passed_at: None, counts: VecDeque::new() };
+        let known = self.cores.entry(core).or_insert_with(new);
+        known.counts.push_back((now, events.unwrap_or(0)));
+        while known.counts.get(1).is_some_and(|(at, _)| *at + TREND <= now) {
+            known.counts.pop_front();
+        }
+
+        let (_, earlier) = known.counts[0];
+        match (events, known.passed_at) {
+            (None, _) => known.sound_at = now,
+            (Some(events), Some(passed_at)) if events <= earlier => {
+                known.sound_at = known.sound_at.max(passed_at);
+            }
+            (Some(_), _) => {}
+        }
+    }
+
+    /// The longest wait beyond `patience`. A failing session comes first, since it has an error.
+    pub fn stall(&self, patience: Duration, now: Duration) -> Option<Stall> {
+        let is_recent = |at: Duration| now < at + TREND;
+        let takes_writes = self.cores.values().any(|core| core.passed_at.is_some_and(is_recent));
+
+        let stalled = self.failing.iter().filter(|(_, it)| it.is_stalled(patience, now));
+        if let Some((life, failing)) = stalled.min_by_key(|(_, it)| it.first_at) {
+            return Some(Stall {
+                waited: now - failing.first_at,
+                session: Some(life.session().clone()),
+                error: Some(failing.error.to_string()),
+                takes_writes,
+            });
+        }
+
+        let sound_at = self.cores.values().map(|core| core.sound_at).min()?;
+        let error = self.error.as_ref().filter(|(_, at)| sound_at <= *at);
+        (sound_at + patience <= now).then(|| Stall {
+            waited: now - sound_at,
+            session: None,
+            error: error.map(|(text, _)| text.clone()),
+            takes_writes,
+        })
+    }
+
+    /// The archive has taken what it should of a session.
+    pub(crate) fn pass_turn(&mut self, scope: Scope, life: &NumberedLife, now: Duration) {
+        self.failing.remove(life);
+        for core in self.cores_of(scope) {
+            core.passed_at = Some(now);
+        }
+    }
+
+    /// The archive has taken nothing of a session.
+    pub(crate) fn fail_turn(
+        &mut self,
+        core: usize,
+        life: &NumberedLife,
+        error: &ArchiveError,
+        now: Duration,
+    ) {
+        // A conflict has its own report, and a full queue means that other sessions are written.
+        if matches!(error, ArchiveError::Conflict(_) | ArchiveError::QueueFull) {
+            return;
+        }
+        self.note_error(error.to_string(), now);
+
+        let first_at = self.failing.get(life).map(|known| known.first_at);
+        if first_at.is_some() || self.failing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX {
+            let first_at = first_at.unwrap_or(now);
+            let failing = Failing { core, first_at, last_at: now, error: error.clone() };
+            self.failing.insert(life.clone(), failing);
+        }
+    }
+
+    /// A round has listed all sessions that wait. The others have ended, or have another leader.
+    pub(crate) fn forget_unlisted(&mut self, scope: Scope, round: &Round) {
+        self.failing.retain(|life, it| !scope.covers(it.core) || round.has_seen(life.session()));
+    }
+
+    /// Each session has had its turn, and none has more events than a turn copies.
+    pub(crate) fn complete_round(&mut self, scope: Scope, now: Duration) {
+        for core in self.cores_of(scope) {
+            core.sound_at = now;
+        }
+    }
+
+    pub(crate) fn note_error(&mut self, error: String, now: Duration) {
+        self.error = Some((error, now));
+    }
+
+    fn cores_of(&mut self, scope: Scope) -> impl Iterator<Item = &mut Core> {
+        self.cores.iter_mut().filter(move |(core, _)| scope.covers(**core)).map(|(_, it)| it)
+    }
+}
+
+impl Failing {
+    /// After a single failure, or one of long ago, the session only waits for its next turn.
+    fn is_stalled(&self, patience: Duration, now: Duration) -> bool {
+        let is_throttled = matches!(self.error, ArchiveError::Throttled(_));
+        let allowed = if is_throttled { patience.max(THROTTLED_MAX) } else { patience };
+        let keeps_failing = self.first_at < self.last_at && now < self.last_at + patience;
+        keeps_failing && self.first_at + allowed <= now
+    }
+}
