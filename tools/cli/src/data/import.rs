@@ -5,6 +5,7 @@
 mod chats;
 mod cut_runs;
 mod marks;
+mod other_forms;
 mod parts;
 mod sender;
 mod server_archive;

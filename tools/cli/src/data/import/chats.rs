@@ -6,10 +6,9 @@ use std::io::{self, BufRead, Cursor, Read};
 use model::history::{Import, OptionalFields};
 use net::PlainChat;
 
+use super::other_forms::InvalidLines;
 use super::{Part, Splitter};
 use crate::base::failure::Failure;
-use crate::base::output;
-use crate::base::text::escaped;
 use crate::data::export_format::{SessionState, empty_part, now};
 
 /// A chat is checked whole before any of it is sent, so its line must fit into memory.
@@ -26,23 +25,26 @@ pub(super) enum Form {
     Chats,
 }
 
-/// Tells the form by the first name, and returns the whole input. An empty input counts as a
-/// truncated export, because a failed `export` leaves one in a pipe.
+/// Tells the form by the first name, and returns the whole input. An empty input counts as an
+/// export, and so fails: a failed `export` or converter leaves one in a pipe.
 pub(super) fn detect(mut input: impl BufRead) -> io::Result<(Form, impl BufRead)> {
     let mut head = Vec::new();
     let mut start = input.by_ref().take(HEAD_BYTES_MAX);
     for _ in 0..2 {
         start.read_until(b'"', &mut head)?;
     }
-    let is_export =
-        head.trim_ascii().is_empty() || EXPORT_NAMES.iter().any(|name| head.ends_with(name));
+    let is_export = match head.trim_ascii_start().first() {
+        None => true,
+        Some(b'{') => EXPORT_NAMES.iter().any(|name| head.ends_with(name)),
+        Some(_) => false,
+    };
     Ok((if is_export { Form::Export } else { Form::Chats }, Cursor::new(head).chain(input)))
 }
 
 /// Reads chats to the end of the input, and counts the invalid lines.
 ///
 /// # Errors
-/// If the input cannot be read, or `give` fails.
+/// If the input cannot be read or has another form, or `give` fails.
 pub(super) fn read(
     name: &str,
     mut input: impl BufRead,
@@ -50,6 +52,7 @@ pub(super) fn read(
     give: &mut impl FnMut(Part) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut line = Vec::new();
+    let mut invalid_lines = InvalidLines::new(name);
     for number in 1_u64.. {
         let unread = |error| Failure::failed(format!("{name}, line {number}: {error}"));
         line.clear();
@@ -66,16 +69,19 @@ pub(super) fn read(
             PlainChat::read(line.trim_ascii_end(), now())
         };
         match chat.and_then(parts) {
-            Ok(parts) => parts.into_iter().try_for_each(&mut *give)?,
+            Ok(parts) => {
+                invalid_lines.release();
+                parts.into_iter().try_for_each(&mut *give)?;
+            }
             Err(what) => {
                 // The JSON parser numbers every line 1.
                 let what = what.replace(" line 1 column ", " column ");
-                output::note(&escaped(&format!("{name}, line {number}: {what}")));
+                invalid_lines.add(number, &line, what)?;
                 *invalid += 1;
             }
         }
     }
-    Ok(())
+    invalid_lines.end()
 }
 
 fn parts(PlainChat { session, made, events }: PlainChat) -> Result<Vec<Part>, String> {

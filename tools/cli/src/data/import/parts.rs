@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use model::ids::Seq;
 use model::intent::Restrictions;
 
+use super::other_forms::WAY_OUT;
 use super::{Part, Splitter};
 use crate::data::export_format::{End, Export, FORMAT, Line, Proof, reordered};
 
@@ -69,7 +70,9 @@ impl Parts {
             return Ok(());
         }
         let line = serde_json::from_str(text);
-        match line.map_err(|error| format!("it is not a line of an export: {error}"))? {
+        // Other programs' files may begin with the names of an export too.
+        let way_out = if self.has_begun { String::new() } else { format!("; {WAY_OUT}") };
+        match line.map_err(|error| format!("it is not a line of an export: {error}{way_out}"))? {
             Line::Export(Export { format: FORMAT, restrictions })
                 if self.has_begun == self.has_ended =>
             {
@@ -114,6 +117,9 @@ impl Parts {
     /// # Errors
     /// If something is missing.
     pub(super) fn end(&self) -> Result<(), String> {
+        if !self.has_begun {
+            return Err("it is empty, so nothing was imported from it".into());
+        }
         if !self.has_ended {
             return Err("the export is truncated; the sessions before the end were imported".into());
         }

@@ -47,7 +47,8 @@ impl<R: BufRead> Values<R> {
                 return Ok(Some(&self.value));
             }
             if SPREAD_BYTES_MAX < self.value.len() {
-                break;
+                let why = format!("the value that begins there exceeds {SPREAD_BYTES_MAX} bytes");
+                return Err(self.wrong(why));
             }
         }
         if self.value.is_empty() {

@@ -165,6 +165,43 @@ fn an_invalid_line_is_named_and_the_others_are_imported() {
 
 #[test]
 #[ignore = "slow"]
+fn a_file_of_another_form_gets_one_message() {
+    let server = Server::start();
+    let chats: Vec<Value> = (0..50).map(|n| chat(&format!("chat-{n}"), 1)).collect();
+    let compact: Vec<String> = chats.iter().map(Value::to_string).collect();
+    let (list, spread) = ("it is one JSON list", "its JSON is spread over several lines");
+    let cases = [
+        (format!("{:#}", json!(chats)), list),
+        (json!(chats).to_string(), list),
+        (format!("[\n{}\n]", compact.join(",\n")), list),
+        (format!("{:#}", json!([{"session": "a"}])), list),
+        (format!("{:#}\n{:#}", chats[0], chats[1]), spread),
+        (compact[0].replace(',', ",\n"), spread),
+        ("id,text\n1,Hello\n2,Bye\n".to_owned(), "it has no chat (line 1: it is not a JSON object"),
+        ("{\"messages\": []}\n".repeat(2_000), "(line 1: the field \"messages\" is unknown"),
+        ("{\"session\": \"a\"}\n".repeat(2), "line 1: it is not a line of an export"),
+        ("PK\x03\x04\n".to_owned(), "it is compressed"),
+    ];
+    for (file, cause) in cases {
+        let ended = import(&server, &[&file]).says(1, cause).says(1, "chatgpt_to_chats.py");
+        assert!(ended.output.starts_with("imported=0 "), "{ended:?}");
+        assert_eq!(ended.errors.lines().count(), 1, "{ended:?}");
+        assert!(!ended.errors.contains("cut off") && !ended.errors.contains("truncated"));
+    }
+
+    for file in ["", " \n\n"] {
+        import(&server, &[file]).says(1, "it is empty, so nothing was imported");
+    }
+    import(&server, &[&compact[0][..20]]).says(1, "it is cut off");
+    let late = format!("{}{}", "x\n".repeat(1_005), compact[0]);
+    import(&server, &[&late])
+        .says(1, "line 1000: it is not a JSON object")
+        .says(1, "the 5 lines after line 1000 are invalid too")
+        .says(1, "imported=1 already_there=0 differing=0 invalid=1005");
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_imported_chat_belongs_to_its_owner() {
     let issuer = Issuer::start();
     let server = start(&issuer, &[("STARCITE_AUTH_JWT_REACH", "own")]);
