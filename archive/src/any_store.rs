@@ -11,7 +11,7 @@ use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
 use objects::archiver::Backend;
-use objects::bucket::{Bucket, Listing, Object, Only, Place, Put};
+use objects::bucket::{Bucket, ConditionForms, Listing, Object, Only, Place, Put};
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
 use objects::event::Line;
@@ -111,6 +111,20 @@ impl Bucket for AnyBucket {
     fn place(&self) -> Option<&Place> {
         let AnyBucket::S3(bucket) = self else { return None };
         bucket.place()
+    }
+
+    fn condition_forms(&self) -> ConditionForms {
+        match self {
+            AnyBucket::Local(directory) => directory.condition_forms(),
+            AnyBucket::S3(bucket) => bucket.condition_forms(),
+        }
+    }
+
+    fn set_condition_forms(&self, forms: ConditionForms) {
+        match self {
+            AnyBucket::Local(directory) => directory.set_condition_forms(forms),
+            AnyBucket::S3(bucket) => bucket.set_condition_forms(forms),
+        }
     }
 
     async fn pause(&self, failed: u32) {

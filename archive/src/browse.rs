@@ -1,6 +1,7 @@
 //! Reading an archive without a server. Only the methods that say so write, so another program's
 //! archive can be read too.
 
+mod inspection;
 mod reader;
 mod restrictions;
 mod upkeep;
@@ -17,7 +18,7 @@ use model::life::Life;
 use model::reconcile::KnownSession;
 use objects::context::ContextDocument;
 use objects::deletion::DeletionMark;
-use objects::ownership::{self, Holder};
+use objects::ownership::Holder;
 use objects::redaction::RedactionMark;
 use objects::store::{ArchiveResult, Layout, Store};
 pub use reader::Reader;
@@ -26,6 +27,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::any_store::AnyStore;
 use crate::calls::{self, Call};
+use crate::postgres::ForeignTables;
 use crate::retry::User;
 
 /// A client of an archive of any layout. Its methods block, and fail if the archive cannot be read
@@ -122,6 +124,21 @@ impl Browser {
 
     pub fn layout(&self) -> Result<Layout, String> {
         self.wait(async |reader| reader.present_layout().await)
+    }
+
+    /// The tables of another program that have the archive's names, if it is a database. Fails
+    /// within seconds if that is unreachable.
+    pub fn foreign_tables(&self) -> Result<Option<ForeignTables>, String> {
+        self.wait(async |reader| inspection::foreign_tables(&reader.store).await)
+    }
+
+    /// What would keep a server with these settings from working, or harm another program. In an
+    /// S3 store, it writes an object and deletes it again.
+    pub fn warning(&self) -> Result<Option<String>, String> {
+        match self.foreign_tables()? {
+            Some(ForeignTables::Refused(text) | ForeignTables::Shared(text)) => Ok(Some(text)),
+            None => self.wait(async |reader| Ok(inspection::try_keys(&reader.store).await)),
+        }
     }
 
     /// A page of sessions. The first page has `after: None`. A page may be empty.
@@ -229,9 +246,7 @@ impl Browser {
 
     /// Removes a session from [`Browser::refused`]. It writes.
     pub fn dismiss_refused(&self, life: Life) -> Result<(), String> {
-        self.wait(async move |reader| {
-            ownership::amend(&*reader.store, |note| note.set_refused(&life, false)).await
-        })
+        self.wait(async move |reader| upkeep::dismiss_refused(reader, &life).await)
     }
 
     /// Marks a life as deleted, and erases it.

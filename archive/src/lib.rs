@@ -35,6 +35,7 @@ pub use objects::record::RecordDocument;
 pub use objects::redaction::{RedactionMark, Redactions};
 pub use objects::session::Origin;
 pub use objects::store::{ArchiveError, ArchiveResult, Layout};
+pub use postgres::ForeignTables;
 pub use s3::check_s3_addresses;
 
 use objects::{bucket, event, keys};

@@ -8,6 +8,7 @@
 
 mod batcher;
 mod batches;
+mod catalog;
 pub(crate) mod columns;
 mod deletions;
 mod events;
@@ -22,6 +23,8 @@ mod tls;
 use std::cell::{Cell, RefCell};
 
 use batches::Batches;
+use catalog::Catalog;
+pub use catalog::ForeignTables;
 use columns::key;
 use model::api::SessionRow;
 use model::archived::Point;
@@ -94,6 +97,10 @@ impl Postgres {
     /// Advice to the operator about the tables, from the last check.
     pub(crate) fn advice(&self) -> Option<String> {
         self.advice.borrow().clone()
+    }
+
+    pub(crate) async fn foreign_tables(&self) -> ArchiveResult<Option<ForeignTables>> {
+        Ok(Catalog::read(&self.pool).await?.foreign_tables())
     }
 
     /// The tables and columns. Missing ones may have been added since the last look.

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub(crate) use credentials::Credentials;
-use model::config::{S3Credentials, S3Settings};
+use model::config::{S3_ENCRYPTION, S3Credentials, S3Encryption, S3Settings};
 use model::metric::Metric;
 use objects::store::{ArchiveError, ArchiveResult};
 use response::S3Response;
@@ -25,7 +25,7 @@ use rusoto_core::{Client, Region, RusotoError};
 use rusoto_s3::{ListObjectsV2Output, ListObjectsV2Request, S3, S3Client};
 use wire::Wire;
 
-use crate::bucket::{Bucket, Listing, Object, Only, Place, Put, Tag};
+use crate::bucket::{Bucket, ConditionForms, Listing, Object, Only, Place, Put, Tag};
 use crate::keys;
 use crate::retry::{self, Retries, User};
 
@@ -39,6 +39,8 @@ pub struct S3Bucket {
     in_path: String,
     prefix: String,
     place: Place,
+    encryption: Option<S3Encryption>,
+    condition_forms: Cell<ConditionForms>,
 }
 
 impl std::fmt::Debug for S3Bucket {
@@ -102,8 +104,17 @@ impl S3Bucket {
             "" => String::new(),
             prefix => format!("{prefix}/"),
         };
-        let retries = Retries::new(user);
-        Ok(S3Bucket { wire, retries, credentials, region, in_path, prefix, place })
+        Ok(S3Bucket {
+            wire,
+            retries: Retries::new(user),
+            credentials,
+            region,
+            in_path,
+            prefix,
+            place,
+            encryption: settings.encryption.clone(),
+            condition_forms: Cell::new(ConditionForms::STANDARD),
+        })
     }
 
     pub(crate) fn credentials(&self) -> &Credentials {
@@ -254,6 +265,12 @@ impl Bucket for S3Bucket {
             request.set_payload(Some(body.clone()));
             // Buckets with Object Lock require a checksum for each write.
             request.maybe_set_content_md5_header();
+            if let Some(S3Encryption { algorithm, kms_key_id }) = &self.encryption {
+                request.add_header("x-amz-server-side-encryption", algorithm);
+                if let Some(id) = kms_key_id {
+                    request.add_header("x-amz-server-side-encryption-aws-kms-key-id", id);
+                }
+            }
             match only {
                 Only::Always => {}
                 Only::IfAbsent => request.add_header("If-None-Match", "*"),
@@ -268,6 +285,14 @@ impl Bucket for S3Bucket {
             (409 | 412, Only::IfAbsent | Only::IfUnchanged(_)) => Ok(Put::Refused),
             (404, Only::IfUnchanged(_)) if response.lacks_object() => Ok(Put::Refused),
             (501, Only::IfAbsent | Only::IfUnchanged(_)) => Ok(Put::Unsupported),
+            // The response does not say which rule of a policy denies the write.
+            _ if response.is_denied() && self.encryption.is_none() => {
+                Err(ArchiveError::Permanent(format!(
+                    "{}; if the bucket's policy demands encryption, set {}",
+                    response.text(),
+                    S3_ENCRYPTION.name
+                )))
+            }
             _ => Err(response.to_error()),
         }
     }
@@ -311,6 +336,14 @@ impl Bucket for S3Bucket {
 
     fn place(&self) -> Option<&Place> {
         Some(&self.place)
+    }
+
+    fn condition_forms(&self) -> ConditionForms {
+        self.condition_forms.get()
+    }
+
+    fn set_condition_forms(&self, forms: ConditionForms) {
+        self.condition_forms.set(forms);
     }
 
     async fn pause(&self, failed: u32) {

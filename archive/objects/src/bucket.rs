@@ -18,7 +18,8 @@ pub trait Bucket {
     /// Returns an object, or `None` if there is none of that name.
     async fn get(&self, key: &str) -> ArchiveResult<Option<Object>>;
 
-    /// Writes an object if the condition holds. The write is atomic for readers.
+    /// Writes an object if the condition holds. The write is atomic for readers. The store gets the
+    /// condition as it is: [`put_if`] sends it in the store's form.
     async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put>;
 
     /// Deletes an object, if it exists.
@@ -38,6 +39,14 @@ pub trait Bucket {
     fn place(&self) -> Option<&Place> {
         None
     }
+
+    /// The forms of conditions that the store supports.
+    fn condition_forms(&self) -> ConditionForms {
+        ConditionForms::STANDARD
+    }
+
+    /// Takes the result of a probe. A bucket that evaluates conditions itself needs none.
+    fn set_condition_forms(&self, _forms: ConditionForms) {}
 
     /// Waits before the next attempt after `failed` failures, with exponential backoff and jitter.
     async fn pause(&self, failed: u32);
@@ -81,6 +90,46 @@ pub enum Only {
     IfUnchanged(Tag),
 }
 
+/// The forms of conditions for which a store passes a true one and refuses a false one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConditionForms {
+    pub if_absent: bool,
+    pub if_unchanged: Option<TagForm>,
+}
+
+/// How a condition names a tag.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TagForm {
+    /// As the store has sent it, which HTTP demands.
+    Quoted,
+    /// Without its quotes. Ceph sends them, but compares the condition with the bare tag.
+    Bare,
+}
+
+impl ConditionForms {
+    pub const STANDARD: ConditionForms =
+        ConditionForms { if_absent: true, if_unchanged: Some(TagForm::Quoted) };
+
+    /// A condition in the store's form, if it has one.
+    fn of(self, only: &Only) -> Option<Only> {
+        match only {
+            Only::Always => Some(Only::Always),
+            Only::IfAbsent => self.if_absent.then_some(Only::IfAbsent),
+            Only::IfUnchanged(tag) => self.if_unchanged.map(|form| Only::IfUnchanged(form.of(tag))),
+        }
+    }
+}
+
+impl TagForm {
+    pub(crate) fn of(self, Tag(text): &Tag) -> Tag {
+        match self {
+            TagForm::Quoted => Tag(text.clone()),
+            TagForm::Bare => Tag(text.trim_matches('"').into()),
+        }
+    }
+}
+
 /// The result of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Put {
@@ -101,7 +150,7 @@ pub struct Listing {
     pub more: bool,
 }
 
-/// Writes an object conditionally. If the store does not support conditions, the condition is
+/// Writes an object conditionally. If the store does not support the condition, it is
 /// checked first; another writer may then interfere between check and write.
 pub async fn put_if(
     bucket: &impl Bucket,
@@ -109,10 +158,13 @@ pub async fn put_if(
     body: Bytes,
     only: &Only,
 ) -> ArchiveResult<Put> {
-    let put = bucket.put(key, body.clone(), only).await?;
-    if put != Put::Unsupported {
-        return Ok(put);
+    if let Some(only) = bucket.condition_forms().of(only) {
+        let put = bucket.put(key, body.clone(), &only).await?;
+        if put != Put::Unsupported {
+            return Ok(put);
+        }
     }
+
     let there = bucket.get(key).await?.map(|object| object.tag);
     let holds = match only {
         Only::Always => true,

@@ -17,6 +17,7 @@
 //! | a node's counter | `counters/v1/<cluster>-<node>.json` |
 //! | its witness | `counters/v1/<cluster>-<node>.witness.json` |
 //! | whether the store supports conditional writes | `conditions/<hash of the place>.json` |
+//! | a probe of the store, for a moment | `races/<random>.json` |
 //!
 //! `<session>` is the session's id in URL-safe Base64. If that is too long for a file name, it is
 //! `blake3.` and the id's hash.
@@ -66,6 +67,11 @@ pub fn conditions(place: &Place) -> String {
     let Place { endpoint, bucket, prefix } = place;
     let hash = blake3::hash(format!("{endpoint}\n{bucket}\n{prefix}").as_bytes()).to_hex();
     format!("conditions/{}.json", &hash[..16])
+}
+
+/// The name of an object that only serves to probe the store.
+pub fn probe(random: u64) -> String {
+    format!("races/{random:016x}.json")
 }
 
 /// The first seq of the object that should contain an event. Objects of very large events may begin

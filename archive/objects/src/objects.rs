@@ -88,6 +88,15 @@ impl<B: Bucket> Objects<B> {
         }
     }
 
+    /// Prepares conditional writes for a user that does not call [`Store::identify`].
+    pub async fn discover_conditions(&self) -> ArchiveResult<()> {
+        // Only a store at a location can have forms of its own.
+        if self.bucket.place().is_some() {
+            conditions::discover(self.bucket()).await?;
+        }
+        Ok(())
+    }
+
     /// The faults of a session's objects in the layout `v1` that reading its events does not show.
     pub async fn verify(&self, session: &SessionId) -> ArchiveResult<Vec<String>> {
         reading::verify(&self.bucket, session).await
@@ -206,6 +215,10 @@ impl<B: Bucket> Store for Objects<B> {
     }
 
     async fn create_identity(&self, proven: Option<ArchiveId>) -> ArchiveResult<()> {
+        // A node that starts on an archive without its identity has not identified it yet.
+        if self.identity.borrow().is_none() {
+            self.discover_conditions().await?;
+        }
         identity::create(self.bucket(), proven).await.map(drop)
     }
 

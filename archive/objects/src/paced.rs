@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::bucket::{Bucket, Listing, Object, Only, Place, Put};
+use crate::bucket::{Bucket, ConditionForms, Listing, Object, Only, Place, Put};
 use crate::store::{ArchiveError, ArchiveResult};
 
 /// The time between two writes of a throttled object.
@@ -72,6 +72,14 @@ impl<B: Bucket> Bucket for Paced<B> {
 
     fn place(&self) -> Option<&Place> {
         self.bucket.place()
+    }
+
+    fn condition_forms(&self) -> ConditionForms {
+        self.bucket.condition_forms()
+    }
+
+    fn set_condition_forms(&self, forms: ConditionForms) {
+        self.bucket.set_condition_forms(forms);
     }
 
     async fn pause(&self, failed: u32) {

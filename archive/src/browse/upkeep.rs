@@ -2,6 +2,7 @@
 
 use futures_util::stream::{self, StreamExt};
 use model::ids::Micros;
+use model::life::Life;
 use objects::deletion::DeletionMark;
 use objects::ownership::{self, Holder};
 use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, Store};
@@ -49,6 +50,7 @@ pub(super) async fn repack(reader: &Reader, after: Option<&str>) -> ArchiveResul
 }
 
 pub(super) async fn finish_repacking(reader: &Reader) -> ArchiveResult<bool> {
+    discover_conditions(reader).await?;
     with_objects!(reader.store, it => it.finish_repacking().await, else Ok(false))
 }
 
@@ -57,6 +59,7 @@ pub(super) async fn give_to(
     cluster: u64,
     holder: Option<Holder>,
 ) -> ArchiveResult<()> {
+    discover_conditions(reader).await?;
     for failed in 1..=8 {
         if ownership::give_to(&*reader.store, cluster, holder).await? {
             return Ok(());
@@ -64,6 +67,16 @@ pub(super) async fn give_to(
         crate::retry::pause(failed).await;
     }
     Err(ArchiveError::Transient("other writers keep changing the archive's owner".to_owned()))
+}
+
+pub(super) async fn dismiss_refused(reader: &Reader, life: &Life) -> ArchiveResult<()> {
+    discover_conditions(reader).await?;
+    ownership::amend(&*reader.store, |note| note.set_refused(life, false)).await
+}
+
+/// Precedes each change that replaces an object conditionally.
+async fn discover_conditions(reader: &Reader) -> ArchiveResult<()> {
+    with_objects!(reader.store, it => it.discover_conditions().await, else Ok(()))
 }
 
 pub(super) async fn erase(reader: &Reader, mark: &DeletionMark) -> ArchiveResult<()> {

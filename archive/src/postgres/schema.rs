@@ -1,5 +1,5 @@
 //! Creates and updates the tables, one node at a time. Tables of other versions keep their columns
-//! and rows.
+//! and rows, and those of other programs stay as they are.
 //!
 //! `alter table` waits for all readers of the table, including `pg_dump`, and later statements on
 //! the table wait behind it. So the code first checks the catalogue, and only adds what is missing.
@@ -9,6 +9,7 @@ use objects::store::evidence::Counter;
 use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::types::Type;
 
+use super::catalog::{Catalog, ForeignTables};
 use super::columns::Parameter;
 use super::pool::Pool;
 use crate::retry::random;
@@ -98,13 +99,13 @@ pub(super) struct Schema {
     /// All that 0.2.0 lacks: checksums, records, marks and the owner.
     pub(super) has_lives: bool,
     pub(super) has_counters: bool,
+    has_foreign_tables: bool,
 }
 
 impl Schema {
     pub(super) async fn read(pool: &Pool) -> ArchiveResult<Schema> {
-        let columns = columns(pool).await?;
-        let has =
-            |table: &str, column: &str| columns.iter().any(|(t, c)| t == table && c == column);
+        let catalog = Catalog::read_own(pool).await?;
+        let has = |table: &str, column: &str| catalog.has_column(table, column);
         Ok(Schema {
             has_id: has("starcite_archive", "id"),
             has_sessions: has("sessions", "id"),
@@ -112,6 +113,7 @@ impl Schema {
             has_exact: has("events", "event_json") && has("sessions", "session_json"),
             has_contexts: has("sessions", "context_json"),
             has_counters: has("starcite_counters", "count"),
+            has_foreign_tables: catalog.foreign_tables().is_some(),
             has_lives: has("events", "checksum")
                 && has("sessions", "record_json")
                 && has("sessions", "erasing")
@@ -161,9 +163,17 @@ do $$ begin
 exception when duplicate_table then null;
 end $$;";
 
-/// Advice to the operator about missing columns, and about the view.
+const EARLIER_MESSAGES: &str = "the table messages belongs to an earlier version and gets no new \
+    rows; rename it (alter table messages rename to messages_before), and the next start of a \
+    server creates a view messages with the new ones";
+
+/// Advice to the operator about tables of other programs, missing columns, and the view.
 pub(super) async fn advice(pool: &Pool) -> ArchiveResult<Option<String>> {
-    let changes = changes(pool).await?.join("; ");
+    let catalog = Catalog::read(pool).await?;
+    let foreign = catalog.foreign_tables().map(|tables| match tables {
+        ForeignTables::Refused(text) | ForeignTables::Shared(text) => text,
+    });
+    let changes = changes(&catalog).join("; ");
     let migration = (!changes.is_empty()).then(|| {
         let changes: Vec<&str> = changes.split_whitespace().collect();
         format!(
@@ -172,27 +182,16 @@ pub(super) async fn advice(pool: &Pool) -> ArchiveResult<Option<String>> {
             changes.join(" ")
         )
     });
-    let all: Vec<String> = migration.into_iter().chain(view_advice(pool).await?).collect();
-    Ok((!all.is_empty()).then(|| all.join("; also, ")))
-}
+    let view = catalog.has_earlier_messages().then(|| EARLIER_MESSAGES.to_owned());
 
-/// Advice to the operator if a table prevents the creation of the view `messages`.
-async fn view_advice(pool: &Pool) -> ArchiveResult<Option<String>> {
-    let select = "select from pg_class c join pg_attribute on attrelid = c.oid
-        where c.oid = to_regclass('messages') and relkind in ('r', 'p')
-            and attname in ('context_id', 'conversation_id') and not attisdropped limit 1";
-    let row = pool.run(async |client| client.query_typed_opt(select, &[]).await).await?;
-    Ok(row.map(|_| {
-        "the table messages belongs to an earlier version and gets no new rows; rename it \
-         (alter table messages rename to messages_before), and the next start of a server creates a view \
-         messages with the new ones"
-            .to_owned()
-    }))
+    let all: Vec<String> = [foreign, migration, view].into_iter().flatten().collect();
+    Ok((!all.is_empty()).then(|| all.join("; also, ")))
 }
 
 /// Creates the missing tables, columns and views.
 pub(super) async fn make(pool: &Pool) -> ArchiveResult<()> {
-    let changes = changes(pool).await?;
+    let catalog = Catalog::read_own(pool).await?;
+    let changes = changes(&catalog);
     if !changes.is_empty() {
         let script = format!("{BEGIN}{};\ncommit;", changes.join(";\n"));
         let made = pool.run(async |client| client.batch_execute(&script).await).await;
@@ -203,7 +202,7 @@ pub(super) async fn make(pool: &Pool) -> ArchiveResult<()> {
             other => other,
         })?;
     }
-    if !has(pool, "messages").await? {
+    if !catalog.has_table("messages") {
         pool.run(async |client| client.batch_execute(MESSAGES).await).await?;
     }
     Ok(())
@@ -241,34 +240,27 @@ pub(super) async fn create_id(pool: &Pool, proven: Option<ArchiveId>) -> Archive
 }
 
 /// The statements that create what is missing.
-async fn changes(pool: &Pool) -> ArchiveResult<Vec<String>> {
-    let columns = columns(pool).await?;
-    Ok(TABLES.iter().filter_map(|table| table.change(&columns)).collect())
+fn changes(catalog: &Catalog) -> Vec<String> {
+    TABLES.iter().filter_map(|table| table.change(catalog)).collect()
 }
 
 impl Table {
     /// The statement that creates or completes the table, if it is needed.
-    fn change(&self, all: &[(String, String)]) -> Option<String> {
-        let own = all.iter().filter(|(table, _)| table == self.name);
-        let columns: Vec<&str> = own.map(|(_, column)| column.as_str()).collect();
-        if columns.is_empty() {
+    fn change(&self, catalog: &Catalog) -> Option<String> {
+        if !catalog.has_table(self.name) {
             return Some(self.create.to_owned());
         }
-        let is_missing = |(name, _): &&(&str, &str)| !columns.contains(name);
+        // Another program has taken the name, and further columns would not make its table usable.
+        if !catalog.has_original_columns(self.name) {
+            return None;
+        }
+
+        let is_missing = |(name, _): &&(&str, &str)| !catalog.has_column(self.name, name);
         let missing = self.later.iter().filter(is_missing);
         let added = missing.map(|(name, kind)| format!("add column if not exists {name} {kind}"));
         let added: Vec<String> = added.collect();
         (!added.is_empty()).then(|| format!("alter table {} {}", self.name, added.join(", ")))
     }
-}
-
-/// Table and name of each column that the archive's tables have.
-async fn columns(pool: &Pool) -> ArchiveResult<Vec<(String, String)>> {
-    let select = "select wanted, attname::text from unnest($1::text[]) as wanted, pg_attribute
-        where attrelid = to_regclass(wanted) and 0 < attnum and not attisdropped";
-    let names: Vec<&str> = TABLES.iter().map(|table| table.name).collect();
-    let rows = pool.query(select, &[(&names, Type::TEXT_ARRAY)]).await?;
-    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
 /// The id in the table `starcite_archive`, if it has one.
@@ -281,12 +273,4 @@ pub(super) async fn id(pool: &Pool) -> ArchiveResult<Option<ArchiveId>> {
     let id = u64::from_str_radix(row.get(0), 16);
     let damaged = |_| ArchiveError::Permanent("table starcite_archive has no valid id".to_owned());
     id.map(ArchiveId).map(Some).map_err(damaged)
-}
-
-/// Whether a table or a view exists.
-async fn has(pool: &Pool, table: &str) -> ArchiveResult<bool> {
-    let select = "select to_regclass($1::text) is not null";
-    let parameters: [Parameter<'_>; 1] = [(&table, Type::TEXT)];
-    let row = pool.run(async |client| client.query_typed_one(select, &parameters).await).await?;
-    Ok(row.get(0))
 }

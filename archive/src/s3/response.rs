@@ -77,6 +77,11 @@ impl S3Response {
         self.status == BUSY
     }
 
+    /// Whether a policy forbids the request.
+    pub(super) fn is_denied(&self) -> bool {
+        self.status == 403 && self.element("Code") == Some("AccessDenied")
+    }
+
     /// Whether other keys might be accepted. Stores name keys that have expired or were revoked in
     /// many ways, some just as `AccessDenied`.
     pub(super) fn refuses_keys(&self) -> bool {

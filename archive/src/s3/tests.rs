@@ -10,13 +10,17 @@ use model::command::Principal;
 use model::config::{Adapter, ArchiveSettings, Environment};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
+use objects::store::{Layout, Store};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 use services::{Conditions, Fault, FaultyGateway, Lists, MemoryStore, Rate, Rules};
 
 use super::S3Bucket;
-use crate::bucket::{Bucket, Only, Put};
+use crate::bucket::{Bucket, Only, Place, Put};
 use crate::retry::User;
 use crate::{
     ArchiveError, ArchiveResult, Archiver, Browser, Holder, Line, NodeDirectory, Worker, Writer,
+    keys,
 };
 
 /// An archiver that has just started.
@@ -84,6 +88,9 @@ fn stores_with_rules_of_their_own_get_all_events() {
         ("Google Cloud Storage", Rules::GOOGLE, false),
         ("DigitalOcean Spaces", Rules::SPACES, true),
         ("Backblaze B2", Rules::BACKBLAZE, false),
+        ("Ceph", Rules::CEPH, true),
+        ("no tag matches", Rules { conditions: Conditions::NoTagMatches, ..plain }, false),
+        ("no condition holds", Rules { conditions: Conditions::NoneHolds, ..plain }, false),
         ("Object Lock", Rules { wants_checksum: true, ..plain }, true),
         ("Amazon S3 on a busy day", Rules { busy: Some(4), ..plain }, true),
     ];
@@ -166,10 +173,70 @@ fn conditions_are_tried_once_for_each_place() {
         (store.take_requests("/races/"), archiver.status().id)
     };
     let (first, id) = races("events");
-    assert_eq!((first, races("events")), (12, (0, id)));
+    assert_eq!((first, races("events")), (14, (0, id)));
     store.copy("/events/", "/copy/");
-    assert_eq!(races("copy"), (12, id), "what is noted there is of another place");
+    assert_eq!(races("copy"), (14, id), "what is noted there is of another place");
     assert_eq!(races("copy"), (0, id));
+}
+
+/// The result of a probe as releases up to 0.5.0 read and write it.
+#[derive(Debug, Serialize, Deserialize)]
+struct EarlierNote {
+    #[serde(flatten)]
+    place: Place,
+    conditional: bool,
+}
+
+/// Stores that such a release has found conditional writes, and returns the object's path.
+fn insert_earlier_note(store: &MemoryStore) -> String {
+    let place = Place { endpoint: store.url(), bucket: "events".into(), prefix: "starcite".into() };
+    let path = format!("/events/starcite/{}", keys::conditions(&place));
+    store.insert(&path, &json!(EarlierNote { place, conditional: true }).to_string());
+    path
+}
+
+#[test]
+fn the_result_of_an_earlier_release_is_probed_again_and_stays_readable() {
+    for (rules, takes_quotes) in [(Rules::PLAIN, true), (Rules::CEPH, false)] {
+        let store = MemoryStore::start(rules);
+        let path = insert_earlier_note(&store);
+        assert_eq!(write(&open(&store, "events"), "ses", 1), Ok(1));
+        assert_ne!(store.take_requests("/races/"), 0);
+        assert_eq!(write(&open(&store, "events"), "ses", 2), Ok(2));
+        assert_eq!(store.take_requests("/races/"), 0);
+        assert_eq!(store.keys("/races/"), [""; 0]);
+
+        let note: EarlierNote = serde_json::from_slice(&store.body(&path).unwrap()).unwrap();
+        assert_eq!((note.place.endpoint, note.conditional), (store.url(), takes_quotes));
+    }
+}
+
+#[test]
+fn a_store_that_refuses_the_new_probe_keeps_its_earlier_result() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    store.insert("/events/starcite/archive.json", r#"{"format":1,"id":"00000000000000ff"}"#);
+    insert_earlier_note(&store);
+    store.deny_method(Some("PUT"));
+    let archiver = open(&store, "events");
+    let identity = perform(&archiver, async |it| it.store().identify(None).await).unwrap();
+    assert_eq!((identity.id.0, identity.conditional), (0xff, true));
+}
+
+#[test]
+fn commands_send_conditions_in_the_form_of_the_store() {
+    for conditions in [Conditions::BareTags, Conditions::NoTagMatches] {
+        let store = MemoryStore::start(Rules { conditions, ..Rules::PLAIN });
+        store.insert("/events/starcite/archive.json", r#"{"format":1,"id":"00000000000000ff"}"#);
+        let browser = || Browser::new(&settings(&store, "events")).unwrap();
+        for cluster in [1, 2] {
+            assert_eq!(browser().give_to(cluster, None), Ok(()), "{conditions:?}");
+        }
+
+        let mixed = r#"{"format":2,"archive_id":"00000000000000ff","layout":"mixed"}"#;
+        store.insert("/events/starcite/archive.json", mixed);
+        assert_eq!(browser().finish_repacking(), Ok(true));
+        assert_eq!(browser().layout(), Ok(Layout::Packed), "{conditions:?}");
+    }
 }
 
 #[test]

@@ -126,7 +126,7 @@ fn each_kind_of_write_has_its_cost() {
         let cost = || requests.replace([0; 3]);
         let archive = open();
         let identity = archive.identify(None).await.unwrap();
-        assert_eq!(cost(), [4, 12, 2], "a new archive: its id is written and read again");
+        assert_eq!(cost(), [5, 13, 2], "a new archive: its id is written and read again");
         archive.identify(Some(identity)).await.unwrap();
         assert_eq!(cost(), [1, 0, 0], "a look at the id");
         assert_eq!(archive.write(&life(&row), &row, &lines(1, 10)).await.unwrap().inserted, 10);

@@ -11,6 +11,7 @@ mod conflicts;
 mod connecting;
 mod deletions;
 mod events;
+mod foreign_tables;
 mod lives;
 mod owners;
 mod packed;

@@ -28,7 +28,8 @@ use crate::limits::{
 };
 
 pub use archive::{
-    Adapter, ArchiveLayout, ArchiveSettings, PostgresSettings, ReadCacheSettings, S3Settings,
+    Adapter, ArchiveLayout, ArchiveSettings, PostgresSettings, ReadCacheSettings, S3Encryption,
+    S3Settings,
 };
 pub use auth::{AuthMode, JwtSettings, TokenSettings};
 pub use cluster::{ClusterConfig, Discovery, Host, NODES_MAX, NodeEntry, Secret, Unnamed};

@@ -12,6 +12,12 @@ use crate::{Bucket, KeyIssuer};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Conditions {
     Kept,
+    /// It sends tags in quotes, but compares `If-Match` with the bare tag.
+    BareTags,
+    /// It answers 412 to each `If-Match`.
+    NoTagMatches,
+    /// It answers 412 to each condition.
+    NoneHolds,
     Ignored,
     /// It answers 501.
     Refused,
@@ -46,6 +52,8 @@ pub struct Rules {
     pub wants_checksum: bool,
     /// One of this many requests is answered with 503.
     pub busy: Option<usize>,
+    /// The headers without which its policy denies a write.
+    pub demanded_headers: &'static [(&'static str, &'static str)],
 }
 
 impl Rules {
@@ -56,6 +64,7 @@ impl Rules {
         rate: None,
         wants_checksum: false,
         busy: None,
+        demanded_headers: &[],
     };
     /// Cloudflare R2 limits the writes of an object.
     pub const R2: Rules = Rules {
@@ -66,10 +75,12 @@ impl Rules {
     pub const GOOGLE: Rules = Rules { conditions: Conditions::Ignored, ..Rules::R2 };
     /// Backblaze B2 rejects conditions.
     pub const BACKBLAZE: Rules = Rules { conditions: Conditions::Refused, ..Rules::PLAIN };
-    /// DigitalOcean Spaces limits the writes of an object over minutes.
+    /// Ceph's gateway refuses a true `If-Match` in quotes.
+    pub const CEPH: Rules = Rules { conditions: Conditions::BareTags, ..Rules::PLAIN };
+    /// DigitalOcean Spaces does the same, and limits the writes of an object over minutes.
     pub const SPACES: Rules = Rules {
         rate: Some(Rate { writes: 5, seconds: 300, answer: "503 SlowDown" }),
-        ..Rules::PLAIN
+        ..Rules::CEPH
     };
 }
 
@@ -83,6 +94,7 @@ struct Inner {
     served: usize,
     /// Requests whose keys were refused.
     refusals: usize,
+    denied_method: Option<&'static str>,
     client_ports: HashSet<u16>,
     hold: Hold,
     /// Requests that wait for their release.
@@ -195,6 +207,16 @@ impl MemoryStore {
         self.inner().objects.values().map(|(body, _)| body.clone()).collect()
     }
 
+    /// Denies all requests with a method, as a policy does.
+    pub fn deny_method(&self, method: Option<&'static str>) {
+        self.inner().denied_method = method;
+    }
+
+    /// The content of an object.
+    pub fn body(&self, path: &str) -> Option<Vec<u8>> {
+        self.inner().objects.get(path).map(|(body, _)| body.clone())
+    }
+
     /// Delays some writes of a client until [`MemoryStore::release`], even if it disconnects.
     pub fn hold_writes(&self, key_id: &str, matches: fn(&[u8]) -> bool) {
         self.inner().hold = Hold::Writes(key_id.to_owned(), matches);
@@ -296,6 +318,11 @@ impl MemoryStore {
         if self.rules.busy.is_some_and(|busy| number.is_multiple_of(busy)) {
             return refused("503 SlowDown");
         }
+        let lacks = |(name, value): &(&str, &str)| request.header(name) != Some(*value);
+        let lacks_header = method == "PUT" && self.rules.demanded_headers.iter().any(lacks);
+        if lacks_header || inner.denied_method == Some(method) {
+            return refused("403 AccessDenied");
+        }
         let there = inner.objects.get(&key).cloned();
         match method {
             "GET" if rest.contains("list-type=2") => {
@@ -323,17 +350,24 @@ impl MemoryStore {
                     }
                     times.push(Instant::now());
                 }
-                let is_there = there.map(|(_, tag)| format!("\"{tag}\""));
+                let is_there = there.map(|(_, tag)| match self.rules.conditions {
+                    Conditions::BareTags => tag.to_string(),
+                    _ => format!("\"{tag}\""),
+                });
                 let absent = request.headers.contains_key("if-none-match");
                 let same = request.headers.get("if-match");
                 let holds = !(absent && is_there.is_some())
                     && same.is_none_or(|tag| is_there.as_ref() == Some(tag));
-                match self.rules.conditions {
-                    Conditions::Refused if absent || same.is_some() => {
-                        return refused("501 NotImplemented");
-                    }
-                    Conditions::Kept if !holds => return refused("412 PreconditionFailed"),
-                    _ => {}
+                let is_conditional = absent || same.is_some();
+                let is_passed = match self.rules.conditions {
+                    Conditions::Kept | Conditions::BareTags => holds,
+                    Conditions::NoTagMatches => holds && same.is_none(),
+                    Conditions::NoneHolds => !is_conditional,
+                    Conditions::Refused if is_conditional => return refused("501 NotImplemented"),
+                    Conditions::Ignored | Conditions::Refused => true,
+                };
+                if !is_passed {
+                    return refused("412 PreconditionFailed");
                 }
                 let tag = number as u64;
                 inner.objects.insert(key, (request.body.clone(), tag));

@@ -76,7 +76,7 @@ pub(super) async fn find(bucket: &impl Bucket, known: Option<Identity>) -> Archi
     if known.is_some() && found.is_none() {
         return Err(vanished());
     }
-    let conditional = conditions::are_kept(bucket).await?;
+    let conditional = conditions::discover(bucket).await?;
     let Label { id, layout, .. } = match found {
         Some(label) => label,
         None => create(bucket, None).await?,

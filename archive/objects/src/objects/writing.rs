@@ -12,7 +12,7 @@ use model::ids::Seq;
 
 use super::checksums::{self, Checksum};
 use super::{Objects, identity};
-use crate::bucket::{Bucket, Only, Put, Tag};
+use crate::bucket::{Bucket, Only, Put, Tag, put_if};
 use crate::event::Line;
 use crate::objects::open_objects::OpenObject;
 use crate::store::{ArchiveError, ArchiveResult, Stored};
@@ -247,7 +247,7 @@ impl<B: Bucket> Objects<B> {
         let body = Bytes::from(body);
         let key = keys::events(life.session(), start);
         let only = if self.conditional() { only } else { &Only::Always };
-        match self.bucket.put(&key, body.clone(), only).await? {
+        match put_if(&self.bucket, &key, body.clone(), only).await? {
             Put::Done(tag) => {
                 self.remember(life, start, lines, &body, tag);
                 Ok(true)

@@ -25,6 +25,9 @@ const S3_REGION_DEFAULT: &str = "us-east-1";
 const S3_PREFIX_DEFAULT: &str = "starcite";
 const S3_WRITE_RETRIES_DEFAULT: u32 = 4;
 const S3_WRITE_RETRIES_MAX: u32 = 100;
+/// It names a store for Amazon's tools. It may be meant for other programs, and following it would
+/// move an existing archive.
+const AWS_ENDPOINT_URL_S3: &str = "AWS_ENDPOINT_URL_S3";
 const DB_POOL_SIZE_DEFAULT: u32 = 10;
 const DB_POOL_SIZE_MAX: u32 = 1_000;
 const DB_BATCH_ROWS_DEFAULT: u32 = 1_000;
@@ -96,6 +99,16 @@ pub struct S3Settings {
     pub path_style: bool,
     /// How often a write is retried after a conflict with another writer.
     pub write_retries: u32,
+    /// `None` leaves the encryption to the bucket.
+    pub encryption: Option<S3Encryption>,
+}
+
+/// The server-side encryption that each write requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct S3Encryption {
+    /// As S3 spells it.
+    pub algorithm: &'static str,
+    pub kms_key_id: Option<Box<str>>,
 }
 
 /// A database and how it is used.
@@ -137,6 +150,20 @@ impl Adapter {
             Adapter::S3(_) => "s3",
             Adapter::Postgres(_) => "postgres",
         }
+    }
+
+    /// A warning if the operator may expect the archive in another store.
+    pub fn endpoint_warning(&self, environment: &Environment) -> Option<String> {
+        let is_amazon = matches!(self, Adapter::S3(s3) if s3.endpoint.is_none());
+        let names_other =
+            environment.get(AWS_ENDPOINT_URL_S3).is_some_and(|it| !it.trim().is_empty());
+        (is_amazon && names_other).then(|| {
+            format!(
+                "{AWS_ENDPOINT_URL_S3} has no effect: the archive is in Amazon S3, unless {} names \
+                 another store.",
+                S3_ENDPOINT.name
+            )
+        })
     }
 
     fn has_layouts(&self) -> bool {
@@ -269,6 +296,7 @@ impl Reader<'_> {
         let mut warnings = of("local", &[ARCHIVE_DIR]);
         warnings.extend(of("s3", S3_VARIABLES));
         warnings.extend(of("postgres", POSTGRES_VARIABLES));
+        warnings.extend(adapter.endpoint_warning(self.0));
         if matches!(adapter, Adapter::Postgres(_)) {
             warnings.extend(of("local", &[ARCHIVE_LAYOUT]));
         }
@@ -304,6 +332,8 @@ const S3_VARIABLES: &[Variable] = &[
     S3_SESSION_TOKEN,
     S3_PREFIX,
     S3_PATH_STYLE,
+    S3_ENCRYPTION,
+    S3_KMS_KEY_ID,
     S3_MAX_WRITE_RETRIES,
 ];
 /// Variables that only the PostgreSQL archive uses.
@@ -364,7 +394,30 @@ impl<'a> Needed<'a> {
             prefix: prefix.trim_matches('/').into(),
             path_style: self.reader.is_on(&S3_PATH_STYLE)?,
             write_retries: retries.unwrap_or(S3_WRITE_RETRIES_DEFAULT),
+            encryption: self.s3_encryption()?,
         })
+    }
+
+    fn s3_encryption(&self) -> Result<Option<S3Encryption>, Problem> {
+        let word = self.reader.word(&S3_ENCRYPTION, "default")?;
+        let kms_key_id = self.optional(&[S3_KMS_KEY_ID]);
+        if let Some(id) = kms_key_id {
+            if !word.starts_with("aws:kms") {
+                let text = format!("{} needs {}=aws:kms", S3_KMS_KEY_ID.name, S3_ENCRYPTION.name);
+                return Err(Problem(text));
+            }
+            // It is sent as a header.
+            if !id.bytes().all(|byte| byte.is_ascii_graphic()) {
+                return Err(parse::invalid("key id", &S3_KMS_KEY_ID, id));
+            }
+        }
+
+        let algorithm = match word {
+            "default" => return Ok(None),
+            "aes256" => "AES256",
+            kms => kms,
+        };
+        Ok(Some(S3Encryption { algorithm, kms_key_id: kms_key_id.map(Box::from) }))
     }
 
     fn postgres(&self) -> Result<PostgresSettings, Problem> {

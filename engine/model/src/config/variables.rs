@@ -339,6 +339,10 @@ settings! {
         "Prefix of all object names.";
     S3_PATH_STYLE "STARCITE_S3_PATH_STYLE" "" Text, "`true`"
         "Whether requests name the bucket in the path instead of the host name.";
+    S3_ENCRYPTION "STARCITE_S3_ENCRYPTION" "" Word(&["default", "aes256", "aws:kms", "aws:kms:dsse"]), "`default`"
+        "Server-side encryption that each write requests, for bucket policies that demand it. `default` leaves it to the bucket.";
+    S3_KMS_KEY_ID "STARCITE_S3_KMS_KEY_ID" "" Text, "the store's default key"
+        "Id or ARN of the key for the encryption `aws:kms` or `aws:kms:dsse`.";
     S3_MAX_WRITE_RETRIES "STARCITE_S3_MAX_WRITE_RETRIES" "" Text, "`4`"
         "Maximum attempts of a write that conflicts with another writer.";
     DATABASE_URL "DATABASE_URL" "" Secret, "required for the `postgres` archive"

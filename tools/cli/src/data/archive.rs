@@ -35,7 +35,8 @@ pub(crate) struct Archive {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the archive's identity and layout, and whether it is readable.
+    /// Show the archive's identity and layout, and whether it is readable. Warn if the keys of an
+    /// S3 store cannot write or delete an object.
     Status,
     /// List the sessions, one JSON object a line.
     Ls,
@@ -100,7 +101,12 @@ impl ArchiveFlags {
         for (variable, value) in flags {
             environment.extend(value.map(|value| (variable.name.to_owned(), value)));
         }
-        Ok(ArchiveSettings::read(&environment)?)
+
+        let settings = ArchiveSettings::read(&environment)?;
+        if let Some(warning) = settings.adapter.endpoint_warning(&environment) {
+            output::note(&format!("warning: {warning}"));
+        }
+        Ok(settings)
     }
 }
 
@@ -151,7 +157,13 @@ fn status(browser: &Browser, settings: &ArchiveSettings) -> Result<(), Failure> 
     let place = settings.adapter.to_string();
     let layout = browser.layout().map_err(Failure::failed)?.name();
     let status = json!({ "archive": place, "reason": settings.reason, "id": id, "layout": layout });
-    output::line(&status.to_string())
+    output::line(&status.to_string())?;
+
+    // Keys that only read suffice for most commands, so this is no failure.
+    if let Some(warning) = browser.warning().map_err(Failure::failed)? {
+        output::note(&format!("warning: {warning}"));
+    }
+    Ok(())
 }
 
 /// A line of `ls`.

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use archive::{Browser, ForeignTables};
 use model::config::{
     self, Adapter, ArchiveLayout, ArchiveSettings, AuthMode, Environment, Kind, ServeConfig,
     Variable,
@@ -15,12 +16,13 @@ use server::{preflight, terminal};
 
 use crate::base::failure::Failure;
 use crate::base::output;
+use crate::base::text::escaped;
 use crate::settings::{Understood, understand};
 
 /// Prints what a server would do in this environment.
 ///
 /// # Errors
-/// If a server would not start.
+/// If a server would not start, or would refuse the tables of its database.
 pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
     let Understood { environment, config, warnings, harmless } =
         understand(environment, Duration::ZERO)?;
@@ -37,6 +39,7 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
     notes.into_iter().try_for_each(|note| output::line(&note))?;
     preflight::usable(&config)?;
     let start = preflight::dry_run(&config)?;
+    check_tables(&config.archive)?;
     if let Some(user) = dry_run::other_user(&config.data_dir) {
         output::line(&format!(
             "note: user {user} owns the data; run the check as that user to test the rights to \
@@ -46,6 +49,24 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
     output::line(&format!("Cores: {}.", pinning::current()))?;
     output::line(&format!("The server would use {}.", io_path::summary()))?;
     output::line(&format!("A server would start with these settings{start}."))
+}
+
+/// A start does not wait for its database, so only this check can tell beforehand that the
+/// archive's names are taken.
+fn check_tables(archive: &ArchiveSettings) -> Result<(), Failure> {
+    if !matches!(archive.adapter, Adapter::Postgres(_)) {
+        return Ok(());
+    }
+
+    let line = match Browser::new(archive).and_then(|browser| browser.foreign_tables()) {
+        Ok(None) => return Ok(()),
+        Ok(Some(ForeignTables::Refused(why))) => {
+            return Err(Failure::configuration(format!("a server would archive nothing: {why}")));
+        }
+        Ok(Some(ForeignTables::Shared(text))) => format!("warning: {text}"),
+        Err(why) => format!("note: the database's tables were not checked: {}", escaped(&why)),
+    };
+    output::line(&line)
 }
 
 /// `v1` remains the default, because other programs may read its objects.

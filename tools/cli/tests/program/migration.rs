@@ -2,14 +2,19 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use model::metric::{Metric, OLDER_NAMES};
 use serde_json::json;
 
 use crate::harness::directory::Directory;
 use crate::harness::http::Request;
-use crate::harness::server::{Server, serve};
+use crate::harness::server::{Server, free_port, serve};
 use crate::harness::wait::until;
+
+/// A check connects to the database, so its port must be no other program's.
+static ABSENT_DATABASE: LazyLock<String> =
+    LazyLock::new(|| format!("postgres://user:password@127.0.0.1:{}/archive", free_port()));
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -38,7 +43,7 @@ fn value(name: &str) -> &'static str {
     match name {
         _ if name.ends_with("_DIR") => "elsewhere",
         _ if name.ends_with("_ENABLED") => "true",
-        _ if name.ends_with("_URL") => "postgres://user:password@127.0.0.1/archive",
+        _ if name.ends_with("_URL") => &ABSENT_DATABASE,
         "STARCITE_PAYLOAD_PLANE" => "dual_write",
         "STARCITE_TAIL_SOURCE" => "ets",
         "FASTPACA_NODE_NAME" => "old-name",

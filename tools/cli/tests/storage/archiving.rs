@@ -1,5 +1,7 @@
 //! Committed events are archived while appends continue, through crashes and restarts.
 
+mod shared_database;
+
 use std::fs;
 use std::path::Path;
 
@@ -94,7 +96,9 @@ fn messages_of_the_older_apis_have_a_table_of_their_own() {
     let postgres = services::Postgres::shared();
     let archive = Archive::postgres("messages");
     // A table of an earlier version.
-    postgres.query("messages", "create table messages (conversation_id text, seq bigint)");
+    let earlier = "create table messages (conversation_id text, seq bigint, role text, \
+                   parts jsonb, metadata jsonb, token_count integer, inserted_at timestamp(0))";
+    postgres.query("messages", earlier);
     let mut server = archive.start(&[]);
     let rename = "alter table messages rename to messages_before";
     until("status says what to do", || run(&server, &["status"]).1.contains(rename));

@@ -123,6 +123,39 @@ fn endpoints() {
 }
 
 #[test]
+fn the_endpoint_of_amazons_tools_is_named_and_not_followed() {
+    let theirs = ("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:81");
+    let alone = [&BUCKET[..], &[theirs]].concat();
+    assert_eq!(s3(&alone), s3(&BUCKET));
+    assert_eq!(
+        warnings(&alone),
+        ["AWS_ENDPOINT_URL_S3 has no effect: the archive is in Amazon S3, unless \
+          STARCITE_S3_ENDPOINT names another store."]
+    );
+
+    let beside_ours = [&alone[..], &[("STARCITE_S3_ENDPOINT", "http://127.0.0.1:82")]].concat();
+    assert_eq!(warnings(&beside_ours), [""; 0]);
+    assert_eq!(warnings(&[theirs]), [""; 0]);
+}
+
+#[test]
+fn encryption() {
+    let (kind, key) = ("STARCITE_S3_ENCRYPTION", "STARCITE_S3_KMS_KEY_ID");
+    let with = |more: &[(&'static str, &'static str)]| [&BUCKET[..], more].concat();
+    let requested = |more| s3(&with(more)).encryption.map(|it| (it.algorithm, it.kms_key_id));
+    assert_eq!(requested(&[]), None);
+    assert_eq!(requested(&[("STARCITE_S3_ENCRYPTION", "AES256")]), Some(("AES256", None)));
+
+    let of_key = s3(&with(&[(kind, "aws:kms:dsse"), (key, "alias/Chats")])).encryption.unwrap();
+    assert_eq!(of_key.algorithm, "aws:kms:dsse");
+    assert_eq!(of_key.kms_key_id.as_deref(), Some("alias/Chats"));
+
+    refuses_with(&with(&[(kind, "yes")]), &[kind, "aws:kms"]);
+    refuses_with(&with(&[(kind, "aes256"), (key, "a")]), &[key, "needs", kind]);
+    refuses_with(&with(&[(kind, "aws:kms"), (key, "a\nb")]), &["invalid key id", key]);
+}
+
+#[test]
 fn a_database() {
     let enabled = ("STARCITE_ARCHIVER_ENABLED", "true");
     let defaults = postgres(&[enabled, DATABASE]);

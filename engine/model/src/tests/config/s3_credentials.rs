@@ -99,7 +99,6 @@ fn variables_of_other_sources_are_left_to_other_programs() {
         ("AWS_EC2_METADATA_DISABLED", "?"),
         ("AWS_STS_REGIONAL_ENDPOINTS", "?"),
         ("AWS_ENDPOINT_URL", "http://127.0.0.1:81"),
-        ("AWS_ENDPOINT_URL_S3", "?"),
         ("AWS_ENDPOINT_URL_SQS", "?"),
     ];
     let all = [&KEYS[..], &others].concat();
