@@ -67,7 +67,8 @@ impl S3Response {
             400 => matches!(self.element("Code"), Some("RequestTimeout" | "IncompleteBody")),
             404 => !matches!(self.element("Code"), Some("NoSuchKey" | "NoSuchBucket")),
             408 => true,
-            501 => false,
+            // A full store stays full for longer than a request retries.
+            501 | 507 => false,
             _ => self.is_server_error(),
         }
     }

@@ -63,6 +63,8 @@ struct Failing {
     core: usize,
     first_at: Duration,
     last_at: Duration,
+    /// The time between the last two failures. A request that hangs fails seldom.
+    interval: Duration,
     error: ArchiveError,
 }
 
@@ -139,10 +141,11 @@ impl Progress {
         }
         self.note_error(error.to_string(), now);
 
-        let first_at = self.failing.get(life).map(|known| known.first_at);
-        if first_at.is_some() || self.failing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX {
-            let first_at = first_at.unwrap_or(now);
-            let failing = Failing { core, first_at, last_at: now, error: error.clone() };
+        let known = self.failing.get(life);
+        if known.is_some() || self.failing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX {
+            let first_at = known.map_or(now, |known| known.first_at);
+            let interval = known.map_or(Duration::ZERO, |known| now - known.last_at);
+            let failing = Failing { core, first_at, last_at: now, interval, error: error.clone() };
             self.failing.insert(life.clone(), failing);
         }
     }
@@ -173,7 +176,8 @@ impl Failing {
     fn is_stalled(&self, patience: Duration, now: Duration) -> bool {
         let is_throttled = matches!(self.error, ArchiveError::Throttled(_));
         let allowed = if is_throttled { patience.max(THROTTLED_MAX) } else { patience };
-        let keeps_failing = self.first_at < self.last_at && now < self.last_at + patience;
+        let next_failure_by = self.last_at + patience.max(2 * self.interval);
+        let keeps_failing = self.first_at < self.last_at && now < next_failure_by;
         keeps_failing && self.first_at + allowed <= now
     }
 }

@@ -92,7 +92,7 @@ async fn noted_or_probed(bucket: &impl Bucket, place: &Place) -> ArchiveResult<S
     let support = match (probe(bucket).await, noted) {
         // A store that refuses writes, for example above its quota, still serves evicted events.
         (Err(ArchiveError::Permanent(error)), Some(noted)) => {
-            tracing::warn!(error, "cannot probe the store again; its earlier result applies");
+            tracing::warn!(error, "cannot probe the store; its last result holds until a restart");
             return Ok(Support { forms: ConditionForms::STANDARD, atomic: noted.conditional });
         }
         (probed, _) => probed?,

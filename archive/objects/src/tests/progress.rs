@@ -111,6 +111,18 @@ fn other_sessions_do_not_hide_one_that_fails() {
 }
 
 #[test]
+fn a_session_whose_writes_hang_stays_stalled_between_its_failures() {
+    let found = stalls(|progress, now| {
+        if now.as_secs().is_multiple_of(150) {
+            progress.fail_turn(0, &life("stuck"), &denied(), now);
+        }
+        progress.pass_turn(Scope::Node, &life("busy"), now);
+        Some(1)
+    });
+    assert_eq!(span(&found), Some((150, 1_200)));
+}
+
+#[test]
 fn a_session_that_waits_for_its_next_turn_is_no_stall() {
     assert_eq!(span(&one_fails(&denied(), 0)), None);
     assert_eq!(span(&one_fails(&denied(), 100)), Some((40, 138)));
