@@ -436,13 +436,6 @@ impl Shard {
         }
     }
 
-    /// Whether another node could lead a group.
-    fn could_be_given(&self, group: &Group) -> bool {
-        let own = self.options.cluster.own;
-        let could = |id: &&NodeId| **id != own && self.can_lead(**id, group.id);
-        group.node.membership().voters.iter().any(|id| could(&id))
-    }
-
     /// A group that this node cannot serve as it should, and the reason.
     pub fn failing(&self) -> Option<(GroupId, Lack)> {
         let own = self.options.cluster.own;

@@ -19,6 +19,8 @@ const FORGET_MICROS: u64 = 15_000_000;
 const FORGET_TIMEOUT_MICROS: u64 = 120_000_000;
 /// A connection that closes after this much silence has timed out at one of its ends.
 const TIMEOUT_MICROS_MIN: u64 = PEER_SILENCE_MS * 1_000 / 2;
+/// How long a node that has had to give up a group is not taken for merely slow.
+const RESIGNATION_MICROS: u64 = 30_000_000;
 /// Failures in a row that an operator is told of.
 const REPORTED_FAILURES_MIN: u32 = 3;
 
@@ -44,6 +46,8 @@ pub(crate) struct NodeHealth {
     failures: u32,
     failed_at: Option<u64>,
     succeeded_at: Option<u64>,
+    /// When it last gave a group to a node that accepts no leaderships. A slow node never does.
+    resigned_at: Option<u64>,
 }
 
 impl NodeHealth {
@@ -65,6 +69,14 @@ impl NodeHealth {
 
     pub(crate) fn keeps_failing(&self, now: u64) -> bool {
         REPORTED_FAILURES_MIN <= self.failures && self.is_failing(now)
+    }
+
+    pub(crate) fn has_resigned(&self, now: u64) -> bool {
+        self.resigned_at.is_some_and(|at| now < at + RESIGNATION_MICROS)
+    }
+
+    pub(crate) fn note_resignation(&mut self, now: u64) {
+        self.resigned_at = Some(now);
     }
 
     pub(crate) fn offers(&self) -> Vec<(usize, u64)> {

@@ -274,7 +274,7 @@ impl World {
         self.wait("the load", Kind::Unanswered, READY, |world| world.staged().load.has_served(now))
     }
 
-    fn wait(
+    pub(super) fn wait(
         &mut self,
         what: &str,
         kind: Kind,

@@ -50,7 +50,26 @@ impl World {
             self.endure(node, sickness)?;
             self.cure(node)?;
         }
-        Ok(())
+        self.drain_others(0, SlowNetwork)?;
+        self.drain_others(1, SlowDisk)
+    }
+
+    /// Drains all nodes but a slow one, which must then take their groups.
+    fn drain_others(&mut self, slow: usize, sickness: Sickness) -> Result<(), Failed> {
+        self.infect(slow, sickness);
+        self.pass(ADAPTATION + self.handover_time(slow, sickness));
+
+        let others: Vec<usize> = (0..self.nodes.len()).filter(|node| *node != slow).collect();
+        self.draining.extend(&others);
+        self.spread_intent();
+        let timeout = ADAPTATION + u64::from(self.options.groups) * SECOND;
+        self.wait("a drain beside a slow node", Kind::NotDrained, timeout, |world| {
+            let mut shards = others.iter().flat_map(|node| world.shards_of(*node));
+            shards.all(|shard| shard.gauges().groups_led == 0)
+        })?;
+
+        self.end_orders();
+        self.cure(slow)
     }
 
     fn endure(&mut self, node: usize, sickness: Sickness) -> Result<(), Failed> {

@@ -14,7 +14,7 @@ use crate::files::chunk::Format;
 use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 
-/// The most that a slow network adds to the timeout of a transfer.
+/// The most that a slow network or transferee adds to the timeout of a transfer.
 const TRANSFER_DELAY_MICROS_MAX: u64 = 2_000_000;
 
 impl Shard {
@@ -95,13 +95,49 @@ impl Shard {
     }
 
     /// Notes that a group's leader is transferring its leadership away.
-    pub(crate) fn note_transfer(&mut self, slot: usize) {
+    pub(crate) fn note_transfer(&mut self, slot: usize, transferee: NodeId, now: Now) {
         let group = &self.groups[slot];
         let Some(leader) = group.node.status().leader else { return };
         self.health.record(leader).forget_offer(slot);
-        if self.targets.preferred(group.id) == Some(tag(leader)) {
+
+        let preferred = self.targets.preferred(group.id);
+        if preferred == Some(tag(leader)) {
             self.neighbours.note_resignation(leader, self.targets.seq);
         }
+
+        let is_unwilling = if transferee == self.options.cluster.own {
+            self.is_draining()
+        } else {
+            !self.neighbours.can_lead(transferee, group.id)
+        };
+        if is_unwilling
+            && leader != transferee
+            && preferred != Some(tag(transferee))
+            && !self.can_lead(leader, group.id)
+            && self.can_keep(leader, slot)
+        {
+            self.health.record(leader).note_resignation(now.monotonic);
+        }
+    }
+
+    /// Whether another node could take over a group that this one leads.
+    pub(crate) fn could_be_given(&self, group: &Group) -> bool {
+        let slot = self.slot_of(group.id);
+        let could = |id: &NodeId| {
+            self.can_lead(*id, group.id) || (self.must_resign() && self.can_keep(*id, slot))
+        };
+        let voters = &group.node.membership().voters;
+        voters.iter().filter(|id| **id != self.options.cluster.own).any(could)
+    }
+
+    /// Whether a node is at worst slow, and would not give a group back. Its pulse does not say why
+    /// it accepts no leaderships. But a drain is known to all nodes, a full node is not ready, and
+    /// any other grave reason shows in the node's own transfers.
+    fn can_keep(&self, node: NodeId, slot: usize) -> bool {
+        self.can_send_snapshot(node, slot)
+            && self.neighbours.is_ready(node)
+            && !self.targets.drains(tag(node))
+            && !self.health.has_resigned(node)
     }
 
     /// Whether a node is alive, accepts leaderships and has the group's state.
@@ -153,8 +189,12 @@ impl Shard {
     fn transfer(&mut self, slot: usize, transferee: NodeId, now: Now) -> bool {
         assert!(transferee != self.options.cluster.own, "a node does not hand over to itself");
         let timing = self.options.cluster.timing;
+        let mut round_trip = self.health.round_trip;
+        if !self.can_lead(transferee, self.groups[slot].id) {
+            round_trip = round_trip.max(self.response_micros(transferee));
+        }
         // The last entries take one round trip, and the transferee's campaign takes another.
-        let delay = (2 * self.health.round_trip).min(TRANSFER_DELAY_MICROS_MAX);
+        let delay = round_trip.saturating_mul(2).min(TRANSFER_DELAY_MICROS_MAX);
         let delay_ticks = u32::try_from(delay / timing.tick_micros).expect("the delay is bounded");
         let ticks = timing.election_ticks + delay_ticks;
         let has_begun = self.groups[slot].node.transfer_within(transferee, ticks).is_ok();
@@ -198,8 +238,9 @@ impl Shard {
     /// prefer, even if either node is slow. Otherwise it is the first of those that should
     /// hold the group, if it can take over and is not being drained. If this node must give up its
     /// leaderships and none of them can take over, it is any other voter that can. Only then may a
-    /// node with worse links take over. A damaged group heals only under another leader, so as a
-    /// last resort it goes to an intact voter that accepts no leaderships.
+    /// node with worse links take over. A node that must resign also uses a slow voter, if no other
+    /// is willing. A damaged group heals only under another leader, so as a last resort it goes to
+    /// any intact voter.
     fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
         let group = &self.groups[slot];
         let (own, preferred) = (self.options.cluster.own, self.targets.preferred(group.id));
@@ -248,7 +289,31 @@ impl Shard {
             }
         }
         let willing = voters.iter().filter(|_| draining).find(fit);
-        willing.or_else(|| voters.iter().filter(|_| is_damaged).find(is_able)).copied()
+        willing
+            .copied()
+            .or_else(|| self.slow_transferee(slot, now))
+            .or_else(|| voters.iter().filter(|_| is_damaged).find(is_able).copied())
+    }
+
+    /// The slow voter that takes a group from a node that must resign. A willing voter that only
+    /// lags, or has just failed, is worth waiting for.
+    fn slow_transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
+        let group = &self.groups[slot];
+        let voters = &group.node.membership().voters;
+        let others = || voters.iter().copied().filter(|id| *id != self.options.cluster.own);
+        if !self.must_resign() || others().any(|id| self.can_lead(id, group.id)) {
+            return None;
+        }
+
+        // A slow follower of a busy group always seems to lag.
+        let is_able = |id: &NodeId| {
+            self.can_keep(*id, slot)
+                && lags_at_most(&group.node, *id, u64::MAX)
+                && self.health.accepts(*id, slot, Motive::Urgent, now)
+        };
+        others()
+            .filter(is_able)
+            .min_by_key(|id| (self.health.is_failing(*id, now), self.response_micros(*id)))
     }
 }
 

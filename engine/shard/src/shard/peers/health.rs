@@ -45,6 +45,10 @@ impl Health {
     pub(crate) fn is_failing(&self, node: NodeId, now: Now) -> bool {
         self.records.get(&node).is_some_and(|it| it.is_failing(now.monotonic))
     }
+
+    pub(crate) fn has_resigned(&self, node: NodeId) -> bool {
+        self.records.get(&node).is_some_and(|it| it.has_resigned(self.checked_at))
+    }
 }
 
 impl Shard {
@@ -61,6 +65,12 @@ impl Shard {
         let records = self.health.records.iter();
         let failing = records.filter(|(_, it)| it.keeps_failing(self.health.checked_at));
         failing.map(|(node, _)| tag(*node)).collect()
+    }
+
+    /// The time for a round trip to a node and a write to its log, by its last vitals.
+    pub(crate) fn response_micros(&self, node: NodeId) -> u64 {
+        let received = self.neighbours.vitals().find(|(other, _)| *other == node);
+        received.map_or(0, |(_, it)| it.round_trip().unwrap_or(0).saturating_add(it.vitals.sync))
     }
 
     /// Called before each round of pulses.

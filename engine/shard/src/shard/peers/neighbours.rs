@@ -121,7 +121,7 @@ impl Neighbours {
         })
     }
 
-    pub(super) fn is_ready(&self, node: NodeId) -> bool {
+    pub(crate) fn is_ready(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(Neighbour::is_ready)
     }
 
@@ -235,12 +235,12 @@ impl Shard {
                 }
                 if self.machine.splits.exists(group) {
                     if matches!(message.body, Body::VoteRequest { transferred: true, .. }) {
-                        self.note_transfer(slot);
+                        self.note_transfer(slot, from, now);
                         if self.groups[slot].node.status().term <= message.term {
                             self.health.record(from).note_offer(slot, now.monotonic);
                         }
                     } else if matches!(message.body, Body::TimeoutNow) {
-                        self.note_transfer(slot);
+                        self.note_transfer(slot, self.options.cluster.own, now);
                     }
                     self.raft_message(slot, message);
                 } else {

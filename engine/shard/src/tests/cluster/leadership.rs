@@ -19,6 +19,8 @@ use crate::tests::world::{append, create};
 
 const GROUPS: u32 = 8;
 const HOT_BYTES: u64 = 1 << 30;
+/// Each way. The node counts as slow, and still hears a quorum within an election timeout.
+const SLOW_MICROS: u64 = 130_000;
 
 fn targets(seq: u64, write: &[u32], draining: &[u32]) -> OperatorTargets {
     let write = write.iter().map(|name| NameTag(*name).into()).collect();
@@ -121,6 +123,71 @@ fn a_node_without_room_for_its_log_hands_over_what_it_leads() {
     net.pass(6_000);
     assert_eq!((net.gauges(full).groups_not_ready, net.led(full)), (0, led), "it is back");
     assert_eq!(net.append_all(&text), 0);
+}
+
+#[test]
+fn a_full_node_gives_its_groups_to_a_slow_node() {
+    let mut net = spread();
+    let [slow, full, drained] = [1, 2, 3].map(|name| node(name, 1));
+    net.drain(&[drained]);
+    net.delays.insert(slow, SLOW_MICROS);
+    net.pass(6_000);
+    assert_eq!(net.led(full), u64::from(GROUPS));
+
+    let text = noise(1, 700);
+    net.set_full(full, true);
+    assert!((0..20).any(|_| 0 < net.append_all(&text)), "it is refused in the end");
+    net.pass(6_000);
+    assert_eq!(net.led(slow), u64::from(GROUPS));
+    let given = net.given();
+    net.pass(10_000);
+    assert_eq!(net.given(), given, "the slow node keeps them");
+
+    net.set_full(full, false);
+    net.pass(10_000);
+    assert_eq!(net.led(slow), 0);
+}
+
+#[test]
+fn a_drained_or_stopping_node_gives_its_groups_to_a_slow_node() {
+    for is_stopping in [false, true] {
+        let mut net = spread();
+        let [slow, leaving, drained] = [1, 2, 3].map(|name| node(name, 1));
+        net.drain(&[drained]);
+        net.delays.insert(slow, SLOW_MICROS);
+        net.pass(6_000);
+        let given = net.given();
+
+        let both = targets(0, &[1, 2, 3], &[2, 3]);
+        if is_stopping {
+            net.give(leaving, Input::Targets(both));
+        } else {
+            net.want(&both);
+        }
+        assert_eq!(net.gauges(leaving).groups_to_give, u64::from(GROUPS), "it is not drained yet");
+        net.pass(10_000);
+        assert_eq!(net.led(slow), u64::from(GROUPS));
+        assert_eq!(net.given() - given, u64::from(GROUPS), "no transfer fails");
+    }
+}
+
+#[test]
+fn nodes_that_all_stop_do_not_pass_their_groups_around() {
+    let mut net = spread();
+    let given = net.given();
+    // Only each node itself knows why it accepts no leaderships.
+    for name in 1..=3 {
+        net.give(node(name, 1), Input::Targets(targets(0, &[1, 2, 3], &[name])));
+    }
+    net.pass(4_000);
+    for own in founders() {
+        assert_eq!(net.gauges(own).groups_to_give, 0, "{own} may stop");
+    }
+
+    net.pass(20_000);
+    let transfers = net.given() - given;
+    assert!(transfers <= 3 * u64::from(GROUPS), "{transfers} transfers");
+    assert_eq!(net.append_all("after"), 0);
 }
 
 #[test]
