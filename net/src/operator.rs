@@ -34,6 +34,7 @@ mod zone;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use gauges::OtherArchive;
@@ -144,6 +145,7 @@ pub struct Operator {
     other_archive: OtherArchive,
     pub(crate) core_threads: CoreThreads,
     reconciliation: Reconciliation,
+    has_heard_older_node: Arc<AtomicBool>,
 }
 
 /// What the handler of an operator's request works with.
@@ -167,6 +169,7 @@ impl Operator {
             other_archive: OtherArchive::default(),
             core_threads: CoreThreads::default(),
             reconciliation: Reconciliation::default(),
+            has_heard_older_node: Arc::default(),
         }
     }
 

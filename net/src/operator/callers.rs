@@ -144,9 +144,10 @@ async fn audited(ops: OpsClient<'_>, order: CallerOrder) -> Result<(), Problem> 
 }
 
 async fn record(gateway: &Gateway, operator: &Operator, order: CallerOrder) -> Result<(), Problem> {
-    if order.action == CallerAction::Revoke && gateway.protocol() < PROTOCOL_7 {
-        let cause = "they would ignore a revocation; finish the upgrade, or suspend the backend";
-        return Err(Problem::because(Code::ClusterUpgrading, cause));
+    if order.action == CallerAction::Revoke {
+        let advice = "an older node would ignore a revocation, so start or upgrade them, or \
+                      suspend the backend";
+        operator.require_protocol(gateway, PROTOCOL_7, advice).await?;
     }
     check_room(gateway.stopper().status().intent().restrictions(), &order)
         .map_err(|cause| Problem::because(Code::InvalidParameter, cause))?;

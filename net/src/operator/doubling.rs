@@ -76,8 +76,9 @@ impl Operator {
             return Ok(());
         }
 
-        let why = format!("not connected: {}", super::names(&nodes).join(", "));
-        Err(Refusal::because(Code::ClusterUpgrading, why))
+        let nodes = super::names(&nodes).join(", ");
+        let text = format!("A doubling needs all nodes, including routers; not connected: {nodes}");
+        Err(Refusal { message: text.into(), ..Code::ClusterUpgrading.into() })
     }
 }
 

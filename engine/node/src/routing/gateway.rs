@@ -263,6 +263,11 @@ impl Gateway {
             || self.0.heard.protocol(member).is_some_and(|known| protocol <= known)
     }
 
+    /// Whether a node that does not speak a peer protocol is connected.
+    pub fn hears_older_node(&self, protocol: u16) -> bool {
+        self.0.heard.any_lacks(protocol)
+    }
+
     /// Whether all of these nodes are connected and speak a peer protocol.
     pub fn all_speak(&self, nodes: &[NodeName], protocol: u16) -> bool {
         let own = MemberId(self.0.cluster.own.0).tag();

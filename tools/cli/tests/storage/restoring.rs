@@ -12,6 +12,7 @@ mod redacted;
 mod repeating;
 mod restrictions;
 mod retrying;
+mod routers;
 mod runs;
 mod values;
 

@@ -102,7 +102,12 @@ impl Target {
             some.merge(orders.by_ref().take(ORDERS_PER_REQUEST));
             let send = || self.request(|console| console.import_restrictions(&some));
             let mut sent = send();
-            // A new cluster records its protocol a moment after it is ready.
+            if let Err(error @ ConsoleError::Refused { text, .. }) = &sent
+                && is(error, &[Code::ClusterUpgrading])
+            {
+                output::note(&format!("waiting up to {} s: {text}", TIMEOUT.as_secs()));
+            }
+            // A node that the cluster waits for may be about to start.
             while sent.as_ref().is_err_and(|it| is(it, &[Code::ClusterUpgrading]))
                 && began.elapsed() < TIMEOUT
             {
