@@ -11,3 +11,4 @@ mod reference;
 mod settings;
 mod status;
 mod tail;
+mod upload;

@@ -10,6 +10,7 @@ mod migration;
 mod ops;
 mod options;
 mod pinning;
+mod proxy_timeouts;
 mod ready;
 mod released_names;
 mod run_command;

@@ -2,6 +2,7 @@
 //! are sent again: the session skips what it has.
 
 mod content;
+mod retries;
 
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
@@ -17,13 +18,10 @@ use crate::client::remote::{Server, ServerReply, escape};
 use crate::client::tail::{read_response, send_head};
 
 pub(crate) use content::{Content, Format};
+pub(crate) use retries::Retries;
 
 /// Bytes that are kept to be sent again.
 const KEPT_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// The number of attempts after a broken connection.
-const TRIES: u32 = 8;
-/// The pause after the first of them; it doubles each time.
-const BACKOFF: Duration = Duration::from_millis(200);
 /// Bytes that are read at once.
 const PART_BYTES: usize = 16 * 1024;
 /// While a source brings bytes that cannot be sent yet, the server hears of it this often.
@@ -60,16 +58,39 @@ pub(crate) struct Pipe<'a> {
     pub(crate) kind_default: &'a str,
     /// How often the server hears that the worker is alive, if it must.
     pub(crate) alive_every: Option<Duration>,
+    /// How long a connection may accept no byte before another one replaces it.
+    pub(crate) write_timeout: Duration,
 }
 
 /// The state of one.
 struct Upload<'a> {
     pipe: &'a Pipe<'a>,
     content: Content,
-    stream: Option<ClientStream>,
+    /// The open request. Every write to it has succeeded, so its body has no hole.
+    attempt: Option<Attempt>,
+    retries: Retries,
     /// All bytes so far.
     sent: Vec<u8>,
     sent_at: Instant,
+}
+
+/// A request whose body has not ended.
+struct Attempt {
+    stream: ClientStream,
+    /// When it had taken all earlier bytes.
+    caught_up_at: Instant,
+}
+
+/// Why an upload ends before its source.
+enum Stop {
+    Response(ServerReply),
+    Failure(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Failure(failure)
+    }
 }
 
 impl Pipe<'_> {
@@ -78,40 +99,53 @@ impl Pipe<'_> {
     /// # Errors
     /// If the source cannot be read, or the server cannot be reached.
     pub(crate) fn send(&self, source: &mut (impl Read + AsFd)) -> Result<ServerReply, Failure> {
-        let (content, sent, sent_at) = (Content::new(self.format), Vec::new(), Instant::now());
-        let mut upload = Upload { pipe: self, content, stream: None, sent, sent_at };
-        let mut part = vec![0; PART_BYTES];
-        loop {
-            if let Some(answer) = upload.wait(source)? {
-                return Ok(answer);
-            }
-            let read = match source.read(&mut part) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                read => read.map_err(|error| Failure::failed(format!("cannot read: {error}")))?,
-            };
-            if let Err(cause) = upload.add(&part[..read])? {
-                // What came before the error is stored.
-                if !upload.sent.is_empty() {
-                    upload.finish()?.success()?;
-                }
-                return Err(Failure::failed(format!("the input is refused: {cause}")));
-            }
-            if read == 0 {
-                return upload.finish();
-            }
+        let mut upload = Upload {
+            pipe: self,
+            content: Content::new(self.format),
+            attempt: None,
+            retries: Retries::default(),
+            sent: Vec::new(),
+            sent_at: Instant::now(),
+        };
+        match upload.run(source) {
+            Ok(reply) | Err(Stop::Response(reply)) => Ok(reply),
+            Err(Stop::Failure(failure)) => Err(failure),
         }
     }
 }
 
 impl Upload<'_> {
-    /// Waits until the source has something. Returns the server's answer if that comes first.
-    fn wait(&mut self, source: &impl AsFd) -> Result<Option<ServerReply>, Failure> {
+    fn run(&mut self, source: &mut (impl Read + AsFd)) -> Result<ServerReply, Stop> {
+        let mut part = vec![0; PART_BYTES];
+        loop {
+            self.wait(source)?;
+            let read = match source.read(&mut part) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map_err(|error| Failure::failed(format!("cannot read: {error}")))?,
+            };
+            if let Err(cause) = self.add(&part[..read])? {
+                // What came before the error is stored.
+                if !self.sent.is_empty() {
+                    self.finish()?.success()?;
+                }
+                return Err(Failure::failed(format!("the input is refused: {cause}")).into());
+            }
+            if read == 0 {
+                return self.finish();
+            }
+        }
+    }
+
+    /// Waits until the source has something, unless the server's response comes first.
+    fn wait(&mut self, source: &impl AsFd) -> Result<(), Stop> {
         loop {
             let mut watched = vec![PollFd::new(source, PollFlags::IN)];
-            if let Some(stream) = &self.stream {
-                watched.push(PollFd::new(stream.socket(), PollFlags::IN));
+            if let Some(attempt) = &self.attempt {
+                watched.push(PollFd::new(attempt.stream.socket(), PollFlags::IN));
             }
-            let pause = self.pipe.alive_every.map(|pause| Timespec {
+            // A new connection does not put off the next sign of life.
+            let pause = self.pipe.alive_every.map(|it| it.saturating_sub(self.sent_at.elapsed()));
+            let pause = pause.map(|pause| Timespec {
                 tv_sec: i64::try_from(pause.as_secs()).unwrap_or(i64::MAX),
                 tv_nsec: pause.subsec_nanos().into(),
             });
@@ -119,24 +153,20 @@ impl Upload<'_> {
                 Err(Errno::INTR) => continue,
                 came => came.map_err(|error| Failure::failed(format!("cannot wait: {error}")))?,
             };
+
             let is_readable = watched.get(1).is_some_and(|socket| !socket.revents().is_empty());
-            if is_readable && let Some(stream) = &mut self.stream {
-                if matches!(stream.has_answer(), Ok(false)) {
-                    continue;
+            if is_readable {
+                let has_ended = |it: &mut Attempt| !matches!(it.stream.has_answer(), Ok(false));
+                if let Some(Attempt { stream, caught_up_at }) = self.attempt.take_if(has_ended) {
+                    self.retries.note_duration(caught_up_at.elapsed());
+                    self.back_off(read_response(stream))?;
+                    self.attempt = Some(self.connect()?);
                 }
-                let answer = self.stream.take().map(read_response);
-                match answer {
-                    Some(Ok(answer)) if !answer.is_transient() => return Ok(Some(answer)),
-                    // The connection broke, or the server stops: another one takes all of it.
-                    _ => self.send_again()?,
-                }
-                continue;
-            }
-            if came == 0 {
+            } else if came == 0 {
                 self.put(self.format().sign_of_life(), false)?;
-                continue;
+            } else {
+                return Ok(());
             }
-            return Ok(None);
         }
     }
 
@@ -147,12 +177,12 @@ impl Upload<'_> {
 
     /// Adds the next part of the source, or its end. What is not complete waits: a sign of life
     /// must not come in between. The inner error is one of the source.
-    fn add(&mut self, part: &[u8]) -> Result<Result<(), String>, Failure> {
+    fn add(&mut self, part: &[u8]) -> Result<Result<(), String>, Stop> {
         let (before, mut body) = (self.format(), Vec::new());
         let outcome = self.content.add(part, &mut body);
         if before.content_type() != self.format().content_type() {
             // Signs of life may have begun a request with another format.
-            self.stream = None;
+            self.attempt = None;
         }
         if !body.is_empty() {
             self.put(&body, true)?;
@@ -163,42 +193,45 @@ impl Upload<'_> {
     }
 
     /// Sends bytes. `counts` is set if they belong to the stream.
-    fn put(&mut self, bytes: &[u8], counts: bool) -> Result<(), Failure> {
+    fn put(&mut self, bytes: &[u8], counts: bool) -> Result<(), Stop> {
         if counts {
             if KEPT_BYTES_MAX < self.sent.len() + bytes.len() {
                 let what = format!("the stream exceeds the limit of {KEPT_BYTES_MAX} bytes");
-                return Err(Failure::failed(what));
+                return Err(Failure::failed(what).into());
             }
             self.sent.extend_from_slice(bytes);
         }
         self.sent_at = Instant::now();
-        let Some(stream) = &mut self.stream else { return self.send_again() };
-        // The server may have answered before it ended the connection.
-        let _ = write_chunk(stream, bytes);
+
+        if let Some(mut attempt) = self.attempt.take() {
+            let duration = attempt.caught_up_at.elapsed();
+            let Err(error) = write_chunk(&mut attempt.stream, bytes) else {
+                self.attempt = Some(attempt);
+                return Ok(());
+            };
+            self.retries.note_duration(duration);
+            self.back_off(response_after(error, attempt.stream))?;
+        }
+        self.attempt = Some(self.connect()?);
         Ok(())
     }
 
-    /// Begins anew with the first byte.
-    fn send_again(&mut self) -> Result<(), Failure> {
-        let mut pause = BACKOFF;
-        for attempt in 1.. {
-            match self.open() {
-                Ok(stream) => {
-                    self.stream = Some(stream);
-                    return Ok(());
-                }
-                Err(error) if attempt == TRIES => {
-                    return Err(Failure::failed(format!("the server cannot be reached: {error}")));
-                }
-                Err(_) => thread::sleep(pause),
-            }
-            pause *= 2;
+    /// Begins a request with all bytes so far.
+    fn connect(&mut self) -> Result<Attempt, Stop> {
+        loop {
+            let outcome = match self.open() {
+                Ok(mut stream) => match write_chunk(&mut stream, &self.sent) {
+                    Ok(()) => return Ok(Attempt { stream, caught_up_at: Instant::now() }),
+                    Err(error) => response_after(error, stream),
+                },
+                Err(error) => Err(error),
+            };
+            self.back_off(outcome)?;
         }
-        unreachable!("the loop ends by returning")
     }
 
     fn open(&self) -> io::Result<ClientStream> {
-        let Pipe { server, target, kind, kind_default, .. } = self.pipe;
+        let Pipe { server, target, kind, kind_default, write_timeout, .. } = self.pipe;
         let kind = match kind {
             Some(kind) => format!("&type={}", escape(kind)),
             None if self.format() == Format::Sse => String::new(),
@@ -206,32 +239,50 @@ impl Upload<'_> {
         };
         let content = self.format().content_type();
         let headers = format!("content-type: {content}\r\ntransfer-encoding: chunked\r\n");
-        let mut stream = send_head(server, &format!("POST {target}{kind} HTTP/1.1\r\n{headers}"))?;
-        write_chunk(&mut stream, &self.sent)?;
+        let stream = send_head(server, &format!("POST {target}{kind} HTTP/1.1\r\n{headers}"))?;
+        stream.socket().set_write_timeout(Some(*write_timeout))?;
         Ok(stream)
     }
 
     /// Sends the end, and reads the answer.
-    fn finish(mut self) -> Result<ServerReply, Failure> {
-        let mut pause = BACKOFF;
-        for attempt in 1.. {
-            if self.stream.is_none() {
-                self.send_again()?;
-            }
-            let mut stream = self.stream.take().expect("it was just opened");
+    fn finish(&mut self) -> Result<ServerReply, Stop> {
+        if let Some(attempt) = &self.attempt {
+            self.retries.note_duration(attempt.caught_up_at.elapsed());
+        }
+        loop {
+            let mut stream = match self.attempt.take() {
+                Some(attempt) => attempt.stream,
+                None => self.connect()?.stream,
+            };
             // If this fails, the answer may be there already.
             let _ = stream.write_all(b"0\r\n\r\n").and_then(|()| stream.flush());
             match read_response(stream) {
-                Ok(answer) if !answer.is_transient() || attempt == TRIES => return Ok(answer),
-                Err(error) if attempt == TRIES => {
-                    return Err(Failure::failed(format!("no response from the server: {error}")));
-                }
-                _ => thread::sleep(pause),
+                Ok(reply) if !reply.is_transient() => return Ok(reply),
+                outcome => self.back_off(outcome)?,
             }
-            pause *= 2;
         }
-        unreachable!("the loop ends by returning")
     }
+
+    /// Pauses before the next attempt, unless this outcome of the last one ends the upload.
+    fn back_off(&mut self, outcome: io::Result<ServerReply>) -> Result<(), Stop> {
+        let cause = match outcome {
+            Ok(reply) if !reply.is_transient() => return Err(Stop::Response(reply)),
+            Ok(reply) => reply.refusal(),
+            Err(error) => format!("the server cannot be reached: {error}"),
+        };
+        let pause = self.retries.next_pause().ok_or_else(|| Failure::failed(cause))?;
+        thread::sleep(pause);
+        Ok(())
+    }
+}
+
+/// The outcome of a request after a failed write. The server may have responded before it closed
+/// the connection.
+fn response_after(error: io::Error, stream: ClientStream) -> io::Result<ServerReply> {
+    if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) {
+        return Err(io::ErrorKind::TimedOut.into());
+    }
+    read_response(stream).map_err(|_| error)
 }
 
 fn write_chunk(stream: &mut ClientStream, bytes: &[u8]) -> io::Result<()> {

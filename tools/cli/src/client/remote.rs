@@ -168,9 +168,13 @@ impl ServerReply {
         self.json()["error"] == code.name()
     }
 
-    /// Whether a retry may succeed a little later, or at another server.
+    /// Whether a retry may succeed a little later, or at another server. A proxy responds with 408
+    /// or 499 when it ends a long request. The server's own 408 has a code, and is final.
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self.status, 429 | 500..)
+        match self.status {
+            408 => !self.is(Code::RequestTimeout),
+            status => matches!(status, 429 | 499..),
+        }
     }
 
     /// The body; `null` if it is not JSON.

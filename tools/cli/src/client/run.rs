@@ -16,7 +16,7 @@ use signal_hook::iterator::Signals;
 use crate::base::failure::Failure;
 use crate::base::{duration, output};
 use crate::client::pipe::{Format, Pipe};
-use crate::client::remote::{Client, Server, ServerReply, escape};
+use crate::client::remote::{Client, Server, ServerReply, TIMEOUT, escape};
 
 #[derive(Debug, Args)]
 pub(crate) struct Run {
@@ -69,6 +69,7 @@ impl Run {
             kind: self.kind.as_deref(),
             kind_default: "token",
             alive_every: Some(Duration::from_millis(ttl * 1000 / 3)),
+            write_timeout: TIMEOUT,
         };
         let mut output = child.stdout.take().expect("it is piped");
         let reply = pipe.send(&mut output);

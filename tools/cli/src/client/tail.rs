@@ -26,7 +26,7 @@ use ureq::http::uri::Authority;
 
 use crate::base::failure::Failure;
 use crate::base::output;
-use crate::client::remote::{Client, Server, TIMEOUT, authorization, escape, pass_on};
+use crate::client::remote::{Client, Server, ServerReply, TIMEOUT, authorization, escape, pass_on};
 
 pub(crate) use stream::{Block, EventStream, Unopened, read_response};
 
@@ -295,7 +295,8 @@ impl Tail {
             Err(Unopened::Refused(204, _)) => Ok(Ok(Connection::Over)),
             Err(Unopened::Refused(status, text)) => {
                 let why = format!("the server refused with status {status}: {text}");
-                if matches!(status, 429 | 500..) { Ok(Err(why)) } else { Err(Failure::failed(why)) }
+                let reply = ServerReply { status, text };
+                if reply.is_transient() { Ok(Err(why)) } else { Err(Failure::failed(why)) }
             }
             Err(Unopened::Lost(error)) if retry => Ok(Err(error.to_string())),
             Err(Unopened::Lost(error)) => {

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::client::pipe::Pipe;
-use crate::client::remote::{Client, Server, escape};
+use crate::client::remote::{Client, Server, TIMEOUT, escape};
 use crate::launch::dev::Dev;
 
 /// The pause between two words.
@@ -140,6 +140,7 @@ impl Agent {
             kind: None,
             kind_default: "token",
             alive_every: Some(Duration::from_secs(TTL_SECONDS) / 3),
+            write_timeout: TIMEOUT,
         };
         let (mut words, mut model) =
             io::pipe().map_err(|error| Failure::failed(format!("no pipe: {error}")))?;

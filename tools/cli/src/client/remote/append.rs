@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use signal_hook::low_level::{emulate_default_handler, signal_name};
 
 use super::payloads::{Next, Payloads};
-use super::{Client, Server, escape, object};
+use super::{Client, Server, TIMEOUT, escape, object};
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::client::pipe::{Format, Pipe};
@@ -123,6 +123,7 @@ impl Append {
             kind: self.kind.as_deref(),
             kind_default: "message",
             alive_every: None,
+            write_timeout: TIMEOUT,
         };
         output::line(&pipe.send(&mut io::stdin())?.success()?)
     }
