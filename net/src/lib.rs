@@ -48,6 +48,7 @@ use subscriptions::Subscriptions;
 
 pub use contexts::ContextSockets;
 pub use http::meters::exposition::Exposition;
+pub use http::trace::Trace;
 pub use operator::startup_listener::{StartingNode, StartupListener};
 pub use operator::{
     ArchiveBacklog, ArchiveLookup, ArchiveState, ArchiveWatch, Bounds, FoundSession,

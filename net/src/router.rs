@@ -3,12 +3,14 @@
 pub(crate) mod delegated;
 pub(crate) mod openapi;
 
+use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use http::headers::Summary;
 use http::reply::Content;
 use http::server::{Listener, Server};
+use http::trace::{Trace, Traced};
 use http::{Connection, Handled, Handler, Problem, Reply, Request, origin, reply, sse};
 use hyper::{Method, StatusCode};
 use model::context::Kind;
@@ -105,10 +107,14 @@ impl Handler for Router {
     }
 
     async fn respond(&self, connection: &Connection, request: Box<Request>) -> Reply {
+        let summary = Summary::of(&request);
+        if summary.has_trace {
+            return self.respond_traced(connection, request).await;
+        }
+
         let began = rt::poll_began();
         connection.link.request_begins();
         let method = request.method().clone();
-        let summary = Summary::of(&request);
         let wants_events =
             method == Method::GET && summary.has_other_accept && sse::is_wanted(request.headers());
         let found = find(&method, request.uri().path());
@@ -181,6 +187,17 @@ impl Handler for Router {
 }
 
 impl Router {
+    /// Responds to the request without its ids, which the log gets instead.
+    #[inline(never)]
+    fn respond_traced<'a>(
+        &'a self,
+        connection: &'a Connection,
+        mut request: Box<Request>,
+    ) -> Pin<Box<dyn Future<Output = Reply> + 'a>> {
+        let trace = Rc::new(Trace::take(request.headers_mut()));
+        Box::pin(Traced::new(trace, self.respond(connection, request)))
+    }
+
     fn check_host(
         &self,
         connection: &Connection,

@@ -3,6 +3,8 @@
 use hyper::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderMap, HeaderName, UPGRADE};
 use hyper::{Request, Version};
 
+use crate::trace::{REQUEST_ID, TRACEPARENT};
+
 /// What one pass over a request's headers shows. Each lookup would cost about as much.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summary {
@@ -13,22 +15,25 @@ pub struct Summary {
     pub has_other_accept: bool,
     /// Whether the body's type and coding must be parsed. Otherwise it is uncompressed JSON.
     pub has_other_content: bool,
+    /// Whether there is a header for a [`Trace`](crate::trace::Trace).
+    pub has_trace: bool,
 }
 
 impl Summary {
     pub fn of<B>(request: &Request<B>) -> Summary {
         let (mut hosts, mut has_other_accept, mut has_other_content) = (0, false, false);
+        let mut has_trace = false;
         for (name, value) in request.headers() {
             match *name {
                 HOST => hosts += 1,
                 ACCEPT => has_other_accept |= value != "*/*" && value != "application/json",
                 CONTENT_TYPE => has_other_content |= value != "application/json",
                 CONTENT_ENCODING => has_other_content = true,
-                _ => {}
+                _ => has_trace |= *name == TRACEPARENT || *name == REQUEST_ID,
             }
         }
         let names_one_host = hosts == 1 || (hosts == 0 && request.version() == Version::HTTP_10);
-        Summary { names_one_host, has_other_accept, has_other_content }
+        Summary { names_one_host, has_other_accept, has_other_content, has_trace }
     }
 }
 

@@ -9,4 +9,5 @@ mod metric;
 mod params;
 mod reply;
 mod tenant_labels;
+mod trace;
 mod ws;

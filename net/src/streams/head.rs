@@ -1,6 +1,6 @@
 //! Headers of this protocol, and the answer that has nothing else.
 
-use http::{Handled, Problem, Reply, reply};
+use http::{Handled, Problem, Reply, Request, conditional, reply};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use model::api::SessionRow;
@@ -21,11 +21,11 @@ const EXPIRES_AT: HeaderName = HeaderName::from_static("stream-expires-at");
 
 impl Stream<'_> {
     /// Answers `HEAD`.
-    pub(super) async fn head(&self) -> Handled {
+    pub(super) async fn head(&self, request: &Request) -> Handled {
         let row = self.row().await?;
         let mut reply = describe(StatusCode::OK, &row);
         no_store(&mut reply);
-        Ok(reply)
+        Ok(conditional::evaluate(request.headers(), reply))
     }
 }
 

@@ -7,11 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::params::percent_decode;
-use http::{Handled, Problem, Reply, Request, reply};
-use hyper::StatusCode;
-use hyper::header::{
-    CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
-};
+use http::{Handled, Problem, Reply, Request, conditional, reply};
+use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, VARY};
 use model::api::{Event, SessionRow};
 use model::error::Code;
 use model::limits::STREAM_POLL_SECONDS;
@@ -94,32 +91,24 @@ impl Stream<'_> {
         let (row, found) = fetched?;
         self.put_off_expiry(&row).await;
         let cursor = query.cursor.as_deref();
-        match query.live {
+        let reply = match query.live {
             Live::Events => {
                 let Summary { from, text_end, .. } = found.summary;
                 let kind = Kind::of(content_type(&row));
                 let stream =
                     MessageStream::new(self.client, found.tail, kind, (from, &row), cursor);
-                Ok(stream.resumed(text_end).answer(self.client))
+                return Ok(stream.resumed(text_end).answer(self.client));
             }
-            Live::LongPoll => self.poll(row, found, cursor).await,
+            Live::LongPoll => self.poll(row, found, cursor).await?,
             Live::No if query.offset == Some(Offset::Now) => {
                 let mut reply = whole(&row, &[]).await;
                 no_store(&mut reply);
                 self.tell_up_to_date(&mut reply, &row);
-                Ok(reply)
+                reply
             }
-            Live::No => {
-                let mut reply = self.page(&row, &found).await;
-                let tag = reply.headers().get(ETAG);
-                if tag.is_some() && request.headers().get(IF_NONE_MATCH) == tag {
-                    *reply.status_mut() = StatusCode::NOT_MODIFIED;
-                    *reply.body_mut() = reply::Body::default();
-                    reply.headers_mut().remove(CONTENT_TYPE);
-                }
-                Ok(reply)
-            }
-        }
+            Live::No => self.page(&row, &found).await,
+        };
+        Ok(conditional::evaluate(request.headers(), reply))
     }
 
     async fn fetch(

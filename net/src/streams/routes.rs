@@ -39,7 +39,7 @@ pub(crate) async fn serve(client: Client<'_>, request: Box<Request>) -> Handled 
         Ok(Operation::AppendMessages) => stream.append(request).await,
         // Boxed, so that an append keeps no room for them.
         Ok(Operation::ReadMessages) => Box::pin(stream.read(&request)).await,
-        Ok(Operation::ReadStream) => Box::pin(stream.head()).await,
+        Ok(Operation::ReadStream) => Box::pin(stream.head(&request)).await,
         Ok(Operation::CreateStream) => Box::pin(stream.create(*request)).await,
         Ok(Operation::DeleteStream) => Box::pin(stream.delete()).await,
     };

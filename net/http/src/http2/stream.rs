@@ -193,7 +193,7 @@ async fn send(
     head.headers.remove(CONNECTION);
     head.headers.insert(DATE, server.date());
     if let Some(length) = body.size_hint().exact()
-        && head.status != StatusCode::NO_CONTENT
+        && !matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
     {
         head.headers.insert(CONTENT_LENGTH, length.into());
     }

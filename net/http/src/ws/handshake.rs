@@ -14,6 +14,7 @@ use crate::headers::{lists, offers_websocket};
 use crate::problem::Problem;
 use crate::reply::{self, Reply};
 use crate::request_body::RequestBody;
+use crate::trace::{Trace, Traced};
 use crate::ws::Allowance;
 use crate::ws::task::{self, Service};
 
@@ -52,7 +53,14 @@ impl Handshake {
         allowance: Allowance,
         service: impl Service + 'static,
     ) -> Reply {
-        let upgrade = move |upgraded| rt::spawn_local(task::run(upgraded, allowance, service));
+        let trace = Trace::current();
+        let upgrade = move |upgraded| {
+            let task = task::run(upgraded, allowance, service);
+            match trace {
+                Some(trace) => rt::spawn_local(Traced::new(trace, task)),
+                None => rt::spawn_local(task),
+            }
+        };
         connection.upgrade.set(Some(Box::new(upgrade)));
         let mut reply = reply::empty(StatusCode::SWITCHING_PROTOCOLS);
         let headers = reply.headers_mut();

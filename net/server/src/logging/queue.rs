@@ -7,8 +7,11 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use net::Trace;
+use serde_json::Value;
+
 use super::class::{Class, RateLimit};
-use crate::terminal::for_terminal;
+use crate::terminal::{escaped, for_terminal};
 
 /// Operators filter the lines of this crate by the target that they have in all releases.
 const OWN_TARGET: &str = r#""target":"starcite_server::"#;
@@ -191,10 +194,27 @@ impl<'a> Line<'a> {
     pub(crate) fn new(queue: &'a Queue, class: Class, is_json: bool) -> Line<'a> {
         Line { queue, class, is_json }
     }
-}
 
-impl Write for Line<'_> {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+    /// The line with the ids of its request as the last fields.
+    fn traced(&self, line: &[u8], trace: &Trace) -> Vec<u8> {
+        let end: &[u8] = if self.is_json { b"}\n" } else { b"\n" };
+        let Some(start) = line.strip_suffix(end) else { return line.to_vec() };
+
+        let mut traced = start.to_vec();
+        for (name, id) in trace.fields() {
+            let quoted = Value::from(id).to_string();
+            let field = if self.is_json {
+                format!(",\"{name}\":{quoted}")
+            } else {
+                format!(" {name}={}", escaped(&quoted))
+            };
+            traced.extend_from_slice(field.as_bytes());
+        }
+        traced.extend_from_slice(end);
+        traced
+    }
+
+    fn push(&self, line: &[u8]) {
         // Without an early exit, the compiler checks many bytes at once.
         let is_plain = |all: bool, byte: &u8| all & matches!(byte, b' '..=b'~' | b'\n');
         let is_general = !matches!(self.class, Class::Audit(_));
@@ -204,6 +224,15 @@ impl Write for Line<'_> {
             self.queue.push(for_terminal(&text).as_bytes(), self.class);
         } else {
             self.queue.push(line, self.class);
+        }
+    }
+}
+
+impl Write for Line<'_> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        match Trace::current() {
+            Some(trace) => self.push(&self.traced(line, &trace)),
+            None => self.push(line),
         }
         Ok(line.len())
     }

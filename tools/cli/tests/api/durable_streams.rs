@@ -180,3 +180,51 @@ fn a_live_reader_is_up_to_date_only_after_the_last_slice_of_a_batch() {
     assert!(1 < slices.len());
     assert_eq!(slices.concat(), messages);
 }
+
+#[test]
+fn reads_follow_the_rules_of_conditional_requests() {
+    let server = Server::shared();
+    let api = server.api();
+    let stream = "/v1/stream/conditional";
+    assert_eq!(api.call(&Request::new("PUT", stream).json(&json!([1]))).status, 201);
+    let page = api.get(stream);
+    let tag = page.header("etag").unwrap();
+    let (weak, list) = (format!("W/{tag}"), format!("\"a,b\" ,, W/{tag}"));
+
+    let (none_match, if_match) = ("if-none-match", "if-match");
+    let cases: [(&[(&str, &str)], u16); 14] = [
+        (&[(none_match, tag)], 304),
+        (&[(none_match, &weak)], 304),
+        (&[(none_match, &list)], 304),
+        (&[(none_match, "\"other\""), (none_match, tag)], 304),
+        (&[(none_match, "*")], 304),
+        (&[(none_match, "\"a,*,b\"")], 200),
+        (&[(none_match, tag.trim_matches('"'))], 200),
+        (&[(if_match, tag)], 200),
+        (&[(if_match, "*")], 200),
+        (&[(if_match, &weak)], 412),
+        (&[(if_match, "\"other\""), (none_match, tag)], 412),
+        (&[(if_match, tag), (none_match, tag)], 304),
+        (&[("if-modified-since", "Fri, 01 Jan 2100 00:00:00 GMT")], 200),
+        (&[("if-unmodified-since", "Thu, 01 Jan 1970 00:00:00 GMT")], 200),
+    ];
+    for query in ["offset=-1", "offset=-1&live=long-poll"] {
+        for (headers, status) in cases {
+            let request = Request::get(&format!("{stream}?{query}"));
+            let request = headers.iter().fold(request, |it, (name, value)| it.header(name, value));
+            let response = api.call(&request);
+            assert_eq!(response.status, status, "{request:?}");
+            assert_eq!(response.body.is_empty(), status != 200);
+            for name in ["etag", "cache-control", "stream-next-offset"] {
+                assert_eq!(response.header(name) == page.header(name), status != 412, "{name}");
+            }
+        }
+    }
+
+    let status =
+        |request: Request, value: &str| api.call(&request.header(none_match, value)).status;
+    assert_eq!(status(Request::new("HEAD", stream), "*"), 304);
+    assert_eq!(status(Request::get("/v1/stream/conditional-missing"), "*"), 404);
+    assert_eq!(api.call(&Request::post(stream).json(&json!(2))).status, 204);
+    assert_eq!(status(Request::get(stream), &weak), 200);
+}

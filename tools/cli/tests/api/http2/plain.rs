@@ -56,6 +56,22 @@ fn a_client_with_prior_knowledge_needs_no_tls() {
     assert!(!server.log().contains("drain timed out"), "{}", server.log());
 }
 
+/// A cache would take the length for that of its stored response.
+#[test]
+fn a_response_with_304_has_no_length() {
+    let server = Server::shared();
+    run(async {
+        let client = open(server.address()).await;
+        let stream = "/v1/stream/unmodified";
+        assert_eq!(client.call("PUT", stream, "").await.0, StatusCode::CREATED);
+        let (response, _) =
+            client.begin("GET", stream, &[("if-none-match", "*")], true).await.unwrap();
+        let response = response.await.unwrap();
+        assert_eq!(response.status(), StatusCode::NOT_MODIFIED);
+        assert_eq!(response.headers().get("content-length"), None);
+    });
+}
+
 #[test]
 fn first_bytes_may_arrive_in_pieces() {
     let server = Server::shared();

@@ -1,6 +1,7 @@
 //! Audit lines: what is logged through each API, what never is, and what a flood does.
 
 use serde_json::{Value, json};
+use tungstenite::{ClientRequestBuilder, Message};
 
 use crate::harness::http::{Connection, Request};
 use crate::harness::issuer::Issuer;
@@ -165,6 +166,69 @@ fn each_refusal_of_rights_is_logged_once() {
     // Other errors are no refusals of rights.
     api.call(&with(&owner, Request::get("/v1/sessions/none"))).expect(404);
     check(&mut server, &expected);
+}
+
+const TRACE_ID: &str = "0af7651916cd43dd8448eb211c80319c";
+const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+
+#[test]
+fn a_line_has_the_ids_of_its_own_request() {
+    let issuer = Issuer::start();
+    let mut server = start(&issuer, &[]);
+    let token = service(&issuer, "acme");
+    let mut connection = Connection::open(server.address()).unwrap();
+    let mut call = |request: Request| connection.call(&request).unwrap().status;
+    let traced =
+        |request: Request| request.header("traceparent", PARENT).header("x-request-id", "r");
+    assert_eq!(call(traced(with(&token, create(&json!({"id": "s"}))))), 201);
+    assert_eq!(call(traced(with(&token, delete("/v1/sessions/s")))), 200);
+    assert_eq!(call(delete("/v1/sessions/s")), 401);
+    let mut expected = vec![
+        json!({"outcome": "ok", "trace_id": TRACE_ID, "request_id": "r"}),
+        json!({"outcome": "denied", "trace_id": null, "request_id": null}),
+    ];
+
+    let forged = "\",\"outcome\":\"ok\\\t\u{2028}";
+    let cut = format!("{}...", "é".repeat(256));
+    for (id, logged) in [(forged, forged), (&"é".repeat(2_000), &cut)] {
+        assert_eq!(call(delete("/v1/stream/s").header("x-request-id", id)), 401);
+        expected.push(json!({"outcome": "denied", "trace_id": null, "request_id": logged}));
+    }
+    assert_eq!(call(delete("/v1/sessions/s").header("traceparent", "invalid")), 401);
+    expected.push(json!({"outcome": "denied", "trace_id": null}));
+
+    let target = format!("ws://{}/v1/socket/websocket?vsn=2.0.0&token={token}", server.address());
+    let upgrade = ClientRequestBuilder::new(target.parse().unwrap());
+    let upgrade = upgrade.with_header("traceparent", PARENT);
+    let stream = Connection::open(server.address()).unwrap().into_stream();
+    let (mut socket, _) = tungstenite::client(upgrade, stream).unwrap();
+    let other = service(&issuer, "other");
+    server.api().call(&with(&other, create(&json!({"id": "foreign"})))).expect(201);
+    let join = json!(["1", "1", "tail:foreign", "phx_join", {}]);
+    socket.send(Message::text(join.to_string())).unwrap();
+    assert!(socket.read().unwrap().to_string().contains("error"));
+    drop(socket);
+    expected.push(json!({"session": "foreign", "outcome": "denied", "trace_id": TRACE_ID}));
+    check(&mut server, &expected);
+}
+
+#[test]
+fn other_lines_of_a_request_have_its_ids_also_as_text() {
+    let server = Server::start_with(&[("STARCITE_LOG_FORMAT", "text")]);
+    let drain = Request::post("/ops/drain")
+        .header("x-starcite-ops-token", &left(&server, "ops-token"))
+        .header("traceparent", PARENT)
+        .header("x-request-id", "a \"b\"\u{85}");
+    server.api().call(&drain).expect(200);
+
+    let ids = format!(r#" trace_id="{TRACE_ID}" request_id="a \"b\"\u{{85}}""#);
+    for message in ["operator command recorded", "ops.drain"] {
+        until(message, || {
+            server.log().lines().any(|it| it.contains(message) && it.ends_with(&ids))
+        });
+    }
+    until("another task logs", || server.log().contains("operator settings applied"));
+    assert_eq!(server.log().matches(TRACE_ID).count(), 2);
 }
 
 #[test]
