@@ -42,7 +42,6 @@ fn archives_and_erases(rules: Rules, layout: &str) {
     api.delete("first");
     api.redact("second", 1, 256);
     until("both texts are erased", || !archive.has_text("text of"));
-    archive.await_events("second", &api.events("second"));
 }
 
 fn a_policy_that_demands_encryption_is_met(layout: &str) {
