@@ -182,7 +182,7 @@ fn sessions_in_the_predecessors_tables_are_named() {
         "create table sessions (
             id text primary key, tenant_id text not null, title text, metadata jsonb not null,
             creator_id text, creator_type text, archived boolean not null default false,
-            archived_seq bigint not null, version bigint not null default 1,
+            archived_seq bigint not null default 0, version bigint not null default 1,
             created_at timestamp(0) not null, updated_at timestamptz not null);
         create table events (
             session_id text, seq bigint, tenant_id text not null, type text not null,
