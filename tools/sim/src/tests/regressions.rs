@@ -122,6 +122,7 @@ fn a_removed_node_checks_its_membership_during_a_snapshot() {
 }
 
 /// A group began to wait for its learner only after the log had outrun the snapshot.
+/// The response to several marks also had one session's id and another's row.
 #[test]
 fn a_slow_learner_becomes_a_voter_after_several_snapshots() {
     counts_of("781231004165 features=some");

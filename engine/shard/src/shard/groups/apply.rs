@@ -359,8 +359,9 @@ impl Shard {
             }
             Applied::Moved => unreachable!("the caller answers that"),
             Applied::Session(slot) => {
-                let row = self.machine.sessions.get(slot).row(command.session());
-                Reply::Session(Box::new(row))
+                // A command that marks several sessions may yield another one than its first.
+                let sessions = &self.machine.sessions;
+                Reply::Session(Box::new(sessions.get(slot).row(sessions.id(slot).as_str())))
             }
         }
     }
