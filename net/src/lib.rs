@@ -47,8 +47,8 @@ use sessions::Shared;
 use subscriptions::Subscriptions;
 
 pub use contexts::ContextSockets;
+pub use http::headers::trace::Trace;
 pub use http::meters::exposition::Exposition;
-pub use http::trace::Trace;
 pub use operator::startup_listener::{StartingNode, StartupListener};
 pub use operator::{
     ArchiveBacklog, ArchiveLookup, ArchiveState, ArchiveWatch, Bounds, FoundSession,

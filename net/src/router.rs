@@ -8,9 +8,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use http::headers::Summary;
+use http::headers::trace::{Trace, Traced};
 use http::reply::Content;
 use http::server::{Listener, Server};
-use http::trace::{Trace, Traced};
 use http::{Connection, Handled, Handler, Problem, Reply, Request, origin, reply, sse};
 use hyper::{Method, StatusCode};
 use model::context::Kind;

@@ -1,9 +1,11 @@
 //! What the headers of a request say about its client.
 
+pub mod trace;
+
 use hyper::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderMap, HeaderName, UPGRADE};
 use hyper::{Request, Version};
 
-use crate::trace::{REQUEST_ID, TRACEPARENT};
+use self::trace::{REQUEST_ID, TRACEPARENT};
 
 /// What one pass over a request's headers shows. Each lookup would cost about as much.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,7 +17,7 @@ pub struct Summary {
     pub has_other_accept: bool,
     /// Whether the body's type and coding must be parsed. Otherwise it is uncompressed JSON.
     pub has_other_content: bool,
-    /// Whether there is a header for a [`Trace`](crate::trace::Trace).
+    /// Whether there is a header for a [`Trace`](trace::Trace).
     pub has_trace: bool,
 }
 

@@ -18,7 +18,6 @@ pub mod accept;
 pub mod body;
 mod chunks;
 mod compress;
-pub mod conditional;
 pub mod connection;
 pub mod first_request;
 pub mod headers;
@@ -37,7 +36,6 @@ pub mod request_body;
 pub mod server;
 mod socket;
 pub mod sse;
-pub mod trace;
 pub mod ws;
 
 pub use connection::{Connection, Handler};

@@ -1,5 +1,7 @@
 //! Responses: JSON with the contract's headers, and bodies whose pieces are shared, not copied.
 
+pub mod conditional;
+
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -1,6 +1,7 @@
 //! Headers of this protocol, and the answer that has nothing else.
 
-use http::{Handled, Problem, Reply, Request, conditional, reply};
+use http::reply::{self, conditional};
+use http::{Handled, Problem, Reply, Request};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use model::api::SessionRow;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::params::percent_decode;
-use http::{Handled, Problem, Reply, Request, conditional, reply};
+use http::reply::{self, conditional};
+use http::{Handled, Problem, Reply, Request};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, VARY};
 use model::api::{Event, SessionRow};
 use model::error::Code;

@@ -70,12 +70,15 @@ pub(super) fn details(operation: Operation) -> Details {
         Operation::ReadMessages => Details::media("*/*", &json!({}))
             .also(204, "A long poll found no new message")
             .also(304, "The page has the tag in `If-None-Match`")
+            .also(412, "The page lacks the tag in `If-Match`")
             .parameters([
                 parameter("offset", "`-1`, `now`, or a `Stream-Next-Offset`", &text()),
                 parameter("live", "How to wait for messages", &one_of(&["long-poll", "sse"])),
                 parameter("cursor", "The last `Stream-Cursor`, for caches", &text()),
             ]),
-        Operation::ReadStream => Details::empty(200),
+        Operation::ReadStream => Details::empty(200)
+            .also(304, "`If-None-Match` is `*`")
+            .also(412, "`If-Match` lists tags, and this response has none"),
         Operation::CreateStream => Details::empty(201)
             .also(200, "The stream exists with the same settings")
             .any_body()

@@ -6,7 +6,7 @@ use std::task::{Context, Waker};
 
 use hyper::header::{HeaderMap, HeaderValue};
 
-use crate::trace::{TRACEPARENT, Trace, Traced};
+use crate::headers::trace::{TRACEPARENT, Trace, Traced};
 
 const ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 

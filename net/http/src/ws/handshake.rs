@@ -10,11 +10,11 @@ use runtime::rt;
 use tungstenite::handshake::derive_accept_key;
 
 use crate::connection::Connection;
+use crate::headers::trace::{Trace, Traced};
 use crate::headers::{lists, offers_websocket};
 use crate::problem::Problem;
 use crate::reply::{self, Reply};
 use crate::request_body::RequestBody;
-use crate::trace::{Trace, Traced};
 use crate::ws::Allowance;
 use crate::ws::task::{self, Service};
 

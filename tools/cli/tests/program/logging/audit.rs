@@ -189,8 +189,8 @@ fn a_line_has_the_ids_of_its_own_request() {
     ];
 
     let forged = "\",\"outcome\":\"ok\\\t\u{2028}";
-    let cut = format!("{}...", "é".repeat(256));
-    for (id, logged) in [(forged, forged), (&"é".repeat(2_000), &cut)] {
+    let cut = format!("{}...", "\u{e9}".repeat(256));
+    for (id, logged) in [(forged, forged), (&"\u{e9}".repeat(2_000), &cut)] {
         assert_eq!(call(delete("/v1/stream/s").header("x-request-id", id)), 401);
         expected.push(json!({"outcome": "denied", "trace_id": null, "request_id": logged}));
     }
