@@ -41,7 +41,7 @@ async function stored({ id }, status, text) {
   await until(async () => {
     chat = await loadMessages(starcite.session(id))
     return chat.lastStatus === status && text.test(textOf(chat.messages.at(-1)))
-  })
+  }).catch(error => assert.fail(`${error.message}\nstored: ${JSON.stringify(chat)}`))
   return chat.messages
 }
 
