@@ -433,7 +433,11 @@ export class StarciteChatTransport {
     }
     const sent = messages.slice(-2).flatMap((message, index, { length }) => {
       if (message.role !== "assistant") return index === length - 1 ? [message] : []
-      const parts = [{ type: "step-start" }, ...message.parts.filter(isToolUIPart)]
+      // An agent that announces an approved call again leaves a part that the AI SDK rejects.
+      const calls = message.parts
+        .filter(isToolUIPart)
+        .map(call => (call.state.startsWith("input-") ? { ...call, approval: undefined } : call))
+      const parts = [{ type: "step-start" }, ...calls]
       return [/** @type {UIMessage} */ ({ id: message.id, role: message.role, parts })]
     })
     return this.#fetch({ trigger, messageId, messages: sent, ...hints, canDefer: true }, options)
