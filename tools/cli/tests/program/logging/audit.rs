@@ -293,7 +293,9 @@ fn an_id_cannot_forge_a_line() {
             server.terminate();
         }
         let log = server.log();
-        assert_eq!(log.lines().filter(|line| line.contains("session.delete")).count(), 2, "{log}");
+        // The report of a stalled core names its request too.
+        let is_audit = |line: &&str| line.contains("session.delete") && !line.contains("stalled");
+        assert_eq!(log.lines().filter(is_audit).count(), 2, "{log}");
         assert!(!log.contains(['\r', '\u{1b}', '\u{85}', '\u{2028}']), "{log}");
         assert!(!log.contains("\n{\"forged") && !log.contains("outcome=\"ok"), "{log}");
         assert!(log.lines().all(|line| line.len() < 1_000), "{log}");
