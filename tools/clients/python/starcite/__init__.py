@@ -1,5 +1,6 @@
 """Client of Starcite: sessions of AI applications as logs of events."""
 
+from . import _preload
 from ._async import AsyncRun, AsyncSession, AsyncStarcite
 from ._core import VERSION as __version__
 from ._core import EventsGone, RunStopped, StarciteError, is_run_event
@@ -22,3 +23,5 @@ __all__ = [
     "__version__",
     "is_run_event",
 ]
+
+_preload.import_httpcore()
