@@ -1,8 +1,8 @@
 //! Bloom filters of the lists' keys that sessions have got since the tables were written.
 //!
 //! The shard sets the bits, and other cores read them. The filters form a chain that only grows at
-//! its end, and no bit is ever cleared. Whoever holds some tables and the first filter of the same
-//! moment therefore finds every later key too, also after further flushes.
+//! its end, and no bit is ever cleared. A core that holds some tables and the first filter of the
+//! same moment therefore finds every later key too, also after further flushes.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
