@@ -42,12 +42,11 @@ async function answer({ messages }) {
   return toDurableStreamResponse({ source, stream: { writeUrl: answerTo(question) } })
 }
 
-async function resume() {
-  const { events = [] } = await (await fetch(`${log}/v1/sessions/chat/events?types=message&view=payload&last=1`)).json()
-  const streamUrl = events[0] && answerTo(events[0])
-  const stream = streamUrl && (await fetch(streamUrl, { method: 'HEAD' }))
-  const isUnderWay = stream?.ok && stream.headers.get('stream-closed') !== 'true'
-  return isUnderWay ? Response.json({ streamUrl }) : new Response(null, { status: 204 })
+// A closed stream counts too: the answer may have ended since the page read the messages.
+async function resume(questionId) {
+  const streamUrl = answerTo({ id: questionId })
+  const stream = await fetch(streamUrl, { method: 'HEAD' })
+  return stream.ok ? Response.json({ streamUrl }) : new Response(null, { status: 204 })
 }
 
 const server = createServer(async (request, response) => {
@@ -57,7 +56,9 @@ const server = createServer(async (request, response) => {
   }
   const body = []
   for await (const part of request) body.push(part)
-  const reply = request.method === 'POST' ? await answer(JSON.parse(Buffer.concat(body))) : await resume()
+  const reply = request.method === 'POST'
+    ? await answer(JSON.parse(Buffer.concat(body)))
+    : await resume(request.url.split('/').at(-1))
   response.writeHead(reply.status, Object.fromEntries(reply.headers))
   response.end(await reply.text())
 })

@@ -4,10 +4,11 @@ import { createRoot } from 'react-dom/client'
 
 const messages = await fetch(`${LOG}/v1/sessions/chat/events?types=message&view=payload&last=100`)
 const { events } = await messages.json()
-const transport = createDurableChatTransport({ api: '/api/chat' })
+const last = events.at(-1)
+const transport = createDurableChatTransport({ api: '/api/chat', reconnectApi: `/api/answers/${last?.id}` })
 
 function Chat() {
-  const chat = useChat({ id: 'chat', messages: events, resume: true, transport })
+  const chat = useChat({ id: 'chat', messages: events, resume: last?.role === 'user', transport })
   const text = message => message.parts.map(part => part.text ?? '').join('')
   // For the browser's console.
   Object.assign(window, { chat, texts: chat.messages.map(text) })
