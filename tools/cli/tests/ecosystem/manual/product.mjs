@@ -164,8 +164,8 @@ test("the production build works", async context => {
   }
   /** Each step builds on the previous ones, so the first failure ends the test. */
   async function step(name, work) {
+    console.log(`step: ${name}`)
     await work()
-    context.diagnostic(name)
   }
   let id, link, actions
 
@@ -346,9 +346,13 @@ test("the production build works", async context => {
     await tab.until(`${PARTS}[0]`, "Hello")
     await page.newChat()
     await tab.run("void (window.isSameDocument = true)")
+    await tab.run(`void (window.announced = [], window.channel = new BroadcastChannel("user"))`)
+    await tab.run("void (channel.onmessage = ({ data }) => announced.push(data))")
     await page.click("Sign out")
     await other.tab.until("location.pathname", "/sign-in")
     await tab.until("location.pathname", "/sign-in")
+    // Each tab's layout and page announce the sign-out. A late one would reload Bob's tab.
+    await tab.until(`announced.filter(user => user === "").length >= 4`)
     await tab.run(`void new MutationObserver(() => {
       window.hasLeaked ||= /Trip|Hello/.test(document.body.innerText)
     }).observe(document.body, { subtree: true, childList: true })`)
