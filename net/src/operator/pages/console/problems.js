@@ -71,7 +71,7 @@ const CAUSES = {
   ],
   archive_changed: [
     "A node has another archive than before",
-    "Follow “A changed archive” in `docs/operating/archive.md`.",
+    "Follow “A changed archive” in `docs/operating/archive-problems.md`.",
   ],
   archive_down: [
     "The archive is unavailable",
@@ -83,7 +83,7 @@ const CAUSES = {
   ],
   archive_conflict: [
     "The archive holds different events",
-    "Follow “Conflicts” in `docs/operating/archive.md`.",
+    "Follow “Conflicts” in `docs/operating/archive-problems.md`.",
   ],
   archive_not_owned: [
     "Another cluster owns the archive",
@@ -99,11 +99,11 @@ const CAUSES = {
   ],
   archive_events_lost: [
     "The archive lacks evicted events",
-    "Follow “Lost events” in `docs/operating/archive.md`.",
+    "Follow “Lost events” in `docs/operating/archive-problems.md`.",
   ],
   behind_archive: [
     "A node is behind its archive",
-    "Follow “Reconciliation” in `docs/operating/archive.md`.",
+    "Follow “Reconciliation” in `docs/operating/archive-problems.md`.",
   ],
   archives_differ: ["Nodes use different archives", "Give all nodes the same archive settings."],
   certificate_expires: [
