@@ -58,7 +58,7 @@ async def main() -> None:
     async with AsyncStarcite("http://127.0.0.1:4000") as starcite, asyncio.TaskGroup() as tasks:
         async for change in starcite.changes():
             ids = [change["session_id"]] if change["kind"] == "session.activity" else []
-            # The change feed has no replay, so check every chat after each connection.
+            # Notifications have no replay, so check every chat after each connection.
             if change["kind"] == "open":
                 ids = [session["id"] async for session in starcite.list(metadata={"agent": "travel"})]
             for id in ids:

@@ -45,7 +45,7 @@ async function approval(chat: Session, call: string, signal: AbortSignal) {
 
 for await (const { kind, session_id } of starcite.changes()) {
   const chats = kind === "session.activity" ? [session_id!] : []
-  // The change feed has no replay, so check every chat after each connection.
+  // Notifications have no replay, so check every chat after each connection.
   if (kind === "open") for await (const { id } of starcite.list({ metadata: { agent: "travel" } })) chats.push(id)
   for (const id of chats) work(starcite.session(id)).catch(error => error.code === "run_active" || console.error(error))
 }

@@ -43,6 +43,6 @@ function look(id: string) {
 
 for await (const { kind, session_id: id } of starcite.changes()) {
   if (kind === "session.activity" && id) look(id)
-  // The change feed has no replay, so check every chat after each connection.
+  // Notifications have no replay, so check every chat after each connection.
   if (kind === "open") for await (const { id } of starcite.list({ metadata: { app: "chat" } })) look(id)
 }
