@@ -8,9 +8,9 @@
 //!   submit --> WRITE --link--> FSYNC(data)          durable if WRITE = len and FSYNC >= 0
 //! ```
 //!
-//! Rules, each learned from a failure:
+//! Rules:
 //! - *By name, never by number.* A completion counts only if its user data names this batch and
-//!   this step. A stray completion was once taken for a finished sync.
+//!   this step. A stray completion could otherwise pass for a finished sync.
 //! - *All or nothing.* If the kernel accepts a write without its sync, the two are no longer
 //!   ordered. That is an error even if both would succeed.
 //! - *The buffer outlives its completions*, also when everything is dropped: `drop` waits for them.

@@ -105,7 +105,7 @@ fn archived_events_leave_the_disk_and_replay_without_a_seam() {
     assert!(retry.deduped);
 }
 
-/// Seed 9950022: the events that stayed took the room of the flush that would have freed the rest.
+/// The events that stay must not take the room of the flush that frees the rest.
 #[test]
 fn an_eviction_that_has_taken_the_reserve_gives_it_back() {
     let mut world = World::new(2, 1 << 20);

@@ -33,7 +33,7 @@ fn the_reserve_covers_the_next_flush_and_shrinks_after_it() {
     assert_eq!(world.disk.reserved, idle);
 }
 
-/// Seed 9950022: a mark changed one large record among small ones, and no flush had room for it.
+/// A flush needs room when a mark changes one large record among small ones.
 #[test]
 fn the_reserve_covers_a_changed_record_that_is_far_above_the_average() {
     let mut world = World::new(2, 1 << 20);
