@@ -34,7 +34,7 @@ mod zone;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use gauges::OtherArchive;
@@ -142,6 +142,7 @@ pub struct Operator {
     /// The fingerprint of the key of the cluster's tokens.
     signing_key: Option<String>,
     bounds: Bounds,
+    backup_shared_bytes: Arc<AtomicU64>,
     other_archive: OtherArchive,
     pub(crate) core_threads: CoreThreads,
     reconciliation: Reconciliation,
@@ -166,6 +167,7 @@ impl Operator {
             notices: Vec::new(),
             signing_key: None,
             bounds: Bounds { session_store_bytes: u64::MAX, fills_disk: false },
+            backup_shared_bytes: Arc::default(),
             other_archive: OtherArchive::default(),
             core_threads: CoreThreads::default(),
             reconciliation: Reconciliation::default(),
@@ -188,6 +190,12 @@ impl Operator {
     #[must_use]
     pub fn with_bounds(self, bounds: Bounds) -> Operator {
         Operator { bounds, ..self }
+    }
+
+    /// Sets the measurement of the data that backups have linked.
+    #[must_use]
+    pub fn with_backup_shared_bytes(self, backup_shared_bytes: Arc<AtomicU64>) -> Operator {
+        Operator { backup_shared_bytes, ..self }
     }
 
     /// Adds further warnings for operators, which all have one cause.

@@ -85,7 +85,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disk is 80 % full; free space or enlarge the disk."
+          summary: "The disk is 80 % full, or backups can fill it; free space or enlarge the disk."
       - alert: StarciteDiskOverBound
         expr: "starcite_problem{cause='disk_over_bound'} > 0"
         for: 30m

@@ -7,7 +7,7 @@ use std::{fs, io, thread};
 
 use model::metric::Metric;
 use node::Resources;
-use node::storage::layout;
+use node::storage::{data_dir, layout};
 use tokio::sync::watch;
 
 /// The time between two measurements.
@@ -73,17 +73,18 @@ fn measure(sender: &watch::Sender<Measured>, dir: &Path, max: Option<u64>) {
 }
 
 /// The size of all files in a directory. Files deleted in the meantime do not count. Nor do the
-/// shards' reserves, which no eviction could free.
+/// shards' reserves and backups, which no eviction could free.
 fn bytes_in(dir: &Path) -> u64 {
     const BLOCK: u64 = 512;
     let Ok(entries) = fs::read_dir(dir) else { return 0 };
-    let bytes =
-        entries.flatten().filter(|entry| entry.file_name() != layout::RESERVE).map(|entry| {
-            match entry.metadata() {
-                Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
-                Ok(metadata) => metadata.blocks() * BLOCK,
-                Err(_) => 0,
-            }
-        });
+    let is_counted = |entry: &fs::DirEntry| {
+        let name = entry.file_name();
+        name != layout::RESERVE && name != data_dir::BACKUPS
+    };
+    let bytes = entries.flatten().filter(is_counted).map(|entry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
+        Ok(metadata) => metadata.blocks() * BLOCK,
+        Err(_) => 0,
+    });
     bytes.sum()
 }

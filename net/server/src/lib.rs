@@ -8,7 +8,7 @@
 //! | set up the process | `logging`, `notify` for systemd, `signals`, [`ops_files`] |
 //! | join the cluster, open the data | `cluster`, `copied`, `shards` |
 //! | start the archiver | `archiving`, `disk_budget` |
-//! | watch for problems | `backlog`, `certificates`, `disk_watch` |
+//! | watch for problems | `backlog`, `backup_watch`, `certificates`, `disk_watch` |
 //! | serve | `listeners` |
 //!
 //! The commands share [`failure`], [`second_signal`], [`secret`] and [`terminal`] with the server.
@@ -16,6 +16,7 @@
 
 mod archiving;
 mod backlog;
+mod backup_watch;
 mod certificates;
 mod cluster;
 mod copied;

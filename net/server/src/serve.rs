@@ -34,7 +34,7 @@ use crate::notify::Notifier;
 use crate::setting_warnings::{Process, in_memory, missing_cores};
 use crate::shards::{Opener, replacement_notices};
 use crate::signals::Guard;
-use crate::{certificates, cluster, logging, machine, ops_files, ports, preflight};
+use crate::{backup_watch, certificates, cluster, logging, machine, ops_files, ports, preflight};
 
 /// The clients whose requests are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -186,6 +186,7 @@ fn serve(
             session_store_bytes: config.session_store_bytes,
             fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
         })
+        .with_backup_shared_bytes(backup_watch::start(data_dir.path()).map_err(Failure::failed)?)
         .with_notices(Cause::ArchiveStalled, stall_notices.unwrap_or_default())
         .with_notices(Cause::CertificateExpires, notices)
         .with_notices(Cause::DataReplaced, replacement_notices(&data_dir))

@@ -3,6 +3,7 @@
 pub(super) mod cores;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -97,6 +98,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
         "disk_is_filled_by_design": operator.bounds.fills_disk,
         "session_store_percent": session_store.percent,
         "disk_bytes": resources.disk_bytes,
+        "backup_shared_bytes": operator.backup_shared_bytes.load(Ordering::Relaxed),
         "memory_bytes": resources.memory_bytes,
         "archive": operator.archive(),
         "signing_key": operator.signing_key,

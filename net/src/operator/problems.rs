@@ -215,6 +215,11 @@ fn disk(report: &Value) -> Option<(Cause, String)> {
     if free < all / 100 * DISK_FREE_PERCENT_MIN {
         return Some((Cause::DiskLow, format!("has {} % of its disk left", free * 100 / all)));
     }
+    if free < bytes("backup_shared_bytes") {
+        let text = "shares more data with backups than its disk has free, and can fill the disk \
+                    by replacing those files; move the backups elsewhere or enlarge the disk";
+        return Some((Cause::DiskFilling, text.to_owned()));
+    }
     // As `df` computes it: blocks that are reserved for others count neither as used nor as free.
     let percent = (used * 100).checked_div(used + free)?;
     let is_expected =

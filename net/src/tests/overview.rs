@@ -27,6 +27,7 @@ fn the_worst_comes_first_and_decides() {
             "disk_is_filled_by_design": is_by_design, "archive": {"error": error},
         })
     };
+    let shared = |bytes: u64| json!({"disk_free_bytes": 400, "backup_shared_bytes": bytes});
     let sessions = |percent: u64| json!({"session_store_percent": percent});
     let notice = |causes: Value| json!({"notices": ["is ill"], "notice_causes": causes});
     let owned = |ownership: &str| json!({"archive": {"ownership": ownership, "owner": "00ff"}});
@@ -41,6 +42,8 @@ fn the_worst_comes_first_and_decides() {
         (vec![node("ready", used(850, true, None))], 0, Verdict::Healthy, None),
         (vec![node("ready", used(950, true, None))], 0, Verdict::Degraded, Some("of its disk")),
         (vec![node("ready", used(10, true, Some("403")))], 0, Verdict::Degraded, Some("archive")),
+        (vec![node("ready", shared(400))], 0, Verdict::Healthy, None),
+        (vec![node("ready", shared(401))], 0, Verdict::Healthy, Some("more data with backups")),
         (vec![node("ready", sessions(79))], 0, Verdict::Healthy, None),
         (vec![node("ready", sessions(80))], 0, Verdict::Healthy, Some("80 % of its memory")),
         // Notices with a known cause, without a cause, and with that of a later version.

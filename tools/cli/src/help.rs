@@ -40,7 +40,7 @@ status --watch
 token --tenant acme --name backend --expires-in 1year
 ops drain
 ops members wait 30min
-backup --keep 3 /var/lib/starcite-backup
+backup --keep 1 /var/lib/starcite-backup
 export /var/lib/starcite.before
 import sessions.jsonl
 archive verify

@@ -8,6 +8,10 @@
 //! from that checkpoint. The same happens if the server has moved and overwritten a block of a
 //! session with redactions, or a record in a table, before the file was copied. Other damage is
 //! copied and reported: the rest of the copy may be all that is left one day.
+//!
+//! A copy never fills its file system. One that cannot be completed is removed.
+
+mod space;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -24,31 +28,79 @@ use shard::recovery::newest_checkpoint;
 use shard::wal::{LogFloor, LogIdentity, end, inspect};
 
 use crate::storage::data_dir::{self, LOST_AND_FOUND, provenance};
+use crate::storage::files::no_space;
 use crate::storage::layout::{self, ShardDir};
+use crate::storage::manifest::Manifest;
 use crate::storage::offline::{Checked, OfflineDir};
 use crate::storage::open::{OpenError, corrupt, failed, list, read_only};
 use crate::storage::{archive_memory, log_end, settings_file};
+use space::Space;
+pub use space::{Shortage, shared_bytes};
 
 /// How often the copy of a shard is tried. A try fails if the server removes a segment or a chunk
 /// before it is copied.
 const TRIES: u32 = 5;
+
+/// Why there is no copy.
+#[derive(Debug)]
+pub enum CopyError {
+    NoSpace(Shortage),
+    Failed(OpenError),
+}
+
+impl From<Shortage> for CopyError {
+    fn from(shortage: Shortage) -> CopyError {
+        CopyError::NoSpace(shortage)
+    }
+}
+
+impl From<OpenError> for CopyError {
+    fn from(error: OpenError) -> CopyError {
+        CopyError::Failed(error)
+    }
+}
 
 /// Copies a data directory to one that does not exist yet, or is empty, and marks it as a copy. The
 /// manifest is written last; without it the copy is not recognized as a data directory. Returns
 /// what a check of the copy has found.
 ///
 /// # Errors
-/// If there is no data directory, if `to` is not empty, or if files cannot be read, decoded or
-/// written.
-pub fn copy(from: &Path, to: &Path) -> Result<Checked, OpenError> {
+/// If there is no data directory, if `to` is not empty, if the copy does not fit, or if files
+/// cannot be read, decoded or written.
+pub fn copy(from: &Path, to: &Path) -> Result<Checked, CopyError> {
     let manifest = data_dir::read_manifest(from)?.ok_or_else(|| data_dir::no_manifest(from))?;
+    let is_new = !to.exists();
     make_empty(to)?;
+
+    let outcome = copy_files(from, to, &manifest);
+    if outcome.is_err() {
+        // The caller needs the cause of the failure, so errors of the removal are dropped.
+        for shard in (0..manifest.placement.shards()).map(ShardId) {
+            let target = ShardDir::new(to, shard);
+            let _ = fs::remove_dir_all(target.path());
+            let _ = fs::remove_file(target.log_end());
+        }
+        if is_new {
+            let _ = fs::remove_dir(to);
+        }
+    }
+    outcome
+}
+
+fn copy_files(from: &Path, to: &Path, manifest: &Manifest) -> Result<Checked, CopyError> {
+    let space = Space::of(to);
+    space.check_sealed_files(from)?;
+
     let copy = OfflineDir::unlocked(to, manifest.clone());
     let mut all = Checked::default();
     for shard in (0..manifest.placement.shards()).map(ShardId) {
         let (source, target) = (ShardDir::new(from, shard), ShardDir::new(to, shard));
         for tries in 1.. {
-            let done = copy_shard(&source, &target, manifest.identity(shard));
+            let done = match copy_shard(&source, &target, manifest.identity(shard), &space) {
+                Ok(was_overtaken) => Ok(was_overtaken),
+                Err(CopyError::Failed(error)) => Err(error),
+                Err(CopyError::NoSpace(shortage)) => return Err(shortage.into()),
+            };
             match done.map(|was_overtaken| (copy.shard(shard).check(), was_overtaken)) {
                 // A listing can miss a file that is renamed meanwhile, so damage must show twice.
                 Ok((Ok(checked), was_overtaken))
@@ -63,7 +115,7 @@ pub fn copy(from: &Path, to: &Path) -> Result<Checked, OpenError> {
                     all.damage.insert(error.text);
                     break;
                 }
-                Err(error) | Ok((Err(error), _)) if tries == TRIES => return Err(error),
+                Err(error) | Ok((Err(error), _)) if tries == TRIES => return Err(error.into()),
                 Ok(_) | Err(_) => {}
             }
             fs::remove_dir_all(target.path()).map_err(|error| failed(target.path(), &error))?;
@@ -73,7 +125,7 @@ pub fn copy(from: &Path, to: &Path) -> Result<Checked, OpenError> {
         .and_then(|()| archive_memory::copy(from, to))
         .and_then(|()| settings_file::back_up(from, to))
         .and_then(|()| layout::sync_dir(to))
-        .and_then(|()| data_dir::write_manifest(to, &manifest))
+        .and_then(|()| data_dir::write_manifest(to, manifest))
         .map_err(|error| failed(to, &error))?;
     Ok(all)
 }
@@ -104,13 +156,15 @@ fn make_empty(to: &Path) -> Result<(), OpenError> {
 }
 
 /// Returns whether the server has published a later checkpoint meanwhile.
-fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<bool, OpenError> {
+fn copy_shard(
+    from: &ShardDir,
+    to: &ShardDir,
+    identity: LogIdentity,
+    space: &Space<'_>,
+) -> Result<bool, CopyError> {
     to.create().map_err(|error| failed(to.path(), &error))?;
     log_end::copy(from, to).map_err(|error| failed(from.log_end(), &error))?;
-    let link = |name: FileName| {
-        let path = from.file(name);
-        link_or_copy(&path, &to.file(name)).map_err(|error| failed(&path, &error))
-    };
+    let link = |name: FileName| link_or_copy(&from.file(name), &to.file(name), space);
     let (mut files, _) = list(from.path(), layout::parse_file)?;
     // A slow copy stays ahead of merges in this order. They remove the newest tables first, and
     // the oldest chunks.
@@ -123,7 +177,7 @@ fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<b
     let head = checkpoint.map(|name| read_head(&to.file(name), identity)).transpose()?;
     let is_kept = |name: &FileName| !matches!(name, FileName::Checkpoint(_));
     files.iter().copied().filter(is_kept).try_for_each(link)?;
-    copy_log(from, to, identity, head.as_ref().map(|head| head.floor))?;
+    copy_log(from, to, identity, head.as_ref().map(|head| head.floor), space)?;
     // Snapshots that the log may refer to by now.
     let (later, _) = list(from.path(), layout::parse_file)?;
     let is_new = |name: &FileName| {
@@ -135,7 +189,7 @@ fn copy_shard(from: &ShardDir, to: &ShardDir, identity: LogIdentity) -> Result<b
         && may_have_lost_sessions(head.as_ref(), &read_head(&from.file(name), identity)?)
     {
         let text = format!("groups keep leaving {}; try again later", from.path().display());
-        return Err(OpenError::new(Fatal::Failed, text));
+        return Err(OpenError::new(Fatal::Failed, text).into());
     }
     layout::sync_dir(to.log()).map_err(|error| failed(to.log(), &error))?;
     layout::sync_dir(to.path()).map_err(|error| failed(to.path(), &error))?;
@@ -164,7 +218,8 @@ fn copy_log(
     to: &ShardDir,
     identity: LogIdentity,
     stored: Option<LogFloor>,
-) -> Result<(), OpenError> {
+    space: &Space<'_>,
+) -> Result<(), CopyError> {
     let stored_end = log_end::read(to).map_err(|error| failed(to.log_end(), &error))?;
     let last = end::decode(&stored_end, identity).unwrap_or(SegmentNumber(0));
     // This read precedes the copy, so only damage can end the chain before these batches.
@@ -172,7 +227,7 @@ fn copy_log(
         .filter(|(offset, header)| header.check_place(identity, last, *offset).is_ok())
         .map(|(_, header)| header.durable)
         .max();
-    let (segment, batch) = copy_chain(from, to, identity, stored)?;
+    let (segment, batch) = copy_chain(from, to, identity, stored, space)?;
     if last < segment && newest < Some(batch) {
         return Ok(());
     }
@@ -184,6 +239,7 @@ fn copy_log(
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             read => read.map_err(|error| failed(&path, &error))?,
         };
+        space.check(image.len() as u64)?;
         write_segment(&target, &image).map_err(|error| failed(&target, &error))?;
     }
     Ok(())
@@ -195,7 +251,8 @@ fn copy_chain(
     to: &ShardDir,
     identity: LogIdentity,
     stored: Option<LogFloor>,
-) -> Result<(SegmentNumber, BatchNumber), OpenError> {
+    space: &Space<'_>,
+) -> Result<(SegmentNumber, BatchNumber), CopyError> {
     let floor = stored.unwrap_or_else(LogFloor::first);
     let (mut number, mut next) = (floor.segment, (floor.batch, floor.chain));
     loop {
@@ -210,10 +267,10 @@ fn copy_chain(
                 return if is_behind || is_unused {
                     Ok((number, next.0))
                 } else {
-                    Err(failed(&path, &error))
+                    Err(failed(&path, &error).into())
                 };
             }
-            Err(error) => return Err(failed(&path, &error)),
+            Err(error) => return Err(failed(&path, &error).into()),
         };
         let mut end = 0;
         for batch in inspect::batches(identity, number, &image) {
@@ -228,6 +285,7 @@ fn copy_chain(
             return Ok((number, next.0));
         }
         let target = to.segment(number);
+        space.check(end as u64)?;
         write_segment(&target, &image[..end]).map_err(|error| failed(&target, &error))?;
         number.0 += 1;
     }
@@ -252,14 +310,21 @@ fn write_segment(path: &Path, batches: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+fn link_or_copy(from: &Path, to: &Path, space: &Space<'_>) -> Result<(), CopyError> {
     match fs::hard_link(from, to) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            // Never overwrites a file: it could be the source under another name.
-            let mut copy = layout::create_new(to)?;
-            io::copy(&mut File::open(from)?, &mut copy)?;
-            copy.sync_all()
+        Ok(()) => return Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            return Err(failed(from, &error).into());
         }
-        linked => linked,
+        Err(_) => {}
     }
+
+    let mut source = File::open(from).map_err(|error| failed(from, &error))?;
+    space.check(source.metadata().map_err(|error| failed(from, &error))?.len())?;
+
+    // Never overwrites a file: it could be the source under another name.
+    let mut copy = layout::create_new(to).map_err(|error| failed(to, &error))?;
+    io::copy(&mut source, &mut copy)
+        .and_then(|_| copy.sync_all())
+        .map_err(|error| failed(if no_space(&error) { to } else { from }, &error).into())
 }

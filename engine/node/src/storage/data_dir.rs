@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! data directory/
+//!   backups/      optional: the operator's backups, which the server never reads
 //!   lock          held while a server runs; holds its process id, for people
 //!   manifest      see the module of that name; durable only after all shards' directories
 //!   origin        tells this directory from its copies, as `backup` does: see `provenance`
@@ -38,6 +39,8 @@ pub mod provenance;
 
 use provenance::{BACKUP, ORIGIN, ORIGIN_TEMPORARY, Provenance};
 
+/// The place for backups if the data directory is a mount point. Hard links cannot leave it.
+pub const BACKUPS: &str = "backups";
 pub(crate) const LOCK: &str = "lock";
 pub(crate) const MANIFEST: &str = "manifest";
 const MANIFEST_TEMPORARY: &str = "manifest.tmp";

@@ -8,6 +8,7 @@ use model::error::Fatal;
 use model::ids::{Placement, ShardId};
 
 use super::TempDir;
+use crate::storage::backup::CopyError;
 use crate::storage::data_dir::provenance::Provenance;
 use crate::storage::data_dir::{DataDir, Wanted, read_manifest};
 use crate::storage::layout::ShardDir;
@@ -282,6 +283,24 @@ fn a_backup_goes_where_nothing_is() {
     drop(open(&path, ANY).unwrap());
     fs::create_dir_all(disk.join("lost+found")).unwrap();
     crate::storage::backup::copy(&path, &disk).unwrap();
-    let error = crate::storage::backup::copy(&path, &disk).unwrap_err();
+    let Err(CopyError::Failed(error)) = crate::storage::backup::copy(&path, &disk) else {
+        panic!("a second copy is refused");
+    };
     assert!(error.text.contains("is not empty: it holds "), "{}", error.text);
+}
+
+#[test]
+fn a_failed_backup_leaves_its_directory_as_it_was() {
+    let temporary = TempDir::new();
+    let path = data(&temporary);
+    drop(open(&path, ANY).unwrap());
+    fs::remove_dir_all(ShardDir::new(&path, ShardId(2)).path()).unwrap();
+    let disk = temporary.path().join("disk");
+    fs::create_dir_all(disk.join("lost+found")).unwrap();
+
+    for target in [disk.clone(), disk.join("new")] {
+        crate::storage::backup::copy(&path, &target).unwrap_err();
+        let left: Vec<_> = fs::read_dir(&disk).unwrap().map(|it| it.unwrap().file_name()).collect();
+        assert_eq!(left, ["lost+found"]);
+    }
 }

@@ -3,11 +3,13 @@
 mod catch_up;
 mod series;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use node::storage::backup;
+use node::Resources;
+use node::storage::backup::{self, CopyError, Shortage};
 use node::storage::offline::Checked;
+use server::terminal::size;
 
 use crate::base::failure::Failure;
 use crate::base::output;
@@ -38,7 +40,8 @@ impl Backup {
         let series = self.keep.map(|keep| Series::open(&self.to, keep)).transpose()?;
         let to = series.as_ref().map_or(self.to, Series::unfinished);
         let (began, mut freshness) = (now(), catch_up::wait(&from));
-        let Checked { archives, damage, sessions, events, changed_at } = backup::copy(&from, &to)?;
+        let Checked { archives, damage, sessions, events, changed_at } =
+            copy(&from, &to, series.as_ref())?;
         // A single node has all events, even if it does not respond.
         if matches!(freshness, Freshness::Behind(_)) && backup::is_of_single_node(&to) {
             freshness = Freshness::CaughtUp { other_groups: 0 };
@@ -73,6 +76,7 @@ impl Backup {
         }
         if faults.is_empty() {
             let to = series.map_or(Ok(to), |series| series.finish(began))?;
+            warn_of_growth(&from);
             return output::line(&format!("{} copied to {}", from.display(), to.display()));
         }
         let to = to.display();
@@ -81,5 +85,43 @@ impl Backup {
         Err(Failure::failed(format!(
             "the copy {to} is kept{until}, but {faults}; keep earlier backups too"
         )))
+    }
+}
+
+fn copy(from: &Path, to: &Path, series: Option<&Series>) -> Result<Checked, Failure> {
+    let mut outcome = backup::copy(from, to);
+    // After `--keep` was lowered, the surplus copies could prevent every further success.
+    if let (Err(CopyError::NoSpace(_)), Some(series)) = (&outcome, series)
+        && series.remove_surplus(from)?
+    {
+        outcome = backup::copy(from, to);
+    }
+
+    outcome.map_err(|error| match error {
+        CopyError::Failed(error) => error.into(),
+        CopyError::NoSpace(Shortage { needed_bytes, free_bytes, spare_bytes }) => {
+            Failure::failed(format!(
+                "no room for a copy in {}: it needs at least {}, and the disk has {} free, of \
+                 which {} must stay free; free some space or choose another directory",
+                to.display(),
+                size(needed_bytes),
+                size(free_bytes),
+                size(spare_bytes),
+            ))
+        }
+    })
+}
+
+/// Such a copy is not refused: on a nearly full disk, links may be the only way to a backup.
+fn warn_of_growth(data_dir: &Path) {
+    let shared_bytes = backup::shared_bytes(data_dir);
+    let free_bytes = Resources::look(data_dir).disk_free_bytes;
+    if free_bytes < shared_bytes {
+        output::note(&format!(
+            "backups share {} with the node, but its disk has only {} free: move them elsewhere, \
+             or the disk can fill up as the node replaces those files",
+            size(shared_bytes),
+            size(free_bytes),
+        ));
     }
 }

@@ -78,6 +78,7 @@ pub(crate) fn text(overview: &Value) -> String {
     lines.extend(described(nodes, "cores"));
     lines.extend(items(&overview["archives"]).iter().map(archive));
     lines.extend(nodes.iter().filter_map(repacking));
+    lines.extend(nodes.iter().filter_map(shared_with_backups));
     if overview["groups_doubling"] == true {
         lines.push("the groups are being doubled".to_owned());
     } else if verdict == "healthy" && moving == 0 {
@@ -140,6 +141,13 @@ fn repacking(node: &Value) -> Option<String> {
         format!("{} repacked since its start", report["chunks_repacked"].as_u64().unwrap_or(0))
     };
     Some(format!("old chunks on {name}: {left} left, {progress}"))
+}
+
+/// How much of a node's data its backups have linked; `None` if nothing.
+fn shared_with_backups(node: &Value) -> Option<String> {
+    let name = escaped(node["node"].as_str()?);
+    let bytes = node["report"]["backup_shared_bytes"].as_u64().filter(|bytes| 0 < *bytes)?;
+    Some(format!("shared with backups on {name}: {}; keep as much free", size(bytes)))
 }
 
 /// The archive, how many events are not archived yet, and whether another cluster owns it.

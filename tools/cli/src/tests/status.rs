@@ -41,6 +41,15 @@ old chunks on c: 2 left, repacking waits until all nodes are upgraded";
 }
 
 #[test]
+fn nodes_with_linked_backups_show_the_shared_bytes() {
+    let node =
+        |name: &str, bytes: u64| json!({"node": name, "report": {"backup_shared_bytes": bytes}});
+    let nodes = [node("a", 0), node("b", 12 << 30)];
+    let expected = "0 groups\nshared with backups on b: 12 GiB; keep as much free";
+    assert!(text(&json!({"nodes": nodes})).ends_with(expected));
+}
+
+#[test]
 fn a_doubling_is_advised_only_if_it_would_employ_idle_cores() {
     let node = |leads: [u32; 2]| {
         let loads = leads.map(|leads| json!({"leads": leads}));

@@ -1,5 +1,6 @@
 //! Copies of a running node's directory.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,8 +14,9 @@ use serde_json::{Value, json};
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::AT_ONCE;
 use crate::harness::directory::Directory;
+use crate::harness::disk::{SmallDisk, chunks};
 use crate::harness::http::Request;
-use crate::harness::operator::{export, run};
+use crate::harness::operator::{ask, export, run};
 use crate::harness::random::noise;
 use crate::harness::server::{Server, starcite};
 use crate::harness::session::Api;
@@ -163,6 +165,109 @@ fn only_the_owner_reads_a_copy_and_the_chunk_that_erasure_separates_from_it() {
             assert_eq!(found.mode() & 0o077, 0, "{}", path.display());
         }
     }
+}
+
+fn names_in(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).unwrap();
+    let mut names: Vec<_> =
+        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort_unstable();
+    names
+}
+
+/// Bytes of the chunks below a directory. A file with several names counts once.
+fn chunk_bytes(directory: &Path) -> u64 {
+    let mut find = Command::new("find");
+    find.arg(directory).args(["-name", "chunk-*", "-printf", "%i %s\n"]);
+    let found = String::from_utf8(find.output().expect("there is find").stdout).unwrap();
+    let files: BTreeSet<&str> = found.lines().collect();
+    files.iter().map(|file| file.split_once(' ').unwrap().1.parse::<u64>().unwrap()).sum()
+}
+
+#[test]
+#[ignore = "slow"]
+fn nightly_copies_take_at_most_the_size_of_the_data() {
+    let unit = include_str!("../../../package/starcite-backup.service");
+    let command = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/starcite "));
+    let server = Server::start_with(&[AT_ONCE, ("STARCITE_SHARDS", "1")]);
+    // The place for a data directory that is a mount point.
+    let series = server.data().join("backups");
+    let mut words: Vec<&str> = command.unwrap().split(' ').collect();
+    *words.last_mut().unwrap() = series.to_str().unwrap();
+
+    let api = server.api();
+    let id = api.session("kept");
+    for n in 1..=100 {
+        api.append(&id, &event(n)).expect(201);
+    }
+    let doomed = [(); 3].map(|()| api.session("doomed"));
+    for id in &doomed {
+        api.append(id, &event(1)).expect(201);
+    }
+    api.flush();
+    let data_bytes = chunk_bytes(server.data());
+    let shared_bytes = || {
+        let overview = ask(&server, "/ops/overview");
+        overview["nodes"][0]["report"]["backup_shared_bytes"].as_u64().unwrap()
+    };
+    assert_eq!(shared_bytes(), 0);
+
+    for (night, id) in (1..).zip(&doomed) {
+        let (status, text) = run(&server, &words);
+        assert_eq!(status, 0, "{text}");
+        if night == 1 {
+            until("the node reports the shared bytes", || data_bytes / 2 < shared_bytes());
+        }
+        api.delete(id);
+        api.await_erased(id);
+        let bytes = chunk_bytes(server.data());
+        assert!(bytes < data_bytes * 5 / 2, "night {night}: {bytes} bytes for {data_bytes}");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_copy_that_does_not_fit_leaves_the_disk_and_the_last_good_copy_as_they_were() {
+    const MIB: u64 = 1024 * 1024;
+    let server = Server::start_with(&[AT_ONCE, ("STARCITE_SHARDS", "1")]);
+    let api = server.api();
+    let id = api.session("large");
+    for n in 1..=8 {
+        let payload = json!({"text": noise(n, 500_000)});
+        api.append(&id, &json!({"type": "content", "payload": payload})).expect(201);
+    }
+    let directory = Directory::new();
+    let disk = SmallDisk::new(directory.path(), "mount", 32 * MIB);
+    let series = disk.mount().join("series");
+    let back_up = |keep: &str| run(&server, &["backup", "--keep", keep, series.to_str().unwrap()]);
+    for _ in 0..3 {
+        assert_eq!(back_up("3").0, 0);
+    }
+    let copies = names_in(&series);
+    disk.fill(2 * MIB);
+
+    // The events are first in the log, whose size shows only during the copy, and then in a chunk.
+    for is_flushed in [false, true] {
+        if is_flushed {
+            api.flush();
+            assert!(!chunks(&server).is_empty());
+        }
+        let free_bytes = disk.free_bytes();
+        let (status, text) = back_up("3");
+        assert!(status == 1 && text.contains("no room for a copy in "), "{text}");
+        assert_eq!(names_in(&series), copies);
+        assert!(free_bytes <= disk.free_bytes() + MIB / 16);
+    }
+
+    let (status, text) = back_up("1");
+    assert_eq!(status, 0, "the surplus copies make room: {text}");
+    let last = names_in(&series);
+    assert!(last.len() == 2 && last[0] == ".lock" && !copies.contains(&last[1]), "{last:?}");
+
+    disk.relieve();
+    disk.fill(MIB);
+    assert_eq!(back_up("1").0, 1);
+    assert_eq!(names_in(&series), last);
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn alert(cause: Cause) -> Alert {
         Cause::DiskLow => ("StarciteDiskLow", CRITICAL, "5m",
             "Less than 10 % of the disk is free; free space or enlarge the disk."),
         Cause::DiskFilling => ("StarciteDiskFilling", WARNING, "15m",
-            "The disk is 80 % full; free space or enlarge the disk."),
+            "The disk is 80 % full, or backups can fill it; free space or enlarge the disk."),
         Cause::DiskOverBound => ("StarciteDiskOverBound", WARNING, "30m",
             "The data directory stays above its bound; `starcite status` shows what fills it."),
         Cause::SessionStoreFull => ("StarciteSessionStoreFull", CRITICAL, "1m",

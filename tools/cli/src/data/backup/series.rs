@@ -1,5 +1,5 @@
 //! A directory of backups that are named by their times. A copy gets its name only after it has
-//! passed all checks, so failures never displace a good one.
+//! passed all checks, so failures never displace the last good ones.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
@@ -62,11 +62,29 @@ impl Series {
             ));
         }
         for old in earlier.iter().rev().skip(usize::from(self.keep) - 1) {
-            self.rename(old, &self.unfinished())?;
-            fs::remove_dir_all(self.unfinished()).map_err(|error| failed(old, &error))?;
-            output::escaped_line(&format!("removed {}", old.display()))?;
+            self.remove(old)?;
         }
         Ok(copy)
+    }
+
+    /// Removes all but the newest `keep` copies of a node's cluster. Returns whether there were
+    /// more.
+    pub(super) fn remove_surplus(&self, data_dir: &Path) -> Result<bool, Failure> {
+        let cluster = cluster_of(data_dir);
+        let mut copies = self.copies().map_err(|error| failed(&self.directory, &error))?;
+        copies.retain(|copy| cluster_of(copy) == cluster);
+
+        let surplus = &copies[..copies.len().saturating_sub(self.keep.into())];
+        for old in surplus {
+            self.remove(old)?;
+        }
+        Ok(!surplus.is_empty())
+    }
+
+    fn remove(&self, copy: &Path) -> Result<(), Failure> {
+        self.rename(copy, &self.unfinished())?;
+        fs::remove_dir_all(self.unfinished()).map_err(|error| failed(copy, &error))?;
+        output::escaped_line(&format!("removed {}", copy.display()))
     }
 
     /// The finished copies, the oldest first.

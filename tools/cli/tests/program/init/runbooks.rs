@@ -156,7 +156,7 @@ fn a_token_is_revoked() {
 
 #[test]
 #[ignore = "slow"]
-fn the_timer_keeps_the_last_good_backups() {
+fn the_timer_keeps_the_last_good_backup() {
     let mut site = Site::new("a@10.0.0.1").start("a");
     site.follow("Back up every night");
     let series = site.machines["a"].root.join("var/lib/starcite-backup");
@@ -173,18 +173,22 @@ fn the_timer_keeps_the_last_good_backups() {
     assert!(!failed.status.success());
     assert_eq!(names(), format!("{old}{first}own\n"));
 
-    site.run("a", "systemctl start starcite-backup");
+    site.run("a", "starcite backup --keep 3 /var/lib/starcite-backup");
     let left = names();
     assert!(left.starts_with(&format!("2001-01-02T030000.000000Z\n{first}")), "{left}");
     assert_eq!((left.lines().count(), last_line(&left).as_str()), (4, "own"));
 
-    // The backups of a node that has lost its disk displace none of these.
+    site.run("a", "systemctl start starcite-backup");
+    let only = names().replace("own\n", "");
+    assert!(only.lines().count() == 1 && !left.contains(&only), "{only}");
+
+    // The backups of a node that has lost its disk do not displace that one.
     site.run("a", "systemctl stop starcite\nrm -r data\nsystemctl start starcite");
     site.run("a", "starcite ops wait-ready 1min\nsystemctl start starcite-backup");
-    assert_eq!(names().lines().count(), 5);
+    assert_eq!(names().lines().count(), 3);
 
     site.run("a", "systemctl stop starcite\nrm -r data");
-    site.run("a", &format!("cp -a /var/lib/starcite-backup/{} data", first.trim()));
+    site.run("a", &format!("cp -a /var/lib/starcite-backup/{} data", only.trim()));
     site.run("a", "systemctl start starcite\nstarcite ops wait-ready 1min");
     site.serves_the_chat("a");
 }
