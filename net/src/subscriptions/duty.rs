@@ -16,7 +16,8 @@ use model::fence::Fence;
 use model::ids::SessionId;
 use model::intent::is_private;
 use model::limits::{
-    SUBSCRIPTION_LINKS_MAX, SUBSCRIPTION_PATH_BYTES_MAX, WEBHOOK_SECONDS, WEBHOOKS_IN_FLIGHT_MAX,
+    LIST_LIMIT_MAX, SUBSCRIPTION_LINKS_MAX, SUBSCRIPTION_PATH_BYTES_MAX, WEBHOOK_SECONDS,
+    WEBHOOKS_IN_FLIGHT_MAX,
 };
 use model::metric::Metric;
 use model::stream::{JSON, StreamAppend, StreamOutcome, Turn};
@@ -370,7 +371,7 @@ impl Driver {
         let mut cursor = driven.scanned.take();
         cursor = cursor.or_else(|| Some(folder.as_str().into()).filter(|_| !folder.is_empty()));
         loop {
-            let list = List { cursor, ..List::default() };
+            let list = List { cursor, limit: LIST_LIMIT_MAX, ..List::default() };
             let (rows, more) = self.store.page(subscription, list).await?;
             for row in &rows {
                 let path = row.id.as_str();

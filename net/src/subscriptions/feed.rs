@@ -11,7 +11,8 @@
 //!
 //! This file has the part of the state that is stored with the subscription. `tracker` takes the
 //! driver's steps, `claim` serves workers, and `cleanup` removes the positions of deleted feeds.
-//! `deliveries` and `backlog` show whether workers make progress.
+//! `deliveries` and `backlog` show whether workers make progress. After a restart, `passes` and
+//! `leaf_index` let the driver continue without first reading all sessions and positions.
 //!
 //! # Invariants
 //! - `position-acknowledged`: a position passes a change only after a worker has acknowledged it.
@@ -26,7 +27,9 @@ pub(super) mod cleanup;
 mod comparison;
 mod deliveries;
 mod hints;
+mod leaf_index;
 mod look;
+mod passes;
 mod positions;
 pub(super) mod tracker;
 
@@ -69,6 +72,18 @@ pub(super) struct Feed {
     pub(super) updates: Vec<Update>,
     #[serde(default)]
     pub(super) deliveries: Deliveries,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bookmark: Option<Bookmark>,
+}
+
+/// Where the next driver looks first. A node of 0.5.0 drops it, and clocks can be wrong, so it
+/// decides only the order of a comparison.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Bookmark {
+    /// Events up to about this time are in a batch or delivered, in microseconds since 1970.
+    complete_at: u64,
+    /// The last id that an unfinished round has compared.
+    cursor: Option<Box<str>>,
 }
 
 /// Changes of one session. A batch names events and never holds their content, which a deletion
@@ -142,6 +157,13 @@ pub(super) struct Batch {
     pub(super) since: u64,
     pub(super) parts: Vec<Part>,
     pub(super) updates: Vec<Update>,
+}
+
+impl Update {
+    /// Gives a life a position before all its changes, unless it has one.
+    fn creation(session: Box<str>, created_at: u64) -> Update {
+        Update { session, created_at, from: Position::default(), to: Some(Position::default()) }
+    }
 }
 
 impl FeedSettings {

@@ -16,7 +16,9 @@ use model::error::Code;
 use model::history::{ImportedSession, OptionalFields};
 use model::ids::SessionId;
 use model::intent::is_private;
-use model::limits::{BODY_BYTES_SMALL, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS_MAX};
+use model::limits::{
+    BODY_BYTES_SMALL, LIST_LIMIT_MAX, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS_MAX,
+};
 use model::stream::{JSON, StreamSettings};
 use serde_json::{Map, Value, json};
 use sessions::audit::{Action, Actor, Entry};
@@ -266,7 +268,8 @@ impl<'a> Control<'a> {
             return Ok(subscription);
         }
         if subscription.settings.pattern.is_some() {
-            let list = List { order: ListOrder::Recent(None), ..List::default() };
+            let list =
+                List { order: ListOrder::Recent(None), limit: LIST_LIMIT_MAX, ..List::default() };
             let (rows, more) = self.store.page(&subscription, list).await?;
             if let Some(last) = rows.last().filter(|_| more) {
                 subscription.since = subscription.since.max(last.active_at().0);

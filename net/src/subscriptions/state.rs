@@ -19,7 +19,7 @@ use model::ids::{Micros, Seq};
 use model::limits::{SUBSCRIPTION_LINKS_MAX, SUBSCRIPTION_STREAMS_MAX};
 use serde::{Deserialize, Serialize};
 
-use super::feed::{Batch, Cursor, Feed, FeedSettings};
+use super::feed::{Batch, Bookmark, Cursor, Feed, FeedSettings};
 use super::pattern::matches;
 use crate::streams::offset::Position;
 
@@ -179,6 +179,8 @@ pub(super) enum Event {
     Begin { life: Micros },
     /// That driver has computed the next batch.
     Offer { life: Micros, batch: Batch },
+    /// That driver stores how far it has come.
+    Bookmark { life: Micros, bookmark: Bookmark },
     /// The batch is too large for the webhook.
     Withdraw { wake: WakeName },
     /// A worker asks for the batch of that feed.
@@ -194,6 +196,7 @@ impl Event {
             Event::Authorize { life, .. }
             | Event::Begin { life }
             | Event::Offer { life, .. }
+            | Event::Bookmark { life, .. }
             | Event::ClaimBatch { life, .. } => Some(*life),
             _ => None,
         }
@@ -307,7 +310,9 @@ impl Subscription {
             Event::Release { .. } | Event::Answered { .. } => Vec::new(),
             Event::Failed { .. } | Event::Unlink { .. } | Event::Authorize { .. } => Vec::new(),
             Event::Begin { .. } | Event::Offer { .. } | Event::Withdraw { .. } => Vec::new(),
-            Event::ClaimBatch { .. } | Event::Progress { .. } => Vec::new(),
+            Event::Bookmark { .. } | Event::ClaimBatch { .. } | Event::Progress { .. } => {
+                Vec::new()
+            }
         }
     }
 
@@ -370,6 +375,12 @@ impl Subscription {
             Event::Offer { batch, .. } => {
                 let is_taken = self.feed.as_mut().is_some_and(|feed| feed.offer(batch));
                 if is_taken { Ok(Effect::Changed) } else { Err(Refused::Fenced) }
+            }
+            Event::Bookmark { bookmark, .. } => {
+                if let Some(feed) = &mut self.feed {
+                    feed.bookmark = Some(bookmark.clone());
+                }
+                Ok(Effect::Changed)
             }
             Event::Withdraw { wake } => {
                 self.is_present(wake)?;

@@ -16,6 +16,7 @@ use model::command::{Patch, Principal};
 use model::doubling::HashRange;
 use model::ending::Delete;
 use model::error::Code;
+use model::history::{Import, ImportWith, ImportedSession};
 use model::ids::{Micros, Seq, SessionId};
 use model::intent::{CallerName, SUBSCRIPTION_STATE, is_private};
 use model::limits::{ANSWER_SECONDS, LIST_LIMIT_MAX, PAGE_LIMIT_MAX};
@@ -24,7 +25,7 @@ use runtime::rt;
 use serde::{Deserialize, Serialize};
 use sessions::auth::callers::Credential;
 use sessions::client::Reader;
-use sessions::creation::inserted_at;
+use sessions::creation::{empty_part, inserted_at, plain_session};
 use sessions::events_page::{Page, PageRequest};
 use sessions::system::now;
 use sessions::{Shared, system};
@@ -229,6 +230,19 @@ impl Store {
         }
     }
 
+    /// Creates a session of the server that has only metadata.
+    pub(super) async fn create_hidden(
+        &self,
+        session: &SessionId,
+        creator: Principal,
+        metadata: Box<str>,
+    ) -> Result<(), Problem> {
+        let hidden = ImportedSession { metadata, hidden: true, ..plain_session(creator) };
+        let made = Some(Box::new(hidden));
+        let part = Import { made, is_last: true, ..empty_part(session, Seq(0)) };
+        self.ask(ImportWith::from(part).of_life(None)).await.map(drop)
+    }
+
     /// Deletes a session of the server, if it exists.
     pub(super) async fn delete(&self, session: SessionId) -> Result<(), Problem> {
         match self.ask(Delete { session, created_at: None, life: 0, at: 0 }).await {
@@ -400,7 +414,7 @@ impl Store {
         list: List,
     ) -> Result<(Vec<SessionRow>, bool), Problem> {
         let tenant = subscription.tenant.clone();
-        let list = List { limit: LIST_LIMIT_MAX, visibility: Visibility::All, tenant, ..list };
+        let list = List { visibility: Visibility::All, tenant, ..list };
         self.ask(list).await.map(|page| (page.rows, page.more))
     }
 }

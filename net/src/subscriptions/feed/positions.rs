@@ -7,6 +7,8 @@
 //!
 //! - A full leaf splits. Its new neighbours are created first, and count once the leaf names them.
 //! - An empty leaf is marked as retired, and never changes again. Then its predecessor skips it.
+//!
+//! Only the chain decides which leaves count. `leaf_index` shortens the way to them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,19 +19,17 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::join_all;
 use http::Problem;
 use metrics::counter;
-use model::call::IntoCall;
 use model::command::{Patch, Principal};
 use model::error::Code;
-use model::history::{Import, ImportWith, ImportedSession};
-use model::ids::{Seq, SessionId};
+use model::ids::SessionId;
 use model::intent::{FEED_FIRST_LEAF, FEED_STATE};
 use model::life::Life;
 use model::limits::FEED_LEAF_BYTES_MAX;
 use model::metric::Metric;
 use serde::{Deserialize, Serialize};
-use sessions::creation::{empty_part, plain_session};
 use sessions::system;
 
+use super::leaf_index::LeafIndex;
 use super::{Position, Update};
 use crate::subscriptions::store::{Record, Store};
 
@@ -42,6 +42,10 @@ pub(super) const BY_NAME: &str = "feed_leaf";
 const POSITION_BYTES: usize = 68;
 /// How often an operation starts anew because another driver has changed a leaf.
 const ATTEMPTS: usize = 100;
+/// Links that a search follows between two uses of the index.
+const LINKS_PER_LOOKUP: usize = 64;
+/// Entries of the index that are read beyond the expected ones, since some can be stale.
+const SPARE_ENTRIES: usize = 8;
 
 /// The positions of one id, by `created_at`. There are several while deletions are not delivered.
 pub(super) type Lives = BTreeMap<u64, Position>;
@@ -52,9 +56,30 @@ pub(super) struct Positions {
     store: Store,
     owner: Owner,
     creator: Principal,
+    index: LeafIndex,
     /// The names of leaves by their lowest ids, as far as they are known. Leaves may have split or
     /// retired since.
     directory: RefCell<BTreeMap<Box<str>, Box<str>>>,
+}
+
+/// Consecutive leaves of the chain, and the wanted positions in them.
+#[derive(Debug, Default)]
+pub(super) struct Stretch {
+    pub(super) positions: Table,
+    /// Whether it ends before the last wanted id.
+    pub(super) is_cut: bool,
+    leaves: Vec<Neighbour>,
+    /// The lowest id of the next leaf.
+    end: Option<Box<str>>,
+}
+
+/// How the index differed from a stretch of the chain, apart from missing entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IndexState {
+    Current,
+    HadRemovedLeaves,
+    /// Earlier searches may have used these leaves instead of the chain.
+    HadUnlinkedLeaves,
 }
 
 /// The feed that a leaf belongs to.
@@ -74,11 +99,11 @@ struct Content {
     is_retired: bool,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Neighbour {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Neighbour {
     /// The lowest id that belongs to it.
-    low: Box<str>,
-    name: Box<str>,
+    pub(super) low: Box<str>,
+    pub(super) name: Box<str>,
 }
 
 /// The metadata of a leaf's session.
@@ -116,7 +141,10 @@ impl Positions {
         let hash = blake3::hash(subscription.as_bytes()).to_hex();
         let tag = format!("{created_at}-{}", &hash[..16]).into();
         let owner = Owner { tag, subscription, created_at };
-        Positions { store, owner, creator: record.creator.clone(), directory: RefCell::default() }
+        let creator = record.creator.clone();
+        let index =
+            LeafIndex { store: store.clone(), owner: owner.clone(), creator: creator.clone() };
+        Positions { store, owner, creator, index, directory: RefCell::default() }
     }
 
     /// The positions of some sessions.
@@ -143,25 +171,77 @@ impl Positions {
     }
 
     /// The positions of the ids in `(after, last]`, or after `after`. Stops early at about `count`
-    /// of them, and then returns `true`.
+    /// of them.
     pub(super) async fn range(
         &self,
         after: &str,
         last: Option<&str>,
         count: usize,
-    ) -> Result<(Table, bool), Problem> {
+    ) -> Result<Stretch, Problem> {
         let is_before_end = |id: &str| last.is_none_or(|last| id <= last);
-        let (mut found, mut from) = (Table::new(), Box::<str>::from(after));
+        let mut stretch = Stretch::default();
+        let mut from = Box::<str>::from(after);
         loop {
-            let Content { positions, next, .. } = self.leaf(&from).await?.content;
-            found
-                .extend(positions.into_iter().filter(|(id, _)| after < &**id && is_before_end(id)));
-            match next.filter(|next| is_before_end(&next.low)) {
-                None => return Ok((found, false)),
-                Some(_) if count <= found.len() => return Ok((found, true)),
-                Some(next) => from = next.low,
+            let Leaf { name, content, .. } = self.leaf(&from).await?;
+            let (low, _) = self.nearest(&from);
+            stretch.leaves.push(Neighbour { low, name });
+            stretch.end = content.next.as_ref().map(|next| next.low.clone());
+            let positions = content.positions.into_iter();
+            stretch
+                .positions
+                .extend(positions.filter(|(id, _)| after < &**id && is_before_end(id)));
+
+            let Some(next) = content.next.filter(|next| is_before_end(&next.low)) else {
+                return Ok(stretch);
+            };
+            if count <= stretch.positions.len() {
+                return Ok(Stretch { is_cut: true, ..stretch });
+            }
+            from = next.low.clone();
+            self.directory.borrow_mut().insert(next.low, next.name);
+        }
+    }
+
+    /// Makes the index agree with a stretch that was just read.
+    ///
+    /// A restore can bring back a leaf and its entry, but an older predecessor that skips it. Such
+    /// a leaf may have the only position of a life, so the chain takes over its lives.
+    pub(super) async fn repair_index(&self, stretch: &Stretch) -> Result<IndexState, Problem> {
+        let Stretch { leaves, end, .. } = stretch;
+        let entries = self.index.last_entries(end.as_deref(), leaves.len() + SPARE_ENTRIES).await;
+        // A damaged table must not stop the feed.
+        let Ok(entries) = entries else { return Ok(IndexState::Current) };
+        let is_stray = |low: &str, name: &str| {
+            &*leaves[0].low <= low
+                && end.as_deref().is_none_or(|end| low < end)
+                && leaves.iter().all(|leaf| &*leaf.name != name)
+        };
+        let strays: Vec<_> = entries.iter().filter(|it| is_stray(&it.low, &it.name)).collect();
+        if strays.is_empty() {
+            let is_missing = |leaf: &&Neighbour| &*leaf.name != FIRST && !entries.contains(leaf);
+            self.index.add(leaves.iter().filter(is_missing)).await;
+            return Ok(IndexState::Current);
+        }
+
+        let mut updates = Vec::new();
+        for stray in &strays {
+            let Some(leaf) = self.read_unless_retired(&stray.name).await? else { continue };
+            for (session, lives) in leaf.content.positions {
+                updates.extend(lives.keys().map(|at| Update::creation(session.clone(), *at)));
             }
         }
+        self.directory.borrow_mut().retain(|low, name| !is_stray(low, name));
+        self.update(&updates).await?;
+        for stray in strays {
+            self.index.remove(stray).await?;
+        }
+
+        if updates.is_empty() {
+            return Ok(IndexState::HadRemovedLeaves);
+        }
+        let feed = &*self.owner.subscription;
+        tracing::warn!(feed, "some positions of a feed are unlinked, so it may repeat changes");
+        Ok(IndexState::HadUnlinkedLeaves)
     }
 
     pub(super) async fn update(&self, updates: &[Update]) -> Result<(), Problem> {
@@ -213,6 +293,7 @@ impl Positions {
     /// The leaf that an id belongs to.
     async fn leaf(&self, session: &str) -> Result<Leaf, Problem> {
         let mut conflicts = 0;
+        let mut links = 0;
         'search: while conflicts < ATTEMPTS {
             let (low, name) = self.nearest(session);
             let mut leaf = match self.read(&name).await? {
@@ -224,6 +305,15 @@ impl Positions {
                 }
             };
             while let Some(next) = leaf.content.next.clone().filter(|_| !leaf.covers(session)) {
+                // A list costs more than the single link that follows a split.
+                links += 1;
+                if links % LINKS_PER_LOOKUP == 2
+                    && let Some(found) = self.look_up(session, &next.low).await?
+                {
+                    leaf = found;
+                    continue;
+                }
+
                 match self.read(&next.name).await? {
                     Some(found) if !found.content.is_retired => {
                         self.directory.borrow_mut().insert(next.low, next.name);
@@ -240,8 +330,22 @@ impl Positions {
         Err(contended())
     }
 
+    /// The last leaf of the index that begins in `(after, session]`.
+    async fn look_up(&self, session: &str, after: &str) -> Result<Option<Leaf>, Problem> {
+        // Without the index, the search follows the links.
+        let entries = self.index.last_entries(Some(session), SPARE_ENTRIES).await;
+        for entry in entries.unwrap_or_default().into_iter().filter(|entry| after < &*entry.low) {
+            if let Some(leaf) = self.read_unless_retired(&entry.name).await? {
+                self.directory.borrow_mut().insert(entry.low, entry.name);
+                return Ok(Some(leaf));
+            }
+        }
+        Ok(None)
+    }
+
     /// Has a leaf skip its neighbour, which is retired or missing. Returns `false` on a conflict.
     async fn unlink(&self, mut leaf: Leaf, gone: Option<Leaf>) -> Result<bool, Problem> {
+        let skipped = leaf.content.next.take().expect("it has a neighbour");
         leaf.content.next = gone.as_ref().and_then(|gone| gone.content.next.clone());
         if !self.write(&leaf).await? {
             return Ok(false);
@@ -255,6 +359,7 @@ impl Positions {
                 self.directory.borrow_mut().clear();
             }
         }
+        self.index.remove(&skipped).await?;
         Ok(true)
     }
 
@@ -262,10 +367,13 @@ impl Positions {
     async fn split_and_write(&self, mut leaf: Leaf) -> Result<bool, Problem> {
         let mut pieces = split(std::mem::take(&mut leaf.content.positions));
         let mut created = Vec::new();
+        let mut neighbours = Vec::new();
         for positions in pieces.split_off(1).into_iter().rev() {
             let low = positions.keys().next().expect("only a first piece can be empty").clone();
             let name: Box<str> = URL_SAFE_NO_PAD.encode(system::random::<12>()?).into();
-            let next = leaf.content.next.replace(Neighbour { low, name: name.clone() });
+            let neighbour = Neighbour { low, name: name.clone() };
+            neighbours.push(neighbour.clone());
+            let next = leaf.content.next.replace(neighbour);
             let content = Content { positions, next, is_retired: false };
             created.push(Leaf { name, stored: None, content });
         }
@@ -277,11 +385,18 @@ impl Positions {
         for new in created.iter().filter(|_| !is_written) {
             self.store.delete(self.session(&new.name)).await?;
         }
+        if is_written {
+            self.index.add(neighbours.iter()).await;
+        }
         Ok(is_written)
     }
 
     fn session(&self, name: &str) -> SessionId {
         leaf_session(&self.owner, name)
+    }
+
+    async fn read_unless_retired(&self, name: &str) -> Result<Option<Leaf>, Problem> {
+        Ok(self.read(name).await?.filter(|leaf| !leaf.content.is_retired))
     }
 
     async fn read(&self, name: &str) -> Result<Option<Leaf>, Problem> {
@@ -300,20 +415,16 @@ impl Positions {
         let metadata: Box<str> = serde_json::to_string(&written).expect("keys are texts").into();
         count_bytes("written", &metadata);
         let session = self.session(&leaf.name);
-        let ask = match &leaf.stored {
+        let outcome = match &leaf.stored {
             Some((life, version)) => {
-                life.call(Patch::of_metadata(session, metadata, Some(*version)))
+                let patch = Patch::of_metadata(session, metadata, Some(*version));
+                self.store.ask(life.call(patch)).await.map(drop)
             }
-            None => {
-                let plain = plain_session(self.creator.clone());
-                let made = Some(Box::new(ImportedSession { metadata, hidden: true, ..plain }));
-                let part = Import { made, is_last: true, ..empty_part(&session, Seq(0)) };
-                ImportWith::from(part).of_life(None)
-            }
+            None => self.store.create_hidden(&session, self.creator.clone(), metadata).await,
         };
         // The gateway never retries a patch, so a conflict proves that nothing was written.
-        match self.store.ask(ask).await {
-            Ok(_) => Ok(true),
+        match outcome {
+            Ok(()) => Ok(true),
             Err(problem) if CONFLICTS.contains(&problem.code()) => Ok(false),
             Err(problem) => Err(problem),
         }

@@ -1,10 +1,14 @@
 use std::time::{Duration, Instant};
 
+use model::api::RecentPlace;
+use model::ids::Micros;
 use model::limits::FEED_HINT_BYTES_MAX;
 
 use super::backlog::Backlog;
 use super::hints::Hints;
-use super::positions::{Table, apply, split};
+use super::leaf_index::{cursor, entry_name};
+use super::passes::{Passes, Place};
+use super::positions::{Neighbour, Table, apply, split};
 use super::*;
 
 fn at(seq: u64) -> Position {
@@ -19,6 +23,16 @@ fn batch(after: u64) -> Batch {
     let part = |kind| Part { session: "a".into(), created_at: 1, kind };
     let events = PartKind::Events { after: 0, last: 5, count: 5 };
     Batch { after, parts: vec![part(PartKind::Session), part(events)], ..Batch::default() }
+}
+
+/// Ends the pass whose turn it is, without a difference.
+fn end_pass(hints: &mut Hints) {
+    let page = hints.next_page().expect("a pass runs");
+    let end = match page.after {
+        Place::Recent(_) => Place::Recent(None),
+        Place::ById(_) => Place::ById(None),
+    };
+    hints.compared(&page, &[], end);
 }
 
 #[test]
@@ -82,14 +96,15 @@ fn hints_without_room_lead_to_a_comparison() {
     assert!(kept.len() < FEED_HINT_BYTES_MAX / 64 && &*kept[0] == "0000000000000000");
     assert_eq!(hints.rest(now), Some(Duration::ZERO));
     hints.tick(now);
-    let page = hints.comparison().expect("one has started");
-    hints.compared(&page, &["a".into()], Some("b".into()));
+    end_pass(&mut hints);
+    let page = hints.next_page().expect("one has started");
+    hints.compared(&page, &["a".into()], Place::ById(Some("b".into())));
     hints.add("news");
-    assert_eq!(hints.comparison(), None, "the next page waits for the hints of this one");
+    assert_eq!(hints.next_page(), None, "the next page waits for the hints of this one");
     assert_eq!(hints.take(1, usize::MAX), ["a".into()]);
-    let page = hints.comparison().expect("news cannot starve it");
-    assert_eq!(page.cursor.as_deref(), Some("b"));
-    hints.compared(&page, &[], None);
+    let page = hints.next_page().expect("news cannot starve it");
+    assert_eq!(page.after, Place::ById(Some("b".into())));
+    end_pass(&mut hints);
     assert!(!hints.is_comparing());
 }
 
@@ -97,16 +112,92 @@ fn hints_without_room_lead_to_a_comparison() {
 fn a_comparison_starts_anew_when_watches_open() {
     let (mut hints, now) = (Hints::default(), Instant::now());
     hints.compare_all(now);
-    let in_flight = hints.comparison().expect("one has started");
+    let in_flight = hints.next_page().expect("one has started");
     hints.compare_all(now);
-    hints.compared(&in_flight, &[], None);
-    let page = hints.comparison().expect("the earlier one cannot end it");
-    hints.compared(&page, &[], None);
+    hints.compared(&in_flight, &[], Place::Recent(None));
+    end_pass(&mut hints);
+    end_pass(&mut hints);
     // Its lists may have come from a deposed leader.
     hints.tick(now + hints.rest(now).expect("it is repeated"));
-    let page = hints.comparison().expect("it is repeated");
-    hints.compared(&page, &[], None);
+    end_pass(&mut hints);
+    end_pass(&mut hints);
     assert_eq!(hints.rest(now), None);
+}
+
+#[test]
+fn a_round_continues_from_its_cursor_and_ends_one_round_after_the_last_gap() {
+    // Each page has one of the ids `a` to `d`.
+    for (stored, gap_after_pages, expected) in [
+        (None, None, "abcd"),
+        (Some("b"), None, "cdab"),
+        (Some("bb"), None, "cdabc"),
+        (None, Some(1), "abcda"),
+        (Some("b"), Some(2), "cdabcd"),
+        (Some("b"), Some(3), "cdabcda"),
+    ] {
+        let mut passes = Passes::at(stored.map(Box::from));
+        passes.note_gap();
+        let mut compared = String::new();
+        while let Some(page) = passes.next_page() {
+            let Place::ById(after) = &page.after else {
+                passes.advance(&page, Place::Recent(None));
+                continue;
+            };
+            let next = ["a", "b", "c", "d"].into_iter().find(|id| after.as_deref() < Some(*id));
+            compared.extend(next);
+            passes.advance(&page, Place::ById(next.filter(|id| *id != "d").map(Box::from)));
+            if gap_after_pages == Some(compared.len()) {
+                passes.note_gap();
+            }
+        }
+        assert_eq!(compared, expected, "{stored:?} {gap_after_pages:?}");
+    }
+}
+
+#[test]
+fn an_endless_recent_pass_does_not_starve_the_round() {
+    let mut passes = Passes::default();
+    passes.note_gap();
+    let place = RecentPlace { active_at: Micros(u64::MAX), session: "a".into() };
+    passes.advance(&passes.next_page().expect("it runs"), Place::Recent(Some(place)));
+    assert_eq!(passes.next_page().expect("it runs").after, Place::ById(None));
+}
+
+#[test]
+fn a_bookmark_passes_no_waiting_hint() {
+    let complete_at = |hints: &mut Hints, now_micros: u64| {
+        hints.end_step(now_micros);
+        hints.bookmark().complete_at
+    };
+    let mut hints = Hints::resume(Bookmark { complete_at: 5, cursor: None });
+    assert_eq!(complete_at(&mut hints, 10), 10);
+    hints.add("long");
+    assert_eq!(complete_at(&mut hints, 20), 10);
+
+    hints.add("short");
+    hints.take(1, usize::MAX);
+    hints.insist("long");
+    assert_eq!(complete_at(&mut hints, 30), 10, "a part of its events is left");
+    hints.take(2, usize::MAX);
+    hints.insist("short");
+    assert_eq!(complete_at(&mut hints, 40), 20);
+
+    hints.take(1, usize::MAX);
+    hints.compare_all(Instant::now());
+    assert_eq!(complete_at(&mut hints, 50), 20, "it waits for the recent pass");
+}
+
+#[test]
+fn the_entries_after_a_cursor_begin_at_or_before_its_id() {
+    let longest = "a".repeat(256);
+    let lows = ["\0", "a", "a\0", &longest, "ab", "b", "ÿ"];
+    let name = |low: &str| entry_name(&Neighbour { low: low.into(), name: "leaf".into() });
+    assert!(lows.is_sorted() && lows.map(name).iter().rev().is_sorted());
+    for id in lows.into_iter().chain(["0", "aa", "abc", "𝄞", &"a".repeat(300)]) {
+        for low in lows {
+            assert_eq!(cursor(id) < name(low), low <= id, "{low:?} {id:?}");
+        }
+    }
 }
 
 #[test]

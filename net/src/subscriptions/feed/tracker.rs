@@ -13,7 +13,7 @@ use sessions::system::now;
 
 use super::hints::Hints;
 use super::positions::Positions;
-use super::{Position, Start, Update};
+use super::{Bookmark, Start, Update};
 use crate::subscriptions::driver::Driver;
 use crate::subscriptions::duty::Driven;
 use crate::subscriptions::state::{Duty, Event, Subscription};
@@ -21,6 +21,8 @@ use crate::subscriptions::store::{Record, Store};
 
 /// After this time, batches have their full size again: the webhook's limit may have been raised.
 const SHRUNK_FOR: Duration = Duration::from_secs(3_600);
+/// The time between two writes of a busy feed's bookmark.
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Tracker {
@@ -28,6 +30,7 @@ pub(crate) struct Tracker {
     pub(super) positions: Positions,
     /// The last batch whose positions this driver has stored.
     stored: Cell<u64>,
+    bookmarked_at: Cell<Instant>,
     /// The bound for bodies since one was too large, and when that was.
     shrunk: Cell<Option<(usize, Instant)>>,
     /// The last session that has got its position to start from.
@@ -39,11 +42,17 @@ pub(crate) struct Tracker {
 impl Tracker {
     /// `None` if the subscription is no feed.
     pub(in crate::subscriptions) fn of(store: &Store, record: &Record) -> Option<Tracker> {
-        record.subscription.feed.as_ref()?;
+        let feed = record.subscription.feed.as_ref()?;
+        let bookmark = feed.bookmark.clone().unwrap_or_else(|| Bookmark {
+            complete_at: feed.deliveries.since.unwrap_or(now().0),
+            cursor: None,
+        });
+
         let tracker = Tracker {
-            hints: RefCell::default(),
+            hints: RefCell::new(Hints::resume(bookmark)),
             positions: Positions::of(store.clone(), record),
             stored: Cell::new(0),
+            bookmarked_at: Cell::new(Instant::now()),
             shrunk: Cell::new(None),
             started: RefCell::default(),
             unreadable: RefCell::default(),
@@ -105,8 +114,7 @@ impl Tracker {
     /// learns of the deletion of a session that it never saw.
     async fn store_created(&self) -> Result<(), Problem> {
         let created = self.hints.borrow_mut().take_created();
-        let (from, to) = (Position::default(), Some(Position::default()));
-        let update = |(session, created_at)| Update { session, created_at, from, to };
+        let update = |(session, created_at)| Update::creation(session, created_at);
         let updates: Vec<Update> = created.into_iter().map(update).collect();
         let outcome = self.positions.update(&updates).await;
         let mut hints = self.hints.borrow_mut();
@@ -159,8 +167,18 @@ impl Driver {
             }
             tracker.store_created().await?;
             tracker.hints.borrow_mut().tick(Instant::now());
+            let was_comparing = tracker.is_comparing();
             self.compare_some(&record, tracker).await?;
             self.look_at_hints(driven, &record, tracker).await?;
+
+            tracker.hints.borrow_mut().end_step(now().0);
+            let has_compared_all = was_comparing && !tracker.is_comparing();
+            if has_compared_all || BOOKMARK_INTERVAL <= tracker.bookmarked_at.get().elapsed() {
+                tracker.bookmarked_at.set(Instant::now());
+                let bookmark = tracker.hints.borrow().bookmark();
+                self.apply(driven, &Event::Bookmark { life: record.created_at, bookmark }).await?;
+            }
+
             let rest = tracker.hints.borrow().rest(Instant::now());
             let micros = rest.and_then(|rest| u64::try_from(rest.as_micros()).ok());
             driven.due.set(micros.map(|micros| now().0 + micros));

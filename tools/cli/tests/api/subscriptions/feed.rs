@@ -1,5 +1,6 @@
 //! Feeds: what they deliver, to whom, at what cost, and what they survive.
 
+use std::sync::Arc;
 use std::{fs, thread};
 
 use serde_json::{Value, json};
@@ -387,9 +388,99 @@ fn the_cost_of_a_change_does_not_grow_with_idle_chats() {
     worker.catch_up();
     // The last chat, and the key that signs the tokens of leases.
     let others = 2.0;
-    until("only the feed and two leaves are left", || stored() == others + 3.0);
+    until("the feed, two leaves and an entry of the index are left", || stored() == others + 4.0);
     assert_eq!(api.call(&Request::new("DELETE", &path("f", ""))).status, 204);
     until("nothing is left of the feed", || stored() == others);
+}
+
+/// Long ids need many leaves.
+fn long(id: &str) -> String {
+    format!("{id:x<150}")
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_cost_of_a_restart_does_not_grow_with_idle_chats() {
+    // The sessions and bytes of positions that are read until a missed and a new event arrive.
+    let costs = |count: usize| {
+        let mut server = Server::start_with(&[("STARCITE_NUM_GROUPS", "8")]);
+        for_idle_chats(&server, count, |api, id| chat(api, &long(id), &[]));
+        let [waiting, deleted, new, missed] =
+            [0, 1, count / 2, count - 1].map(|n| long(&format!("idle-{n:05}")));
+        let mut worker = Worker::create(server.api(), "f", json!({"start": "now"}));
+        worker.settle();
+
+        // The driver takes no step while a batch waits.
+        say(&server.api(), &waiting, &["message"]);
+        await_batch(&server.api(), "f");
+        say(&server.api(), &missed, &["message"]);
+        server.api().delete(&deleted);
+        server.kill();
+        server.run();
+        worker.api = server.api();
+        say(&worker.api, &new, &["message"]);
+        worker.changes_through(&[&format!("event {waiting} 1")]);
+        await_batch(&worker.api, "f");
+        let costs = ["sessions_read_total", "position_bytes_total{direction=\"read\"}"]
+            .map(|name| metric(&worker.api, &format!("starcite_feed_{name}")));
+
+        let events = [format!("event {new} 1"), format!("event {missed} 1")];
+        assert_eq!(worker.changes_through(&[&events[1]]), events);
+        worker.changes_through(&[&format!("deleted {deleted}")]);
+        costs
+    };
+
+    let small = costs(150);
+    let large = costs(1_500);
+    assert!((0..2).all(|n| large[n] < 3.0 * small[n]), "{small:?} {large:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_feed_misses_no_deletion_after_a_restore_of_unlinked_positions() {
+    const CHATS: usize = 100;
+    let directory = Directory::for_server();
+    let settings = local(&directory);
+    let mut settings = borrowed(&settings);
+    settings.push(("STARCITE_ARCHIVE_LAYOUT", "packed"));
+    settings.push(("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100"));
+    let archive = |words: &[&str]| {
+        starcite().arg("archive").args(words).envs(settings.iter().copied()).output().unwrap()
+    };
+    let mut lost = Server::start_with(&settings);
+    let mut worker = Worker::create(lost.api(), "all", json!({}));
+    chat(&lost.api(), "first", &[]);
+    worker.catch_up();
+    let copy = lost.directory().join("copy");
+    assert_eq!(run(&lost, &["backup", copy.to_str().unwrap()]).0, 0);
+    for_idle_chats(&lost, CHATS, |api, id| chat(api, &long(id), &[]));
+    worker.catch_up();
+    until("the archive has all chats and an index", || {
+        let listed = String::from_utf8(archive(&["ls"]).stdout).unwrap();
+        listed.matches(r#"{"id":"idle-"#).count() == CHATS && listed.contains("/index/")
+    });
+    lost.kill();
+
+    // The restore keeps the newer first leaf, which names none of the restored leaves.
+    let mut server = Server::stopped(Arc::new(Directory::new()), copy);
+    server.run();
+    worker.api = server.api();
+    chat(&worker.api, "later", &[]);
+    worker.changes_through(&["session later null"]);
+    let data = server.data().to_str().unwrap();
+    assert!(archive(&["restore", "--all", "--data-dir", data]).status.success());
+    worker.catch_up();
+
+    say(&worker.api, "first", &["message"]);
+    await_batch(&worker.api, "all");
+    worker.api.delete("later");
+    for_idle_chats(&server, CHATS, |api, id| drop(api.delete(&long(id))));
+    server.kill();
+    server.run();
+    worker.api = server.api();
+    worker.catch_up();
+    worker.settle();
+    assert!(server.log().contains("positions of a feed are unlinked"), "{}", server.log());
 }
 
 #[test]
