@@ -7,7 +7,8 @@
 //! [`gate`] has the other stages, [`cargo`] runs cargo, [`tidy`] checks the code rules, [`source`]
 //! separates code from strings and comments, [`manifest`] reads the dependencies between crates,
 //! [`tree`] reads the files, [`documents`] generates documents from tables, [`drill`] runs long
-//! drills, [`soak`] tries fresh seeds, [`package`] builds the packages.
+//! drills, [`soak`] tries fresh seeds, [`package`] builds the packages, and [`release`] has the
+//! other steps of a release.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,
@@ -24,6 +25,7 @@ mod monitoring;
 mod nextest;
 mod package;
 mod profile_guided;
+mod release;
 mod released;
 mod sabotage;
 mod selection;
@@ -59,6 +61,8 @@ cargo xtask soak        the simulator with fresh seeds and random features, for 
                         takes --jobs N, and --seed N for the first seed
 cargo xtask package     builds the tar archive and the Debian package; `tar` for the archive only,
                         `--plain` before it for a server without profile-guided optimization
+cargo xtask release     the steps of a release, after `package`: `build clients chart image checksums`,
+                        `verify glibc tar deb clients image chart`, or some of these, and `publish`
 cargo xtask fix         applies clippy's fixes, formats the code, and generates documents";
 
 fn main() -> ExitCode {
@@ -84,6 +88,7 @@ fn run(root: &Path, words: &[&str]) -> Result<(), String> {
         ["drill", rest @ ..] => drill::run(root, rest),
         ["soak", rest @ ..] => soak::run(root, rest),
         ["package", rest @ ..] => package::run(root, rest),
+        ["release", rest @ ..] => release::run(root, rest),
         ["fix"] => gate::run(root, gate::FIX),
         _ => Err(format!("unknown command\n{USAGE}")),
     }

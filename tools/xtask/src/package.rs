@@ -11,7 +11,7 @@ use model::config::{ARCHIVE_LAYOUT, AUTH_MODE, Kind, SECRET_KEY_BASE, Variable, 
 use crate::cargo::{cargo_with, target};
 use crate::profile_guided::Tools;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// As in `tools/cli/Cargo.toml`. Debian requires an address; this one is in a reserved domain.
 pub(crate) const MAINTAINER: &str = "The Starcite authors <maintainers@starcite.invalid>";
 /// The tree's directory, which `tools/cli/Cargo.toml` also names for the Debian package.
@@ -39,9 +39,9 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "usr/share/zsh/vendor-completions/_starcite"),
     ("fish", "usr/share/fish/vendor_completions.d/starcite.fish"),
 ];
-const BINARY: &str = "usr/bin/starcite";
+pub(crate) const BINARY: &str = "usr/bin/starcite";
 /// The harness finds the server in its own directory.
-const HARNESS: &str = "usr/bin/starcite-bench";
+pub(crate) const HARNESS: &str = "usr/bin/starcite-bench";
 const MANUAL: &str = "usr/share/man/man1";
 
 /// The source of the server's binary.
@@ -139,13 +139,18 @@ pub(crate) fn stage(root: &Path, binary: &Path, harness: &Path, tree: &Path) -> 
 /// # Errors
 /// If `tar` fails.
 pub(crate) fn tar(tree: &Path, folder: &Path) -> Result<PathBuf, String> {
-    let name = format!("starcite-{VERSION}-{ARCH}-linux");
+    let name = tar_name(ARCH);
     let file = folder.join(format!("{name}.tar.gz"));
     let mut command = Command::new("tar");
     command.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--gzip"]);
     command.arg(format!("--transform=s,^[.],{name},")).arg("--directory").arg(tree);
     call(command.arg("--create").arg("--file").arg(&file).arg("."))?;
     Ok(file)
+}
+
+/// The name of the archive without its extension, and of its top-level directory.
+pub(crate) fn tar_name(arch: &str) -> String {
+    format!("starcite-{VERSION}-{arch}-linux")
 }
 
 fn deb(root: &Path) -> Result<(), String> {
@@ -218,11 +223,11 @@ fn setting(text: &mut String, variable: &Variable) {
     text.push_str(&format!("{line}\n#{}={}\n", variable.name, value.unwrap_or_default()));
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, String> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, String> {
     fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn put(path: &Path, content: &[u8], mode: u32) -> Result<(), String> {
+pub(crate) fn put(path: &Path, content: &[u8], mode: u32) -> Result<(), String> {
     let write = || {
         fs::create_dir_all(path.parent().expect("a file lies in a folder"))?;
         fs::write(path, content)?;

@@ -5,6 +5,7 @@ mod installation;
 mod manifest;
 mod monitoring;
 mod package;
+mod release;
 mod soak;
 mod source;
 mod tidy;

@@ -2,7 +2,8 @@
 replicas: 3
 
 image:
-  # Build the image from tools/package/Dockerfile, and push it to your registry. Required.
+  # Required. The chart of a release names the release's image. For another image, build
+  # tools/package/Dockerfile, and push the result to your registry.
   repository: ""
   # The chart's appVersion if empty.
   tag: ""
