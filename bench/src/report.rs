@@ -11,6 +11,7 @@ use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 
 use crate::cpu::Meter;
+use crate::server::builds;
 
 /// The version of the JSON format.
 const FORMAT: u32 = 1;
@@ -188,9 +189,10 @@ impl Report {
         Report { scenario, settings, cases, notes, sound: true, meter: Meter::start() }
     }
 
-    /// Adds a note about the CPU time of other programs since the report was begun. Accurate when
-    /// the servers started by this process have ended.
+    /// Adds notes about unoptimized builds, and about the CPU time of other programs since the
+    /// report was begun. Accurate when the servers started by this process have ended.
     pub(crate) fn conclude(mut self) -> Report {
+        builds::notes().into_iter().for_each(|note| self.note(note));
         if let Some(others) = self.meter.others() {
             let others = (others * 1_000.0).round() / 1_000.0;
             self.set("cpus_of_others", others);

@@ -1,5 +1,6 @@
 //! The measured server: started here on a free port, or already running elsewhere.
 
+pub(crate) mod builds;
 pub(crate) mod command;
 pub(crate) mod credentials;
 
@@ -37,6 +38,7 @@ pub(crate) fn program(given: Option<&Path>) -> Result<PathBuf, String> {
         }
     };
     if path.is_file() {
+        builds::register(&path);
         return Ok(path);
     }
     Err(format!(

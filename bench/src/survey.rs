@@ -25,7 +25,7 @@ use crate::options::{Common, Survey, Where};
 use crate::report::CPUS_QUIET;
 use crate::scenario::Under;
 use crate::scratch::Scratch;
-use crate::server;
+use crate::server::{self, builds};
 use crate::survey::chat_product::ChatProduct;
 use crate::survey::plan::Part;
 use crate::survey::results::{Results, Round, Section};
@@ -78,6 +78,7 @@ fn measure(
     if let Place::Running(running) = place {
         results.notes.push(running.warning());
     }
+    results.notes.extend(builds::notes());
     results.notes.iter().for_each(|note| eprintln!("{note}"));
     let (began, meter) = (Instant::now(), Meter::start());
     if let (Place::Here(program), 1..) = (place, options.product_seconds) {

@@ -2,7 +2,9 @@ use std::path::Path;
 
 use crate::address::Address;
 use crate::process::kibibytes_of_status;
+use crate::report::Report;
 use crate::server::program;
+use crate::tests::smoke::server;
 
 #[test]
 fn memory_is_found_by_name() {
@@ -33,4 +35,17 @@ fn an_address_may_be_written_in_several_ways() {
 fn a_program_that_is_not_there_is_named() {
     let missing = program(Some(Path::new("no/such/server"))).unwrap_err();
     assert!(missing.contains("no/such/server"), "{missing}");
+}
+
+#[test]
+fn a_report_names_the_programs_that_are_not_optimized() {
+    let server = program(Some(&server())).unwrap();
+
+    let table = Report::new("append").conclude().table();
+
+    let is_release = server.ends_with("release/starcite");
+    for name in ["starcite-bench".to_owned(), format!("the server {}", server.display())] {
+        let is_marked = table.contains(&format!("note: {name} is not optimized"));
+        assert_eq!(is_marked, !is_release, "{table}");
+    }
 }

@@ -38,7 +38,7 @@ mod shards;
 mod signals;
 pub mod terminal;
 
-pub use serve::{Audience, Remarks, cores_default, run};
+pub use serve::{Audience, IS_OPTIMIZED, Remarks, cores_default, run};
 
 #[cfg(test)]
 mod tests;

@@ -36,6 +36,9 @@ use crate::shards::{Opener, replacement_notices};
 use crate::signals::Guard;
 use crate::{backup_watch, certificates, cluster, logging, machine, ops_files, ports, preflight};
 
+/// Whether this build has the speed of production. `build.rs` decides that.
+pub const IS_OPTIMIZED: bool = cfg!(optimized);
+
 /// The clients whose requests are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Audience {
@@ -316,6 +319,9 @@ fn disk_watch(
 }
 
 fn log_started(config: &ServeConfig, settings: &Settings, cores: u32) {
+    if !IS_OPTIMIZED {
+        tracing::info!("this build is not optimized; for production, use `cargo build --release`");
+    }
     tracing::info!(
         listen = %config.listen,
         tls = config.tls.is_some(),

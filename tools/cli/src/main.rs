@@ -37,12 +37,19 @@ use crate::launch::{demo, dev, doctor, init, serve};
 use crate::operate::{ops, status, token};
 use crate::settings::env_flag;
 
+/// `starcite-bench` reads the suffix.
+const VERSION: &str = if server::IS_OPTIMIZED {
+    env!("CARGO_PKG_VERSION")
+} else {
+    concat!(env!("CARGO_PKG_VERSION"), " (not optimized)")
+};
+
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
 /// A session event log: ordered, durable, tailed from a cursor.
 #[derive(Debug, Parser)]
-#[command(name = "starcite", version, arg_required_else_help = true)]
+#[command(name = "starcite", version = VERSION, arg_required_else_help = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

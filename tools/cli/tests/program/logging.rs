@@ -12,6 +12,7 @@ use rustix::fs::{CWD, FileType, Mode, mknodat};
 use serde_json::Value;
 
 use crate::harness::TIMEOUT;
+use crate::harness::confined::BINARY;
 use crate::harness::directory::Directory;
 use crate::harness::http::Connection;
 use crate::harness::operator::metric;
@@ -95,4 +96,19 @@ fn lines_of_the_server_keep_their_released_target() {
     let server = Server::start_with(&[("STARCITE_LOG_FORMAT", "json")]);
     let target = r#""target":"starcite::server::serve""#;
     until("the start is logged", || server.log().contains(target));
+}
+
+#[test]
+fn a_server_that_is_not_optimized_says_so_once() {
+    let server = Server::start_with(&[("STARCITE_LOG_FORMAT", "json")]);
+    until("the start is logged", || server.log().contains("server started"));
+
+    let log = server.log();
+    let lines: Vec<&str> = log.lines().filter(|line| line.contains("not optimized")).collect();
+    assert_eq!(lines.len(), usize::from(!BINARY.ends_with("/release/starcite")), "{log}");
+    for line in lines {
+        let line: Value = serde_json::from_str(line).expect("it is JSON");
+        assert_eq!(line["level"], "INFO");
+        assert!(line["message"].as_str().is_some_and(|it| it.contains("cargo build --release")));
+    }
 }
