@@ -10,6 +10,8 @@ use crate::store::ArchiveResult;
 
 /// Requests that one operation has in flight together.
 pub(crate) const REQUESTS_AT_ONCE: usize = 16;
+/// The lowest upload rate that is expected of a working store.
+pub const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 128 * 1024;
 
 /// Object storage. It also supplies time and randomness, so that the code in this crate is
 /// deterministic.

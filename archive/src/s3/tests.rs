@@ -188,8 +188,8 @@ struct EarlierNote {
 }
 
 /// Stores that such a release has found conditional writes, and returns the object's path.
-fn insert_earlier_note(store: &MemoryStore) -> String {
-    let place = Place { endpoint: store.url(), bucket: "events".into(), prefix: "starcite".into() };
+fn insert_earlier_note(store: &MemoryStore, endpoint: String) -> String {
+    let place = Place { endpoint, bucket: "events".into(), prefix: "starcite".into() };
     let path = format!("/events/starcite/{}", keys::conditions(&place));
     store.insert(&path, &json!(EarlierNote { place, conditional: true }).to_string());
     path
@@ -199,7 +199,7 @@ fn insert_earlier_note(store: &MemoryStore) -> String {
 fn the_result_of_an_earlier_release_is_probed_again_and_stays_readable() {
     for (rules, takes_quotes) in [(Rules::PLAIN, true), (Rules::CEPH, false)] {
         let store = MemoryStore::start(rules);
-        let path = insert_earlier_note(&store);
+        let path = insert_earlier_note(&store, store.url());
         assert_eq!(write(&open(&store, "events"), "ses", 1), Ok(1));
         assert_ne!(store.take_requests("/races/"), 0);
         assert_eq!(write(&open(&store, "events"), "ses", 2), Ok(2));
@@ -215,11 +215,32 @@ fn the_result_of_an_earlier_release_is_probed_again_and_stays_readable() {
 fn a_store_that_refuses_the_new_probe_keeps_its_earlier_result() {
     let store = MemoryStore::start(Rules::PLAIN);
     store.insert("/events/starcite/archive.json", r#"{"format":1,"id":"00000000000000ff"}"#);
-    insert_earlier_note(&store);
+    insert_earlier_note(&store, store.url());
     store.deny_method(Some("PUT"));
     let archiver = open(&store, "events");
     let identity = perform(&archiver, async |it| it.store().identify(None).await).unwrap();
     assert_eq!((identity.id.0, identity.conditional), (0xff, true));
+}
+
+#[test]
+fn a_store_that_is_too_full_for_the_new_probe_serves_reads() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    assert_eq!(write(&open(&store, "events"), "ses", 3), Ok(3));
+    let gateway = FaultyGateway::start(&store.url());
+    insert_earlier_note(&store, gateway.url());
+    gateway.fail("PUT", &[Fault::Page(507); 1_000]);
+
+    let mut settings = settings(&store, "events");
+    let Adapter::S3(bucket) = &mut settings.adapter else { panic!("it is S3") };
+    bucket.endpoint = Some(gateway.url().into());
+    let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
+    let archiver = Archiver::start(&settings, 1, directory).unwrap();
+    let life = NumberedLife::of(&row("ses"), 0);
+    let read = async move |it: &Worker| it.read(None, (&life, None), Seq(1)..=Seq(3), None).await;
+
+    assert_eq!(perform(&archiver, read).map(|events| events.len()), Ok(3));
+    assert!(gateway.faults_left() < 1_000, "the probe has met the full store");
+    assert!(!archiver.status().refuses_reads);
 }
 
 #[test]

@@ -22,12 +22,11 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::bucket::UPLOAD_BYTES_PER_SECOND_MIN;
 use crate::tls;
 
 /// The timeout for connecting, and for each part of a response.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The lowest upload rate that is expected, to derive the timeout of a request.
-const BYTES_PER_SECOND: u64 = 128 * 1024;
 /// The largest response. Other versions store 256 events of any size in one object.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// The most idle connections that are kept. A restore has 128 requests in flight, and all their
@@ -116,7 +115,7 @@ impl Inner {
         bytes_max: usize,
     ) -> Result<Response<Bytes>, Failure> {
         let sent = request.body().size_hint().exact().unwrap_or(0);
-        let limit = TIMEOUT + Duration::from_secs(sent / BYTES_PER_SECOND);
+        let limit = TIMEOUT + Duration::from_secs(sent / UPLOAD_BYTES_PER_SECOND_MIN);
         let (mut sender, response) = loop {
             let idle = self.idle.lock().expect("a panic would have ended the process").pop();
             let was_idle = idle.is_some();

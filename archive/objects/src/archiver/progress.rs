@@ -3,6 +3,8 @@
 //!
 //! * A core stalls if its backlog has neither had a whole round, nor got writes without growing.
 //! * A session stalls if all its turns fail, whatever happens to the others.
+//! * In the layout `packed`, events that are too large for a pack wait for the loop that writes
+//!   sessions' own objects. They stall if a step of that loop does not end, whatever packs do.
 //!
 //! Events that the settings or the layout keep waiting pass their turns, and so stall nothing.
 
@@ -14,11 +16,14 @@ use model::ids::SessionId;
 use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
 
 use super::status::THROTTLED_MAX;
+use crate::bucket::UPLOAD_BYTES_PER_SECOND_MIN;
 use crate::copying::Round;
 use crate::store::ArchiveError;
 
 /// A backlog is compared with its size this long ago, since it grows between any two writes.
 const TREND: Duration = Duration::from_secs(10);
+/// The patience includes an upload of this length. A longer one extends it.
+const UPLOAD_COVERED: Duration = Duration::from_secs(30);
 
 /// The sessions that a round covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +31,14 @@ pub(crate) enum Scope {
     Core(usize),
     /// The layout `packed` has one round for all cores.
     Node,
+}
+
+/// A step of the loop that writes sessions' own objects. The next batch waits for each of them.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ObjectStep {
+    Turn(NumberedLife),
+    /// The marks, removals and adoptions that follow a batch.
+    Cleanup,
 }
 
 /// Events that have waited too long.
@@ -44,6 +57,11 @@ pub struct Stall {
 pub struct Progress {
     cores: BTreeMap<usize, Core>,
     failing: BTreeMap<NumberedLife, Failing>,
+    running: BTreeMap<ObjectStep, RunningStep>,
+    /// Since when each round of packs has left events to sessions' own objects.
+    left_since: Option<Duration>,
+    /// The last extension of a step that has ended, and the time of that end.
+    last_extension: Option<(Duration, Duration)>,
     /// The last error of any operation that copying needs, and its time.
     error: Option<(String, Duration)>,
 }
@@ -66,6 +84,13 @@ struct Failing {
     /// The time between the last two failures. A request that hangs fails seldom.
     interval: Duration,
     error: ArchiveError,
+}
+
+#[derive(Debug)]
+struct RunningStep {
+    began_at: Duration,
+    /// The time that its upload may take beyond the patience.
+    extension: Duration,
 }
 
 impl Scope {
@@ -109,6 +134,20 @@ impl Progress {
             });
         }
 
+        let overdue = self.running.iter().filter_map(|(step, running)| {
+            let since = self.holds_events_since(running)?;
+            (since + patience + running.extension <= now).then_some((since, step))
+        });
+        if let Some((since, step)) = overdue.min() {
+            let error = Some(step.cause());
+            return Some(Stall { waited: now - since, session: None, error, takes_writes });
+        }
+
+        // The counts show the effect of a long upload only after its end.
+        let ended = self.last_extension.filter(|(_, at)| is_recent(*at));
+        let extensions = self.running.values().map(|running| running.extension);
+        let extension = extensions.chain(ended.map(|(extension, _)| extension)).max();
+        let patience = patience + extension.unwrap_or_default();
         let sound_at = self.cores.values().map(|core| core.sound_at).min()?;
         let error = self.error.as_ref().filter(|(_, at)| sound_at <= *at);
         (sound_at + patience <= now).then(|| Stall {
@@ -143,8 +182,11 @@ impl Progress {
 
         let known = self.failing.get(life);
         if known.is_some() || self.failing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX {
-            let first_at = known.map_or(now, |known| known.first_at);
-            let interval = known.map_or(Duration::ZERO, |known| now - known.last_at);
+            // A turn that has hung must not end its stall by failing.
+            let turn = self.running.get(&ObjectStep::Turn(life.clone()));
+            let since = turn.and_then(|turn| self.holds_events_since(turn)).unwrap_or(now);
+            let first_at = known.map_or(since, |known| known.first_at);
+            let interval = now - known.map_or(since, |known| known.last_at);
             let failing = Failing { core, first_at, last_at: now, interval, error: error.clone() };
             self.failing.insert(life.clone(), failing);
         }
@@ -162,12 +204,51 @@ impl Progress {
         }
     }
 
+    /// Records whether a round of packs has left events to sessions' own objects.
+    pub(crate) fn set_events_left(&mut self, are_left: bool, now: Duration) {
+        self.left_since = are_left.then(|| self.left_since.unwrap_or(now));
+    }
+
+    pub(crate) fn begin_step(&mut self, step: ObjectStep, now: Duration) {
+        self.running.insert(step, RunningStep { began_at: now, extension: Duration::ZERO });
+    }
+
+    /// Gives a session's turn the time to upload an object at the lowest expected rate.
+    pub(crate) fn allow_upload(&mut self, life: &NumberedLife, bytes: usize) {
+        if let Some(turn) = self.running.get_mut(&ObjectStep::Turn(life.clone())) {
+            let upload = Duration::from_secs(bytes as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
+            turn.extension = upload.saturating_sub(UPLOAD_COVERED);
+        }
+    }
+
+    pub(crate) fn end_step(&mut self, step: &ObjectStep, now: Duration) {
+        if let Some(ended) = self.running.remove(step).filter(|it| !it.extension.is_zero()) {
+            self.last_extension = Some((ended.extension, now));
+        }
+    }
+
     pub(crate) fn note_error(&mut self, error: String, now: Duration) {
         self.error = Some((error, now));
     }
 
+    /// `None` if packs have all events, so that none waits for the step.
+    fn holds_events_since(&self, step: &RunningStep) -> Option<Duration> {
+        self.left_since.map(|left_since| left_since.max(step.began_at))
+    }
+
     fn cores_of(&mut self, scope: Scope) -> impl Iterator<Item = &mut Core> {
         self.cores.iter_mut().filter(move |(core, _)| scope.covers(**core)).map(|(_, it)| it)
+    }
+}
+
+impl ObjectStep {
+    fn cause(&self) -> String {
+        match self {
+            ObjectStep::Turn(life) => {
+                format!("the write of an object of session {} has not ended", life.session())
+            }
+            ObjectStep::Cleanup => "the removal or adoption of packs has not ended".to_owned(),
+        }
     }
 }
 

@@ -19,7 +19,7 @@ use model::limits::{
 use super::part::{self, Frame, Part, State};
 use super::waiting::{Due, News, Waiting};
 use crate::archiver::counting::count_write;
-use crate::archiver::progress::Scope;
+use crate::archiver::progress::{ObjectStep, Scope};
 use crate::archiver::tasks::show_backlog;
 use crate::archiver::{Node, Writer};
 use crate::bucket::REQUESTS_AT_ONCE;
@@ -132,6 +132,7 @@ impl Copier {
 
         let mut progress = node.board().progress();
         progress.forget_unlisted(Scope::Node, &round);
+        progress.set_events_left(self.is_cut.get(), node.now());
         if is_put && !self.is_cut.get() {
             progress.complete_round(Scope::Node, node.now());
         }
@@ -241,7 +242,12 @@ impl Copier {
         let is_urgent = is_full || needs_room || sessions.iter().any(|(_, news)| news.is_urgent);
         let time = if is_urgent { Duration::ZERO } else { self.pace.spread() };
         each(node, sessions.into(), time, async |(life, news)| {
-            match self.store(node, &life, news).await {
+            let turn = ObjectStep::Turn(life.clone());
+            node.board().progress().begin_step(turn.clone(), node.now());
+            let storing = self.store(node, &life, news).await;
+            node.board().progress().end_step(&turn, node.now());
+
+            match storing {
                 Storing::Covered => {}
                 Storing::Stored(mark) => {
                     marks.borrow_mut().push(mark);
@@ -257,6 +263,8 @@ impl Copier {
             }
         })
         .await;
+
+        node.board().progress().begin_step(ObjectStep::Cleanup, node.now());
         let are_marked = self.confirm_and_mark(node, marks.take()).await;
         if !are_marked {
             stored
@@ -269,7 +277,10 @@ impl Copier {
         // A pack that cannot be removed now becomes an orphan.
         let remove = async |key: String| drop(node.writer().remove_pack(self.archive, &key).await);
         each(node, covered.into(), time, remove).await;
-        self.adopt_orphans(node).await || (are_marked && (is_full || is_cut.get()))
+        let has_orphans = self.adopt_orphans(node).await;
+        node.board().progress().end_step(&ObjectStep::Cleanup, node.now());
+
+        has_orphans || (are_marked && (is_full || is_cut.get()))
     }
 
     /// Writes what a session's own objects lack, with its present state.

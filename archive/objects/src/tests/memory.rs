@@ -18,7 +18,7 @@ use model::ids::{Micros, Seq, SessionId};
 
 use crate::Objects;
 use crate::archiver::{Clock, StatusBoard, Worker, WorkerSettings};
-use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
+use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag, UPLOAD_BYTES_PER_SECOND_MIN};
 use crate::digest;
 use crate::event::Line;
 use crate::ownership::NodeDirectory;
@@ -39,6 +39,19 @@ pub(super) struct Memory {
     /// Whether it refuses all puts but those of the note about its owner.
     pub(super) is_full: Rc<Cell<bool>>,
     pub(super) lacks_conditions: bool,
+    pub(super) delay: Rc<Cell<Delay>>,
+}
+
+/// Requests that wait until the test has advanced the clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Delay {
+    #[default]
+    None,
+    /// Puts of sessions' own objects run at the lowest expected rate.
+    SlowObjects,
+    /// They time out.
+    HangingObjects,
+    HangingDeletions,
 }
 
 fn tag(body: &[u8]) -> Tag {
@@ -93,6 +106,16 @@ impl Memory {
         self.objects.borrow_mut().insert(key.to_owned(), body.into());
     }
 
+    async fn wait(&self, seconds: u64) {
+        let end = self.now.get() + Duration::from_secs(seconds);
+        poll_fn(|_| if self.now.get() < end { Poll::Pending } else { Poll::Ready(()) }).await;
+    }
+
+    async fn time_out<T>(&self) -> ArchiveResult<T> {
+        self.wait(30).await;
+        Err(ArchiveError::Transient("no answer within 30 s".to_owned()))
+    }
+
     fn count(&self, gets: u32, puts: u32) {
         self.requests.update(|(known_gets, known_puts)| (known_gets + gets, known_puts + puts));
     }
@@ -106,6 +129,13 @@ impl Bucket for Memory {
 
     async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         self.count(0, 1);
+        match (self.delay.get(), key.starts_with(crate::keys::PACKED)) {
+            (Delay::SlowObjects, true) => {
+                self.wait(body.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN).await;
+            }
+            (Delay::HangingObjects, true) => return self.time_out().await,
+            _ => {}
+        }
         if self.is_full.get() && key != crate::keys::OWNER {
             return Err(ArchiveError::Permanent("the bucket is full".to_owned()));
         }
@@ -126,6 +156,9 @@ impl Bucket for Memory {
     }
 
     async fn delete(&self, key: &str) -> ArchiveResult<()> {
+        if self.delay.get() == Delay::HangingDeletions {
+            return self.time_out().await;
+        }
         self.objects.borrow_mut().remove(key);
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! The layout `packed`: a node copies its sessions, and a restore reads them.
 
+mod stalls;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 
-use crate::archiver::progress::{Progress, Scope, Stall};
+use crate::archiver::progress::{ObjectStep, Progress, Scope, Stall};
 use crate::copying::Round;
 use crate::store::ArchiveError;
 
@@ -75,6 +75,19 @@ fn a_backlog_stalls_only_while_it_grows() {
     });
     assert_eq!(span(&found), Some((40, 104)));
     assert!(found.iter().all(|(_, stall)| stall.takes_writes));
+}
+
+#[test]
+fn large_sessions_whose_turns_end_are_no_stall() {
+    let found = stalls(|progress, now| {
+        let turn = |number: u64| ObjectStep::Turn(life(&number.to_string()));
+        progress.set_events_left(true, now);
+        progress.pass_turn(Scope::Node, &life("busy"), now);
+        progress.begin_step(turn(now.as_secs() + 30), now);
+        progress.end_step(&turn(now.as_secs()), now);
+        Some(10_000 - now.as_secs())
+    });
+    assert_eq!(found, []);
 }
 
 #[test]

@@ -102,6 +102,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
     async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>> {
         let frame = self.encode(part).await?;
         let _room = self.reserve(frame.bytes.len())?;
+        self.board.progress().allow_upload(&frame.life, frame.bytes.len());
         let _turn = self.turn(frame.life.session()).write().await;
         let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
             if self.deleted.borrow().has(&frame.life) {
