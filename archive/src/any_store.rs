@@ -11,16 +11,13 @@ use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
 use objects::archiver::Backend;
-use objects::bucket::{Bucket, ConditionForms, Listing, Object, Only, Place, Put};
-use objects::context::ContextDocument;
-use objects::deletion::DeletionMark;
-use objects::event::Line;
-use objects::ownership::OwnerNote;
-use objects::record::RecordDocument;
-use objects::redaction::{RedactionMark, Redactions};
-use objects::session::SessionDocument;
+use objects::bucket::{Bucket, ConditionForms, Listing, Object, Only, Put};
+use objects::formats::{
+    BucketLocation, ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument,
+    RedactionMark, Redactions, SessionDocument,
+};
 use objects::store::evidence::{Counted, Counter, Holding, Remains};
-use objects::store::{ArchiveResult, Identity, Listed, MarkPage, Store, Stored};
+use objects::store::{ArchiveResult, Identity, Listed, Store, Stored};
 
 use crate::directory::Directory;
 use crate::postgres::Postgres;
@@ -108,7 +105,7 @@ impl Bucket for AnyBucket {
         remove_unfinished() -> ();
     }
 
-    fn place(&self) -> Option<&Place> {
+    fn place(&self) -> Option<&BucketLocation> {
         let AnyBucket::S3(bucket) = self else { return None };
         bucket.place()
     }

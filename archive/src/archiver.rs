@@ -1,5 +1,7 @@
 //! The archive's thread, and its queue.
 
+mod restrictions;
+
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +11,10 @@ use model::config::{Adapter, ArchiveLayout, ArchiveSettings};
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use model::metric::Metric;
 use objects::archiver::{Status, StatusBoard, WorkerSettings};
-use objects::ownership::{CHECK_MAX, NodeDirectory};
+use objects::formats::CHECK_MAX;
+use objects::ownership::NodeDirectory;
 use objects::store::{ArchiveError, ArchiveResult};
+pub use restrictions::ArchivedRestrictions;
 use rustix::process::nice;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Semaphore, oneshot};

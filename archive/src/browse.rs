@@ -3,7 +3,6 @@
 
 mod inspection;
 mod reader;
-mod restrictions;
 mod upkeep;
 
 use std::fmt;
@@ -16,13 +15,10 @@ use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::life::Life;
 use model::reconcile::KnownSession;
-use objects::context::ContextDocument;
-use objects::deletion::DeletionMark;
+use objects::formats::{ContextDocument, DeletionMark, RedactionMark};
 use objects::ownership::Holder;
-use objects::redaction::RedactionMark;
 use objects::store::{ArchiveResult, Layout, Store};
 pub use reader::Reader;
-pub use restrictions::ArchivedRestrictions;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::any_store::AnyStore;

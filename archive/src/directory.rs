@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use listing::Listings;
+use objects::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use objects::store::{ArchiveError, ArchiveResult};
 
-use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
 use crate::retry::{self, random};
 
 /// Lock files. The hash of a name selects one of them.

@@ -18,27 +18,20 @@ mod s3;
 mod tls;
 
 pub use any_store::AnyStore;
-pub use archiver::{Archiver, Worker};
-pub use browse::{
-    ArchivedRestrictions, Attachment, Attachments, Browser, Packed, Reader, Refused, Repacked,
-    Sessions,
-};
+pub use archiver::{ArchivedRestrictions, Archiver, Worker};
+pub use browse::{Attachment, Attachments, Browser, Packed, Reader, Refused, Repacked, Sessions};
 pub use clock::SystemClock;
 pub use objects::archiver::{Clock, Node, Stall, Status, StatusBoard, Writer, reconcile, tasks};
-pub use objects::context::{ContextDocument, StateDocument};
-pub use objects::deletion::DeletionMark;
-pub use objects::event::{Line, Members, Recognized};
-pub use objects::keys::object_start;
+pub use objects::formats::keys::object_start;
+pub use objects::formats::{
+    ContextDocument, DeletionMark, Line, Members, Origin, Recognized, RecordDocument,
+    RedactionMark, Redactions, StateDocument,
+};
 pub use objects::ownership::{ArchiveSet, Holder, NodeDirectory, Ownership};
 pub use objects::packed;
-pub use objects::record::RecordDocument;
-pub use objects::redaction::{RedactionMark, Redactions};
-pub use objects::session::Origin;
 pub use objects::store::{ArchiveError, ArchiveResult, Layout};
 pub use postgres::ForeignTables;
 pub use s3::check_s3_addresses;
-
-use objects::{bucket, event, keys};
 
 #[cfg(test)]
 mod tests;

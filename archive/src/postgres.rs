@@ -11,6 +11,7 @@ mod batches;
 mod catalog;
 pub(crate) mod columns;
 mod deletions;
+mod error;
 mod events;
 mod evidence;
 mod pool;
@@ -32,17 +33,12 @@ use model::config::PostgresSettings;
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
-use objects::context::ContextDocument;
-use objects::deletion::DeletionMark;
-use objects::event::Line;
-use objects::ownership::OwnerNote;
-use objects::record::RecordDocument;
-use objects::redaction::{RedactionMark, Redactions};
-use objects::session::SessionDocument;
-use objects::store::evidence::{Counted, Counter, Holding, Remains};
-use objects::store::{
-    ArchiveError, ArchiveResult, Identity, Layout, Listed, MarkPage, Store, Stored,
+use objects::formats::{
+    ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument, RedactionMark,
+    Redactions, SessionDocument,
 };
+use objects::store::evidence::{Counted, Counter, Holding, Remains};
+use objects::store::{ArchiveError, ArchiveResult, Identity, Layout, Listed, Store, Stored};
 use pool::Pool;
 use schema::Schema;
 use sessions::DocumentColumn;

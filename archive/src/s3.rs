@@ -18,6 +18,8 @@ use bytes::Bytes;
 pub(crate) use credentials::Credentials;
 use model::config::{S3_ENCRYPTION, S3Credentials, S3Encryption, S3Settings};
 use model::metric::Metric;
+use objects::bucket::{Bucket, ConditionForms, Listing, Object, Only, Put, Tag};
+use objects::formats::{BucketLocation, keys};
 use objects::store::{ArchiveError, ArchiveResult};
 use response::S3Response;
 use rusoto_core::signature::SignedRequest;
@@ -25,8 +27,6 @@ use rusoto_core::{Client, Region, RusotoError};
 use rusoto_s3::{ListObjectsV2Output, ListObjectsV2Request, S3, S3Client};
 use wire::Wire;
 
-use crate::bucket::{Bucket, ConditionForms, Listing, Object, Only, Place, Put, Tag};
-use crate::keys;
 use crate::retry::{self, Retries, User};
 
 /// A bucket, and the common prefix of all its object names.
@@ -38,7 +38,7 @@ pub struct S3Bucket {
     /// The bucket's name, if it is part of the path.
     in_path: String,
     prefix: String,
-    place: Place,
+    place: BucketLocation,
     encryption: Option<S3Encryption>,
     condition_forms: Cell<ConditionForms>,
 }
@@ -95,7 +95,7 @@ impl S3Bucket {
             endpoint: format!("{scheme}://{host}"),
         };
         let wire = Wire::new(scheme == "https", &host)?;
-        let place = Place {
+        let place = BucketLocation {
             endpoint,
             bucket: settings.bucket.to_string(),
             prefix: settings.prefix.to_string(),
@@ -199,7 +199,8 @@ impl S3Bucket {
                 Ok(response) => response.is_transient(),
                 Err(error) => matches!(error, ArchiveError::Transient(_)),
             };
-            let response = self.retries.run(counted, is_transient).await?.with_message(&keys);
+            let response =
+                self.retries.run(counted, is_transient).await?.with_message(keys.token());
             if !response.refuses_keys() || are_keys_replaced {
                 return Ok(response);
             }
@@ -334,7 +335,7 @@ impl Bucket for S3Bucket {
         }
     }
 
-    fn place(&self) -> Option<&Place> {
+    fn place(&self) -> Option<&BucketLocation> {
         Some(&self.place)
     }
 

@@ -8,21 +8,25 @@
 //!     +--reads, comparisons, erasures------+
 //! ```
 //!
-//! The [`tasks`] decide what is copied and when. The [`Worker`] runs each operation with locks and
-//! retries, and keeps the [`Status`]. [`Writer`] lists the operations that change sessions.
-//! [`reconcile`] notices when the node or the archive goes back in time. [`Progress`] notices
-//! when events wait too long.
+//! The [`tasks`] decide what is copied and when, with the `copier` for `packed` and with `copying`
+//! for other archives. The [`Worker`] runs each operation with locks and retries, and keeps the
+//! [`Status`]. [`Writer`] lists the operations that change sessions. [`reconcile`] notices when the
+//! node or the archive goes back in time. [`Progress`] notices when events wait too long.
 
 mod backend;
 mod cache;
 pub mod clock;
-pub(crate) mod counting;
+pub(crate) mod comparing;
+pub(crate) mod copier;
+pub(crate) mod copying;
+mod counting;
 mod deleted;
 pub mod inventory;
 pub(crate) mod losses;
 mod node;
 pub(crate) mod progress;
 pub mod reconcile;
+pub(crate) mod round;
 mod status;
 pub mod tasks;
 mod worker;

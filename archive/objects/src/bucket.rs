@@ -1,12 +1,17 @@
 //! The interface to object storage: named objects, written as a whole, with optional conditions.
 
+pub(crate) mod deletion_objects;
+pub(crate) mod paced;
+pub(crate) mod redaction_objects;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::store::ArchiveResult;
+use crate::error::ArchiveResult;
+use crate::formats::BucketLocation;
 
 /// Requests that one operation has in flight together.
 pub(crate) const REQUESTS_AT_ONCE: usize = 16;
@@ -38,7 +43,7 @@ pub trait Bucket {
 
     /// The location of the bucket, if the result of the condition test may be stored in it for the
     /// next start.
-    fn place(&self) -> Option<&Place> {
+    fn place(&self) -> Option<&BucketLocation> {
         None
     }
 
@@ -57,16 +62,6 @@ pub trait Bucket {
     fn clock(&self) -> Duration;
 
     fn random(&self) -> u64;
-}
-
-/// The location of a bucket, as configured.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
-    /// `http(s)://HOST[:PORT]` of the store.
-    pub endpoint: String,
-    pub bucket: String,
-    /// The prefix of all object names.
-    pub prefix: String,
 }
 
 /// An object's content and version.

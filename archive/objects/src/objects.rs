@@ -1,7 +1,7 @@
 //! An archive in a bucket. The modules below hold the layout `v1`, and [`packed`] the other one.
 //! Reads and erasure cover both, since a node may learn of a switch seconds after the others.
 
-pub(crate) mod checksums;
+mod checksums;
 mod conditions;
 mod counters;
 mod erasure;
@@ -29,22 +29,18 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 
-use crate::bucket::Bucket;
-use crate::context::ContextDocument;
-use crate::deletion::DeletionMark;
-use crate::event::Line;
-use crate::objects::open_objects::OpenObjects;
-use crate::ownership::OwnerNote;
-use crate::paced::Paced;
-use crate::packed::folder::{self, Folder};
-use crate::record::RecordDocument;
-use crate::redaction::{RedactionMark, Redactions};
-use crate::session::SessionDocument;
-use crate::store::evidence::{Counted, Counter, Holding, Remains};
-use crate::store::{
-    ArchiveError, ArchiveResult, Identity, Layout, Listed, MarkPage, Store, Stored,
+use crate::bucket::paced::Paced;
+use crate::bucket::{Bucket, deletion_objects, redaction_objects};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{
+    ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument, RedactionMark,
+    Redactions, SessionDocument, keys,
 };
-use crate::{keys, marks, packed};
+use crate::objects::open_objects::OpenObjects;
+use crate::packed;
+use crate::packed::folder::{self, Folder};
+use crate::store::evidence::{Counted, Counter, Holding, Remains};
+use crate::store::{Identity, Layout, Listed, Store, Stored};
 
 /// Listings that are kept for further reads.
 const FOLDERS_KEPT: usize = 64;
@@ -203,7 +199,7 @@ impl<B: Bucket> Objects<B> {
 
 impl<B: Bucket> Store for Objects<B> {
     async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity> {
-        let identity = identity::find(self.bucket(), known).await?;
+        let identity = find_identity(self.bucket(), known).await?;
         if self.identity.replace(Some(identity)) != Some(identity) {
             self.open.borrow_mut().forget_all();
         }
@@ -288,11 +284,11 @@ impl<B: Bucket> Store for Objects<B> {
     }
 
     async fn mark_deleted(&self, mark: &DeletionMark) -> ArchiveResult<()> {
-        marks::write(self.bucket(), mark).await
+        deletion_objects::write(self.bucket(), mark).await
     }
 
     async fn is_deleted(&self, life: &NumberedLife) -> ArchiveResult<bool> {
-        marks::is_erasable(&self.bucket, life).await
+        deletion_objects::is_erasable(&self.bucket, life).await
     }
 
     async fn is_undisputed(&self, life: &NumberedLife) -> ArchiveResult<bool> {
@@ -319,9 +315,9 @@ impl<B: Bucket> Store for Objects<B> {
 
     async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>> {
         let mut page = self.bucket.list(keys::MARKS, after).await?;
-        for (mark, has_objects) in marks::to_sweep(&self.bucket, &page.keys).await? {
+        for (mark, has_objects) in deletion_objects::to_sweep(&self.bucket, &page.keys).await? {
             match if has_objects { self.erase_in_all_layouts(&mark.life).await } else { Ok(()) } {
-                Ok(()) => marks::drop_if_outdated(&self.bucket, &mark, now).await?,
+                Ok(()) => deletion_objects::drop_if_outdated(&self.bucket, &mark, now).await?,
                 // A damaged object of one id must not stop the sweep. The mark stays.
                 Err(ArchiveError::BadData(_)) => {}
                 Err(error) => return Err(error),
@@ -333,7 +329,7 @@ impl<B: Bucket> Store for Objects<B> {
     async fn mark_redacted(&self, mark: &RedactionMark) -> ArchiveResult<()> {
         // The cached checksum is that of the original events.
         self.forget(&mark.life);
-        marks::redactions::write(self.bucket(), mark).await
+        redaction_objects::write(self.bucket(), mark).await
     }
 
     async fn replace_redacted(
@@ -360,21 +356,21 @@ impl<B: Bucket> Store for Objects<B> {
     }
 
     async fn deletions(&self, session: &SessionId) -> ArchiveResult<Vec<DeletionMark>> {
-        marks::of_id(&self.bucket, session).await
+        deletion_objects::of_id(&self.bucket, session).await
     }
 
     async fn all_deletions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<DeletionMark>> {
         let mut page = self.bucket.list(keys::MARKS, after).await?;
-        let marks = marks::read_all(&self.bucket, &page.keys).await?;
+        let marks = deletion_objects::read_all(&self.bucket, &page.keys).await?;
         Ok((marks, page.keys.pop().filter(|_| page.more)))
     }
 
     async fn redactions(&self, session: &SessionId) -> ArchiveResult<Vec<RedactionMark>> {
-        marks::redactions::of_id(&self.bucket, session).await
+        redaction_objects::of_id(&self.bucket, session).await
     }
 
     async fn all_redactions(&self, after: Option<&str>) -> ArchiveResult<MarkPage<RedactionMark>> {
-        marks::redactions::page(&self.bucket, after).await
+        redaction_objects::page(&self.bucket, after).await
     }
 
     async fn session(&self, session: &SessionId) -> ArchiveResult<Option<SessionDocument>> {
@@ -438,4 +434,23 @@ impl<B: Bucket> Store for Objects<B> {
     async fn replace_counter(&self, node: &str, found: u64, new: &Counter) -> ArchiveResult<bool> {
         counters::replace(self.bucket(), node, found, new, self.conditional()).await
     }
+}
+
+/// Reads the archive's identity, and creates an id for a new archive.
+async fn find_identity(bucket: &impl Bucket, known: Option<Identity>) -> ArchiveResult<Identity> {
+    let found = identity::label(bucket).await?;
+    if let Some((known, label)) =
+        known.zip(found.as_ref()).filter(|(known, label)| known.id == label.id)
+    {
+        return Ok(Identity { layout: label.layout, ..known });
+    }
+    if known.is_some() && found.is_none() {
+        return Err(identity::vanished());
+    }
+    let conditional = conditions::discover(bucket).await?;
+    let identity::Label { id, layout, .. } = match found {
+        Some(label) => label,
+        None => identity::create(bucket, None).await?,
+    };
+    Ok(Identity { id, conditional, layout })
 }

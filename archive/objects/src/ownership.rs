@@ -8,8 +8,6 @@
 //! Copies of a data directory share their cluster's id. So each node also has a [`Seat`] that
 //! names its directory, and a server on another directory claims the seat in the same way.
 
-mod note;
-
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,12 +15,11 @@ use std::time::Duration;
 
 pub use model::archived::Ownership;
 use model::ids::{ArchiveId, Micros};
-pub use note::{Holder, OwnerNote, Seat};
 
-use crate::store::{ArchiveError, ArchiveResult, Store};
-
-/// The longest time between two checks of a node.
-pub const CHECK_MAX: Duration = Duration::from_secs(10);
+use crate::error::{ArchiveError, ArchiveResult};
+pub use crate::formats::Holder;
+use crate::formats::{CHECK_MAX, OwnerNote, Seat};
+use crate::store::Store;
 
 /// The data directory of a node.
 #[derive(Debug, Clone)]

@@ -9,11 +9,10 @@
 //! In reading order: a [`part`] holds events and the state of one life. [`name`] is what the key of
 //! a session's object says, and a [`folder`] is the chain of those objects. [`packs`] are many
 //! parts in one object. A [`history`] joins both, and the [`catalog`] finds all histories.
-//! [`copier`] decides what a node writes and when. [`orphans`] are packs that their writer has not
-//! removed. `replacing` rewrites objects after a redaction.
+//! [`orphans`] are packs that their writer has not removed. `replacing` rewrites objects after a
+//! redaction. The archiver's `copier` decides what a node writes and when.
 
 pub mod catalog;
-pub mod copier;
 pub mod folder;
 pub mod history;
 pub mod name;
@@ -21,4 +20,3 @@ pub mod orphans;
 pub mod packs;
 pub mod part;
 pub(crate) mod replacing;
-mod waiting;

@@ -1,6 +1,5 @@
 //! The interface of every kind of archive.
 
-mod error;
 pub mod evidence;
 
 use model::api::SessionRow;
@@ -9,15 +8,12 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 
-use crate::context::ContextDocument;
-use crate::deletion::DeletionMark;
-use crate::event::Line;
-use crate::ownership::OwnerNote;
-use crate::record::RecordDocument;
-use crate::redaction::{RedactionMark, Redactions};
-use crate::session::SessionDocument;
+pub use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{
+    ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument, RedactionMark,
+    Redactions, SessionDocument,
+};
 use crate::store::evidence::{Counted, Counter, Holding, Remains};
-pub use error::{ArchiveError, ArchiveResult};
 
 /// An archive. All operations are idempotent. An archive tells lives apart by `created_at` and
 /// `generation`, and does not store their `number`.
@@ -188,9 +184,6 @@ pub struct Stored {
     /// How many events were new.
     pub inserted: usize,
 }
-
-/// Some marks, and where the next page begins; `None` after the last.
-pub type MarkPage<M> = (Vec<M>, Option<String>);
 
 /// A page of sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use objects::archiver::Backend;
 use objects::bucket::{Bucket, Only};
-use objects::keys;
+use objects::formats::keys;
 use objects::store::{ArchiveError, ArchiveResult};
 use tokio::time::timeout;
 

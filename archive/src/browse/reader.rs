@@ -10,15 +10,12 @@ use model::api::{Event, SessionRow};
 use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
 use model::reconcile::KnownSession;
-use objects::context::ContextDocument;
-use objects::deletion::DeletionMark;
-use objects::event::Line;
-use objects::keys;
+use objects::formats::{
+    ContextDocument, DeletionMark, Line, MarkPage, RedactionMark, Redactions, SessionDocument, keys,
+};
 use objects::packed::catalog::{Catalog, Histories, Marked, must_follow};
 use objects::packed::history::History;
-use objects::redaction::{RedactionMark, Redactions};
-use objects::session::SessionDocument;
-use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, MarkPage, Store};
+use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, Store};
 use tokio::sync::Mutex;
 
 use super::{Attachment, Attachments, Packed, Record, Refused};
@@ -44,11 +41,11 @@ pub struct Reader {
     marked: RefCell<Option<Rc<Marked>>>,
     /// Hashes of the ids that it has shown from `v1`, if packed pages follow.
     shown: RefCell<HashSet<u64>>,
-    places: RefCell<VecDeque<(SessionId, Instant, Rc<Place>)>>,
+    places: RefCell<VecDeque<(SessionId, Instant, Rc<SessionSource>)>>,
 }
 
 /// Where the living session of an id is, if there is one.
-enum Place {
+enum SessionSource {
     /// With the events of the object that was read last.
     Packed(Box<History>, RefCell<Vec<Line>>),
     /// With the marks of the id, and the redactions of the life that it holds.
@@ -102,7 +99,7 @@ impl Reader {
         all_pages(async |after| self.store.all_redactions(after).await).await
     }
 
-    async fn place(&self, session: &SessionId) -> ArchiveResult<Rc<Place>> {
+    async fn place(&self, session: &SessionId) -> ArchiveResult<Rc<SessionSource>> {
         let is_it = |(id, at, _): &&(SessionId, Instant, _)| id == session && at.elapsed() < FRESH;
         if let Some((_, _, place)) = self.places.borrow().iter().find(is_it) {
             return Ok(Rc::clone(place));
@@ -113,13 +110,13 @@ impl Reader {
             self.must_have_one_layout(&marked, history).await?;
         }
         let place = Rc::new(match history {
-            Some(history) => Place::Packed(Box::new(history), RefCell::default()),
-            None if marked.is_empty() => Place::V1(marked, Redactions::default()),
+            Some(history) => SessionSource::Packed(Box::new(history), RefCell::default()),
+            None if marked.is_empty() => SessionSource::V1(marked, Redactions::default()),
             None => match self.store.session(session).await?.as_ref().map(row).transpose()? {
-                Some(row) if marked.contains(&life(&row)) => Place::Deleted,
+                Some(row) if marked.contains(&life(&row)) => SessionSource::Deleted,
                 row => {
                     let redactions = row.map(|row| marked.redactions(&life(&row)));
-                    Place::V1(marked, redactions.unwrap_or_default())
+                    SessionSource::V1(marked, redactions.unwrap_or_default())
                 }
             },
         });
@@ -279,17 +276,17 @@ impl Reader {
     }
 
     /// A session's row and generation.
-    pub(super) async fn row(
+    pub(crate) async fn row(
         &self,
         session: &SessionId,
     ) -> ArchiveResult<Option<(SessionRow, u64)>> {
         match &*self.place(session).await? {
-            Place::Packed(history, _) => row(&history.state.document).map(Some),
-            Place::V1(marked, _) => {
+            SessionSource::Packed(history, _) => row(&history.state.document).map(Some),
+            SessionSource::V1(marked, _) => {
                 let row = self.store.session(session).await?.as_ref().map(row).transpose()?;
                 Ok(row.filter(|row| !marked.contains(&life(row))))
             }
-            Place::Deleted => Ok(None),
+            SessionSource::Deleted => Ok(None),
         }
     }
 
@@ -297,7 +294,7 @@ impl Reader {
         &self,
         session: &SessionId,
     ) -> ArchiveResult<Option<Attachment>> {
-        if let Place::Packed(history, _) = &*self.place(session).await? {
+        if let SessionSource::Packed(history, _) = &*self.place(session).await? {
             return attachment(history).map(Some);
         }
         let row = self.row(session).await?;
@@ -317,27 +314,27 @@ impl Reader {
         session: &SessionId,
     ) -> ArchiveResult<Option<ContextDocument>> {
         match &*self.place(session).await? {
-            Place::Packed(history, _) => Ok(history.state.context.clone()),
-            Place::V1(_, redactions) => {
+            SessionSource::Packed(history, _) => Ok(history.state.context.clone()),
+            SessionSource::V1(_, redactions) => {
                 let mut context = self.store.context(session).await?;
                 if let Some(context) = &mut context {
                     context.mask(redactions);
                 }
                 Ok(context)
             }
-            Place::Deleted => Ok(None),
+            SessionSource::Deleted => Ok(None),
         }
     }
 
     pub(super) async fn record(&self, session: &SessionId) -> ArchiveResult<Option<Record>> {
         let record = match &*self.place(session).await? {
-            Place::Packed(history, _) => {
+            SessionSource::Packed(history, _) => {
                 return Ok(history.state.record.clone().map(|record| (history.last(), record)));
             }
-            Place::V1(_, redactions) => {
+            SessionSource::V1(_, redactions) => {
                 self.store.record(session).await?.filter(|it| !it.is_before(redactions))
             }
-            Place::Deleted => None,
+            SessionSource::Deleted => None,
         };
         let Some(record) = record else { return Ok(None) };
         let is_own = self.row(session).await?.is_some_and(|row| record.is_of(&life(&row)));
@@ -346,12 +343,12 @@ impl Reader {
 
     pub(super) async fn bounds(&self, session: &SessionId) -> ArchiveResult<Option<(Seq, Seq)>> {
         match &*self.place(session).await? {
-            Place::Packed(history, _) => {
+            SessionSource::Packed(history, _) => {
                 let (first, last) = (history.first(), history.last());
                 Ok((Seq(0) < last).then_some((first.min(last), last)))
             }
-            Place::V1(..) => self.store.bounds(session).await,
-            Place::Deleted => Ok(None),
+            SessionSource::V1(..) => self.store.bounds(session).await,
+            SessionSource::Deleted => Ok(None),
         }
     }
 
@@ -366,7 +363,7 @@ impl Reader {
             wanted.map(event).collect()
         };
         match &*self.place(session).await? {
-            Place::Packed(history, lines) => {
+            SessionSource::Packed(history, lines) => {
                 let first = first.max(history.first());
                 if !lines.borrow().iter().any(|line| line.seq == first) {
                     let read = with_objects!(self.store, it => history.events(it.bucket(), first).await?, else Vec::new());
@@ -374,24 +371,26 @@ impl Reader {
                 }
                 Ok(wanted(&lines.borrow()))
             }
-            Place::V1(_, redactions) => {
+            SessionSource::V1(_, redactions) => {
                 let mut lines = self.store.browse(session, first, last).await?;
                 redactions.mask(&mut lines);
                 Ok(wanted(&lines))
             }
-            Place::Deleted => Ok(Vec::new()),
+            SessionSource::Deleted => Ok(Vec::new()),
         }
     }
 
     pub(super) async fn verify(&self, session: &SessionId) -> ArchiveResult<Vec<String>> {
         match &*self.place(session).await? {
-            Place::Packed(history, _) => {
+            SessionSource::Packed(history, _) => {
                 with_objects!(self.store, it => history.verify(it.bucket()).await, else Ok(Vec::new()))
             }
-            Place::V1(..) => with_objects!(self.store, it => it.verify(session).await, else {
-                self.store.record(session).await.map(|_| Vec::new())
-            }),
-            Place::Deleted => Ok(Vec::new()),
+            SessionSource::V1(..) => {
+                with_objects!(self.store, it => it.verify(session).await, else {
+                    self.store.record(session).await.map(|_| Vec::new())
+                })
+            }
+            SessionSource::Deleted => Ok(Vec::new()),
         }
     }
 }
@@ -409,7 +408,7 @@ async fn all_pages<M>(
 }
 
 fn hash(session: &SessionId) -> u64 {
-    objects::digest::of_bytes(session.as_str().as_bytes())
+    objects::formats::digest::of_bytes(session.as_str().as_bytes())
 }
 
 fn row(document: &SessionDocument) -> ArchiveResult<(SessionRow, u64)> {

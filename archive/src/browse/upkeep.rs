@@ -3,7 +3,7 @@
 use futures_util::stream::{self, StreamExt};
 use model::ids::Micros;
 use model::life::Life;
-use objects::deletion::DeletionMark;
+use objects::formats::DeletionMark;
 use objects::ownership::{self, Holder};
 use objects::store::{ArchiveError, ArchiveResult, Layout, Listed, Store};
 

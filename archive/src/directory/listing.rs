@@ -11,8 +11,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use objects::bucket::Listing;
+
 use super::found;
-use crate::bucket::Listing;
 
 /// Names in one page of a list.
 const PAGE_NAMES: usize = 1_000;

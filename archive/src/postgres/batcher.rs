@@ -20,18 +20,18 @@ const BATCH_BYTES_MAX: usize = 1024 * 1024;
 const TURN_WAIT: Duration = Duration::from_millis(20);
 
 /// The part of one session in a statement.
-pub(super) struct Part<T> {
+pub(super) struct BatchEntry<T> {
     pub(super) fence: Fence,
     pub(super) value: T,
     pub(super) rows: usize,
     pub(super) bytes: usize,
 }
 
-impl<T> Part<T> {
+impl<T> BatchEntry<T> {
     /// A part of one row, whose value has so many bytes.
-    pub(super) fn new(fence: &Fence, value: T, bytes: usize) -> Part<T> {
+    pub(super) fn new(fence: &Fence, value: T, bytes: usize) -> BatchEntry<T> {
         let bytes = bytes + fence.exact.as_ref().map_or(0, String::len);
-        Part { fence: fence.clone(), value, rows: 1, bytes }
+        BatchEntry { fence: fence.clone(), value, rows: 1, bytes }
     }
 }
 
@@ -50,7 +50,7 @@ struct Batch<T> {
     bytes: usize,
 }
 
-type Member<T> = (Arc<Part<T>>, oneshot::Sender<ArchiveResult<Option<Row>>>);
+type Member<T> = (Arc<BatchEntry<T>>, oneshot::Sender<ArchiveResult<Option<Row>>>);
 
 impl<T> Batcher<T> {
     pub(super) fn new(rows_max: usize) -> Batcher<T> {
@@ -62,8 +62,8 @@ impl<T> Batcher<T> {
     /// row of this part.
     pub(super) async fn run(
         &self,
-        part: Part<T>,
-        statement: impl AsyncFn(&[&Part<T>]) -> ArchiveResult<Vec<Row>>,
+        part: BatchEntry<T>,
+        statement: impl AsyncFn(&[&BatchEntry<T>]) -> ArchiveResult<Vec<Row>>,
     ) -> ArchiveResult<Option<Row>> {
         let part = Arc::new(part);
         if part.rows < self.rows_max && part.bytes < BATCH_BYTES_MAX {
@@ -99,7 +99,7 @@ impl<T> Batcher<T> {
     async fn lead(
         &self,
         batch: Arc<Mutex<Batch<T>>>,
-        statement: impl AsyncFn(&[&Part<T>]) -> ArchiveResult<Vec<Row>>,
+        statement: impl AsyncFn(&[&BatchEntry<T>]) -> ArchiveResult<Vec<Row>>,
     ) {
         let _turn = timeout(TURN_WAIT, self.turn.acquire()).await;
         // The jobs that are ready to run join first.
@@ -108,7 +108,7 @@ impl<T> Batcher<T> {
         let mut members = batch.into_inner().expect("a panic would have ended the process").members;
         // A cancelled caller no longer holds its session's turn.
         members.retain(|_, (_, sender)| !sender.is_closed());
-        let parts: Vec<&Part<T>> = members.values().map(|(part, _)| &**part).collect();
+        let parts: Vec<&BatchEntry<T>> = members.values().map(|(part, _)| &**part).collect();
         let mut rows: ArchiveResult<BTreeMap<String, Row>> = statement(&parts)
             .await
             .map(|rows| rows.into_iter().map(|row| (row.get(0), row)).collect());

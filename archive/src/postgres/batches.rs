@@ -2,13 +2,13 @@
 //! separately, and returns the ids of those that it has written.
 
 use model::api::SessionRow;
-use objects::event::Line;
+use objects::formats::Line;
 use objects::store::ArchiveResult;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use super::Postgres;
-use super::batcher::{Batcher, Part, array};
+use super::batcher::{BatchEntry, Batcher, array};
 use super::columns::{Columns, GIVEN, Parameter, plain, typed_json};
 use super::schema::Schema;
 use super::sessions::{DocumentColumn, Fence};
@@ -68,7 +68,7 @@ impl Postgres {
         fence: &Fence,
         column: Option<DocumentColumn>,
     ) -> ArchiveResult<Lookup> {
-        let select = async |parts: &[&Part<Option<DocumentColumn>>]| {
+        let select = async |parts: &[&BatchEntry<Option<DocumentColumn>>]| {
             let schema = self.schema().await?;
             let (exact, erasing) = (schema.exact("session_json"), schema.erasing());
             let mark = if schema.has_lives { MARK } else { "false" };
@@ -85,7 +85,7 @@ impl Postgres {
             let wanted = array(parts, |it| it.value.map(DocumentColumn::name));
             self.query_fenced(&select, parts, &[(&wanted, Type::TEXT_ARRAY)]).await
         };
-        let row = self.batches.lookups.run(Part::new(fence, column, 0), select).await?;
+        let row = self.batches.lookups.run(BatchEntry::new(fence, column, 0), select).await?;
         let row = row.expect("an outer join has a row for each id");
         let session = row.get::<_, Option<String>>(2).map(|json| (json, row.get(3), row.get(4)));
         Ok(Lookup { is_marked: row.get(1), session, document: row.get(5) })
@@ -99,7 +99,7 @@ impl Postgres {
         json: &str,
         is_new: bool,
     ) -> ArchiveResult<bool> {
-        let write = async |parts: &[&Part<RowChange>]| {
+        let write = async |parts: &[&BatchEntry<RowChange>]| {
             let statement = self.row_statement(self.schema().await?, is_new);
             let rows = array(parts, |it| &it.value.row);
             let parameters: [Parameter<'_>; 10] = [
@@ -118,7 +118,7 @@ impl Postgres {
         };
         let batcher = if is_new { &self.batches.inserts } else { &self.batches.updates };
         let change = RowChange { row: row.clone(), json: json.to_owned() };
-        Ok(batcher.run(Part::new(fence, change, json.len()), write).await?.is_some())
+        Ok(batcher.run(BatchEntry::new(fence, change, json.len()), write).await?.is_some())
     }
 
     fn row_statement(&self, schema: Schema, is_new: bool) -> String {
@@ -156,7 +156,7 @@ impl Postgres {
         old: Option<String>,
         new: &str,
     ) -> ArchiveResult<bool> {
-        let update = async |parts: &[&Part<DocumentChange>]| {
+        let update = async |parts: &[&BatchEntry<DocumentChange>]| {
             let (name, writable) = (column.name(), writable(self.schema().await?));
             let update = format!(
                 "update sessions s set {name} = f.new_json
@@ -175,7 +175,7 @@ impl Postgres {
         };
         let bytes = old.as_ref().map_or(0, String::len) + new.len();
         let change = DocumentChange { old, new: new.to_owned() };
-        Ok(batcher.run(Part::new(fence, change, bytes), update).await?.is_some())
+        Ok(batcher.run(BatchEntry::new(fence, change, bytes), update).await?.is_some())
     }
 
     /// Inserts the missing events. Returns their seqs in order, or `None` if the row has changed.
@@ -184,7 +184,7 @@ impl Postgres {
         fence: &Fence,
         lines: &[Line],
     ) -> ArchiveResult<Option<Vec<i64>>> {
-        let insert = async |parts: &[&Part<Vec<Line>>]| {
+        let insert = async |parts: &[&BatchEntry<Vec<Line>>]| {
             let schema = self.schema().await?;
             let writable = writable(schema);
             let checksum = if schema.has_lives { ", checksum" } else { "" };
@@ -208,7 +208,8 @@ impl Postgres {
             self.query_fenced(&insert, parts, &columns.all()).await
         };
         let bytes = lines.iter().map(|line| line.json.len()).sum();
-        let part = Part { rows: lines.len(), ..Part::new(fence, lines.to_vec(), bytes) };
+        let part =
+            BatchEntry { rows: lines.len(), ..BatchEntry::new(fence, lines.to_vec(), bytes) };
         Ok(self.batches.events.run(part, insert).await?.map(|row| row.get(1)))
     }
 
@@ -216,7 +217,7 @@ impl Postgres {
     async fn query_fenced<T>(
         &self,
         statement: &str,
-        parts: &[&Part<T>],
+        parts: &[&BatchEntry<T>],
         others: &[Parameter<'_>],
     ) -> ArchiveResult<Vec<Row>> {
         let fences: [Parameter<'_>; 3] = [

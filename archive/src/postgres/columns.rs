@@ -5,13 +5,11 @@ use std::borrow::Cow;
 
 use model::ending::NumberedLife;
 use model::ids::SessionId;
+use objects::formats::{Line, digest, timestamp};
 use objects::store::{ArchiveError, ArchiveResult};
-use objects::{digest, timestamp};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio_postgres::types::{ToSql, Type};
-
-use crate::event::Line;
 
 /// The longest id that fits in an index.
 const KEY_BYTES_MAX: usize = 1_000;

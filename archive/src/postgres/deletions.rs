@@ -2,7 +2,7 @@
 
 use model::ending::NumberedLife;
 use model::ids::{Micros, SessionId};
-use objects::deletion::DeletionMark;
+use objects::formats::DeletionMark;
 use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;

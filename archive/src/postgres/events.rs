@@ -5,7 +5,7 @@ use model::api::SessionRow;
 use model::ending::NumberedLife;
 use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
-use objects::event::{self, Line};
+use objects::formats::{Line, event};
 use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;

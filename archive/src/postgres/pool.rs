@@ -11,11 +11,10 @@ use tokio::time::timeout;
 use tokio_postgres::{Client, Error, Row};
 
 use super::columns::Parameter;
-use super::target::{Link, Target};
+use super::error::classify;
+use super::target::{Link, STATEMENT_TIMEOUT, Target};
 use crate::retry::{Retries, User};
 
-/// The timeout of a statement, and of closing an abandoned connection.
-pub(super) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Connections that are idle for longer are closed: other clients need connections to the database
 /// too.
 const IDLE: Duration = Duration::from_secs(10);
@@ -143,27 +142,4 @@ impl Drop for Lease<'_> {
             drop(permit);
         });
     }
-}
-
-/// Classifies an error. Its details may quote rows, so they are left out.
-pub(super) fn classify(error: &Error) -> ArchiveError {
-    let Some(answer) = error.as_db_error() else {
-        let cause = std::error::Error::source(error);
-        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-        return ArchiveError::Transient(format!("PostgreSQL cannot be used: {error}{cause}"));
-    };
-    let code = answer.code().code();
-    let text = format!("PostgreSQL answered {code}: {}", answer.message());
-    if code == "42P01" {
-        return ArchiveError::Vanished(format!("a table of PostgreSQL ({})", answer.message()));
-    }
-    // Wrong credentials, an unknown database, missing permissions or columns.
-    if ["28", "3D", "42"].iter().any(|class| code.starts_with(class)) {
-        return ArchiveError::Permanent(text);
-    }
-    // A column cannot hold a value. Only this write is affected.
-    if ["22", "54"].iter().any(|class| code.starts_with(class)) {
-        return ArchiveError::BadData(text);
-    }
-    ArchiveError::Transient(text)
 }

@@ -2,9 +2,8 @@
 
 use model::ending::NumberedLife;
 use model::ids::Seq;
-use objects::event::Line;
-use objects::redaction::{RedactionMark, Redactions};
-use objects::store::{ArchiveError, ArchiveResult, MarkPage};
+use objects::formats::{Line, MarkPage, RedactionMark, Redactions};
+use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 

@@ -4,7 +4,7 @@
 use model::api::SessionRow;
 use model::ending::NumberedLife;
 use model::ids::Seq;
-use objects::session::SessionDocument;
+use objects::formats::SessionDocument;
 use objects::store::{ArchiveError, ArchiveResult, Listed};
 use tokio_postgres::types::Type;
 

@@ -14,10 +14,12 @@ use tokio_postgres::config::{self, LoadBalanceHosts, SslMode, SslNegotiation};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, Error};
 
-use super::pool::{STATEMENT_TIMEOUT, classify};
+use super::error::classify;
 use super::tls::Connector;
 use crate::retry::random;
 
+/// The timeout of a statement, and of closing an abandoned connection.
+pub(super) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for connecting to a server.
 const CONNECT: Duration = Duration::from_secs(10);
 

@@ -15,7 +15,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
-pub(super) use keys::Keys;
+use keys::Keys;
 use model::config::S3Credentials;
 use objects::store::{ArchiveError, ArchiveResult};
 use source::Source;
@@ -34,12 +34,12 @@ pub(crate) struct Credentials(Arc<Inner>);
 
 struct Inner {
     source: Source,
-    state: Mutex<State>,
+    state: Mutex<KeyState>,
     /// Held during a renewal, so that concurrent requests cause only one.
     renewing: Arc<AsyncMutex<()>>,
 }
 
-struct State {
+struct KeyState {
     keys: Option<Arc<Keys>>,
     /// When the next renewal is due; `None` for keys that cannot be renewed.
     due: Option<Instant>,
@@ -55,7 +55,7 @@ impl Credentials {
     /// # Errors
     /// If a file of the source cannot be used, or its service needs TLS that is unavailable.
     pub(super) fn new(settings: &S3Credentials, user: User) -> Result<Credentials, String> {
-        let state = State { keys: None, due: Some(Instant::now()), failed: None, refused: None };
+        let state = KeyState { keys: None, due: Some(Instant::now()), failed: None, refused: None };
         let (source, state) = (Source::new(settings, user)?, Mutex::new(state));
         Ok(Credentials(Arc::new(Inner { source, state, renewing: Arc::default() })))
     }
@@ -82,7 +82,7 @@ impl Credentials {
 
     /// Keys other than those that the store has refused, if the source has any.
     pub(super) async fn replace(&self, refused: &Keys) -> Option<Arc<Keys>> {
-        let others = |state: &State| state.keys.clone().filter(|keys| **keys != *refused);
+        let others = |state: &KeyState| state.keys.clone().filter(|keys| **keys != *refused);
         self.renew_if(|state| others(state).is_none() && state.allows_early_renewal()).await;
         others(&self.state())
     }
@@ -95,7 +95,7 @@ impl Credentials {
     }
 
     /// Waits for the renewal that is running, and then for a new one if that is still needed.
-    async fn renew_if(&self, is_needed: impl FnOnce(&mut State) -> bool) {
+    async fn renew_if(&self, is_needed: impl FnOnce(&mut KeyState) -> bool) {
         let turn = Arc::clone(&self.0.renewing).lock_owned().await;
         let is_needed = is_needed(&mut self.state());
         if is_needed {
@@ -122,7 +122,7 @@ impl Credentials {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, KeyState> {
         self.0.state.lock().expect("a panic would have ended the process")
     }
 }
@@ -133,7 +133,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-impl State {
+impl KeyState {
     fn is_due(&self) -> bool {
         // `Instant` stands still while a machine is suspended.
         let has_expired = self.keys.as_ref().is_some_and(|keys| keys.has_expired());

@@ -2,11 +2,9 @@
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use objects::bucket::Tag;
 use objects::store::{ArchiveError, ArchiveResult};
 use rusoto_core::request::HttpResponse;
-
-use super::credentials::Keys;
-use crate::bucket::Tag;
 
 /// The longest error message of a store that is repeated, in characters.
 pub(super) const WORDS_MAX: usize = 300;
@@ -91,9 +89,9 @@ impl S3Response {
     }
 
     /// Reads the message of an error, which may repeat the session token of the request's keys.
-    pub(super) fn with_message(self, keys: &Keys) -> S3Response {
+    pub(super) fn with_message(self, token: Option<&str>) -> S3Response {
         let message = if self.status < 300 { None } else { self.element("Message") };
-        S3Response { message: message.map(|message| keys.redact(message)), ..self }
+        S3Response { message: message.map(|message| redact(message, token.as_slice())), ..self }
     }
 
     pub(super) fn text(&self) -> String {

@@ -10,17 +10,17 @@ use model::command::Principal;
 use model::config::{Adapter, ArchiveSettings, Environment};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
+use objects::bucket::{Bucket, Only, Put};
+use objects::formats::{BucketLocation, keys};
 use objects::store::{Layout, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use services::{Conditions, Fault, FaultyGateway, Lists, MemoryStore, Rate, Rules};
 
 use super::S3Bucket;
-use crate::bucket::{Bucket, Only, Place, Put};
 use crate::retry::User;
 use crate::{
     ArchiveError, ArchiveResult, Archiver, Browser, Holder, Line, NodeDirectory, Worker, Writer,
-    keys,
 };
 
 /// An archiver that has just started.
@@ -183,13 +183,13 @@ fn conditions_are_tried_once_for_each_place() {
 #[derive(Debug, Serialize, Deserialize)]
 struct EarlierNote {
     #[serde(flatten)]
-    place: Place,
+    place: BucketLocation,
     conditional: bool,
 }
 
 /// Stores that such a release has found conditional writes, and returns the object's path.
 fn insert_earlier_note(store: &MemoryStore, endpoint: String) -> String {
-    let place = Place { endpoint, bucket: "events".into(), prefix: "starcite".into() };
+    let place = BucketLocation { endpoint, bucket: "events".into(), prefix: "starcite".into() };
     let path = format!("/events/starcite/{}", keys::conditions(&place));
     store.insert(&path, &json!(EarlierNote { place, conditional: true }).to_string());
     path
@@ -288,7 +288,7 @@ fn put_session(archiver: &Archiver, row: SessionRow) -> ArchiveResult<()> {
 fn erase(archiver: &Archiver, row: &SessionRow) {
     let (life, archive) = (NumberedLife::of(row, 0), archiver.status().id.unwrap());
     let what = EraseStep::All { archive, deleted_at: None, waited_micros: 0 };
-    assert_eq!(perform(archiver, async move |it| it.forget(&life, &what).await), Ok(()));
+    assert_eq!(perform(archiver, async move |it| it.erase_step(&life, &what).await), Ok(()));
 }
 
 #[test]

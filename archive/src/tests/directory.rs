@@ -3,10 +3,10 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::thread;
 
+use objects::bucket::{Bucket, Only};
 use services::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::bucket::{Bucket, Only};
 use crate::directory::Directory;
 
 fn runtime() -> Runtime {

@@ -11,17 +11,17 @@ use model::context::Kind;
 use model::ending::NumberedLife;
 use model::history::{ContextState, ImportedContext};
 use model::ids::{Micros, Seq, SessionId};
-use objects::record::RecordDocument;
+use objects::Objects;
+use objects::bucket::{Bucket, Listing, Object, Only, Put};
+use objects::erasure::deletion_steps;
+use objects::formats::{BucketLocation, Line, RecordDocument};
 use objects::store::{ArchiveError, ArchiveResult, Store};
-use objects::{Objects, forgetting};
 use services::TempDir;
 
-use crate::bucket::{Bucket, Listing, Object, Only, Place, Put};
 use crate::directory::Directory;
-use crate::event::Line;
 
 /// Counts gets, puts and deletes. A directory takes the place of a bucket at this location.
-struct Counting<'a>(Directory, &'a RefCell<[u32; 3]>, Place);
+struct Counting<'a>(Directory, &'a RefCell<[u32; 3]>, BucketLocation);
 
 impl Bucket for Counting<'_> {
     async fn get(&self, key: &str) -> ArchiveResult<Option<Object>> {
@@ -43,7 +43,7 @@ impl Bucket for Counting<'_> {
         self.0.list(prefix, after).await
     }
 
-    fn place(&self) -> Option<&Place> {
+    fn place(&self) -> Option<&BucketLocation> {
         Some(&self.2)
     }
 
@@ -116,7 +116,7 @@ fn each_kind_of_write_has_its_cost() {
     let mut row = row("ses");
     let (directory, requests) = (TempDir::in_memory(), RefCell::new([0; 3]));
     let [endpoint, bucket, prefix] = ["http://s3", "events", "starcite"].map(str::to_owned);
-    let place = Place { endpoint, bucket, prefix };
+    let place = BucketLocation { endpoint, bucket, prefix };
     let open = || {
         let files = Directory::new(directory.path());
         Objects::new(Counting(files, &requests, place.clone()), 4)
@@ -179,13 +179,13 @@ fn each_kind_of_write_has_its_cost() {
 fn a_flush_also_writes_the_record_and_checksums() {
     let (directory, requests) = (TempDir::in_memory(), RefCell::new([0; 3]));
     let [endpoint, bucket, prefix] = ["http://s3", "events", "starcite"].map(str::to_owned);
-    let place = Place { endpoint, bucket, prefix };
+    let place = BucketLocation { endpoint, bucket, prefix };
     let archive = Objects::new(Counting(Directory::new(directory.path()), &requests, place), 4);
     let flush = async |last| {
         let row = SessionRow { last_seq: Seq(last), ..row("ses") };
         let record = RecordDocument::new(life(&row), &row, last.to_le_bytes().into());
         archive.write(&life(&row), &row, &lines(1, last)).await.unwrap();
-        forgetting::end_turn(&archive, &life(&row), Some(&record)).await.unwrap();
+        deletion_steps::end_turn(&archive, &life(&row), Some(&record)).await.unwrap();
         requests.replace([0; 3])
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

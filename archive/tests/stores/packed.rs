@@ -1,13 +1,12 @@
 //! The layout `packed`, in a directory and in a bucket.
 
-use archive::packed::part::{Part, State};
+use archive::packed::part::{LifePart, SessionState};
 use archive::{ArchiveError, ArchiveResult, Layout, Writer};
 use bytes::Bytes;
 use model::api::{Event, SessionRow};
 use model::archived::{EraseStep, Point};
 use model::ids::{Micros, Seq};
-use objects::event::Line;
-use objects::session::SessionDocument;
+use objects::formats::{Line, SessionDocument};
 
 use crate::place::{
     CLUSTER, Client, DELETED_AT, Read, TestArchive, check, event, events, life, row, until,
@@ -39,13 +38,13 @@ fn open(place: &TestArchive) -> Client {
 }
 
 /// The events after `base`. The record holds the number of the last one.
-fn part(row: &SessionRow, base: Point, events: &[Bytes]) -> Part {
+fn part(row: &SessionRow, base: Point, events: &[Bytes]) -> LifePart {
     let seqs = (base.seq.0 + 1..).map(Seq);
     let lines = seqs.zip(events).map(|(seq, json)| Line::of_event(seq, json.clone())).collect();
     let record = Some((base.seq.0 + events.len() as u64).to_le_bytes().into());
     let (document, updated_at) = (SessionDocument::of(row, 0), row.updated_at);
-    let state = State { document, context: None, record, updated_at };
-    Part { life: life(row), state, captured_at: updated_at, base, lines, marks: None }
+    let state = SessionState { document, context: None, record, updated_at };
+    LifePart { life: life(row), state, captured_at: updated_at, base, lines, marks: None }
 }
 
 fn store(client: &Client, row: &SessionRow, base: Point, events: &[Bytes]) -> Point {
@@ -54,9 +53,9 @@ fn store(client: &Client, row: &SessionRow, base: Point, events: &[Bytes]) -> Po
     client.perform(async move |worker| worker.put_object(archive, part).await).unwrap().unwrap()
 }
 
-fn pack(client: &Client, parts: &[Part]) -> Option<String> {
+fn pack(client: &Client, parts: &[LifePart]) -> Option<String> {
     let archive = client.archive();
-    let frames = Vec::from_iter(parts.iter().map(Part::encode));
+    let frames = Vec::from_iter(parts.iter().map(LifePart::encode));
     client.perform(async move |worker| worker.put_pack(archive, &frames, DELETED_AT).await).unwrap()
 }
 

@@ -234,7 +234,7 @@ impl Client {
     }
 
     pub(crate) fn forget(&self, life: NumberedLife, what: EraseStep) -> ArchiveResult<()> {
-        self.perform(async move |worker| worker.forget(&life, &what).await)
+        self.perform(async move |worker| worker.erase_step(&life, &what).await)
     }
 
     pub(crate) fn sweep(

@@ -7,8 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use archive::Archiver;
-use archive::packed::copier::Pace;
-use archive::tasks::Schedule;
+use archive::tasks::{Pace, Schedule};
 use model::config::{self, Adapter, AuthMode, Secret, ServeConfig};
 use model::doubling::groups_default;
 use model::health::Cause;

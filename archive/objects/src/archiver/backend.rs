@@ -1,7 +1,7 @@
 //! What the worker needs of an archive beyond [`Store`].
 
-use crate::Objects;
 use crate::bucket::Bucket;
+use crate::objects::Objects;
 use crate::store::Store;
 
 /// A store that may have the layout `packed`.

@@ -10,8 +10,7 @@ use model::ending::NumberedLife;
 use model::ids::Seq;
 use model::metric::Metric;
 
-use crate::event::Line;
-use crate::{chunk, keys};
+use crate::formats::{Line, chunk, keys};
 
 /// The size of an entry without its events and its session's id.
 const ENTRY_BYTES: usize = 192;

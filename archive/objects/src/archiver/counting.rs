@@ -1,7 +1,8 @@
-//! The metrics of written events.
+//! The metrics of written and waiting events.
 
 use std::time::Duration;
 
+use model::api::UnarchivedPage;
 use model::metric::Metric;
 
 /// Counts a write of one session's events, given the sizes of their JSON. `inserted` says how many
@@ -25,5 +26,17 @@ pub(crate) fn count_write(tenant: &str, sizes: &[usize], inserted: Option<usize>
     let events = metrics::histogram!(Metric::ArchiveEventBytes.name(), &labels);
     for size in new {
         events.record(*size as f64);
+    }
+}
+
+/// Updates the metrics of what waits for the archive.
+pub(crate) fn show_backlog(core: usize, page: &UnarchivedPage) {
+    let gauges = [
+        (Metric::ArchivePendingSessions, page.sessions),
+        (Metric::ArchivePendingRows, page.events),
+    ];
+    for (metric, value) in gauges {
+        // Exact up to 2^53.
+        metrics::gauge!(metric.name(), "core" => core.to_string()).set(value as f64);
     }
 }

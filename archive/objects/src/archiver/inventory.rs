@@ -11,14 +11,14 @@ use model::reconcile::Tip;
 
 use super::Backend;
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE};
-use crate::event::Members;
-use crate::keys;
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Members, keys};
 use crate::packed::catalog::list_folders;
 use crate::packed::folder::Folder;
 use crate::packed::history::History;
 use crate::packed::name::Name;
 use crate::packed::packs;
-use crate::store::{ArchiveError, ArchiveResult, Store};
+use crate::store::Store;
 
 /// Where a page begins. Sessions move only to a later place, so a listing misses none.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use model::ids::Seq;
 use model::redaction::Ranges;
 
-use crate::keys;
+use crate::formats::keys;
 
 /// `is_readable` gets the first and the last event of a range within one object.
 pub(crate) async fn find_losses(

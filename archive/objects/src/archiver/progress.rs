@@ -15,11 +15,13 @@ use model::ending::NumberedLife;
 use model::ids::SessionId;
 use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
 
-use super::status::THROTTLED_MAX;
+use super::round::Round;
 use crate::bucket::UPLOAD_BYTES_PER_SECOND_MIN;
-use crate::copying::Round;
-use crate::store::ArchiveError;
+use crate::error::ArchiveError;
 
+/// An archive that throttles all writes for this long counts as unavailable. Some stores allow five
+/// writes of one object in five minutes.
+pub(super) const THROTTLED_MAX: Duration = Duration::from_secs(10 * 60);
 /// A backlog is compared with its size this long ago, since it grows between any two writes.
 const TREND: Duration = Duration::from_secs(10);
 /// The patience includes an upload of this length. A longer one extends it.

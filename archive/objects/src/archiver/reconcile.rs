@@ -38,7 +38,7 @@ use super::status::Permit;
 use super::{Node, StatusBoard};
 use findings::Findings;
 pub use memory::Memory;
-pub use trust::{Peer, Place};
+pub use trust::{Peer, PeerArchive};
 
 /// The first pause before a retry, and the time between two reports.
 const STEP: Duration = Duration::from_millis(200);

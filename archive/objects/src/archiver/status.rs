@@ -13,13 +13,10 @@ use model::limits::{
 use model::metric::Metric;
 use tokio::sync::Notify;
 
-use super::progress::Progress;
+use super::progress::{Progress, THROTTLED_MAX};
 use crate::ownership::{Claim, Holder, NodeDirectory, Ownership};
 use crate::store::{Identity, Layout};
 
-/// An archive that throttles all writes for this long counts as unavailable. Some stores allow five
-/// writes of one object in five minutes.
-pub(super) const THROTTLED_MAX: Duration = Duration::from_secs(10 * 60);
 /// A failed write that is not retried for this long is no longer needed, or is another node's now.
 const WRITE_RETRY_MAX: Duration = Duration::from_secs(3 * 60);
 

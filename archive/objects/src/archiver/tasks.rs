@@ -16,11 +16,9 @@ mod sweeping;
 use std::time::Duration;
 
 use futures_util::future::{FutureExt, join_all};
-use model::api::UnarchivedPage;
-use model::metric::Metric;
 
 use super::Node;
-use crate::packed::copier::Pace;
+pub use super::copier::Pace;
 
 /// Covers the claim of an archive after a reboot, and the retries of a write.
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
@@ -64,17 +62,5 @@ async fn evict(node: &impl Node) {
         if let Some(archive) = status.id.filter(|_| 0 < bytes && is_usable) {
             node.evict(archive, bytes, status.has_tails()).await;
         }
-    }
-}
-
-/// Updates the metrics of what waits for the archive.
-pub(crate) fn show_backlog(node: &impl Node, page: &UnarchivedPage) {
-    let gauges = [
-        (Metric::ArchivePendingSessions, page.sessions),
-        (Metric::ArchivePendingRows, page.events),
-    ];
-    for (metric, value) in gauges {
-        // Exact up to 2^53.
-        metrics::gauge!(metric.name(), "core" => node.core().to_string()).set(value as f64);
     }
 }

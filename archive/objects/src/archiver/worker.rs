@@ -25,14 +25,13 @@ use tokio::sync::{Mutex, RwLock, Semaphore};
 use crate::archiver::backend::Backend;
 use crate::archiver::cache::ReadCache;
 use crate::archiver::clock::{Clock, backoff};
+use crate::archiver::comparing;
 use crate::archiver::deleted::DeletedSessions;
 use crate::archiver::status::{ArchiveOperation, StatusBoard};
-use crate::comparing;
-use crate::event::Line;
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Line, RecentRedactions};
 use crate::packed::packs::PackWatch;
-use crate::redaction::RecentRedactions;
 use crate::store::evidence::Counter;
-use crate::store::{ArchiveError, ArchiveResult};
 use checks::{Known, KnownOwner};
 
 /// Attempts of one operation, while the archive is considered available.

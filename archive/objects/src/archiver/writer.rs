@@ -6,18 +6,18 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
 
-use crate::event::Line;
+use crate::error::ArchiveResult;
+use crate::formats::{Line, RecordDocument};
 use crate::packed::orphans::Adopted;
-use crate::packed::part::{Frame, Part};
-use crate::record::RecordDocument;
-use crate::store::ArchiveResult;
+use crate::packed::part::{Frame, LifePart};
 
 /// All operations are idempotent, and only the archive's owner can run them. Those that name an
 /// archive belong to the layout `packed`, and fail in any other archive.
 #[expect(async_fn_in_trait, reason = "all archive operations run on one thread")]
 pub trait Writer {
     /// Stores events: at least one, in order, without a gap. A write that does not begin at an
-    /// [`object_start`](crate::keys::object_start) must first read the object's earlier events.
+    /// [`object_start`](crate::formats::keys::object_start) must first read the object's earlier
+    /// events.
     ///
     /// Returns the archive, which holds no earlier write if its id has changed, and the last event
     /// stored. That is below the last line, even below the first, if the archive waits for more
@@ -54,7 +54,7 @@ pub trait Writer {
     ) -> ArchiveResult<Option<String>>;
 
     /// Stores a part as an object of its session. Returns its end; `None` if the life was deleted.
-    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>>;
+    async fn put_object(&self, archive: ArchiveId, part: LifePart) -> ArchiveResult<Option<Point>>;
 
     async fn remove_pack(&self, archive: ArchiveId, key: &str) -> ArchiveResult<()>;
 
@@ -69,9 +69,9 @@ pub trait Writer {
     /// Covers and removes packs that are older than `age` microseconds.
     async fn adopt(&self, archive: ArchiveId, now: Micros, age: u64) -> ArchiveResult<Adopted>;
 
-    /// See [`sweep`](crate::redacting::sweep).
+    /// See [`sweep`](crate::erasure::redaction_steps::sweep).
     async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>>;
 
     /// Takes a step in a deletion or a redaction.
-    async fn forget(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()>;
+    async fn erase_step(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()>;
 }

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::identity;
-use crate::bucket::{Bucket, ConditionForms, Only, Place, Put, Tag, TagForm};
-use crate::keys;
-use crate::store::{ArchiveError, ArchiveResult};
+use crate::bucket::{Bucket, ConditionForms, Only, Put, Tag, TagForm};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{BucketLocation, keys};
 
 /// Writers that compete to create one object.
 const WRITERS: usize = 8;
@@ -31,7 +31,7 @@ const REPLACED: &[u8] = br#"{"replaced":true}"#;
 #[derive(Debug, Serialize, Deserialize)]
 struct Note {
     #[serde(flatten)]
-    place: Place,
+    place: BucketLocation,
     /// The result for releases up to 0.5.0, which send each tag in quotes.
     conditional: bool,
     /// `None` in the notes of those releases, which tried no true condition.
@@ -80,7 +80,7 @@ pub(super) async fn discover(bucket: &impl Bucket) -> ArchiveResult<bool> {
     Ok(support.is_complete())
 }
 
-async fn noted_or_probed(bucket: &impl Bucket, place: &Place) -> ArchiveResult<Support> {
+async fn noted_or_probed(bucket: &impl Bucket, place: &BucketLocation) -> ArchiveResult<Support> {
     let key = keys::conditions(place);
     let object = bucket.get(&key).await?;
     let noted = object.and_then(|object| serde_json::from_slice::<Note>(&object.body).ok());

@@ -5,9 +5,9 @@
 //! *witness*. That rollback takes the witness back, and the lower of the two counts is valid.
 
 use crate::bucket::{Bucket, Only, Put, put_if};
-use crate::keys;
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::keys;
 use crate::store::evidence::{Counted, Counter};
-use crate::store::{ArchiveError, ArchiveResult};
 
 pub(super) async fn read(
     bucket: &impl Bucket,

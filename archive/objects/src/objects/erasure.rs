@@ -5,12 +5,9 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 
 use super::{checksums, listing, records, sessions};
-use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all, list_all};
-use crate::deletion::DeletionMark;
-use crate::event::Members;
-use crate::session::SessionDocument;
-use crate::store::ArchiveResult;
-use crate::{chunk, keys, marks};
+use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all, deletion_objects, list_all};
+use crate::error::ArchiveResult;
+use crate::formats::{DeletionMark, Members, SessionDocument, chunk, keys};
 
 pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
     // A life writes its session's object first. So the objects that are found before that one is
@@ -37,7 +34,7 @@ pub(super) async fn erase(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveR
         return Ok(());
     }
     if !holder.is_some_and(|holder| holder.is_of(life)) {
-        match marks::read(bucket, &keys::mark(life, true)).await? {
+        match deletion_objects::read(bucket, &keys::mark(life, true)).await? {
             Some(mark) => return erase_beside(bucket, &mark, holder, state.as_ref()).await,
             None if holder.is_some() => return Ok(()),
             // Without a mark, the id's next life waits until this one is erased.

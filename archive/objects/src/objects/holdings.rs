@@ -5,10 +5,11 @@ use model::redaction::Ranges;
 
 use super::{Objects, listing, reading};
 use crate::bucket::Bucket;
-use crate::keys;
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::keys;
 use crate::packed::folder::Folder;
+use crate::store::Layout;
 use crate::store::evidence::Holding;
-use crate::store::{ArchiveError, ArchiveResult, Layout};
 
 impl<B: Bucket> Objects<B> {
     pub(super) async fn read_holding(&self, life: &NumberedLife) -> ArchiveResult<Holding> {

@@ -3,12 +3,12 @@
 use model::ids::ArchiveId;
 use serde::{Deserialize, Serialize};
 
-use super::{conditions, counters};
+use super::counters;
 use crate::bucket::{Bucket, Only, delete_all, list_all, put_if};
-use crate::keys;
-use crate::ownership::OwnerNote;
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{OwnerNote, keys};
+use crate::store::Layout;
 use crate::store::evidence::Remains;
-use crate::store::{ArchiveError, ArchiveResult, Identity, Layout};
 
 /// The content of `archive.json`.
 #[derive(Debug, Clone)]
@@ -63,25 +63,6 @@ impl Label {
             owner: document.owner,
         })
     }
-}
-
-/// Reads the archive's identity, and creates an id for a new archive.
-pub(super) async fn find(bucket: &impl Bucket, known: Option<Identity>) -> ArchiveResult<Identity> {
-    let found = label(bucket).await?;
-    if let Some((known, label)) =
-        known.zip(found.as_ref()).filter(|(known, label)| known.id == label.id)
-    {
-        return Ok(Identity { layout: label.layout, ..known });
-    }
-    if known.is_some() && found.is_none() {
-        return Err(vanished());
-    }
-    let conditional = conditions::discover(bucket).await?;
-    let Label { id, layout, .. } = match found {
-        Some(label) => label,
-        None => create(bucket, None).await?,
-    };
-    Ok(Identity { id, conditional, layout })
 }
 
 /// The id, if the archive has one.
@@ -201,6 +182,6 @@ pub(super) async fn replace_owner(
     change(bucket, changed).await
 }
 
-fn vanished() -> ArchiveError {
+pub(super) fn vanished() -> ArchiveError {
     ArchiveError::Vanished(format!("object {}", keys::ARCHIVE))
 }

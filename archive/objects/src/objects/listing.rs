@@ -6,9 +6,9 @@ use futures_util::future::join_all;
 use model::ids::{Seq, SessionId};
 
 use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all};
-use crate::keys;
-use crate::session::SessionDocument;
-use crate::store::{ArchiveError, ArchiveResult, Listed};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{SessionDocument, keys};
+use crate::store::Listed;
 
 /// A page of sessions in their current state.
 pub(super) async fn sessions(bucket: &impl Bucket, after: Option<&str>) -> ArchiveResult<Listed> {

@@ -9,7 +9,7 @@ use model::ids::Seq;
 use model::limits::ARCHIVE_OPEN_OBJECTS_MAX;
 
 use crate::bucket::Tag;
-use crate::objects::checksums::Checksum;
+use crate::formats::chunk::Checksum;
 
 /// Cached sessions without an object: about 2 MB.
 const ROWS_MAX: usize = 16 * 1024;

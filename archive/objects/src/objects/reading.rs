@@ -6,9 +6,8 @@ use model::ids::{Seq, SessionId};
 
 use super::{checksums, listing, records, sessions};
 use crate::bucket::Bucket;
-use crate::event::Line;
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{chunk, keys};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Line, chunk, keys};
 
 /// Reads events of a life that belong to the same 256. Returns none if the layout lacks the id.
 pub(super) async fn of_life(

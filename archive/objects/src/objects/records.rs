@@ -4,9 +4,8 @@ use model::ids::SessionId;
 
 use super::sessions::{TRIES, always_conflicts};
 use crate::bucket::{Bucket, Only, Put, put_if};
-use crate::keys;
-use crate::record::RecordDocument;
-use crate::store::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{RecordDocument, keys};
 
 /// Stores a record, unless a newer one of its life is there. A damaged record is replaced.
 pub(super) async fn write(bucket: &impl Bucket, mut record: RecordDocument) -> ArchiveResult<()> {

@@ -8,13 +8,13 @@ use model::limits::ARCHIVE_PART_BYTES;
 use super::identity::{self, Label};
 use super::{Objects, erasure, tenant_layout};
 use crate::bucket::Bucket;
-use crate::event::{self, Line};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Line, digest, event, keys};
 use crate::packed::folder::{self, Folder};
 use crate::packed::history::History;
-use crate::packed::part::{self, Part, State};
+use crate::packed::part::{self, LifePart, SessionState};
 use crate::packed::replacing;
-use crate::store::{ArchiveError, ArchiveResult, Layout, Store};
-use crate::{digest, keys};
+use crate::store::{Layout, Store};
 
 impl<B: Bucket> Objects<B> {
     /// Has the archive continue in the layout `packed`. Nodes follow at their next check.
@@ -58,7 +58,7 @@ impl<B: Bucket> Objects<B> {
         let record = self.record(session).await?;
         let record = record.filter(|it| it.is_of(&life) && it.last_seq == last);
         let record = record.filter(|it| row.updated_at <= it.updated_at).map(|it| it.record);
-        let state = State { document, context, record, updated_at: row.updated_at };
+        let state = SessionState { document, context, record, updated_at: row.updated_at };
         // A server may have written the session anew, or an interrupted conversion.
         let there = Folder::of_life(self.bucket(), &life).await?;
         let is_there = there.newest().is_some_and(|newest| last <= newest.end.seq);
@@ -112,7 +112,7 @@ impl<B: Bucket> Objects<B> {
         &self,
         life: &NumberedLife,
         (first, last): (Seq, Seq),
-        state: State,
+        state: SessionState,
     ) -> ArchiveResult<()> {
         let mut base = Point { seq: Seq(first.0 - 1), digest: 0 };
         let mut lines: Vec<Line> = Vec::new();
@@ -139,7 +139,7 @@ impl<B: Bucket> Objects<B> {
             // Any state that a server writes later counts as newer.
             let (life, captured_at) = (life.clone(), state.updated_at);
             let part =
-                Part { life, state, captured_at, base, lines: lines.clone(), marks: Some(0) };
+                LifePart { life, state, captured_at, base, lines: lines.clone(), marks: Some(0) };
             folder::put(self.bucket(), &part.encode()).await?;
             if end == last {
                 return Ok(());

@@ -3,16 +3,13 @@
 use model::ending::NumberedLife;
 use model::ids::Seq;
 
-use super::checksums::{self, Checksum};
+use super::checksums;
 use super::sessions::{TRIES, always_conflicts};
 use super::{listing, sessions, tenant_layout};
-use crate::bucket::{Bucket, Only, Put, put_if};
-use crate::context::ContextDocument;
-use crate::event::Line;
-use crate::record::RecordDocument;
-use crate::redaction::Redactions;
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{chunk, keys, marks};
+use crate::bucket::{Bucket, Only, Put, put_if, redaction_objects};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::chunk::Checksum;
+use crate::formats::{ContextDocument, Line, RecordDocument, Redactions, chunk, keys};
 
 /// The objects of a life in one folder.
 struct Source<'a> {
@@ -30,7 +27,7 @@ pub(super) async fn replace(
     wanted: &Redactions,
 ) -> ArchiveResult<()> {
     // Without conditional writes, a replacement with fewer marks could overwrite another one.
-    let marks = marks::redactions::of_life(bucket, life).await?;
+    let marks = redaction_objects::of_life(bucket, life).await?;
     let session = life.session();
     let (folder, holder) = (keys::folder(session), keys::session(session));
     let own = Source { life, folder, holder, has_checksums: true };

@@ -8,10 +8,8 @@ use model::history::ContextState;
 use model::ids::{Seq, SessionId};
 
 use crate::bucket::{Bucket, Object, Only, Put, put_if};
-use crate::context::ContextDocument;
-use crate::keys;
-use crate::session::SessionDocument;
-use crate::store::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{ContextDocument, SessionDocument, keys};
 
 /// Attempts of a write that conflicts with other writers.
 pub(super) const TRIES: usize = 4;

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use super::erasure::erase_folder;
 use super::{listing, sessions};
 use crate::bucket::Bucket;
-use crate::keys;
-use crate::store::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::keys;
 
 /// The names of a session's objects.
 pub(super) struct Names {

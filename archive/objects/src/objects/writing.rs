@@ -10,13 +10,14 @@ use bytes::Bytes;
 use model::ending::NumberedLife;
 use model::ids::Seq;
 
-use super::checksums::{self, Checksum};
+use super::checksums;
 use super::{Objects, identity};
 use crate::bucket::{Bucket, Only, Put, Tag, put_if};
-use crate::event::Line;
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::chunk::Checksum;
+use crate::formats::{Line, chunk, keys};
 use crate::objects::open_objects::OpenObject;
-use crate::store::{ArchiveError, ArchiveResult, Stored};
-use crate::{chunk, keys};
+use crate::store::Stored;
 
 /// An unfinished object above this size is overwritten only once in `LARGE_PAUSE`.
 const LARGE_BYTES: usize = 8 * 1024 * 1024;

@@ -15,11 +15,9 @@ use super::history::History;
 use super::name::{EXTENSION, Name};
 use super::packs;
 use super::part::Frame;
-use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all};
-use crate::deletion::DeletionMark;
-use crate::redaction::{RedactionMark, Redactions};
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{keys, marks};
+use crate::bucket::{Bucket, REQUESTS_AT_ONCE, list_all, redaction_objects};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{DeletionMark, RedactionMark, Redactions, keys};
 
 /// Sessions that are read together. At 30 ms a request that is 4,000 sessions a second.
 const SESSIONS_AT_ONCE: usize = 128;
@@ -65,7 +63,7 @@ impl Marked {
         let mut redacted: BTreeMap<String, Redactions> = BTreeMap::new();
         let prefix = of.map_or(keys::REDACTIONS.to_owned(), keys::redactions_of_id);
         for key in list_all(bucket, &prefix).await? {
-            if let Some((name, life, redaction)) = marks::redactions::parse_key(&key) {
+            if let Some((name, life, redaction)) = redaction_objects::parse_key(&key) {
                 let key = format!("{name}/{}", keys::life_of(life.0, life.1));
                 redacted.entry(key).or_default().0.push(redaction);
             }

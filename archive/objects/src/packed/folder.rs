@@ -16,11 +16,10 @@ use model::limits::ARCHIVE_OVERLAP_EVENTS;
 use model::redaction::Ranges;
 
 use super::name::Name;
-use super::part::{Frame, State};
+use super::part::{Frame, SessionState};
 use crate::bucket::{Bucket, Object, Only, delete_all, list_all};
-use crate::event::Line;
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{chunk, digest, keys};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Line, chunk, digest, keys};
 
 #[derive(Debug, Clone)]
 pub struct Folder {
@@ -167,7 +166,7 @@ impl Folder {
         &self,
         bucket: &impl Bucket,
         name: &Name,
-    ) -> ArchiveResult<(Frame, State)> {
+    ) -> ArchiveResult<(Frame, SessionState)> {
         let mut name = *name;
         loop {
             if let Some(found) = self.get_exactly(bucket, &name).await? {
@@ -187,7 +186,7 @@ impl Folder {
         &self,
         bucket: &impl Bucket,
         name: &Name,
-    ) -> ArchiveResult<Option<(Frame, State)>> {
+    ) -> ArchiveResult<Option<(Frame, SessionState)>> {
         if let Some(part) = self.returned.iter().find(|part| part.name == *name) {
             return Ok(Some((part.clone(), part.state().map_err(ArchiveError::BadData)?)));
         }

@@ -6,18 +6,16 @@ use model::ids::Seq;
 
 use super::folder::{Folder, branches};
 use super::name::Name;
-use super::part::{Frame, State};
+use super::part::{Frame, SessionState};
 use crate::bucket::Bucket;
-use crate::event::Line;
-use crate::redaction::Redactions;
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{chunk, digest};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Line, Redactions, chunk, digest};
 
 #[derive(Debug)]
 pub struct History {
     pub life: NumberedLife,
     /// The newest state, and the name of the part that has it.
-    pub state: State,
+    pub state: SessionState,
     pub(crate) newest: Name,
     /// The end of the events in the session's objects.
     pub stored: Point,

@@ -15,11 +15,11 @@ use model::redaction::Ranges;
 use super::folder::{self, Folder};
 use super::history::History;
 use super::name::Name;
-use super::part::{Frame, Part};
+use super::part::{Frame, LifePart};
 use super::{packs, replacing};
-use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all};
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{chunk, digest, marks};
+use crate::bucket::{Bucket, REQUESTS_AT_ONCE, delete_all, deletion_objects};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{chunk, digest};
 
 type Parts = BTreeMap<NumberedLife, Vec<Frame>>;
 type Gaps = BTreeMap<NumberedLife, Ranges>;
@@ -139,7 +139,7 @@ async fn cover(
     // An earlier attempt may have written objects, and failed before it applied the marks.
     let is_copy = |name: &Name| name.marks.is_some() || parts.iter().any(|it| it.name == *name);
     let has_copies = folder.names().iter().any(is_copy);
-    if (is_covered && returned.is_empty()) || marks::is_erasable(bucket, life).await? {
+    if (is_covered && returned.is_empty()) || deletion_objects::is_erasable(bucket, life).await? {
         if has_copies {
             apply_marks(bucket, life).await?;
         }
@@ -179,7 +179,7 @@ async fn apply_marks(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult
         Ok(()) | Err(ArchiveError::BadData(_)) => {}
         Err(error) => return Err(error),
     }
-    if marks::is_erasable(bucket, life).await? {
+    if deletion_objects::is_erasable(bucket, life).await? {
         folder::erase(bucket, life).await?;
     }
     Ok(())
@@ -195,7 +195,8 @@ async fn put_tail(bucket: &impl Bucket, history: History) -> ArchiveResult<()> {
         let state = if later.is_empty() { state.clone() } else { state.without_record() };
         let (life, captured_at) = (history.life.clone(), history.newest.captured_at);
         // The events may be from before a redaction that the state has.
-        let part = Part { life, state, captured_at, base, lines: lines.to_vec(), marks: Some(0) };
+        let part =
+            LifePart { life, state, captured_at, base, lines: lines.to_vec(), marks: Some(0) };
         folder::put(bucket, &part.encode()).await?;
         if later.is_empty() {
             return Ok(());

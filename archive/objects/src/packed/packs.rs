@@ -9,8 +9,8 @@ use model::ids::Micros;
 use super::name::EXTENSION;
 use super::part::Frame;
 use crate::bucket::{Bucket, Only, list_all};
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{digest, keys};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{digest, keys};
 
 /// The beginning of each zstd frame.
 const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];

@@ -18,10 +18,8 @@ use serde::{Deserialize, Serialize};
 use zstd::bulk::Compressor;
 
 use super::name::Name;
-use crate::context::ContextDocument;
-use crate::digest::{self, hex};
-use crate::event::Line;
-use crate::session::SessionDocument;
+use crate::formats::digest::{self, hex};
+use crate::formats::{ContextDocument, Line, SessionDocument};
 
 const LEVEL: i32 = 3;
 /// A longer id is in the first line only. It would multiply the size of a part with tiny events.
@@ -29,7 +27,7 @@ const REPEATED_ID_BYTES_MAX: usize = 1024;
 
 /// A session beside its events.
 #[derive(Debug, Clone)]
-pub struct State {
+pub struct SessionState {
     pub document: SessionDocument,
     pub context: Option<ContextDocument>,
     /// `None` if the session has more events than the part, or was converted without a record.
@@ -38,9 +36,9 @@ pub struct State {
 }
 
 #[derive(Debug, Clone)]
-pub struct Part {
+pub struct LifePart {
     pub life: NumberedLife,
-    pub state: State,
+    pub state: SessionState,
     pub captured_at: Micros,
     /// The history that it continues.
     pub base: Point,
@@ -82,10 +80,10 @@ struct Header {
     record: Option<String>,
 }
 
-impl State {
-    pub(crate) fn of(session: &UnarchivedRow) -> State {
+impl SessionState {
+    pub(crate) fn of(session: &UnarchivedRow) -> SessionState {
         let row = &session.row;
-        State {
+        SessionState {
             document: SessionDocument::of(row, session.generation),
             // The record has the context too.
             context: session.context.as_ref().and_then(|it| ContextDocument::new(row, it).ok()),
@@ -94,8 +92,8 @@ impl State {
         }
     }
 
-    pub(crate) fn without_record(&self) -> State {
-        State { record: None, ..self.clone() }
+    pub(crate) fn without_record(&self) -> SessionState {
+        SessionState { record: None, ..self.clone() }
     }
 }
 
@@ -109,9 +107,9 @@ thread_local! {
     };
 }
 
-impl Part {
+impl LifePart {
     pub fn encode(&self) -> Frame {
-        let Part { life, state, captured_at, base, lines, marks } = self;
+        let LifePart { life, state, captured_at, base, lines, marks } = self;
         let end = digest::after(*base, &lines[lines.partition_point(|it| it.seq <= base.seq)..]);
         let first = lines.first().map_or(end.seq.next(), |line| line.seq);
         let part = Header {
@@ -162,7 +160,7 @@ impl Frame {
     ///
     /// # Errors
     /// If the part is malformed, here and below.
-    pub(crate) fn open(bytes: Bytes) -> Result<(Frame, State), String> {
+    pub(crate) fn open(bytes: Bytes) -> Result<(Frame, SessionState), String> {
         let mut line = Vec::new();
         let decoder = zstd::stream::read::Decoder::with_buffer(&bytes[..]).map_err(text)?;
         let mut bounded = BufReader::new(decoder.take(ARCHIVE_PART_BYTES_MAX as u64));
@@ -188,11 +186,11 @@ impl Frame {
         let life = NumberedLife::of(&row, 0).with_generation(name.generation);
         let record = part.record.map(|record| STANDARD.decode(record)).transpose().map_err(text)?;
         let (document, context, record) = (part.state, part.context, record.map(Into::into));
-        let state = State { document, context, record, updated_at: row.updated_at };
+        let state = SessionState { document, context, record, updated_at: row.updated_at };
         Ok((Frame { life, name, bytes }, state))
     }
 
-    pub(crate) fn state(&self) -> Result<State, String> {
+    pub(crate) fn state(&self) -> Result<SessionState, String> {
         Frame::open(self.bytes.clone()).map(|(_, state)| state)
     }
 

@@ -7,16 +7,15 @@ use model::ids::Seq;
 
 use super::folder::{self, Folder};
 use super::name::Name;
-use super::part::{Frame, Part, State};
-use crate::bucket::Bucket;
-use crate::redaction::Redactions;
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{digest, marks};
+use super::part::{Frame, LifePart, SessionState};
+use crate::bucket::{Bucket, redaction_objects};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Redactions, digest};
 
 /// Applies all marks of a life to its objects. Names show which objects lack a mark, so a
 /// repetition costs two listings.
 pub(crate) async fn replace(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<()> {
-    let marks = marks::redactions::of_life(bucket, life).await?;
+    let marks = redaction_objects::of_life(bucket, life).await?;
     if marks.is_empty() {
         return Ok(());
     }
@@ -64,7 +63,7 @@ fn count_up_to(marks: &Redactions, last: Seq) -> u64 {
     marks.0.iter().filter(|it| it.from <= last).count() as u64
 }
 
-impl Part {
+impl LifePart {
     /// Replaces redacted events, and drops what an earlier state knows of them.
     pub(crate) fn mask(&mut self, redactions: &Redactions) {
         redactions.mask(&mut self.lines);
@@ -72,7 +71,7 @@ impl Part {
     }
 }
 
-impl State {
+impl SessionState {
     /// Drops what the state after event `last` knows of events that were redacted later.
     pub(crate) fn mask(&mut self, last: Seq, redactions: &Redactions) {
         if !redactions.after_state(last, self.updated_at).is_empty() {
@@ -86,7 +85,7 @@ impl State {
 
 impl Frame {
     /// The part that was encoded.
-    pub(crate) fn part(&self) -> Result<Part, String> {
+    pub(crate) fn part(&self) -> Result<LifePart, String> {
         let (lines, name) = (self.lines()?, self.name);
         // The name has the digest of the base, but not its seq.
         let mut base = name.end;
@@ -101,6 +100,6 @@ impl Frame {
             return Err("its events do not match its digest".to_owned());
         }
         let (life, state) = (self.life.clone(), self.state()?);
-        Ok(Part { life, state, captured_at: name.captured_at, base, lines, marks: name.marks })
+        Ok(LifePart { life, state, captured_at: name.captured_at, base, lines, marks: name.marks })
     }
 }

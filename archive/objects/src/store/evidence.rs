@@ -6,11 +6,12 @@ use model::ids::Seq;
 use model::redaction::Ranges;
 use serde::{Deserialize, Serialize};
 
-use crate::digest::hex;
-use crate::ownership::OwnerNote;
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::OwnerNote;
+use crate::formats::digest::hex;
+use crate::formats::sealed::{seal, unseal};
 use crate::packed::name::Name;
-use crate::sealed::{seal, unseal};
-use crate::store::{ArchiveError, ArchiveResult, Store};
+use crate::store::Store;
 
 /// A number that one node raises after it has changed the archive. The other fields let any node
 /// write a lost identity again.

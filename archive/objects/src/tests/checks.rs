@@ -7,7 +7,7 @@ use model::redaction::Ranges;
 
 use super::memory::{Memory, MemoryWorker, done, lines, session};
 use crate::archiver::{Status, Writer};
-use crate::keys;
+use crate::formats::keys;
 use crate::ownership::{Holder, NodeDirectory, Ownership};
 use crate::store::Store;
 

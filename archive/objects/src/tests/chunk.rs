@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use model::ids::Seq;
 
-use crate::chunk::{body, fitting, merge, parse};
-use crate::event::Line;
+use crate::formats::Line;
+use crate::formats::chunk::{body, fitting, merge, parse};
 use crate::store::ArchiveError;
 
 fn line(seq: u64, payload: &str) -> Line {

@@ -6,8 +6,9 @@ use model::ids::ArchiveId;
 
 use super::disturbed::Disturbed;
 use super::memory::{Memory, done};
+use crate::Objects;
+use crate::formats::keys;
 use crate::store::{Identity, Store};
-use crate::{Objects, keys};
 
 /// The store's content is replaced by an archive with the next id, just before the second of a
 /// trial's competing writes.

@@ -8,7 +8,8 @@ use model::ids::{ArchiveId, Micros, Seq, SessionId};
 
 use super::memory::{Memory, done};
 use super::node::TestNode;
-use crate::copying::{Lingering, Round, copy, in_turns};
+use crate::archiver::copying::{Lingering, copy, in_turns};
+use crate::archiver::round::Round;
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
 

@@ -5,18 +5,18 @@ use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq};
 
 use super::memory::{Memory, done, lines, session};
-use crate::comparing::first_to_keep;
-use crate::forgetting::{end_turn, forget};
-use crate::record::RecordDocument;
+use crate::Objects;
+use crate::archiver::comparing::first_to_keep;
+use crate::erasure::deletion_steps::{end_turn, erase_step};
+use crate::formats::{RecordDocument, keys};
 use crate::store::{ArchiveError, Store};
-use crate::{Objects, keys};
 
 const DELETED_AT: Micros = Micros(20_000_000);
 const DAY: u64 = 24 * 60 * 60 * 1_000_000;
 
 fn delete(node: &Objects<Memory>, life: &NumberedLife) {
     let what = EraseStep::Objects { archive: ArchiveId(7), deleted_at: DELETED_AT };
-    done(forget(node, life, what)).unwrap();
+    done(erase_step(node, life, what)).unwrap();
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_mark_keeps_events_that_forks_need_and_goes_after_thirty_days() {
     let (node, (life, row)) = (bucket.node(), session("a", 10));
     done(node.write(&life, &row, &lines(&life, 1, 5, "shared"))).unwrap();
     let what = EraseStep::Mark { archive: ArchiveId(7), deleted_at: DELETED_AT };
-    done(forget(&node, &life, what)).unwrap();
+    done(erase_step(&node, &life, what)).unwrap();
     let sweep = |days| done(node.sweep(Micros(DELETED_AT.0 + days * DAY), None)).unwrap();
     sweep(31);
     assert_eq!((bucket.with_text("shared").len(), bucket.keys(keys::MARKS).len()), (1, 1));

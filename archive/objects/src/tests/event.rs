@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use model::ids::Seq;
 
-use crate::event::{Line, Members, is_same};
+use crate::formats::event::is_same;
+use crate::formats::{Line, Members};
 
 const OWN: &str = r#"{"seq":7,"type":"t","payload":{"n":1.0},"actor":"a","tenant_id":"acme","metadata":{},"refs":{},"idempotency_key":null,"inserted_at":"2026-01-01T00:00:00.123456Z"}"#;
 

@@ -2,8 +2,7 @@
 
 use model::ids::{Seq, SessionId};
 
-use crate::bucket::Place;
-use crate::keys;
+use crate::formats::{BucketLocation, keys};
 
 #[test]
 fn objects_begin_after_each_256_events() {
@@ -21,6 +20,6 @@ fn names() {
     let long = keys::name(&session(&"x".repeat(5000)));
     assert!(long.starts_with("blake3.") && long.len() == 71, "{long}");
     let [endpoint, bucket, prefix] = ["http://minio:9000", "events", "starcite"].map(str::to_owned);
-    let place = Place { endpoint, bucket, prefix };
+    let place = BucketLocation { endpoint, bucket, prefix };
     assert_eq!(keys::conditions(&place), "conditions/68a4024b7d8b351d.json");
 }

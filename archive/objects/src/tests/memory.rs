@@ -19,8 +19,7 @@ use model::ids::{Micros, Seq, SessionId};
 use crate::Objects;
 use crate::archiver::{Clock, StatusBoard, Worker, WorkerSettings};
 use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag, UPLOAD_BYTES_PER_SECOND_MIN};
-use crate::digest;
-use crate::event::Line;
+use crate::formats::{Line, digest, keys};
 use crate::ownership::NodeDirectory;
 use crate::store::{ArchiveError, ArchiveResult, Store};
 
@@ -129,14 +128,14 @@ impl Bucket for Memory {
 
     async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
         self.count(0, 1);
-        match (self.delay.get(), key.starts_with(crate::keys::PACKED)) {
+        match (self.delay.get(), key.starts_with(keys::PACKED)) {
             (Delay::SlowObjects, true) => {
                 self.wait(body.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN).await;
             }
             (Delay::HangingObjects, true) => return self.time_out().await,
             _ => {}
         }
-        if self.is_full.get() && key != crate::keys::OWNER {
+        if self.is_full.get() && key != keys::OWNER {
             return Err(ArchiveError::Permanent("the bucket is full".to_owned()));
         }
         if self.lacks_conditions && *only != Only::Always {

@@ -6,8 +6,9 @@ use model::ids::ArchiveId;
 
 use super::memory::{Memory, done};
 use crate::Objects;
+use crate::formats::OwnerNote;
 use crate::ownership::Ownership::{self, Claiming, Owner, Rejected, RejectedCopy};
-use crate::ownership::{Claim, Claimant, Holder, NodeDirectory, OwnerNote, amend, give_to};
+use crate::ownership::{Claim, Claimant, Holder, NodeDirectory, amend, give_to};
 use crate::store::Store;
 
 type Archive = Objects<Memory>;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::bucket::paced::Paced;
 use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag};
-use crate::paced::Paced;
 use crate::store::{ArchiveError, ArchiveResult};
 
 /// A store that throttles some writes, with a manual clock.

@@ -17,20 +17,20 @@ use model::redaction::{Redaction, TextStep};
 use model::request::{Query, Request, What};
 
 use super::memory::{Memory, MemoryWorker, done, lines, session};
+use crate::Objects;
+use crate::archiver::comparing::first_to_keep;
+use crate::archiver::copier::{Copier, Pace};
 use crate::archiver::{self, Clock, Writer};
-use crate::comparing::first_to_keep;
-use crate::event::Line;
-use crate::forgetting::forget;
+use crate::erasure::deletion_steps::erase_step;
+use crate::erasure::redaction_steps;
+use crate::formats::{Line, Redactions, keys};
 use crate::ownership::{Holder, NodeDirectory};
 use crate::packed::catalog::{Catalog, Marked};
-use crate::packed::copier::{Copier, Pace};
 use crate::packed::folder::Folder;
 use crate::packed::history::History;
 use crate::packed::name::Name;
 use crate::packed::packs::PackWatch;
-use crate::redaction::Redactions;
 use crate::store::{ArchiveError, Layout, Store};
-use crate::{Objects, keys, redacting};
 
 const ARCHIVE: ArchiveId = ArchiveId(7);
 const MINUTE: u64 = 60;
@@ -111,7 +111,7 @@ impl Node {
     fn delete(&self, id: &str) {
         self.sessions.borrow_mut().remove(life(id).session());
         let what = EraseStep::Objects { archive: ARCHIVE, deleted_at: self.wall() };
-        done(forget(&self.objects, &life(id), what)).unwrap();
+        done(erase_step(&self.objects, &life(id), what)).unwrap();
     }
 
     /// Redacts events in the node's state alone.
@@ -704,7 +704,8 @@ fn a_redaction_replaces_objects_under_their_readers_and_keeps_the_chain() {
     assert!(reader.may_evict("a"));
     for (from, to) in [(153, 153), (151, 152)] {
         node.bucket.now.update(|now| now + Duration::from_secs(1));
-        done(redacting::redact(&node.objects, &life("a"), &[node.redact("a", from, to)])).unwrap();
+        done(redaction_steps::redact(&node.objects, &life("a"), &[node.redact("a", from, to)]))
+            .unwrap();
     }
     assert_eq!(node.bucket.with_text("secret"), [""; 0]);
     let objects = node.bucket.keys(keys::PACKED);
@@ -715,7 +716,7 @@ fn a_redaction_replaces_objects_under_their_readers_and_keeps_the_chain() {
     node.append("a", 1, "later");
     node.flush(2 * MINUTE);
     node.bucket.requests.take();
-    done(redacting::sweep(&node.objects, node.wall(), None)).unwrap();
+    done(redaction_steps::sweep(&node.objects, node.wall(), None)).unwrap();
     assert_eq!(node.bucket.requests.get().1, 0, "nothing is replaced twice");
     assert_whole(&node);
 }
@@ -728,7 +729,7 @@ fn only_damage_to_an_object_with_the_events_stops_a_redaction() {
         node.flush(2 * MINUTE);
     }
     let (objects, redaction) = (node.bucket.keys(keys::PACKED), node.redact("a", 1, 200));
-    let redact = || done(redacting::redact(&node.objects, &life("a"), &[redaction]));
+    let redact = || done(redaction_steps::redact(&node.objects, &life("a"), &[redaction]));
     objects.iter().for_each(|key| node.bucket.flip(key, 30));
     assert!(matches!(redact(), Err(ArchiveError::BadData(why)) if why.contains(&objects[0])));
     node.bucket.flip(&objects[0], 30);
@@ -745,7 +746,8 @@ fn text_in_the_packs_of_a_lost_node_is_hidden_and_then_erased() {
         lost.append("a", 1, "notice");
         lost.flush(5);
         let other = Node::on(&lost.bucket);
-        let mark = || done(redacting::redact(&other.objects, &life("a"), &[redaction])).unwrap();
+        let mark =
+            || done(redaction_steps::redact(&other.objects, &life("a"), &[redaction])).unwrap();
         if is_marked_first {
             mark();
             assert_whole(&lost);
@@ -769,7 +771,7 @@ fn a_repeated_adoption_erases_the_text_that_a_failed_one_has_copied() {
     adopt();
     // The redaction is complete before the first attempt writes its object and fails.
     let written = lost.bucket.objects.replace(uncovered);
-    done(redacting::redact(&lost.objects, &life("a"), &[lost.redact("a", 1, 5)])).unwrap();
+    done(redaction_steps::redact(&lost.objects, &life("a"), &[lost.redact("a", 1, 5)])).unwrap();
     lost.bucket.objects.borrow_mut().extend(written);
     adopt();
     assert_eq!(lost.bucket.with_text("secret"), [""; 0]);
@@ -782,17 +784,17 @@ fn a_late_writer_leaves_no_redacted_text() {
         node.append("a", 5, "secret");
         let late = node.copy();
         let redaction = node.redact("a", 1, 5);
-        done(redacting::redact(&node.objects, &life("a"), &[redaction])).unwrap();
+        done(redaction_steps::redact(&node.objects, &life("a"), &[redaction])).unwrap();
         if is_member {
             let what = EraseStep::Text { redactions: vec![redaction], step: TextStep::Writes };
-            done(late.worker.forget(&life("a"), &what)).unwrap();
+            done(late.worker.erase_step(&life("a"), &what)).unwrap();
         }
         for seconds in [5, 2 * MINUTE] {
             late.flush(seconds);
             assert_eq!(node.bucket.with_text("secret").is_empty(), is_member);
             assert_whole(&node);
         }
-        done(redacting::sweep(&node.objects, node.wall(), None)).unwrap();
+        done(redaction_steps::sweep(&node.objects, node.wall(), None)).unwrap();
         assert_eq!(node.bucket.with_text("secret"), [""; 0]);
     }
 }

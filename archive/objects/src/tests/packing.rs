@@ -8,8 +8,8 @@ use model::ids::ArchiveId;
 use super::memory::Memory;
 use super::node::TestNode;
 use crate::archiver::Node;
+use crate::archiver::copier::Pace;
 use crate::archiver::tasks::packing;
-use crate::packed::copier::Pace;
 use crate::store::{Identity, Layout};
 
 const INTERVAL: Duration = Duration::from_millis(100);

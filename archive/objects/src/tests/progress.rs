@@ -6,7 +6,7 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 
 use crate::archiver::progress::{ObjectStep, Progress, Scope, Stall};
-use crate::copying::Round;
+use crate::archiver::round::Round;
 use crate::store::ArchiveError;
 
 const PATIENCE: Duration = Duration::from_secs(40);

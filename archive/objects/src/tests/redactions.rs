@@ -6,20 +6,19 @@ use model::ids::{ArchiveId, Micros, Seq};
 use model::redaction::Redaction;
 
 use super::memory::{Memory, done, lines, session};
-use crate::comparing::first_to_keep;
-use crate::event::Line;
-use crate::forgetting::forget;
-use crate::record::RecordDocument;
-use crate::redaction::Redactions;
+use crate::Objects;
+use crate::archiver::comparing::first_to_keep;
+use crate::erasure::deletion_steps::erase_step;
+use crate::erasure::redaction_steps;
+use crate::formats::{Line, RecordDocument, Redactions, keys};
 use crate::store::{ArchiveError, Store};
-use crate::{Objects, keys, redacting};
 
 const AT: Micros = Micros(20_000_000);
 const DAY: u64 = 24 * 60 * 60 * 1_000_000;
 
 fn redact(node: &Objects<Memory>, life: &NumberedLife, events: &mut [Line], from: u64, to: u64) {
     let redaction = Redaction { from: Seq(from), to: Seq(to), at: AT };
-    done(redacting::redact(node, life, &[redaction])).unwrap();
+    done(redaction_steps::redact(node, life, &[redaction])).unwrap();
     Redactions(vec![redaction]).mask(events);
 }
 
@@ -56,7 +55,7 @@ fn objects_checksums_and_the_record_are_replaced() {
     // A crash between an object and its checksum stops no reader, and a repetition ends it.
     bucket.objects.borrow_mut().insert(checksum.clone(), old_checksum.clone());
     assert_eq!(read(1).unwrap(), events[..256]);
-    done(redacting::sweep(&node, AT, None)).unwrap();
+    done(redaction_steps::sweep(&node, AT, None)).unwrap();
     assert_ne!(bucket.objects.borrow()[&checksum], old_checksum);
     assert_eq!(done(first_to_keep(&node, &life, None, &events)), Ok(None));
 }
@@ -99,13 +98,13 @@ fn a_mark_spares_younger_events_and_outlasts_the_deletion_by_thirty_days() {
     // A cluster from an older backup has given the seqs 3 and 4 to other events.
     let events = [lines(&life, 1, 2, "secret"), lines(&session("a", 30).0, 3, 4, "new")].concat();
     done(node.write(&life, &row, &events)).unwrap();
-    done(redacting::sweep(&node, AT, None)).unwrap();
+    done(redaction_steps::sweep(&node, AT, None)).unwrap();
     assert_eq!((bucket.with_text("secret").len(), bucket.with_text("new").len()), (0, 1));
 
-    done(forget(&node, &life, EraseStep::Objects { archive: ArchiveId(7), deleted_at: AT }))
+    done(erase_step(&node, &life, EraseStep::Objects { archive: ArchiveId(7), deleted_at: AT }))
         .unwrap();
     for (days, marks) in [(29, 1), (31, 0)] {
-        done(redacting::sweep(&node, Micros(AT.0 + days * DAY), None)).unwrap();
+        done(redaction_steps::sweep(&node, Micros(AT.0 + days * DAY), None)).unwrap();
         assert_eq!(bucket.keys(keys::REDACTIONS).len(), marks);
     }
 }

@@ -2,14 +2,14 @@
 
 use model::ids::ArchiveId;
 
-use crate::archiver::reconcile::trust::{Census, Peer, Place};
+use crate::archiver::reconcile::trust::{Census, Peer, PeerArchive};
 
 /// The node has archive 1, and 0 is none. Each peer has a present and a trusted archive.
 #[track_caller]
 fn check(known: u64, traces: &[u64], peers: &[(u64, u64)], expected: u64) {
     let id = |number: u64| (number != 0).then_some(ArchiveId(number));
     let peers = Vec::from_iter(peers.iter().map(|(present, trusted)| Peer {
-        place: id(*present).map_or(Place::Unknown, Place::Archive),
+        place: id(*present).map_or(PeerArchive::Unknown, PeerArchive::Found),
         trusted: id(*trusted),
     }));
     let traces = Vec::from_iter(traces.iter().copied().map(ArchiveId));

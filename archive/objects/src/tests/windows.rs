@@ -17,12 +17,12 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 
 use super::memory::{Memory, done, lines, session};
+use crate::Objects;
 use crate::archiver::{Clock, StatusBoard, Worker, WorkerSettings, Writer};
 use crate::bucket::{Bucket, Listing, Object, Only, Put};
-use crate::event::Line;
+use crate::formats::{Line, keys};
 use crate::ownership::{Holder, NodeDirectory};
 use crate::store::{ArchiveResult, Store};
-use crate::{Objects, keys};
 
 const ROUND_TRIP: Duration = Duration::from_millis(50);
 
@@ -125,7 +125,7 @@ fn a_slow_store_gets_no_window() {
 #[test]
 fn a_deletion_during_a_read_leaves_nothing_in_the_cache() {
     let chat = Chat::in_v1(2, "token");
-    let deletion = async { chat.worker.forget(&life(), &EraseStep::Writes).await };
+    let deletion = async { chat.worker.erase_step(&life(), &EraseStep::Writes).await };
     chat.round_trips(join(chat.read(1, 256), deletion));
     assert_eq!(chat.round_trips(chat.read(1, 1)), 2);
 }

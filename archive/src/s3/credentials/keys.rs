@@ -7,7 +7,7 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::s3::response::{element, redact};
+use crate::s3::response::element;
 
 /// Has no `Debug`, so that it cannot be logged.
 #[derive(Clone, PartialEq, Eq)]
@@ -75,8 +75,8 @@ impl Keys {
         StaticProvider::new(self.id.clone(), self.secret.clone(), self.token.clone(), None)
     }
 
-    /// Removes the session token from an error of the store. The store is never sent the secret.
-    pub(in crate::s3) fn redact(&self, text: &str) -> String {
-        redact(text, self.token.as_deref().as_slice())
+    /// An error of the store may repeat it. The store is never sent the secret.
+    pub(in crate::s3) fn token(&self) -> Option<&str> {
+        self.token.as_deref()
     }
 }

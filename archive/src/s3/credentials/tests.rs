@@ -8,12 +8,12 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use model::config::{Adapter, ArchiveSettings};
+use objects::bucket::{Bucket, Only};
 use services::{KeyIssuer, MemoryStore, TempDir};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::{Keys, REFUSAL_PAUSE};
-use crate::bucket::{Bucket, Only};
 use crate::retry::User;
 use crate::s3::S3Bucket;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use archive::reconcile::{Host, Memory, Peer, Place, Report, Start};
+use archive::reconcile::{Host, Memory, Peer, PeerArchive, Report, Start};
 use archive::{ArchivedRestrictions, Archiver};
 use model::api::Reply;
 use model::cluster::{NodeName, PROTOCOL_7};
@@ -132,9 +132,9 @@ fn peer(report: &[u8]) -> Peer {
     let id = |text: &Value| u64::from_str_radix(text.as_str()?, 16).ok().map(ArchiveId);
     match report.get("archive") {
         None => Peer::default(),
-        Some(Value::Null) => Peer { place: Place::Unconfigured, trusted: None },
+        Some(Value::Null) => Peer { place: PeerArchive::Unconfigured, trusted: None },
         Some(archive) => Peer {
-            place: id(&archive["id"]).map_or(Place::Unknown, Place::Archive),
+            place: id(&archive["id"]).map_or(PeerArchive::Unknown, PeerArchive::Found),
             trusted: id(&archive["trusted"]),
         },
     }

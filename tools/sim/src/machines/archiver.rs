@@ -14,11 +14,10 @@ use std::time::Duration;
 use model::config::ReadCacheSettings;
 use model::ids::{Micros, Placement};
 use objects::Objects;
-use objects::archiver::reconcile::{self, Peer, Place, Start};
-use objects::archiver::tasks::{self, Schedule};
+use objects::archiver::reconcile::{self, Peer, PeerArchive, Start};
+use objects::archiver::tasks::{self, Pace, Schedule};
 use objects::archiver::{StatusBoard, Worker, WorkerSettings, Writer};
 use objects::ownership::{Holder, NodeDirectory};
-use objects::packed::copier::Pace;
 use objects::store::{ArchiveError, Layout};
 use shard::effect::{ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion};
 
@@ -131,7 +130,10 @@ impl Archiver {
     /// What the node reports to the others.
     pub(crate) fn as_peer(&self) -> Peer {
         let status = self.board.status();
-        Peer { place: status.id.map_or(Place::Unknown, Place::Archive), trusted: status.trusted() }
+        Peer {
+            place: status.id.map_or(PeerArchive::Unknown, PeerArchive::Found),
+            trusted: status.trusted(),
+        }
     }
 
     /// Tells that the cluster has recorded its upgrade.
@@ -174,7 +176,7 @@ impl Archiver {
 
     pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveErase) {
         let ArchiveErase { number, life, what } = ask;
-        let is_done = Writer::forget(&*self, &life, &what).await.is_ok();
+        let is_done = Writer::erase_step(&*self, &life, &what).await.is_ok();
         self.complete(shard, Completion::ArchiveErased { number, is_done });
     }
 

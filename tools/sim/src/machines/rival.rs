@@ -10,14 +10,14 @@ use model::api::SessionRow;
 use model::archived::{EraseStep, Point};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
-use objects::event::Line;
+use objects::Objects;
+use objects::erasure::deletion_steps;
+use objects::formats::{Line, SessionDocument};
 use objects::ownership::{self, Claim, Claimant, Holder, NodeDirectory, Ownership};
 use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::folder;
-use objects::packed::part::{Part, State};
-use objects::session::SessionDocument;
+use objects::packed::part::{LifePart, SessionState};
 use objects::store::{ArchiveError, ArchiveResult, Identity, Layout, Store};
-use objects::{Objects, forgetting};
 
 use crate::base::count::{Counters, Reached};
 use crate::base::dice::{Concern, Dice};
@@ -219,16 +219,16 @@ impl Rival {
             assert!(written.is_err(), "a stray has replaced a session");
         } else {
             let document = SessionDocument::of(&row, 0);
-            let state = State { document, context: None, record: None, updated_at: at };
+            let state = SessionState { document, context: None, record: None, updated_at: at };
             let (life, base, lines) = (life.clone(), Point::default(), Vec::new());
-            let part = Part { life, state, captured_at: at, base, lines, marks: None };
+            let part = LifePart { life, state, captured_at: at, base, lines, marks: None };
             if folder::put(bucket, &part.encode()).await.is_ok() {
                 assert!(restore().await.is_err(), "a restore chooses one of two sessions");
             }
         }
         self.reach(Reached::StrayReusedId);
         let what = EraseStep::Objects { archive: identity.id, deleted_at: at };
-        while forgetting::forget(&self.objects, &life, what.clone()).await.is_err() {
+        while deletion_steps::erase_step(&self.objects, &life, what.clone()).await.is_err() {
             self.desk.rest(50 * MILLI).await;
         }
         Ok(())
@@ -244,8 +244,8 @@ impl Rival {
             r#"{{"seq":{seq},"type":"{FOREIGN}","payload":{{}},"inserted_at":"2025-01-01T00:00:00.000000Z"}}"#
         );
         let (lines, captured_at) = (vec![Line::of_event(seq, json.into())], self.desk.now().1);
-        let state = State { record: None, ..history.state };
-        let part = Part { life: history.life, state, captured_at, base, lines, marks: None };
+        let state = SessionState { record: None, ..history.state };
+        let part = LifePart { life: history.life, state, captured_at, base, lines, marks: None };
         self.contest.diverged.set(Some(seq));
         folder::put(bucket, &part.encode()).await
     }

@@ -12,11 +12,12 @@ use model::health::Cause;
 use model::ids::{ArchiveId, Seq};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 use model::request::Query;
+use objects::Objects;
 use objects::archiver::reconcile::Peer;
+use objects::formats::{chunk, keys};
 use objects::ownership::Holder;
 use objects::packed::catalog::{Catalog, Marked};
 use objects::store::{ArchiveError, Layout, Store};
-use objects::{Objects, chunk, keys};
 use shard::effect::{DiskOp, Input, Ticket, ToShard};
 
 use crate::base::count::{Fault, Reached};

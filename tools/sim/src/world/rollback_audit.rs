@@ -10,8 +10,9 @@ use model::health::Cause;
 use model::ids::SessionId;
 use model::redaction::Ranges;
 use model::request::Query;
+use objects::Objects;
+use objects::formats::keys;
 use objects::store::{Layout, Store};
-use objects::{Objects, keys};
 
 use crate::base::count::{Fault, Reached};
 use crate::base::marks::MARK;

@@ -54,12 +54,12 @@ fn unfinished_work() {
     let todo = concat!("TO", "DO");
     let fixme = concat!("FIX", "ME");
     fails("docs/a.md", &format!("a\n{todo} b"), 2, todo);
-    fails("archive/src/a.rs", &format!("// {fixme}: b"), 1, fixme);
-    fails("archive/src/a.rs", "fn f() {\n    todo!()\n}", 2, "todo!");
-    fails("archive/src/a.rs", "unimplemented!();", 1, "unimplemented!");
-    fails("archive/src/tests.rs", "#[ignore]", 1, "needs a reason");
-    passes("archive/src/tests.rs", "#[ignore = \"slow\"]");
-    passes("archive/src/a.rs", "// says todo!() in a comment\nlet a = \"#[ignore]\";");
+    fails("bench/src/a.rs", &format!("// {fixme}: b"), 1, fixme);
+    fails("bench/src/a.rs", "fn f() {\n    todo!()\n}", 2, "todo!");
+    fails("bench/src/a.rs", "unimplemented!();", 1, "unimplemented!");
+    fails("bench/src/tests.rs", "#[ignore]", 1, "needs a reason");
+    passes("bench/src/tests.rs", "#[ignore = \"slow\"]");
+    passes("bench/src/a.rs", "// says todo!() in a comment\nlet a = \"#[ignore]\";");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn no_job_names_the_shard() {
 #[test]
 fn paths_of_one_machine() {
     for (path, folder) in
-        [("docs/a.md", concat!("/wo", "rk/")), ("archive/src/a.rs", concat!("/tm", "p/"))]
+        [("docs/a.md", concat!("/wo", "rk/")), ("bench/src/a.rs", concat!("/tm", "p/"))]
     {
         fails(path, &format!("// see {folder}x"), 1, "path of a particular machine");
     }
@@ -88,15 +88,15 @@ fn paths_of_one_machine() {
 
 #[test]
 fn characters_beyond_ascii() {
-    fails("archive/src/a.rs", "// a\n// \u{2192} b", 2, "\\u{2192}");
+    fails("bench/src/a.rs", "// a\n// \u{2192} b", 2, "\\u{2192}");
     passes("docs/a.md", "a \u{2192} b");
 }
 
 #[test]
 fn unsafe_code() {
     fails("raft/src/log.rs", "fn f() {\n  unsafe { g() }\n}", 2, "unsafe code");
-    fails("archive/src/http.rs", "unsafe fn f() {}", 1, "unsafe code");
-    fails("archive/src/http/rt.rs", "unsafe fn f() {}", 1, "unsafe code");
+    fails("bench/src/http.rs", "unsafe fn f() {}", 1, "unsafe code");
+    fails("bench/src/http/rt.rs", "unsafe fn f() {}", 1, "unsafe code");
     passes("engine/runtime/src/ring.rs", "unsafe fn f() {}");
     passes("raft/src/log.rs", "// unsafe\nlet unsafe_code = \"unsafe\";");
 }
@@ -121,12 +121,12 @@ fn names_have_one_home() {
     ];
     for (home, literal) in cases {
         passes(home, literal);
-        fails("archive/src/http.rs", &format!("\n{literal}"), 2, "names a");
-        passes("archive/src/tests/http.rs", literal);
-        passes("archive/src/tests.rs", literal);
-        passes("archive/src/http.rs", &format!("// {literal}"));
+        fails("bench/src/http.rs", &format!("\n{literal}"), 2, "names a");
+        passes("bench/src/tests/http.rs", literal);
+        passes("bench/src/tests.rs", literal);
+        passes("bench/src/http.rs", &format!("// {literal}"));
     }
-    passes("archive/src/http.rs", "\"session_id\"");
+    passes("bench/src/http.rs", "\"session_id\"");
 }
 
 #[test]

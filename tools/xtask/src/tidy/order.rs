@@ -58,6 +58,28 @@ const ORDERS: &[(&str, Layers)] = &[
         ],
     ),
     (
+        "archive/objects/src/",
+        &[
+            &["error"],
+            &["formats"],
+            &["bucket"],
+            &["packed"],
+            &["store"],
+            &["erasure", "objects", "ownership"],
+            &["archiver"],
+        ],
+    ),
+    (
+        "archive/src/",
+        &[
+            &["calls", "retry", "tls"],
+            &["clock", "directory", "postgres", "s3"],
+            &["any_store"],
+            &["browse"],
+            &["archiver"],
+        ],
+    ),
+    (
         "net/http/src/",
         &[
             &["chunks", "headers", "inbox", "origin", "problem"],

@@ -5,8 +5,9 @@ use model::ids::ArchiveId;
 use super::memory::{Doubt, Memory};
 use super::{Host, Reconciler};
 use crate::archiver::status::ArchiveOperation;
+use crate::error::ArchiveError;
+use crate::store::Store;
 use crate::store::evidence::Counted;
-use crate::store::{ArchiveError, Store};
 
 impl<H: Host> Reconciler<'_, H> {
     pub(super) async fn count(&self) {

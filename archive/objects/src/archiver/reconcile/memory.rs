@@ -3,8 +3,8 @@
 use model::ids::ArchiveId;
 use serde::{Deserialize, Serialize};
 
-use crate::digest::hex;
-use crate::sealed::{seal, unseal};
+use crate::formats::digest::hex;
+use crate::formats::sealed::{seal, unseal};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -31,7 +31,7 @@ pub struct Memory {
     /// Whether that archive was present while the settings declared it lost. Such a stale entry
     /// confirms no change.
     pub(super) is_found_again: bool,
-    /// The [directory](crate::ownership::Holder::directory) on which a single node has stopped
+    /// The [directory](crate::formats::Holder::directory) on which a single node has stopped
     /// cleanly, with all that its archive had. It is 0 while the node runs.
     #[serde(with = "hex", skip_serializing_if = "hex::is_zero")]
     pub(super) stopped_on: u64,

@@ -13,15 +13,13 @@ use model::redaction::{Ranges, Redaction, TextStep};
 
 use super::{Host, Reconciler};
 use crate::archiver::Writer;
+use crate::archiver::copier::progress;
 use crate::archiver::losses::find_losses;
-use crate::deletion::DeletionMark;
-use crate::event::Line;
-use crate::packed::copier::progress;
-use crate::packed::part::{Part, State};
-use crate::record::RecordDocument;
+use crate::error::ArchiveError;
+use crate::formats::{DeletionMark, Line, RecordDocument, digest, keys};
+use crate::packed::part::{LifePart, SessionState};
 use crate::store::evidence::Holding;
-use crate::store::{ArchiveError, Layout, Store};
-use crate::{digest, keys};
+use crate::store::{Layout, Store};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Depth {
@@ -66,7 +64,9 @@ impl<H: Host> Reconciler<'_, H> {
             return Ok(false);
         }
         let what = EraseStep::Objects { archive, deleted_at };
-        self.change(async || self.host.writer().forget(life, &what).await).await.map(|_| is_needed)
+        self.change(async || self.host.writer().erase_step(life, &what).await)
+            .await
+            .map(|_| is_needed)
     }
 
     /// A session may end during the first attempt, which must not cost a whole pass.
@@ -163,7 +163,7 @@ impl<H: Host> Reconciler<'_, H> {
         redactions.extend(unmarked.iter().map(|(from, to)| Redaction { from, to, at }));
         if !unmarked.is_empty() || depth == Depth::Full {
             let what = EraseStep::Text { redactions, step: TextStep::Objects { archive } };
-            self.change(async || self.host.writer().forget(&life, &what).await).await?;
+            self.change(async || self.host.writer().erase_step(&life, &what).await).await?;
         }
         Ok(!unmarked.is_empty())
     }
@@ -292,11 +292,11 @@ impl<H: Host> Reconciler<'_, H> {
         let Pair { archive, session, captured_at, .. } = pair;
         loop {
             let lines = self.read(session, base.seq.next(), last).await?;
-            let (end, state) = (digest::after(base, &lines), State::of(session));
+            let (end, state) = (digest::after(base, &lines), SessionState::of(session));
             let state =
                 if end.seq == session.row.last_seq { state } else { state.without_record() };
             let (life, captured_at) = (session.numbered_life(), *captured_at);
-            let part = Part { life, state, captured_at, base, lines, marks: None };
+            let part = LifePart { life, state, captured_at, base, lines, marks: None };
             let put = async || self.host.writer().put_object(*archive, part.clone()).await;
             self.change(put).await?;
             if last <= end.seq {

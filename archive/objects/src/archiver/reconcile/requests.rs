@@ -7,8 +7,9 @@ use model::ids::{ArchiveId, SessionId};
 use model::request::Request;
 
 use super::{Host, Reconciler};
-use crate::deletion::DeletionMark;
-use crate::store::{ArchiveError, ArchiveResult, Store};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::DeletionMark;
+use crate::store::Store;
 
 /// Attempts of one request. An election or a full queue must not cost a whole pass.
 const TRIES: u32 = 4;

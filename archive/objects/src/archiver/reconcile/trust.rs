@@ -12,19 +12,19 @@ use crate::archiver::status::Permit;
 /// What another data node reports.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Peer {
-    pub place: Place,
+    pub place: PeerArchive,
     /// `None` from 0.4.0, which evicts to any archive.
     pub trusted: Option<ArchiveId>,
 }
 
 /// What a node finds at its configured place.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Place {
+pub enum PeerArchive {
     /// The node does not respond, or has not reached its archive.
     #[default]
     Unknown,
     Unconfigured,
-    Archive(ArchiveId),
+    Found(ArchiveId),
 }
 
 /// A node's archive beside those of the other data nodes.
@@ -57,17 +57,18 @@ impl Census<'_> {
 
     /// Whether most nodes have this node's archive.
     fn is_common(&self) -> bool {
-        let same = self.peers.iter().filter(|peer| peer.place == Place::Archive(self.present));
+        let same = self.peers.iter().filter(|peer| peer.place == PeerArchive::Found(self.present));
         self.is_majority(1 + same.count())
     }
 
     /// Whether the places of most nodes are known.
     fn is_complete(&self) -> bool {
-        self.is_majority(1 + self.peers.iter().filter(|peer| peer.place != Place::Unknown).count())
+        let known = self.peers.iter().filter(|peer| peer.place != PeerArchive::Unknown);
+        self.is_majority(1 + known.count())
     }
 
     fn is_disputed(&self) -> bool {
-        let agreeing = [Place::Unknown, Place::Archive(self.present)];
+        let agreeing = [PeerArchive::Unknown, PeerArchive::Found(self.present)];
         self.peers.iter().any(|peer| !agreeing.contains(&peer.place))
     }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::join;
 use model::ids::ArchiveId;
 
+use crate::archiver::copier::{Copier, Pace};
 use crate::archiver::node::Node;
-use crate::packed::copier::{Copier, Pace};
 use crate::store::Layout;
 
 /// The longest time between two checks for sessions that are due.

@@ -12,8 +12,7 @@ use model::limits::PAGE_LIMIT_MAX;
 use model::redaction::{Ranges, Redact, Redaction};
 
 use crate::archiver::node::Node;
-use crate::event::Members;
-use crate::redaction::Redactions;
+use crate::formats::{Members, Redactions};
 use crate::store::Store;
 
 /// The pause after a first failure. It doubles with each further one.

@@ -13,10 +13,12 @@ use model::ids::ArchiveId;
 use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_SESSIONS_PER_SCAN};
 use tokio::sync::Notify;
 
-use super::{Schedule, show_backlog};
+use super::Schedule;
 use crate::archiver::Node;
+use crate::archiver::copying::{Lingering, copy, in_turns};
+use crate::archiver::counting::show_backlog;
 use crate::archiver::progress::Scope;
-use crate::copying::{Lingering, Round, copy, in_turns};
+use crate::archiver::round::Round;
 use crate::store::Layout;
 
 /// The longest time between the writes of two sessions. Writing all of them at once would delay
@@ -69,7 +71,7 @@ pub(super) async fn run(node: &impl Node, schedule: Schedule) {
         }
         // The first core shows the backlog of a packed archive for all.
         if rounds.archive().is_none() {
-            show_backlog(node, &UnarchivedPage::default());
+            show_backlog(node.core(), &UnarchivedPage::default());
         }
     }
 }
@@ -83,7 +85,7 @@ impl<N: Node> Rounds<'_, N> {
         loop {
             let limit = ARCHIVE_SESSIONS_PER_SCAN;
             let page = self.node.unarchived(Unarchived { archive, limit }).await;
-            show_backlog(self.node, &page);
+            show_backlog(self.node.core(), &page);
             let (all, rows) = (page.sessions, round.take(page));
             if round.is_over() {
                 self.node.board().progress().forget_unlisted(scope, &round);

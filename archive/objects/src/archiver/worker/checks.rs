@@ -11,9 +11,11 @@ use super::Worker;
 use crate::archiver::backend::Backend;
 use crate::archiver::clock::{Clock, backoff};
 use crate::archiver::status::ArchiveOperation;
-use crate::ownership::{self, Claim, Claimant, OwnerNote, Ownership};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::OwnerNote;
+use crate::ownership::{self, Claim, Claimant, Ownership};
 use crate::store::evidence::Remains;
-use crate::store::{ArchiveError, ArchiveResult, Identity, Layout};
+use crate::store::{Identity, Layout};
 
 /// The time between two checks while a claim is open.
 const CLAIM_PAUSE: Duration = Duration::from_millis(250);

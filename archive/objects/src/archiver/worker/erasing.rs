@@ -10,9 +10,9 @@ use super::Worker;
 use crate::archiver::backend::Backend;
 use crate::archiver::clock::Clock;
 use crate::archiver::status::ArchiveOperation;
-use crate::redaction::Redactions;
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{forgetting, redacting};
+use crate::erasure::{deletion_steps, redaction_steps};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::Redactions;
 
 impl<S: Backend, C: Clock> Worker<S, C> {
     /// Refuses all later writes of a deleted session, after those that have begun, and then takes a
@@ -36,7 +36,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                 return Err(ArchiveError::PacksRemain("the session"));
             }
         }
-        self.change(async |_| forgetting::forget(&*self.store, life, what.clone()).await).await
+        self.change(async |_| deletion_steps::erase_step(&*self.store, life, what.clone()).await)
+            .await
     }
 
     async fn are_packs_gone(&self, moment: Duration) -> ArchiveResult<bool> {
@@ -72,8 +73,9 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         {
             return Err(ArchiveError::PacksRemain("the text"));
         }
-        let done =
-            self.change(async |_| redacting::redact(&*self.store, life, redactions).await).await;
+        let done = self
+            .change(async |_| redaction_steps::redact(&*self.store, life, redactions).await)
+            .await;
         // A step compares no events, so it says nothing about a conflict.
         match &done {
             Ok(()) => self.board.accepts(life),

@@ -22,9 +22,9 @@ use super::{Worker, place_of};
 use crate::archiver::backend::Backend;
 use crate::archiver::clock::Clock;
 use crate::archiver::status::ArchiveOperation;
-use crate::event::Line;
-use crate::store::{ArchiveError, ArchiveResult, Layout};
-use crate::{chunk, keys};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Line, chunk, keys};
+use crate::store::Layout;
 
 const WINDOW_EVENTS: u64 = ARCHIVE_WINDOW_OBJECTS as u64 * ARCHIVE_OBJECT_EVENTS;
 /// A slow neighbour must not fail the read.

@@ -14,13 +14,12 @@ use crate::archiver::counting::count_write;
 use crate::archiver::status::ArchiveOperation;
 use crate::archiver::{Backend, Clock, Writer};
 use crate::bucket::Bucket;
-use crate::event::Line;
+use crate::erasure::{deletion_steps, redaction_steps};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Line, RecordDocument};
 use crate::packed::orphans::{self, Adopted};
-use crate::packed::part::{Frame, Part};
+use crate::packed::part::{Frame, LifePart};
 use crate::packed::{folder, packs, replacing};
-use crate::record::RecordDocument;
-use crate::store::{ArchiveError, ArchiveResult};
-use crate::{forgetting, redacting};
 
 /// Compressing a larger part on the archive's thread would delay clients' reads.
 const SMALL_PART_BYTES: usize = 64 * 1024;
@@ -78,7 +77,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         let _room = self.reserve(record.map_or(0, |it| it.record.len()))?;
         let end = async |_| {
             let record = record.filter(|it| !it.is_before(&self.redactions(life)));
-            forgetting::end_turn(&*self.store, life, record).await
+            deletion_steps::end_turn(&*self.store, life, record).await
         };
         self.in_turn(life, end).await.inspect(|()| self.board.count_change())
     }
@@ -99,7 +98,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         put.await.inspect(|_| self.board.count_change())
     }
 
-    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>> {
+    async fn put_object(&self, archive: ArchiveId, part: LifePart) -> ArchiveResult<Option<Point>> {
         let frame = self.encode(part).await?;
         let _room = self.reserve(frame.bytes.len())?;
         self.board.progress().allow_upload(&frame.life, frame.bytes.len());
@@ -154,11 +153,11 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
     }
 
     async fn sweep(&self, now: Micros, after: Option<&str>) -> ArchiveResult<Option<String>> {
-        let sweep = async |_| redacting::sweep(&*self.store, now, after).await;
+        let sweep = async |_| redaction_steps::sweep(&*self.store, now, after).await;
         self.as_writer(ArchiveOperation::Cleanup, sweep).await
     }
 
-    async fn forget(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
+    async fn erase_step(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
         match what {
             EraseStep::Text { redactions, step } => self.redact(life, redactions, *step).await?,
             _ => self.delete(life, what).await?,
@@ -172,7 +171,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
 
 impl<S: Backend, C: Clock> Worker<S, C> {
     /// Compresses a part.
-    pub(crate) async fn encode(&self, part: Part) -> ArchiveResult<Frame> {
+    pub(crate) async fn encode(&self, part: LifePart) -> ArchiveResult<Frame> {
         let record = part.state.record.as_ref().map_or(0, |record| record.len());
         let bytes = record + part.lines.iter().map(|line| line.json.len()).sum::<usize>();
         if bytes <= SMALL_PART_BYTES {
@@ -201,7 +200,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         }
         let mut written = self.change(&write).await;
         if matches!(written, Err(ArchiveError::Conflict(_))) {
-            self.change(async |_| forgetting::erase_marked(&*self.store, life.session()).await)
+            self.change(async |_| deletion_steps::erase_marked(&*self.store, life.session()).await)
                 .await?;
             written = self.change(&write).await;
         }

@@ -10,12 +10,10 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq};
 use objects::archiver::Writer;
-use objects::chunk;
-use objects::event::Line;
+use objects::formats::{Line, RecordDocument, chunk};
 use objects::packed::catalog::{Catalog, Marked};
 use objects::packed::orphans::Adopted;
-use objects::packed::part::{Frame, Part};
-use objects::record::RecordDocument;
+use objects::packed::part::{Frame, LifePart};
 use objects::store::{ArchiveError, ArchiveResult};
 
 use super::Archiver;
@@ -182,7 +180,7 @@ impl Writer for Archiver {
         Ok(key)
     }
 
-    async fn put_object(&self, archive: ArchiveId, part: Part) -> ArchiveResult<Option<Point>> {
+    async fn put_object(&self, archive: ArchiveId, part: LifePart) -> ArchiveResult<Option<Point>> {
         let life = part.life.clone();
         let first = part.lines.first().cloned();
         let put = self.worker.put_object(archive, part);
@@ -213,7 +211,7 @@ impl Writer for Archiver {
         self.as_owner(self.worker.sweep(now, after), Result::is_ok).await
     }
 
-    async fn forget(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
+    async fn erase_step(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
         let checks = &self.checks;
         let number = checks.begin();
         let is_deletion = !matches!(what, EraseStep::Text { .. });
@@ -224,7 +222,7 @@ impl Writer for Archiver {
         if *what == EraseStep::Writes && checks.has_write_before(life, number) {
             checks.races.set(checks.races.get() + 1);
         }
-        let forget = self.worker.forget(life, what);
+        let forget = self.worker.erase_step(life, what);
         let result = self.as_owner(forget, |it| it.is_ok() && what.archive().is_some()).await;
         assert!(!checks.has_write_before(life, number), "an erasure of {life:?} overtook a write");
         if is_deletion && result.is_ok() {

@@ -37,6 +37,12 @@ fn paths_sideways_and_through_the_root_are_found() {
 }
 
 #[test]
+fn both_crates_of_the_archive_have_an_order() {
+    fails("archive/objects/src/formats/keys.rs", "use crate::bucket::Bucket;", 1, "above it");
+    fails("archive/src/browse/reader.rs", "use crate::archiver::Worker;", 1, "above it");
+}
+
+#[test]
 fn subjects_of_black_box_tests_share_only_the_harness() {
     passes("tools/cli/tests/api/runs.rs", "use crate::harness::server::Server;");
     fails("tools/cli/tests/api/runs.rs", "use crate::storage::disk;", 1, "beside it");

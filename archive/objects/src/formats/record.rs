@@ -8,9 +8,9 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 use serde::{Deserialize, Serialize};
 
-use crate::objects::checksums::Checksum;
-use crate::redaction::Redactions;
-use crate::sealed::{LifeMembers, seal, unseal};
+use crate::formats::chunk::Checksum;
+use crate::formats::redaction_mark::Redactions;
+use crate::formats::sealed::{LifeMembers, seal, unseal};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordDocument {

@@ -4,8 +4,8 @@ use model::intent::{Restrictions, restriction_copies};
 use objects::store::{ArchiveError, ArchiveResult};
 use serde_json::Value;
 
-use super::Reader;
-use crate::archiver::Worker;
+use super::Worker;
+use crate::browse::Reader;
 
 /// The orders of all clusters that have used an archive.
 #[derive(Debug, Default)]

@@ -5,18 +5,22 @@ use model::ending::NumberedLife;
 use model::ids::{Seq, SessionId};
 use model::redaction::TextStep;
 
-use crate::deletion::DeletionMark;
-use crate::record::RecordDocument;
-use crate::redacting;
-use crate::store::{ArchiveError, ArchiveResult, Store};
+use crate::erasure::redaction_steps;
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{DeletionMark, RecordDocument};
+use crate::store::Store;
 
 /// Marks a deleted life, and then erases it. A writer writes, and then looks for the mark, so one
 /// of the two always sees the other. For a redaction it does the same with some events.
-pub async fn forget(store: &impl Store, life: &NumberedLife, what: EraseStep) -> ArchiveResult<()> {
+pub async fn erase_step(
+    store: &impl Store,
+    life: &NumberedLife,
+    what: EraseStep,
+) -> ArchiveResult<()> {
     let (deleted_at, is_erasable) = match what {
         EraseStep::Writes | EraseStep::Text { step: TextStep::Writes, .. } => return Ok(()),
         EraseStep::Text { redactions, .. } => {
-            return redacting::redact(store, life, &redactions).await;
+            return redaction_steps::redact(store, life, &redactions).await;
         }
         EraseStep::Mark { deleted_at, .. } => (Some(deleted_at), false),
         EraseStep::Objects { deleted_at, .. } => (Some(deleted_at), true),

@@ -1,6 +1,6 @@
 //! The sessions whose news a node has put in packs and not yet in their own objects, and the packs
 //! that wait for them. The packs themselves are the durable form of this list: after a restart they
-//! become [orphans](super::orphans).
+//! become [orphans](crate::packed::orphans).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

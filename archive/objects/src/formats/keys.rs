@@ -29,8 +29,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
-
-use crate::bucket::Place;
+use serde::{Deserialize, Serialize};
 
 /// The longest encoded id that is used as a name: file systems allow 255 bytes, including the
 /// extension.
@@ -62,9 +61,19 @@ pub const PACKS: &str = "packs/v2/";
 /// The prefixes that are followed by a session's name, and hold its text.
 pub(crate) const OF_SESSIONS: [&str; 6] = [PACKED, EVENTS, SESSIONS, STATES, CONTEXTS, RECORDS];
 
+/// The location of a bucket, as configured.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketLocation {
+    /// `http(s)://HOST[:PORT]` of the store.
+    pub endpoint: String,
+    pub bucket: String,
+    /// The prefix of all object names.
+    pub prefix: String,
+}
+
 /// The name of the object that records whether the store supports conditional writes.
-pub fn conditions(place: &Place) -> String {
-    let Place { endpoint, bucket, prefix } = place;
+pub fn conditions(place: &BucketLocation) -> String {
+    let BucketLocation { endpoint, bucket, prefix } = place;
     let hash = blake3::hash(format!("{endpoint}\n{bucket}\n{prefix}").as_bytes()).to_hex();
     format!("conditions/{}.json", &hash[..16])
 }

@@ -9,8 +9,8 @@ use model::life::Life;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::redaction::Redactions;
-use crate::store::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::redaction_mark::Redactions;
 
 /// The state of a context or a conversation right after its message `last_seq`.
 #[derive(Debug, Clone, Serialize, Deserialize)]

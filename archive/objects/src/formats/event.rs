@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::timestamp;
+use crate::formats::timestamp;
 
 /// An event as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]

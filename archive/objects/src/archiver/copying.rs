@@ -2,10 +2,9 @@
 //! up to which event a session may be marked as archived.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
-use model::api::{EventsPage, UnarchivedPage, UnarchivedRow};
+use model::api::{EventsPage, UnarchivedRow};
 use model::archived::whole_objects;
 use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Seq, SessionId};
@@ -13,10 +12,9 @@ use model::limits::{ARCHIVE_EVENTS_PER_SCAN, ARCHIVE_OBJECT_EVENTS, PAGE_LIMIT_M
 
 use crate::archiver::progress::Scope;
 use crate::archiver::{Node, Writer};
-use crate::event::Line;
-use crate::keys::object_start;
-use crate::record::RecordDocument;
-use crate::store::ArchiveError;
+use crate::error::ArchiveError;
+use crate::formats::keys::object_start;
+use crate::formats::{Line, RecordDocument};
 
 /// Events read at once: several whole objects.
 const PAGE_EVENTS: u32 = 768;
@@ -27,7 +25,7 @@ const _: () = assert!(
 /// Copies missing events of a session to the archive, up to a limit. The first write of events that
 /// ends after `deadline` is the last. Returns the seq to mark the session with, or `None` if the
 /// mark need not change.
-pub async fn copy(
+pub(crate) async fn copy(
     node: &impl Node,
     archive: ArchiveId,
     session: UnarchivedRow,
@@ -115,52 +113,9 @@ pub(crate) fn unreadable() -> ArchiveError {
     ArchiveError::BadData("the node cannot read the session's events".to_owned())
 }
 
-/// One pass over all sessions that wait for the archive, page by page. Each session has one turn,
-/// so a round ends also if sessions cannot be copied or get new events all the time.
-#[derive(Debug, Default)]
-pub struct Round {
-    /// The sessions that waited when the round began.
-    sessions: Option<u64>,
-    /// Hashes of the ids that had their turn. A million ids would take too much memory.
-    seen: BTreeSet<u64>,
-    is_over: bool,
-}
-
-impl Round {
-    /// Takes the next page, and returns the sessions whose turn it is.
-    pub fn take(&mut self, page: UnarchivedPage) -> Vec<UnarchivedRow> {
-        let sessions = *self.sessions.get_or_insert(page.sessions);
-        let (is_all, before) = (page.sessions <= page.rows.len() as u64, self.seen.len());
-        let mut rows = page.rows;
-        // The shard takes the next mark as proof that a changed row on a page was written.
-        rows.retain(|row| self.seen.insert(hash(&row.row.id)) || row.row_changed);
-        self.is_over = is_all || self.seen.len() == before || sessions <= self.seen.len() as u64;
-        rows
-    }
-
-    pub fn is_over(&self) -> bool {
-        self.is_over
-    }
-
-    pub(crate) fn has_seen(&self, session: &SessionId) -> bool {
-        self.seen.contains(&hash(session))
-    }
-
-    /// The part of a round's time that some of its sessions get.
-    pub fn share(&self, time: Duration, sessions: usize) -> Duration {
-        let all = self.sessions.unwrap_or(0).max(1);
-        let permille = (sessions as u64 * 1_000 / all).min(1_000);
-        time * u32::try_from(permille).expect("it is at most 1,000") / 1_000
-    }
-}
-
-fn hash(session: &SessionId) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(session)
-}
-
 /// Orders sessions round-robin by tenant, so that a tenant with many sessions does not delay the
 /// others.
-pub fn in_turns(mut rows: Vec<UnarchivedRow>) -> VecDeque<UnarchivedRow> {
+pub(crate) fn in_turns(mut rows: Vec<UnarchivedRow>) -> VecDeque<UnarchivedRow> {
     let mut turns: BTreeMap<Box<str>, usize> = BTreeMap::new();
     rows.sort_by_cached_key(|row| {
         let tenant = &row.row.creator.tenant_id;
@@ -172,7 +127,7 @@ pub fn in_turns(mut rows: Vec<UnarchivedRow>) -> VecDeque<UnarchivedRow> {
 
 /// Sessions with few new events, which wait for more so that they are written together.
 #[derive(Debug, Default)]
-pub struct Lingering {
+pub(crate) struct Lingering {
     /// When each session began to wait.
     since: BTreeMap<SessionId, Duration>,
 }
@@ -181,7 +136,7 @@ impl Lingering {
     /// Returns the sessions to copy now: those that have waited long enough, have enough events for
     /// a whole object, or have changes apart from events. `rows` are some of `all` sessions with
     /// unarchived changes, and `now` is the time since a fixed moment.
-    pub fn due(
+    pub(crate) fn due(
         &mut self,
         rows: Vec<UnarchivedRow>,
         all: u64,

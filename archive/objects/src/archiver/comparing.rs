@@ -4,13 +4,13 @@ use model::archived::Point;
 use model::ending::NumberedLife;
 use model::ids::Seq;
 
-use crate::event::Line;
-use crate::store::{ArchiveError, ArchiveResult, Store};
-use crate::{chunk, keys};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{Line, chunk, keys};
+use crate::store::Store;
 
 /// The first of these events that must stay on the node, because the archive cannot be trusted to
 /// return it; `None` if all may leave.
-pub async fn first_to_keep(
+pub(crate) async fn first_to_keep(
     store: &impl Store,
     life: &NumberedLife,
     stored: Option<Point>,

@@ -11,8 +11,8 @@ use model::life::Life;
 use model::redaction::Redaction;
 use serde::{Deserialize, Serialize};
 
-use crate::event::{Line, Members};
-use crate::sealed::{LifeMembers, seal, unseal};
+use crate::formats::event::{Line, Members};
+use crate::formats::sealed::{LifeMembers, seal, unseal};
 
 /// For how long a node remembers a redaction. A round of the archiver takes minutes at most.
 const MEMORY: Duration = Duration::from_secs(60 * 60);

@@ -6,7 +6,7 @@ use model::ids::Micros;
 use model::limits::DELETIONS_KEPT_DAYS;
 use serde::{Deserialize, Serialize};
 
-use crate::sealed::{LifeMembers, seal, unseal};
+use crate::formats::sealed::{LifeMembers, seal, unseal};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletionMark {

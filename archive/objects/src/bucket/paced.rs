@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::bucket::{Bucket, ConditionForms, Listing, Object, Only, Place, Put};
-use crate::store::{ArchiveError, ArchiveResult};
+use crate::bucket::{Bucket, ConditionForms, Listing, Object, Only, Put};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::BucketLocation;
 
 /// The time between two writes of a throttled object.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -70,7 +71,7 @@ impl<B: Bucket> Bucket for Paced<B> {
         self.bucket.list(prefix, after).await
     }
 
-    fn place(&self) -> Option<&Place> {
+    fn place(&self) -> Option<&BucketLocation> {
         self.bucket.place()
     }
 

@@ -8,7 +8,7 @@
 
 use model::archived::Point;
 
-use crate::event::Line;
+use crate::formats::event::Line;
 
 /// The first eight bytes of the BLAKE3 hash, little-endian.
 pub fn of_bytes(bytes: &[u8]) -> u64 {

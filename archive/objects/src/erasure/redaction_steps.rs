@@ -5,8 +5,9 @@ use model::ids::Micros;
 use model::limits::DELETIONS_KEPT_DAYS;
 use model::redaction::Redaction;
 
-use crate::redaction::{RedactionMark, Redactions};
-use crate::store::{ArchiveError, ArchiveResult, Store};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{RedactionMark, Redactions};
+use crate::store::Store;
 
 /// The beginning of a sweep's cursor, once the sweep has passed the deletion marks.
 const IN_REDACTIONS: &str = "redactions:";

@@ -1,13 +1,12 @@
-//! Redaction marks in a bucket. A mark's name says all, so a listing reads a thousand of them.
+//! The objects that hold redaction marks. A name says all, so a listing reads a thousand marks.
 
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 use model::redaction::Redaction;
 
 use crate::bucket::{Bucket, Only, delete_all, list_all};
-use crate::keys;
-use crate::redaction::{RedactionMark, Redactions};
-use crate::store::{ArchiveResult, MarkPage};
+use crate::error::ArchiveResult;
+use crate::formats::{MarkPage, RedactionMark, Redactions, keys};
 
 pub(crate) async fn write(bucket: &impl Bucket, mark: &RedactionMark) -> ArchiveResult<()> {
     let Redaction { from, to, at } = mark.redaction;

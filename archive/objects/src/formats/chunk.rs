@@ -1,13 +1,57 @@
 //! The content of an event object: one line for each event, ordered by seq, separated by line
-//! breaks.
+//! breaks. Its checksum is stored apart from it.
 
 use bytes::Bytes;
 use memchr::memchr_iter;
 use model::ids::Seq;
 use model::limits::ARCHIVE_OBJECT_BYTES_MAX;
+use serde::{Deserialize, Serialize};
 
-use crate::event::{self, Line};
-use crate::store::{ArchiveError, ArchiveResult};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::digest::{self, hex};
+use crate::formats::event::{self, Line};
+
+/// The checksum of an object's events up to `last`. Later events may have been added.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checksum {
+    /// The seq in the object's name.
+    pub(crate) start: u64,
+    pub(crate) last: u64,
+    #[serde(with = "hex")]
+    digest: u64,
+    /// How many of the events are redacted.
+    #[serde(default, skip_serializing_if = "hex::is_zero")]
+    redacted: u64,
+}
+
+impl Checksum {
+    pub(crate) fn of(start: Seq, lines: &[Line]) -> Checksum {
+        let last = lines.last().map_or(0, |line| line.seq.0);
+        let redacted = lines.iter().filter(|line| line.is_redacted()).count() as u64;
+        Checksum { start: start.0, last, digest: digest::of_lines(lines), redacted }
+    }
+
+    /// A redaction replaces the object before its checksum. Meanwhile the checksum says nothing.
+    pub(crate) fn matches(&self, lines: &[Line]) -> bool {
+        let found = self.of_covered(lines);
+        found == *self || (found.last == self.last && self.redacted < found.redacted)
+    }
+
+    /// The checksum for an object whose `original` events were replaced. Damage stays evident.
+    pub(crate) fn after_redaction(self, original: &[Line], lines: &[Line]) -> Checksum {
+        let new = self.of_covered(lines);
+        if self.matches(original) {
+            new
+        } else {
+            Checksum { redacted: new.redacted.max(self.redacted), ..self }
+        }
+    }
+
+    fn of_covered(&self, lines: &[Line]) -> Checksum {
+        let covered = &lines[..lines.partition_point(|line| line.seq.0 <= self.last)];
+        Checksum::of(Seq(self.start), covered)
+    }
+}
 
 /// Parses an object.
 ///

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::digest::{self, hex};
+use crate::formats::digest::{self, hex};
 
 #[derive(Serialize, Deserialize)]
 struct Sealed {

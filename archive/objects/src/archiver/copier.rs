@@ -1,6 +1,8 @@
 //! Copies a node's sessions to a packed archive. Two tasks share a [`Copier`]: one writes a pack
 //! each flush interval, and the other writes sessions' own objects and removes covered packs.
 
+mod waiting;
+
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -15,17 +17,17 @@ use model::limits::{
     ARCHIVE_OVERLAP_EVENTS, ARCHIVE_PACK_BYTES, ARCHIVE_PART_BYTES, ARCHIVE_SESSIONS_PER_SCAN,
     ARCHIVE_WAITING_SESSIONS_MAX, PAGE_LIMIT_MAX,
 };
+use waiting::{Due, News, Waiting};
 
-use super::part::{self, Frame, Part, State};
-use super::waiting::{Due, News, Waiting};
-use crate::archiver::counting::count_write;
+use crate::archiver::copying::{fail_turn, in_turns, unreadable};
+use crate::archiver::counting::{count_write, show_backlog};
 use crate::archiver::progress::{ObjectStep, Scope};
-use crate::archiver::tasks::show_backlog;
+use crate::archiver::round::Round;
 use crate::archiver::{Node, Writer};
 use crate::bucket::REQUESTS_AT_ONCE;
-use crate::copying::{Round, fail_turn, in_turns, unreadable};
-use crate::event::Line;
-use crate::store::ArchiveError;
+use crate::error::ArchiveError;
+use crate::formats::Line;
+use crate::packed::part::{self, Frame, LifePart, SessionState};
 
 /// Sessions that get their objects before the marks are replicated.
 const SESSIONS_PER_BATCH: usize = 1_024;
@@ -71,7 +73,7 @@ impl Pace {
 }
 
 #[derive(Debug)]
-pub struct Copier {
+pub(crate) struct Copier {
     archive: ArchiveId,
     pace: Pace,
     waiting: RefCell<Waiting>,
@@ -93,13 +95,13 @@ struct Encoded {
 }
 
 impl Copier {
-    pub fn new(archive: ArchiveId, pace: Pace) -> Copier {
+    pub(crate) fn new(archive: ArchiveId, pace: Pace) -> Copier {
         let (waiting, adopt_at, began, unmarked, is_cut) = Default::default();
         Copier { archive, pace, waiting, adopt_at, began, unmarked, is_cut }
     }
 
     /// Writes the news of all sessions that the node leads, as one pack unless it is very large.
-    pub async fn write_packs(&self, node: &impl Node) {
+    pub(crate) async fn write_packs(&self, node: &impl Node) {
         self.began.get_or_init(|| node.wall());
         let (mut round, pack, began) = (Round::default(), RefCell::new(Vec::new()), node.now());
         let (bytes, has_failed) = (Cell::new(0), Cell::new(false));
@@ -171,8 +173,8 @@ impl Copier {
             return None;
         }
         let sizes = lines.iter().map(|line| line.json.len()).collect();
-        let state = State::of(&session);
-        let part = Part { life, state, captured_at, base, lines, marks: None };
+        let state = SessionState::of(&session);
+        let part = LifePart { life, state, captured_at, base, lines, marks: None };
         let frame = node.worker().encode(part).await.ok()?;
         Some(Encoded { frame, tenant: session.row.creator.tenant_id, sizes })
     }
@@ -230,7 +232,7 @@ impl Copier {
     /// Writes the objects of sessions that are due, and removes packs. `needs_room` makes idle
     /// sessions due sooner, since only their own objects let them leave the disk. Returns whether
     /// more work is due.
-    pub async fn write_objects(&self, node: &impl Node, needs_room: bool) -> bool {
+    pub(crate) async fn write_objects(&self, node: &impl Node, needs_room: bool) -> bool {
         let Pace { interval, idle, age, .. } = self.pace;
         let idle = if needs_room { idle.min(2 * interval) } else { idle };
         let due = Due { now: node.now(), idle, age };
@@ -316,12 +318,13 @@ impl Copier {
                 break;
             }
             let is_last = lines.last().is_none_or(|line| line.seq == last);
-            let state = State::of(&session);
+            let state = SessionState::of(&session);
             let state = if is_last { state } else { state.without_record() };
             // Events that a pack has were counted with it.
             let new = lines.iter().filter(|line| base.seq.max(packed) < line.seq);
             let sizes: Vec<usize> = new.map(|line| line.json.len()).collect();
-            let part = Part { life: life.clone(), state, captured_at, base, lines, marks: None };
+            let part =
+                LifePart { life: life.clone(), state, captured_at, base, lines, marks: None };
             let asked = node.now();
             let put = node.writer().put_object(self.archive, part).await;
             if !sizes.is_empty() {
@@ -376,7 +379,7 @@ impl Copier {
         // Without the archive, reading many sessions from the disk would be useless.
         let limit = if is_probe { 1 } else { ARCHIVE_SESSIONS_PER_SCAN };
         let mut page = node.unarchived_of_node(Unarchived { archive: self.archive, limit }).await;
-        show_backlog(node, &page);
+        show_backlog(node.core(), &page);
         if is_probe {
             page.sessions = page.rows.len() as u64;
         }

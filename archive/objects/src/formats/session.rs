@@ -10,8 +10,8 @@ use model::stream::StreamSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::digest::hex;
-use crate::timestamp;
+use crate::formats::digest::hex;
+use crate::formats::timestamp;
 
 /// A session as it is archived. Times are text, since other versions write them with other
 /// precisions.

@@ -1,6 +1,4 @@
-//! Deletion marks in a bucket. All layouts have them under the same names.
-
-pub(crate) mod redactions;
+//! The objects that hold deletion marks. All layouts have them under the same names.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +6,9 @@ use futures_util::future::join_all;
 use model::ending::NumberedLife;
 use model::ids::{Micros, SessionId};
 
-use crate::bucket::{Bucket, Only, REQUESTS_AT_ONCE, list_all};
-use crate::deletion::DeletionMark;
-use crate::keys;
-use crate::store::{ArchiveError, ArchiveResult};
+use crate::bucket::{Bucket, Only, REQUESTS_AT_ONCE, list_all, redaction_objects};
+use crate::error::{ArchiveError, ArchiveResult};
+use crate::formats::{DeletionMark, keys};
 
 /// A sweep reads the marks of a small page to find the outdated ones. Of a larger page it reads a
 /// share, since each mark costs a request.
@@ -106,7 +103,7 @@ pub(crate) async fn drop_if_outdated(
     now: Micros,
 ) -> ArchiveResult<()> {
     if mark.is_outdated(now) {
-        redactions::remove(bucket, &mark.life).await?;
+        redaction_objects::remove(bucket, &mark.life).await?;
         bucket.delete(&keys::mark(&mark.life, false)).await?;
         bucket.delete(&keys::mark(&mark.life, true)).await?;
     }

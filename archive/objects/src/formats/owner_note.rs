@@ -6,9 +6,10 @@ use model::ids::{Micros, SessionId};
 use model::life::Life;
 use serde::{Deserialize, Serialize};
 
-use super::CHECK_MAX;
-use crate::digest::hex;
+use crate::formats::digest::hex;
 
+/// The longest time between two checks of a node.
+pub const CHECK_MAX: Duration = Duration::from_secs(10);
 /// Seats of removed nodes stay until the note has this many. A running node takes its seat again.
 const SEATS_MAX: usize = 256;
 /// Each node reads the note at each check, so it must stay small.
@@ -92,7 +93,7 @@ impl OwnerNote {
         }
     }
 
-    pub(super) fn set_seat(&mut self, seat: Seat) {
+    pub(crate) fn set_seat(&mut self, seat: Seat) {
         match self.seats.iter_mut().find(|known| known.holder.node == seat.holder.node) {
             Some(known) => *known = seat,
             None => self.seats.insert(0, seat),
@@ -101,7 +102,7 @@ impl OwnerNote {
     }
 
     /// The note after a takeover. `holder` is `None` for an older server that names none.
-    pub(super) fn given_to(mut self, cluster: u64, holder: Option<Holder>) -> OwnerNote {
+    pub(crate) fn given_to(mut self, cluster: u64, holder: Option<Holder>) -> OwnerNote {
         if self.cluster != cluster {
             (self.cluster, self.claim) = (cluster, 0);
             self.inherited |= holder.is_some();
@@ -117,7 +118,7 @@ impl OwnerNote {
     }
 
     /// How long a running owner may take to reject a claim.
-    pub(super) fn patience(&self) -> Duration {
+    pub(crate) fn patience(&self) -> Duration {
         2 * Duration::from_millis(self.check_ms).min(CHECK_MAX) + Duration::from_secs(1)
     }
 }
