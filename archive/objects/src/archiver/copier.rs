@@ -451,28 +451,53 @@ async fn read(node: &impl Node, session: &UnarchivedRow, after: Seq) -> Option<V
     Some(lines)
 }
 
-/// The same, after enough earlier events that the object alone opens the chat.
+/// The same, after the earlier events that the object repeats.
 async fn read_with_overlap(
     node: &impl Node,
     session: &UnarchivedRow,
     after: Seq,
 ) -> Option<Vec<Line>> {
     let mut lines = read(node, session, after).await?;
-    let lacking = ARCHIVE_OVERLAP_EVENTS.saturating_sub(lines.len()) as u64;
-    let cursor = Seq(after.0.saturating_sub(lacking)).max(session.elsewhere);
-    let is_last = lines.last().is_none_or(|line| line.seq == session.row.last_seq);
-    if cursor < after && is_last {
-        let limit = u32::try_from(after.0 - cursor.0).expect("it is at most the overlap");
-        let page = EventsPage { session: session.row.id.clone(), cursor, limit };
-        // The object is complete without them.
-        let earlier =
-            node.read_events(&session.row.life(), session.kind, page).await.unwrap_or_default();
-        if earlier.last().is_some_and(|event| event.seq == after) {
-            let earlier = earlier.into_iter().map(|it| Line::of_event(it.seq, it.json)).collect();
-            lines.splice(..0, part::overlap(earlier));
-        }
+    if lines.last().is_none_or(|line| line.seq == session.row.last_seq) {
+        let earlier = read_earlier(node, session, after, &lines).await;
+        lines.splice(..0, part::overlap(earlier, &lines));
     }
     Some(lines)
+}
+
+/// Reads backwards from `last` until the overlap of the `new` events is full. Large events may have
+/// been evicted to many objects, so the size of those seen so far limits each read.
+async fn read_earlier(
+    node: &impl Node,
+    session: &UnarchivedRow,
+    last: Seq,
+    new: &[Line],
+) -> Vec<Line> {
+    let lacking = ARCHIVE_OVERLAP_EVENTS.saturating_sub(new.len()) as u64;
+    let cursor_min = Seq(last.0.saturating_sub(lacking)).max(session.elsewhere);
+    let bytes_max = part::overlap_bytes_max(new);
+    let mut event_bytes = part::json_bytes(new) / new.len().max(1);
+    let mut earlier = Vec::new();
+    let mut end = last;
+
+    while cursor_min < end
+        && let Some(room) = bytes_max.checked_sub(part::json_bytes(&earlier))
+    {
+        let count = (1 + room / event_bytes.max(1)) as u64;
+        let cursor = Seq(end.0.saturating_sub(count)).max(cursor_min);
+        let limit = u32::try_from(end.0 - cursor.0).expect("it is at most the overlap");
+        let page = EventsPage { session: session.row.id.clone(), cursor, limit };
+        let events = node.read_events(&session.row.life(), session.kind, page).await;
+        // The object is complete without them.
+        let reaches_end = |events: &Vec<Event>| events.last().is_some_and(|it| it.seq == end);
+        let Some(events) = events.filter(reaches_end) else { break };
+
+        let found = Vec::from_iter(events.into_iter().map(|it| Line::of_event(it.seq, it.json)));
+        event_bytes = part::json_bytes(&found) / found.len();
+        end = Seq(found[0].seq.0 - 1);
+        earlier.splice(..0, found);
+    }
+    earlier
 }
 
 /// Does some work for each item, for several items at a time. It spreads the starts over `time`,

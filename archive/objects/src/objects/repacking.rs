@@ -115,9 +115,10 @@ impl<B: Bucket> Objects<B> {
         state: SessionState,
     ) -> ArchiveResult<()> {
         let mut base = Point { seq: Seq(first.0 - 1), digest: 0 };
-        let mut lines: Vec<Line> = Vec::new();
+        let mut earlier = Vec::new();
         loop {
-            let mut end = lines.last().map_or(base.seq, |line| line.seq).max(base.seq);
+            let mut lines = Vec::new();
+            let mut end = base.seq;
             let mut bytes = 0;
             while end < last && bytes < ARCHIVE_PART_BYTES {
                 let (next, session) = (end.next(), life.session());
@@ -133,8 +134,8 @@ impl<B: Bucket> Objects<B> {
                     return Err(ArchiveError::BadData(text));
                 }
             }
-            let new = lines.partition_point(|line| line.seq <= base.seq);
-            let after = digest::after(base, &lines[new..]);
+            let after = digest::after(base, &lines);
+            lines.splice(..0, part::overlap(earlier, &lines));
             let state = if end == last { state.clone() } else { state.without_record() };
             // Any state that a server writes later counts as newer.
             let (life, captured_at) = (life.clone(), state.updated_at);
@@ -145,7 +146,7 @@ impl<B: Bucket> Objects<B> {
                 return Ok(());
             }
             base = after;
-            lines = part::overlap(lines);
+            earlier = lines;
         }
     }
 }

@@ -24,6 +24,8 @@ use crate::formats::{ContextDocument, Line, SessionDocument};
 const LEVEL: i32 = 3;
 /// A longer id is in the first line only. It would multiply the size of a part with tiny events.
 const REPEATED_ID_BYTES_MAX: usize = 1024;
+/// Bytes of earlier events that an object may repeat, however few its new ones are.
+const OVERLAP_BYTES_ALLOWED: usize = 64 * 1024;
 
 /// A session beside its events.
 #[derive(Debug, Clone)]
@@ -240,15 +242,27 @@ fn line_start(session: &str) -> String {
     format!("{{\"session\":{},", serde_json::Value::from(session))
 }
 
-/// The last events of a history that the next object repeats, so that one object opens a chat.
-pub(crate) fn overlap(mut lines: Vec<Line>) -> Vec<Line> {
+/// The bytes of earlier events that an object with `new` events may repeat. All objects stay, so
+/// the archive would otherwise grow with a session's pauses, not with its events.
+pub(crate) fn overlap_bytes_max(new: &[Line]) -> usize {
+    json_bytes(new).clamp(OVERLAP_BYTES_ALLOWED, ARCHIVE_PART_BYTES)
+}
+
+/// The last `earlier` events, which an object with `new` events repeats so that a chat opens with
+/// few objects.
+pub(crate) fn overlap(mut earlier: Vec<Line>, new: &[Line]) -> Vec<Line> {
+    let bytes_max = overlap_bytes_max(new);
     let mut bytes = 0;
     let fits = |line: &&Line| {
         bytes += line.json.len();
-        bytes <= ARCHIVE_PART_BYTES
+        bytes <= bytes_max
     };
-    let count = lines.iter().rev().take(ARCHIVE_OVERLAP_EVENTS).take_while(fits).count();
-    lines.split_off(lines.len() - count)
+    let count = earlier.iter().rev().take(ARCHIVE_OVERLAP_EVENTS).take_while(fits).count();
+    earlier.split_off(earlier.len() - count)
+}
+
+pub(crate) fn json_bytes(lines: &[Line]) -> usize {
+    lines.iter().map(|line| line.json.len()).sum()
 }
 
 fn text(error: impl ToString) -> String {

@@ -1,5 +1,6 @@
 //! The layout `packed`: a node copies its sessions, and a restore reads them.
 
+mod overlap;
 mod stalls;
 
 use std::cell::{Cell, RefCell};
@@ -52,6 +53,7 @@ struct Node {
     sessions: RefCell<BTreeMap<SessionId, Session>>,
     /// Seconds for which the node hangs after its next read.
     hang: Cell<u64>,
+    events_read: Cell<usize>,
     /// The copier's pauses. They do not advance the clock.
     pauses: RefCell<Vec<Duration>>,
     /// The number of the pause in which all known sessions get their objects.
@@ -76,6 +78,7 @@ impl Node {
             copier,
             sessions,
             hang,
+            events_read: Cell::default(),
             pauses,
             slow_pause,
             delay: 0,
@@ -196,7 +199,8 @@ impl archiver::Node for Node {
             self.delete("a");
         }
         let later = lines.into_iter().filter(|it| page.cursor < it.seq);
-        Some(later.take(page.limit as usize).map(|it| Event::new(it.seq, it.json)).collect())
+        let events = later.take(page.limit as usize).map(|it| Event::new(it.seq, it.json));
+        Some(events.inspect(|_| self.events_read.update(|count| count + 1)).collect())
     }
 
     async fn mark_packed(&self, _: ArchiveId, marks: Vec<PackedMark>) -> bool {

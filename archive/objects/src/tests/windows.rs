@@ -58,6 +58,15 @@ fn a_chat_opens_in_three_round_trips() {
 }
 
 #[test]
+fn the_newest_events_of_many_objects_arrive_in_three_round_trips() {
+    let bucket = Distant::default();
+    let text = "x".repeat(20_000);
+    let stored = super::packed::archive_turns(&bucket.memory, 20, 5, &text);
+    let chat = Chat::new(bucket, Some(stored), 100, &text);
+    assert_eq!(chat.round_trips(chat.read(1, 100)), 3);
+}
+
+#[test]
 fn windows_follow_a_reader_in_either_direction() {
     for is_forward in [false, true] {
         for (chat, objects) in [(Chat::in_v1(50, "token"), 50), (Chat::packed(8, 1_501), 8)] {
