@@ -723,10 +723,11 @@ class Connection {
   /**
    * Server-sent events, over as many connections as it takes. The caller changes `query` to go on where one has ended.
    * `onOpen` gets the life that a connection names, before its first event.
+   * After the server has ended a stream, the next connection waits for a random part of `spreadMs`.
    * @param {string} path
-   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
+   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean, spreadMs?: number }} asked
    */
-  async *listen(path, { query, signal: own, onOpen, hasBegun, isInAnswer }) {
+  async *listen(path, { query, signal: own, onOpen, hasBegun, isInAnswer, spreadMs }) {
     const { signal, unlink } = this.closing.link(own)
     try {
       for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ;) {
@@ -741,6 +742,7 @@ class Connection {
         }
         const node = this.#nodes.current
         /** @type {unknown} */ let failure
+        let hasExpired = false
         try {
           const frames = frameParser()
           reading: for await (const piece of this.#send(node, "GET", path, asked)) {
@@ -752,6 +754,7 @@ class Connection {
               }
               if (frame.event === "token_expired") {
                 this.#tokens.drop()
+                hasExpired = true
                 break reading
               }
               if (!isOpen) await onOpen?.(named)
@@ -764,6 +767,7 @@ class Connection {
               yield frame
             }
           }
+          if (spreadMs && isOpen && !hasExpired) await pause(spreadMs * Math.random(), signal)
           // A healthy node ends streams too, as when a token expires.
           failure = new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
         } catch (error) {
@@ -2301,6 +2305,9 @@ function prepend(rest, beginning, overlap, path) {
 
 /** @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change */
 
+/** A node ends all its streams of changes at once, and each client then lists its sessions. They reconnect at random times within this period. */
+const CHANGES_SPREAD_MS = 3000
+
 /** The client of a server or a cluster. */
 export class Starcite {
   #connection
@@ -2368,7 +2375,8 @@ export class Starcite {
 
   /** Yields changes to all sessions, without replay: list them after each `open`. @param {options.Cancel} [options] */
   async *changes({ signal } = {}) {
-    for await (const { retry, data } of this.#connection.listen("/v1/changes", { signal })) {
+    const frames = this.#connection.listen("/v1/changes", { signal, spreadMs: CHANGES_SPREAD_MS })
+    for await (const { retry, data } of frames) {
       if (retry) yield /** @type {Change} */ ({ kind: "open" })
       if (data) yield /** @type {Change} */ (JSON.parse(data))
     }

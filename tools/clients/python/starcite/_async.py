@@ -175,7 +175,7 @@ class AsyncStarcite:
     def changes(self) -> AsyncGenerator[dict[str, Any], None]:
         """Yields changes to all sessions, without replay. The `kind` `open` marks each new connection: list the
         sessions when it arrives."""
-        return self._stream("/v1/changes", {}, opening={"kind": "open"})
+        return self._stream("/v1/changes", {}, opening={"kind": "open"}, spread_seconds=core.CHANGES_SPREAD_SECONDS)
 
     async def feed(
         self,
@@ -345,10 +345,12 @@ class AsyncStarcite:
         opening: Any = None,
         answer: Answer | None = None,
         is_endless: bool = False,
+        spread_seconds: float = 0.0,
         is_wanted: Callable[[], bool] = lambda: True,
     ) -> AsyncGenerator[Any, None]:
         """The data of server-sent events. Goes on behind the last one when the connection breaks or ends, in the same
-        life of `session`. `opening` comes first on each connection. Another thread ends it through `is_wanted`."""
+        life of `session`. `opening` comes first on each connection. Another thread ends it through `is_wanted`.
+        After the server has ended a stream, the next connection waits for a random part of `spread_seconds`."""
         request, tries = f"GET {path}", core.Tries(self._retry_seconds)
         tries.is_endless = is_endless
         last_id: str | None = None
@@ -405,6 +407,8 @@ class AsyncStarcite:
                             connection.pop_all()
                             break
                         wait.resume(answer)
+                if spread_seconds and has_begun and owner == async_current_owner():
+                    await asyncio.sleep(random.uniform(0.0, spread_seconds))
                 # A healthy node ends streams too, so the client stays with it.
                 error = StarciteError(request, "connection_lost", "the stream ended")
             except httpx.TransportError as broken:

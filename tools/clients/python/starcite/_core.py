@@ -23,6 +23,9 @@ ANSWER_SECONDS = 15.0
 SILENCE_SECONDS = 25.0
 #: The same for the copy of a session's events.
 FORK_SECONDS = 600.0
+#: A node ends all its streams of changes at once, and each client then lists its sessions. They reconnect at random
+#: times within so many seconds.
+CHANGES_SPREAD_SECONDS = 3.0
 #: A request fails after so many unverifiable certificates in a row, or one for each URL. A balancer may have better
 #: nodes.
 CERTIFICATE_TRIES = 3

@@ -168,7 +168,7 @@ class Starcite:
     def changes(self) -> Generator[dict[str, Any], None, None]:
         """Yields changes to all sessions, without replay. The `kind` `open` marks each new connection: list the
         sessions when it arrives."""
-        return self._stream("/v1/changes", {}, opening={"kind": "open"})
+        return self._stream("/v1/changes", {}, opening={"kind": "open"}, spread_seconds=core.CHANGES_SPREAD_SECONDS)
 
     def feed(
         self,
@@ -332,10 +332,12 @@ class Starcite:
         opening: Any = None,
         answer: Answer | None = None,
         is_endless: bool = False,
+        spread_seconds: float = 0.0,
         is_wanted: Callable[[], bool] = lambda: True,
     ) -> Generator[Any, None, None]:
         """The data of server-sent events. Goes on behind the last one when the connection breaks or ends, in the same
-        life of `session`. `opening` comes first on each connection. Another thread ends it through `is_wanted`."""
+        life of `session`. `opening` comes first on each connection. Another thread ends it through `is_wanted`.
+        After the server has ended a stream, the next connection waits for a random part of `spread_seconds`."""
         request, tries = f"GET {path}", core.Tries(self._retry_seconds)
         tries.is_endless = is_endless
         last_id: str | None = None
@@ -392,6 +394,8 @@ class Starcite:
                             connection.pop_all()
                             break
                         wait.resume(answer)
+                if spread_seconds and has_begun and owner == current_owner():
+                    time.sleep(random.uniform(0.0, spread_seconds))
                 # A healthy node ends streams too, so the client stays with it.
                 error = StarciteError(request, "connection_lost", "the stream ended")
             except httpx.TransportError as broken:

@@ -33,7 +33,7 @@ class Gateway:
         threading.Thread(target=self._http.serve_forever, args=[0.01], daemon=True).start()
 
     def cut(self) -> None:
-        """Ends all tails."""
+        """Ends all tails and streams of changes."""
         while self.tails:
             with contextlib.suppress(OSError):
                 self.tails.pop().shutdown(socket.SHUT_RDWR)
@@ -62,7 +62,7 @@ class _Handler(BaseHTTPRequestHandler):
         headers = {name: self.headers[name] for name in ("accept", "last-event-id") if name in self.headers}
         with contextlib.closing(HTTPConnection("127.0.0.1", gateway.port)) as server:
             server.request(self.command, f"{url.path}?{urlencode(query)}", content or None, headers)
-            if url.path.endswith("/tail"):
+            if url.path.endswith(("/tail", "/changes")):
                 gateway.tails += [self.connection, server.sock]
             response = server.getresponse()
             if not gateway.after(url.path, response.status):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import threading
 import time
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from typing import Callable
 
 import pytest
 from conftest import Network, Server, leader
+from gateway import Gateway
 
 from starcite import Session, Starcite, StarciteError, _core
 
@@ -144,6 +146,19 @@ def test_a_follower_of_the_newest_events_misses_none(connect: Connect, network: 
     is_over.set()
     appending.join()
     assert numbers == list(range(first + 1, first + 11))
+
+
+def test_an_ended_stream_of_changes_reopens_after_a_random_pause(
+    connect: Connect, gateway: Gateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_core, "CHANGES_SPREAD_SECONDS", 0.5)
+    monkeypatch.setattr(random, "uniform", max)
+    changes = connect(gateway.url).changes()
+    assert next(changes) == {"kind": "open"}
+    began = time.monotonic()
+    gateway.cut()
+    assert {"kind": "open"} in changes
+    assert time.monotonic() - began >= 0.5
 
 
 def test_a_silent_connection_is_given_up(connect: Connect, network: Network, monkeypatch: pytest.MonkeyPatch) -> None:

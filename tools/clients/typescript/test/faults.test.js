@@ -189,6 +189,27 @@ describe("faults", { concurrency: true }, () => {
     assert.equal(times.length, 1)
   })
 
+  test("clients return at different times after a node has ended their streams of changes", async () => {
+    /** When each of 20 clients opens its second stream, in ascending order. */
+    const returns = async body => {
+      const began = Date.now()
+      const fetch = async () => new Response(body)
+      const times = []
+      const reopen = async () => {
+        await take(new Starcite("http://test", { fetch }).changes(), 2)
+        times.push(Date.now() - began)
+      }
+      await Promise.all(numbers(20).map(reopen))
+      return times
+    }
+    const [ended, expired] = await Promise.all([
+      returns("retry: 1000\n\n"),
+      returns("retry: 1000\n\nevent: token_expired\ndata: {}\n\n"),
+    ])
+    assert(1000 < ended.at(-1), `${ended}`)
+    assert(expired.at(-1) <= ended.at(-5), `an expired token delays nobody: ${expired}`)
+  })
+
   test("a server that is killed, and one that is restarted, while it is written to and read from", async context => {
     const fragile = await serve(context)
     await fragile.ready()

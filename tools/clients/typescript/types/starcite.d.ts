@@ -281,7 +281,6 @@ export type Change = {
     last_seq?: number;
     [member: string]: unknown;
 };
-/** @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change */
 /** The client of a server or a cluster. */
 export declare class Starcite {
     #private;

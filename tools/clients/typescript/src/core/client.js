@@ -12,6 +12,9 @@ import { snake } from "./wire.js"
 
 /** @typedef {{ kind: string, session_id?: string, last_seq?: number, [member: string]: unknown }} Change */
 
+/** A node ends all its streams of changes at once, and each client then lists its sessions. They reconnect at random times within this period. */
+const CHANGES_SPREAD_MS = 3000
+
 /** The client of a server or a cluster. */
 export class Starcite {
   #connection
@@ -79,7 +82,8 @@ export class Starcite {
 
   /** Yields changes to all sessions, without replay: list them after each `open`. @param {options.Cancel} [options] */
   async *changes({ signal } = {}) {
-    for await (const { retry, data } of this.#connection.listen("/v1/changes", { signal })) {
+    const frames = this.#connection.listen("/v1/changes", { signal, spreadMs: CHANGES_SPREAD_MS })
+    for await (const { retry, data } of frames) {
       if (retry) yield /** @type {Change} */ ({ kind: "open" })
       if (data) yield /** @type {Change} */ (JSON.parse(data))
     }

@@ -132,10 +132,11 @@ export class Connection {
   /**
    * Server-sent events, over as many connections as it takes. The caller changes `query` to go on where one has ended.
    * `onOpen` gets the life that a connection names, before its first event.
+   * After the server has ended a stream, the next connection waits for a random part of `spreadMs`.
    * @param {string} path
-   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean }} asked
+   * @param {Asked & { onOpen?: (createdAt?: string) => Promise<void>, hasBegun?: boolean, spreadMs?: number }} asked
    */
-  async *listen(path, { query, signal: own, onOpen, hasBegun, isInAnswer }) {
+  async *listen(path, { query, signal: own, onOpen, hasBegun, isInAnswer, spreadMs }) {
     const { signal, unlink } = this.closing.link(own)
     try {
       for (const tries = /** @type {Tries} */ ({ count: 0, hasBegun }); ;) {
@@ -150,6 +151,7 @@ export class Connection {
         }
         const node = this.#nodes.current
         /** @type {unknown} */ let failure
+        let hasExpired = false
         try {
           const frames = frameParser()
           reading: for await (const piece of this.#send(node, "GET", path, asked)) {
@@ -161,6 +163,7 @@ export class Connection {
               }
               if (frame.event === "token_expired") {
                 this.#tokens.drop()
+                hasExpired = true
                 break reading
               }
               if (!isOpen) await onOpen?.(named)
@@ -173,6 +176,7 @@ export class Connection {
               yield frame
             }
           }
+          if (spreadMs && isOpen && !hasExpired) await pause(spreadMs * Math.random(), signal)
           // A healthy node ends streams too, as when a token expires.
           failure = new StarciteError("no_answer", "The stream has ended", `GET ${path}`)
         } catch (error) {
