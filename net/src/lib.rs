@@ -58,6 +58,7 @@ pub use operator::{
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
 pub use sessions::Notices;
 pub use sessions::auth::{Auth, BackendRequest, BackendTokens};
+pub use sessions::changes::NodeChanges;
 pub use sessions::meters::AppendMeters;
 pub use sessions::session::PlainChat;
 pub use subscriptions::Webhooks;
@@ -88,6 +89,8 @@ pub struct ListenerConfig {
     pub contexts: ContextSettings,
     /// The WebSockets of the older APIs, counted over all cores.
     pub context_sockets: ContextSockets,
+    /// The way of changes between the node's cores.
+    pub changes: NodeChanges,
     /// How callers are authenticated.
     pub auth: Auth,
     /// The process's metrics.
@@ -198,7 +201,7 @@ fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
     let api_key = settings.api_key.clone();
     let item_indexes = Rc::new(ItemIndexes::default());
     router::delegated::serve(gateway, Rc::clone(&item_indexes));
-    let shared = Shared::new(server, config.auth.clone(), api_key, exposition);
+    let shared = Shared::new(server, config.auth.clone(), api_key, exposition, &config.changes);
     let archive = config.operator.as_ref().and_then(|operator| operator.archive_lookup.clone());
     let shared = Rc::new(Shared { archive, ..shared });
     let (operator, exposition) = (config.operator.clone(), exposition.clone());

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use model::config::ServeConfig;
 use net::{
-    Auth, ContextSockets, CoreLinks, CoreListeners, Exposition, Links, ListenerConfig, Operator,
-    ServerTls, Webhooks,
+    Auth, ContextSockets, CoreLinks, CoreListeners, Exposition, Links, ListenerConfig, NodeChanges,
+    Operator, ServerTls, Webhooks,
 };
 use node::ListenerTask;
 use runtime::rt;
@@ -42,7 +42,8 @@ pub(crate) fn of(
 ) -> (ListenerTask, Receiver<bool>, Arc<AtomicBool>) {
     let Services { tls, auth, exposition, operator, links, archiving, disk_watch, webhooks } =
         services;
-    let (sender, receiver) = sync_channel(usize::try_from(cores).expect("a number of 32 bits"));
+    let cores = usize::try_from(cores).expect("a number of 32 bits");
+    let (sender, receiver) = sync_channel(cores);
     let listener_config = ListenerConfig {
         listen: config.listen,
         ops_listen: config.ops_listen,
@@ -53,6 +54,7 @@ pub(crate) fn of(
         drain: Duration::from_millis(config.shutdown_timeout_ms),
         context_sockets: ContextSockets::new(config.contexts.sockets_max),
         contexts: config.contexts.clone(),
+        changes: NodeChanges::new(cores),
         auth: auth.clone(),
         exposition,
         operator: Some(operator.clone()),

@@ -13,7 +13,7 @@
 //!
 //! # Absences
 //! No lock on the way of a request, except on what all cores share: the state of other nodes, the
-//! issuer's keys, and the callers' rates, tails and lists.
+//! issuer's keys, the callers' rates, tails and lists, and the routes of changes.
 #![forbid(unsafe_code)]
 
 pub mod append;

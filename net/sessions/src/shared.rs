@@ -8,14 +8,13 @@ use std::sync::Arc;
 use http::meters::exposition::Exposition;
 use http::server::Server;
 use http::{Connection, Problem, Request};
-use model::api::Watch;
 use model::config::Secret;
 use model::ids::SessionId;
 use model::metric::Metric;
 use node::Gateway;
 
 use crate::auth::{Auth, Caller, Gate, Head, api_key};
-use crate::changes::Changes;
+use crate::changes::{Changes, NodeChanges};
 use crate::meters::Meters;
 use crate::shared::archive_lookup::ArchiveLookup;
 
@@ -42,15 +41,17 @@ impl Shared {
         auth: Auth,
         api_key: Option<Secret>,
         exposition: &Exposition,
+        changes: &NodeChanges,
     ) -> Shared {
+        let gateway = server.gateway.clone();
         Shared {
-            gateway: server.gateway.clone(),
             server: Rc::new(server),
             gate: Gate::new(auth),
             api_key,
             meters: Meters::new(exposition),
-            changes: Changes::new(Watch::Group),
-            activity: Changes::new(Watch::Activity),
+            changes: Changes::start(&gateway, &changes.changes),
+            activity: Changes::start(&gateway, &changes.activity),
+            gateway,
             previews: Rc::default(),
             archive: None,
         }

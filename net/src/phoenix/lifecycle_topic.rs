@@ -41,12 +41,12 @@ impl LifecycleTopic {
         };
         let listener = if with_activity {
             caller.may(Scope::Read, None).map_err(|problem| problem.code().name())?;
-            shared.activity.listen(&shared.gateway, caller.audience())
+            shared.activity.listen(caller.audience())
         } else {
             caller.may_follow_tenant().map_err(|problem| problem.code().name())?;
             let tenant = Some(caller.identity.principal.tenant_id.clone());
             let audience = Audience { tenant, ..Audience::default() };
-            shared.changes.listen(&shared.gateway, audience)
+            shared.changes.listen(audience)
         };
         Ok(LifecycleTopic {
             link: Rc::clone(link),

@@ -195,7 +195,7 @@ impl Driver {
 
     fn listen(self: &Rc<Driver>) -> Listener {
         let driver = Rc::downgrade(self);
-        self.shared.activity.tap(&self.shared.gateway, move |change| {
+        self.shared.activity.tap(move |change| {
             if let Some(driver) = driver.upgrade() {
                 driver.hear(change);
             }

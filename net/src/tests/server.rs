@@ -22,7 +22,8 @@ use tungstenite::client::IntoClientRequest;
 use tungstenite::{Message, WebSocket};
 
 use crate::{
-    Auth, ContextSockets, CoreListeners, Exposition, ListenerConfig, Operator, ServerTls, Webhooks,
+    Auth, ContextSockets, CoreListeners, Exposition, ListenerConfig, NodeChanges, Operator,
+    ServerTls, Webhooks,
 };
 
 const SEGMENT_BYTES: u64 = 1024 * 1024;
@@ -103,6 +104,7 @@ impl Server {
                     sockets_max: 512,
                 },
                 context_sockets: ContextSockets::new(512),
+                changes: NodeChanges::new(1),
                 idle: special.idle,
                 tls: special.tls.clone(),
                 local_only: special.local_only,

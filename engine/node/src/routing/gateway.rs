@@ -25,7 +25,7 @@ use shard::route::{Route, Step, StepOutcome, TIMEOUT_WITHOUT_QUORUM_MICROS};
 use crate::routing::append_outcome::has_outcome;
 use crate::routing::confirmation::{Confirmation, Process};
 use crate::routing::forward::{ClientMessage, ClientQueues};
-use crate::routing::hub::{self, Hub, Stopped};
+use crate::routing::hub::{self, Hub, ShardPlace, Stopped};
 use crate::routing::mesh::Mail;
 use crate::routing::peers::PeerQueues;
 use crate::routing::pending::TailQueue;
@@ -69,6 +69,11 @@ impl Gateway {
     /// The shard of this node for a session's group.
     pub fn shard_of(&self, session: &str) -> ShardId {
         self.0.placement.shard_of(session)
+    }
+
+    /// Whether this core runs the shard for a group, even if the node has no replica of it.
+    pub fn hosts_shard_of(&self, group: GroupId) -> bool {
+        matches!(self.0.route(self.0.placement.shard(group)), ShardPlace::Here(_))
     }
 
     /// The number of the node's cores.

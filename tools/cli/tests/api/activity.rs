@@ -1,9 +1,11 @@
 //! Activity of sessions, in the topic `lifecycle` and as server-sent events: what a list of chats
 //! needs to stay in order.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
-use crate::harness::http::Request;
+use crate::harness::http::{Connection, Request};
 use crate::harness::issuer::Issuer;
 use crate::harness::phoenix::Phoenix;
 use crate::harness::server::Server;
@@ -125,6 +127,68 @@ fn users_hear_of_the_sessions_that_lists_show_them() {
     assert_eq!(socket.join("2", "lifecycle", &json!({"activity": true}))["status"], "ok");
     let append = Request::get("/v1/changes").header("accept", "text/event-stream");
     api.call(&append).refused(401, "unauthorized");
+}
+
+#[test]
+fn a_change_crosses_only_to_the_cores_that_want_it() {
+    const SESSIONS: u64 = 24;
+    const TITLES: u64 = 4;
+    let issuer = Issuer::start();
+    let cores = [("STARCITE_CORES", "4"), ("STARCITE_SHARDS", "4"), ("STARCITE_PIN", "off")];
+    let server = start(&issuer, &[&cores[..], &[SECRET, ("STARCITE_NUM_GROUPS", "8")]].concat());
+    let api = server.api();
+    let service = issuer.token("acme", &json!({"scopes": ["auth:issue", "session:create"]}));
+    let [author, other] = ["author", "other"].map(|id| user_token(&api, &service, id, "nobody"));
+    // The kernel spreads these over the cores.
+    let pages = |token: &str| -> Vec<Stream> {
+        let path = format!("/v1/changes?access_token={token}");
+        (0..16).map(|_| Stream::open(&server, &path, &[])).collect()
+    };
+    let crossings = || -> u64 {
+        let page = server.ops_api().get("/metrics").text();
+        let series = page.lines().filter(|line| line.starts_with("starcite_core_messages_total{"));
+        series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    };
+
+    // One connection stays on one core, so its own requests cross equally often in each round.
+    let mut connection = Connection::open(server.address()).unwrap();
+    let mut call = |request| connection.call(&with(&author, request)).unwrap();
+    for n in 0..SESSIONS {
+        call(Request::post("/v1/sessions").json(&json!({"id": format!("s{n}")}))).expect(201);
+    }
+    let mut rename_all = |title: u64| {
+        let before = crossings();
+        for n in 0..SESSIONS {
+            let rename = Request::new("PATCH", &format!("/v1/sessions/s{n}"));
+            call(rename.json(&json!({"title": title.to_string()}))).expect(200);
+        }
+        crossings() - before
+    };
+    // The node's own periodic requests add to some rounds.
+    let mut least = |first: u64| (first..first + TITLES).map(&mut rename_all).min().unwrap();
+
+    let unwatched = least(0);
+    let _others = pages(&other);
+    let unwanted = least(TITLES);
+    assert!(unwanted < unwatched + SESSIONS / 4, "{unwanted} crossings instead of {unwatched}");
+
+    let mut own = pages(&author);
+    let wanted = least(2 * TITLES);
+    assert!(unwatched + SESSIONS / 2 <= wanted, "changes are counted: {wanted}");
+    assert!(wanted <= unwatched + 4 * SESSIONS, "a change reaches a core once: {wanted}");
+    for page in &mut own {
+        let mut titles: BTreeMap<String, Vec<Value>> = BTreeMap::new();
+        let changes = std::iter::repeat_with(|| page.change().1);
+        // A change of the previous round may have been on its way when the page opened.
+        let previous = (2 * TITLES - 1).to_string();
+        let changes = changes.filter(|change| change["title"] != previous);
+        for (_, change) in (0..SESSIONS * TITLES).zip(changes) {
+            let session = change["session_id"].to_string();
+            titles.entry(session).or_default().push(change["title"].clone());
+        }
+        let expected: Vec<String> = (2 * TITLES..3 * TITLES).map(|n| n.to_string()).collect();
+        assert!(titles.values().all(|titles| *titles == expected), "{titles:?}");
+    }
 }
 
 fn user_token(api: &Api, service: &str, id: &str, other: &str) -> String {
