@@ -23,6 +23,7 @@ pub use routing::confirmation::Confirmation;
 pub use routing::delegation::Delegated;
 pub use routing::forward::{ClientMessage, ClientQueue, ClientQueues};
 pub use routing::gateway::{Gateway, Tail};
+pub use routing::moves::ConnectionState;
 pub use routing::peers::{PeerLane, PeerQueue, PeerQueues};
 pub use routing::queue::{Message, Receiver};
 pub use settings::{ListenerTask, Settings};

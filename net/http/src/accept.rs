@@ -42,6 +42,13 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// without a response.
 const REFUSING_MAX: usize = 64;
 
+/// How a connection has come to this core.
+enum Arrival {
+    Accepted(TcpStream),
+    /// From another core, after any handshake.
+    Moved(Wire),
+}
+
 /// Serves connections until the gateway reports that the server stops, then drains those of
 /// clients for at most `drain_timeout`. Connections to `ops` are served until the end.
 pub async fn serve(
@@ -135,7 +142,11 @@ async fn close(handler: &Rc<impl Handler>, listener: TcpListener) {
 fn admit(handler: &Rc<impl Handler>, stream: TcpStream, listener: Listener) {
     let server = handler.server();
     if server.make_room(listener) {
-        runtime::rt::spawn_local(serve_one(Rc::clone(handler), stream, listener, true));
+        runtime::rt::spawn_local(serve_one(
+            Rc::clone(handler),
+            Arrival::Accepted(stream),
+            listener,
+        ));
         return;
     }
     server.count_refusal(listener);
@@ -148,8 +159,9 @@ fn admit(handler: &Rc<impl Handler>, stream: TcpStream, listener: Listener) {
 /// Serves the connections that other cores move here, forever.
 async fn take_moved(handler: &Rc<impl Handler>) {
     loop {
-        let stream = handler.server().gateway.moved_here().await;
-        runtime::rt::spawn_local(serve_one(Rc::clone(handler), stream, Listener::Public, false));
+        let (stream, state) = handler.server().gateway.moved_here().await;
+        let arrival = Arrival::Moved(Wire::from_parts(stream, state));
+        runtime::rt::spawn_local(serve_one(Rc::clone(handler), arrival, Listener::Public));
     }
 }
 
@@ -182,11 +194,11 @@ async fn drain(handler: &Rc<impl Handler>, listener: TcpListener, deadline: Dura
 async fn refuse(server: Rc<Server>, stream: TcpStream, listener: Listener) {
     let told = async {
         let link = server.links.loose();
-        let socket = match server.tls(listener) {
+        let wire = match server.tls(listener) {
             Some(tls) => secure(&server, &link, stream, || tls.accept_http1()).await,
-            None => Some(server.socket(&link, Wire::Plain(stream))),
+            None => Some(Wire::Plain(stream)),
         };
-        if let Some(socket) = socket {
+        if let Some(socket) = wire.map(|wire| server.socket(&link, wire)) {
             let head = runtime::rt::timeout(FIRST_REQUEST, first_head(&socket)).await;
             let problem = Server::full(listener).into();
             let reply = match head {
@@ -238,7 +250,7 @@ async fn secure(
     link: &Rc<Link>,
     stream: TcpStream,
     accept: impl FnOnce() -> ServerConnection,
-) -> Option<Socket> {
+) -> Option<Wire> {
     let mut wire = TlsWire::new(stream, accept());
     let agreed = poll_fn(|cx| {
         link.watch(cx.waker());
@@ -252,7 +264,7 @@ async fn secure(
         server.meters.handshakes_failed.increment(1);
     }
     match agreed {
-        Ok(()) => return Some(server.socket(link, Wire::Tls(Box::new(wire)))),
+        Ok(()) => return Some(Wire::Tls(Box::new(wire))),
         Err(Disagreed::NotTls) => {
             let socket = server.socket(link, Wire::Plain(wire.into_stream()));
             let cause = "this port speaks TLS; use https:// or wss://";
@@ -267,46 +279,58 @@ async fn secure(
     None
 }
 
-/// Serves a connection until it closes, or until it moves to another core, if it may.
-async fn serve_one<H: Handler>(
-    handler: Rc<H>,
+/// Prepares a new connection for its first request. Returns it, unless it has moved or failed.
+async fn prepare<H: Handler>(
+    server: &Server,
+    link: &Rc<Link>,
     mut stream: TcpStream,
     listener: Listener,
-    may_move: bool,
-) {
+) -> Option<Wire> {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "a connection ended before it began");
-        return;
+        return None;
     }
+    let may_move = listener == Listener::Public && 1 < server.gateway.cores();
+    if !may_move {
+        stream.read_ahead();
+    }
+
+    let wire = match server.tls(listener) {
+        None => Wire::Plain(stream),
+        Some(tls) => {
+            let deadline = link.now() + Duration::from_secs(HEAD_SECONDS);
+            let handshake = pin!(secure(server, link, stream, || tls.accept()));
+            let Some(agreed) = link.until(deadline, handshake).await else {
+                server.meters.timed_out(Overdue::Head);
+                return None;
+            };
+            link.has_agreed();
+            agreed?
+        }
+    };
+
+    // HTTP/2 mixes the requests of many sessions.
+    if may_move && !wire.speaks_http2() {
+        return first_request::settle::<H>(server, link, wire).await;
+    }
+    Some(wire)
+}
+
+/// Serves a connection until it closes, or until it moves to another core.
+async fn serve_one<H: Handler>(handler: Rc<H>, arrival: Arrival, listener: Listener) {
     let server = handler.server();
     let (counted, link) = CountedConnection::take(server, listener);
     if listener == Listener::Public {
         link.await_token(Instant::now());
     }
-    let tls = server.tls(listener);
-    if may_move && listener == Listener::Public && tls.is_none() && 1 < server.gateway.cores() {
-        match first_request::settle::<H>(server, &link, stream).await {
-            Some(stays) => stream = stays,
-            None => return,
-        }
-    }
-    stream.read_ahead();
-    let socket = match tls {
-        None => server.socket(&link, Wire::Plain(stream)),
-        Some(tls) => {
-            let deadline = link.now() + Duration::from_secs(HEAD_SECONDS);
-            match link.until(deadline, pin!(secure(server, &link, stream, || tls.accept()))).await {
-                Some(Some(socket)) => {
-                    link.has_agreed();
-                    socket
-                }
-                Some(None) => return,
-                None => {
-                    server.meters.timed_out(Overdue::Head);
-                    return;
-                }
-            }
-        }
+    let socket = {
+        let wire = match arrival {
+            Arrival::Accepted(stream) => prepare::<H>(server, &link, stream, listener).await,
+            Arrival::Moved(wire) => Some(wire),
+        };
+        let Some(mut wire) = wire else { return };
+        wire.read_ahead();
+        server.socket(&link, wire)
     };
     let connection = Rc::new(Connection {
         server: Rc::clone(server),
@@ -316,7 +340,7 @@ async fn serve_one<H: Handler>(
         memory: Rc::default(),
         upgrade: Cell::default(),
     });
-    let speaks_http2 = match tls {
+    let speaks_http2 = match server.tls(listener) {
         Some(_) => socket.speaks_http2(),
         None => preface::is_sent(&connection, &socket).await,
     };

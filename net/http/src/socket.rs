@@ -10,7 +10,7 @@
 pub(crate) mod outbox;
 pub(crate) mod wire;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -229,16 +229,41 @@ impl Socket {
     /// Sends the buffered bytes of many sockets together, as far as that is possible. Each must
     /// still be flushed.
     pub(crate) fn send_together<'a>(sockets: impl Iterator<Item = &'a Socket>) {
-        let mut parts: Vec<_> = sockets
-            .filter(|it| it.has_short_response())
-            .map(|it| (it.0.wire.borrow(), it.0.gathered.borrow_mut()))
-            .collect();
-        parts.retain(|(wire, _)| wire.plain().is_some());
-        let sends =
-            parts.iter().filter_map(|(wire, gathered)| Some((wire.plain()?, &gathered[..])));
+        let mut plain = Vec::new();
+        let mut encrypted = Vec::new();
+        for socket in sockets.filter(|it| it.has_short_response()) {
+            match Ref::filter_map(socket.0.wire.borrow(), Wire::plain) {
+                Ok(stream) => plain.push((stream, socket.0.gathered.borrow_mut())),
+                Err(_) => encrypted.push(socket),
+            }
+        }
+
+        let sends = plain.iter().map(|(stream, gathered)| (&**stream, &gathered[..]));
         let taken = send_to_many(&sends.collect::<Vec<_>>());
-        for ((_, gathered), taken) in parts.iter_mut().zip(taken) {
+        for ((_, gathered), taken) in plain.iter_mut().zip(taken) {
             gathered.drain(..taken);
+        }
+        if !encrypted.is_empty() {
+            Socket::send_encrypted(&encrypted);
+        }
+    }
+
+    /// The same for sockets with TLS. Their plaintext stays buffered until the flush, which finds
+    /// its records sent.
+    fn send_encrypted(sockets: &[&Socket]) {
+        let mut records = Vec::new();
+        let mut staged = Vec::with_capacity(sockets.len());
+        for socket in sockets {
+            let mut wire = socket.0.wire.borrow_mut();
+            let start = records.len();
+            wire.tls().expect("it is not plain").stage(&socket.0.gathered.borrow(), &mut records);
+            staged.push((wire, start..records.len()));
+        }
+
+        let sends = staged.iter().map(|(wire, range)| (wire.stream(), &records[range.clone()]));
+        let taken = send_to_many(&sends.collect::<Vec<_>>());
+        for ((wire, _), taken) in staged.iter_mut().zip(taken) {
+            wire.tls().expect("it is not plain").mark_sent(taken);
         }
     }
 

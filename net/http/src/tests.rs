@@ -8,6 +8,7 @@ mod link;
 mod metric;
 mod params;
 mod reply;
+mod socket;
 mod tenant_labels;
 mod trace;
 mod ws;

@@ -204,8 +204,7 @@ impl Hub {
             Mail::Peer { message: PeerMessage::Raft { .. }, .. } => {
                 self.meters.raft_crossings.increment(1);
             }
-            Mail::Peer { .. } | Mail::Link { .. } | Mail::Connection { .. } | Mail::Lost { .. } => {
-            }
+            Mail::Peer { .. } | Mail::Link { .. } | Mail::Connection(_) | Mail::Lost { .. } => {}
         }
         match mail {
             Mail::ToShard { shard, asked } => {
@@ -218,7 +217,7 @@ impl Hub {
             Mail::FromNode(answer) => self.answer_from_node(answer),
             Mail::Peer { shard, from, message } => self.receive(shard, from, message),
             Mail::Link { member } => self.link(member),
-            Mail::Connection { stream } => self.arrivals.push(stream),
+            Mail::Connection(connection) => self.arrivals.push(connection),
             Mail::Lost { member } => self.lost_here(member),
         }
     }

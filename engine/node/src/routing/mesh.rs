@@ -17,7 +17,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::net;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
@@ -33,6 +32,7 @@ use shard::effect::{FromShard, ToShard};
 use shard::peer::PeerMessage;
 
 use crate::inbox::Rejected;
+use crate::routing::moves::MovedConnection;
 
 /// Messages in one batch. A batch of sixteen costs as much as a single message.
 const MAIL_BATCH_MAX: usize = 64;
@@ -60,10 +60,7 @@ pub(crate) enum Mail {
     /// From a shard of another node to a connection there.
     FromNode(FromShard),
     /// A client's connection that the other core serves from now on.
-    Connection {
-        /// The socket, released by this core's reactor.
-        stream: net::TcpStream,
-    },
+    Connection(MovedConnection),
     /// To all connections there: requests to a node, or answers from it, may be lost.
     Lost {
         /// The node whose connection was lost.

@@ -2,6 +2,7 @@
 //! otherwise two cores have to wake each other. So a connection whose first request is an append or
 //! a tail moves to that core, unless that core already has too many.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -93,24 +94,35 @@ impl ClientCounts {
     }
 }
 
+/// What moves together with a socket, such as its TLS session. Only the listeners know the type.
+pub type ConnectionState = Box<dyn Any + Send>;
+
+/// A client's connection on its way between two cores.
+#[derive(Debug)]
+pub(crate) struct MovedConnection {
+    /// The socket, which no reactor watches.
+    stream: net::TcpStream,
+    state: Option<ConnectionState>,
+}
+
 /// Connections that came from other cores and are not served yet.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
-    queue: RefCell<VecDeque<net::TcpStream>>,
+    queue: RefCell<VecDeque<MovedConnection>>,
     waiter: RefCell<Option<Waker>>,
 }
 
 impl Arrivals {
-    pub(crate) fn push(&self, stream: net::TcpStream) {
-        self.queue.borrow_mut().push_back(stream);
+    pub(crate) fn push(&self, connection: MovedConnection) {
+        self.queue.borrow_mut().push_back(connection);
         if let Some(waiter) = self.waiter.take() {
             waiter.wake();
         }
     }
 
-    async fn next(&self) -> net::TcpStream {
+    async fn next(&self) -> MovedConnection {
         poll_fn(|cx| match self.queue.borrow_mut().pop_front() {
-            Some(stream) => Poll::Ready(stream),
+            Some(connection) => Poll::Ready(connection),
             None => {
                 *self.waiter.borrow_mut() = Some(cx.waker().clone());
                 Poll::Pending
@@ -140,27 +152,33 @@ impl Gateway {
         self.hub().client_counts.trim(self.core());
     }
 
-    /// Moves a client's connection to the core that hosts a session. The connection is returned if
-    /// it stays here: this is that core, the other core has too many connections, or the server is
-    /// stopping.
-    pub fn move_to(&self, session: &SessionId, stream: TcpStream) -> Option<TcpStream> {
+    /// The core to which a connection for a session should move. `None` if it stays here: this core
+    /// hosts the session, the other core has too many connections, or the server is stopping.
+    pub fn destination(&self, session: &SessionId) -> Option<usize> {
         let hub = self.hub();
         let home = hub.core_of(session);
-        if home == self.core() || self.stopping() || !hub.client_counts.has_room(home) {
-            return Some(stream);
-        }
+        let may_move = home != self.core() && !self.stopping() && hub.client_counts.has_room(home);
+        may_move.then_some(home)
+    }
+
+    /// Moves a client's connection to its [destination](Gateway::destination).
+    pub fn move_to(&self, core: usize, stream: TcpStream, state: Option<ConnectionState>) {
+        assert_ne!(core, self.core(), "a core has no channel to itself");
         match stream.release() {
-            Ok(stream) => hub.outboxes()[home].post(Mail::Connection { stream }),
+            Ok(stream) => {
+                let connection = MovedConnection { stream, state };
+                self.hub().outboxes()[core].post(Mail::Connection(connection));
+            }
             Err(error) => tracing::debug!(%error, "a connection broke as it changed cores"),
         }
-        None
     }
 
     /// Waits for the next connection that another core has moved here.
-    pub async fn moved_here(&self) -> TcpStream {
+    pub async fn moved_here(&self) -> (TcpStream, Option<ConnectionState>) {
         loop {
-            match TcpStream::new(self.hub().arrivals.next().await) {
-                Ok(stream) => return stream,
+            let MovedConnection { stream, state } = self.hub().arrivals.next().await;
+            match TcpStream::new(stream) {
+                Ok(stream) => return (stream, state),
                 Err(error) => tracing::debug!(%error, "a connection broke as it changed cores"),
             }
         }

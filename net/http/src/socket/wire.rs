@@ -11,9 +11,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use futures_lite::{AsyncRead, AsyncWrite};
+use node::ConnectionState;
 use runtime::rt::TcpStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustls::{Error, InvalidMessage, ServerConnection};
+use rustls::{Error, InvalidMessage, Reader, ServerConnection};
 use tls::HTTP2;
 
 /// How much is encrypted at once: one TLS record.
@@ -28,6 +29,34 @@ pub enum Wire {
 }
 
 impl Wire {
+    /// Takes a connection apart for a move to another core. All bytes that TLS has buffered, in
+    /// either direction, move with its session.
+    pub(crate) fn into_parts(self) -> (TcpStream, Option<ConnectionState>) {
+        match self {
+            Wire::Plain(stream) => (stream, None),
+            Wire::Tls(wire) => {
+                let TlsWire { stream, tls, under_way, has_sent_close_notify } = *wire;
+                assert!(under_way == 0 && !has_sent_close_notify, "no response has begun");
+                (stream, Some(Box::new(tls)))
+            }
+        }
+    }
+
+    /// The inverse of [`Wire::into_parts`].
+    pub(crate) fn from_parts(stream: TcpStream, state: Option<ConnectionState>) -> Wire {
+        let Some(state) = state else { return Wire::Plain(stream) };
+        let tls = state.downcast::<ServerConnection>().expect("only TLS has a state");
+        Wire::Tls(Box::new(TlsWire::new(stream, *tls)))
+    }
+
+    /// See [`TcpStream::read_ahead`]. The connection can no longer move.
+    pub(crate) fn read_ahead(&mut self) {
+        match self {
+            Wire::Plain(stream) => stream.read_ahead(),
+            Wire::Tls(tls) => tls.stream.read_ahead(),
+        }
+    }
+
     /// The client's address, unless it has disconnected already.
     pub fn client(&self) -> Option<IpAddr> {
         self.stream().peer_addr().ok().map(|address| address.ip().to_canonical())
@@ -39,7 +68,7 @@ impl Wire {
         poll(&mut watched, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) == Ok(1)
     }
 
-    fn stream(&self) -> &TcpStream {
+    pub(super) fn stream(&self) -> &TcpStream {
         match self {
             Wire::Plain(stream) => stream,
             Wire::Tls(tls) => &tls.stream,
@@ -54,11 +83,33 @@ impl Wire {
         }
     }
 
+    /// The connection's TLS, if it has any.
+    pub(super) fn tls(&mut self) -> Option<&mut TlsWire> {
+        match self {
+            Wire::Plain(_) => None,
+            Wire::Tls(tls) => Some(tls),
+        }
+    }
+
     /// Whether the client has chosen HTTP/2 in its TLS handshake.
     pub(crate) fn speaks_http2(&self) -> bool {
         match self {
             Wire::Plain(_) => false,
             Wire::Tls(tls) => tls.tls.alpn_protocol() == Some(HTTP2),
+        }
+    }
+
+    /// Copies some of the next bytes, and keeps them for a read; 0 at the end of the stream.
+    pub(crate) fn poll_peek(
+        &mut self,
+        cx: &mut Context<'_>,
+        into: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        match self {
+            Wire::Plain(stream) => stream.poll_peek(cx, into),
+            Wire::Tls(tls) => {
+                tls.poll_plaintext(cx, |reader| reader.into_first_chunk()?.read(into))
+            }
         }
     }
 
@@ -70,7 +121,7 @@ impl Wire {
     ) -> Poll<io::Result<usize>> {
         match self {
             Wire::Plain(stream) => Pin::new(stream).poll_read(cx, into),
-            Wire::Tls(tls) => tls.poll_read(cx, into),
+            Wire::Tls(tls) => tls.poll_plaintext(cx, |mut reader| reader.read(into)),
         }
     }
 
@@ -154,9 +205,30 @@ impl TlsWire {
         self.stream
     }
 
-    fn poll_read(&mut self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
+    /// Begins a write whose records the caller sends, and appends a copy of them to `records`. They
+    /// stay queued here until [`TlsWire::mark_sent`]. A write of the same bytes must follow, which
+    /// sends the rest, or reports the error.
+    pub(super) fn stage(&mut self, bytes: &[u8], records: &mut Vec<u8>) {
+        if self.encrypt(bytes).is_ok() {
+            self.tls.write_tls(&mut Copier(records)).expect("a copy cannot fail");
+        }
+    }
+
+    /// Removes the first bytes of the staged records, which the socket has accepted.
+    pub(super) fn mark_sent(&mut self, bytes: usize) {
+        let removed = self.tls.write_tls(&mut Discarder(bytes));
+        assert_eq!(removed.ok(), Some(bytes), "the socket has accepted only staged bytes");
+    }
+
+    /// Decrypts records until `read` finds plaintext or the end of the stream.
+    #[inline]
+    fn poll_plaintext(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut read: impl FnMut(Reader<'_>) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
         loop {
-            match self.tls.reader().read(into) {
+            match read(self.tls.reader()) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 // Many clients close their socket without `close_notify`. HTTP has its own lengths,
                 // so truncation is noticed there.
@@ -178,12 +250,19 @@ impl TlsWire {
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.encrypt(bytes)?;
+        ready!(self.poll_send(cx))?;
+        Poll::Ready(Ok(std::mem::take(&mut self.under_way)))
+    }
+
+    /// Encrypts the first bytes of a write, unless an earlier call has done so.
+    #[inline]
+    fn encrypt(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.under_way == 0 {
             let record = &bytes[..bytes.len().min(RECORD_BYTES)];
             self.under_way = self.tls.writer().write(record)?;
         }
-        ready!(self.poll_send(cx))?;
-        Poll::Ready(Ok(std::mem::take(&mut self.under_way)))
+        Ok(())
     }
 
     fn poll_close_notify(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -249,6 +328,41 @@ impl Write for Ends<'_, '_> {
 
     fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         blocking(Pin::new(&mut &*self.stream).poll_write_vectored(self.cx, parts))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Copies what it is offered, and accepts nothing. rustls has no other way to show its queue.
+struct Copier<'a>(&'a mut Vec<u8>);
+
+impl Write for Copier<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        parts.iter().for_each(|part| self.0.extend_from_slice(part));
+        Ok(0)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Accepts up to this many bytes in one write, and drops them.
+struct Discarder(usize);
+
+impl Write for Discarder {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        Ok(self.0.min(parts.iter().map(|part| part.len()).sum()))
     }
 
     fn flush(&mut self) -> io::Result<()> {

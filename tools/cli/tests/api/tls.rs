@@ -1,5 +1,7 @@
 //! A server with TLS for clients, and the commands that connect to it.
 
+mod moves;
+
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
