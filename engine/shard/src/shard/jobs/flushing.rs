@@ -170,7 +170,7 @@ fn table_plan(parts: &Parts) -> TablePlan {
         earlier.files.splice(merged.inputs.clone(), merged.outputs.iter().cloned());
         earlier.superseded.retain(|_| !parts.files.locks.is_held(Lock::Rebuild));
     }
-    parts.options.table_plan(parts.machine, earlier)
+    parts.options.table_plan(parts.machine.budgeted_bytes(), earlier)
 }
 
 /// Recycles segments and removes files, now that a checkpoint is durable.

@@ -15,7 +15,7 @@ use crate::files::file_writer::FileState;
 use crate::files::merge::{self, Merge};
 use crate::files::rebuild::Rebuild;
 use crate::shard::Options;
-use crate::state::machine::Machine;
+use crate::state::residency::Residency;
 use crate::tables::Unread;
 use crate::tables::cache::PageCache;
 use crate::tables::dead_keys::{DeadKeys, TablePair};
@@ -31,7 +31,9 @@ const UNREADABLE_MICROS: u64 = 3_600_000_000;
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
     pub(crate) wal: &'a Wal,
-    pub(crate) machine: &'a mut Machine,
+    pub(crate) residency: &'a mut Residency,
+    /// See `Machine::budgeted_bytes`.
+    pub(crate) held_bytes: u64,
     pub(crate) files: &'a mut FileSet,
     pub(crate) pages: &'a mut PageCache,
     pub(crate) ops: &'a mut Vec<DiskOp>,
@@ -109,7 +111,7 @@ impl TableMerges {
                 complete(parts, merge.places, Vec::from_iter(output), lock);
             }
             Some((Running::Rebuild(rebuild), lock)) => {
-                let (inputs, outputs) = rebuild.finish(&mut parts.machine.residency);
+                let (inputs, outputs) = rebuild.finish(parts.residency);
                 complete(parts, 0..inputs, outputs, lock);
             }
             None => {}
@@ -131,11 +133,11 @@ impl TableMerges {
 
     fn begin(&mut self, parts: &mut Parts, now: Now) -> Next {
         self.settled_at = None;
-        self.dead_keys.retain(&parts.machine.residency.tables.files);
+        self.dead_keys.retain(&parts.residency.tables.files);
         if now.monotonic < self.retry_at {
             return Next::At(self.retry_at);
         }
-        let residency = &parts.machine.residency;
+        let residency = &*parts.residency;
         let waits = residency.is_superseding || parts.files.space.no_space_to_write();
         if waits || !parts.files.locks.is_available(Lock::Merge) {
             return Next::Idle;
@@ -192,11 +194,11 @@ impl TableMerges {
     }
 
     fn begin_rebuild(&mut self, parts: &mut Parts) -> Next {
-        let (residency, placement) = (&parts.machine.residency, parts.options.placement);
+        let placement = parts.options.placement;
         let ranges =
             parts.options.groups_after(0).map(|it| KeyRange::records(placement, it.into()));
-        let plan = parts.options.table_plan(parts.machine, residency.tables.clone());
-        let rebuild = Rebuild::new(plan, ranges.collect(), residency);
+        let plan = parts.options.table_plan(parts.held_bytes, parts.residency.tables.clone());
+        let rebuild = Rebuild::new(plan, ranges.collect(), parts.residency);
         let lock = parts.files.locks.acquire(Lock::Rebuild);
         self.running = Some((Running::Rebuild(Box::new(rebuild)), lock));
         parts.files.damage.wants_rebuild = false;

@@ -35,7 +35,10 @@ impl Shard {
     ) -> T {
         let Shard { options, wal, machine, files, pages, facts, .. } = self;
         let ops = &mut self.turn.ops;
-        let mut parts = table_merges::Parts { options, wal, machine, files, pages, ops, facts };
+        let held_bytes = machine.budgeted_bytes();
+        let residency = &mut machine.residency;
+        let mut parts =
+            table_merges::Parts { options, wal, residency, held_bytes, files, pages, ops, facts };
         call(&mut self.jobs.table_merges.job, &mut parts)
     }
 
