@@ -23,7 +23,7 @@ use crate::shard::Options;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::groups::group::{Group, open_node};
 use crate::state::machine::Machine;
-use crate::state::residency::holds::Hold;
+use crate::state::residency::holds::{Hold, HoldReason};
 use crate::state::splits::Lineage;
 use crate::tables::cache::PageCache;
 
@@ -85,7 +85,7 @@ impl Cleanup {
     /// since one that comes back sooner needs no snapshot.
     pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Vec<usize> {
         // That pass waits for parked entries, which may wait for the drop of their parent.
-        let erases_leftovers = parts.machine.residency.holds.erased.is_some()
+        let erases_leftovers = parts.machine.residency.holds.get(HoldReason::Erasure).is_some()
             && parts.machine.leftovers.are_in_pass()
             && !parts.has_parked_entries;
         let is_locked = !parts.locks.is_available(Lock::Dropping) || erases_leftovers;

@@ -53,6 +53,7 @@ use crate::shard::disk::archiver::{ARCHIVER_REQUESTS, request_erase_step};
 use crate::shard::groups::group::Group;
 use crate::shard::peers::snapshot_export::Exports;
 use crate::state::machine::Machine;
+use crate::state::residency::holds::{HoldReason, HoldToken};
 use crate::state::session::Extent;
 use crate::state::sessions::Slot;
 use crate::tables::cache::PageCache;
@@ -95,6 +96,7 @@ struct Pass {
     /// dropped, or had a session whose deletion others have completed.
     in_memory: Vec<(GroupId, Index)>,
     sessions: Arc<BTreeSet<SessionId>>,
+    hold: Option<HoldToken>,
     /// The living sessions among them that have redacted text.
     redacted: Vec<Redacted>,
     /// Sessions and text that the archiver has yet to forget.
@@ -286,10 +288,10 @@ impl Erasure {
         let hash_slots = completed.iter().map(|id| parts.options.placement.hash_slot(id.as_str()));
         let homes: BTreeSet<_> = hash_slots.map(|it| parts.machine.splits.nearest(it)).collect();
         selection.add(parts, redacted.iter().map(|it| it.id.clone()).chain(completed));
-        let Selection { up_to, sessions, to_forget, is_partial, .. } = selection;
+        let Selection { up_to, sessions, hold, to_forget, is_partial, .. } = selection;
         if sessions.is_empty() && !parts.machine.leftovers.are_due() {
             self.state = State::NoneDue;
-            parts.machine.residency.holds.erased = None;
+            parts.machine.residency.holds.release(hold);
             return Next::Idle;
         }
         parts.machine.leftovers.begin_pass();
@@ -303,6 +305,7 @@ impl Erasure {
             up_to,
             in_memory,
             sessions,
+            hold,
             step: if redacted.is_empty() { Step::Chunks(0) } else { Step::Flush(0) },
             redacted,
             to_forget,
@@ -324,12 +327,12 @@ impl Erasure {
 
     /// Takes the pass, and releases what it holds.
     fn take_pass(&mut self, parts: &mut Parts) -> Pass {
-        parts.machine.residency.holds.erased = None;
         *parts.must_go = None;
-        let State::Passing(pass) = std::mem::take(&mut self.state) else {
+        let State::Passing(mut pass) = std::mem::take(&mut self.state) else {
             unreachable!("a pass is running")
         };
         assert!(pass.lock.is_none(), "a pass leaves the tables before it ends");
+        parts.machine.residency.holds.release(pass.hold.take());
         *pass
     }
 
@@ -486,7 +489,7 @@ impl Pass {
     fn erase_chunk(&mut self, parts: &mut Parts, chunk: u64) {
         let is_recorded = parts.files.has_passed(self.checkpoint) || self.commits.is_some();
         assert!(is_recorded || parts.options.cluster.is_alone(), "the deletions need no quorum");
-        let held = parts.machine.residency.holds.erased.as_ref().map(|ids| ids.len());
+        let held = parts.machine.residency.holds.get(HoldReason::Erasure).map(|ids| ids.len());
         assert!(Some(self.sessions.len()) <= held, "memory has each session whose blocks stay");
         let moved = parts.files.last_moves();
         if parts.files.space.is_disk_full() && !parts.files.has_passed(moved) {
@@ -587,7 +590,7 @@ impl Pass {
         if !self.asked.is_empty() {
             return Next::Idle;
         }
-        parts.machine.residency.holds.erased = Some(Arc::default());
+        parts.machine.residency.holds.set(&mut self.hold, HoldReason::Erasure, Arc::default());
         let ids = Arc::make_mut(&mut self.sessions);
         if (0..parts.slice_records * IDS_PER_RECORD).any(|_| ids.pop_first().is_none()) {
             self.step = Step::Done;

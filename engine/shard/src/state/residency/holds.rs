@@ -1,6 +1,6 @@
 //! The records that background jobs keep in memory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::doubling::HashRange;
@@ -12,11 +12,21 @@ use crate::state::machine::Machine;
 use crate::tables::PageSource;
 use crate::tables::keys::KeyRange;
 
+type Ids = Arc<BTreeSet<SessionId>>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum HoldReason {
+    Erasure,
+}
+
+/// The proof that a job holds records, and the only means to change or release that hold.
+#[derive(Debug)]
+pub(crate) struct HoldToken(HoldReason);
+
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
     ranges: Vec<KeyRange>,
-    /// The ids that are being erased; `None` between two passes.
-    pub(crate) erased: Option<Arc<BTreeSet<SessionId>>>,
+    ids: BTreeMap<HoldReason, Ids>,
     /// The sessions whose blocks are being repaired.
     pub(crate) repaired: BTreeSet<SessionId>,
     /// The group whose sessions are being replaced. Its forks stay, as they may lack their bases.
@@ -31,8 +41,24 @@ pub(crate) struct Hold {
 }
 
 impl Holds {
+    pub(crate) fn get(&self, reason: HoldReason) -> Option<&Ids> {
+        self.ids.get(&reason)
+    }
+
+    /// Holds `ids` in place of those that `token` holds.
+    pub(crate) fn set(&mut self, token: &mut Option<HoldToken>, reason: HoldReason, ids: Ids) {
+        self.release(token.replace(HoldToken(reason)));
+        assert!(self.ids.insert(reason, ids).is_none(), "another job holds for {reason:?}");
+    }
+
+    pub(crate) fn release(&mut self, token: Option<HoldToken>) {
+        if let Some(HoldToken(reason)) = token {
+            self.ids.remove(&reason);
+        }
+    }
+
     pub(super) fn has(&self, id: &SessionId, key: &[u8]) -> bool {
-        self.erased.as_ref().is_some_and(|ids| ids.contains(id))
+        self.ids.values().any(|ids| ids.contains(id))
             || self.repaired.contains(id)
             || self.ranges.iter().any(|range| range.contains(key))
     }

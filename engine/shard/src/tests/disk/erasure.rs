@@ -10,6 +10,7 @@ use model::request::Query;
 
 use crate::effect::{FileName, Input};
 use crate::files::chunk::{self, TRAILER_BYTES};
+use crate::state::residency::holds::HoldReason;
 use crate::tests::state::ending::delete;
 use crate::tests::world::{World, append, create, id};
 
@@ -137,7 +138,7 @@ fn many_deletions_are_selected_in_slices_while_an_id_is_used_again() {
     world.now.monotonic += world.options.erase_pause_micros;
     world.shard.step(Input::Tick, world.now);
     world.run_some(1);
-    let selected = world.shard.machine.residency.holds.erased.as_ref().unwrap();
+    let selected = world.shard.machine.residency.holds.get(HoldReason::Erasure).unwrap();
     assert!(selected.contains(&id("chat-0")) && selected.len() <= 512, "{}", selected.len());
     for command in [create("chat-0"), Command::Append(append("chat-0", None, "<again>"))] {
         let ticket = world.ask(command);
@@ -145,7 +146,9 @@ fn many_deletions_are_selected_in_slices_while_an_id_is_used_again() {
         let reply = &world.clients.replies[&ticket];
         assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
     }
-    assert!(world.shard.machine.residency.holds.erased.as_ref().unwrap().len() < names.len());
+    assert!(
+        world.shard.machine.residency.holds.get(HoldReason::Erasure).unwrap().len() < names.len()
+    );
     world.shard.flush_now();
     (0..10).for_each(|_| world.pass(100_000));
 

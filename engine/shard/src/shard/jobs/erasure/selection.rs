@@ -15,6 +15,7 @@ use raft::Index;
 use super::{Next, Parts, life_of};
 use crate::effect::EraseStep;
 use crate::state::machine::Machine;
+use crate::state::residency::holds::{HoldReason, HoldToken};
 use crate::state::sessions::Slot;
 
 /// Ids that cost as much of a slice as one record.
@@ -29,6 +30,7 @@ pub(super) struct Selection {
     /// The last selected entry of each group.
     pub(super) up_to: BTreeMap<GroupId, Index>,
     pub(super) sessions: Arc<BTreeSet<SessionId>>,
+    pub(super) hold: Option<HoldToken>,
     pub(super) to_forget: Vec<(NumberedLife, EraseStep)>,
     /// Whether damage may hide some entries. The pass then reports nothing, and leaves redactions
     /// to a later one. It still frees the room that healing needs.
@@ -91,7 +93,7 @@ impl Selection {
     /// Adds ids whose records are in memory.
     pub(super) fn add(&mut self, parts: &mut Parts, ids: impl IntoIterator<Item = SessionId>) {
         // Without its other owners, the set grows in place.
-        parts.machine.residency.holds.erased = None;
+        parts.machine.residency.holds.release(self.hold.take());
         let mut in_use = parts.machine.unerased.end_watch();
         let sessions = Arc::make_mut(&mut self.sessions);
         for id in ids {
@@ -101,7 +103,8 @@ impl Selection {
             sessions.insert(id);
         }
         parts.machine.unerased.watch(Arc::clone(&self.sessions), in_use);
-        parts.machine.residency.holds.erased = Some(Arc::clone(&self.sessions));
+        let ids = Arc::clone(&self.sessions);
+        parts.machine.residency.holds.set(&mut self.hold, HoldReason::Erasure, ids);
     }
 
     /// The ranges that the selected entries have released. The archiver must forget them too.
