@@ -12,7 +12,7 @@
 //! lack the same events would otherwise ask each other in circles. The node then reports the
 //! session and retries by itself. The member with the last copy keeps its files meanwhile.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow::{Break, Continue};
 
 use model::api::Event;
@@ -33,6 +33,7 @@ use crate::shard::Options;
 use crate::shard::groups::group::Group;
 use crate::shard::peers::neighbours::Neighbours;
 use crate::state::machine::Machine;
+use crate::state::residency::holds::{HoldReason, HoldToken};
 use crate::state::session::{Extent, Session};
 use crate::tables::Unread;
 use crate::tables::cache::PageCache;
@@ -65,6 +66,7 @@ pub(crate) struct Repairs {
     /// Blocks that are being read from the archive or the disk, by the numbers of their reads.
     restoring: BTreeMap<u64, Lost>,
     patch: Option<Patch>,
+    hold: Option<HoldToken>,
     /// Blocks that no member could send, by chunk and offset, and until when no member is asked
     /// again. While there are many, no new repair begins: there are at most three times
     /// [`REPAIRS_PER_SHARD`].
@@ -151,18 +153,26 @@ impl Repairs {
     /// Asks for the next block, and continues to write the file.
     pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
         self.retry(parts, now);
-        let holds = &parts.machine.residency.holds;
-        if self.lost.is_empty() && self.restoring.is_empty() && holds.repaired.is_empty() {
+        if self.lost.is_empty() && self.restoring.is_empty() && self.hold.is_none() {
             return if self.retries.is_empty() { Next::ASLEEP } else { Next::Idle };
         }
         while self.lost.front().is_some_and(|lost| lost.request.is_none()) {
             self.ask_for_block(parts, now);
         }
         let next = self.write_patch(parts);
+        self.hold_sessions(parts);
+        next
+    }
+
+    fn hold_sessions(&mut self, parts: &mut Parts) {
         let patched = self.patch.iter().flat_map(|patch| &patch.replaced).map(|(id, ..)| id);
         let lost = self.lost.iter().chain(self.restoring.values()).map(|lost| &lost.session);
-        parts.machine.residency.holds.repaired = lost.chain(patched).cloned().collect();
-        next
+        let ids: BTreeSet<_> = lost.chain(patched).cloned().collect();
+        if ids.is_empty() {
+            parts.machine.residency.holds.release(self.hold.take());
+        } else {
+            parts.machine.residency.holds.set(&mut self.hold, HoldReason::Repair, ids.into());
+        }
     }
 
     /// Asks the next member if one does not answer.
@@ -394,7 +404,7 @@ impl Repairs {
             let entries = chunk.put(files, lost.session.as_str(), &[block]);
             let extents = entries.iter().map(|entry| entry.extent).collect();
             replaced.push((lost.session.clone(), lost.extent, extents));
-            parts.machine.residency.holds.repaired.insert(lost.session.clone());
+            self.hold_sessions(parts);
         }
     }
 

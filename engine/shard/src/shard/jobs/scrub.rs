@@ -26,6 +26,7 @@ use crate::effect::{BatchNumber, FileName};
 use crate::files::block_reads::{Purpose, Reads};
 use crate::files::file_set::{Barrier, FileSet};
 use crate::state::machine::Machine;
+use crate::state::residency::holds::HoldReason;
 use crate::state::residency::walk::Walk;
 use crate::tables::TableDamage;
 use crate::tables::cache::PageCache;
@@ -93,7 +94,7 @@ impl Scrub {
             return Next::Idle;
         }
         // While repaired blocks are being written, a further one would not be stored.
-        if self.is_reading || !parts.machine.residency.holds.repaired.is_empty() {
+        if self.is_reading || parts.machine.residency.holds.get(HoldReason::Repair).is_some() {
             return Next::Idle;
         }
         let Some(cost) = self.due_cost(parts) else {

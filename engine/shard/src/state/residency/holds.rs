@@ -17,6 +17,7 @@ type Ids = Arc<BTreeSet<SessionId>>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum HoldReason {
     Erasure,
+    Repair,
 }
 
 /// The proof that a job holds records, and the only means to change or release that hold.
@@ -27,8 +28,6 @@ pub(crate) struct HoldToken(HoldReason);
 pub(crate) struct Holds {
     ranges: Vec<KeyRange>,
     ids: BTreeMap<HoldReason, Ids>,
-    /// The sessions whose blocks are being repaired.
-    pub(crate) repaired: BTreeSet<SessionId>,
     /// The group whose sessions are being replaced. Its forks stay, as they may lack their bases.
     pub(crate) replaced: Option<GroupId>,
 }
@@ -59,7 +58,6 @@ impl Holds {
 
     pub(super) fn has(&self, id: &SessionId, key: &[u8]) -> bool {
         self.ids.values().any(|ids| ids.contains(id))
-            || self.repaired.contains(id)
             || self.ranges.iter().any(|range| range.contains(key))
     }
 }
