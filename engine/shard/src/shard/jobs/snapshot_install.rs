@@ -52,7 +52,7 @@ use crate::shard::groups::replica::Replica;
 use crate::shard::groups::splitting::Splitting;
 use crate::shard::peers::neighbours::Neighbours;
 use crate::state::machine::Machine;
-use crate::state::residency::holds::Hold;
+use crate::state::residency::holds::{Hold, HoldReason, HoldToken};
 use crate::state::splits::Lineage;
 use crate::tables::cache::PageCache;
 
@@ -123,6 +123,7 @@ struct Incoming {
     range: HashRange,
     /// Set if those stay in memory meanwhile.
     hold: Option<Hold>,
+    fork_hold: Option<HoldToken>,
     heals: Option<Heals>,
     from: NodeId,
     /// The sender's number for the snapshot.
@@ -249,7 +250,8 @@ impl SnapshotInstall {
         if let Some(hold) = incoming.hold.take_if(|hold| !has_state && !hold.has_losses()) {
             machine.release(hold);
         }
-        machine.residency.holds.replaced = Some(incoming.group);
+        let reason = HoldReason::Replacement(incoming.group);
+        machine.residency.holds.set(&mut incoming.fork_hold, reason, Default::default());
         locks.exchange(&mut incoming.lock, Lock::Replacing);
         incoming.rewind(machine);
     }
@@ -336,6 +338,7 @@ impl SnapshotInstall {
             parts.active_groups.wake(parts.groups, incoming.slot);
         }
         incoming.hold.take().into_iter().for_each(|hold| parts.machine.release(hold));
+        parts.machine.residency.holds.release(incoming.fork_hold);
         parts.files.space.reserve.snapshot_bytes = 0;
         parts.files.locks.release(incoming.lock);
         Next::Again
@@ -360,6 +363,7 @@ impl Incoming {
             group,
             range,
             hold,
+            fork_hold: None,
             heals: None,
             from: offer.from,
             number: offer.number,

@@ -18,6 +18,8 @@ type Ids = Arc<BTreeSet<SessionId>>;
 pub(crate) enum HoldReason {
     Erasure,
     Repair,
+    /// The group's sessions are being replaced. All its forks stay, as they may lack their bases.
+    Replacement(GroupId),
 }
 
 /// The proof that a job holds records, and the only means to change or release that hold.
@@ -28,8 +30,6 @@ pub(crate) struct HoldToken(HoldReason);
 pub(crate) struct Holds {
     ranges: Vec<KeyRange>,
     ids: BTreeMap<HoldReason, Ids>,
-    /// The group whose sessions are being replaced. Its forks stay, as they may lack their bases.
-    pub(crate) replaced: Option<GroupId>,
 }
 
 /// Keeps all records of a range in memory, until it is [released](Machine::release).

@@ -3,6 +3,7 @@
 
 use model::ids::SessionId;
 
+use super::holds::HoldReason;
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 use crate::tables::keys;
@@ -91,7 +92,7 @@ impl Machine {
             || session.hot.is_some()
             || !session.tails.is_empty()
             || (session.sharing().is_some()
-                && self.residency.holds.replaced == Some(session.group))
+                && self.residency.holds.get(HoldReason::Replacement(session.group)).is_some())
             || self.waits_for_archiver(slot);
         if is_busy || !self.is_record_idle(id, Some(slot), is_needed) {
             return false;

@@ -282,7 +282,6 @@ impl Incoming {
         if self.heals.is_none() || group.applied() != self.head().last {
             group.note_installed(self.head());
         }
-        parts.machine.residency.holds.replaced = None;
         parts.files.has_changes = true;
         parts.facts.snapshots_installed += 1;
         End::Installed
