@@ -28,7 +28,7 @@ use crate::state::index::list_keys::Keys;
 use crate::state::patch::PendingMerge;
 use crate::state::redaction::pending::PendingTexts;
 use crate::state::residency::Residency;
-use crate::state::session::Session;
+use crate::state::session::{Extent, Session};
 use crate::state::session_budget::fixed_bytes;
 use crate::state::sessions::{Sessions, Slot};
 use crate::state::snapshot_frames::Frames;
@@ -273,6 +273,18 @@ impl Machine {
             frames.take(id, session);
         }
         session
+    }
+
+    /// Gives a session's stored events new places. No job may have copies of the old extents.
+    pub(crate) fn replace_extents(&mut self, id: &str, slot: Slot, extents: Vec<Extent>) {
+        let first_seq = |extents: &[Extent]| extents.first().map(|extent| extent.first);
+        assert_eq!(self.capture.number, 0, "no flush captures the old extents");
+        assert_eq!(first_seq(&extents), first_seq(&self.sessions.get(slot).extents), "seqs stay");
+        assert!(extents.is_sorted_by_key(|extent| extent.first), "extents are in seq order");
+
+        self.touch(id);
+        self.sessions.get_mut(slot).extents = extents;
+        self.recount(slot);
     }
 
     /// Adds a session that a command makes: a new life of its id. A running flush omits it.

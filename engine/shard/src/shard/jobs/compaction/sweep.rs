@@ -412,9 +412,8 @@ impl Sweep {
             // A session that was deleted since has its blocks erased with the others. A damaged
             // record keeps its extents, and its chunks stay.
             if let Some(slot) = machine.sessions.resident(id.as_str()) {
-                machine.touch(id.as_str());
-                replace(&mut machine.sessions.get_mut(slot).extents, &moves);
-                machine.recount(slot);
+                let extents = after_moves(&machine.sessions.get(slot).extents, &moves);
+                machine.replace_extents(id.as_str(), slot, extents);
             }
         }
         parts.files.note_moves();
@@ -428,15 +427,15 @@ fn key_of(parts: &Parts, block: &OldBlock) -> SortKey {
 
 /// Replaces the extents of moved blocks. Both lists are in seq order. Blocks that are not found
 /// were replaced meanwhile, by a repair.
-fn replace(extents: &mut Vec<Extent>, moves: &[Move]) {
+fn after_moves(mut rest: &[Extent], moves: &[Move]) -> Vec<Extent> {
     let mut moves = moves.iter().peekable();
-    let before = std::mem::take(extents);
-    let mut rest = &before[..];
+    let mut extents = Vec::new();
     while let Some(extent) = rest.first() {
         while moves.next_if(|known| known.before[0].first < extent.first).is_some() {}
         let known = moves.next_if(|known| rest.starts_with(&known.before));
         let (replaced, after) = known.map_or((1, &rest[..1]), |it| (it.before.len(), &it.after));
-        after.iter().for_each(|place| place.push_to(extents));
+        after.iter().for_each(|place| place.push_to(&mut extents));
         rest = &rest[replaced..];
     }
+    extents
 }
