@@ -436,12 +436,11 @@ impl Repairs {
         assert!(files.locks.may_change_extents(), "no job brings the old extents back");
         for (id, before, extents) in replaced {
             let Some(slot) = machine.sessions.find(id.as_str()) else { continue };
-            machine.touch(id.as_str());
-            let known = &mut machine.sessions.get_mut(slot).extents;
+            let known = &machine.sessions.get(slot).extents;
             if let Some(place) = known.iter().position(|extent| *extent == before) {
                 assert_eq!(extents[0].first, before.first, "a repair keeps the seqs");
-                known.splice(place..=place, extents);
-                machine.recount(slot);
+                let patched = [&known[..place], &extents[..], &known[place + 1..]].concat();
+                machine.replace_extents(id.as_str(), slot, patched);
                 files.chunks.unreadable.remove(&before.chunk);
                 files.chunks.release(before.chunk, before.bytes.into());
                 self.retries.retain(|(.., extent)| *extent != before);
