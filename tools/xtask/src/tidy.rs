@@ -190,6 +190,9 @@ fn code(file: &File, source: &Source, findings: &mut Findings) {
         if is_job && words(line).any(|word| word == "Shard") {
             findings.add(file, place + 1, "a job must not name `Shard`: add to its `Parts`");
         }
+        if is_job && line.contains("sessions.get_mut") {
+            findings.add(file, place + 1, "a job must change a session through `Machine`");
+        }
         if !unsafe_allowed && words(line).any(|word| word == "unsafe") {
             let rule = format!("unsafe code is written in {UNSAFE_ALLOWED} only");
             findings.add(file, place + 1, rule);

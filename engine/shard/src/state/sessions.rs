@@ -335,7 +335,7 @@ impl Sessions {
     }
 
     /// The session in a slot, if there is one.
-    pub(crate) fn get_mut_if(&mut self, slot: Slot) -> Option<&mut Session> {
+    pub(super) fn get_mut_if(&mut self, slot: Slot) -> Option<&mut Session> {
         self.slab.get_mut_if(slot)
     }
 

@@ -68,6 +68,7 @@ fn no_job_names_the_shard() {
     for job in ["jobs", "jobs/scrub", "jobs/scrub/circle"].map(path) {
         fails(&job, "use crate::shard::{Options, Shard as All};", 1, "must not name `Shard`");
         fails(&job, "\nfn f(all: &mut super::Shard) {}", 2, "must not name `Shard`");
+        fails(&job, "let it = machine.sessions.get_mut(slot);", 1, "through `Machine`");
         passes(&job, "// Shard\nuse crate::shard::Options;\nuse model::ids::ShardId;");
     }
     passes(&path("scheduler"), "impl Shard {}");

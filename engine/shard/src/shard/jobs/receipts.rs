@@ -265,10 +265,10 @@ impl Subject {
                 note(&mut record.in_archive);
             }
             Subject::Texts { slot, born, texts } => {
-                let session = machine.sessions.get_mut_if(*slot).filter(|it| it.born == *born);
-                let Some(session) = session else { return false };
-                let pending = session.pending_texts_mut().iter_mut();
-                for text in pending.filter(|it| texts.contains(&(it.index, it.redaction))) {
+                let Some(pending) = machine.pending_texts_mut(*slot, *born) else { return false };
+                for text in
+                    pending.iter_mut().filter(|it| texts.contains(&(it.index, it.redaction)))
+                {
                     note(&mut text.in_archive);
                 }
             }

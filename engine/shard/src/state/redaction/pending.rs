@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::ids::{ArchiveId, GroupId};
 use raft::Index;
 
+use super::PendingText;
 use crate::state::forks::{Role, remove_from};
 use crate::state::machine::Machine;
 use crate::state::session::Session;
@@ -81,6 +82,17 @@ impl Session {
 }
 
 impl Machine {
+    /// A session's pending ranges, to change what is not replicated. `None` if it is gone.
+    pub(crate) fn pending_texts_mut(
+        &mut self,
+        slot: Slot,
+        born: u64,
+    ) -> Option<&mut [PendingText]> {
+        let session = self.sessions.get_mut_if(slot).filter(|it| it.born == born)?;
+        let redactions = session.extras.as_mut().and_then(|extras| extras.redactions.as_mut());
+        Some(redactions.map_or(&mut [], |redactions| &mut redactions.pending))
+    }
+
     /// The first entry of a group that released text of a keeper which an archive may still hold.
     pub(crate) fn first_keeper_text_in(&self, group: GroupId, archive: ArchiveId) -> Option<Index> {
         let is_there = |(index, slots): &(Index, &BTreeSet<Slot>)| {

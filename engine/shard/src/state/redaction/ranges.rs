@@ -128,12 +128,6 @@ impl Session {
         self.redactions().map_or(&[], |redactions| &redactions.pending)
     }
 
-    /// The same, to change what is not replicated.
-    pub(crate) fn pending_texts_mut(&mut self) -> &mut [PendingText] {
-        let redactions = self.extras.as_mut().and_then(|extras| extras.redactions.as_mut());
-        redactions.map_or(&mut [], |redactions| &mut redactions.pending)
-    }
-
     /// The events from `from` to `to` whose original bytes no new file may get.
     pub(crate) fn released(&self, from: Seq, to: Seq) -> Ranges {
         self.redactions().map(|redactions| redactions.released(from, to)).unwrap_or_default()

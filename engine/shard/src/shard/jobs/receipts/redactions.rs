@@ -84,11 +84,13 @@ impl Receipts {
     /// Requests a session's next step.
     fn request_text_step(&mut self, parts: &mut Parts, slot: Slot, check: Check, now: Now) {
         let Check { group, archive: Some(archive), erased, .. } = check else { return };
-        let session = parts.machine.sessions.get_mut(slot);
-        for text in session.pending_texts_mut().iter_mut().filter(|it| it.index <= erased) {
+        let born = parts.machine.sessions.get(slot).born;
+        let pending = parts.machine.pending_texts_mut(slot, born).expect("it is in its slot");
+        for text in pending.iter_mut().filter(|it| it.index <= erased) {
             text.in_archive.erased_by_all_at.get_or_insert(now.monotonic);
         }
-        let (born, busy) = (session.born, &self.redacting);
+        let session = parts.machine.sessions.get(slot);
+        let busy = &self.redacting;
         // The archiver gets no record of a session that holds text, and needs one for each step.
         if ARCHIVER_REQUESTS <= busy.len() || busy.contains(&born) || session.holds_text() {
             return;
@@ -110,8 +112,7 @@ impl Receipts {
         }
         let redactions = texts.iter().map(|it| it.redaction).collect();
         let texts = texts.iter().map(|it| (it.index, it.redaction)).collect();
-        let sessions = &parts.machine.sessions;
-        let life = sessions.get(slot).numbered_life(sessions.id(slot).clone());
+        let life = session.numbered_life(parts.machine.sessions.id(slot).clone());
         let subject = Subject::Texts { slot, born, texts };
         self.request(parts, group, subject, life, EraseStep::Text { redactions, step });
         self.redacting.insert(born);
