@@ -17,7 +17,7 @@ pub trait Archive: fmt::Debug + Send + Sync {
     fn compare(&self, request: ArchiveCompare) -> PendingCompletion;
 
     /// Takes a step in a deletion or a redaction.
-    fn forget(&self, request: ArchiveErase) -> PendingCompletion;
+    fn erase(&self, request: ArchiveErase) -> PendingCompletion;
 }
 
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl Archive for NoArchive {
     }
 
     /// Without an archiver nothing is written, and nothing can be deleted.
-    fn forget(&self, request: ArchiveErase) -> PendingCompletion {
+    fn erase(&self, request: ArchiveErase) -> PendingCompletion {
         let is_done = request.what.archive().is_none();
         Box::pin(ready(Completion::ArchiveErased { number: request.number, is_done }))
     }

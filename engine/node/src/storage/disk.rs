@@ -354,7 +354,7 @@ impl Disk for ShardDisk {
             DiskOp::ArchiveCompare(request) => {
                 return self.deliver(self.0.archive.compare(request));
             }
-            DiskOp::ArchiveErase(request) => return self.deliver(self.0.archive.forget(request)),
+            DiskOp::ArchiveErase(request) => return self.deliver(self.0.archive.erase(request)),
             DiskOp::EraseBlocks(blocks) => Work::Erase(Box::new(blocks)),
             DiskOp::AwaitRemovals => Work::Barrier(Arc::default()),
         };

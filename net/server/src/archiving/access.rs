@@ -40,7 +40,7 @@ impl Archive for ArchiveAccess {
         })
     }
 
-    fn forget(&self, request: ArchiveErase) -> PendingCompletion {
+    fn erase(&self, request: ArchiveErase) -> PendingCompletion {
         let ArchiveErase { number, life, what } = request;
         let step = self.0.call(0, async move |worker| worker.erase_step(&life, &what).await);
         Box::pin(async move { Completion::ArchiveErased { number, is_done: step.await.is_ok() } })

@@ -174,7 +174,7 @@ impl Archiver {
         self.complete(shard, Completion::ArchiveCompared { number, outcome });
     }
 
-    pub(crate) async fn forget(self: Rc<Archiver>, shard: u32, ask: ArchiveErase) {
+    pub(crate) async fn erase(self: Rc<Archiver>, shard: u32, ask: ArchiveErase) {
         let ArchiveErase { number, life, what } = ask;
         let is_done = Writer::erase_step(&*self, &life, &what).await.is_ok();
         self.complete(shard, Completion::ArchiveErased { number, is_done });

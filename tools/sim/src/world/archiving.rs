@@ -80,7 +80,7 @@ impl World {
             DiskOp::ArchiveCompare(request) => {
                 process.tasks.begin(archiver.compare(shard, request))
             }
-            DiskOp::ArchiveErase(request) => process.tasks.begin(archiver.forget(shard, request)),
+            DiskOp::ArchiveErase(request) => process.tasks.begin(archiver.erase(shard, request)),
             op => return Some(op),
         }
         self.go_on(node);

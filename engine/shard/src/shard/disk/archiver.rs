@@ -5,8 +5,7 @@ use model::ending::NumberedLife;
 use crate::effect::{ArchiveErase, DiskOp, EraseStep};
 use crate::files::block_reads::Reads;
 
-/// Sessions that the archiver forgets at the same time for one job. Its queue also serves reads and
-/// uploads.
+/// Erase steps that one job requests at the same time. The queue also serves reads and uploads.
 pub(crate) const ARCHIVER_REQUESTS: usize = 256;
 
 /// Sends a request to the archiver, and returns its number.

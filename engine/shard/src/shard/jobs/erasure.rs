@@ -99,8 +99,8 @@ struct Pass {
     hold: Option<HoldToken>,
     /// The living sessions among them that have redacted text.
     redacted: Vec<Redacted>,
-    /// Sessions and text that the archiver has yet to forget.
-    to_forget: Vec<(NumberedLife, EraseStep)>,
+    /// The steps that it has yet to request from the archiver.
+    erase_steps: Vec<(NumberedLife, EraseStep)>,
     /// The numbers of requests that it has not answered.
     asked: BTreeSet<u64>,
     /// The batch that makes the deletions durable.
@@ -288,7 +288,7 @@ impl Erasure {
         let hash_slots = completed.iter().map(|id| parts.options.placement.hash_slot(id.as_str()));
         let homes: BTreeSet<_> = hash_slots.map(|it| parts.machine.splits.nearest(it)).collect();
         selection.add(parts, redacted.iter().map(|it| it.id.clone()).chain(completed));
-        let Selection { up_to, sessions, hold, to_forget, is_partial, .. } = selection;
+        let Selection { up_to, sessions, hold, erase_steps, is_partial, .. } = selection;
         if sessions.is_empty() && !parts.machine.leftovers.are_due() {
             self.state = State::NoneDue;
             parts.machine.residency.holds.release(hold);
@@ -308,7 +308,7 @@ impl Erasure {
             hold,
             step: if redacted.is_empty() { Step::Chunks(0) } else { Step::Flush(0) },
             redacted,
-            to_forget,
+            erase_steps,
             asked: BTreeSet::new(),
             batch: parts.wal.newest_batch(),
             files: parts.files.next_number(),
@@ -583,7 +583,7 @@ impl Pass {
     fn finish(&mut self, parts: &mut Parts) -> Next {
         while parts.options.has_archive
             && self.asked.len() < ARCHIVER_REQUESTS
-            && let Some((life, what)) = self.to_forget.pop()
+            && let Some((life, what)) = self.erase_steps.pop()
         {
             self.asked.insert(request_erase_step(parts.reads, life, what, parts.ops));
         }

@@ -31,7 +31,7 @@ pub(super) struct Selection {
     pub(super) up_to: BTreeMap<GroupId, Index>,
     pub(super) sessions: Arc<BTreeSet<SessionId>>,
     pub(super) hold: Option<HoldToken>,
-    pub(super) to_forget: Vec<(NumberedLife, EraseStep)>,
+    pub(super) erase_steps: Vec<(NumberedLife, EraseStep)>,
     /// Whether damage may hide some entries. The pass then reports nothing, and leaves redactions
     /// to a later one. It still frees the room that healing needs.
     pub(super) is_partial: bool,
@@ -81,7 +81,7 @@ impl Selection {
             for (_, key) in deletions.pending_of(group, from).take_while(|it| it.0 <= last) {
                 if parts.options.has_archive {
                     let record = deletions.get(key).expect("what is pending is there");
-                    self.to_forget.push((record.life(key), EraseStep::Writes));
+                    self.erase_steps.push((record.life(key), EraseStep::Writes));
                 }
                 ids.push(key.1.clone());
             }
@@ -121,7 +121,8 @@ impl Selection {
                 let texts = texts.filter(|it| (from..=last).contains(&it.index));
                 let redactions: Vec<_> = texts.map(|it| it.redaction).collect();
                 ranges.insert(*slot, redactions.iter().map(|it| (it.from, it.to)).collect());
-                self.to_forget.push((life, EraseStep::Text { redactions, step: TextStep::Writes }));
+                self.erase_steps
+                    .push((life, EraseStep::Text { redactions, step: TextStep::Writes }));
             }
         }
         ranges
