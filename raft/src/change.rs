@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use crate::membership::Membership;
-use crate::message::{Body, Content, Index, NodeId, Term};
+use crate::message::{Body, Content, EntryId, NodeId};
 use crate::node::{Node, RoleState};
 #[cfg(feature = "sabotage")]
 use crate::sabotage::Sabotage;
@@ -30,7 +30,7 @@ impl Node {
         &mut self,
         voters: Vec<NodeId>,
         learners: Vec<NodeId>,
-    ) -> Result<(Term, Index), ChangeRefused> {
+    ) -> Result<EntryId, ChangeRefused> {
         let RoleState::Leader(leadership) = &self.state else {
             return Err(ChangeRefused::NotLeader(NotLeader { leader: self.leader }));
         };

@@ -8,7 +8,7 @@
 //! ```
 
 use crate::limits::{ELECTION_TIMEOUTS_MAX, ELECTIONS_BEFORE_BACKOFF, WIDTH_MAX};
-use crate::message::{Body, HardState, Index, Message, NodeId, Term};
+use crate::message::{Body, EntryId, HardState, Message, NodeId, Term};
 use crate::node::{Node, RoleState};
 use crate::quorum;
 #[cfg(feature = "sabotage")]
@@ -230,7 +230,7 @@ impl Node {
     }
 
     /// Answers a pre-vote request. Changes no durable state, whatever the answer.
-    pub(crate) fn on_pre_vote_request(&mut self, message: &Message, last: (Term, Index)) {
+    pub(crate) fn on_pre_vote_request(&mut self, message: &Message, last: EntryId) {
         let granted = self.term() < message.term
             && !self.hears_leader()
             && self.is_long_enough(last)
@@ -278,7 +278,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn on_vote_request(&mut self, candidate: NodeId, last: (Term, Index)) {
+    pub(crate) fn on_vote_request(&mut self, candidate: NodeId, last: EntryId) {
         let is_free = self.has_vote_for(candidate);
         let granted = is_free && self.is_long_enough(last) && self.rejoin_permits_vote(last);
         if granted {
@@ -294,7 +294,7 @@ impl Node {
     }
 
     /// Whether a candidate's log that ends here is at least as up to date as ours (paper, 5.4.1).
-    fn is_long_enough(&self, last: (Term, Index)) -> bool {
+    fn is_long_enough(&self, last: EntryId) -> bool {
         #[cfg(feature = "sabotage")]
         if self.breaks(Sabotage::VoteForShorterLog) {
             return true;

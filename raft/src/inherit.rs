@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use crate::membership::Membership;
-use crate::message::{Index, Snapshot, Term};
+use crate::message::{EntryId, Index, Snapshot, Term};
 use crate::node::Node;
 
 impl Node {
@@ -19,10 +19,10 @@ impl Node {
     /// # Panics
     /// If the log is not empty.
     pub fn inherit(&mut self, start: &Snapshot) {
-        assert!(self.log.last().1 == Index(0), "a log begins once");
+        assert!(self.log.last().index == Index(0), "a log begins once");
         self.wake();
-        if self.term() < start.last.0 {
-            self.enter_term(start.last.0);
+        if self.term() < start.last.term {
+            self.enter_term(start.last.term);
         }
         self.log.restore(start, false);
         self.restart_timer();
@@ -31,10 +31,10 @@ impl Node {
 
     /// Commits the log up to an entry that the driver knows to be committed: it has applied the
     /// entry before, or a group exists that the entry has made. Returns whether the log holds it.
-    pub fn commit_known(&mut self, entry: (Term, Index)) -> bool {
-        let holds = self.log.term_at(entry.1) == Some(entry.0);
+    pub fn commit_known(&mut self, entry: EntryId) -> bool {
+        let holds = self.log.term_at(entry.index) == Some(entry.term);
         if holds {
-            self.log.commit(entry.1);
+            self.log.commit(entry.index);
         }
         self.check();
         holds

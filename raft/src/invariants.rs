@@ -16,7 +16,7 @@ impl Node {
                 "deferred messages are of the current term"
             );
             assert!(
-                deferred.needs <= self.log.last().1,
+                deferred.needs <= self.log.last().index,
                 "a deferred message refers to existing entries"
             );
         }
@@ -38,25 +38,25 @@ impl Node {
     fn check_marks(&self) {
         let log = &self.log;
         if let Some(first) = log.first_term() {
-            assert!(log.floor().0 <= first, "terms ascend from the floor");
+            assert!(log.floor().term <= first, "terms ascend from the floor");
         }
-        assert!(log.floor().1 <= log.durable(), "the floor is durable");
+        assert!(log.floor().index <= log.durable(), "the floor is durable");
         assert!(log.durable() <= log.submitted(), "durable entries were submitted");
-        assert!(log.submitted() <= log.last().1, "submitted entries exist");
-        assert!(log.floor().1 <= log.applied(), "the floor is applied");
+        assert!(log.submitted() <= log.last().index, "submitted entries exist");
+        assert!(log.floor().index <= log.applied(), "the floor is applied");
         assert!(log.applied() <= log.handed(), "applied entries were handed out");
         assert!(log.handed() <= log.committed(), "entries handed out are committed");
         assert!(log.handed() <= log.submitted(), "entries handed out were submitted");
         assert!(log.handed() <= log.loaded(), "entries handed out are loaded");
-        assert!(log.committed() <= log.last().1, "committed entries exist");
-        assert!(log.membership_since() <= log.last().1, "the membership entry is in the log");
+        assert!(log.committed() <= log.last().index, "committed entries exist");
+        assert!(log.membership_since() <= log.last().index, "the membership entry is in the log");
     }
 
     fn check_hard_state(&self) {
         let hard = &self.hard;
         assert!(hard.durable.term <= hard.submitted.term, "durable after submitted");
         assert!(hard.submitted.term <= hard.accepted.term, "submitted after accepted");
-        assert!(self.log.last().0 <= hard.accepted.term, "no entry is newer than the term");
+        assert!(self.log.last().term <= hard.accepted.term, "no entry is newer than the term");
     }
 
     fn check_role(&self) {
@@ -79,12 +79,12 @@ impl Node {
                 assert!(self.leader == Some(self.id), "a leader names itself as leader");
                 assert!(hard.durable == hard.accepted, "a leader's term and vote are durable");
                 assert!(hard.accepted.vote == Some(self.id), "a leader voted for itself");
-                assert!(log.last().0 == hard.accepted.term, "a leader's log ends in its term");
+                assert!(log.last().term == hard.accepted.term, "a leader's log ends in its term");
                 assert!(self.restoring.is_none(), "a leader installs no snapshot");
                 for peer in &leadership.peers {
                     assert!(peer.matched < peer.next, "acknowledged entries are not sent again");
                     assert!(
-                        peer.next <= log.last().1.next(),
+                        peer.next <= log.last().index.next(),
                         "the next entry to send is at most one beyond the log"
                     );
                 }

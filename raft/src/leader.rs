@@ -1,7 +1,7 @@
 //! The leader: appending, replicating, committing, transferring leadership, and quiescing.
 
 use crate::log::Log;
-use crate::message::{Body, Content, Entry, Index, Life, NodeId, Term};
+use crate::message::{Body, Content, Entry, EntryId, Index, Life, NodeId};
 use crate::node::{Node, RoleState};
 use crate::progress::{PeerState, Progress};
 use crate::quorum;
@@ -70,7 +70,7 @@ impl Node {
     /// Becomes leader of the current term and appends an entry of its own. Entries of older terms
     /// are never committed by counting replicas, only together with a later entry of this term.
     pub(crate) fn lead(&mut self) {
-        let began = self.log.last().1.next();
+        let began = self.log.last().index.next();
         let grace = match self.width() {
             1 => 0,
             width => width * self.election_ticks,
@@ -91,12 +91,12 @@ impl Node {
     }
 
     /// Appends an entry of the current term.
-    pub(crate) fn append_own(&mut self, content: Content) -> (Term, Index) {
+    pub(crate) fn append_own(&mut self, content: Content) -> EntryId {
         assert!(matches!(self.state, RoleState::Leader(_)), "only a leader appends entries");
-        let index = self.log.last().1.next();
+        let index = self.log.last().index.next();
         let changes = matches!(content, Content::Membership(_));
         let entry = Entry { term: self.term(), index, content };
-        let position = entry.position();
+        let position = entry.id();
         self.log.append(entry);
         if changes {
             self.follow_members(index);
@@ -238,7 +238,7 @@ impl Node {
             && let Some(peer) = leadership.peer(to)
         {
             peer.snapshot_ended(&self.log);
-            let previous = Index(peer.next.0 - 1).max(self.log.floor().1);
+            let previous = Index(peer.next.0 - 1).max(self.log.floor().index);
             let body = continue_from(&self.log, previous, leadership.rounds.current());
             self.send(to, body);
         }
@@ -258,7 +258,7 @@ impl Node {
             if !needs_one(peer) {
                 continue;
             }
-            let previous = Index(peer.next.0 - 1).max(self.log.floor().1);
+            let previous = Index(peer.next.0 - 1).max(self.log.floor().index);
             peer.commit_sent = self.log.committed().min(previous);
             heartbeats.push((peer.id, continue_from(&self.log, previous, round)));
         }
@@ -269,7 +269,7 @@ impl Node {
 
     /// A follower's log matches up to `matched`.
     pub(crate) fn on_accepted(&mut self, from: NodeId, matched: Index, round: u64) {
-        let last = self.log.last().1;
+        let last = self.log.last().index;
         let RoleState::Leader(leadership) = &mut self.state else {
             return;
         };
@@ -293,20 +293,16 @@ impl Node {
     }
 
     /// A follower rejected `previous`. Its log agrees with ours up to `hint` at most.
-    pub(crate) fn on_rejected(
-        &mut self,
-        from: NodeId,
-        previous: Index,
-        hint: (Term, Index),
-        round: u64,
-    ) {
+    pub(crate) fn on_rejected(&mut self, from: NodeId, previous: Index, hint: EntryId, round: u64) {
         let floor = self.log.floor();
-        let agreed = match self.log.last_agreeable(hint).1.min(hint.1) {
+        let agreed = match self.log.last_agreeable(hint).index.min(hint.index) {
             #[cfg(feature = "sabotage")]
             agreed if self.sabotage == Some(Sabotage::AgreeAtFloor) => agreed,
             // Its entry at our floor is of an older term, so it lacks entries that have left
             // memory.
-            agreed if agreed == floor.1 && hint.0 < floor.0 => Index(agreed.0.saturating_sub(1)),
+            agreed if agreed == floor.index && hint.term < floor.term => {
+                Index(agreed.0.saturating_sub(1))
+            }
             agreed => agreed,
         };
         let RoleState::Leader(leadership) = &mut self.state else {
@@ -339,7 +335,7 @@ impl Node {
         let matched = |id: NodeId| {
             #[cfg(feature = "sabotage")]
             if id == self.id && self.breaks(Sabotage::CountOwnBeforeDurable) {
-                return self.log.last().1;
+                return self.log.last().index;
             }
             if id == self.id {
                 return self.log.durable();
@@ -397,7 +393,7 @@ impl Node {
     pub(crate) fn hand_over_if_ready(&mut self) {
         let RoleState::Leader(leadership) = &self.state else { return };
         let Some(transferee) = leadership.transferee() else { return };
-        let has_all = leadership.matched(transferee) == Some(self.log.last().1);
+        let has_all = leadership.matched(transferee) == Some(self.log.last().index);
         #[cfg(feature = "sabotage")]
         let has_all = has_all || self.breaks(Sabotage::HandOverToLagging);
         if has_all {
@@ -426,16 +422,16 @@ impl Node {
         let has_all = |peer: &Progress| {
             !peer.is_active(self.election_ticks)
                 || (peer.state == PeerState::Replicate
-                    && peer.matched == last.1
-                    && peer.commit_sent == last.1)
+                    && peer.matched == last.index
+                    && peer.commit_sent == last.index)
         };
         let idle = 0 < self.quiet_ticks
             && self.quiet_ticks <= leadership.idle_ticks
             && leadership.transfer.is_none()
             && leadership.rounds.is_empty()
             && !self.log.membership().is_joint()
-            && self.log.applied() == last.1
-            && self.log.durable() == last.1
+            && self.log.applied() == last.index
+            && self.log.durable() == last.index
             && leadership.peers.iter().all(has_all);
         if !idle {
             return;
@@ -467,7 +463,7 @@ pub(crate) fn continue_from(log: &Log, previous: Index, round: u64) -> Body {
     Body::Append { previous, entries: Vec::new(), committed, round }
 }
 
-fn place(log: &Log, index: Index) -> (Term, Index) {
+fn place(log: &Log, index: Index) -> EntryId {
     let term = log.term_at(index).expect("the previous entry's term is in memory");
-    (term, index)
+    EntryId { term, index }
 }

@@ -153,7 +153,7 @@
 //! assert_eq!(ready.hard_state.expect("a vote").vote, Some(id));
 //!
 //! // Its vote is durable, so it is the leader.
-//! let (_, index) = node.propose(b"hello"[..].into()).expect("it is the leader");
+//! let index = node.propose(b"hello"[..].into()).expect("it is the leader").index;
 //! let ready = persist(&mut node, &mut disk);
 //! assert!(ready.committed.is_empty(), "nothing is committed before it is durable");
 //!
@@ -206,7 +206,9 @@ mod tests;
 
 pub use limits::ELECTION_TIMEOUTS_MAX;
 pub use membership::Membership;
-pub use message::{Body, Content, Entry, HardState, Index, Life, Message, NodeId, Snapshot, Term};
+pub use message::{
+    Body, Content, Entry, EntryId, HardState, Index, Life, Message, NodeId, Snapshot, Term,
+};
 pub use node::{Config, Node, Restored};
 pub use progress::{PeerState, PeerStatus};
 pub use ready::{Read, Ready, Receipt};

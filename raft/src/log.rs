@@ -15,17 +15,17 @@ use std::sync::Arc;
 
 use crate::limits::CAPACITY_KEPT;
 use crate::membership::{Members, Membership};
-use crate::message::{Content, Entry, Index, NodeId, Snapshot, Term};
+use crate::message::{Content, Entry, EntryId, Index, NodeId, Snapshot, Term};
 
 #[derive(Debug)]
 pub(crate) struct Log {
     /// The position just before the first entry kept. It is applied and durable, so it agrees with
     /// every leader.
-    floor: (Term, Index),
+    floor: EntryId,
     /// Entries `(floor, last]`, without a gap, in ascending terms.
     entries: VecDeque<Entry>,
     /// The position of the last entry, or the floor if there is none.
-    last: (Term, Index),
+    last: EntryId,
     /// Whether a truncation keeps the membership changes of the entries it removes.
     #[cfg(feature = "sabotage")]
     keeps_members: bool,
@@ -44,12 +44,12 @@ impl Log {
     /// A log read back from disk: all entries are durable, and those up to the floor are applied.
     pub(crate) fn new(snapshot: Snapshot, entries: Vec<Entry>) -> Log {
         let floor = snapshot.last;
-        let mut members = Members::new(floor.1, snapshot.membership);
+        let mut members = Members::new(floor.index, snapshot.membership);
         let mut last = floor;
         for entry in &entries {
-            assert!(entry.index == last.1.next(), "entries are contiguous");
-            assert!(last.0 <= entry.term, "terms ascend along the log");
-            last = entry.position();
+            assert!(entry.index == last.index.next(), "entries are contiguous");
+            assert!(last.term <= entry.term, "terms ascend along the log");
+            last = entry.id();
             note(&mut members, entry);
         }
         let mut log = Log {
@@ -59,12 +59,12 @@ impl Log {
             #[cfg(feature = "sabotage")]
             keeps_members: false,
             members,
-            loaded: floor.1,
-            submitted: last.1,
-            durable: last.1,
-            committed: floor.1,
-            handed: floor.1,
-            applied: floor.1,
+            loaded: floor.index,
+            submitted: last.index,
+            durable: last.index,
+            committed: floor.index,
+            handed: floor.index,
+            applied: floor.index,
         };
         log.note_loaded();
         log
@@ -102,13 +102,13 @@ impl Log {
         self.members.at(index)
     }
 
-    pub(crate) fn last(&self) -> (Term, Index) {
+    pub(crate) fn last(&self) -> EntryId {
         debug_assert_eq!(self.last, self.find_last());
         self.last
     }
 
-    fn find_last(&self) -> (Term, Index) {
-        self.entries.back().map_or(self.floor, Entry::position)
+    fn find_last(&self) -> EntryId {
+        self.entries.back().map_or(self.floor, Entry::id)
     }
 
     /// The term of the first entry, if there is one.
@@ -116,7 +116,7 @@ impl Log {
         self.entries.front().map(|entry| entry.term)
     }
 
-    pub(crate) fn floor(&self) -> (Term, Index) {
+    pub(crate) fn floor(&self) -> EntryId {
         self.floor
     }
 
@@ -131,9 +131,9 @@ impl Log {
     }
 
     /// Puts an entry's command back into memory.
-    pub(crate) fn load(&mut self, place: (Term, Index), payload: Arc<[u8]>) {
-        if self.term_at(place.1) == Some(place.0) && self.loaded < place.1 {
-            let slot = self.slot_after(place.1) - 1;
+    pub(crate) fn load(&mut self, place: EntryId, payload: Arc<[u8]>) {
+        if self.term_at(place.index) == Some(place.term) && self.loaded < place.index {
+            let slot = self.slot_after(place.index) - 1;
             let content = &mut self.entries[slot].content;
             if matches!(content, Content::Stored { .. }) {
                 *content = Content::Command(payload);
@@ -170,14 +170,14 @@ impl Log {
 
     /// The term at an index from the floor to the end; `None` elsewhere.
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
-        if index == self.floor.1 {
-            return Some(self.floor.0);
+        if index == self.floor.index {
+            return Some(self.floor.term);
         }
         self.get(index).map(|entry| entry.term)
     }
 
     pub(crate) fn get(&self, index: Index) -> Option<&Entry> {
-        let slot = index.0.checked_sub(self.floor.1.next().0)?;
+        let slot = index.0.checked_sub(self.floor.index.next().0)?;
         let entry = self.entries.get(usize::try_from(slot).ok()?)?;
         assert!(entry.index == index, "an entry is in its slot");
         Some(entry)
@@ -185,24 +185,24 @@ impl Log {
 
     /// The last position with neither index nor term above `place`: the last one at which this log
     /// can agree with another that holds `place`. At least the floor, since every leader holds it.
-    pub(crate) fn last_agreeable(&self, place: (Term, Index)) -> (Term, Index) {
-        let within = self.slot_after(place.1);
-        let slot = self.entries.partition_point(|entry| entry.term <= place.0).min(within);
+    pub(crate) fn last_agreeable(&self, place: EntryId) -> EntryId {
+        let within = self.slot_after(place.index);
+        let slot = self.entries.partition_point(|entry| entry.term <= place.term).min(within);
         match slot.checked_sub(1) {
-            Some(slot) => self.entries[slot].position(),
+            Some(slot) => self.entries[slot].id(),
             None => self.floor,
         }
     }
 
     pub(crate) fn append(&mut self, entry: Entry) {
         let last = self.last();
-        assert!(entry.index == last.1.next(), "an entry continues the log");
-        assert!(last.0 <= entry.term, "terms ascend along the log");
+        assert!(entry.index == last.index.next(), "an entry continues the log");
+        assert!(last.term <= entry.term, "terms ascend along the log");
         note(&mut self.members, &entry);
-        if self.loaded == last.1 && !entry.is_stored() {
+        if self.loaded == last.index && !entry.is_stored() {
             self.loaded = entry.index;
         }
-        self.last = entry.position();
+        self.last = entry.id();
         self.entries.push_back(entry);
     }
 
@@ -210,12 +210,12 @@ impl Log {
     /// first entry of another term replaces the log from there on.
     pub(crate) fn merge(&mut self, entries: Vec<Entry>) {
         for entry in entries {
-            if self.last().1 < entry.index {
+            if self.last().index < entry.index {
                 self.append(entry);
                 continue;
             }
             // At or below the floor all logs agree.
-            let conflicts = self.floor.1 < entry.index
+            let conflicts = self.floor.index < entry.index
                 && self.term_at(entry.index).is_some_and(|term| term != entry.term);
             if conflicts {
                 self.truncate(entry.index);
@@ -236,7 +236,7 @@ impl Log {
         #[cfg(not(feature = "sabotage"))]
         let from_members = from;
         self.members.truncate(from_members);
-        let last = self.last().1;
+        let last = self.last().index;
         self.submitted = self.submitted.min(last);
         self.durable = self.durable.min(last);
         self.loaded = self.loaded.min(last);
@@ -246,7 +246,7 @@ impl Log {
     /// Entries from `first` on that take at most `bytes_max` bytes of memory, but at least one
     /// entry.
     pub(crate) fn entries_from(&self, first: Index, bytes_max: usize) -> Vec<Entry> {
-        assert!(self.floor.1 < first, "only entries in memory can be sent");
+        assert!(self.floor.index < first, "only entries in memory can be sent");
         let start = self.slot_after(first) - 1;
         let mut bytes = 0;
         let fits = |entry: &&Entry| {
@@ -259,30 +259,31 @@ impl Log {
 
     /// Returns the entries that were not submitted for writing, and marks them as submitted.
     pub(crate) fn submit(&mut self) -> impl Iterator<Item = Entry> {
-        let after = std::mem::replace(&mut self.submitted, self.last.1);
+        let after = std::mem::replace(&mut self.submitted, self.last.index);
         self.range(after, self.submitted)
     }
 
     /// The last entry, if it is not known to be durable.
-    pub(crate) fn last_if_not_durable(&self) -> Option<(Term, Index)> {
-        assert!(self.submitted == self.last().1, "called after all entries were submitted");
+    pub(crate) fn last_if_not_durable(&self) -> Option<EntryId> {
+        assert!(self.submitted == self.last().index, "called after all entries were submitted");
         (self.durable < self.submitted).then(|| self.last())
     }
 
     /// The disk holds everything up to `place`, as it was when submitted. It is durable here only
     /// if the entry is still the same. The caller guarantees that no entry submitted in the current
     /// term was replaced and put back since.
-    pub(crate) fn persisted(&mut self, place: (Term, Index)) {
-        let still_here = self.durable < place.1 && self.term_at(place.1) == Some(place.0);
+    pub(crate) fn persisted(&mut self, place: EntryId) {
+        let still_here =
+            self.durable < place.index && self.term_at(place.index) == Some(place.term);
         if still_here {
-            assert!(place.1 <= self.submitted, "only submitted entries become durable");
-            self.durable = place.1;
+            assert!(place.index <= self.submitted, "only submitted entries become durable");
+            self.durable = place.index;
         }
     }
 
     /// Entries up to `index` are committed. Does nothing if that is known.
     pub(crate) fn commit(&mut self, index: Index) {
-        assert!(index <= self.last().1, "only existing entries can be committed");
+        assert!(index <= self.last().index, "only existing entries can be committed");
         self.committed = self.committed.max(index);
     }
 
@@ -305,22 +306,22 @@ impl Log {
     /// stay if they `continue` the same history.
     pub(crate) fn restore(&mut self, snapshot: &Snapshot, continues: bool) {
         let place = snapshot.last;
-        assert!(self.committed < place.1, "the snapshot is ahead of the commit index");
-        let kept = if continues { self.slot_after(place.1) } else { self.entries.len() };
+        assert!(self.committed < place.index, "the snapshot is ahead of the commit index");
+        let kept = if continues { self.slot_after(place.index) } else { self.entries.len() };
         self.entries.drain(..kept);
         if !continues {
-            self.submitted = place.1;
-            self.durable = place.1;
+            self.submitted = place.index;
+            self.durable = place.index;
         }
         self.floor = place;
         self.last = self.find_last();
-        self.submitted = self.submitted.max(place.1);
-        self.durable = self.durable.max(place.1);
-        self.committed = place.1;
-        self.handed = place.1;
-        self.applied = place.1;
-        self.loaded = place.1;
-        self.members = Members::new(place.1, Arc::clone(&snapshot.membership));
+        self.submitted = self.submitted.max(place.index);
+        self.durable = self.durable.max(place.index);
+        self.committed = place.index;
+        self.handed = place.index;
+        self.applied = place.index;
+        self.loaded = place.index;
+        self.members = Members::new(place.index, Arc::clone(&snapshot.membership));
         for entry in &self.entries {
             note(&mut self.members, entry);
         }
@@ -331,9 +332,9 @@ impl Log {
     pub(crate) fn compact(&mut self, index: Index) {
         assert!(index <= self.applied, "only applied entries may be released");
         let floor = index.min(self.durable);
-        if self.floor.1 < floor {
-            while self.floor.1 < floor {
-                self.floor = self.entries.pop_front().expect("applied entries exist").position();
+        if self.floor.index < floor {
+            while self.floor.index < floor {
+                self.floor = self.entries.pop_front().expect("applied entries exist").id();
             }
             self.members.compact(floor);
             // Most logs are idle most of the time, so memory taken in a burst is released. A little
@@ -374,7 +375,8 @@ impl Log {
 
     /// The slot of the first entry above `index`, at most the number of entries.
     fn slot_after(&self, index: Index) -> usize {
-        let slot = usize::try_from(index.0.saturating_sub(self.floor.1.0)).unwrap_or(usize::MAX);
+        let slot =
+            usize::try_from(index.0.saturating_sub(self.floor.index.0)).unwrap_or(usize::MAX);
         slot.min(self.entries.len())
     }
 }

@@ -38,6 +38,15 @@ impl fmt::Display for Index {
     }
 }
 
+/// Identifies an entry. Two logs that have the same one agree on everything up to it.
+///
+/// The order compares terms first, as an election does. The default is the position before a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct EntryId {
+    pub term: Term,
+    pub index: Index,
+}
+
 /// The identity of a member, valid as long as its disk is. A node that has lost its disk returns
 /// with another id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -92,9 +101,8 @@ impl Entry {
         matches!(self.content, Content::Stored { .. })
     }
 
-    /// Term and index. Two logs that agree on these agree on everything up to here.
-    pub fn position(&self) -> (Term, Index) {
-        (self.term, self.index)
+    pub fn id(&self) -> EntryId {
+        EntryId { term: self.term, index: self.index }
     }
 
     /// The approximate memory it takes, or would take if the command were in memory.
@@ -124,7 +132,7 @@ pub struct HardState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
     /// The last entry that the state includes.
-    pub last: (Term, Index),
+    pub last: EntryId,
     /// The members as of that entry.
     pub membership: Arc<Membership>,
 }
@@ -146,7 +154,7 @@ pub enum Body {
     /// does not enter that term (thesis, 9.6).
     PreVoteRequest {
         /// The last entry of the sender's log.
-        last: (Term, Index),
+        last: EntryId,
     },
     /// Answers `PreVoteRequest`. Carries the requested term if granted, else the sender's own.
     PreVoteReply {
@@ -156,7 +164,7 @@ pub enum Body {
     /// A candidate asks for a vote (RequestVote of the paper).
     VoteRequest {
         /// The last entry of the candidate's log.
-        last: (Term, Index),
+        last: EntryId,
         /// Whether the leader asked the candidate to campaign.
         transferred: bool,
     },
@@ -169,7 +177,7 @@ pub enum Body {
     /// paper). A follower does not acknowledge a commit notice.
     Append {
         /// The position just before `entries`.
-        previous: (Term, Index),
+        previous: EntryId,
         /// Entries in order, without a gap.
         entries: Vec<Entry>,
         /// The leader's commit index.
@@ -191,7 +199,7 @@ pub enum Body {
         previous: Index,
         /// The last position where the follower may agree with the leader, with the term it holds
         /// there.
-        hint: (Term, Index),
+        hint: EntryId,
         /// The append's round.
         round: u64,
     },
@@ -199,7 +207,7 @@ pub enum Body {
     /// log may quiesce.
     Quiesce {
         /// The last entry of the leader's log.
-        last: (Term, Index),
+        last: EntryId,
     },
     /// A follower asks the leader up to which index it must apply to answer a read.
     ReadRequest {
@@ -222,7 +230,7 @@ pub enum Body {
         /// The sender's life; returned in the answer.
         life: Life,
         /// The last entry of the sender's log.
-        last: (Term, Index),
+        last: EntryId,
     },
     /// Answers `Rejoin`.
     RejoinReply {
@@ -231,7 +239,7 @@ pub enum Body {
         /// The highest index that the receiver has acknowledged to the sender; 0 if none.
         remembered: Index,
         /// The last entry of the sender's log.
-        last: (Term, Index),
+        last: EntryId,
         /// The voters that the sender knows, including itself if it may be elected.
         voters: Vec<NodeId>,
     },
@@ -258,7 +266,7 @@ impl Message {
     /// Whether a correct peer could have sent this. Malformed messages are ignored.
     pub(crate) fn is_well_formed(&self) -> bool {
         match &self.body {
-            Body::PreVoteRequest { last } | Body::VoteRequest { last, .. } => last.0 < self.term,
+            Body::PreVoteRequest { last } | Body::VoteRequest { last, .. } => last.term < self.term,
             Body::PreVoteReply { .. }
             | Body::VoteReply { .. }
             | Body::AppendAccepted { .. }
@@ -267,14 +275,14 @@ impl Message {
             | Body::TimeoutNow
             | Body::MembershipQuery { .. } => true,
             Body::Quiesce { last } | Body::Rejoin { last, .. } | Body::RejoinReply { last, .. } => {
-                last.0 <= self.term
+                last.term <= self.term
             }
-            Body::AppendRejected { previous, hint, .. } => hint.1 <= *previous,
+            Body::AppendRejected { previous, hint, .. } => hint.index <= *previous,
             Body::Append { previous, entries, .. } => {
                 let mut last = *previous;
                 for entry in entries {
-                    let follows = entry.index.0.checked_sub(1) == Some(last.1.0)
-                        && last.0 <= entry.term
+                    let follows = entry.index.0.checked_sub(1) == Some(last.index.0)
+                        && last.term <= entry.term
                         && entry.index.0 < u64::MAX;
                     let sound = match &entry.content {
                         Content::Membership(membership) => {
@@ -286,9 +294,9 @@ impl Message {
                     if !follows || !sound {
                         return false;
                     }
-                    last = entry.position();
+                    last = entry.id();
                 }
-                last.0 <= self.term
+                last.term <= self.term
             }
         }
     }

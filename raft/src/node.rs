@@ -7,7 +7,9 @@ use crate::leader::Leadership;
 use crate::limits::TERMS_AHEAD_MAX;
 use crate::log::Log;
 use crate::membership::Membership;
-use crate::message::{Body, Entry, HardState, Index, Life, Message, NodeId, Snapshot, Term};
+use crate::message::{
+    Body, Entry, EntryId, HardState, Index, Life, Message, NodeId, Snapshot, Term,
+};
 use crate::progress::PeerStatus;
 use crate::read::PendingRead;
 use crate::ready::{DeferredMessage, HardMarks, Read, Restoring};
@@ -61,7 +63,7 @@ impl Restored {
     pub fn fresh(membership: Arc<Membership>) -> Restored {
         Restored {
             hard_state: HardState::default(),
-            snapshot: Snapshot { last: (Term(0), Index(0)), membership },
+            snapshot: Snapshot { last: EntryId::default(), membership },
             entries: Vec::new(),
             tail_uncertain: None,
         }
@@ -138,7 +140,7 @@ impl Node {
         let log = Log::new(restored.snapshot, restored.entries);
         #[cfg(feature = "sabotage")]
         let log = log.broken_by(config.sabotage);
-        assert!(log.last().0 <= restored.hard_state.term, "no entry is newer than the term");
+        assert!(log.last().term <= restored.hard_state.term, "no entry is newer than the term");
         let mut node = Node {
             id,
             election_ticks,
@@ -168,9 +170,9 @@ impl Node {
         };
         node.restart_timer();
         let members = node.log.membership();
-        if node.log.membership_since() == node.log.floor().1 && members.is_only_voter(id) {
+        if node.log.membership_since() == node.log.floor().index && members.is_only_voter(id) {
             // With one voter its own disk is the quorum.
-            node.log.commit(node.log.last().1);
+            node.log.commit(node.log.last().index);
         }
         if let Some(life) = restored.tail_uncertain {
             node.begin_rejoin(life, None);
@@ -185,7 +187,7 @@ impl Node {
     pub fn knows_all(&self) -> bool {
         self.log.membership().is_only_voter(self.id)
             && self.leader.is_none()
-            && self.log.committed() == self.log.last().1
+            && self.log.committed() == self.log.last().index
     }
 
     /// One unit of time has passed. Has no effect on a quiet node.
@@ -224,7 +226,7 @@ impl Node {
     ///
     /// # Errors
     /// If this node is not the leader, or is transferring leadership. Then nothing was appended.
-    pub fn propose(&mut self, payload: Arc<[u8]>) -> Result<(Term, Index), NotLeader> {
+    pub fn propose(&mut self, payload: Arc<[u8]>) -> Result<EntryId, NotLeader> {
         let RoleState::Leader(leadership) = &self.state else {
             return Err(NotLeader { leader: self.leader });
         };
@@ -280,14 +282,14 @@ impl Node {
     /// The next entries for [`Node::load`]: those whose commands are on disk only, up to the last
     /// committed one or in the whole log.
     pub fn stored(&self, committed_only: bool) -> impl Iterator<Item = &Entry> {
-        let last = if committed_only { self.log.committed() } else { self.log.last().1 };
+        let last = if committed_only { self.log.committed() } else { self.log.last().index };
         self.log.stored(last)
     }
 
     /// Loads the command of an entry that was restored as
     /// [`Content::Stored`](crate::Content::Stored). The entry is applied or sent only after that.
     /// Does nothing if the entry was replaced since.
-    pub fn load(&mut self, place: (Term, Index), payload: Arc<[u8]>) {
+    pub fn load(&mut self, place: EntryId, payload: Arc<[u8]>) {
         self.log.load(place, payload);
         self.check();
     }
@@ -309,12 +311,12 @@ impl Node {
     pub fn restore(&mut self, snapshot: Snapshot) -> bool {
         let members = &snapshot.membership;
         let is_whole = members.is_sound() && !members.voters.is_empty();
-        if snapshot.last.1 <= self.log.committed() || !is_whole {
+        if snapshot.last.index <= self.log.committed() || !is_whole {
             return false;
         }
         self.wake();
-        if self.term() < snapshot.last.0 {
-            self.enter_term(snapshot.last.0);
+        if self.term() < snapshot.last.term {
+            self.enter_term(snapshot.last.term);
         }
         match self.state {
             RoleState::Leader(_) => return false,
@@ -322,14 +324,14 @@ impl Node {
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => self.become_follower(),
             RoleState::Follower => {}
         }
-        let continues = self.log.term_at(snapshot.last.1) == Some(snapshot.last.0);
+        let continues = self.log.term_at(snapshot.last.index) == Some(snapshot.last.term);
         #[cfg(feature = "sabotage")]
         let continues = !self.breaks(crate::sabotage::Sabotage::CutBehindSnapshot)
             && (continues || self.breaks(crate::sabotage::Sabotage::KeepBehindSnapshot));
         self.log.restore(&snapshot, continues);
-        let matched = snapshot.last.1;
+        let matched = snapshot.last.index;
         // Acknowledgements of the replaced log may name entries beyond the end of the new one.
-        let last = self.log.last().1;
+        let last = self.log.last().index;
         self.deferred.retain(|deferred| deferred.needs <= last);
         self.restoring = Some(Box::new(Restoring { snapshot, submitted: false }));
         if let Some(leader) = self.leader {
@@ -423,11 +425,11 @@ impl Node {
             },
             term: self.term(),
             leader: self.leader,
-            last: self.log.last().1,
+            last: self.log.last().index,
             durable: self.log.durable(),
             committed: self.log.committed(),
             applied: self.log.applied(),
-            first: self.log.floor().1.next(),
+            first: self.log.floor().index.next(),
             quiet: self.quiet,
             transferring: match &self.state {
                 RoleState::Leader(leadership) => leadership.transferee(),
@@ -443,7 +445,7 @@ impl Node {
         match message.body {
             Body::Quiesce { .. } | Body::MembershipQuery { .. } => true,
             Body::AppendAccepted { matched, .. } => {
-                let is_known = matched == self.log.last().1;
+                let is_known = matched == self.log.last().index;
                 message.term == self.term()
                     && (is_known || !self.log.membership().is_member(message.from))
             }
@@ -555,7 +557,7 @@ impl Node {
 
     /// Sends a message when the current term and vote are durable.
     pub(crate) fn defer(&mut self, to: NodeId, body: Body) {
-        self.defer_until_log(to, body, self.log.floor().1);
+        self.defer_until_log(to, body, self.log.floor().index);
     }
 
     pub(crate) fn address(&self, to: NodeId, body: Body) -> Message {

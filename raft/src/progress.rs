@@ -97,17 +97,17 @@ impl Progress {
             PeerState::Replicate => self.in_flight.len() < in_flight_max,
             PeerState::Snapshot => false,
         };
-        room && self.next <= log.last().1 && log.floor().1 < self.next
+        room && self.next <= log.last().index && log.floor().index < self.next
     }
 
     /// Whether it needs entries that have left memory, and the driver does not know yet.
     pub(crate) fn needs_snapshot(&self, log: &Log) -> bool {
-        self.next <= log.floor().1 && !self.snapshot_requested
+        self.next <= log.floor().index && !self.snapshot_requested
     }
 
     /// Whether it needs a heartbeat to learn of newer commits.
     pub(crate) fn needs_commit_index(&self, log: &Log) -> bool {
-        self.commit_sent < log.committed().min(self.matched) && log.floor().1 <= self.matched
+        self.commit_sent < log.committed().min(self.matched) && log.floor().index <= self.matched
     }
 
     /// An append with entries up to `last` was sent.
@@ -132,7 +132,7 @@ impl Progress {
         self.acknowledged = self.acknowledged.max(self.matched);
         self.next = self.next.max(self.matched.next());
         while self.in_flight.pop_front_if(|last| *last <= self.matched).is_some() {}
-        let within_reach = log.floor().1 < self.next;
+        let within_reach = log.floor().index < self.next;
         match self.state {
             PeerState::Probe => {
                 if self.matched.next() == self.next {
@@ -206,7 +206,7 @@ impl Progress {
     pub(crate) fn snapshot_ended(&mut self, log: &Log) {
         if self.state == PeerState::Snapshot {
             self.snapshot_requested = false;
-            self.next = log.last().1.next();
+            self.next = log.last().index.next();
             self.probe();
         }
     }

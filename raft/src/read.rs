@@ -118,7 +118,7 @@ impl Node {
             && let Some(peer) = leadership.peers.iter().find(|peer| peer.id == from)
         {
             // The follower must learn of the commit index before it can apply up to there.
-            let previous = peer.matched.max(self.log.floor().1);
+            let previous = peer.matched.max(self.log.floor().index);
             let heartbeat = continue_from(&self.log, previous, leadership.rounds.current());
             self.send(from, heartbeat);
             return self.send(from, Body::ReadReply { context, index: Some(self.log.committed()) });
@@ -209,7 +209,7 @@ impl Node {
         let round = rounds.begin();
         rounds.waiting.push_back((round, committed, requesters));
         let membership = self.log.membership();
-        let floor = self.log.floor().1;
+        let floor = self.log.floor().index;
         let electors = leadership.peers.iter().filter(|peer| membership.is_voter(peer.id));
         // Continues from what each follower surely has, so that it can answer without waiting for
         // its disk.

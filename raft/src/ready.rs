@@ -1,7 +1,7 @@
 //! The interface to the driver: what it must do, and its reports that this is done.
 
 use crate::limits::DEFERRED_MESSAGES_MAX;
-use crate::message::{Body, Entry, HardState, Index, Message, NodeId, Snapshot, Term};
+use crate::message::{Body, Entry, EntryId, HardState, Index, Message, NodeId, Snapshot, Term};
 use crate::node::Node;
 #[cfg(feature = "sabotage")]
 use crate::sabotage::Sabotage;
@@ -56,7 +56,7 @@ pub struct Receipt {
     /// The node's term when the write was submitted.
     pub term: Term,
     /// The last entry of the log at that time, if it was not known to be durable.
-    pub last: Option<(Term, Index)>,
+    pub last: Option<EntryId>,
     /// The node's vote at that time.
     pub(crate) vote: Option<NodeId>,
     /// The snapshot's index, if a snapshot was not known to be durable at that time.
@@ -67,8 +67,8 @@ impl Receipt {
     /// The receipt for the first part of the write: hard state and entries up to `last`, which is
     /// one of the Ready's. For drivers that split a large Ready into several durable batches.
     pub fn up_to(&self, last: &Entry) -> Receipt {
-        assert!(Some(last.position()) <= self.last, "the entry is part of the write");
-        Receipt { last: Some(last.position()), ..self.clone() }
+        assert!(Some(last.id()) <= self.last, "the entry is part of the write");
+        Receipt { last: Some(last.id()), ..self.clone() }
     }
 }
 
@@ -118,7 +118,7 @@ impl Node {
     #[inline(always)]
     pub fn has_ready(&self) -> bool {
         self.hard.submitted != self.hard.accepted
-            || self.log.submitted() < self.log.last().1
+            || self.log.submitted() < self.log.last().index
             || self.log.handed() < self.log.committed().min(self.log.loaded())
             || !self.messages.is_empty()
             || !self.reads.is_empty()
@@ -145,7 +145,7 @@ impl Node {
         }
         ready.hard_state = self.hard.submit();
         ready.snapshot = self.submit_restored();
-        if self.log.submitted() < self.log.last().1 {
+        if self.log.submitted() < self.log.last().index {
             ready.entries.extend(self.log.submit());
         }
         let writes =
@@ -154,7 +154,7 @@ impl Node {
             term: self.hard.accepted.term,
             last: self.log.last_if_not_durable(),
             vote: self.hard.accepted.vote,
-            restored: self.restoring.as_ref().map(|restoring| restoring.snapshot.last.1),
+            restored: self.restoring.as_ref().map(|restoring| restoring.snapshot.last.index),
         });
         if !self.deferred.is_empty() {
             ready.messages_after_persist = self.release_deferred(writes);
@@ -182,15 +182,18 @@ impl Node {
         // never replaces its own entries.
         #[cfg(feature = "sabotage")]
         if self.breaks(Sabotage::CountStaleReceipt)
-            && let Some((_, index)) = receipt.last
-            && let Some(term) = self.log.term_at(index.min(self.log.submitted()))
+            && let Some(index) = receipt.last.map(|last| last.index.min(self.log.submitted()))
+            && let Some(term) = self.log.term_at(index)
         {
-            self.log.persisted((term, index.min(self.log.submitted())));
+            self.log.persisted(EntryId { term, index });
         }
         if receipt.term == term {
             self.hard.durable =
                 HardState { term, vote: receipt.vote.or(self.hard.durable_vote(term)) };
-            if self.restoring.as_ref().is_some_and(|r| receipt.restored == Some(r.snapshot.last.1))
+            if self
+                .restoring
+                .as_ref()
+                .is_some_and(|r| receipt.restored == Some(r.snapshot.last.index))
             {
                 self.restoring = None;
             }

@@ -37,7 +37,7 @@
 //! log can be elected. If that log was lost too, the node asks again after some election timeouts.
 
 use crate::limits::{REJOIN_CONTACT_TIMEOUTS, REJOIN_RETRY_TIMEOUTS, VOTERS_NAMED_MAX};
-use crate::message::{Body, Index, Life, NodeId, Term};
+use crate::message::{Body, EntryId, Index, Life, NodeId};
 use crate::node::{Node, RoleState};
 
 /// The state of a rejoining node.
@@ -59,7 +59,7 @@ pub(crate) struct Rejoin {
     /// The highest index that this node is known to have acknowledged.
     remembered: Index,
     /// The end of the longest log reported.
-    longest: (Term, Index),
+    longest: EntryId,
     ticks: u32,
     /// Ticks for which it still asks if it is no member.
     contact_ticks: u32,
@@ -78,7 +78,7 @@ impl Rejoin {
             answered: Vec::new(),
             named: Vec::new(),
             remembered: Index(0),
-            longest: (Term(0), Index(0)),
+            longest: EntryId::default(),
             ticks: 0,
             contact_ticks: 0,
             complete_at: None,
@@ -129,7 +129,7 @@ impl Node {
     }
 
     /// Whether rejoining permits a vote for a candidate whose log ends here.
-    pub(crate) fn rejoin_permits_vote(&self, last: (Term, Index)) -> bool {
+    pub(crate) fn rejoin_permits_vote(&self, last: EntryId) -> bool {
         #[cfg(feature = "sabotage")]
         if self.breaks(crate::sabotage::Sabotage::VoteInDoubt) {
             return true;
@@ -202,7 +202,7 @@ impl Node {
         let last = self.log.last();
         // Entries that are no longer in this log were replaced by a leader, so they were not
         // committed.
-        let remembered = remembered.unwrap_or_default().min(last.1);
+        let remembered = remembered.unwrap_or_default().min(last.index);
         let mut voters: Vec<NodeId> = self.log.membership().electors().collect();
         if !voters.contains(&self.id) && self.log.may_have_vote(self.id) {
             voters.push(self.id);
@@ -216,7 +216,7 @@ impl Node {
         from: NodeId,
         life: Life,
         remembered: Index,
-        last: (Term, Index),
+        last: EntryId,
         voters: &[NodeId],
     ) {
         let is_asked = self.voters_to_ask().contains(&from);
@@ -266,7 +266,8 @@ impl Node {
             let all_answered = asked.iter().all(|id| rejoin.answered.contains(id));
             let waited = 2 * self.election_ticks <= rejoin.ticks;
             let is_complete = rejoin.complete_at.is_some_and(|at| at <= durable);
-            let is_held = !rejoin.needs_all && rejoin.remembered <= last.1.max(rejoin.longest.1);
+            let is_held =
+                !rejoin.needs_all && rejoin.remembered <= last.index.max(rejoin.longest.index);
             rejoin.may_respond |= all_answered || waited;
             rejoin.settled = all_answered || (waited && (is_held || is_complete));
             if rejoin.settled {
@@ -275,7 +276,7 @@ impl Node {
                 *vote = vote.or(Some(self.id));
             }
         }
-        if rejoin.settled && rejoin.longest <= last && durable == last.1 {
+        if rejoin.settled && rejoin.longest <= last && durable == last.index {
             self.rejoin = None;
         }
     }

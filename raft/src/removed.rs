@@ -130,14 +130,14 @@ impl Node {
             return;
         }
         let last = self.log.last();
-        assert!(self.log.committed() == last.1, "a quiet leader has committed its whole log");
+        assert!(self.log.committed() == last.index, "a quiet leader has committed its whole log");
         self.send(node, Body::Quiesce { last });
     }
 
     /// Sends the log to a removed node until it knows of its removal.
     fn track_removed(&mut self, node: NodeId) {
         assert!(node != self.id, "a leader does not track itself");
-        let (last, membership) = (self.log.last().1, self.log.membership());
+        let (last, membership) = (self.log.last().index, self.log.membership());
         assert!(!membership.is_member(node), "members are tracked anyway");
         let RoleState::Leader(leadership) = &mut self.state else { return };
         let peers = &mut leadership.peers;

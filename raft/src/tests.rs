@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::membership::Membership;
-use crate::message::{Body, Content, Entry, HardState, Index, Message, NodeId, Term};
+use crate::message::{Body, Content, Entry, EntryId, HardState, Index, Message, NodeId, Term};
 use crate::node::{Config, Node, Restored};
 
 mod cluster;
@@ -83,11 +83,11 @@ fn from(from: u64, term: u64, body: Body) -> Message {
     Message { from: NodeId(from), to: NodeId(1), term: Term(term), body }
 }
 
-fn place(term: u64, index: u64) -> (Term, Index) {
-    (Term(term), Index(index))
+fn place(term: u64, index: u64) -> EntryId {
+    EntryId { term: Term(term), index: Index(index) }
 }
 
-fn append(previous: (Term, Index), entries: Vec<Entry>, committed: u64) -> Body {
+fn append(previous: EntryId, entries: Vec<Entry>, committed: u64) -> Body {
     Body::Append { previous, entries, committed: Index(committed), round: 0 }
 }
 
@@ -95,11 +95,11 @@ fn accepted(matched: u64) -> Body {
     Body::AppendAccepted { matched: Index(matched), round: 0 }
 }
 
-fn rejected(previous: u64, hint: (Term, Index)) -> Body {
+fn rejected(previous: u64, hint: EntryId) -> Body {
     Body::AppendRejected { previous: Index(previous), hint, round: 0 }
 }
 
-fn vote_request(last: (Term, Index)) -> Body {
+fn vote_request(last: EntryId) -> Body {
     Body::VoteRequest { last, transferred: false }
 }
 

@@ -19,7 +19,9 @@ use model::cluster::{MemberId, NameTag};
 use model::command::owned;
 use model::config::NODES_MAX;
 use model::ids::{GroupId, Micros, Seq, SessionId, ShardId};
-use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
+use raft::{
+    Body, Content, Entry, EntryId, Index, Life, Membership, Message, NodeId, Snapshot, Term,
+};
 use rkyv::rancor::Error;
 use rkyv::with::InlineAsBox;
 use rkyv::{Archive, Archived, Serialize};
@@ -288,8 +290,8 @@ impl<'a> WireMessage<'a> {
     }
 }
 
-impl From<(Term, Index)> for WirePlace {
-    fn from((term, index): (Term, Index)) -> WirePlace {
+impl From<EntryId> for WirePlace {
+    fn from(EntryId { term, index }: EntryId) -> WirePlace {
         WirePlace { term: term.0, index: index.0 }
     }
 }
@@ -451,8 +453,8 @@ fn message(wire: &ArchivedWireMessage<'_>, from: NodeId, to: NodeId) -> Option<P
     })
 }
 
-fn place(wire: &ArchivedWirePlace) -> (Term, Index) {
-    (Term(wire.term.to_native()), Index(wire.index.to_native()))
+fn place(wire: &ArchivedWirePlace) -> EntryId {
+    EntryId { term: Term(wire.term.to_native()), index: Index(wire.index.to_native()) }
 }
 
 fn membership(wire: &ArchivedWireMembership) -> Arc<Membership> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::oracle::Oracle;
 use super::{config, voters};
 use crate::message::{
-    Body, Content, Entry, HardState, Index, Life, Message, NodeId, Snapshot, Term,
+    Body, Content, Entry, EntryId, HardState, Index, Life, Message, NodeId, Snapshot,
 };
 use crate::node::{Config, Node, Restored, RoleState};
 use crate::ready::{Read, Ready, Receipt};
@@ -40,8 +40,8 @@ impl Disk {
         self.hard_state = hard_state.unwrap_or(self.hard_state);
         if let Some(snapshot) = snapshot {
             let place = snapshot.last;
-            let continues = self.entries.iter().any(|entry| entry.position() == place);
-            self.entries.retain(|entry| continues && place.1 < entry.index);
+            let continues = self.entries.iter().any(|entry| entry.id() == place);
+            self.entries.retain(|entry| continues && place.index < entry.index);
             self.snapshot = snapshot.clone();
         }
         if let Some(first) = entries.first() {
@@ -52,7 +52,7 @@ impl Disk {
 
     /// Whether the disk holds this entry, or a snapshot that covers it.
     pub(super) fn holds(&self, entry: &Entry) -> bool {
-        entry.index <= self.snapshot.last.1 || self.entries.contains(entry)
+        entry.index <= self.snapshot.last.index || self.entries.contains(entry)
     }
 }
 
@@ -113,7 +113,7 @@ impl Cluster {
     pub(super) fn add(&mut self, config: Config, restored: Restored) {
         let id = config.id;
         let Restored { hard_state, snapshot, entries, tail_uncertain } = restored;
-        self.oracle.knows_up_to(snapshot.last.1);
+        self.oracle.knows_up_to(snapshot.last.index);
         let member = Member {
             config,
             node: None,
@@ -216,7 +216,7 @@ impl Cluster {
         let node = self.node(id);
         let index = node.log.applied();
         let term = node.log.term_at(index).expect("applied entries are kept, or the last of them");
-        Snapshot { last: (term, index), membership: node.membership_applied() }
+        Snapshot { last: EntryId { term, index }, membership: node.membership_applied() }
     }
 
     /// Starts a read on a node.
@@ -365,9 +365,9 @@ impl Cluster {
         let Some(term) = known else { return false };
         let membership = Arc::clone(node.log.membership_at(index));
         let member = self.member(id);
-        let new = member.disk.snapshot.last.1 < index;
+        let new = member.disk.snapshot.last.index < index;
         if new {
-            member.disk.snapshot = Snapshot { last: (term, index), membership };
+            member.disk.snapshot = Snapshot { last: EntryId { term, index }, membership };
             member.disk.entries.retain(|entry| index < entry.index);
             member.before = None;
         }
@@ -375,9 +375,9 @@ impl Cluster {
     }
 
     /// The term of the newest entry the disk of a node holds.
-    pub(super) fn disk_last(&self, id: NodeId) -> (Term, Index) {
+    pub(super) fn disk_last(&self, id: NodeId) -> EntryId {
         let disk = &self.members[&id].disk;
-        disk.entries.last().map_or(disk.snapshot.last, Entry::position)
+        disk.entries.last().map_or(disk.snapshot.last, Entry::id)
     }
 }
 

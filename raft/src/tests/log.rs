@@ -4,10 +4,10 @@ use proptest::prelude::*;
 
 use super::{entry, voters};
 use crate::log::Log;
-use crate::message::{Entry, Index, Snapshot, Term};
+use crate::message::{Entry, EntryId, Index, Snapshot, Term};
 
 /// A log that begins after a place.
-fn log_after(last: (Term, Index), entries: Vec<Entry>) -> Log {
+fn log_after(last: EntryId, entries: Vec<Entry>) -> Log {
     Log::new(Snapshot { last, membership: voters(3) }, entries)
 }
 
@@ -142,9 +142,9 @@ fn act_on(log: &mut Log, model: &mut Model, act: &Act) {
         Act::Persist { at } => {
             let at = within(model.floor, model.submitted, *at);
             // Another term at the same index: a write of an entry that was replaced since.
-            log.persisted((Term(model.term(at) + 1), index(at)));
+            log.persisted(EntryId { term: Term(model.term(at) + 1), index: index(at) });
             assert_eq!(log.durable(), index(model.durable));
-            log.persisted((Term(model.term(at)), index(at)));
+            log.persisted(EntryId { term: Term(model.term(at)), index: index(at) });
             model.durable = model.durable.max(at);
         }
         Act::Commit { at } => {
@@ -170,8 +170,14 @@ fn act_on(log: &mut Log, model: &mut Model, act: &Act) {
 }
 
 fn compare(log: &Log, model: &Model) {
-    assert_eq!(log.floor(), (Term(model.term(model.floor)), index(model.floor)));
-    assert_eq!(log.last(), (Term(model.term(model.last())), index(model.last())));
+    assert_eq!(
+        log.floor(),
+        EntryId { term: Term(model.term(model.floor)), index: index(model.floor) }
+    );
+    assert_eq!(
+        log.last(),
+        EntryId { term: Term(model.term(model.last())), index: index(model.last()) }
+    );
     let marks = [log.submitted(), log.durable(), log.committed(), log.handed(), log.applied()];
     let expected =
         [model.submitted, model.durable, model.committed, model.handed, model.applied].map(index);
@@ -190,8 +196,11 @@ fn compare(log: &Log, model: &Model) {
                 .rev()
                 .find(|&at| model.term(at) <= term || at == model.floor)
                 .unwrap();
-            let expected = (Term(model.term(agreeable)), index(agreeable));
-            assert_eq!(log.last_agreeable((Term(term), index(at))), expected);
+            let expected = EntryId { term: Term(model.term(agreeable)), index: index(agreeable) };
+            assert_eq!(
+                log.last_agreeable(EntryId { term: Term(term), index: index(at) }),
+                expected
+            );
         }
     }
 }
@@ -210,7 +219,7 @@ proptest! {
         let floor = floor.min(terms.len());
         let mut model = Model::new(terms, floor);
         let restored = model.entries(floor, model.last());
-        let mut log = log_after((Term(model.term(floor)), index(floor)), restored);
+        let mut log = log_after(EntryId { term: Term(model.term(floor)), index: index(floor) }, restored);
         compare(&log, &model);
         for act in &acts {
             act_on(&mut log, &mut model, act);
@@ -222,19 +231,19 @@ proptest! {
 #[test]
 #[should_panic(expected = "committed entries are never truncated")]
 fn committed_entries_are_never_replaced() {
-    let mut log = log_after((Term(0), Index(0)), vec![entry(1, 1), entry(1, 2)]);
+    let mut log = log_after(EntryId::default(), vec![entry(1, 1), entry(1, 2)]);
     log.commit(Index(2));
     log.merge(vec![entry(2, 2)]);
 }
 
 #[test]
 fn memory_of_a_burst_is_released() {
-    let mut log = log_after((Term(0), Index(0)), Vec::new());
+    let mut log = log_after(EntryId::default(), Vec::new());
     for at in 1..=10_000 {
         log.append(entry(1, at));
     }
     drop(log.submit());
-    log.persisted((Term(1), Index(10_000)));
+    log.persisted(EntryId { term: Term(1), index: Index(10_000) });
     log.commit(Index(10_000));
     drop(log.take_committed());
     log.set_applied(Index(10_000));

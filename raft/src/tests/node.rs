@@ -318,7 +318,7 @@ fn stored_entries_are_applied_after_they_are_loaded() {
     let (_, committed) = settle(&mut node);
     assert_eq!(committed, [entry(1, 1)]);
     assert!(!node.has_ready());
-    let wanted: Vec<_> = node.stored(true).map(Entry::position).collect();
+    let wanted: Vec<_> = node.stored(true).map(Entry::id).collect();
     assert_eq!(wanted, [place(1, 2)]);
     node.load(place(1, 2), b"1.2"[..].into());
     let (_, committed) = settle(&mut node);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::cluster::Member;
 use crate::membership::Membership;
-use crate::message::{Content, Entry, Index, NodeId, Snapshot, Term};
+use crate::message::{Content, Entry, EntryId, Index, NodeId, Snapshot, Term};
 use crate::node::{Node, RoleState};
 use crate::quorum;
 
@@ -24,7 +24,7 @@ struct Committed {
 struct Seen {
     term: Term,
     leads: bool,
-    last: (Term, Index),
+    last: EntryId,
     floor: Index,
 }
 
@@ -84,7 +84,7 @@ impl Oracle {
     /// A node installs a snapshot.
     pub(super) fn restores(&mut self, snapshot: &Snapshot) {
         self.reached.restores += 1;
-        let (term, index) = snapshot.last;
+        let EntryId { term, index } = snapshot.last;
         if let Some(known) = self.ledger.get(&index) {
             assert_eq!(known.entry.term, term, "state machine safety of snapshots");
         }
@@ -113,15 +113,16 @@ impl Oracle {
             term: node.term(),
             leads: matches!(node.state, RoleState::Leader(_)),
             last: node.log.last(),
-            floor: node.log.floor().1,
+            floor: node.log.floor().index,
         };
         let before = self.seen.insert(id, now).unwrap_or_default();
         if now.leads {
             let leader = *self.leaders.entry(now.term).or_insert(id);
             assert_eq!(leader, id, "election safety");
             if before.leads && before.term == now.term {
-                let kept = node.log.term_at(before.last.1).is_none_or(|term| term == before.last.0);
-                assert!(kept && before.last.1 <= now.last.1, "leader append-only");
+                let kept =
+                    node.log.term_at(before.last.index).is_none_or(|term| term == before.last.term);
+                assert!(kept && before.last.index <= now.last.index, "leader append-only");
             } else {
                 self.check_leader_completeness(node);
             }
@@ -145,7 +146,7 @@ impl Oracle {
 
     /// No two nodes may commit different entries at the same index.
     fn note_commits(&mut self, node: &Node, members: &BTreeMap<NodeId, Member>) {
-        let first = self.committed().max(node.log.floor().1).next();
+        let first = self.committed().max(node.log.floor().index).next();
         for index in (first.0..=node.log.committed().0).map(Index) {
             let entry = node.log.get(index).expect("what was just committed is kept").clone();
             self.check_quorum_holds(node, &entry, members);
@@ -172,13 +173,13 @@ impl Oracle {
         let since = log.membership_since();
         let proven = quorum::agrees(log.membership(), holds)
             || (log.committed() < since
-                && since == log.last().1
+                && since == log.last().index
                 && quorum::agrees(log.membership_at(Index(since.0 - 1)), holds));
         assert!(proven, "{entry:?} is committed without a quorum of disks");
     }
 
     fn check_leader_completeness(&self, leader: &Node) {
-        for (index, known) in self.ledger.range(leader.log.floor().1.next()..) {
+        for (index, known) in self.ledger.range(leader.log.floor().index.next()..) {
             if known.term < leader.term() {
                 assert_eq!(leader.log.get(*index), Some(&known.entry), "leader completeness");
             }
@@ -187,8 +188,8 @@ impl Oracle {
 }
 
 fn check_log_matching(one: &Node, other: &Node) {
-    let first = one.log.floor().1.max(other.log.floor().1).0;
-    let last = one.log.last().1.min(other.log.last().1).0;
+    let first = one.log.floor().index.max(other.log.floor().index).0;
+    let last = one.log.last().index.min(other.log.last().index).0;
     let mut agrees_above = false;
     for index in (first..=last).rev().map(Index) {
         let agrees = one.log.term_at(index) == other.log.term_at(index);

@@ -208,7 +208,7 @@ fn paper_5_3_a_leader_begins_with_an_entry_of_its_own_and_replicates() {
     node.step(from(2, 2, GRANTED));
     assert_eq!(node.propose(b"x"[..].into()), Ok(place(2, 3)));
     let ready = node.ready();
-    let positions: Vec<_> = ready.entries.iter().map(Entry::position).collect();
+    let positions: Vec<_> = ready.entries.iter().map(Entry::id).collect();
     assert_eq!(positions, [place(2, 2), place(2, 3)]);
     assert_eq!(ready.entries[0].content, Content::NoOp);
     let sent = append(place(1, 1), ready.entries.clone(), 0);
@@ -293,10 +293,11 @@ fn paper_5_3_conflicting_entries_are_replaced() {
     ];
     for (previous, new, expected) in cases {
         let mut node = node(3, 4, &[1, 2]);
-        let sent = new.iter().zip(previous.1.0 + 1..).map(|(term, at)| entry(*term, at)).collect();
+        let sent =
+            new.iter().zip(previous.index.0 + 1..).map(|(term, at)| entry(*term, at)).collect();
         node.step(from(2, 4, append(previous, sent, 0)));
         assert_eq!(log_of(&node), entries(expected), "{previous:?} {new:?}");
-        let matched = previous.1.0 + new.len() as u64;
+        let matched = previous.index.0 + new.len() as u64;
         assert_eq!(said(&mut node), [accepted(matched)]);
     }
 }

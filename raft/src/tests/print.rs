@@ -2,7 +2,7 @@
 
 use super::cluster::TakenReady;
 use crate::membership::Membership;
-use crate::message::{Body, Content, Entry, Index, Message, NodeId, Snapshot, Term};
+use crate::message::{Body, Content, Entry, EntryId, Index, Message, NodeId, Snapshot};
 use crate::progress::{PeerState, PeerStatus};
 use crate::ready::{Read, Receipt};
 use crate::status::{Role, Status};
@@ -10,7 +10,7 @@ use crate::status::{Role, Status};
 /// Longer payloads are cut.
 const SHOWN_MAX: usize = 16;
 
-pub(super) fn position((term, index): (Term, Index)) -> String {
+pub(super) fn position(EntryId { term, index }: EntryId) -> String {
     format!("{term}/{index}")
 }
 
@@ -30,7 +30,7 @@ pub(super) fn entry(entry: &Entry) -> String {
             format!("'{}'{more}", shown.trim_end())
         }
     };
-    format!("{} {content}", position(entry.position()))
+    format!("{} {content}", position(entry.id()))
 }
 
 fn list(ids: &[NodeId]) -> String {

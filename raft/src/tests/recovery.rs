@@ -93,7 +93,7 @@ impl World {
     fn lead_on(&mut self) {
         if let Some(leader) = self.cluster.leader() {
             let log = &self.cluster.node(leader).log;
-            if log.last().1 == log.committed() {
+            if log.last().index == log.committed() {
                 self.propose(leader);
             }
         }
@@ -185,7 +185,7 @@ impl World {
     }
 
     fn end(&self, id: NodeId) -> Index {
-        self.cluster.members[&id].node.as_ref().map_or(Index(0), |node| node.log.last().1)
+        self.cluster.members[&id].node.as_ref().map_or(Index(0), |node| node.log.last().index)
     }
 
     /// The final state, to compare runs.

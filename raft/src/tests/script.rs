@@ -39,7 +39,7 @@ use expect_test::expect_file;
 use super::cluster::Cluster;
 use super::{config, ids, print};
 use crate::membership::Membership;
-use crate::message::{Content, Entry, HardState, Index, NodeId, Snapshot, Term};
+use crate::message::{Content, Entry, EntryId, HardState, Index, NodeId, Snapshot, Term};
 use crate::node::{Config, Restored};
 
 /// More rounds than any script needs to come to rest.
@@ -273,13 +273,13 @@ impl Interpreter {
             outgoing: ids(words.list("outgoing")),
             learners: ids(words.list("learners")),
         };
-        let last = words.named.get("snapshot").map_or((Term(0), Index(0)), |word| {
+        let last = words.named.get("snapshot").map_or(EntryId::default(), |word| {
             let (term, index) = word.split_once('/').expect("term/index");
-            (Term(parse(term)), Index(parse(index)))
+            EntryId { term: Term(parse(term)), index: Index(parse(index)) }
         });
         let terms = words.list("log").into_iter().map(Term);
         let bytes = words.named("bytes").unwrap_or(0);
-        let entries = terms.zip(last.1.0 + 1..).map(|(term, index)| {
+        let entries = terms.zip(last.index.0 + 1..).map(|(term, index)| {
             let mut payload = format!("{term}.{index}").into_bytes();
             payload.resize(payload.len().max(bytes), b' ');
             Entry { term, index: Index(index), content: Content::Command(payload.into()) }
@@ -358,7 +358,8 @@ impl Interpreter {
 
     fn log(&mut self, id: NodeId) {
         let log = &self.cluster.node(id).log;
-        let kept = (log.floor().1.0..=log.last().1.0).filter_map(|index| log.get(Index(index)));
+        let kept =
+            (log.floor().index.0..=log.last().index.0).filter_map(|index| log.get(Index(index)));
         self.output.extend(kept.map(print::entry));
     }
 

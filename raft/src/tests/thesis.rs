@@ -11,7 +11,7 @@ use super::{
 use crate::leader::Leadership;
 use crate::limits::{ELECTION_TIMEOUTS_MAX, READS_MAX};
 use crate::membership::Membership;
-use crate::message::{Body, Content, Index, Life, Message, NodeId, Snapshot, Term};
+use crate::message::{Body, Content, EntryId, Index, Life, Message, NodeId, Snapshot, Term};
 use crate::node::{Config, Node, Restored, RoleState};
 use crate::progress::{PeerState, Progress};
 use crate::ready::{DeferredMessage, Read};
@@ -21,7 +21,7 @@ fn snapshot(term: u64, index: u64) -> Snapshot {
     Snapshot { last: place(term, index), membership: voters(3) }
 }
 
-fn pre_vote(last: (Term, Index)) -> Body {
+fn pre_vote(last: EntryId) -> Body {
     Body::PreVoteRequest { last }
 }
 

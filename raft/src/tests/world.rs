@@ -347,7 +347,7 @@ impl World {
 
     pub(super) fn take_ready(&mut self, id: NodeId) {
         let submitted = self.cluster.node(id).log.submitted();
-        let disk_last = self.cluster.disk_last(id).1;
+        let disk_last = self.cluster.disk_last(id).index;
         let ready = self.cluster.take_ready(id);
         if let Some(first) = ready.entries.first() {
             let replaced = first.index <= disk_last && submitted <= disk_last;

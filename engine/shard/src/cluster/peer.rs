@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::cluster::NameTag;
 use model::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId, ShardId};
 use model::packed::Block;
-use raft::{Index, NodeId, Snapshot, Term};
+use raft::{EntryId, Index, NodeId, Snapshot};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cluster::vitals::Vitals;
@@ -100,7 +100,7 @@ pub enum SnapshotStep {
         number: u64,
         /// The snapshot will end with this entry or a later one. Which one is decided when the
         /// receiver first asks for frames.
-        last: (Term, Index),
+        last: EntryId,
     },
     /// The receiver asks for the sessions' frames from this byte on.
     PullFrames {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use model::doubling::HashRange;
 use model::ids::{ArchiveId, GroupId, SessionId};
-use raft::{Index, Membership, NodeId, Term};
+use raft::{EntryId, Index, Membership, NodeId, Term};
 
 use crate::base::codec::{Put, Take, put_frame};
 use crate::cluster::membership::{put_membership, take_membership};
@@ -119,6 +119,10 @@ pub struct GroupMark {
 }
 
 impl GroupMark {
+    pub(crate) fn applied(&self) -> EntryId {
+        EntryId { term: self.term, index: self.index }
+    }
+
     /// The oldest format that can hold the group.
     fn format(&self) -> u16 {
         match self {

@@ -39,6 +39,6 @@ impl Shard {
         })?;
         let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         let hash = frames.values().flatten().fold(0xcbf2_9ce4_8422_2325, mix);
-        Ok((self.groups[self.slot_of(group)].applied().1, hash))
+        Ok((self.groups[self.slot_of(group)].applied().index, hash))
     }
 }

@@ -99,7 +99,7 @@ fn origin_of(command: &Decoded<'_>) -> Option<SessionId> {
 impl StoredSessions {
     fn replay(&mut self, history: History, pages: &mut dyn PageSource) -> Result<(), String> {
         let History { group, numbers_lives, floor, entries } = history;
-        let split = self.machine.splits.lineage(group).last().map(|(_, index)| *index);
+        let split = self.machine.splits.lineage(group).last().map(|split| split.index);
         let mut numbers_lives = numbers_lives || split.is_some();
         // A child's entries follow the entry that has split its parent.
         let mut last = floor.max(split.unwrap_or_default());

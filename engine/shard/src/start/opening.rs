@@ -9,7 +9,9 @@ use model::command::Decoder;
 use model::doubling::HashRange;
 use model::ids::GroupId;
 use model::limits::OPENED_LOG_SHARE;
-use raft::{Content, Entry, HardState, Index, Life, Membership, NodeId, Restored, Snapshot, Term};
+use raft::{
+    Content, Entry, EntryId, HardState, Index, Life, Membership, NodeId, Restored, Snapshot, Term,
+};
 
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
@@ -59,7 +61,7 @@ pub(super) struct History {
 struct GroupLog {
     hard_state: HardState,
     /// The last entry whose effect the sessions have, and the members as of it.
-    floor: (Term, Index),
+    floor: EntryId,
     membership: Arc<Membership>,
     /// The snapshot file that has this state, if it came from another node and no checkpoint covers
     /// it.
@@ -69,7 +71,7 @@ struct GroupLog {
     /// The terms of entries up to the floor that the log still has.
     below: BTreeMap<Index, Term>,
     /// The last entry that the log records as committed.
-    commit: Option<(Term, Index)>,
+    commit: Option<EntryId>,
     /// See [`GroupMark::has_later_commands`].
     has_later_commands: bool,
     /// See [`GroupMark::numbers_lives`].
@@ -112,12 +114,12 @@ impl Opening {
         assert!(self.head.is_none(), "one checkpoint is loaded");
         let (head, mut reader) = Reader::open(bytes, self.options.identity())?;
         for mark in &head.groups {
-            let GroupMark { group, term, index, current_term, vote, membership, .. } = mark;
+            let GroupMark { group, current_term, vote, membership, .. } = mark;
             let is_possible = self.machine.splits.is_possible(*group, &mark.lineage);
             let log = self.log_of(*group).filter(|_| is_possible);
             let log = log.ok_or("checkpoint names a foreign group")?;
             log.hard_state = HardState { term: *current_term, vote: *vote };
-            log.floor = (*term, *index);
+            log.floor = mark.applied();
             log.membership = Arc::clone(membership);
             log.has_later_commands = mark.has_later_commands;
             log.numbers_lives = mark.numbers_lives;
@@ -230,7 +232,8 @@ impl Opening {
                 log.promised(hard_state);
             }
             RecordKind::Commit { term, index } => {
-                log.commit = log.commit.max(Some((Term(term), Index(index))));
+                log.commit =
+                    log.commit.max(Some(EntryId { term: Term(term), index: Index(index) }));
             }
             RecordKind::Entry { term, index, .. } => {
                 log.entry(Term(term), Index(index), content.expect("an entry has one"));
@@ -247,7 +250,7 @@ impl Opening {
             RecordKind::Snapshot { term, index, payload } => {
                 let (file, members) =
                     read_snapshot_record(payload).ok_or("log holds an absurd snapshot")?;
-                log.restart((Term(term), Index(index)), file, members);
+                log.restart(EntryId { term: Term(term), index: Index(index) }, file, members);
             }
         }
         Ok(())
@@ -294,8 +297,7 @@ impl Opening {
             return Err("a snapshot is of one group".to_owned());
         };
         let log = self.groups.get_mut(&mark.group).ok_or("snapshot names a foreign group")?;
-        if head.number != file || log.snapshot != Some(file) || log.floor != (mark.term, mark.index)
-        {
+        if head.number != file || log.snapshot != Some(file) || log.floor != mark.applied() {
             return Err("the snapshot is not the one the log speaks of".to_owned());
         }
         log.has_later_commands |= mark.has_later_commands;
@@ -393,7 +395,7 @@ impl Opening {
     }
 
     /// For each group, the last entry whose effect the sessions have.
-    pub(super) fn floors(&self) -> impl Iterator<Item = (GroupId, (Term, Index))> {
+    pub(super) fn floors(&self) -> impl Iterator<Item = (GroupId, EntryId)> {
         self.groups.iter().map(|(group, log)| (*group, log.floor))
     }
 
@@ -403,7 +405,7 @@ impl Opening {
         let splits = &self.machine.splits;
         let history = |(group, mut log): (GroupId, GroupLog)| {
             let entries = log.history(splits.exists(group), has_gaps);
-            History { group, numbers_lives: log.numbers_lives, floor: log.floor.1, entries }
+            History { group, numbers_lives: log.numbers_lives, floor: log.floor.index, entries }
         };
         let logs = self.groups.into_iter().map(history).collect();
         (self.machine, logs)
@@ -434,7 +436,7 @@ impl Opening {
                 splitting.park(groups.len(), ParkedLog { entries, commit: log.commit });
             }
             if let Some(file) = log.snapshot {
-                snapshots.insert(file, (id, log.floor.1));
+                snapshots.insert(file, (id, log.floor.index));
             }
             let HardState { term, vote } = log.hard_state;
             let vote = vote.map(|node| node.0);
@@ -504,7 +506,7 @@ impl GroupLog {
 
     /// Takes an entry. It replaces all entries at its index and after it.
     fn entry(&mut self, term: Term, index: Index, content: Content) {
-        if self.floor.1 < index {
+        if self.floor.index < index {
             self.entries.split_off(&index);
             self.entries.insert(index, (term, content));
         } else if self.below.get(&index) != Some(&term) {
@@ -516,7 +518,7 @@ impl GroupLog {
 
     /// Takes a rewritten entry. It is the same entry that the log had at this index.
     fn entry_again(&mut self, term: Term, index: Index, content: Content) {
-        if self.floor.1 < index {
+        if self.floor.index < index {
             self.entries.entry(index).or_insert((term, content));
         }
     }
@@ -535,13 +537,14 @@ impl GroupLog {
     /// that makes it.
     fn history(&mut self, exists: bool, has_gaps: bool) -> Vec<Entry> {
         let first = self.entries.keys().next().filter(|_| !exists);
-        let mut last = first.map_or(self.floor, |first| (Term(0), Index(first.0 - 1)));
+        let mut last =
+            first.map_or(self.floor, |first| EntryId { term: Term(0), index: Index(first.0 - 1) });
         let mut history = Vec::new();
         for (index, (term, content)) in std::mem::take(&mut self.entries) {
-            if self.is_dropped || (index != last.1.next() && !has_gaps) || term < last.0 {
+            if self.is_dropped || (index != last.index.next() && !has_gaps) || term < last.term {
                 break;
             }
-            last = (term, index);
+            last = EntryId { term, index };
             history.push(Entry { term, index, content });
         }
         history
@@ -557,15 +560,15 @@ impl GroupLog {
     }
 
     /// Restarts after a snapshot of another node that has the state up to `place`.
-    fn restart(&mut self, place: (Term, Index), file: u64, members: Membership) {
-        if place.1 <= self.floor.1 {
+    fn restart(&mut self, place: EntryId, file: u64, members: Membership) {
+        if place.index <= self.floor.index {
             return;
         }
-        let continues = self.entries.get(&place.1).is_some_and(|(term, _)| *term == place.0);
-        let behind = self.entries.split_off(&place.1.next());
+        let continues = self.entries.get(&place.index).is_some_and(|(term, _)| *term == place.term);
+        let behind = self.entries.split_off(&place.index.next());
         self.entries = if continues { behind } else { BTreeMap::new() };
         self.floor = place;
-        self.below = BTreeMap::from([(place.1, place.0)]);
+        self.below = BTreeMap::from([(place.index, place.term)]);
         self.membership = Arc::new(members);
         (self.snapshot, self.is_dropped, self.has_early_changes) = (Some(file), false, false);
     }

@@ -3,7 +3,7 @@
 use model::command::Principal;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::SESSION_FRAME_BYTES_MAX;
-use raft::{Index, Term};
+use raft::{EntryId, Index, Term};
 
 use crate::base::codec::{FRAME_HEAD_BYTES, Put, Take, put_frame};
 use crate::state::ending::deletions::{self, InArchive, Record};
@@ -68,7 +68,7 @@ pub(crate) fn put_numbers_lives(out: &mut Vec<u8>) {
 }
 
 /// Appends the frame with the lineage of a snapshot's group.
-pub(crate) fn put_lineage_frame(out: &mut Vec<u8>, lineage: &[(Term, Index)]) {
+pub(crate) fn put_lineage_frame(out: &mut Vec<u8>, lineage: &[EntryId]) {
     put_other(out, LINEAGE, |out| put_lineage(out, lineage));
 }
 
@@ -106,9 +106,9 @@ fn put_other(out: &mut Vec<u8>, kind: u16, fill: impl FnOnce(&mut Vec<u8>)) {
     });
 }
 
-pub(crate) fn put_lineage(out: &mut Vec<u8>, lineage: &[(Term, Index)]) {
+pub(crate) fn put_lineage(out: &mut Vec<u8>, lineage: &[EntryId]) {
     out.put_u16(doublings(lineage).into());
-    for (term, index) in lineage {
+    for EntryId { term, index } in lineage {
         out.put_u64(term.0);
         out.put_u64(index.0);
     }
@@ -216,7 +216,9 @@ fn take_deletion(take: &mut Take<'_>) -> Option<Frame> {
 }
 
 pub(crate) fn take_lineage(take: &mut Take<'_>) -> Option<Lineage> {
-    (0..take.u16()?).map(|_| Some((Term(take.u64()?), Index(take.u64()?)))).collect()
+    (0..take.u16()?)
+        .map(|_| Some(EntryId { term: Term(take.u64()?), index: Index(take.u64()?) }))
+        .collect()
 }
 
 pub(crate) fn take_optional(take: &mut Take<'_>) -> Option<Option<u64>> {

@@ -12,7 +12,7 @@ use model::ids::{GroupId, Micros, Placement, SessionId};
 use model::limits::shares::{Holder, Ledger};
 use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
-use raft::{Index, Term};
+use raft::{EntryId, Index, Term};
 
 use crate::state::append::outcome::RecentAppends;
 use crate::state::capture::Capture;
@@ -244,7 +244,8 @@ impl Machine {
             C::Redact(redact) => self.redact(&owned(&**redact)),
             C::MarkRedacted(marks) => self.mark_redacted(group, &owned(&**marks)),
             C::Split(split) => {
-                Applied::Split(self.split(group, split.doubling, (at.term, at.index)))
+                let entry = EntryId { term: at.term, index: at.index };
+                Applied::Split(self.split(group, split.doubling, entry))
             }
             C::Expire(expire) => self.expire((group, at.index), &owned(&**expire)),
         }

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 
 use model::doubling::HashRange;
 use model::ids::{GroupId, Placement};
-use raft::{Index, Term};
+use raft::EntryId;
 
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 
 /// The entries that split a group and its ancestors, one for each doubling.
-pub type Lineage = Vec<(Term, Index)>;
+pub type Lineage = Vec<EntryId>;
 
 #[derive(Debug)]
 pub(crate) struct Splits {
@@ -35,7 +35,7 @@ impl Default for Splits {
 }
 
 /// The number of doublings that a lineage stands for.
-pub(crate) fn doublings(lineage: &[(Term, Index)]) -> u8 {
+pub(crate) fn doublings(lineage: &[EntryId]) -> u8 {
     u8::try_from(lineage.len()).unwrap_or(u8::MAX)
 }
 
@@ -53,7 +53,7 @@ impl Splits {
         group.0 < self.placement.groups() || self.lineages.contains_key(&group)
     }
 
-    pub(crate) fn lineage(&self, group: GroupId) -> &[(Term, Index)] {
+    pub(crate) fn lineage(&self, group: GroupId) -> &[EntryId] {
         self.lineages.get(&group).map_or(&[], Vec::as_slice)
     }
 
@@ -67,7 +67,7 @@ impl Splits {
     }
 
     /// Whether a group can have this lineage.
-    pub(crate) fn is_possible(&self, group: GroupId, lineage: &[(Term, Index)]) -> bool {
+    pub(crate) fn is_possible(&self, group: GroupId, lineage: &[EntryId]) -> bool {
         self.placement.can_have_range(HashRange { group, doublings: doublings(lineage) })
     }
 
@@ -98,7 +98,7 @@ impl Splits {
     }
 
     /// The entry that splits a group with a gap next, as a descendant's lineage shows it.
-    pub(crate) fn next_split(&self, group: GroupId) -> Option<(Term, Index)> {
+    pub(crate) fn next_split(&self, group: GroupId) -> Option<EntryId> {
         let range = Some(self.range(group)).filter(|it| self.exists(group) && self.has_gap(*it))?;
         let mut descendants = self.placement.parts(range, self.most).skip(1);
         descendants.find_map(|it| self.lineage(it).get(usize::from(range.doublings)).copied())
@@ -130,12 +130,7 @@ pub(crate) enum SplitOutcome {
 
 impl Machine {
     /// Applies the entry that splits a group.
-    pub(crate) fn split(
-        &mut self,
-        group: GroupId,
-        doubling: u8,
-        entry: (Term, Index),
-    ) -> SplitOutcome {
+    pub(crate) fn split(&mut self, group: GroupId, doubling: u8, entry: EntryId) -> SplitOutcome {
         let mut lineage = self.splits.lineage(group).to_vec();
         lineage.push(entry);
         if doublings(&lineage) != doubling || !self.splits.is_possible(group, &lineage) {

@@ -13,7 +13,7 @@ use model::intent::Intent;
 use model::limits::PEER_FRAME_BYTES_MAX;
 use node::storage::layout::ShardDir;
 use node::{Cores, Founding, Gateway, ListenerTask, Settings, Stopper};
-use raft::{Body, Index, Life, Message, NodeId, Term};
+use raft::{Body, EntryId, Index, Life, Message, NodeId, Term};
 use runtime::SyncStrategy;
 use services::TempDir;
 use shard::cluster::Cluster;
@@ -319,7 +319,7 @@ fn raft(node: &Node, session: &PeerSession, term: u64, body: Body) -> PeerMessag
 }
 
 /// The end of an empty log.
-const NOTHING: (Term, Index) = (Term(0), Index(0));
+const NOTHING: EntryId = EntryId { term: Term(0), index: Index(0) };
 
 pub(super) fn vote(node: &Node, session: &PeerSession, term: u64) -> PeerMessage {
     raft(node, session, term, Body::VoteRequest { last: NOTHING, transferred: true })

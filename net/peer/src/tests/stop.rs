@@ -11,7 +11,7 @@ use model::cluster::MemberId;
 use model::ids::{GroupId, Seq, SessionId};
 use model::request::Query;
 use node::{ClientMessage, Gateway, PeerLane};
-use raft::{Body, Content, Entry, Index, Life, Message, NodeId, Term};
+use raft::{Body, Content, Entry, EntryId, Index, Life, Message, NodeId, Term};
 use runtime::rt;
 use shard::effect::FromShard;
 use shard::peer::PeerMessage;
@@ -35,7 +35,7 @@ const TERM: Term = Term(1_000);
 fn entry(from: MemberId, to: MemberId, (number, known): (u64, u64)) -> PeerMessage {
     let before = if number == 1 { Term(0) } else { TERM };
     let body = Body::Append {
-        previous: (before, Index(number - 1)),
+        previous: EntryId { term: before, index: Index(number - 1) },
         entries: vec![Entry { term: TERM, index: Index(number), content: Content::NoOp }],
         committed: Index(known),
         round: number,
@@ -67,7 +67,7 @@ async fn speak(gateway: Gateway, known: Arc<AtomicU64>) {
     let replies = gateway.clients().open(other);
     let (mut said, mut batch, mut replied) = (0, Vec::new(), Vec::new());
     // A node that has just started waits for this message.
-    let nothing = (Term(0), Index(0));
+    let nothing = EntryId::default();
     let body = Body::RejoinReply {
         life: Life(1),
         remembered: Index(0),

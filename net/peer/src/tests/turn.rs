@@ -4,7 +4,7 @@ use expect_test::expect;
 use model::config::Secret;
 use model::ids::GroupId;
 use proptest::prelude::*;
-use raft::{Body, Content, Entry, Index, Message, NodeId, Term};
+use raft::{Body, Content, Entry, EntryId, Index, Message, NodeId, Term};
 use shard::peer::PeerMessage;
 
 use super::wire::{FROM, TO, samples};
@@ -24,7 +24,10 @@ fn append(previous: u64, places: impl IntoIterator<Item = (u64, u64)>) -> PeerMe
         index: Index(index),
         content: Content::Command(Arc::from(&b"ab"[..])),
     };
-    let (previous, entries) = ((Term(4), Index(previous)), places.into_iter().map(entry).collect());
+    let (previous, entries) = (
+        EntryId { term: Term(4), index: Index(previous) },
+        places.into_iter().map(entry).collect(),
+    );
     raft(200, 5, Body::Append { previous, entries, committed: Index(16), round: 3 })
 }
 

@@ -7,7 +7,9 @@ use model::cluster::{MemberId, NameTag};
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId, ShardId};
 use model::packed::{Block, Packing, Stamps};
 use proptest::prelude::*;
-use raft::{Body, Content, Entry, Index, Life, Membership, Message, NodeId, Snapshot, Term};
+use raft::{
+    Body, Content, Entry, EntryId, Index, Life, Membership, Message, NodeId, Snapshot, Term,
+};
 use shard::cluster::vitals::Vitals;
 use shard::peer::{DeletedLife, EarlyMark, PeerMessage, Pulse, Run, SnapshotStep, Want};
 
@@ -79,7 +81,7 @@ fn samples_of_links() -> [PeerMessage; 3] {
 }
 
 fn samples_before_lives() -> Vec<PeerMessage> {
-    let last = (Term(4), Index(17));
+    let last = EntryId { term: Term(4), index: Index(17) };
     let session = SessionId::new("ses_1").unwrap();
     let entries = vec![
         entry(18, Content::NoOp),
@@ -96,7 +98,11 @@ fn samples_before_lives() -> Vec<PeerMessage> {
         Body::Append { previous: last, entries, committed: Index(16), round },
         Body::Append { previous: last, entries: Vec::new(), committed: Index(0), round },
         Body::AppendAccepted { matched: Index(21), round },
-        Body::AppendRejected { previous: Index(17), hint: (Term(3), Index(9)), round },
+        Body::AppendRejected {
+            previous: Index(17),
+            hint: EntryId { term: Term(3), index: Index(9) },
+            round,
+        },
         Body::Quiesce { last },
         Body::ReadRequest { context: 77, confirms: false },
         Body::ReadReply { context: 77, index: Some(Index(5)) },
@@ -258,8 +264,12 @@ fn the_layout_does_not_change() {
     };
     expect!["00ff000000050000000000000005150000000000000003000000000000000000000000000000000000000000000000000000000000000000000000000000c2ffffff01000000"].assert_eq(&hex(raft(5, Body::AppendAccepted { matched: Index(21), round: 3 })));
     let entries = vec![entry(1, Content::Command(Arc::from(&b"command"[..])))];
-    let append =
-        Body::Append { previous: (Term(1), Index(0)), entries, committed: Index(0), round: 3 };
+    let append = Body::Append {
+        previous: EntryId { term: Term(1), index: Index(0) },
+        entries,
+        committed: Index(0),
+        round: 3,
+    };
     expect!["636f6d6d616e640400000000000000010000000000000001e8ffffff070000000000000000000000000000000000000000ff00000005000000000000000401000000000000000000000000000000b9ffffff01000000000000000000000003000000000000000000000000000000c2ffffff01000000"].assert_eq(&hex(raft(5, append)));
 }
 

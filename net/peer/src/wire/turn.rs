@@ -17,7 +17,7 @@ use std::sync::Arc;
 use model::cluster::MemberId;
 use model::ids::GroupId;
 use model::packed::varint::{Input, put_bytes, put_number};
-use raft::{Body, Content, Entry, Index, Message, NodeId, Term};
+use raft::{Body, Content, Entry, EntryId, Index, Message, NodeId, Term};
 use shard::peer::PeerMessage;
 
 use crate::wire::{self, DAMAGED};
@@ -45,13 +45,13 @@ fn is_compact(message: &PeerMessage) -> bool {
     let PeerMessage::Raft { message: Message { term, body, .. }, .. } = message else {
         return false;
     };
-    let Body::Append { previous: (_, previous), entries, .. } = body else {
+    let Body::Append { previous, entries, .. } = body else {
         return matches!(body, Body::AppendAccepted { .. });
     };
     let follows = |(entry, distance): (&Entry, u64)| {
         matches!(entry.content, Content::Command(_))
             && entry.term == *term
-            && previous.0.checked_add(distance) == Some(entry.index.0)
+            && previous.index.0.checked_add(distance) == Some(entry.index.0)
     };
     entries.len() <= ENTRIES_MAX && entries.iter().zip(1..).all(follows)
 }
@@ -69,7 +69,10 @@ fn put_compact(message: &PeerMessage, out: &mut Vec<u8>) {
     match body {
         Body::AppendAccepted { matched, round } => put(ACCEPTED, &[matched.0, *round]),
         Body::Append { previous, entries, committed, round } => {
-            put(APPEND, &[previous.0.0, previous.1.0, committed.0, *round, entries.len() as u64]);
+            put(
+                APPEND,
+                &[previous.term.0, previous.index.0, committed.0, *round, entries.len() as u64],
+            );
             for entry in entries {
                 let Content::Command(command) = &entry.content else {
                     unreachable!("a compact append has only commands")
@@ -124,12 +127,12 @@ fn take_compact(tag: u8, input: &mut Input<'_>) -> Option<(GroupId, Term, Body)>
             Body::AppendAccepted { matched: Index(input.number()?), round: input.number()? }
         }
         APPEND => {
-            let previous = (Term(input.number()?), Index(input.number()?));
+            let previous = EntryId { term: Term(input.number()?), index: Index(input.number()?) };
             let (committed, round) = (Index(input.number()?), input.number()?);
             let count = input.length().filter(|count| *count <= ENTRIES_MAX)?;
             let mut entries = Vec::with_capacity(count);
             for distance in 1..=count as u64 {
-                let index = Index(previous.1.0.checked_add(distance)?);
+                let index = Index(previous.index.0.checked_add(distance)?);
                 let content = Content::Command(Arc::from(input.bytes()?));
                 entries.push(Entry { term, index, content });
             }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use histories::verdict::{Findings, Kind};
 use model::ids::GroupId;
-use raft::{Index, Membership, NodeId, Term};
+use raft::{EntryId, Index, Membership, NodeId, Term};
 
 use crate::machines::node::FoundLog;
 
@@ -26,6 +26,12 @@ pub(crate) struct Seen {
     pub(crate) digest: u64,
 }
 
+impl Seen {
+    pub(crate) fn id(&self) -> EntryId {
+        EntryId { term: self.term, index: self.index }
+    }
+}
+
 /// The digest of an entry whose content was not read.
 pub(crate) const UNKNOWN: u64 = 0;
 
@@ -36,7 +42,7 @@ pub(crate) struct RaftChecker {
     first: Vec<Arc<Membership>>,
     /// For each group that a split has made, the entry of its parent that did so, and the
     /// members at that entry.
-    children: BTreeMap<u32, ((Term, Index), Arc<Membership>)>,
+    children: BTreeMap<u32, (EntryId, Arc<Membership>)>,
     groups: BTreeMap<u32, Group>,
     /// The process (by its count) in which a node used this number for a snapshot.
     snapshots: BTreeMap<(GroupId, NodeId, u64), u32>,
@@ -65,7 +71,7 @@ struct Group {
 #[derive(Debug, Clone, Copy)]
 struct Leader {
     id: NodeId,
-    last: (Term, Index),
+    last: EntryId,
 }
 
 /// One member, over all its processes.
@@ -88,7 +94,7 @@ struct Node {
     hard: (Term, Option<NodeId>),
     /// The last index that it acknowledged to the newest leader that it answered, with that
     /// leader's term.
-    acknowledged: (Term, Index),
+    acknowledged: EntryId,
 }
 
 impl RaftChecker {
@@ -104,7 +110,7 @@ impl RaftChecker {
     /// A node sends a message as the leader of a term.
     pub(crate) fn leads(&mut self, group: u32, term: Term, id: NodeId) {
         let (known, findings) = self.group(group);
-        let last = (Term(0), Index(0));
+        let last = EntryId::default();
         let leader = known.leaders.entry(term).or_insert(Leader { id, last });
         if leader.id != id {
             let text = format!("group {group}, term {}: {} and {id}", term.0, leader.id);
@@ -117,25 +123,25 @@ impl RaftChecker {
         &mut self,
         group: u32,
         (term, from): (Term, NodeId),
-        previous: (Term, Index),
+        previous: EntryId,
         (entries, committed): (&[Seen], Index),
     ) {
         self.leads(group, term, from);
         let (known, findings) = self.group(group);
         let mut last = previous;
         for entry in entries {
-            if entry.index.0 != last.1.0 + 1 {
+            if entry.index.0 != last.index.0 + 1 {
                 findings.add(Kind::LogMatching, format!("group {group}: a hole in an append"));
             }
-            known.see(group, entry, Some(last.0), findings);
-            last = (entry.term, entry.index);
+            known.see(group, entry, Some(last.term), findings);
+            last = entry.id();
         }
         known.check_complete(group, term, previous, findings);
         for entry in entries {
-            known.check_complete(group, term, (entry.term, entry.index), findings);
+            known.check_complete(group, term, entry.id(), findings);
         }
         let leader = known.leaders.get_mut(&term).expect("it was just noted");
-        if leader.last.1 < last.1 {
+        if leader.last.index < last.index {
             leader.last = last;
         }
         let before = known.committed.len();
@@ -207,9 +213,9 @@ impl RaftChecker {
     }
 
     /// The members before the change at this position of a group's log.
-    pub(crate) fn members_before(&self, group: u32, place: (Term, Index)) -> Option<&Membership> {
+    pub(crate) fn members_before(&self, group: u32, place: EntryId) -> Option<&Membership> {
         let known = self.groups.get(&group)?;
-        let earlier = known.memberships.range(..(place.1, Term(0))).rev();
+        let earlier = known.memberships.range(..(place.index, Term(0))).rev();
         let mut earlier =
             earlier.filter(|((index, of), _)| known.term_at(place, *index) == Some(*of));
         earlier.next().map(|(_, members)| &**members)
@@ -284,7 +290,7 @@ impl RaftChecker {
         let last = known.leaders.get(&term).map(|leader| leader.last);
         let expected = last.and_then(|last| known.term_at(last, matched));
         let node = known.nodes.entry(id).or_default();
-        node.acknowledged = node.acknowledged.max((term, matched));
+        node.acknowledged = node.acknowledged.max(EntryId { term, index: matched });
         // The acknowledgement is of a term that the node has left. One batch may hold both the
         // entries that it accepted and those that replaced them; for the leader of that term it is
         // merely a delayed message.
@@ -333,16 +339,17 @@ impl RaftChecker {
 
     /// A node has installed a snapshot. Its log continues after `place`, with the entries that it
     /// has there if its entry at `place` is the same.
-    pub(crate) fn restart(&mut self, group: u32, id: NodeId, place: (Term, Index)) {
+    pub(crate) fn restart(&mut self, group: u32, id: NodeId, place: EntryId) {
         let (known, _) = self.group(group);
         let node = known.nodes.entry(id).or_default();
-        let continues = node.log.get(&place.1) == Some(&place.0);
-        node.log = node.log.split_off(&Index(place.1.0 + 1));
+        let continues = node.log.get(&place.index) == Some(&place.term);
+        node.log = node.log.split_off(&Index(place.index.0 + 1));
         if !continues {
             node.log.clear();
         }
-        if node.floor < place.1 {
-            (node.floor_term, node.floor) = place;
+        if node.floor < place.index {
+            node.floor = place.index;
+            node.floor_term = place.term;
         }
         node.floor_ever = node.floor_ever.max(node.floor);
     }
@@ -435,7 +442,7 @@ impl RaftChecker {
         let Some(known) = self.groups.get(&group) else { return true };
         let newest = known.leaders.last_key_value().map(|(term, _)| *term);
         known.nodes.get(&id).is_none_or(|node| {
-            let (term, index) = node.acknowledged;
+            let EntryId { term, index } = node.acknowledged;
             Some(term) < newest || index <= node.floor || node.log.contains_key(&index)
         })
     }
@@ -496,8 +503,8 @@ impl Group {
     }
 
     /// The term at `index` in the log that ends in `last`, if all entries in between are known.
-    fn term_at(&self, last: (Term, Index), index: Index) -> Option<Term> {
-        let (mut term, mut at) = last;
+    fn term_at(&self, last: EntryId, index: Index) -> Option<Term> {
+        let EntryId { mut term, index: mut at } = last;
         while index < at {
             term = self.entries.get(&(at, term))?.1?;
             at.0 -= 1;
@@ -506,19 +513,13 @@ impl Group {
     }
 
     /// Checks that the leader of a term has every entry that was committed by then.
-    fn check_complete(
-        &self,
-        group: u32,
-        term: Term,
-        place: (Term, Index),
-        findings: &mut Findings,
-    ) {
-        let slot = usize::try_from(place.1.0).ok().and_then(|index| index.checked_sub(1));
+    fn check_complete(&self, group: u32, term: Term, place: EntryId, findings: &mut Findings) {
+        let slot = usize::try_from(place.index.0).ok().and_then(|index| index.checked_sub(1));
         let Some(&(there, by)) = slot.and_then(|slot| self.committed.get(slot)) else { return };
-        if by < term && there != place.0 {
+        if by < term && there != place.term {
             let text = format!(
                 "group {group}, term {}: index {} has term {}, not {}",
-                term.0, place.1.0, place.0.0, there.0
+                term.0, place.index.0, place.term.0, there.0
             );
             findings.add(Kind::LeaderCompleteness, text);
         }
@@ -528,7 +529,7 @@ impl Group {
     fn commit(&mut self, group: u32, term: Term, index: Index, findings: &mut Findings) {
         let known = self.committed.len() as u64;
         let leader = self.leaders[&term];
-        if index.0 <= known || leader.last.1 < index {
+        if index.0 <= known || leader.last.index < index {
             return;
         }
         let Some(mut at_term) = self.term_at(leader.last, index) else { return };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use model::command::{ArchivedCommand as C, decode};
 use model::expiry::ArchivedExpiryStep;
 use model::limits::BLOCK_BYTES;
-use raft::{Body, Content, Entry, Index, Message, NodeId, Term};
+use raft::{Body, Content, Entry, EntryId, Index, Message, NodeId, Term};
 use shard::effect::LogWrite;
 use shard::membership::read_membership;
 use shard::wal::format::Batch;
@@ -77,7 +77,7 @@ pub(crate) fn said(
         Body::PreVoteRequest { .. } => counters.reach(Reached::PreVote),
         Body::Quiesce { last } => {
             checker.leads(group, term, from);
-            checker.tells(group, last.1);
+            checker.tells(group, last.index);
             counters.reach(Reached::WentQuiet);
         }
         Body::ReadRequest { .. } => counters.reach(Reached::ReadIndexAsked),
@@ -146,7 +146,7 @@ pub(crate) struct Durable {
 enum Written {
     Entry(Seen),
     Hard(Term, Option<NodeId>),
-    Restart(Term, Index),
+    Restart(EntryId),
     /// A further record about an entry that was written before.
     Again,
 }
@@ -168,7 +168,7 @@ impl Durable {
                 Written::Entry(entry) => checker.wrote(group, id, &entry),
                 Written::Hard(term, vote) => checker.hard_state(group, id, (term, vote)),
                 Written::Again => {}
-                Written::Restart(term, index) => checker.restart(group, id, (term, index)),
+                Written::Restart(last) => checker.restart(group, id, last),
             }
         }
     }
@@ -177,14 +177,15 @@ impl Durable {
 fn written(kind: &RecordKind<'_>) -> Written {
     match kind {
         RecordKind::Entry { term, index, .. } | RecordKind::Membership { term, index, .. } => {
-            let (term, index) = (Term(*term), Index(*index));
-            Written::Entry(Seen { term, index, digest: UNKNOWN })
+            Written::Entry(Seen { term: Term(*term), index: Index(*index), digest: UNKNOWN })
         }
         RecordKind::EntryAgain { .. }
         | RecordKind::MembershipAgain { .. }
         | RecordKind::Commit { .. } => Written::Again,
         RecordKind::HardState { term, vote } => Written::Hard(Term(*term), vote.map(NodeId)),
-        RecordKind::Snapshot { term, index, .. } => Written::Restart(Term(*term), Index(*index)),
+        RecordKind::Snapshot { term, index, .. } => {
+            Written::Restart(EntryId { term: Term(*term), index: Index(*index) })
+        }
     }
 }
 

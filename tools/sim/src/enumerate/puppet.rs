@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use model::api::{TailMessage, TailOpen};
 use model::cluster::PEER_PROTOCOLS;
 use model::ids::{GroupId, Now, Seq, SessionId};
-use raft::{Body, Entry, Index, Message, NodeId, Term};
+use raft::{Body, Entry, EntryId, Index, Message, NodeId, Term};
 use shard::effect::{DiskOp, Effect, FromShard, Input, TailId, ToShard};
 use shard::operator_targets::OperatorTargets;
 use shard::peer::PeerMessage;
@@ -128,7 +128,7 @@ impl Puppet {
         &mut self,
         group: u32,
         term: Term,
-        previous: (Term, Index),
+        previous: EntryId,
         entries: Vec<Entry>,
         committed: Index,
     ) {
@@ -139,7 +139,10 @@ impl Puppet {
     /// Delivers all entries of a chain that the shard lacks.
     pub(crate) fn follow(&mut self, group: u32, chain: &Chain) {
         let term = Term(self.term(group).max(chain.last_term()) + 1);
-        let place = |index| (Term(chain.term(index).expect("in the chain")), Index(index));
+        let place = |index| EntryId {
+            term: Term(chain.term(index).expect("in the chain")),
+            index: Index(index),
+        };
         let mut first = self.digest(group).0 + 1;
         loop {
             let entries = chain.slice(first, first + ENTRIES);
@@ -168,7 +171,7 @@ impl Puppet {
         let is_other = |id: &&NodeId| **id != self.own && Some(id.0) != vote;
         let candidate = *founders().iter().find(is_other).expect("there are three");
         self.said.clear();
-        let last = (Term(term - 1), Index(u64::from(u32::MAX)));
+        let last = EntryId { term: Term(term - 1), index: Index(u64::from(u32::MAX)) };
         let body = Body::VoteRequest { last, transferred: true };
         self.hear(group, candidate, Term(term), body);
         let gives = |(_, said): &(NodeId, Message)| said.body == Body::VoteReply { granted: true };

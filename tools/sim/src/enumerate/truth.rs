@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use histories::history::stored;
 use model::command::{Command, Dedupe, decode_owned};
 use model::ids::Placement;
-use raft::{Body, Content, Entry, Index, NodeId, Term};
+use raft::{Body, Content, Entry, EntryId, Index, NodeId, Term};
 use shard::peer::PeerMessage;
 
 use crate::base::dice::Digest;
@@ -130,10 +130,10 @@ impl Truth {
         let mut puppet = Puppet::new(options(own, roomy), dawn());
         for (group, chain) in &mut self.chains {
             chain.digests.push(puppet.digest(*group).1);
-            let mut previous = (Term(0), Index(0));
+            let mut previous = EntryId::default();
             for entry in &chain.entries {
                 puppet.append(*group, entry.term, previous, vec![entry.clone()], entry.index);
-                previous = entry.position();
+                previous = entry.id();
                 let (applied, digest) = puppet.digest(*group);
                 assert_eq!(applied, entry.index.0, "a follower applies what its leader commits");
                 chain.digests.push(digest);
@@ -187,7 +187,7 @@ impl Ears {
     pub(crate) fn hear(&mut self, message: &PeerMessage) {
         let PeerMessage::Raft { group, message } = message else { return };
         let Body::Append { previous, entries, .. } = &message.body else { return };
-        let mut before = previous.0;
+        let mut before = previous.term;
         for entry in entries {
             let key = (group.0, entry.term.0, entry.index.0);
             let is = (before.0, entry.content.clone());

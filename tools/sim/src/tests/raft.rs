@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use histories::verdict::Kind;
 use model::ids::GroupId;
-use raft::{Index, Membership, NodeId, Term};
+use raft::{EntryId, Index, Membership, NodeId, Term};
 use shard::peer::SnapshotStep;
 
 use crate::base::dice::{Concern, Dice};
@@ -52,12 +52,12 @@ impl Run {
         self.checker.leads(0, term, leader);
     }
 
-    fn last(&self) -> (Term, Index) {
-        self.log.last().map_or((Term(0), Index(0)), |entry| (entry.term, entry.index))
+    fn last(&self) -> EntryId {
+        self.log.last().map_or(EntryId::default(), Seen::id)
     }
 
     fn next(&self, digest: u64) -> Seen {
-        Seen { term: self.term, index: Index(self.last().1.0 + 1), digest }
+        Seen { term: self.term, index: Index(self.last().index.0 + 1), digest }
     }
 
     /// The leader sends an entry that continues its log, and reports no new commit.
@@ -87,7 +87,7 @@ impl Run {
     fn extend(&mut self, digest: u64) {
         let (previous, entry) = (self.last(), self.next(digest));
         let by = (self.term, self.leader);
-        self.checker.append(0, by, previous, (&[entry], previous.1));
+        self.checker.append(0, by, previous, (&[entry], previous.index));
         for node in nodes() {
             self.checker.wrote(0, node, &entry);
             self.checker.accepts(0, self.term, node, entry.index);
@@ -121,15 +121,20 @@ const FORGERIES_OF_RAFT: [(Kind, Forgery); 17] = [
         let place = dice.index(run.log.len());
         let leader = nodes()[dice.index(3)];
         run.elect(Term(run.term.0 + 1), leader);
-        let previous = (Term(run.term.0 + 7), run.log[place].index);
+        let previous = EntryId { term: Term(run.term.0 + 7), index: run.log[place].index };
         run.checker.append(0, (run.term, leader), previous, (&[], Index(0)));
     }),
     (Kind::StateMachineSafety, |dice, run| {
         // A leader of the same term that commits an entry after a different log.
         let last = run.last();
-        let odd = Term(last.0.0 + 5);
+        let odd = Term(last.term.0 + 5);
         let entry = run.next(dice.bits());
-        run.checker.append(0, (run.term, run.leader), (odd, last.1), (&[entry], entry.index));
+        run.checker.append(
+            0,
+            (run.term, run.leader),
+            EntryId { term: odd, ..last },
+            (&[entry], entry.index),
+        );
     }),
     (Kind::VotedTwice, |dice, run| {
         let other = nodes().into_iter().find(|node| *node != run.leader).unwrap();
@@ -163,10 +168,10 @@ const FORGERIES_OF_RAFT: [(Kind, Forgery); 17] = [
             1 => run.checker.accepts(0, run.term, node, run.next(0).index),
             _ => {
                 let last = run.last();
-                let log = BTreeMap::from([(last.1, Term(last.0.0 - 1))]);
+                let log = BTreeMap::from([(last.index, Term(last.term.0 - 1))]);
                 let found = FoundLog::of(log, (Term(0), None));
                 run.checker.reopened(0, node, found, false);
-                run.checker.accepts(0, run.term, node, last.1);
+                run.checker.accepts(0, run.term, node, last.index);
             }
         }
     }),
@@ -196,13 +201,13 @@ const FORGERIES_OF_RAFT: [(Kind, Forgery); 17] = [
         run.checker.append(0, (run.term, run.leader), previous, (&[entry], entry.index));
     }),
     (Kind::ChangedTooSoon, |dice, run| {
-        let committed = run.last().1;
+        let committed = run.last().index;
         run.elect(Term(run.term.0 + 1), nodes()[dice.index(3)]);
         run.hand_out(dice.bits());
         run.change(committed);
     }),
     (Kind::ChangedTooSoon, |_, run| {
-        let committed = run.last().1;
+        let committed = run.last().index;
         run.change(committed);
         run.change(committed);
     }),
@@ -276,9 +281,9 @@ const TRUTHS_OF_RAFT: [Forgery; 9] = [
     },
     |dice, run| {
         // Two successive membership changes, and a snapshot that is offered twice.
-        run.change(run.last().1);
+        run.change(run.last().index);
         run.extend(dice.bits());
-        run.change(run.last().1);
+        run.change(run.last().index);
         let offer = SnapshotStep::Offer { number: dice.below(100), last: run.last() };
         run.checker.hands_state(GroupId(0), (run.leader, 1), &offer);
         run.checker.hands_state(GroupId(0), (run.leader, 1), &offer);
@@ -291,19 +296,14 @@ const TRUTHS_OF_RAFT: [Forgery; 9] = [
         run.checker.wrote(0, slow, &entry);
         run.elect(Term(run.term.0 + 1), run.another());
         let late = Seen { term: run.term, ..entry };
-        run.checker.append(0, (run.term, run.leader), previous, (&[late], previous.1));
+        run.checker.append(0, (run.term, run.leader), previous, (&[late], previous.index));
         run.elect(Term(run.term.0 + 1), first);
         let own = run.next(dice.bits());
         for node in nodes().into_iter().filter(|node| *node != slow) {
             run.checker.wrote(0, node, &entry);
             run.checker.wrote(0, node, &own);
         }
-        run.checker.append(
-            0,
-            (run.term, run.leader),
-            (entry.term, entry.index),
-            (&[own], own.index),
-        );
+        run.checker.append(0, (run.term, run.leader), entry.id(), (&[own], own.index));
         assert_eq!(run.checker.committed(0), own.index);
         run.checker.wrote(0, slow, &late);
     },
@@ -323,8 +323,8 @@ const TRUTHS_OF_RAFT: [Forgery; 9] = [
             FoundLog::of(found, (run.term, Some(run.leader))),
             true,
         );
-        run.checker.append(0, (run.term, run.leader), run.last(), (&[], run.last().1));
-        assert_eq!(run.checker.committed(0), run.last().1);
+        run.checker.append(0, (run.term, run.leader), run.last(), (&[], run.last().index));
+        assert_eq!(run.checker.committed(0), run.last().index);
     },
     |dice, run| {
         // The same, but the newest process found the older entries in a checkpoint.
@@ -338,8 +338,8 @@ const TRUTHS_OF_RAFT: [Forgery; 9] = [
         let (floor, log) = (run.log[cut - 1], all.skip(cut).collect());
         let found = FoundLog { floor: floor.index, floor_term: floor.term, log, ..old };
         run.checker.reopened(0, run.leader, found, true);
-        run.checker.append(0, (run.term, run.leader), run.last(), (&[], run.last().1));
-        assert_eq!(run.checker.committed(0), run.last().1);
+        run.checker.append(0, (run.term, run.leader), run.last(), (&[], run.last().index));
+        assert_eq!(run.checker.committed(0), run.last().index);
     },
 ];
 
@@ -348,7 +348,7 @@ fn true_runs_are_accepted() {
     for seed in 0..FORGERIES {
         let run = run(&mut Dice::new(seed, Concern::Forgery));
         assert!(run.checker.findings.is_empty(), "seed {seed}: {:?}", run.checker.findings);
-        assert_eq!(run.checker.committed(0), run.last().1);
+        assert_eq!(run.checker.committed(0), run.last().index);
         assert_eq!(run.checker.terms_led(), run.term.0);
     }
 }

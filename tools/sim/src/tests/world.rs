@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::limits::IDEMPOTENCY_KEYS_PER_SESSION;
-use raft::{Index, Membership, Term};
+use raft::{EntryId, Index, Membership, Term};
 
 use crate::base::count::Reached;
 use crate::base::queue::{MILLI, SECOND, Time};
@@ -61,7 +61,7 @@ fn a_learner_may_lag_only_while_its_disk_is_busy() {
     let members = Arc::new(Membership::new(vec![leader], vec![learner]));
     world.checker.membership(0, (index, term), &members);
     let entries = [Seen { term, index, digest: UNKNOWN }];
-    world.checker.append(0, (term, leader), (Term(0), Index(0)), (&entries, index));
+    world.checker.append(0, (term, leader), EntryId::default(), (&entries, index));
     world.nodes[1].disks[0].log_micros = SECOND;
     assert!(world.learners_never_wait(SECOND));
     assert!(!world.learners_never_wait(2 * SECOND));

@@ -145,7 +145,7 @@ impl World {
     /// The nodes that leave, if the message is a membership change.
     fn leaving(&self, message: &PeerMessage) -> Option<Vec<bool>> {
         let (group, entry, members) = change(message)?;
-        let before = self.checker.members_before(group, (entry.term, entry.index));
+        let before = self.checker.members_before(group, entry.id());
         let voted = |id| members.is_voter(id) || before.is_some_and(|members| members.is_voter(id));
         let leaves = |node: &crate::machines::node::Node| {
             voted(node.id()) && members.voters.binary_search(&node.id()).is_err()
@@ -155,9 +155,8 @@ impl World {
 
     /// The voters before the membership change in the message; none if it has no such change.
     fn voted_before(&self, message: &PeerMessage) -> Vec<bool> {
-        let before = change(message).and_then(|(group, entry, _)| {
-            self.checker.members_before(group, (entry.term, entry.index))
-        });
+        let before = change(message)
+            .and_then(|(group, entry, _)| self.checker.members_before(group, entry.id()));
         let voted = |id| before.is_some_and(|members| members.is_voter(id));
         self.nodes.iter().map(|node| voted(node.id())).collect()
     }
@@ -169,11 +168,11 @@ impl World {
             Trigger::Members => members.is_some(),
             Trigger::Joint => members.is_some_and(|(_, _, members)| members.is_joint()),
             Trigger::Voters => members.is_some_and(|(group, entry, members)| {
-                let before = self.checker.members_before(group, (entry.term, entry.index));
+                let before = self.checker.members_before(group, entry.id());
                 before.is_some_and(|before| !before.is_joint() && before.voters != members.voters)
             }),
             Trigger::Left => members.is_some_and(|(group, entry, members)| {
-                let before = self.checker.members_before(group, (entry.term, entry.index));
+                let before = self.checker.members_before(group, entry.id());
                 !members.is_joint() && before.is_some_and(|members| members.is_joint())
             }),
             _ => is_said(trigger, message),

@@ -2,7 +2,7 @@
 //! that it holds, and never asks which job holds another one.
 
 use model::ids::GroupId;
-use raft::{Index, Term};
+use raft::EntryId;
 
 /// Work that excludes other work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub(crate) struct Token(Lock);
 pub(crate) struct Unreplaced {
     pub(crate) group: GroupId,
     pub(crate) file: u64,
-    pub(crate) last: (Term, Index),
+    pub(crate) last: EntryId,
 }
 
 #[derive(Debug, Default)]

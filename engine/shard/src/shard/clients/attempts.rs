@@ -29,7 +29,7 @@ impl Group {
 
     /// The applied entries that follow an attempt's index; `None` for each that is not searched.
     fn entries_since(&self, attempt: &Attempt) -> impl Iterator<Item = Option<&Entry>> {
-        (attempt.bound_to.committed..self.applied().1.0).enumerate().map(|(place, before)| {
+        (attempt.bound_to.committed..self.applied().index.0).enumerate().map(|(place, before)| {
             let entry = self.node.committed_entry(Index(before + 1));
             entry.filter(|entry| !entry.is_stored() && place < ATTEMPT_SEARCH_ENTRIES)
         })

@@ -97,7 +97,8 @@ impl Shard {
         let group = &self.groups[slot];
         let mut session = Session::new(group.id, known.created_at);
         session.set_creator(known.creator.clone());
-        (session.life, session.lacks_forks) = (base.unwrap_or(group.applied().1.0), base.is_some());
+        (session.life, session.lacks_forks) =
+            (base.unwrap_or(group.applied().index.0), base.is_some());
         session.extras_mut().generation = known.generation;
         self.machine.supersede_record(id);
         match remedy {

@@ -61,7 +61,7 @@ impl Shard {
 
     pub(crate) fn look_at_id_waiters(&mut self, now: Now) {
         self.waiting.id_reuse.ending.retain(|_, (group, index)| {
-            self.groups[*group].is_serving() && self.groups[*group].applied().1 < *index
+            self.groups[*group].is_serving() && self.groups[*group].applied().index < *index
         });
         for (until, ticket, request) in std::mem::take(&mut self.waiting.id_reuse.waiters) {
             if until <= now.monotonic {

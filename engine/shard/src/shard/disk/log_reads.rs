@@ -217,9 +217,7 @@ impl Shard {
             let mut loaded = Vec::new();
             for entry in group.node.stored(committed_only) {
                 match piece.find(bytes, group.id, entry) {
-                    Some(Some(payload)) => {
-                        loaded.push((entry.position(), Arc::<[u8]>::from(payload)))
-                    }
+                    Some(Some(payload)) => loaded.push((entry.id(), Arc::<[u8]>::from(payload))),
                     Some(None) => {
                         is_whole = false;
                         break;

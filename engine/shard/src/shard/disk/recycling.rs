@@ -83,7 +83,7 @@ impl Shard {
 
     /// Whether a checkpoint would free segments that should go.
     pub(crate) fn log_wants_checkpoint(&self) -> bool {
-        let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
+        let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().index.0;
         self.recycling.flush_due
             || (self.recycling.waits_for_checkpoint(self.wal.current_segment())
                 && self.wal.would_release(applied))
@@ -105,7 +105,7 @@ impl Shard {
             self.recycling.flush_due = self.flush_frees_space();
             return;
         }
-        let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
+        let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().index.0;
         let due = self.wal.would_release(applied);
         let mut pinning = if due { Vec::new() } else { self.wal.pinning(applied) };
         // Committed entries that wait for their turn are applied soon and need not be rewritten.

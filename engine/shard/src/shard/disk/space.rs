@@ -57,7 +57,7 @@ impl Shard {
 
     /// Whether the disk lacks room, and a flush would free some.
     pub(crate) fn flush_frees_space(&self) -> bool {
-        let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().1.0;
+        let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().index.0;
         let shrinks = self.files.space.reserve.shrinks_after(self.unflushed_bytes());
         self.files.space.no_space_to_write()
             && ((shrinks && self.files.has_changes) || self.wal.would_release(applied))

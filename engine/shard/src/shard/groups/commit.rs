@@ -3,7 +3,7 @@
 
 use model::ids::{GroupId, Now};
 use model::limits::{APPLIED_BYTES_PER_TURN, QUEUE_SLOTS_KEPT};
-use raft::{Content, Entry, Message, Ready, Role, Snapshot};
+use raft::{Content, Entry, EntryId, Message, Ready, Role, Snapshot};
 
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
@@ -165,7 +165,8 @@ impl Shard {
             let vote = state.vote.map(|node| node.0);
             batch = Some(self.wal.accept_hard_state(id, state.term.0, vote));
         }
-        if let Some(Snapshot { last: (term, index), membership }) = &ready.snapshot.take() {
+        if let Some(Snapshot { last: EntryId { term, index }, membership }) = &ready.snapshot.take()
+        {
             let file = self.files.snapshot_of(id, *index);
             let payload = snapshot_record(file, membership);
             let kind = RecordKind::Snapshot { term: term.0, index: index.0, payload: &payload };

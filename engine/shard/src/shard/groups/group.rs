@@ -10,7 +10,9 @@ use model::cluster::{MemberId, NameTag};
 use model::ids::{GroupId, Placement};
 use model::limits::{APPEND_BYTES_MAX, APPENDS_IN_FLIGHT_MAX};
 use model::request::{Request, RetrySafety};
-use raft::{Body, Config, Entry, HardState, Index, Node, NodeId, Restored, Role, Snapshot, Term};
+use raft::{
+    Body, Config, Entry, EntryId, HardState, Index, Node, NodeId, Restored, Role, Snapshot, Term,
+};
 
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
@@ -41,7 +43,7 @@ pub(crate) struct Group {
     gathering: Vec<Read>,
     /// Reads that wait for a heartbeat round, oldest first.
     rounds: VecDeque<Round>,
-    applied: (Term, Index),
+    applied: EntryId,
     /// The term in which this node leads and has applied an entry. From then on its state includes
     /// every write that was acknowledged before.
     serving: Option<Term>,
@@ -108,8 +110,7 @@ pub(crate) enum Delay {
 
 #[derive(Debug)]
 struct Waiting {
-    term: Term,
-    index: Index,
+    id: EntryId,
     ticket: Ticket,
     reserved: Reserved,
     safety: RetrySafety,
@@ -167,7 +168,7 @@ pub(crate) struct Resolved {
 impl Group {
     /// A group that does not exist on this node yet: it has no members and no state.
     pub(crate) fn empty(options: &Options, id: GroupId) -> Group {
-        let snapshot = Snapshot { last: (Term(0), Index(0)), membership: Arc::default() };
+        let snapshot = Snapshot { last: EntryId::default(), membership: Arc::default() };
         let (hard_state, entries) = (HardState::default(), Vec::new());
         Group::open(options, id, Restored { hard_state, snapshot, entries, tail_uncertain: None })
     }
@@ -222,7 +223,7 @@ impl Group {
     /// Whether the applied state includes every acknowledged write.
     pub(crate) fn shows_all(&self) -> bool {
         self.is_serving()
-            || (self.node.knows_all() && self.applied.1 == self.node.status().committed)
+            || (self.node.knows_all() && self.applied.index == self.node.status().committed)
     }
 
     /// Whether this node is a member, learners included, and is not presumed removed.
@@ -300,7 +301,7 @@ impl Group {
         self.node.status().leader.map(|id| MemberId(id.0))
     }
 
-    pub(crate) fn applied(&self) -> (Term, Index) {
+    pub(crate) fn applied(&self) -> EntryId {
         self.applied
     }
 
@@ -315,11 +316,11 @@ impl Group {
         reserved: Reserved,
         safety: RetrySafety,
     ) -> Result<(), raft::NotLeader> {
-        let (term, index) = self.node.propose(payload)?;
+        let id = self.node.propose(payload)?;
         if let Some(last) = self.waiting.back() {
-            assert!(last.term < term || last.index < index, "proposals take rising places");
+            assert!(last.id < id, "proposals take rising places");
         }
-        self.waiting.push_back(Waiting { term, index, ticket, reserved, safety });
+        self.waiting.push_back(Waiting { id, ticket, reserved, safety });
         Ok(())
     }
 
@@ -354,7 +355,7 @@ impl Group {
 
     /// Reads that can be answered now.
     pub(crate) fn ready_reads(&mut self) -> Vec<Read> {
-        let applied = self.applied.1;
+        let applied = self.applied.index;
         self.take_reads(|round| round.index.is_some_and(|index| index <= applied))
     }
 
@@ -442,8 +443,12 @@ impl Group {
     }
 
     pub(crate) fn note_applied(&mut self, entry: &Entry) {
-        assert_eq!(entry.index.0, self.applied.1.0 + 1, "entries are applied in order, each once");
-        self.applied = (entry.term, entry.index);
+        assert_eq!(
+            entry.index.0,
+            self.applied.index.0 + 1,
+            "entries are applied in order, each once"
+        );
+        self.applied = entry.id();
         let status = self.node.status();
         if status.role == Role::Leader && status.term == entry.term {
             self.serving = Some(entry.term);
@@ -454,7 +459,7 @@ impl Group {
     /// bytes that are still kept.
     #[inline]
     pub(crate) fn drop_kept(&mut self, may_drop: impl Fn(Index, usize) -> bool) {
-        let first = self.applied.1.0 + 1 - self.kept.len() as u64;
+        let first = self.applied.index.0 + 1 - self.kept.len() as u64;
         let mut next = first;
         while may_drop(Index(next), self.kept_bytes)
             && let Some(bytes) = self.kept.pop_front()
@@ -463,7 +468,7 @@ impl Group {
             next += 1;
         }
         if first < next {
-            assert!(next <= self.applied.1.0 + 1, "only applied entries are dropped");
+            assert!(next <= self.applied.index.0 + 1, "only applied entries are dropped");
             self.node.compact(Index(next - 1));
         }
     }
@@ -483,7 +488,7 @@ impl Group {
 
     /// Records that the group's state was replaced by that of a snapshot, or taken from its parent.
     pub(crate) fn note_installed(&mut self, head: &Snapshot) {
-        assert!(self.applied.1 < head.last.1, "a snapshot is ahead of what it replaces");
+        assert!(self.applied.index < head.last.index, "a snapshot is ahead of what it replaces");
         self.applied = head.last;
         self.kept.clear();
         self.kept_bytes = 0;
@@ -496,7 +501,7 @@ impl Group {
         match body {
             Body::Append { committed, .. } => {
                 self.replica.is_dropped()
-                    || (self.replica.has_early_changes() && self.applied.1 < *committed)
+                    || (self.replica.has_early_changes() && self.applied.index < *committed)
             }
             Body::Quiesce { .. } => self.replica.contents() != Contents::Applied,
             _ => false,
@@ -504,7 +509,7 @@ impl Group {
     }
 
     /// See [`Node::commit_known`]. No entry may be applied after an early change.
-    pub(crate) fn commit_known(&mut self, entry: (Term, Index)) -> bool {
+    pub(crate) fn commit_known(&mut self, entry: EntryId) -> bool {
         !self.replica.has_early_changes() && self.node.commit_known(entry)
     }
 
@@ -523,20 +528,20 @@ impl Group {
     /// behind it does not have the applied entry. It lacks a committed entry, and its node is never
     /// elected.
     pub(crate) fn resolve(&mut self, entry: &Entry) -> Option<Resolved> {
-        let applied = (entry.term, entry.index);
-        let decided = |waiting: &mut Waiting| (waiting.term, waiting.index) <= applied;
-        let Waiting { term, index, ticket, reserved, .. } = self.waiting.pop_front_if(decided)?;
+        let applied = entry.id();
+        let decided = |waiting: &mut Waiting| waiting.id <= applied;
+        let Waiting { id, ticket, reserved, .. } = self.waiting.pop_front_if(decided)?;
         assert!(
-            term < entry.term || index == entry.index,
+            id.term < entry.term || id.index == entry.index,
             "what this node led is applied in order"
         );
-        Some(Resolved { ticket, reserved, is_applied: (term, index) == applied })
+        Some(Resolved { ticket, reserved, is_applied: id == applied })
     }
 
     /// Whether requests wait for entries that this node can no longer commit itself, since it lost
     /// the leadership of their term.
     pub(crate) fn was_deposed(&self) -> bool {
-        self.waiting.front().is_some_and(|waiting| !self.leads(waiting.term))
+        self.waiting.front().is_some_and(|waiting| !self.leads(waiting.id.term))
     }
 
     fn leads(&self, term: Term) -> bool {
@@ -553,7 +558,7 @@ impl Group {
     pub(crate) fn give_up_waiting(&mut self, all: bool) -> Vec<Resolved> {
         let waiting = std::mem::take(&mut self.waiting);
         let (given_up, kept): (VecDeque<_>, _) = waiting.into_iter().partition(|waiting| {
-            !self.leads(waiting.term) && (all || waiting.safety != RetrySafety::Unsafe)
+            !self.leads(waiting.id.term) && (all || waiting.safety != RetrySafety::Unsafe)
         });
         self.waiting = kept;
         let unknown =
@@ -573,8 +578,8 @@ impl Group {
         let hard_state = self.node.hard_state();
         GroupMark {
             group: self.id,
-            term: self.applied.0,
-            index: self.applied.1,
+            term: self.applied.term,
+            index: self.applied.index,
             current_term: hard_state.term,
             vote: hard_state.vote,
             membership: self.node.membership_applied(),

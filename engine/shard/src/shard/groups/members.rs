@@ -134,7 +134,7 @@ impl Shard {
             // committed. It may not know that of its addition either.
             if due
                 && status.committed < status.last
-                && group.is_member_since(self.options.cluster.own, group.applied().1)
+                && group.is_member_since(self.options.cluster.own, group.applied().index)
             {
                 self.ask_wanted_nodes(slot);
             }

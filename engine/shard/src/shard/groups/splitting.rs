@@ -23,7 +23,7 @@ use model::command::Command;
 use model::doubling::{HashRange, Split};
 use model::ids::{GroupId, Now};
 use model::limits::{EARLY_MESSAGES_PER_GROUP, SPLITS_PER_SHARD};
-use raft::{Body, Entry, Index, Life, Message, NodeId, Restored, Role, Snapshot, Term};
+use raft::{Body, Entry, EntryId, Index, Life, Message, NodeId, Restored, Role, Snapshot};
 
 use crate::files::file_set::Barrier;
 use crate::shard::Shard;
@@ -54,7 +54,7 @@ pub(crate) struct Splitting {
 pub(crate) struct ParkedLog {
     pub(crate) entries: Vec<Entry>,
     /// The last of them that the log records as committed.
-    pub(crate) commit: Option<(Term, Index)>,
+    pub(crate) commit: Option<EntryId>,
 }
 
 impl Splitting {
@@ -150,9 +150,9 @@ impl Shard {
     pub(crate) fn end_splits(&mut self, now: Now) {
         let (groups, own) = (&self.groups, self.options.cluster.own);
         let before = self.splitting.running();
-        self.splitting
-            .proposed
-            .retain(|slot, index| groups[*slot].is_serving() && groups[*slot].applied().1 < *index);
+        self.splitting.proposed.retain(|slot, index| {
+            groups[*slot].is_serving() && groups[*slot].applied().index < *index
+        });
         self.splitting.campaigns.retain(|slot, until| {
             let group = &groups[*slot];
             let may_win = match group.node.status().leader {
@@ -184,10 +184,10 @@ impl Shard {
         let (slot, of_parent) = (self.slot_of(child), &self.groups[parent]);
         // The parent's node has not been told yet that the entries of this turn are applied.
         let last = of_parent.applied();
-        let start = Snapshot { last, membership: of_parent.node.membership_at(last.1) };
+        let start = Snapshot { last, membership: of_parent.node.membership_at(last.index) };
         // Otherwise an earlier process may have begun the child, and what it acknowledged there may
         // be lost.
-        let is_first_time = of_parent.rejoined_at.is_some_and(|index| index < last.1);
+        let is_first_time = of_parent.rejoined_at.is_some_and(|index| index < last.index);
         let (leads, parent) = (of_parent.node.status().role == Role::Leader, of_parent.id);
         if let Some(log) = self.splitting.parked.remove(&slot) {
             self.unpark(slot, &start, log);
@@ -203,7 +203,7 @@ impl Shard {
         group.note_begun();
         group.note_installed(&start);
         if is_first_time && !group.node.is_rejoining() {
-            group.rejoined_at = Some(last.1);
+            group.rejoined_at = Some(last.index);
         }
         if leads {
             group.node.campaign();
@@ -259,7 +259,7 @@ impl Shard {
         let (index, slot) = (Index(first.index.0 - 1), self.slot_of(parent));
         let group = &mut self.groups[slot];
         if let Some(term) = group.node.term_at(index) {
-            group.commit_known((term, index));
+            group.commit_known(EntryId { term, index });
             self.wake(slot);
         }
     }
@@ -271,9 +271,9 @@ impl Shard {
     }
 
     /// Whether a group may take a snapshot that ends at this entry or later.
-    pub(crate) fn accepts_snapshot(&self, slot: usize, last: (Term, Index)) -> bool {
+    pub(crate) fn accepts_snapshot(&self, slot: usize, last: EntryId) -> bool {
         let parked = self.splitting.parked.get(&slot).and_then(|log| log.entries.last());
-        parked.is_none_or(|entry| self.is_detached(slot) && entry.position() <= last)
+        parked.is_none_or(|entry| self.is_detached(slot) && entry.id() <= last)
     }
 
     /// Has the leaders of detached children contact this node, even if they are quiet or have

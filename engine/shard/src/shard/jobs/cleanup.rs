@@ -12,7 +12,7 @@ use model::api::TailEnd;
 use model::command::{ArchivedCommand, Decoded, Decoder};
 use model::ids::{Now, SessionId};
 use model::limits::CLEANUP_SECONDS;
-use raft::{Content, Entry, Index, Life, Restored, Snapshot, Term};
+use raft::{Content, Entry, EntryId, Index, Life, Restored, Snapshot};
 
 use super::{Next, Notice};
 use crate::base::slot_set::SlotSet;
@@ -96,7 +96,7 @@ impl Cleanup {
         self.check_at = now.monotonic + pause;
         let former = parts.former.to_vec().into_iter();
         let left = former.filter(|slot| has_left(parts, *slot));
-        let left = left.map(|slot| (slot, parts.groups[slot].applied().1)).collect();
+        let left = left.map(|slot| (slot, parts.groups[slot].applied().index)).collect();
         let mut due = std::mem::replace(&mut self.left, left);
         due.retain(|slot, applied| self.left.get(slot) == Some(applied));
         let stale = self.held.take_if(|(slot, applied, _)| due.get(slot) != Some(applied));
@@ -134,11 +134,11 @@ impl Cleanup {
         let lineage = committed_lineage(parts, slot);
         let group = &mut parts.groups[slot];
         let last = last_committed(group);
-        let is_member = group.is_member_since(parts.options.cluster.own, last.1);
+        let is_member = group.is_member_since(parts.options.cluster.own, last.index);
         assert!(!is_member, "only a node whose removal is committed drops a group");
-        let snapshot = Snapshot { last, membership: group.node.membership_at(last.1) };
+        let snapshot = Snapshot { last, membership: group.node.membership_at(last.index) };
         if group.applied() != last {
-            group.skip_committed(last.1);
+            group.skip_committed(last.index);
             group.note_installed(&snapshot);
             parts.machine.merges.remove(&group.id);
         }
@@ -163,8 +163,8 @@ impl Cleanup {
 
 /// The last entry that a group has applied, or waits to apply. A damaged record stalls a group that
 /// has left for good, since it follows no leader that could heal it.
-fn last_committed(group: &Group) -> (Term, Index) {
-    group.committed().last().map_or(group.applied(), Entry::position)
+fn last_committed(group: &Group) -> EntryId {
+    group.committed().last().map_or(group.applied(), Entry::id)
 }
 
 /// A group's lineage, with the splits that it waits to apply.
@@ -176,7 +176,7 @@ fn committed_lineage(parts: &Parts, slot: usize) -> Lineage {
             && let Ok(Decoded::Other(ArchivedCommand::Split(split))) = decoder.decode(payload)
             && usize::from(split.doubling) == lineage.len() + 1
         {
-            lineage.push(entry.position());
+            lineage.push(entry.id());
         }
     }
     lineage
@@ -186,7 +186,7 @@ fn committed_lineage(parts: &Parts, slot: usize) -> Lineage {
 /// more to do in it.
 fn has_left(parts: &Parts, slot: usize) -> bool {
     let (group, own) = (&parts.groups[slot], parts.options.cluster.own);
-    let (applied, status) = (group.applied().1, group.node.status());
+    let (applied, status) = (group.applied().index, group.node.status());
     let has_state = || {
         applied < status.last
             || 0 < parts.machine.by_group.len(group.id)
@@ -198,7 +198,7 @@ fn has_left(parts: &Parts, slot: usize) -> bool {
     let is_idle = || {
         !(group.awake || group.has_waiting() || group.has_reads())
             && (applied == status.committed || group.is_loading())
-            && last_committed(group).1 == status.committed
+            && last_committed(group).index == status.committed
             && parts.log_writes.waiting.iter().all(|write| write.slot != slot)
     };
     !group.wanted.contains(&tag(own))

@@ -350,7 +350,7 @@ impl Compaction {
             parts.ops.extend(parts.wal.shrink());
         }
         // A flush brings events to a chunk, and lets segments of the log go.
-        let applied = |group: GroupId| parts.groups[parts.options.slot_of(group)].applied().1.0;
+        let applied = |group: GroupId| parts.groups[parts.options.slot_of(group)].applied().index.0;
         if self.flush_at <= now.monotonic && (has_unflushed || parts.wal.would_release(applied)) {
             self.flush_at =
                 now.monotonic + PAUSE_MICROS.max(parts.machine.session_bytes / REWRITE_PACE);

@@ -73,7 +73,7 @@ impl EarlyChanges {
         self.check_at = now.monotonic + CHECK_MICROS;
         let (before, mut stuck) = (std::mem::take(&mut self.behind), Vec::new());
         for (slot, leader) in std::mem::take(parts.ahead) {
-            let applied = parts.groups[slot].applied().1;
+            let applied = parts.groups[slot].applied().index;
             let known = before.get(&slot).filter(|it| it.applied == applied);
             stuck.extend(known.map(|_| slot));
             let done = known.map_or(applied, |it| it.done);
@@ -109,7 +109,7 @@ impl Behind {
     fn may_change(&self, parts: &Parts, slot: usize, leader_applied: Index) -> bool {
         let (group, status) = (&parts.groups[slot], parts.groups[slot].node.status());
         parts.files.space.no_space()
-            && group.applied().1 == self.applied
+            && group.applied().index == self.applied
             && status.committed == self.applied
             && status.last < leader_applied
             && group.replica.is_running()
@@ -120,13 +120,17 @@ impl Behind {
 /// Whether a group has split after an entry. A member whose log has the split must apply it,
 /// or the new group would lack its copy.
 fn has_split(parts: &Parts, slot: usize, after: Index) -> bool {
-    parts.machine.splits.lineage(parts.groups[slot].id).iter().any(|it| after < it.1)
+    parts.machine.splits.lineage(parts.groups[slot].id).iter().any(|it| after < it.index)
 }
 
 /// Notes that a group's state is ahead of its log.
 fn note_change(parts: &mut Parts, slot: usize) {
     let group = &mut parts.groups[slot];
-    assert_eq!(group.node.status().committed, group.applied().1, "no entry needs the old state");
+    assert_eq!(
+        group.node.status().committed,
+        group.applied().index,
+        "no entry needs the old state"
+    );
     group.replica.note_early_change();
     parts.files.has_changes = true;
 }

@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use model::ending::NumberedLife;
 use model::ids::{GroupId, Now, Seq, SessionId};
-use raft::{Index, Role};
+use raft::{EntryId, Index, Role};
 
 use self::records::RecordErasure;
 use self::rewriting::Redacted;
@@ -298,7 +298,7 @@ impl Erasure {
         // The entries of a parent hold events of its children.
         let applied =
             parts.groups.iter().filter(|it| it.replica.is_dropped() || homes.contains(&it.id));
-        let applied = applied.map(|group| (group.id, group.applied().1));
+        let applied = applied.map(|group| (group.id, group.applied().index));
         let in_memory: Vec<_> = applied.chain(up_to.clone()).collect();
         let wait = parts.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
         self.state = State::Passing(Box::new(Pass {
@@ -539,7 +539,7 @@ impl Pass {
         // A deletion may precede a split.
         let lineage = |it| successors(Some(splits.nearest(it)), |it| placement.parent(*it));
         for group in hash_slots.flat_map(lineage).collect::<BTreeSet<_>>() {
-            let (term, index) = parts.group(group).applied();
+            let EntryId { term, index } = parts.group(group).applied();
             if index != Index(0) {
                 parts.wal.accept(group, RecordKind::Commit { term: term.0, index: index.0 });
             }
@@ -629,8 +629,8 @@ fn forget_entries(parts: &mut Parts, group: GroupId, up_to: Index) -> bool {
     if let Some(parent) = placement.parent(group).filter(|it| parts.machine.splits.exists(*it)) {
         let made_by =
             parts.machine.splits.lineage(group)[usize::from(placement.made_by(group)) - 1];
-        let applied = parts.group(parent).applied().1;
-        if !forget_entries(parts, parent, up_to.min(made_by.1).min(applied)) {
+        let applied = parts.group(parent).applied().index;
+        if !forget_entries(parts, parent, up_to.min(made_by.index).min(applied)) {
             return false;
         }
     }

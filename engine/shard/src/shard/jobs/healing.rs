@@ -214,7 +214,8 @@ impl Healing {
         let home = parts.machine.splits.home_of_slot(range.group.0);
         let slot = parts.machine.splits.exists(home).then(|| parts.options.slot_of(home));
         let has_state = |slot: &usize| {
-            !parts.groups[*slot].replica.is_dropped() && Index(0) < parts.groups[*slot].applied().1
+            !parts.groups[*slot].replica.is_dropped()
+                && Index(0) < parts.groups[*slot].applied().index
         };
         let Some(slot) = slot.filter(has_state) else {
             if try_supersede(parts) {

@@ -78,7 +78,7 @@ impl KeeperCopies {
                     propose_step(parts, slot, &events, now)
                 }
                 Stage::Proposed(group, index)
-                    if groups[group].is_serving() && groups[group].applied().1 < index =>
+                    if groups[group].is_serving() && groups[group].applied().index < index =>
                 {
                     stage
                 }

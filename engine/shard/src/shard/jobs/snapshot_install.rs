@@ -31,7 +31,7 @@ use model::aligned::AlignedBuffer;
 use model::doubling::HashRange;
 use model::ids::{GroupId, Now};
 use model::limits::{OFFERS_PER_SHARD, SNAPSHOT_RETRY_MS, SNAPSHOT_SILENCE_MS};
-use raft::{Index, NodeId, Snapshot, Term};
+use raft::{EntryId, NodeId, Snapshot};
 
 use self::download::Download;
 use self::fetch::Fetch;
@@ -68,7 +68,7 @@ struct Offer {
     from: NodeId,
     /// The sender's number for the snapshot.
     number: u64,
-    last: (Term, Index),
+    last: EntryId,
     at: u64,
 }
 
@@ -292,7 +292,7 @@ impl SnapshotInstall {
             {
                 continue;
             }
-            if offer.last.1 <= group.applied().1 && !group.needs_healing {
+            if offer.last.index <= group.applied().index && !group.needs_healing {
                 let step = SnapshotStep::End { number: offer.number, installed: true };
                 parts.sends.push((offer.from, PeerMessage::Snapshot { group: group.id, step }));
                 continue;

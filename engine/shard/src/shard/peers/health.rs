@@ -129,7 +129,7 @@ impl Shard {
                 let is_overdue = began + UNDECIDED_TIMEOUTS_MAX * timeout <= now.monotonic;
                 if !group.is_hosted(self.options.cluster.own) {
                     record.forget_offer(slot);
-                } else if leads && (is_overdue || group.applied().0 == status.term) {
+                } else if leads && (is_overdue || group.applied().term == status.term) {
                     record.note_success(slot, now.monotonic);
                 } else if is_overdue || (other_leads && began + 2 * timeout <= now.monotonic) {
                     // A wait from the beginning of an overdue transfer would be over already.

@@ -24,7 +24,7 @@ use model::limits::{
     LEARNER_WAIT_MS, LOG_KEPT_WHILE_SENDING, SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_MS,
     SNAPSHOT_SILENCE_MS,
 };
-use raft::{Index, NodeId, PeerState, Snapshot, Term};
+use raft::{EntryId, Index, NodeId, PeerState, Snapshot};
 
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::shard::Shard;
@@ -61,7 +61,7 @@ struct Export {
     group: GroupId,
     to: NodeId,
     /// The last applied entry when it was offered.
-    offered: (Term, Index),
+    offered: EntryId,
     /// When it was last offered.
     offered_at: u64,
     /// When the receiver last sent anything about it.
@@ -147,7 +147,7 @@ impl Exports {
     /// no receiver.
     pub(crate) fn passed(&self, slot: usize) -> Option<Index> {
         let running = self.running.values().filter(|export| export.slot == slot);
-        let heads = running.filter_map(|export| export.head.as_ref().map(|head| head.last.1));
+        let heads = running.filter_map(|export| export.head.as_ref().map(|head| head.last.index));
         let catching_up = self.catching_up.range((slot, NodeId(0))..=(slot, NodeId(u64::MAX)));
         heads.chain(catching_up.map(|(_, catching_up)| catching_up.has)).min()
     }
@@ -254,7 +254,7 @@ impl Shard {
     }
 
     /// A damaged group frees no room before it has healed.
-    fn declines_offer(&self, slot: usize, last: (Term, Index)) -> bool {
+    fn declines_offer(&self, slot: usize, last: EntryId) -> bool {
         !self.accepts_snapshot(slot, last)
             || (self.spares_reserve(slot, true) && !self.groups[slot].needs_healing)
     }
@@ -269,7 +269,7 @@ impl Shard {
     /// acknowledged before it dropped them, as one is that names the node as a member. A removed
     /// node that takes no entries learns of its removal only from a snapshot.
     fn snapshot_requested(&mut self, slot: usize, from: NodeId, now: Now) {
-        let (node, applied) = (&self.groups[slot].node, self.groups[slot].applied().1);
+        let (node, applied) = (&self.groups[slot].node, self.groups[slot].applied().index);
         if node.membership().is_member(from) {
             self.exports.requesters.insert((slot, from), now.monotonic + REQUEST_MICROS);
         }
@@ -312,7 +312,7 @@ impl Shard {
         {
             let group = &self.groups[slot];
             let last = group.applied();
-            if last.1.0 == 0 || !group.node.status().role.leads() {
+            if last.index == Index(0) || !group.node.status().role.leads() {
                 self.groups[slot].node.snapshot_ended(to);
                 continue;
             }
@@ -511,8 +511,8 @@ impl Shard {
             let membership = group.node.membership_applied();
             export.head = Some(Snapshot { last: group.applied(), membership });
             export.begun_at = now.monotonic;
-            let ((term, index), numbers_lives) = (group.applied(), group.numbers_lives);
-            let at = Place { group: export.group, term, index, numbers_lives };
+            let EntryId { term, index } = group.applied();
+            let at = Place { group: export.group, term, index, numbers_lives: group.numbers_lives };
             let frames = self.machine.begin_frames(number, at);
             #[cfg(feature = "sabotage")]
             {
@@ -552,7 +552,7 @@ impl Shard {
             if export.head.is_some() {
                 self.exports.requesters.remove(&key);
             }
-            let has = export.head.as_ref().map_or(export.offered, |head| head.last).1;
+            let has = export.head.as_ref().map_or(export.offered, |head| head.last).index;
             let (at, begun_at) = (now.monotonic, export.begun_at);
             let catching_up = CatchingUp { has, at, begun_at, asked: false };
             self.exports.catching_up.insert(key, catching_up);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::ids::GroupId;
-use raft::{Index, Term};
+use raft::{EntryId, Index, Term};
 
 use crate::wal::salvage::Found;
 use crate::wal::{Record, RecordKind};
@@ -29,20 +29,20 @@ pub(super) struct LogGaps {
 struct Progress {
     /// The checkpoint covers the entries up to this one.
     floor: Index,
-    last: (Term, Index),
+    last: EntryId,
     /// The gaps before that entry.
     gaps: u64,
     missing_indexes: u64,
 }
 
 impl Progress {
-    fn new(last: (Term, Index)) -> Progress {
-        Progress { floor: last.1, last, gaps: 0, missing_indexes: 0 }
+    fn new(last: EntryId) -> Progress {
+        Progress { floor: last.index, last, gaps: 0, missing_indexes: 0 }
     }
 }
 
 impl LogGaps {
-    pub(super) fn new(floors: impl Iterator<Item = (GroupId, (Term, Index))>) -> LogGaps {
+    pub(super) fn new(floors: impl Iterator<Item = (GroupId, EntryId)>) -> LogGaps {
         let groups = floors.map(|(group, floor)| (group, Progress::new(floor))).collect();
         LogGaps { groups, ..LogGaps::default() }
     }
@@ -92,7 +92,7 @@ impl LogGaps {
     /// An old entry of a recycled segment would replace all later ones.
     fn is_new(&self, record: &Record<'_>) -> bool {
         let known = entry_of(record).zip(self.groups.get(&record.group));
-        known.is_none_or(|(entry, group)| group.last < entry && group.floor < entry.1)
+        known.is_none_or(|(entry, group)| group.last < entry && group.floor < entry.index)
     }
 
     fn note(&mut self, record: &Record<'_>) {
@@ -102,34 +102,36 @@ impl LogGaps {
         {
             // The indexes may have been missing because their segment was released.
             group.missing_indexes = 0;
-            group.last = group.last.max((Term(term), Index(index)));
+            group.last = group.last.max(EntryId { term: Term(term), index: Index(index) });
         }
-        let Some((term, index)) = entry_of(record) else { return };
-        let of_child = || Progress::new((term, Index(index.0.saturating_sub(1))));
+        let Some(entry @ EntryId { term, index }) = entry_of(record) else { return };
+        let of_child = || Progress::new(EntryId { term, index: Index(index.0.saturating_sub(1)) });
         let group = self.groups.entry(record.group).or_insert_with(of_child);
         let follows_gap = std::mem::replace(&mut group.gaps, self.gaps) < self.gaps;
         if index <= group.floor {
             return;
         }
-        let (last_term, last_index) = std::mem::replace(&mut group.last, (term, index));
+        let last = std::mem::replace(&mut group.last, entry);
         if !follows_gap || matches!(record.kind, RecordKind::Snapshot { .. }) {
             return;
         }
-        group.missing_indexes += index.0.saturating_sub(last_index.next().0);
+        group.missing_indexes += index.0.saturating_sub(last.index.next().0);
         let begins_next_term = matches!(record.kind, RecordKind::Entry { payload: [], .. })
-            && (term.0, index) == (last_term.0 + 1, last_index.next());
-        if term != last_term && !begins_next_term && index != group.floor.next() {
+            && (term.0, index) == (last.term.0 + 1, last.index.next());
+        if term != last.term && !begins_next_term && index != group.floor.next() {
             self.unlinked.insert((record.group, index));
         }
     }
 }
 
 /// The term and index of a record that continues its group's log.
-fn entry_of(record: &Record<'_>) -> Option<(Term, Index)> {
+fn entry_of(record: &Record<'_>) -> Option<EntryId> {
     match record.kind {
         RecordKind::Entry { term, index, .. }
         | RecordKind::Membership { term, index, .. }
-        | RecordKind::Snapshot { term, index, .. } => Some((Term(term), Index(index))),
+        | RecordKind::Snapshot { term, index, .. } => {
+            Some(EntryId { term: Term(term), index: Index(index) })
+        }
         RecordKind::HardState { .. }
         | RecordKind::Commit { .. }
         | RecordKind::EntryAgain { .. }

@@ -6,7 +6,7 @@ use model::api::Reply;
 use model::cluster::{NameTag, replicas};
 use model::ids::GroupId;
 use model::request::Query;
-use raft::{Body, Index, Message, NodeId, Term};
+use raft::{Body, EntryId, Index, Message, NodeId, Term};
 
 use crate::cluster::peer::PeerMessage;
 use crate::effect::Input;
@@ -146,7 +146,8 @@ fn a_node_that_has_dropped_a_group_refuses_candidates_from_before_it_left() {
         )
     };
     let from = founders()[1];
-    let body = Body::VoteRequest { last: (Term(1), Index(2)), transferred: true };
+    let body =
+        Body::VoteRequest { last: EntryId { term: Term(1), index: Index(2) }, transferred: true };
     let message = Message { from, to: left, term: Term(1_000), body };
     net.give(left, Input::Peer { from, message: PeerMessage::Raft { group: GroupId(0), message } });
     net.settle();

@@ -4,7 +4,7 @@ use histories::dice::noise;
 use model::command::Command;
 use model::ids::GroupId;
 use model::limits::{BLOCK_BYTES, SEGMENTS_MAX};
-use raft::{Body, Content, Index, Message, NodeId, Term};
+use raft::{Body, Content, EntryId, Index, Message, NodeId, Term};
 
 use crate::cluster::peer::PeerMessage;
 use crate::effect::Input;
@@ -24,7 +24,7 @@ fn with_session() -> Net {
 fn request_vote(net: &mut Net, to: NodeId) {
     let from = founders().into_iter().find(|id| *id != to).unwrap();
     let term = net.shard(to).status(GROUP).term;
-    let body = Body::VoteRequest { last: (term, Index(1_000)), transferred: true };
+    let body = Body::VoteRequest { last: EntryId { term, index: Index(1_000) }, transferred: true };
     let message = Message { from, to, term: Term(term.0 + 1), body };
     net.give(to, Input::Peer { from, message: PeerMessage::Raft { group: GROUP, message } });
     net.settle();

@@ -8,7 +8,7 @@ use model::api::{EventsPage, Reply, TailEnd, TailMessage, TailOpen};
 use model::command::{Command, MoveTenant};
 use model::ids::{GroupId, Seq};
 use model::request::Query;
-use raft::{Body, Index, NodeId, Term};
+use raft::{Body, EntryId, Index, NodeId, Term};
 
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{Facts, FileName, Input, TailId, ToShard};
@@ -233,7 +233,7 @@ fn a_follower_that_restarts_and_takes_a_late_offer_soon_gets_another_snapshot() 
     net.held.clear();
     net.holds = |_| false;
     net.restart(behind);
-    let step = SnapshotStep::Offer { number, last: (Term(1), Index(400)) };
+    let step = SnapshotStep::Offer { number, last: EntryId { term: Term(1), index: Index(400) } };
     let message = PeerMessage::Snapshot { group: GroupId(0), step };
     net.give(behind, Input::Peer { from: sender, message });
     net.pass(2_500);
@@ -245,7 +245,7 @@ fn a_follower_that_restarts_and_takes_a_late_offer_soon_gets_another_snapshot() 
 fn an_offer_that_was_overtaken_ends_no_transfer() {
     let mut net = filled(150);
     let (sender, behind, _) = before_the_end_of_frames(&mut net);
-    let step = SnapshotStep::Offer { number: 0, last: (Term(1), Index(1)) };
+    let step = SnapshotStep::Offer { number: 0, last: EntryId { term: Term(1), index: Index(1) } };
     let message = PeerMessage::Snapshot { group: GroupId(0), step };
     net.give(behind, Input::Peer { from: sender, message });
     pass_slowly(&mut net, 1_000);
@@ -286,7 +286,7 @@ fn a_snapshot_ends_with_its_own_group_s_head() {
     else {
         panic!("as found")
     };
-    head.last = (Term(1), Index(100_000));
+    head.last = EntryId { term: Term(1), index: Index(100_000) };
     let step = SnapshotStep::FramesEnd { number, offset, head };
     let message = PeerMessage::Snapshot { group: GroupId(1 - group.0), step };
     net.give(behind, Input::Peer { from: sender, message });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::ids::GroupId;
-use raft::{Body, Index, Membership, Message, NodeId, Snapshot, Term};
+use raft::{Body, EntryId, Index, Membership, Message, NodeId, Snapshot, Term};
 use shard::peer::{PeerMessage, SnapshotStep};
 
 use super::super::links::{GROUPS, Node};
@@ -84,7 +84,7 @@ fn samples() -> Vec<PeerMessage> {
     let (number, group) = (12, GroupId(1));
     let members = [1, 2].map(NodeId).to_vec();
     let head = Snapshot {
-        last: (Term(4), Index(17)),
+        last: EntryId { term: Term(4), index: Index(17) },
         membership: Arc::new(Membership::new(members, Vec::new())),
     };
     let frames = Bytes::from_static(b"no sessions at all");

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use histories::verdict::Kind;
-use raft::{Index, Membership, NodeId, Term};
+use raft::{EntryId, Membership, NodeId};
 
 use super::{RaftChecker, UNKNOWN};
 
 impl RaftChecker {
     /// A group begins on a node after an entry of its parent. All nodes must agree on that entry.
-    pub(crate) fn begins(&mut self, group: u32, parent: u32, entry: (Term, Index), id: NodeId) {
-        let (term, index) = entry;
+    pub(crate) fn begins(&mut self, group: u32, parent: u32, entry: EntryId, id: NodeId) {
+        let EntryId { term, index } = entry;
         if !self.children.contains_key(&group) {
             let members = self.members_before(parent, entry).cloned();
             let members = members.map_or_else(|| Arc::clone(self.first_members(parent)), Arc::new);
@@ -30,7 +30,8 @@ impl RaftChecker {
         }
         let node = known.nodes.entry(id).or_default();
         if node.floor < index {
-            (node.floor_term, node.floor) = entry;
+            node.floor = index;
+            node.floor_term = term;
         }
         node.floor_ever = node.floor_ever.max(index);
     }
@@ -43,8 +44,8 @@ impl RaftChecker {
     /// Whether a group that a split has made has had a leader. A group of one sends no message
     /// that would show it.
     pub(crate) fn has_been_led(&self, group: u32) -> bool {
-        self.children.get(&group).is_some_and(|((_, index), members)| {
-            *index < self.committed(group) || members.voters.len() == 1
+        self.children.get(&group).is_some_and(|(split, members)| {
+            split.index < self.committed(group) || members.voters.len() == 1
         })
     }
 

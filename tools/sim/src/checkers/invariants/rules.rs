@@ -3,7 +3,7 @@
 
 use histories::verdict::{Findings, Kind};
 use model::ids::GroupId;
-use raft::{Index, NodeId, Term};
+use raft::{EntryId, Index, NodeId, Term};
 use shard::peer::SnapshotStep;
 
 use super::{Group, RaftChecker};
@@ -26,7 +26,8 @@ impl RaftChecker {
         }
         let earlier = known.memberships.range(..(place, Term(0))).rev();
         let mut earlier = earlier.map(|((index, of), _)| (*index, *of));
-        let before = earlier.find(|(index, of)| known.term_at((term, place), *index) == Some(*of));
+        let before = earlier
+            .find(|(index, of)| known.term_at(EntryId { term, index: place }, *index) == Some(*of));
         if before.is_some_and(|(before, _)| committed < before) {
             let text = format!("group {group}, term {}, index {}: two", term.0, place.0);
             findings.add(Kind::ChangedTooSoon, text);
@@ -42,11 +43,11 @@ impl RaftChecker {
     ) {
         let number = match step {
             SnapshotStep::Offer { number, last } => {
-                self.tells(group.0, last.1);
+                self.tells(group.0, last.index);
                 *number
             }
             SnapshotStep::FramesEnd { number, head, .. } => {
-                self.tells(group.0, head.last.1);
+                self.tells(group.0, head.last.index);
                 *number
             }
             _ => return,

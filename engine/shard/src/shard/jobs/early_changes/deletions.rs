@@ -90,7 +90,7 @@ impl Deletions {
 
 /// Responds with the pending deletions after an entry. They all wait for the requester.
 pub(super) fn respond(parts: &mut Parts, to: NodeId, slot: usize, after: Index) {
-    let (group, applied) = (parts.groups[slot].id, parts.groups[slot].applied().1);
+    let (group, applied) = (parts.groups[slot].id, parts.groups[slot].applied().index);
     let pending = parts.machine.deletions.pending_of(group, Index(after.0.saturating_add(1)));
     let has_gaps = has_split(parts, slot, after) || parts.machine.lacks_pinned();
     let count = if has_gaps { 0 } else { EARLY_CHANGES_PER_MESSAGE };

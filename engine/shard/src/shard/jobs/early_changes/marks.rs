@@ -166,7 +166,7 @@ impl Request {
             }
         }
         if !is_pending {
-            let applied = parts.groups[self.slot].applied().1;
+            let applied = parts.groups[self.slot].applied().index;
             send(parts, to, self.slot, SnapshotStep::Marks { applied, marks });
         }
         !is_pending

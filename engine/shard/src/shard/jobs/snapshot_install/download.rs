@@ -109,8 +109,8 @@ impl Incoming {
     }
 
     fn end_frames(&mut self, parts: &Parts, head: Snapshot) -> Result<(), End> {
-        let applied = parts.groups[self.slot].applied().1;
-        if !(applied < head.last.1 || (applied == head.last.1 && self.heals.is_some())) {
+        let applied = parts.groups[self.slot].applied().index;
+        if !(applied < head.last.index || (applied == head.last.index && self.heals.is_some())) {
             return Err(End::Needless);
         }
         if !std::mem::take(&mut self.download.partial).is_empty() {

@@ -285,12 +285,12 @@ impl Incoming {
     }
 
     fn write_head(&self, parts: &mut Parts) {
-        let Snapshot { last: (term, index), membership } = self.head();
+        let Snapshot { last, membership } = self.head();
         let mark = GroupMark {
             group: self.group,
-            term: *term,
-            index: *index,
-            current_term: *term,
+            term: last.term,
+            index: last.index,
+            current_term: last.term,
             vote: None,
             membership: Arc::clone(membership),
             has_later_commands: self.download.has_later_commands,

@@ -18,7 +18,7 @@ impl Incoming {
         let group = &mut parts.groups[self.slot];
         // The leader may no longer have the entries with which it would commit the split.
         let mut splits = self.download.lineage.iter().filter(|_| heals == Heals::Running);
-        splits.any(|split| group.applied().1 < split.1 && group.commit_known(*split))
+        splits.any(|split| group.applied().index < split.index && group.commit_known(*split))
             || group.node.status().role.leads()
     }
 
@@ -29,8 +29,8 @@ impl Incoming {
             return Some(Next::Idle);
         }
         let (group, files) = (&mut parts.groups[self.slot], &mut parts.files);
-        let (applied, last) = (group.applied().1, self.head().last.1);
-        let mut splits = self.download.lineage.iter().rev().filter(|it| applied < it.1);
+        let (applied, last) = (group.applied().index, self.head().last.index);
+        let mut splits = self.download.lineage.iter().rev().filter(|it| applied < it.index);
         let may_install = if self.heals.is_some() {
             let handed = Index(applied.0 + group.committed().len() as u64);
             (last <= handed || group.node.status().committed < last)
@@ -69,20 +69,20 @@ impl Incoming {
         parts.active_groups.wake(parts.groups, slot);
         let group = &mut parts.groups[slot];
         let skips_entries =
-            group.applied().1 < group.node.status().last || parts.splitting.is_parked(slot);
+            group.applied().index < group.node.status().last || parts.splitting.is_parked(slot);
         // The entries of an ancestor may hold text of a group that begins here.
         let has_skipped_entries = skips_entries || !parts.machine.splits.exists(self.group);
-        let is_in_log = self.heals.is_none() || group.node.status().committed < head.last.1;
+        let is_in_log = self.heals.is_none() || group.node.status().committed < head.last.index;
         if is_in_log {
             group.node.restore(head.clone()).then_some(()).ok_or(End::Needless)?;
-            parts.files.add_snapshot(self.file, self.group, head.last.1);
-        } else if group.node.status().applied < head.last.1 {
-            group.node.applied(head.last.1);
-            group.node.compact(head.last.1);
+            parts.files.add_snapshot(self.file, self.group, head.last.index);
+        } else if group.node.status().applied < head.last.index {
+            group.node.applied(head.last.index);
+            group.node.compact(head.last.index);
         }
-        assert!(group.applied().1 <= head.last.1, "a snapshot undoes no applied entry");
+        assert!(group.applied().index <= head.last.index, "a snapshot undoes no applied entry");
         if self.heals.is_some() {
-            group.skip_committed(head.last.1);
+            group.skip_committed(head.last.index);
             parts.machine.merges.remove(&self.group);
         }
         group.replica = Replica::Replacing;
