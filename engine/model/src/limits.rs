@@ -272,8 +272,6 @@ pub const SNAPSHOT_PART_BYTES: usize = 256 * 1024;
 /// Bytes of sessions that changed before their turn in a snapshot and wait to be sent. If there
 /// would be more, the snapshot is started again.
 pub const SNAPSHOT_AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Bytes of all session frames in one snapshot: more than any group should have.
-pub const SNAPSHOT_FRAMES_BYTES_MAX: u64 = 1 << 32;
 /// Bytes of one session's frame: its tables of producers and keys, its metadata, and the fields
 /// around them.
 pub const SESSION_FRAME_BYTES_MAX: usize = 3 * REMEMBERED_BYTES_PER_SESSION + 4 * BODY_BYTES_MAX;

@@ -289,6 +289,7 @@ impl Driver {
                 avoided_nodes: self.shard.avoided_nodes(),
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),
+                snapshot_failure: self.shard.snapshot_failure(),
                 damaged_table: self.shard.damaged_table(),
                 unhealable_group: self.shard.unhealable_group(),
                 damaged_chunk: self.damaged_chunk(),

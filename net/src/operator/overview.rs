@@ -83,6 +83,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Re
         "avoided_nodes": avoided,
         "deletions_pending": shards.iter().map(|shard| shard.gauges.deletions_pending).sum::<u64>(),
         "erasure_obstacle": shards.iter().find_map(|shard| shard.erasure_obstacle.as_deref()),
+        "snapshot_failure": shards.iter().find_map(|shard| shard.snapshot_failure.as_deref()),
         "damaged_table": shards.iter().find_map(|shard| Some(shard.damaged_table?.to_string())),
         "unhealable_group": shards.iter().find_map(|shard| Some(shard.unhealable_group?.0)),
         "damaged_chunk": shards.iter().find_map(|shard| shard.damaged_chunk.as_deref()),

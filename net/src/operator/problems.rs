@@ -142,6 +142,9 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
     if let Some(sickness) = report["sickness"].as_str() {
         add(Cause::NodeSlow, &format!("{sickness} and leaves leading to others"));
     }
+    if let Some(failure) = report["snapshot_failure"].as_str() {
+        add(Cause::NotReady, &format!("cannot install a snapshot of {failure}"));
+    }
     if let Some(obstacle) = report["erasure_obstacle"].as_str() {
         add(Cause::ErasureBlocked, &format!("cannot erase deleted sessions: {obstacle}"));
     }

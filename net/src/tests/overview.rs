@@ -87,6 +87,15 @@ fn a_broken_link_is_named_once() {
 }
 
 #[test]
+fn a_snapshot_that_keeps_failing_is_a_problem() {
+    let report = json!({"snapshot_failure": "group 7 after 3 attempts: its cause"});
+    let (verdict, problems) =
+        judge(&[json!({"node": "a", "state": "ready", "report": report})], (0, 4));
+    assert_eq!(verdict, Verdict::Degraded);
+    assert_eq!(problems, ["a cannot install a snapshot of group 7 after 3 attempts: its cause"]);
+}
+
+#[test]
 fn a_node_that_leads_nothing_is_explained_once() {
     let node = |name: &str, report| json!({"node": name, "state": "ready", "report": report});
     for (report, text) in [

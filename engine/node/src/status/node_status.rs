@@ -110,6 +110,8 @@ pub struct ShardStatus {
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
     /// What keeps the shard from completing deletions until an operator acts.
     pub erasure_obstacle: Option<String>,
+    /// A group whose snapshots keep failing, with the cause.
+    pub snapshot_failure: Option<String>,
     /// The last damage that the shard has found in a table.
     pub damaged_table: Option<shard::TableDamage>,
     /// A group with damaged records, of which no live replica can send a snapshot.

@@ -19,6 +19,7 @@
 //! damaged state.
 
 mod download;
+mod failures;
 mod fetch;
 mod install;
 mod replacement;
@@ -31,9 +32,10 @@ use model::aligned::AlignedBuffer;
 use model::doubling::HashRange;
 use model::ids::{GroupId, Now};
 use model::limits::{OFFERS_PER_SHARD, SNAPSHOT_RETRY_MS, SNAPSHOT_SILENCE_MS};
-use raft::{EntryId, NodeId, Snapshot};
+use raft::{EntryId, Index, NodeId, Snapshot};
 
 use self::download::Download;
+use self::failures::{Failure, Failures, REPORTED_ATTEMPTS_MIN};
 use self::fetch::Fetch;
 use self::replacement::Replacement;
 use super::{Next, Notice, Offered};
@@ -61,6 +63,10 @@ use crate::tables::cache::PageCache;
 const NO_ROOM_PAUSE_MICROS: u64 = 2_000_000;
 /// Such a group without an offer for this long has caught up in another way, or has moved.
 const NO_OFFER_MICROS: u64 = 3 * SNAPSHOT_SILENCE_MS * 1_000;
+
+const DAMAGED_TABLE: &str = "a table of this node is damaged";
+const INVALID_RECORDS: &str = "the sender's records are invalid";
+const UNREADABLE_FILE: &str = "this node cannot read back the file that it has written";
 
 /// A snapshot that another node has offered.
 #[derive(Debug, Clone, Copy)]
@@ -112,6 +118,7 @@ pub(crate) struct SnapshotInstall {
     without_room: BTreeMap<usize, u64>,
     /// When one of them may be tried again.
     retry_at: u64,
+    failures: Failures,
 }
 
 /// A snapshot that is being installed.
@@ -128,6 +135,8 @@ struct Incoming {
     from: NodeId,
     /// The sender's number for the snapshot.
     number: u64,
+    /// The last entry that it was offered with. It may end with a later one.
+    offered: Index,
     /// The number of the chunk and of the snapshot file.
     file: u64,
     /// The snapshot's index, term and members. They come after the last frame.
@@ -171,10 +180,11 @@ enum End {
     Installed,
     /// This node has all entries of the snapshot.
     Needless,
-    Failed,
+    /// This node gives up. The text tells an operator why.
+    Failed(&'static str),
     NoRoom,
     /// The sender has ended it, or is gone.
-    Withdrawn,
+    Withdrawn(&'static str),
 }
 
 impl SnapshotInstall {
@@ -197,7 +207,20 @@ impl SnapshotInstall {
             _ => now.monotonic < *at + NO_OFFER_MICROS,
         });
         parts.files.space.lacks_snapshot_room = !self.without_room.is_empty();
+        let is_running = |slot| running.is_some_and(|(running, _)| running == slot);
+        let is_offered = |slot| is_running(slot) || self.offers.contains_key(&slot);
+        self.failures.tick(parts.groups, is_offered, now);
         next
+    }
+
+    /// The group whose snapshots fail most often in a row, and why. A lack of room is reported as
+    /// a full disk instead.
+    pub(crate) fn repeated_failure(&self) -> Option<String> {
+        let running = self.running.as_ref().and_then(|incoming| incoming.failed_reads());
+        let failure = self.failures.iter().chain(running).max_by_key(|it| it.attempts)?;
+        let Failure { group, attempts, cause, .. } = failure;
+        (REPORTED_ATTEMPTS_MIN <= attempts)
+            .then(|| format!("group {} after {attempts} attempts: {cause}", group.0))
     }
 
     pub(crate) fn receive(&mut self, parts: &mut Parts, notice: Notice, now: Now) -> Offered {
@@ -224,7 +247,7 @@ impl SnapshotInstall {
                 self.offers.retain(|_, offer| offer.from != node);
                 let pulls =
                     running.as_ref().is_some_and(|it| (it.from, it.stage) == (node, Stage::Frames));
-                pulls.then_some(End::Withdrawn)
+                pulls.then_some(End::Withdrawn("the connection to the sender was lost"))
             }
             (Notice::FileRead(read, bytes), Some(incoming)) => {
                 let piece = bytes.as_ref().map(AlignedBuffer::as_slice);
@@ -271,7 +294,7 @@ impl SnapshotInstall {
             if offer.number <= incoming.number || Stage::Events < incoming.stage {
                 return None;
             }
-            end = Some(End::Withdrawn);
+            end = Some(End::Withdrawn("the sender has timed out or restarted, and began again"));
         }
         let known = self.offers.get(&slot);
         let is_old = known.is_some_and(|it| it.from == offer.from && offer.number < it.number);
@@ -312,7 +335,7 @@ impl SnapshotInstall {
         let Some(end) = end else { return Next::Idle };
         let mut incoming = self.running.take().expect("it has just ended");
         let installed = matches!(end, End::Installed | End::Needless);
-        if end != End::Withdrawn {
+        if !matches!(end, End::Withdrawn(_)) {
             incoming.send(
                 parts,
                 incoming.from,
@@ -324,6 +347,9 @@ impl SnapshotInstall {
             self.retry_at = now.monotonic + NO_ROOM_PAUSE_MICROS;
         } else if installed {
             self.without_room.remove(&incoming.slot);
+            self.failures.remove(incoming.slot);
+        } else if let End::Failed(cause) | End::Withdrawn(cause) = end {
+            self.failures.add(incoming.slot, incoming.failure(1, cause), now);
         }
         if end != End::Installed {
             assert!(
@@ -367,6 +393,7 @@ impl Incoming {
             heals: None,
             from: offer.from,
             number: offer.number,
+            offered: offer.last.index,
             file,
             head: None,
             stage: Stage::Loading,
@@ -382,6 +409,10 @@ impl Incoming {
 
     fn head(&self) -> &Snapshot {
         self.head.as_ref().expect("it came with the end of the frames")
+    }
+
+    fn failure(&self, attempts: u32, cause: &'static str) -> Failure {
+        Failure { group: self.group, offered: self.offered, attempts, cause }
     }
 
     fn snapshot_file(&self) -> FileName {
@@ -407,7 +438,7 @@ impl Incoming {
             return Err(End::NoRoom);
         }
         if self.must_apply(parts) {
-            return Err(End::Failed);
+            return Err(End::Failed("this node leads the group, or must first apply its split"));
         }
         let loads = self.hold.as_mut().is_some_and(|it| parts.machine.load_held(parts.pages, it));
         let mut next = Next::again_if(loads);
@@ -451,7 +482,11 @@ impl Incoming {
             && self.stage != Stage::Replace
             && SNAPSHOT_SILENCE_MS * 1_000 <= since(self.heard_at)
         {
-            return Err(End::Failed);
+            return Err(End::Failed(match self.stage {
+                _ if is_stuck => DAMAGED_TABLE,
+                Stage::Frames => "the sender does not respond; check its disk and the network",
+                _ => "no member sends the events; check their disks and the network",
+            }));
         }
         self.repeat_request(parts, now);
         // Also after the last frame: the sender's log keeps entries only for a receiver that shows

@@ -10,6 +10,11 @@ use crate::shard::jobs::scrub::{self, Scrub};
 use crate::shard::jobs::snapshot_install::{self, Restarted, SnapshotInstall};
 
 impl Shard {
+    /// A group whose snapshots keep failing on this node, with the cause.
+    pub fn snapshot_failure(&self) -> Option<String> {
+        self.jobs.snapshot_install.job.repeated_failure()
+    }
+
     pub(super) fn snapshot_install<T>(
         &mut self,
         now: Now,

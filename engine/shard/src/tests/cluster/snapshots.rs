@@ -242,6 +242,27 @@ fn a_follower_that_restarts_and_takes_a_late_offer_soon_gets_another_snapshot() 
 }
 
 #[test]
+fn a_snapshot_that_keeps_failing_is_reported_until_one_succeeds() {
+    let mut net = filled(150);
+    let (_, behind, _) = before_the_end_of_frames(&mut net);
+    net.holds = |message| {
+        matches!(message, PeerMessage::Snapshot { step: SnapshotStep::FramesEnd { .. }, .. })
+    };
+    net.pass(8_000);
+    assert_eq!(net.shard(behind).snapshot_failure(), None, "one failure is routine");
+
+    net.pass(22_000);
+    let failure = net.shard(behind).snapshot_failure().unwrap();
+    assert!(failure.starts_with("group 0 after 3 attempts: the sender does not"), "{failure}");
+
+    net.held.clear();
+    net.holds = |_| false;
+    net.pass(8_000);
+    assert_eq!(facts(&net, behind).snapshots_installed, 1);
+    assert_eq!(net.shard(behind).snapshot_failure(), None);
+}
+
+#[test]
 fn an_offer_that_was_overtaken_ends_no_transfer() {
     let mut net = filled(150);
     let (sender, behind, _) = before_the_end_of_frames(&mut net);

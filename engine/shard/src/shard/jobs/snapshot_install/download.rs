@@ -3,11 +3,10 @@
 
 use model::doubling::HashRange;
 use model::ids::{Now, SessionId};
-use model::limits::SNAPSHOT_FRAMES_BYTES_MAX;
 use raft::Snapshot;
 
 use super::spill::Spill;
-use super::{End, Incoming, Parts, Stage};
+use super::{End, INVALID_RECORDS, Incoming, Parts, Stage};
 use crate::cluster::peer::SnapshotStep;
 use crate::effect::FileName;
 use crate::files::file_set::Origin;
@@ -15,6 +14,10 @@ use crate::files::file_writer::FileState;
 use crate::state::encoding::{Contents, take_contents};
 use crate::state::session::Session;
 use crate::state::splits::{Lineage, doublings};
+
+/// The sender's message has no room for its reason.
+const ABANDONED: &str = "the sender gave up: its sessions change faster than it can send them, or \
+                         the group has split or moved";
 
 #[derive(Debug, Default)]
 pub(super) struct Download {
@@ -64,13 +67,15 @@ impl Incoming {
                 if self.download.frames.is_full(parts.files) {
                     return Ok(());
                 }
-                self.take_frames(parts, &bytes).ok_or(End::Failed)
+                self.take_frames(parts, &bytes).ok_or(End::Failed(INVALID_RECORDS))
             }
             SnapshotStep::FramesEnd { number, offset, head } if (number, offset) == expected => {
                 self.heard_at = now.monotonic;
                 self.end_frames(parts, head)
             }
-            SnapshotStep::Gone { number } if number == self.number => Err(End::Withdrawn),
+            SnapshotStep::Gone { number } if number == self.number => {
+                Err(End::Withdrawn(ABANDONED))
+            }
             _ => Ok(()),
         }
     }
@@ -102,8 +107,7 @@ impl Incoming {
             session.group == self.group
                 && placement.contains(range, placement.hash_slot(id.as_str()))
         };
-        let is_valid = self.download.offset <= SNAPSHOT_FRAMES_BYTES_MAX
-            && contents.sessions.iter().all(is_own)
+        let is_valid = contents.sessions.iter().all(is_own)
             && contents.deletions.iter().all(|((group, ..), _)| *group == self.group);
         is_valid.then_some(())
     }
@@ -114,7 +118,7 @@ impl Incoming {
             return Err(End::Needless);
         }
         if !std::mem::take(&mut self.download.partial).is_empty() {
-            return Err(End::Failed);
+            return Err(End::Failed(INVALID_RECORDS));
         }
         self.head = Some(head);
         self.stage = Stage::PublishFrames;

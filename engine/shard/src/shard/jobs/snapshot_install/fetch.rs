@@ -13,7 +13,7 @@ use model::limits::{SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_MS, SNAPSHOT_WANTS_MAX};
 use raft::{NodeId, Snapshot};
 
 use super::spill::Spill;
-use super::{End, Incoming, Next, Parts, Stage};
+use super::{DAMAGED_TABLE, End, INVALID_RECORDS, Incoming, Next, Parts, Stage, UNREADABLE_FILE};
 use crate::base::codec::Take;
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
@@ -146,13 +146,13 @@ impl Incoming {
             let (frame, bytes) = match frames.next(parts.files) {
                 NextFrame::Frame(frame) => (take_frame(&mut Take(frame)), frame.len()),
                 NextFrame::Pending => return Ok(false),
-                NextFrame::Damaged => return Err(End::Failed),
+                NextFrame::Damaged => return Err(End::Failed(UNREADABLE_FILE)),
                 NextFrame::End => {
                     self.fetch.frames = None;
                     return Ok(false);
                 }
             };
-            match frame.ok_or(End::Failed)? {
+            match frame.ok_or(End::Failed(INVALID_RECORDS))? {
                 Frame::Session(loaded) => self.fetch.next = Some((loaded.0, loaded.1, bytes)),
                 Frame::Deletion(key, record) => {
                     self.write(parts, |out| put_deletion(out, &key, &record))
@@ -181,7 +181,7 @@ impl Incoming {
             Err(Unread::Pending) => return Ok(false),
             Err(Unread::Damaged(_)) if self.heals.is_some() => None,
             // The next installation begins with the damage known.
-            Err(Unread::Damaged(_)) => return Err(End::Failed),
+            Err(Unread::Damaged(_)) => return Err(End::Failed(DAMAGED_TABLE)),
         };
         let Some((id, mut session, frame_bytes)) = self.fetch.next.take() else { return Ok(true) };
         let (extents, have) = own.unwrap_or_else(|| (Vec::new(), session.shared_seq()));

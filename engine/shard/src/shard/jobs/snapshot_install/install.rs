@@ -61,7 +61,7 @@ impl Incoming {
         }
         // It is older than a split that this node has seen the result of. The next one is newer.
         if parts.machine.splits.has_gap(self.snapshot_range()) {
-            return Err(End::Failed);
+            return Err(End::Failed("it is older than a split of the group"));
         }
         let is_durable = self.files().all(|file| parts.files.state(file) == FileState::Durable);
         assert!(is_durable, "the files replace the entries of the log");

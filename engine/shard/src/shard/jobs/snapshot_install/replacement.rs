@@ -13,7 +13,8 @@ use model::api::TailEnd;
 use model::ids::{Now, SessionId};
 use model::limits::APPLIED_TEXT_WEIGHT;
 
-use super::{End, Incoming, Next, Parts};
+use super::failures::Failure;
+use super::{End, Incoming, Next, Parts, UNREADABLE_FILE};
 use crate::base::codec::Take;
 use crate::base::sort_key::SortKey;
 use crate::files::file_set::Barrier;
@@ -52,6 +53,8 @@ pub(super) struct Replacement {
     /// The frame whose records are being loaded.
     next: Option<Frame>,
     installed_frames: u64,
+    /// Failed attempts to read the next frame, and when the next one begins.
+    failed_reads: u32,
     retry_at: u64,
     /// Records that have changed since the last pause.
     changed: u64,
@@ -120,6 +123,12 @@ impl Incoming {
             next = self.pause(parts, Pause::Checkpoint(barrier));
         }
         Ok(next)
+    }
+
+    /// A replacement cannot give up, so it retries its reads without end.
+    pub(super) fn failed_reads(&self) -> Option<Failure> {
+        let attempts = self.replacement.failed_reads;
+        (0 < attempts).then(|| self.failure(attempts, UNREADABLE_FILE))
     }
 
     fn pause(&mut self, parts: &mut Parts, pause: Pause) -> Next {
@@ -212,11 +221,13 @@ impl Incoming {
                 NextFrame::Frame(frame) => {
                     let frame = take_frame(&mut Take(frame));
                     replacement.next = Some(frame.expect("this process has encoded it"));
+                    replacement.failed_reads = 0;
                 }
                 NextFrame::End => replacement.frames = None,
                 NextFrame::Pending => return Err(Unread::Pending),
                 NextFrame::Damaged => {
                     parts.facts.chunk_read_failures += 1;
+                    replacement.failed_reads += 1;
                     replacement.retry_at = now.monotonic + RETRY_MICROS;
                     return Err(Unread::Pending);
                 }
