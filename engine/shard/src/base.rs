@@ -2,6 +2,7 @@
 
 pub(crate) mod allocation;
 pub(crate) mod codec;
+pub(crate) mod filter;
 #[cfg(feature = "sabotage")]
 pub(crate) mod sabotage;
 pub(crate) mod slab;

@@ -15,6 +15,7 @@ pub use model::exchange::{FromShard, TailId, Ticket, ToShard};
 use model::ids::{ArchiveId, Placement, Seq, SessionId};
 use raft::NodeId;
 
+use crate::base::filter::Filter;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::PeerMessage;
 
@@ -338,8 +339,8 @@ pub enum Completion {
     BlocksErased {
         /// The chunk.
         file: FileName,
-        /// Their bytes, or why they cannot be written.
-        erased: Result<u64, EraseError>,
+        /// The error says why they cannot be written.
+        erased: Result<Erased, EraseError>,
     },
     /// The files whose removal was requested before [`DiskOp::AwaitRemovals`] are gone.
     RemovalsDone,
@@ -561,6 +562,19 @@ pub struct EraseError {
     /// Whether its content is the cause, and not its permissions or a full disk.
     pub is_damage: bool,
 }
+
+/// The result of an erasure in a file.
+#[derive(Debug, Default)]
+pub struct Erased {
+    /// Bytes that were overwritten.
+    pub bytes: u64,
+    /// The sessions in the directory, if that is intact. Later passes then need not read it.
+    pub sessions: Option<Box<SessionFilter>>,
+}
+
+/// The sessions in a chunk's directory, in about two bytes each.
+#[derive(Debug, Clone)]
+pub struct SessionFilter(pub(crate) Filter);
 
 impl EraseError {
     pub fn damaged(text: &str) -> EraseError {

@@ -7,7 +7,6 @@
 pub(crate) mod builder;
 pub(crate) mod cache;
 pub(crate) mod dead_keys;
-mod filter;
 pub(crate) mod keys;
 mod lost_index;
 pub(crate) mod page;

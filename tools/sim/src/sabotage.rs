@@ -45,7 +45,9 @@ pub(crate) fn run(plan: &Plan, name: &str) -> bool {
 /// gets the theme whose faults reveal it.
 fn options_for(sabotage: Sabotage) -> &'static str {
     match sabotage {
-        Sabotage::SkipNewestChunk | Sabotage::KeepEarlierRecords => "extras=none deletions=on",
+        Sabotage::SkipNewestChunk
+        | Sabotage::FilterChunksByOneId
+        | Sabotage::KeepEarlierRecords => "extras=none deletions=on",
         Sabotage::MergeKeepsOldest | Sabotage::MergeOmitsListKeys | Sabotage::RemoveMergedEarly => {
             "extras=none cache=on faults=kill"
         }

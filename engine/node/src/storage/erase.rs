@@ -10,7 +10,7 @@ use model::limits::BLOCK_BYTES;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use shard::chunk::{Erasable, blocks_of};
-use shard::effect::{EraseBlocks, EraseError, FileName};
+use shard::effect::{EraseBlocks, EraseError, Erased, FileName};
 
 use crate::storage::files::no_space;
 use crate::storage::layout::{ShardDir, create, sync_dir};
@@ -20,12 +20,12 @@ static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
 /// Parts that one sync writes. A sync of the log waits for the other writes that the device has.
 const PARTS_PER_SYNC: usize = 128;
 
-/// Overwrites the blocks with zeros, and frees their space once that is durable. Returns their
-/// bytes. Nothing is done if the chunk is gone.
+/// Overwrites the blocks with zeros, and frees their space once that is durable. Nothing is done
+/// if the chunk is gone.
 ///
 /// A block shares sectors with its neighbours, whose bytes are written back as they are. So
 /// whichever of the sectors survive a power loss, no neighbour changes.
-pub(super) fn erase(dir: &ShardDir, blocks: &EraseBlocks) -> Result<u64, EraseError> {
+pub(super) fn erase(dir: &ShardDir, blocks: &EraseBlocks) -> Result<Erased, EraseError> {
     erase_parts(dir, blocks).map_err(|error| EraseError {
         text: format!("{}: {error}", dir.file(blocks.file).display()),
         is_damage: error.kind() == ErrorKind::InvalidData
@@ -33,13 +33,13 @@ pub(super) fn erase(dir: &ShardDir, blocks: &EraseBlocks) -> Result<u64, EraseEr
     })
 }
 
-fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<u64> {
+fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<Erased> {
     let path = dir.file(blocks.file);
     let file = match File::options().read(true).write(true).open(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Erased::default()),
         file => file?,
     };
-    let Erasable { parts, is_directory_damaged, unknown_at } = find(&file, blocks)?;
+    let Erasable { parts, is_directory_damaged, unknown_at, sessions } = find(&file, blocks)?;
     if is_directory_damaged {
         let file = path.display();
         tracing::warn!(%file, "the directory of a chunk is damaged: erasure reads all its blocks");
@@ -55,7 +55,9 @@ fn erase_parts(dir: &ShardDir, blocks: &EraseBlocks) -> io::Result<u64> {
             let text = format!("its directory and the block at byte {at} are damaged");
             Err(io::Error::new(ErrorKind::InvalidData, text))
         }
-        None => Ok(parts.iter().map(|part| part.end - part.start).sum()),
+        None => {
+            Ok(Erased { bytes: parts.iter().map(|part| part.end - part.start).sum(), sessions })
+        }
     }
 }
 

@@ -31,6 +31,8 @@ pub enum Sabotage {
     TrustMemory,
     /// A pass of erasure omits the newest chunk.
     SkipNewestChunk,
+    /// A pass of erasure probes the filters of chunks with only the first of its ids.
+    FilterChunksByOneId,
     /// A pass of erasure leaves the earlier versions of records in the tables.
     KeepEarlierRecords,
     /// A merge of tables keeps the oldest version of each key.
@@ -55,7 +57,7 @@ pub enum Sabotage {
 
 impl Sabotage {
     /// All invariants of the shard itself.
-    pub const OWN: [Sabotage; 22] = [
+    pub const OWN: [Sabotage; 23] = [
         Sabotage::SayBeforeDurable,
         Sabotage::BelieveBeforeDurable,
         Sabotage::AnswerReplaced,
@@ -68,6 +70,7 @@ impl Sabotage {
         Sabotage::ForgetProducers,
         Sabotage::TrustMemory,
         Sabotage::SkipNewestChunk,
+        Sabotage::FilterChunksByOneId,
         Sabotage::KeepEarlierRecords,
         Sabotage::MergeKeepsOldest,
         Sabotage::MergeOmitsListKeys,

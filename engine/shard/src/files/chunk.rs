@@ -15,6 +15,7 @@
 
 mod erase;
 mod salvage;
+mod session_filter;
 
 use bytes::Bytes;
 use model::api::Event;

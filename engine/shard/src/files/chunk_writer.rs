@@ -6,7 +6,7 @@ use model::limits::CHUNK_BLOCK_BYTES;
 use model::packed::{Block, Compressor, Packing};
 
 use crate::base::codec::{Put, put_frame};
-use crate::effect::FileName;
+use crate::effect::{FileName, SessionFilter};
 use crate::files::chunk::{
     ENTRIES_PER_FRAME, Entry, Format, Trailer, put_entries, put_header, put_trailer,
 };
@@ -23,6 +23,10 @@ pub(crate) struct ChunkWriter {
     block_bytes: u64,
     /// The part of the directory that is written.
     directory: Option<Trailer>,
+    /// The sessions in that part.
+    filter: Option<SessionFilter>,
+    /// The sessions so far. One counts again if other blocks lie between its own.
+    sessions: u64,
     pub(crate) format: Format,
     shard: u32,
     compressor: Compressor,
@@ -46,6 +50,8 @@ impl ChunkWriter {
             entries,
             block_bytes: 0,
             directory: None,
+            filter: None,
+            sessions: 0,
             format,
             shard,
             compressor,
@@ -134,6 +140,7 @@ impl ChunkWriter {
         file.put(&self.frame);
         self.block_bytes += u64::from(bytes);
         let extent = Extent { first, chunk, offset, bytes };
+        self.sessions += u64::from(self.entries.last().is_none_or(|it| *it.session != *session));
         self.entries.push(Entry { session: session.into(), count: short(count), extent });
     }
 
@@ -152,6 +159,8 @@ impl ChunkWriter {
         if next < end {
             put_entries(&mut self.frame, &self.entries[next..end]);
         }
+        let filter = self.filter.get_or_insert_with(|| SessionFilter::with_capacity(self.sessions));
+        filter.add(&self.entries[next..end]);
         // A million names would take long to free at once.
         self.entries[next..end].iter_mut().for_each(|entry| entry.session = Box::default());
         (directory.bytes, directory.entries) =
@@ -174,5 +183,6 @@ impl ChunkWriter {
         files
             .chunks
             .add(self.number, ChunkMeta { format, directory, live: Some(self.block_bytes) });
+        files.chunks.set_filter(self.number, self.filter.clone().expect("it has a directory"));
     }
 }

@@ -32,7 +32,7 @@ use model::packed::Block;
 use raft::NodeId;
 
 use crate::cluster::peer::SnapshotStep;
-use crate::effect::{Compared, EraseError, EvictionOrder, FileName, ReadId};
+use crate::effect::{Compared, EraseError, Erased, EvictionOrder, FileName, ReadId};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
 use crate::state::session::Extent;
@@ -92,8 +92,8 @@ pub(crate) enum Notice {
     /// A block cannot be read, and its reader waits.
     BlockLost(Box<PendingRead>, Damage),
     ReaderGone(Purpose),
-    /// The bytes that were overwritten in a file, or why they cannot be.
-    BlocksErased(FileName, Result<u64, EraseError>),
+    /// Blocks of a file are overwritten, or cannot be.
+    BlocksErased(FileName, Result<Erased, EraseError>),
     RemovalsDone,
     Compared(u64, Compared),
     ArchiveErased {

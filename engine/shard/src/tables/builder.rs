@@ -1,9 +1,9 @@
 //! Encodes a table from ascending keys.
 
-use super::filter::Filter;
 use super::keys::{Section, filter_hash, list_hash, list_of};
 use super::table::{LISTS_FILTERED, Table, TableMark, separator};
 use crate::base::codec::{Put, put_frame};
+use crate::base::filter::Filter;
 use crate::wal::LogIdentity;
 
 /// Pages in one frame of the index.

@@ -2,11 +2,11 @@
 
 use model::limits::BLOCK_BYTES;
 
-use super::filter::{FILTER_BLOCK_BYTES, Filter};
 use super::keys::{filter_hash, list_hash, list_of};
 use super::page::Page;
 use super::table::{Table, TableMark, separator};
 use crate::base::codec::{FRAME_HEAD_BYTES, Take};
+use crate::base::filter::{FILTER_BLOCK_BYTES, Filter};
 use crate::wal::Image;
 
 /// Far above the keys of any page. A damaged length must not make a start read gigabytes at once.

@@ -15,10 +15,10 @@ use std::ops::Range;
 use model::limits::BLOCK_BYTES;
 
 use super::TableDamage;
-use super::filter::{FILTER_BLOCK_BYTES, Filter};
 use super::keys::{KeyRange, Section};
 use super::page::Page;
 use crate::base::codec::Take;
+use crate::base::filter::{FILTER_BLOCK_BYTES, Filter};
 use crate::effect::{DiskOp, FileName, ReadId};
 use crate::wal::LogIdentity;
 

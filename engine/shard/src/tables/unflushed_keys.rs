@@ -7,8 +7,8 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::filter::{bits, bytes_for};
 use super::keys::list_hash;
+use crate::base::filter::{bits, bytes_for};
 
 /// Keys of the first filter after a flush. Each further filter is four times as large.
 const KEYS_MIN: u64 = 1 << 10;

@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{
     ArchiveCompare, ArchiveRead, Clients, Compared, Completion, Disk, DiskOp, Effect, EraseError,
-    EraseStep, FileName, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket,
+    EraseStep, Erased, FileName, FromShard, Input, NoPeers, NoSpace, SegmentNumber, TailId, Ticket,
     ToShard, perform,
 };
 use crate::files::chunk::erase_blocks;
@@ -68,6 +68,8 @@ pub(super) struct FakeDisk {
     held: Vec<Completion>,
     pub(super) log_writes: u64,
     pub(super) reads: u64,
+    /// The chunks whose directories erasures have read.
+    pub(super) chunks_searched: usize,
     /// The archive that is configured, if it can be reached.
     pub(super) archive: Option<FakeArchive>,
     pub(super) archive_is_away: bool,
@@ -268,8 +270,10 @@ impl Disk for FakeDisk {
             }
             DiskOp::AwaitRemovals => Completion::RemovalsDone,
             DiskOp::EraseBlocks(blocks) => {
+                self.chunks_searched += usize::from(matches!(blocks.file, FileName::Chunk(_)));
                 let chunk = self.files.get_mut(&blocks.file);
-                let erased = chunk.map_or(Ok(0), |chunk| erase_blocks(chunk, &blocks));
+                let erased =
+                    chunk.map_or(Ok(Erased::default()), |chunk| erase_blocks(chunk, &blocks));
                 let erased = erased.map_err(EraseError::damaged);
                 let done = Completion::BlocksErased { file: blocks.file, erased };
                 if self.hold_erasures {

@@ -33,11 +33,14 @@ fn erasure_passes_a_damaged_directory_and_status_names_what_it_cannot_pass() {
     let server = Server::start_with(&small);
     let api = server.api();
     let (first, second) = (api.session("first"), api.session("second"));
+    let third = api.session("third");
     // A chunk to which no session refers is removed as a whole.
     let stays = api.session("stays");
+    let texts =
+        [(&first, SECRET), (&second, "what another user said"), (&third, "x"), (&stays, "x")];
     let mut seeds = 0..;
     until("the sessions are in a chunk", || {
-        for (id, text) in [(&first, SECRET), (&second, "what another user said"), (&stays, "x")] {
+        for (id, text) in texts {
             let event = |seed| loose(&format!("{text} {}", noise(seed, 1_000)));
             let events: Vec<Value> = seeds.by_ref().take(50).map(event).collect();
             assert!([201, 429].contains(&api.append(id, &json!({"events": events})).status));
@@ -54,7 +57,6 @@ fn erasure_passes_a_damaged_directory_and_status_names_what_it_cannot_pass() {
     // Now no checksum says whose block this is.
     let place = memchr::memmem::find(&fs::read(&chunk).unwrap(), second.as_bytes()).unwrap() + 100;
     flip(&chunk, place);
-    let third = api.session("third");
     api.delete(&third);
     let name = chunk.file_name().unwrap().to_str().unwrap();
     until("status names the chunk", || {

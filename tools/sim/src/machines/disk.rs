@@ -15,11 +15,10 @@ use std::sync::Arc;
 use histories::stored_text;
 use model::aligned::AlignedBuffer;
 use model::limits::BLOCK_BYTES;
-use shard::chunk::erase_blocks;
-use shard::chunk::{TRAILER_BYTES, read_trailer};
+use shard::chunk::{TRAILER_BYTES, erase_blocks, read_trailer};
 use shard::effect::{
-    ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion, DiskOp, EraseError, FileName,
-    LogWrite, NoSpace, SegmentNumber,
+    ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion, DiskOp, EraseError, Erased,
+    FileName, LogWrite, NoSpace, SegmentNumber,
 };
 
 use crate::base::count::{Counters, Fault, Reached};
@@ -296,7 +295,8 @@ impl Disk {
             DiskOp::AwaitRemovals => Completion::RemovalsDone,
             DiskOp::EraseBlocks(blocks) => {
                 let chunk = self.files.named.get_mut(&blocks.file).map(Arc::make_mut);
-                let erased = chunk.map_or(Ok(0), |chunk| erase_blocks(chunk, &blocks));
+                let erased =
+                    chunk.map_or(Ok(Erased::default()), |chunk| erase_blocks(chunk, &blocks));
                 Completion::BlocksErased {
                     file: blocks.file,
                     erased: erased.map_err(EraseError::damaged),

@@ -9,7 +9,7 @@ use model::ids::SessionId;
 use model::limits::{BLOCK_BYTES, RECORD_BYTES_MAX};
 
 use crate::base::codec::{FRAME_HEAD_BYTES, Take};
-use crate::effect::{EraseBlocks, FileName};
+use crate::effect::{EraseBlocks, Erased, FileName, SessionFilter};
 use crate::files::chunk::{Damage, TRAILER_BYTES, Trailer, read_directory, read_trailer};
 
 /// No block is longer, so a damaged length causes no larger read.
@@ -18,7 +18,7 @@ const FRAME_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX;
 const NUMBER_PLACE: Range<usize> = FRAME_HEAD_BYTES + 4..FRAME_HEAD_BYTES + 12;
 
 /// What an erasure finds in a chunk.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct Erasable {
     /// The blocks to overwrite.
     pub parts: Vec<Range<u64>>,
@@ -26,6 +26,8 @@ pub struct Erasable {
     /// The first damaged byte whose session is unknown. It may belong to a deleted session, so the
     /// erasure is not complete. It may also belong to another session, so it is not overwritten.
     pub unknown_at: Option<u64>,
+    /// The sessions in the directory, if that is intact.
+    pub sessions: Option<Box<SessionFilter>>,
 }
 
 /// Finds the blocks in a chunk of `length` bytes.
@@ -58,26 +60,29 @@ pub fn blocks_of<E>(
     let wanted = entries.iter().filter(|entry| is_wanted(&entry.session, entry.extent.offset));
     let parts =
         wanted.map(|entry| entry.extent).map(|it| it.offset..it.offset + u64::from(it.bytes));
-    Ok(Erasable { parts: parts.collect(), ..Erasable::default() })
+    let sessions = Some(Box::new(SessionFilter::of(&entries)));
+    Ok(Erasable { parts: parts.collect(), sessions, ..Erasable::default() })
 }
 
-/// Overwrites the blocks in a chunk that is held in memory. Returns their bytes.
+/// Overwrites the blocks in a chunk that is held in memory.
 ///
 /// # Errors
 /// The chunk may still hold a part of the sessions.
-pub fn erase_blocks(chunk: &mut [u8], blocks: &EraseBlocks) -> Result<u64, Damage> {
+pub fn erase_blocks(chunk: &mut [u8], blocks: &EraseBlocks) -> Result<Erased, Damage> {
     let place = |offset| usize::try_from(offset).map_err(|_| "an offset is absurd");
     let read = |part: Range<u64>| {
         let bytes = chunk.get(place(part.start)?..place(part.end)?);
         bytes.map(<[u8]>::to_vec).ok_or("the chunk is cut short")
     };
-    let Erasable { parts, unknown_at, .. } = blocks_of(chunk.len() as u64, blocks, read)?;
+    let Erasable { parts, unknown_at, sessions, .. } = blocks_of(chunk.len() as u64, blocks, read)?;
     for part in &parts {
         chunk[place(part.start)?..place(part.end)?].fill(0);
     }
     match unknown_at {
         Some(_) => Err("the directory and a block are damaged"),
-        None => Ok(parts.iter().map(|part| part.end - part.start).sum()),
+        None => {
+            Ok(Erased { bytes: parts.iter().map(|part| part.end - part.start).sum(), sessions })
+        }
     }
 }
 

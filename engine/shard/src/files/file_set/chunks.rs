@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::effect::ChunkBytes;
+use crate::effect::{ChunkBytes, SessionFilter};
 use crate::files::chunk::{Format, Trailer};
 
 #[derive(Debug, Default)]
 pub(crate) struct Chunks {
     all: BTreeMap<u64, ChunkMeta>,
+    /// The sessions of those that this process has written, or that an erasure has searched.
+    filters: BTreeMap<u64, SessionFilter>,
     /// How many of them are plain.
     plain: usize,
     /// Those that may have no block in use.
@@ -54,6 +56,7 @@ impl Chunks {
     pub(super) fn remove(&mut self, chunk: u64) {
         let meta = self.all.remove(&chunk).expect("a chunk is removed once");
         self.plain -= usize::from(meta.format == Format::Plain);
+        self.filters.remove(&chunk);
         self.unused.remove(&chunk);
         self.to_count.remove(&chunk);
         self.unreadable.remove(&chunk);
@@ -62,6 +65,17 @@ impl Chunks {
 
     pub(crate) fn get(&self, chunk: u64) -> Option<&ChunkMeta> {
         self.all.get(&chunk)
+    }
+
+    pub(crate) fn filter(&self, chunk: u64) -> Option<&SessionFilter> {
+        self.filters.get(&chunk)
+    }
+
+    /// Does nothing if the chunk has been retired.
+    pub(crate) fn set_filter(&mut self, chunk: u64, filter: SessionFilter) {
+        if self.all.contains_key(&chunk) {
+            self.filters.insert(chunk, filter);
+        }
     }
 
     /// The oldest first.

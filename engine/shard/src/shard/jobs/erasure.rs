@@ -9,7 +9,8 @@
 //!    events of those sessions to the disk.
 //! 2. Their blocks in chunks are overwritten, whose directories name the session of each block.
 //!    This needs no free space, and frees some. A node of a cluster first writes a checkpoint with
-//!    the deletions. On a full disk it records that they are committed, if its log has room.
+//!    the deletions. On a full disk it records that they are committed, if its log has room. The
+//!    pass skips a chunk whose [filter](crate::effect::SessionFilter) has none of the ids.
 //! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and
 //!    not recycled, and so is the checkpoint before.
 //! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the
@@ -42,7 +43,7 @@ use self::rewriting::Redacted;
 use self::selection::{IDS_PER_RECORD, Selection};
 use super::{Next, Notice, Offered};
 use crate::effect::{
-    BatchNumber, DiskOp, EraseBlocks, EraseError, EraseStep, Facts, FileName, SegmentNumber,
+    BatchNumber, DiskOp, EraseBlocks, EraseError, EraseStep, Erased, Facts, FileName, SegmentNumber,
 };
 use crate::files::block_reads::Reads;
 use crate::files::file_set::locks::{Lock, Token};
@@ -65,6 +66,8 @@ const CHECK_MICROS: u64 = 1_000_000;
 const FULL_PAUSE_MICROS: u64 = 5_000_000;
 /// The least time for which a pass waits for an eviction, which may wait long for the archive.
 const EVICTION_WAIT_MICROS: u64 = 3_000_000;
+/// A filter errs once in 1,000 probes, so more ids would match most chunks anyway.
+const FILTERED_IDS_MAX: usize = 2_048;
 
 #[derive(Debug, Default)]
 pub(crate) struct Erasure {
@@ -506,17 +509,33 @@ impl Pass {
         if !found.is_empty() && !parts.files.require(moved) {
             return;
         }
+        let ranges = parts.machine.leftovers.in_chunk(chunk);
+        // A filter knows ids, and leftovers are ranges of hashes.
+        if ranges.is_empty() && !self.may_have_blocks_in(parts, chunk) {
+            self.step = Step::Chunks(chunk + 1);
+            return;
+        }
         let extents = found.iter().flat_map(|slot| &parts.machine.sessions.get(*slot).extents);
         let kept = extents.filter(|extent| extent.chunk == chunk).map(|extent| extent.offset);
         parts.files.erase(EraseBlocks {
             file: FileName::Chunk(chunk),
             sessions: Arc::clone(&self.sessions),
             kept: kept.collect(),
-            ranges: parts.machine.leftovers.in_chunk(chunk),
+            ranges,
             placement: parts.options.placement,
             values: Vec::new(),
         });
         self.step = Step::Chunk(chunk);
+    }
+
+    fn may_have_blocks_in(&self, parts: &Parts, chunk: u64) -> bool {
+        let Some(filter) = parts.files.chunks.filter(chunk) else { return true };
+        #[cfg(feature = "sabotage")]
+        if parts.options.sabotage == Some(crate::base::sabotage::Sabotage::FilterChunksByOneId) {
+            return self.sessions.first().is_some_and(|id| filter.may_have(id.as_str()));
+        }
+        FILTERED_IDS_MAX < self.sessions.len()
+            || self.sessions.iter().any(|id| filter.may_have(id.as_str()))
     }
 
     /// Leaves the ids that have a new session to the next pass. They need a checkpoint, and the
@@ -553,7 +572,7 @@ impl Pass {
         &mut self,
         parts: &mut Parts,
         file: FileName,
-        erased: Result<u64, EraseError>,
+        erased: Result<Erased, EraseError>,
     ) {
         parts.files.erased();
         if self.step == Step::Table {
@@ -561,12 +580,17 @@ impl Pass {
         } else {
             assert_eq!(self.step, Step::Chunk(file.number()), "one chunk at a time");
             self.step = Step::Chunks(file.number() + 1);
-            parts.files.chunks.release(file.number(), *erased.as_ref().unwrap_or(&0));
+            parts.files.chunks.release(file.number(), erased.as_ref().map_or(0, |it| it.bytes));
             let is_damaged = erased.as_ref().is_err_and(|error| error.is_damage);
             parts.files.chunks.to_salvage.extend(is_damaged.then_some(file.number()));
         }
         match erased {
-            Ok(bytes) => parts.facts.erased_bytes += bytes,
+            Ok(Erased { bytes, sessions }) => {
+                parts.facts.erased_bytes += bytes;
+                if let Some(filter) = sessions {
+                    parts.files.chunks.set_filter(file.number(), *filter);
+                }
+            }
             Err(error) => self.fail(parts, error.text),
         }
     }

@@ -358,6 +358,10 @@ fn one_sweep_salvages_the_damaged_blocks_of_many_idle_sessions() {
         net.append(&name, &format!("<text of {name}>"));
     }
     net.pass(3_000);
+    // Only the first pass after a start searches all chunks, and so finds all the damage.
+    net.kill(own);
+    net.restart(own);
+    net.pass(1_500);
     let chunks = net.disk(own).files.iter_mut().filter(|it| matches!(it.0, FileName::Chunk(_)));
     let damaged: Vec<FileName> = chunks
         .map(|(file, bytes)| {

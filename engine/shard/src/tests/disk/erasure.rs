@@ -73,6 +73,36 @@ fn count_events(world: &mut World, name: &str) -> usize {
     events.len()
 }
 
+/// Erases a chat, and returns the number of chunks whose directories that has read.
+fn count_searched(world: &mut World, name: &str) -> usize {
+    assert!(files_with(world, name).iter().any(|file| matches!(file, FileName::Chunk(_))));
+    world.disk.chunks_searched = 0;
+    world.answer(delete(name));
+    assert!(is_erased_in_time(world, name));
+    assert_eq!(files_with(world, name), []);
+    world.disk.chunks_searched
+}
+
+#[test]
+fn a_pass_searches_only_the_chunks_of_its_sessions() {
+    for (chunks, restarts) in [(3, false), (30, false), (30, true)] {
+        let mut world = World::new(1, 1 << 20);
+        for number in 0..chunks {
+            let name = format!("chat-{number}");
+            world.create(&name);
+            world.append(append(&name, None, &format!("<{name}>"))).unwrap();
+            world.shard.flush_now();
+            world.run();
+        }
+        assert_eq!(world.shard.files.chunks.numbers().count(), chunks);
+
+        // A start builds no filters, so its first pass does.
+        let mut world = if restarts { world.restart() } else { world };
+        assert_eq!(count_searched(&mut world, "chat-1"), if restarts { chunks } else { 1 });
+        assert_eq!(count_searched(&mut world, "chat-2"), 1);
+    }
+}
+
 #[test]
 fn a_damaged_directory_or_trailer_does_not_stop_erasure() {
     let (world, file) = with_chunks();
