@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use model::cluster::{NodeName, PROTOCOL_6, PROTOCOL_7};
+use model::cluster::{NodeName, PEER_PROTOCOLS, PROTOCOL_7};
 use model::config::{CLUSTER_NODES, NODES_MAX, NodeEntry};
 use model::error::{Code, Refusal};
 use model::ids::{GroupId, Seq};
@@ -115,7 +115,7 @@ impl Operator {
     pub(super) fn connected(&self, gateway: &Gateway) -> BTreeMap<NodeName, u16> {
         let with_protocol = |node: NodeName| {
             let speaks = |protocol: &u16| gateway.all_speak(std::slice::from_ref(&node), *protocol);
-            let protocol = [PROTOCOL_7, PROTOCOL_6].into_iter().find(speaks)?;
+            let protocol = (PEER_PROTOCOLS.0..=PEER_PROTOCOLS.1).rfind(speaks)?;
             Some((node, protocol))
         };
         self.known(gateway.stopper().status()).into_iter().filter_map(with_protocol).collect()
