@@ -55,6 +55,7 @@ impl Backup {
         damage.iter().for_each(|place| output::note(&escaped(place)));
         let newest = changed_at.map(|at| format!(", last changed at {at}")).unwrap_or_default();
         output::line(&format!("the copy holds {sessions} sessions with {events} events{newest}"))?;
+        let is_stopped = matches!(freshness, Freshness::Stopped);
         let mut faults = Vec::new();
         if !damage.is_empty() {
             faults.push(format!("is damaged in {} places", damage.len()));
@@ -75,6 +76,12 @@ impl Backup {
             Freshness::Stopped => output::line("the node is stopped, so the copy ends at that stop")?,
         }
         if faults.is_empty() {
+            if let Some(series) = &series
+                && is_stopped
+                && !backup::is_of_single_node(&to)
+            {
+                series.mark_unconfirmed()?;
+            }
             let to = series.map_or(Ok(to), |series| series.finish(began))?;
             warn_of_growth(&from);
             return output::line(&format!("{} copied to {}", from.display(), to.display()));

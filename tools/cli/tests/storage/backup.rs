@@ -313,6 +313,28 @@ fn a_copy_says_what_it_holds_and_fails_if_its_node_cannot_catch_up() {
     assert_eq!(backup(&cluster.nodes[2], "caught-up", 0, &["up to date"]), 8);
 }
 
+#[test]
+#[ignore = "slow"]
+fn neither_another_node_nor_a_stopped_one_displaces_the_last_good_copy() {
+    let mut cluster = Cluster::start();
+    let series = cluster.nodes[0].directory().join("series");
+    let back_up = |node: &Server| {
+        until("the copy succeeds", || {
+            run(node, &["backup", "--keep", "1", series.to_str().unwrap()]).0 == 0
+        });
+        names_in(&series).split_off(1)
+    };
+    back_up(&cluster.nodes[0]);
+    let good = back_up(&cluster.nodes[1]);
+    assert_eq!(good.len(), 2);
+
+    cluster.kill(1);
+    for _ in 0..2 {
+        let copies = back_up(&cluster.nodes[1]);
+        assert!(copies.len() == 3 && copies.starts_with(&good), "{copies:?}");
+    }
+}
+
 /// Copies a directory as `cp -r` does.
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-r").args([from, to]).status();

@@ -14,6 +14,8 @@ use crate::base::output;
 
 /// The form of a copy's name. It has no colon, which `scp` and `tar` take for the end of a host.
 const NAME_FORM: &str = "0000-00-00T000000.000000Z";
+/// The file that marks the copy of a cluster's stopped node, which may never have caught up.
+const UNCONFIRMED: &str = "unconfirmed";
 
 pub(super) struct Series {
     directory: PathBuf,
@@ -46,39 +48,58 @@ impl Series {
         self.directory.join("unfinished")
     }
 
-    /// Names the new copy, and removes the oldest of its cluster. Returns the new copy.
+    /// Notes that the new copy may lack events that its cluster has acknowledged.
+    pub(super) fn mark_unconfirmed(&self) -> Result<(), Failure> {
+        let copy = self.unfinished();
+        let marked =
+            File::create(copy.join(UNCONFIRMED)).and_then(|_| File::open(&copy)?.sync_all());
+        marked.map_err(|error| failed(&copy, &error))
+    }
+
+    /// Names the new copy, and removes the oldest of its node. Returns the new copy.
     pub(super) fn finish(self, began: Micros) -> Result<PathBuf, Failure> {
         let copy = self.directory.join(began.to_string().replace(':', ""));
         let earlier = self.copies().map_err(|error| failed(&self.directory, &error))?;
         self.rename(&self.unfinished(), &copy)?;
+
         // After a disaster, the copies of a new, empty cluster must not displace the only data.
-        let cluster = cluster_of(&copy);
-        let (earlier, others): (Vec<_>, Vec<_>) =
-            earlier.into_iter().partition(|old| cluster_of(old) == cluster);
+        let (mut own, others): (Vec<_>, Vec<_>) =
+            earlier.into_iter().partition(|old| is_of_same_node(old, &copy));
         for other in others {
             output::note(&format!(
-                "{} is of another cluster; only you can remove it",
+                "{} is of another cluster or node; only you can remove it",
                 other.display()
             ));
         }
-        for old in earlier.iter().rev().skip(usize::from(self.keep) - 1) {
-            self.remove(old)?;
-        }
+
+        own.push(copy.clone());
+        self.prune(&own)?;
         Ok(copy)
     }
 
-    /// Removes all but the newest `keep` copies of a node's cluster. Returns whether there were
-    /// more.
+    /// Removes all but the newest `keep` copies of a node. Returns whether it has removed any.
     pub(super) fn remove_surplus(&self, data_dir: &Path) -> Result<bool, Failure> {
-        let cluster = cluster_of(data_dir);
         let mut copies = self.copies().map_err(|error| failed(&self.directory, &error))?;
-        copies.retain(|copy| cluster_of(copy) == cluster);
+        copies.retain(|copy| is_of_same_node(copy, data_dir));
+        self.prune(&copies)
+    }
 
-        let surplus = &copies[..copies.len().saturating_sub(self.keep.into())];
-        for old in surplus {
-            self.remove(old)?;
+    /// Keeps the last `keep` of these copies, and the last confirmed one.
+    fn prune(&self, copies: &[PathBuf]) -> Result<bool, Failure> {
+        let confirmed = copies.iter().rfind(|copy| !copy.join(UNCONFIRMED).exists());
+        let mut has_removed = false;
+        for old in copies.iter().rev().skip(self.keep.into()) {
+            if Some(old) == confirmed {
+                output::note(&format!(
+                    "{} stays, because the later copies are of a stopped node",
+                    old.display()
+                ));
+            } else {
+                self.remove(old)?;
+                has_removed = true;
+            }
         }
-        Ok(!surplus.is_empty())
+        Ok(has_removed)
     }
 
     fn remove(&self, copy: &Path) -> Result<(), Failure> {
@@ -106,8 +127,12 @@ impl Series {
     }
 }
 
-fn cluster_of(copy: &Path) -> Option<u64> {
-    Some(read_manifest(copy).ok()??.founding?.cluster)
+fn is_of_same_node(one: &Path, other: &Path) -> bool {
+    let identity = |directory: &Path| {
+        let manifest = read_manifest(directory).ok()??;
+        Some((manifest.member().tag(), manifest.founding?.cluster))
+    };
+    identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
