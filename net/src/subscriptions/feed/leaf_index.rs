@@ -15,7 +15,7 @@ use model::limits::LIST_LIMIT_MAX;
 use serde_json::json;
 
 use super::positions::{BY_FEED, Neighbour, Owner, leaf_session};
-use crate::subscriptions::store::Store;
+use crate::subscriptions::store::{self, Store};
 
 /// The member of an entry's metadata by which lists find the entries of a feed.
 const BY_INDEX: &str = "feed_index";
@@ -60,7 +60,17 @@ impl LeafIndex {
         let leaves: Vec<_> = leaves.filter(|leaf| leaf.low.len() <= LOW_BYTES_MAX).collect();
         for leaves in leaves.chunks(AT_ONCE) {
             join_all(leaves.iter().map(|leaf| self.create(leaf))).await;
+            // The cleanup after the feed's deletion may have missed these entries.
+            if self.is_feed_deleted().await {
+                join_all(leaves.iter().map(|leaf| self.remove(leaf))).await;
+                return;
+            }
         }
+    }
+
+    async fn is_feed_deleted(&self) -> bool {
+        let row = self.store.row(&store::session(&self.owner.subscription)).await;
+        row.is_ok_and(|row| row.is_none_or(|row| row.created_at.0 != self.owner.created_at))
     }
 
     pub(super) async fn remove(&self, leaf: &Neighbour) -> Result<(), Problem> {

@@ -368,8 +368,11 @@ impl Positions {
         let mut pieces = split(std::mem::take(&mut leaf.content.positions));
         let mut created = Vec::new();
         let mut neighbours = Vec::new();
-        for positions in pieces.split_off(1).into_iter().rev() {
-            let low = positions.keys().next().expect("only a first piece can be empty").clone();
+        while 1 < pieces.len() {
+            let positions = pieces.pop().expect("there are several");
+            let last = pieces.last().and_then(|piece| piece.keys().next_back());
+            let (last, first) = last.zip(positions.keys().next()).expect("no piece is empty");
+            let low = separator(last, first).into();
             let name: Box<str> = URL_SAFE_NO_PAD.encode(system::random::<12>()?).into();
             let neighbour = Neighbour { low, name: name.clone() };
             neighbours.push(neighbour.clone());
@@ -475,6 +478,13 @@ pub(super) fn split(table: Table) -> Vec<Table> {
     }
     pieces.push(piece);
     pieces
+}
+
+/// The shortest prefix of `first` that sorts after `last`. A leaf's lowest id outlives the session,
+/// so it should reveal little.
+pub(super) fn separator<'a>(last: &str, first: &'a str) -> &'a str {
+    let mut prefixes = first.char_indices().map(|(end, _)| &first[..end]);
+    prefixes.find(|prefix| last < *prefix).unwrap_or(first)
 }
 
 fn count_bytes(direction: &'static str, metadata: &str) {

@@ -8,7 +8,7 @@ use super::backlog::Backlog;
 use super::hints::Hints;
 use super::leaf_index::{cursor, entry_name};
 use super::passes::{Passes, Place};
-use super::positions::{Neighbour, Table, apply, split};
+use super::positions::{Neighbour, Table, apply, separator, split};
 use super::*;
 
 fn at(seq: u64) -> Position {
@@ -85,6 +85,15 @@ fn a_split_keeps_every_position_in_order() {
         let pieces = split(table.clone());
         assert!(pieces.iter().all(|piece| piece.len() <= 200 && piece.is_empty() == (count == 0)));
         assert!(pieces.into_iter().flatten().eq(table));
+    }
+}
+
+#[test]
+fn a_leaf_begins_at_the_shortest_prefix_that_separates_it() {
+    for (last, first, low) in
+        [("abc", "axyz", "ax"), ("a", "a\u{e9}z", "a\u{e9}"), ("c-1", "c-2", "c-2")]
+    {
+        assert_eq!(separator(last, first), low);
     }
 }
 
@@ -190,10 +199,10 @@ fn a_bookmark_passes_no_waiting_hint() {
 #[test]
 fn the_entries_after_a_cursor_begin_at_or_before_its_id() {
     let longest = "a".repeat(256);
-    let lows = ["\0", "a", "a\0", &longest, "ab", "b", "ÿ"];
+    let lows = ["\0", "a", "a\0", &longest, "ab", "b", "\u{ff}"];
     let name = |low: &str| entry_name(&Neighbour { low: low.into(), name: "leaf".into() });
     assert!(lows.is_sorted() && lows.map(name).iter().rev().is_sorted());
-    for id in lows.into_iter().chain(["0", "aa", "abc", "𝄞", &"a".repeat(300)]) {
+    for id in lows.into_iter().chain(["0", "aa", "abc", "\u{1d11e}", &"a".repeat(300)]) {
         for low in lows {
             assert_eq!(cursor(id) < name(low), low <= id, "{low:?} {id:?}");
         }

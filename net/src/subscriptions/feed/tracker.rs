@@ -173,9 +173,13 @@ impl Driver {
 
             tracker.hints.borrow_mut().end_step(now().0);
             let has_compared_all = was_comparing && !tracker.is_comparing();
-            if has_compared_all || BOOKMARK_INTERVAL <= tracker.bookmarked_at.get().elapsed() {
+            let bookmark = tracker.hints.borrow().bookmark();
+            // The cursor is a session's id, which must not stay after a failed write.
+            let has_old_cursor = bookmark.cursor.is_none()
+                && feed.bookmark.as_ref().is_some_and(|stored| stored.cursor.is_some());
+            let is_due = BOOKMARK_INTERVAL <= tracker.bookmarked_at.get().elapsed();
+            if has_compared_all || has_old_cursor || is_due {
                 tracker.bookmarked_at.set(Instant::now());
-                let bookmark = tracker.hints.borrow().bookmark();
                 self.apply(driven, &Event::Bookmark { life: record.created_at, bookmark }).await?;
             }
 
