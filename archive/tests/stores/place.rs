@@ -22,8 +22,8 @@ use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use services::{Bucket, Postgres, Seaweed, TempDir, Transaction};
 
-/// Tests fail if an operation takes longer.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// Only ends a hang. The archiver has a low priority, so other tests can take most of its time.
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 const BUCKET_NAME: &str = "shared";
 /// The cluster of all clients, unless a test names another.
