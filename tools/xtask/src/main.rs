@@ -49,7 +49,8 @@ cargo xtask check       format, clippy, tidy and the libraries' tests, while you
 cargo xtask ci          format, clippy, tidy and all of `cargo test`; installs nothing
 cargo xtask full        the tests that `cargo test` ignores: slow ones, browsers, clients,
                         PostgreSQL, S3, drills, upgrades and sabotage; --install lets it install
-                        system packages, --old BINARY names the released server
+                        system packages, --old BINARY names the released server, and --no-sabotage
+                        leaves out the search for deliberate bugs
                         All three take --seed N, --jobs N, and parts of the names of tests.
 cargo xtask ci --fast   format, clippy, tidy
 cargo xtask tidy        the code rules only

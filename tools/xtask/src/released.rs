@@ -1,8 +1,10 @@
 //! The server of the last release, built from its commit for the upgrade drills.
 
+use std::env;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{self, Command};
 
 use crate::cargo::{self, succeeds};
 
@@ -22,6 +24,7 @@ pub(crate) enum Profile {
 }
 
 /// Builds the server unless it exists, and returns its path; `None` if this clone lacks the commit.
+/// A release never changes, so the clones of one user share a copy in that user's cache.
 ///
 /// # Errors
 /// If its sources cannot be unpacked or built.
@@ -32,7 +35,8 @@ pub(crate) fn build(root: &Path, profile: Profile) -> Result<Option<PathBuf>, St
         Profile::Release => ("release", &["--release"][..]),
     };
     let binary = place.join(directory).join("starcite");
-    if binary.is_file() {
+    let cached = cache().map(|cache| cache.join(format!("released-{COMMIT}-{directory}")));
+    if binary.is_file() || cached.as_ref().is_some_and(|cached| copy(cached, &binary).is_ok()) {
         return Ok(Some(binary));
     }
     if !succeeds(Command::new("git").current_dir(root).args(["cat-file", "-e", COMMIT])) {
@@ -51,5 +55,25 @@ pub(crate) fn build(root: &Path, profile: Profile) -> Result<Option<PathBuf>, St
     // the release's crates apart from today's even if both have the same version.
     build.env("RUSTC_WORKSPACE_WRAPPER", "env");
     cargo::run(build.current_dir(&source).arg("--locked").args(flags))?;
+
+    if let Some(cached) = cached
+        && let Err(error) = copy(&binary, &cached)
+    {
+        println!("{}: {error}; the next clone builds the release again", cached.display());
+    }
     Ok(Some(binary))
+}
+
+fn cache() -> Option<PathBuf> {
+    let named = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
+    let all = named.or_else(|| Some(env::home_dir()?.join(".cache")))?;
+    Some(all.join("starcite").join(env::consts::ARCH))
+}
+
+/// Another clone never sees a part of the file.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let unfinished = to.with_extension(process::id().to_string());
+    fs::create_dir_all(to.parent().expect("it names a file"))?;
+    fs::copy(from, &unfinished)?;
+    fs::rename(&unfinished, to)
 }

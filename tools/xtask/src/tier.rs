@@ -30,6 +30,8 @@ pub(crate) struct Plan<'a> {
     seed: u64,
     jobs: Option<NonZeroUsize>,
     may_install: bool,
+    /// Whether to search for the deliberate bugs, which takes a second build of the simulator.
+    has_sabotage: bool,
     /// The released server, if it need not be built.
     old: Option<PathBuf>,
 }
@@ -51,7 +53,14 @@ impl<'a> Plan<'a> {
     pub(crate) fn parse(tier: Tier, words: &[&'a str]) -> Result<Plan<'a>, String> {
         let (old, words) =
             if tier == Tier::Full { drill::old_binary(words)? } else { (None, words.to_vec()) };
-        let mut plan = Plan { names: Vec::new(), seed: SEED, jobs: None, may_install: false, old };
+        let mut plan = Plan {
+            names: Vec::new(),
+            seed: SEED,
+            jobs: None,
+            may_install: false,
+            has_sabotage: true,
+            old,
+        };
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
             let mut value = || words.next().unwrap_or_default();
@@ -60,6 +69,7 @@ impl<'a> Plan<'a> {
                 "--seed" => plan.seed = value().parse().map_err(no_number)?,
                 "--jobs" => plan.jobs = Some(value().parse().map_err(no_number)?),
                 "--install" if tier == Tier::Full => plan.may_install = true,
+                "--no-sabotage" if tier == Tier::Full => plan.has_sabotage = false,
                 _ if word.starts_with('-') => return Err(format!("unknown flag `{word}`")),
                 _ => plan.names.push(word),
             }
@@ -82,7 +92,11 @@ impl<'a> Plan<'a> {
     fn test_ignored(&self, root: &Path) -> Result<(), String> {
         let mut command = nextest::command(root, self.may_install)?;
         let mut all = selection::list(root, &["test", "--tests"])?;
-        all.push(sabotage::NAME.to_owned());
+        if self.has_sabotage {
+            all.push(sabotage::NAME.to_owned());
+        } else {
+            println!("left out: {}, as --no-sabotage says", sabotage::NAME);
+        }
         let named = selection::named(all, &self.names)?.into_iter();
         let (searches, tests): (Vec<_>, Vec<_>) = named.partition(|it| it == sabotage::NAME);
 
