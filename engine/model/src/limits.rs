@@ -360,6 +360,12 @@ pub const FATE_PAUSE_MS_MAX: u64 = 1_000;
 pub const LEADER_LOOKUP_MS: u64 = 1_000;
 /// Inputs that a shard handles in one turn, so that a burst does not delay the log or the tails.
 pub const INPUTS_PER_TURN: usize = 1024;
+/// How long a leader holds a token while earlier ones await their quorum.
+pub const TOKEN_HOLD_MICROS: u64 = 2_000;
+/// Held tokens that begin a round at once.
+pub const HELD_TOKENS_MAX: usize = 256;
+/// A leader holds no larger part of an upload, which pays for a round by itself.
+pub const HELD_TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Messages for which an empty queue keeps its memory. Elections in thousands of groups make queues
 /// grow by megabytes.
 pub const QUEUE_SLOTS_KEPT: usize = 1024;
@@ -649,6 +655,8 @@ pub const SNAPSHOT_JSON_BYTES: usize = 2 * PACK_TEXT_BYTES_MAX;
 pub const CHECKPOINT_BYTES_PER_TURN: usize = 64 * 1024;
 /// The same for tables, while the core has turns to spare. A request may wait for such a slice.
 pub const SLICE_BYTES_MIN: usize = CHECKPOINT_BYTES_PER_TURN / 4;
+/// Bytes of packs that a flush gives to its compression thread at once: some milliseconds.
+pub const COMPRESSED_AHEAD_BYTES: usize = 2 * 1024 * 1024;
 /// Bytes of one write to a chunk or checkpoint file. Each open file has two buffers that are a
 /// quarter larger.
 pub const FILE_WRITE_BYTES: usize = 256 * 1024;

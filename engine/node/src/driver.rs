@@ -189,10 +189,16 @@ impl Driver {
     /// to all others, and takes one turn's worth.
     async fn gather(&self, inputs: &mut Vec<Input>) {
         if !self.shard.has_work() {
-            poll_fn(|cx| {
+            let input = poll_fn(|cx| {
                 if self.tick_clock.due() { Poll::Ready(()) } else { self.inbox.poll_waiting(cx) }
-            })
-            .await;
+            });
+            match self.shard.turn_due_at() {
+                None => input.await,
+                Some(micros) => {
+                    let due = self.clock.start + Duration::from_micros(micros);
+                    rt::timeout(due.saturating_duration_since(Instant::now()), input).await;
+                }
+            }
         }
         // A finished log write unblocks the requests that wait for it, so the turn starts at once.
         if !self.inbox.completed() {

@@ -300,6 +300,7 @@ impl Shard {
     pub fn settle(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.machine.clock = now.monotonic;
         self.resume_loads(now);
+        self.advance_token_rounds(now);
         self.ask_rounds(now);
         self.drain_groups(now);
         self.continue_lists(now);

@@ -254,6 +254,7 @@ impl World {
         }
         match event {
             Event::Turn { node, shard, life } => self.turn(node, shard, life),
+            Event::TurnDue { node, shard } => self.plan_turn(node, shard, 0),
             Event::Tick { node, shard, life } => self.tick(node, shard, life),
             Event::Deliver { from, life, sender, to, message } => {
                 if self.nodes[from].life != life {
@@ -392,6 +393,7 @@ impl World {
         let mut effects = std::mem::take(&mut self.effects);
         let running = self.nodes[node].running(shard).expect("it lives");
         running.turn_planned = false;
+        let was_due_at = running.shard.turn_due_at();
         for _ in 0..INPUTS_PER_TURN {
             let Some(input) = running.inbox.pop_front() else { break };
             if matches!(input, Input::Tick) {
@@ -407,6 +409,11 @@ impl World {
         running.turns += 1;
         running.free_at = at + 5 + self.turns.below(60);
         let goes_on = running.shard.has_work() || !running.inbox.is_empty();
+        if let Some(due_at) = running.shard.turn_due_at().filter(|it| Some(*it) != was_due_at) {
+            // The conversion between the clocks rounds down.
+            let wait = self.nodes[node].clock.lasts(due_at - now.monotonic + 1) + 1;
+            self.queue.plan(at + wait, Event::TurnDue { node, shard });
+        }
         let mut sinks = std::mem::take(&mut self.sinks);
         let Sinks { ops, replies, tails, messages } = &mut sinks;
         perform(&mut effects, &mut Ops(ops), &mut Answers(replies, tails), &mut Wires(messages));

@@ -15,6 +15,7 @@ mod receipts;
 mod reconciling;
 pub(crate) mod requests;
 mod summarizing;
+mod token_rounds;
 
 /// Requests that wait before they can be handled.
 #[derive(Debug, Default)]
@@ -22,4 +23,5 @@ pub(crate) struct Waiting {
     id_reuse: id_reuse::IdReuse,
     held: held::Held,
     parked: parked::Parked,
+    tokens: token_rounds::TokenRounds,
 }

@@ -18,6 +18,7 @@ mod route;
 mod scrub;
 mod sickness;
 mod snapshots;
+mod token_rounds;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

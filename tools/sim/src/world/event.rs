@@ -18,6 +18,11 @@ pub(crate) enum Event {
         shard: u32,
         life: u32,
     },
+    /// A shard has asked for a turn at this time.
+    TurnDue {
+        node: usize,
+        shard: u32,
+    },
     /// A shard's clock ticks.
     Tick {
         node: usize,
@@ -174,6 +179,7 @@ impl Event {
             Event::Upgrade => (25, 0),
             Event::CutAudit { .. } => (26, 0),
             Event::Replace { node } => (27, *node),
+            Event::TurnDue { node, shard } => (28, node * 8 + *shard as usize),
         };
         (kind << 32) + (who as u64 & 0xffff_ffff)
     }

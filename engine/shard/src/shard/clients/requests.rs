@@ -222,7 +222,10 @@ impl Shard {
                 {
                     return self.answer_read(slot, Read::Request(ticket, Box::new(request)), now);
                 }
-                if !request.is_read() {
+                let is_command = !request.is_read();
+                if is_command && self.uses_rounds(slot) {
+                    self.command_in_round(slot, ticket, request, now);
+                } else if is_command {
                     self.command(slot, ticket, request, now);
                 } else if request.is_confirmed {
                     self.read_confirmed(slot, Read::Request(ticket, Box::new(request)), now);
@@ -324,7 +327,7 @@ impl Shard {
 
     /// Proposes a command if its session is known and within the client's fence. If not, a newer
     /// leader may have changed the session, so the applied state must first be proven new enough.
-    fn command(&mut self, slot: usize, ticket: Ticket, request: Request, now: Now) {
+    pub(super) fn command(&mut self, slot: usize, ticket: Ticket, request: Request, now: Now) {
         if request.session().is_some_and(|session| self.holds_command(slot, session.as_str())) {
             return self.hold(Read::Request(ticket, Box::new(request)), now);
         }
