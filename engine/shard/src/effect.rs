@@ -13,6 +13,7 @@ use model::doubling::HashRange;
 use model::ending::NumberedLife;
 pub use model::exchange::{FromShard, TailId, Ticket, ToShard};
 use model::ids::{ArchiveId, Placement, Seq, SessionId};
+use model::packed::Pack;
 use raft::NodeId;
 
 use crate::base::filter::Filter;
@@ -184,6 +185,8 @@ pub enum DiskOp {
     EraseBlocks(EraseBlocks),
     /// Waits for all earlier removals; answered by [`Completion::RemovalsDone`].
     AwaitRemovals,
+    /// Calls [`Pack::compress_all`] outside the core; answered by [`Completion::Compressed`].
+    Compress(Vec<Pack>),
     /// Has the archiver write nothing more of a deleted session; answered by
     /// [`Completion::ArchiveErased`].
     ArchiveErase(ArchiveErase),
@@ -344,6 +347,8 @@ pub enum Completion {
     },
     /// The files whose removal was requested before [`DiskOp::AwaitRemovals`] are gone.
     RemovalsDone,
+    /// The packs of [`DiskOp::Compress`], in their order.
+    Compressed(Vec<Pack>),
     /// The archiver has forgotten a deleted session.
     ArchiveErased {
         number: u64,

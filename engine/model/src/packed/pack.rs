@@ -7,15 +7,23 @@
 //! ```
 
 use std::fmt;
+use std::io::Cursor;
 
 use bytes::Bytes;
+use zstd::zstd_safe::CParameter;
 
 use super::varint::{Input, put_number};
 use super::{Damage, MALFORMED, TOO_LARGE};
-use crate::limits::{PACK_BYTES_MAX, PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX};
+use crate::limits::{CHUNK_BLOCK_BYTES, PACK_BYTES_MAX, PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX};
 
 /// For 1,500 tokens, level 3 takes half as long again and saves at most 2 %.
 const LEVEL: i32 = 1;
+/// For full packs of long events. They save a sixth of the time, and prose grows by up to 7 %.
+const BULK_PARAMETERS: [CParameter; 2] = [CParameter::MinMatch(7), CParameter::HashLog(12)];
+/// Zero selects the level's own value.
+const USUAL_PARAMETERS: [CParameter; 2] = [CParameter::MinMatch(0), CParameter::HashLog(0)];
+/// The mean bytes from which on packed events count as long. A token has far fewer.
+const BULK_EVENT_BYTES_MIN: usize = 128;
 /// A call of zstd takes microseconds, which a flush of a million short sessions would notice.
 const COMPRESSED_PACK_BYTES_MIN: usize = 512;
 const COMPRESSED_SECTION_BYTES_MIN: usize = 96;
@@ -115,6 +123,20 @@ impl Pack {
         Ok(pack)
     }
 
+    /// The packs as [`Pack::put_compressed`] writes them.
+    ///
+    /// # Panics
+    /// If a pack is malformed.
+    pub fn compress_all(packs: &[Pack]) -> Vec<Pack> {
+        let mut compressor = Compressor::default();
+        let compress = |pack: &Pack| {
+            let mut bytes = Vec::new();
+            pack.put_compressed(&mut compressor, &mut bytes);
+            Pack { bytes: bytes.into(), ..*pack }
+        };
+        packs.iter().map(compress).collect()
+    }
+
     /// Appends the pack with its sections compressed, as far as that shortens them.
     ///
     /// # Panics
@@ -124,10 +146,14 @@ impl Pack {
         if !(COMPRESSED_PACK_BYTES_MIN..=PACK_BYTES_MAX).contains(&self.bytes.len()) {
             return out.extend_from_slice(&self.bytes);
         }
+        let bulk_bytes = (CHUNK_BLOCK_BYTES / 4 * 3).max(self.events() * BULK_EVENT_BYTES_MIN);
+        let parameters =
+            if bulk_bytes <= self.bytes.len() { BULK_PARAMETERS } else { USUAL_PARAMETERS };
+
         out.extend_from_slice(&self.bytes[..self.sections_at as usize]);
         for Section { bytes, expanded_bytes } in self.sections().expect("the pack was checked") {
             assert!(expanded_bytes.is_none(), "a checked pack is not compressed");
-            match compressor.compress(&bytes) {
+            match compressor.compress(&bytes, parameters) {
                 Some(frame) => {
                     put_number(out, 2 * frame.len() as u64 + 1);
                     put_number(out, bytes.len() as u64);
@@ -143,20 +169,22 @@ impl Pack {
 #[derive(Debug)]
 pub struct Expansion {
     pack: Pack,
-    sections: Vec<Section>,
-    was_compressed: bool,
+    /// The sections that `expanded` lacks.
+    sections: std::vec::IntoIter<Section>,
+    /// The beginning of the result; empty until a section is decompressed.
+    expanded: Vec<u8>,
 }
 
 impl Expansion {
     /// # Errors
     /// The pack is malformed, or would unpack beyond its bounds.
     pub fn new(pack: Pack) -> Result<Expansion, Damage> {
-        Ok(Expansion { sections: pack.sections()?, pack, was_compressed: false })
+        Ok(Expansion { sections: pack.sections()?.into_iter(), pack, expanded: Vec::new() })
     }
 
     /// Bytes that the next step decompresses.
     pub fn next_bytes(&self) -> usize {
-        self.sections.iter().find_map(|section| section.expanded_bytes).unwrap_or(0)
+        self.sections.as_slice().iter().find_map(|section| section.expanded_bytes).unwrap_or(0)
     }
 
     /// Decompresses the next section. A further step returns the pack, which is not checked.
@@ -164,41 +192,47 @@ impl Expansion {
     /// # Errors
     /// The section is malformed.
     pub fn step(&mut self, decompressor: &mut Decompressor) -> Result<Option<Pack>, Damage> {
-        let Expansion { pack, sections, was_compressed } = self;
-        if let Some(section) = sections.iter_mut().find(|it| it.expanded_bytes.is_some()) {
-            section.bytes = section.clone().expanded(decompressor)?;
-            section.expanded_bytes = None;
-            *was_compressed = true;
-            return Ok(None);
+        let Expansion { pack, sections, expanded } = self;
+        if expanded.is_empty() {
+            let all = sections.as_slice().iter();
+            if all.clone().all(|section| section.expanded_bytes.is_none()) {
+                return Ok(Some(pack.clone()));
+            }
+            let counts = &pack.bytes[..pack.sections_at as usize];
+            let bytes: usize = all.map(|it| it.expanded_bytes.unwrap_or(it.bytes.len()) + 4).sum();
+            expanded.reserve_exact(counts.len() + bytes);
+            expanded.extend_from_slice(counts);
         }
-        if *was_compressed {
-            let bytes = sections.iter().map(|section| section.bytes.len() + 4).sum();
-            *pack = Pack::write((pack.events(), pack.text_bytes()), bytes, |out| {
-                sections.iter().for_each(|section| put_section(out, &section.bytes));
-            });
+
+        for Section { bytes, expanded_bytes } in sections {
+            if let Some(length) = expanded_bytes {
+                put_section_length(expanded, length);
+                return decompressor.append(&bytes, length, expanded).map(|()| None);
+            }
+            put_section(expanded, &bytes);
         }
+        pack.bytes = std::mem::take(expanded).into();
         Ok(Some(pack.clone()))
     }
 }
 
 /// Appends a section without compression.
 pub(super) fn put_section(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_number(out, 2 * bytes.len() as u64);
+    put_section_length(out, bytes.len());
     out.extend_from_slice(bytes);
+}
+
+/// Begins such a section.
+pub(super) fn put_section_length(out: &mut Vec<u8>, bytes: usize) {
+    put_number(out, 2 * bytes as u64);
 }
 
 impl Section {
     pub(super) fn expanded(self, decompressor: &mut Decompressor) -> Result<Bytes, Damage> {
         let Some(length) = self.expanded_bytes else { return Ok(self.bytes) };
-        let context = decompressor.0.get_or_insert_default();
-        // zstd fails rather than write beyond the capacity.
         let mut expanded = Vec::with_capacity(length);
-        let written = context.decompress_to_buffer(&self.bytes, &mut expanded);
-        if written.is_ok_and(|written| written == length) {
-            Ok(expanded.into())
-        } else {
-            Err(MALFORMED)
-        }
+        decompressor.append(&self.bytes, length, &mut expanded)?;
+        Ok(expanded.into())
     }
 }
 
@@ -211,7 +245,7 @@ pub struct Compressor {
 
 impl Compressor {
     /// A frame with the bytes, if that saves enough to pay for its decompression.
-    fn compress(&mut self, bytes: &[u8]) -> Option<&[u8]> {
+    fn compress(&mut self, bytes: &[u8], parameters: [CParameter; 2]) -> Option<&[u8]> {
         if bytes.len() < COMPRESSED_SECTION_BYTES_MIN {
             return None;
         }
@@ -219,6 +253,9 @@ impl Compressor {
         self.frame.clear();
         self.frame.reserve(zstd::zstd_safe::compress_bound(bytes.len()));
         let context = self.context.get_or_insert_with(new);
+        for parameter in parameters {
+            context.set_parameter(parameter).ok()?;
+        }
         let written = context.compress_to_buffer(bytes, &mut self.frame).ok()?;
         (written + 4 + bytes.len() / 32 < bytes.len()).then_some(&self.frame[..])
     }
@@ -227,6 +264,18 @@ impl Compressor {
 /// The same for decompression.
 #[derive(Default)]
 pub struct Decompressor(Option<zstd::bulk::Decompressor<'static>>);
+
+impl Decompressor {
+    /// Appends the content of a frame, which must have this length and fit the capacity.
+    fn append(&mut self, frame: &[u8], length: usize, out: &mut Vec<u8>) -> Result<(), Damage> {
+        let end = out.len() as u64;
+        let mut out = Cursor::new(out);
+        out.set_position(end);
+        // zstd fails rather than write beyond the capacity.
+        let written = self.0.get_or_insert_default().decompress_to_buffer(frame, &mut out);
+        if written.is_ok_and(|written| written == length) { Ok(()) } else { Err(MALFORMED) }
+    }
+}
 
 impl fmt::Debug for Compressor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

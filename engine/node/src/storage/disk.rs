@@ -356,6 +356,7 @@ impl Disk for ShardDisk {
             }
             DiskOp::ArchiveErase(request) => return self.deliver(self.0.archive.erase(request)),
             DiskOp::EraseBlocks(blocks) => Work::Erase(Box::new(blocks)),
+            DiskOp::Compress(packs) => Work::Compress(packs),
             DiskOp::AwaitRemovals => Work::Barrier(Arc::default()),
         };
         if work.is_answered() {
@@ -398,6 +399,7 @@ fn log_failed(error: &LogError) -> ! {
 pub(crate) struct FileClient {
     segments: Lane,
     writer: Lane,
+    compressor: Lane,
     readers: Vec<Lane>,
     /// The reader that gets the next job.
     turn: Cell<usize>,
@@ -447,11 +449,12 @@ impl FileClient {
         threads: FileThreads,
         deliver: impl Fn(Done) + 'static,
     ) -> io::Result<Rc<FileClient>> {
-        let FileThreads { segments, writer, readers, done, listening } = threads;
+        let FileThreads { segments, writer, compressor, readers, done, listening } = threads;
         let bell = WakeSocket::new(listening)?;
         let client = Rc::new(FileClient {
             segments: Lane::new(segments),
             writer: Lane::new(writer),
+            compressor: Lane::new(compressor),
             readers: readers.into_iter().map(Lane::new).collect(),
             turn: Cell::new(0),
         });
@@ -476,6 +479,7 @@ impl FileClient {
                 self.segments.submit(Job { shard: job.shard, dir, work });
                 self.writer.submit(job);
             }
+            Work::Compress(_) => self.compressor.submit(job),
             Work::Read { .. } => {
                 let turn = self.turn.get();
                 self.turn.set((turn + 1) % self.readers.len());
@@ -497,7 +501,7 @@ impl FileClient {
     }
 
     fn lanes(&self) -> impl Iterator<Item = &Lane> {
-        self.readers.iter().chain([&self.segments, &self.writer])
+        self.readers.iter().chain([&self.segments, &self.writer, &self.compressor])
     }
 
     fn is_closed(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Blocking file operations, on threads outside the executors: preparing segments, writing and
 //! publishing chunks and checkpoints, reading them. Each core has one thread for segments, one for
-//! writes and some for reads, so that no operation waits while a segment is filled with zeros.
+//! writes, one for compression and some for reads, so that no operation waits while a segment is
+//! filled with zeros.
 //!
 //! The threads are started before the executors, since a thread that is started on a pinned
 //! executor would share its CPU.
@@ -20,6 +21,7 @@ use std::time::{Duration, Instant};
 use model::aligned::AlignedBuffer;
 use model::error::Fatal;
 use model::ids::ShardId;
+use model::packed::Pack;
 use runtime::direct;
 use runtime::fatal::fatal;
 use runtime::write_priority::{PIECE_BYTES, WritePriority};
@@ -100,6 +102,7 @@ pub(crate) enum Work {
     Erase(Box<EraseBlocks>),
     /// Each thread that removes files gets a share. The last one to reach it completes the job.
     Barrier(Arc<()>),
+    Compress(Vec<Pack>),
 }
 
 impl Work {
@@ -113,6 +116,7 @@ impl Work {
             | Work::Publish { .. }
             | Work::Read { .. }
             | Work::Erase(_)
+            | Work::Compress(_)
             | Work::Barrier(_) => true,
             Work::SegmentRemove { .. } | Work::Remove { .. } => false,
         }
@@ -131,7 +135,7 @@ impl Work {
             Work::Remove { file } => ("remove", dir.file(*file)),
             Work::Read { file, .. } => ("read", dir.file(*file)),
             Work::Erase(blocks) => ("erase deleted events in", dir.file(blocks.file)),
-            Work::Barrier(_) => unreachable!("it touches no file"),
+            Work::Barrier(_) | Work::Compress(_) => unreachable!("it touches no file"),
         }
     }
 }
@@ -160,6 +164,7 @@ pub(crate) struct FileThreads {
     pub(crate) segments: Queue,
     /// To the writing thread.
     pub(crate) writer: Queue,
+    pub(crate) compressor: Queue,
     /// To the reading threads.
     pub(crate) readers: Vec<Queue>,
     pub(crate) done: Receiver<Done>,
@@ -208,9 +213,10 @@ pub(crate) fn start(
     };
     let segments = thread(format!("segments-{core}"))?;
     let writer = thread(format!("files-{core}"))?;
+    let compressor = thread(format!("compress-{core}"))?;
     let readers = (0..READERS).map(|reader| thread(format!("reads-{core}-{reader}")));
     let readers = readers.collect::<io::Result<_>>()?;
-    Ok((FileThreads { segments, writer, readers, done, listening }, threads))
+    Ok((FileThreads { segments, writer, compressor, readers, done, listening }, threads))
 }
 
 /// Returns results to the executor.
@@ -282,6 +288,10 @@ impl FileWorker {
             let done = Done { shard, completion: Completion::RemovalsDone, segment: None };
             return Ok(Arc::into_inner(share).map(|()| done));
         }
+        if let Work::Compress(packs) = work {
+            let completion = Completion::Compressed(Pack::compress_all(&packs));
+            return Ok(Some(Done { shard, completion, segment: None }));
+        }
         let (verb, path) = work.described(&dir);
         let failed = |error| io::Error::other(format!("cannot {verb} {}: {error}", path.display()));
         let answered = work.is_answered();
@@ -328,7 +338,7 @@ impl FileWorker {
                 let removed = self.remove((shard, file), &dir);
                 return removed.map(|()| None).map_err(failed);
             }
-            Work::Barrier(_) => unreachable!("it has returned"),
+            Work::Barrier(_) | Work::Compress(_) => unreachable!("it has returned"),
         };
         assert!(answered, "what is not answered has returned");
         let completion = completion.map_err(failed)?;

@@ -3,7 +3,7 @@
 use model::api::Event;
 use model::ids::Seq;
 use model::limits::CHUNK_BLOCK_BYTES;
-use model::packed::{Block, Compressor, Packing};
+use model::packed::{Block, Compressor, Pack, Packing};
 
 use crate::base::codec::{Put, put_frame};
 use crate::effect::{FileName, SessionFilter};
@@ -91,6 +91,21 @@ impl ChunkWriter {
             }
         }
         &self.entries[known..]
+    }
+
+    /// Writes a block whose pack is compressed already.
+    pub(crate) fn put_compressed(
+        &mut self,
+        files: &mut FileSet,
+        session: &str,
+        first: Seq,
+        pack: &Pack,
+    ) {
+        assert!(self.is_open() && self.format == Format::Packed, "the chunk takes packs");
+        self.put_block(files.writer(self.file()), (session, first), pack.events(), |out, _| {
+            out.put_u32(0);
+            out.put(pack.as_bytes());
+        });
     }
 
     fn put_as_it_is(&mut self, file: &mut FileWriter, session: &str, block: &Block) {

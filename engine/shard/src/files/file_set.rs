@@ -22,6 +22,7 @@ use std::sync::Arc;
 use model::aligned::AlignedBuffer;
 use model::ids::{GroupId, Now, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
+use model::packed::Pack;
 use raft::Index;
 
 use self::chunks::Chunks;
@@ -68,6 +69,8 @@ pub(crate) struct FileSet {
     snapshots: BTreeMap<u64, (GroupId, Index)>,
     /// The output of a merge, until a durable checkpoint names it.
     pub(crate) merged: Option<MergedTables>,
+    /// The result of [`FileSet::compress`], until the flush takes it.
+    pub(crate) compressed: Option<Vec<Pack>>,
     /// Chunks that no session refers to, each with the moment from which on none does.
     obsolete: Vec<(Barrier, u64)>,
     /// The file in which the disk is overwriting blocks.
@@ -167,6 +170,7 @@ impl FileSet {
             moved: Barrier::default(),
             snapshots,
             merged: None,
+            compressed: None,
             obsolete: Vec::new(),
             erasing: None,
             unnamed,
@@ -218,6 +222,12 @@ impl FileSet {
     /// Whether the file's job should wait for the disk before it adds more.
     pub(crate) fn is_full(&self, file: FileName) -> bool {
         self.open[&file].writer.is_full()
+    }
+
+    /// Has a thread compress packs for the flush.
+    pub(crate) fn compress(&mut self, packs: Vec<Pack>) {
+        assert!(self.compressed.is_none(), "the flush has taken the previous ones");
+        self.ops.push(DiskOp::Compress(packs));
     }
 
     /// Keeps a durable file.

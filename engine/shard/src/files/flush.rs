@@ -15,6 +15,7 @@
 //! After the conversion to tables, a flush writes only the dirty [records], to tables. Those are
 //! published before the checkpoint, which names them.
 
+mod compression;
 pub(crate) mod other_keys;
 mod records;
 
@@ -22,7 +23,9 @@ use std::ops::ControlFlow;
 
 use model::ids::{GroupId, Seq, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
+use model::packed::Pack;
 
+use self::compression::Compression;
 use self::records::Records;
 pub(crate) use self::records::{PublishedTables, TablePlan};
 use crate::effect::FileName;
@@ -42,6 +45,8 @@ use crate::wal::LogFloor;
 
 /// Sessions visited or installed in one turn, whatever their size.
 const SESSIONS_PER_TURN: usize = 512;
+/// A slice copies so many compressed bytes in the place of one that it would compress.
+const COPIED_BYTES_PER_WORK: usize = 4;
 
 /// What a flush writes.
 #[derive(Debug)]
@@ -68,6 +73,7 @@ pub(crate) struct Flush {
     /// The frames that were written behind those of the sessions.
     later_frames: u64,
     chunk: Option<ChunkWriter>,
+    compression: Compression,
     /// The session of each of the chunk's entries.
     slots: Vec<Slot>,
     /// Set if the flush writes tables, until the checkpoint is durable.
@@ -120,6 +126,7 @@ impl Flush {
             deletion: None,
             later_frames: 0,
             chunk: newest_chunk.map(|it| ChunkWriter::create(files, it, format, Origin::Local)),
+            compression: Compression::default(),
             slots: Vec::new(),
             records: None,
             scratch: Vec::new(),
@@ -139,13 +146,19 @@ impl Flush {
     /// Does a slice of work.
     pub(crate) fn work(&mut self, machine: &mut Machine, files: &mut FileSet) -> Progress {
         if self.files().any(|file| files.state(file) == FileState::NoSpace) {
+            // The next flush would take the thread's response for its own.
+            if self.compression.is_running(files) {
+                return Progress::Pending;
+            }
             self.abort(machine, files);
             return Progress::NoSpace;
         }
         match self.stage {
             Stage::Publish => return self.publish(files),
             Stage::Install(next) => return self.install(machine, files, next),
-            _ if self.is_full(files) => return Progress::Pending,
+            _ if self.is_full(files) || self.compression.is_awaited(files) => {
+                return Progress::Pending;
+            }
             Stage::Records => {
                 let goes_on = self.write_records(machine, files);
                 return if goes_on { Progress::Again } else { Progress::Pending };
@@ -171,6 +184,7 @@ impl Flush {
 
     fn abort(&self, machine: &mut Machine, files: &mut FileSet) {
         machine.capture = Capture::default();
+        files.compressed = None;
         if self.records.is_some() {
             machine.residency.changes.give_up_flush();
         }
@@ -276,11 +290,27 @@ impl Flush {
         }
     }
 
-    /// Writes the first block of a run. Returns the work that took, in bytes.
+    /// Writes the first block of a run, unless a thread is compressing it. Returns the work that
+    /// took, in bytes.
     fn put_block(&mut self, files: &mut FileSet, run: &mut Run, session: &Session) -> usize {
         let chunk = self.chunk.as_mut().expect("a run begins only when events are in memory");
         let block = session.hot_block(run.first);
         assert!(block.first() == run.first && block.last() <= run.last, "the capture sealed it");
+        if chunk.format == Format::Packed
+            && let Some(pack) = self.compression.take(files, run, session)
+        {
+            let counts = |pack: &Pack| (pack.events(), pack.text_bytes());
+            assert_eq!(block.whole_pack().map(counts), Some(counts(&pack)), "it is this block");
+            chunk.put_compressed(files, run.id.as_str(), run.first, &pack);
+            self.slots.push(run.slot);
+            run.first = block.last().next();
+            return pack.as_bytes().len() / COPIED_BYTES_PER_WORK;
+        }
+        if self.compression.is_awaited(files) {
+            // This ends the slice.
+            return CHECKPOINT_BYTES_PER_TURN;
+        }
+
         run.first = block.last().next();
         let work = match chunk.format {
             Format::Plain => block.json_bytes(),

@@ -1,6 +1,7 @@
 //! Files, restarts, eviction and erasure.
 
 mod archive_erasure;
+mod compression;
 mod erasure;
 mod eviction;
 mod idle_eviction;

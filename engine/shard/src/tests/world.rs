@@ -11,6 +11,7 @@ use model::command::{Append, Command, Create, Dedupe, Principal, Producer};
 use model::ending::NumberedLife;
 use model::error::Code;
 use model::ids::{GroupId, Micros, Now, Placement, Seq, SessionId, ShardId};
+use model::packed::Pack;
 use model::request::Request;
 use raft::NodeId;
 
@@ -42,6 +43,7 @@ pub(super) struct FakeDisk {
     pub(super) files: BTreeMap<FileName, Vec<u8>>,
     pub(super) temporary: BTreeMap<FileName, Vec<u8>>,
     pub(super) log_end: Vec<u8>,
+    pub(super) segment_bytes: Option<u64>,
     done: VecDeque<Completion>,
     /// Whether new files and segments find room.
     pub(super) full: bool,
@@ -65,7 +67,10 @@ pub(super) struct FakeDisk {
     pub(super) hold_files: bool,
     pub(super) hold_reads: bool,
     pub(super) hold_removals: bool,
+    pub(super) hold_compression: bool,
     held: Vec<Completion>,
+    /// Packs that were compressed outside the core.
+    pub(super) packs_compressed: usize,
     pub(super) log_writes: u64,
     pub(super) reads: u64,
     /// The chunks whose directories erasures have read.
@@ -177,6 +182,7 @@ impl Files for FakeDisk {
 
 impl Disk for FakeDisk {
     fn submit(&mut self, op: DiskOp) {
+        let segment_bytes = self.segment_bytes.unwrap_or(SEGMENT_BYTES);
         let completion = match op {
             DiskOp::LogWrite(write) if 0 < self.log_writes_refused => {
                 self.log_writes_refused -= 1;
@@ -186,7 +192,7 @@ impl Disk for FakeDisk {
                 self.log_writes += 1;
                 let segment = self.segments.get_mut(&write.segment).expect("prepared");
                 put(segment, write.offset, write.buffer.as_slice());
-                assert!(segment.len() as u64 <= SEGMENT_BYTES, "a segment does not grow");
+                assert!(segment.len() as u64 <= segment_bytes, "a segment does not grow");
                 if let Some(end) = end::after(&write) {
                     self.log_end = end.as_slice().to_vec();
                 }
@@ -201,7 +207,7 @@ impl Disk for FakeDisk {
                 if self.full && old.is_none() {
                     Completion::NoSpace { what: NoSpace::Segment(number) }
                 } else {
-                    let fresh = || vec![0; usize::try_from(SEGMENT_BYTES).unwrap()];
+                    let fresh = || vec![0; usize::try_from(segment_bytes).unwrap()];
                     self.segments.insert(number, old.unwrap_or_else(fresh));
                     Completion::SegmentReady { number }
                 }
@@ -264,6 +270,14 @@ impl Disk for FakeDisk {
                 let archive = archive.filter(|_| !self.archive_is_away);
                 let outcome = archive.map_or(Compared::Unavailable, |it| it.compare(&request));
                 Completion::ArchiveCompared { number: request.number, outcome }
+            }
+            DiskOp::Compress(packs) => {
+                self.packs_compressed += packs.len();
+                let completion = Completion::Compressed(Pack::compress_all(&packs));
+                if self.hold_compression {
+                    return self.held.push(completion);
+                }
+                completion
             }
             DiskOp::AwaitRemovals if self.hold_removals => {
                 return self.held.push(Completion::RemovalsDone);
@@ -355,8 +369,12 @@ pub(super) fn options(groups: u32, hot_bytes_max: u64) -> Options {
 impl World {
     /// A new shard that serves.
     pub(super) fn new(groups: u32, hot_bytes_max: u64) -> World {
-        let options = options(groups, hot_bytes_max);
-        let mut disk = FakeDisk::default();
+        World::of(options(groups, hot_bytes_max))
+    }
+
+    pub(super) fn of(options: Options) -> World {
+        let mut disk =
+            FakeDisk { segment_bytes: Some(options.segment_bytes), ..FakeDisk::default() };
         let shard = open(options.clone(), &mut disk).expect("an empty disk opens");
         let mut world = World::with(shard, disk, options);
         world.run();

@@ -42,6 +42,7 @@ impl Operation {
             DiskOp::FilePublish { .. } => Operation::FilePublish,
             DiskOp::FileRemove { .. } => Operation::FileRemove,
             DiskOp::FileRead { .. } => Operation::FileRead,
+            DiskOp::Compress(_) => unreachable!("the core compresses such short sessions"),
             DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
             | DiskOp::ArchiveErase(_)

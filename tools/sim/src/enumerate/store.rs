@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
+use model::packed::Pack;
 use shard::effect::{Completion, DiskOp, LogWrite, NoSpace, ReadId};
 
 use crate::machines::files::{Files, SECTOR_BYTES};
@@ -31,6 +32,7 @@ impl Files {
             }
             DiskOp::FileRead { .. }
             | DiskOp::Reserve { .. }
+            | DiskOp::Compress(_)
             | DiskOp::ArchiveRead(_)
             | DiskOp::ArchiveCompare(_)
             | DiskOp::ArchiveErase(_)
@@ -125,6 +127,9 @@ impl Store {
             }
             DiskOp::FilePublish { file } => Done::Completed(Completion::FilePublished { file }),
             DiskOp::Reserve { bytes } => Done::Completed(Completion::Reserved { bytes }),
+            DiskOp::Compress(packs) => {
+                Done::Completed(Completion::Compressed(Pack::compress_all(&packs)))
+            }
             DiskOp::SegmentRemove { .. } | DiskOp::FileRemove { .. } => Done::Silent,
             DiskOp::LogWrite(_) | DiskOp::FileRead { .. } => {
                 unreachable!("these wait elsewhere")

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use histories::stored_text;
 use model::aligned::AlignedBuffer;
 use model::limits::BLOCK_BYTES;
+use model::packed::Pack;
 use shard::chunk::{TRAILER_BYTES, erase_blocks, read_trailer};
 use shard::effect::{
     ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion, DiskOp, EraseError, Erased,
@@ -292,6 +293,7 @@ impl Disk {
             DiskOp::ArchiveErase(ArchiveErase { number, what, .. }) => {
                 Completion::ArchiveErased { number, is_done: what.archive().is_none() }
             }
+            DiskOp::Compress(packs) => Completion::Compressed(Pack::compress_all(&packs)),
             DiskOp::AwaitRemovals => Completion::RemovalsDone,
             DiskOp::EraseBlocks(blocks) => {
                 let chunk = self.files.named.get_mut(&blocks.file).map(Arc::make_mut);

@@ -81,6 +81,7 @@ impl Shard {
             Completion::BlocksErased { file, erased } => {
                 self.turn.notices.push_back(Notice::BlocksErased(file, erased));
             }
+            Completion::Compressed(packs) => self.files.compressed = Some(packs),
             Completion::RemovalsDone => self.turn.notices.push_back(Notice::RemovalsDone),
             Completion::ArchiveErased { number, is_done } => {
                 self.turn.notices.push_back(Notice::ArchiveErased { number, is_done });
