@@ -7,6 +7,7 @@ pub mod legacy;
 mod packed;
 mod table;
 pub mod view;
+mod written;
 
 use rkyv::{Archive, Deserialize, Serialize};
 

@@ -19,8 +19,8 @@ use crate::link::{Link, Overdue};
 use crate::problem::Problem;
 use crate::reply::{self, Reply};
 use crate::server::{Listener, Server};
-use crate::socket::Socket;
 use crate::socket::wire::{Disagreed, TlsWire, Wire};
+use crate::socket::{READ_BYTES, Socket};
 use crate::{first_request, http1, sse};
 
 /// Between sweeps over the connections.
@@ -224,7 +224,7 @@ async fn first_head(socket: &Socket) -> Vec<u8> {
         && !socket.at_end()
     {
         let read =
-            poll_fn(|cx| socket.poll_take(cx, usize::MAX, |bytes| head.extend_from_slice(bytes)));
+            poll_fn(|cx| socket.poll_take(cx, READ_BYTES, |bytes| head.extend_from_slice(bytes)));
         if read.await.is_err() {
             break;
         }

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use model::error::{Code, Refusal};
@@ -32,6 +32,9 @@ const CLIENT_BODIES_BYTES_MAX: usize = BODIES_BYTES_MAX / 4 * 3;
 /// How many seconds a large body may make no progress while bodies use more than half of their
 /// memory.
 const BODY_STILL_SECONDS: u64 = 4;
+/// Bytes of an announced body that are reserved for each byte that has arrived. A buffer that grows
+/// is copied, but a client must not reserve memory by an announcement alone.
+const RESERVED_PER_BYTE: usize = 7;
 
 /// The most bytes of JSON that the form of an event may become: each line break in a text takes two
 /// bytes.
@@ -91,6 +94,7 @@ pub fn is_plain(headers: &HeaderMap) -> Result<(), Problem> {
 ///
 /// # Errors
 /// `InvalidParameters` or `PayloadTooLarge`.
+#[inline(always)]
 pub fn pairs(form: &Form, body: &[u8]) -> Result<Option<Params>, Problem> {
     match form {
         Form::Json => Ok(None),
@@ -205,7 +209,8 @@ pub async fn read(
     bodies: &Bodies,
     bytes_max: usize,
 ) -> Result<Bytes, Problem> {
-    if (bytes_max as u64) < body.announced() {
+    let announced = usize::try_from(body.announced()).unwrap_or(usize::MAX);
+    if bytes_max < announced {
         return Err(too_large(bytes_max));
     }
     let first = match poll_fn(|cx| Poll::Ready(body.poll_part(cx))).await {
@@ -221,12 +226,13 @@ pub async fn read(
         link.transferred(first.len() as u64);
         return Ok(first);
     }
-    Box::pin(read_rest(first, body, link, bodies, bytes_max)).await
+    Box::pin(read_rest(first, body, announced, link, bodies, bytes_max)).await
 }
 
 async fn read_rest(
     mut part: Bytes,
     mut body: RequestBody,
+    announced: usize,
     link: &Link,
     bodies: &Bodies,
     bytes_max: usize,
@@ -240,7 +246,7 @@ async fn read_rest(
         }
         link.transferred(part.len() as u64);
         share.grow(part.len())?;
-        whole = whole.add(part);
+        whole = whole.add(part, announced.checked_sub(share.bytes));
         if body.is_done() {
             break;
         }
@@ -278,32 +284,34 @@ pub fn too_large(bytes_max: usize) -> Problem {
 enum Pieces {
     Nothing,
     One(Bytes),
-    Many(BytesMut),
+    Many(Vec<u8>),
 }
 
 impl Pieces {
-    fn add(self, piece: Bytes) -> Pieces {
-        match self {
-            _ if piece.is_empty() => self,
-            Pieces::Nothing => Pieces::One(piece),
-            Pieces::One(first) => {
-                let mut many = BytesMut::with_capacity(2 * (first.len() + piece.len()));
-                many.extend_from_slice(&first);
-                many.extend_from_slice(&piece);
-                Pieces::Many(many)
-            }
-            Pieces::Many(mut many) => {
-                many.extend_from_slice(&piece);
-                Pieces::Many(many)
-            }
+    /// `left` is the number of bytes that the client has announced after this piece.
+    fn add(self, piece: Bytes, left: Option<usize>) -> Pieces {
+        let (mut many, first) = match self {
+            _ if piece.is_empty() => return self,
+            Pieces::Nothing => return Pieces::One(piece),
+            Pieces::One(first) => (Vec::new(), first),
+            Pieces::Many(many) => (many, Bytes::new()),
+        };
+
+        let received = many.len() + first.len() + piece.len();
+        if many.capacity() < received {
+            let ahead = left.map_or(received, |left| left.min(received * RESERVED_PER_BYTE));
+            many.reserve_exact(received + ahead - many.len());
         }
+        many.extend_from_slice(&first);
+        many.extend_from_slice(&piece);
+        Pieces::Many(many)
     }
 
     fn join(self) -> Bytes {
         match self {
             Pieces::Nothing => Bytes::new(),
             Pieces::One(piece) => piece,
-            Pieces::Many(many) => many.freeze(),
+            Pieces::Many(many) => many.into(),
         }
     }
 }

@@ -23,7 +23,7 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 
 use crate::chunks::{Decoder, LAST_CHUNK};
 use crate::link::Link;
-use crate::socket::Socket;
+use crate::socket::{READ_BYTES, Socket};
 
 /// What hyper, the connection's task and a body share.
 #[derive(Debug)]
@@ -127,7 +127,7 @@ impl Lender {
 
     /// Reads once, and passes the upload's data to `take`.
     fn poll_decode(&self, cx: &mut Context<'_>, take: impl FnMut(&[u8])) -> Poll<()> {
-        let read = self.poll_take(cx, usize::MAX, |bytes| {
+        let read = self.poll_take(cx, READ_BYTES, |bytes| {
             let mut decoder = self.decoder.borrow_mut();
             let rest = decoder.decode(bytes, take);
             if bytes.is_empty() || rest.is_err() {

@@ -24,7 +24,9 @@ use crate::link::{Link, Overdue};
 use crate::socket::wire::Wire;
 
 /// The most bytes of one read.
-const READ_BYTES: usize = 16 * 1024;
+pub(crate) const READ_BYTES: usize = 16 * 1024;
+/// The same for a reader that has such a large buffer of its own, as hyper has for a long body.
+const BULK_READ_BYTES: usize = 64 * 1024;
 /// The most bytes that are buffered before they are written within hyper's turn.
 const GATHER_BYTES: usize = 64 * 1024;
 /// The capacity that an idle connection's write buffer keeps.
@@ -36,7 +38,7 @@ pub struct Scratch(Rc<RefCell<Vec<u8>>>);
 
 impl Default for Scratch {
     fn default() -> Scratch {
-        Scratch(Rc::new(RefCell::new(vec![0; READ_BYTES])))
+        Scratch(Rc::new(RefCell::new(vec![0; BULK_READ_BYTES])))
     }
 }
 
@@ -130,7 +132,7 @@ impl Socket {
     /// number; 0 at the end of the stream.
     pub(crate) fn poll_peek_more(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let mut scratch = self.0.scratch.0.borrow_mut();
-        let read = ready!(self.0.wire.borrow_mut().poll_read(cx, &mut scratch))?;
+        let read = ready!(self.0.wire.borrow_mut().poll_read(cx, &mut scratch[..READ_BYTES]))?;
         if 0 < read {
             self.0.link.has_read();
             self.0.early.borrow_mut().extend_from_slice(&scratch[..read]);
@@ -150,7 +152,7 @@ impl Socket {
         let mut early = self.0.early.borrow_mut();
         let mut scratch = self.0.scratch.0.borrow_mut();
         while !self.0.link.has_finished() && early.len() < READ_BYTES {
-            match self.0.wire.borrow_mut().poll_read(cx, &mut scratch)? {
+            match self.0.wire.borrow_mut().poll_read(cx, &mut scratch[..READ_BYTES])? {
                 Poll::Pending => break,
                 Poll::Ready(0) => {
                     self.0.link.client_finished();

@@ -249,10 +249,9 @@ fn is_recognized(members: &JsonFields<'_>) -> bool {
 pub fn batch(
     session: SessionId,
     members: &JsonFields<'_>,
-    list: &str,
+    listed: &[JsonFields<'_>],
     (identity, run): (&Identity, Option<RunId>),
 ) -> Result<ParsedBatch, Problem> {
-    let listed = listed(list)?;
     let mut expected_seq = expected_seq(members)?;
     let mut events = Vec::with_capacity(listed.len());
     let mut payload_bytes = Vec::with_capacity(listed.len());
@@ -312,7 +311,10 @@ pub fn of_payloads(
 }
 
 /// The fields of each event in a list.
-fn listed(list: &str) -> Result<Vec<JsonFields<'_>>, Problem> {
+///
+/// # Errors
+/// `InvalidEvent` for another text, and for too few or too many events.
+pub fn listed(list: &str) -> Result<Vec<JsonFields<'_>>, Problem> {
     if let Some(objects) = JsonFields::list(list, BATCH_EVENTS_MAX)
         && !objects.is_empty()
     {

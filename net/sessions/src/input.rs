@@ -85,6 +85,27 @@ impl Input {
         Ok(())
     }
 
+    /// The same for an append. Returns the fields of a batch's events too, if one pass finds them.
+    ///
+    /// # Errors
+    /// `InvalidJson`.
+    #[inline]
+    pub fn fill_append<'a>(
+        &'a self,
+        members: &mut JsonFields<'a>,
+    ) -> Result<Vec<JsonFields<'a>>, Problem> {
+        /// A second pass over a shorter body costs little, and most such bodies have one event.
+        const LONG_BYTES: usize = 2 * 1024;
+        if LONG_BYTES <= self.body.len()
+            && self.query.is_none()
+            && let Some((fields, events)) = JsonFields::parse_batch(&self.body)
+        {
+            *members = fields;
+            return Ok(events);
+        }
+        self.fill(members).map(|()| Vec::new())
+    }
+
     /// Adds to a refusal without a position what is wrong with the body, and where: some strings
     /// are decoded only when their field is read.
     pub fn explain(&self, problem: Problem) -> Problem {

@@ -17,7 +17,7 @@ use http::body::unmarked;
 use memchr::{memchr, memchr2_iter};
 use model::error::Code;
 use model::json::lossy_text;
-use model::limits::JSON_DEPTH_MAX;
+use model::limits::{BATCH_EVENTS_MAX, JSON_DEPTH_MAX};
 
 use crate::json::scan::{Scanner, scan};
 
@@ -85,6 +85,8 @@ members! {
 
 /// The most levels of a text that this program has written: a client's text may lie in it.
 const WRITTEN_DEPTH_MAX: usize = 2 * JSON_DEPTH_MAX;
+/// Estimates the events of a batch. Their fields are large, and a list that grows copies them.
+const USUAL_EVENT_BYTES: usize = 256;
 
 impl<'a> JsonFields<'a> {
     /// Parses a JSON object; an empty body counts as an object without fields.
@@ -104,7 +106,7 @@ impl<'a> JsonFields<'a> {
 
     /// The fields of an object that this program has written or checked. `None` for any other text.
     pub fn read(text: &'a (impl AsRef<[u8]> + ?Sized)) -> Option<JsonFields<'a>> {
-        let text = std::str::from_utf8(text.as_ref()).ok()?;
+        let text = simdutf8::basic::from_utf8(text.as_ref()).ok()?;
         let mut fields = JsonFields::default();
         scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill(scanner))?;
         Some(fields)
@@ -136,17 +138,46 @@ impl<'a> JsonFields<'a> {
     /// other text, and if there are more than `most`.
     pub(crate) fn list(text: &'a str, most: usize) -> Option<Vec<JsonFields<'a>>> {
         let mut objects = Vec::new();
-        scan(text, WRITTEN_DEPTH_MAX, |scanner| {
-            scanner.list(|scanner| {
-                objects.push(JsonFields::default());
-                if most < objects.len() {
-                    return None;
-                }
-                objects.last_mut()?.fill(scanner)
-            })
-        })?;
+        scan(text, WRITTEN_DEPTH_MAX, |scanner| read_objects(scanner, most, &mut objects))?;
         Some(objects)
     }
+
+    /// The fields of a batch and of its events, in one pass. `None` for an invalid or unusual body,
+    /// which needs [`JsonFields::parse`].
+    pub(crate) fn parse_batch(body: &'a [u8]) -> Option<(JsonFields<'a>, Vec<JsonFields<'a>>)> {
+        let mut fields = JsonFields::default();
+        let mut events = Vec::new();
+        let read_field = |name: &'a str, value: &mut Scanner<'a>| {
+            let slot = fields.slot(&name[1..name.len() - 1]).filter(|slot| slot.is_none())?;
+            *slot = Some(value.passed(|value| match name {
+                "\"events\"" => {
+                    events.reserve_exact((body.len() / USUAL_EVENT_BYTES).min(BATCH_EVENTS_MAX));
+                    read_objects(value, BATCH_EVENTS_MAX, &mut events)
+                }
+                _ => value.value(),
+            })?);
+            Some(())
+        };
+
+        let text = simdutf8::basic::from_utf8(body).ok()?;
+        scan(text, JSON_DEPTH_MAX, |scanner| scanner.fields(read_field))?;
+        Some((fields, events))
+    }
+}
+
+/// Reads a list of at most `most` objects.
+fn read_objects<'a>(
+    scanner: &mut Scanner<'a>,
+    most: usize,
+    objects: &mut Vec<JsonFields<'a>>,
+) -> Option<()> {
+    scanner.list(|scanner| {
+        if objects.len() == most {
+            return None;
+        }
+        objects.push(JsonFields::default());
+        objects.last_mut()?.fill(scanner)
+    })
 }
 
 /// Checks a body with `read`, unless it is empty. Returns it as text.

@@ -56,7 +56,7 @@ fn read(
     input: &Input,
 ) -> Result<(Call<Receipts>, Payloads), Problem> {
     let mut members = JsonFields::default();
-    input.fill(&mut members)?;
+    let events = input.fill_append(&mut members)?;
     let with = With {
         closes: event::closes(&members)?,
         run: event::run(&members)?,
@@ -67,7 +67,8 @@ fn read(
         let parsed = event::append(session, &members, identity, with.run)?;
         return Ok((call::append(parsed.append, with), Payloads::One(parsed.payload_bytes)));
     };
-    let parsed = event::batch(session, &members, list, (identity, with.run))?;
+    let events = if events.is_empty() { event::listed(list)? } else { events };
+    let parsed = event::batch(session, &members, &events, (identity, with.run))?;
     Ok((call::append_batch(parsed.batch, with), Payloads::Batch(parsed.payload_bytes)))
 }
 

@@ -37,30 +37,30 @@ impl Command {
 /// Encodes commands, and keeps its memory from one to the next.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    body: Vec<u8>,
-    bytes: AlignedVec,
+    packed: Vec<u8>,
+    plain: AlignedVec,
 }
 
 impl Encoder {
     /// A command in its own format.
     pub fn plain(&mut self, command: &Command) -> &[u8] {
-        command.encode(&mut self.bytes);
-        &self.bytes
+        command.encode(&mut self.plain);
+        &self.plain
     }
 
     /// A command with its events packed, which needs peer protocol 5. `None` if it has no events,
     /// or too many or too large ones for one pack.
     pub fn packed(&mut self, command: &Command) -> Option<&[u8]> {
-        let packed = packed::pack(command, &mut self.body)?;
-        self.bytes.clear();
-        self.bytes.extend_from_slice(&FORMAT_PACKED.to_le_bytes());
+        self.packed.clear();
+        self.packed.extend_from_slice(&FORMAT_PACKED.to_le_bytes());
+        let root = packed::pack(command, &mut self.packed)?;
         rkyv::api::low::to_bytes_in_with_alloc::<_, _, Failure>(
-            &packed,
-            &mut self.bytes,
+            &root,
+            &mut self.packed,
             SubAllocator::empty(),
         )
         .expect("a command holds nothing that cannot be archived in memory");
-        Some(&self.bytes)
+        Some(&self.packed)
     }
 }
 
@@ -130,7 +130,7 @@ impl Decoder {
 
     #[inline]
     fn view<'a>(&'a mut self, archive: &'a [u8]) -> Option<AppendView<'a>> {
-        let packed = rkyv::api::low::access::<ArchivedPackedCommand<'_>, Failure>(archive).ok()?;
+        let packed = rkyv::api::low::access::<ArchivedPackedCommand, Failure>(archive).ok()?;
         packed::view(packed, &mut self.0)
     }
 }

@@ -16,6 +16,7 @@ use rkyv::{Archive, Serialize};
 use super::view::{
     AppendView, BatchHead, Common, DedupeRef, EventView, Events, Kind, LinesHead, StreamHead, With,
 };
+use super::written::Written;
 use super::{Append, AppendBatch, Command, Dedupe, Producer};
 use crate::ids::Micros;
 use crate::limits::{PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX, PACKED_EVENT_BYTES_MAX};
@@ -26,6 +27,10 @@ use crate::stream::{StreamAppend, Turn};
 
 /// Fewer fragments are shortened one by one: finding their form would take longer.
 const PACKED_FRAGMENTS_MIN: usize = 8;
+/// Fragments that differ in so many bytes are no tokens.
+const DISTINCT_BYTES_MIN: usize = 160;
+/// Nor are fragments of this mean length.
+const TOKEN_BYTES_MAX: usize = 1024;
 
 const APPEND: u64 = 0;
 const APPEND_BATCH: u64 = 1;
@@ -35,18 +40,23 @@ const WITH_LINES: u64 = 4;
 const WITH_STREAM: u64 = 5;
 
 #[derive(Debug, Archive, Serialize)]
-pub(super) struct PackedCommand<'a> {
-    #[rkyv(with = rkyv::with::InlineAsBox)]
-    session: &'a str,
+pub(super) struct PackedCommand {
+    session: Written<str>,
     at: u64,
-    #[rkyv(with = rkyv::with::InlineAsBox)]
-    body: &'a [u8],
+    body: Written<[u8]>,
 }
 
-/// Packs a command with `body` as its buffer. `None` if it has no events, or more than a pack may.
-pub(super) fn pack<'a>(command: &'a Command, body: &'a mut Vec<u8>) -> Option<PackedCommand<'a>> {
-    body.clear();
-    let mut out = Writer(body);
+/// Appends a command's session and body to an entry, and returns the archive's root. `None` if the
+/// command has no events, or more than a pack may.
+pub(super) fn pack(command: &Command, entry: &mut Vec<u8>) -> Option<PackedCommand> {
+    if !matches!(command, Command::Append(_) | Command::AppendBatch(_) | Command::AppendWith(_)) {
+        return None;
+    }
+    let session_at = entry.len();
+    entry.extend_from_slice(command.session().as_str().as_bytes());
+
+    let body_at = entry.len();
+    let mut out = Writer(entry);
     let at = match command {
         Command::Append(append) => out.number(APPEND).one(append)?,
         Command::AppendBatch(batch) => out.number(APPEND_BATCH).batch(batch)?,
@@ -56,15 +66,19 @@ pub(super) fn pack<'a>(command: &'a Command, body: &'a mut Vec<u8>) -> Option<Pa
             Appends::Lines(lines) => out.with(WITH_LINES, with).lines(lines)?,
             Appends::Stream(append) => out.with(WITH_STREAM, with).stream(append)?,
         },
-        _ => return None,
+        _ => unreachable!("it has events"),
     };
-    Some(PackedCommand { session: command.session().as_str(), at, body })
+    Some(PackedCommand {
+        session: Written::at(session_at..body_at),
+        at,
+        body: Written::at(body_at..entry.len()),
+    })
 }
 
 /// `None` if the body is malformed. The fragments are not checked to be text.
 #[inline]
 pub(super) fn view<'a>(
-    packed: &'a ArchivedPackedCommand<'_>,
+    packed: &'a ArchivedPackedCommand,
     texts: &'a mut Texts,
 ) -> Option<AppendView<'a>> {
     let session = Some(&*packed.session).filter(|session| !session.is_empty())?;
@@ -137,7 +151,7 @@ impl Writer<'_> {
         fragments: impl ExactSizeIterator<Item = FragmentRef<'f>> + Clone,
     ) -> Option<()> {
         fits(fragments.clone().map(FragmentRef::text_bytes)).then_some(())?;
-        if fragments.len() < PACKED_FRAGMENTS_MIN {
+        if fragments.len() < PACKED_FRAGMENTS_MIN || are_distinct(fragments.clone()) {
             self.number(fragments.len() as u64);
             fragments.for_each(|fragment| fragment.write_short(self.0));
         } else {
@@ -191,6 +205,27 @@ impl Writer<'_> {
         put_number(self.0, number);
         self
     }
+}
+
+/// Whether a pack would save little, by the mean length or by two neighbours in the middle. Every
+/// replica would have to unpack it before it packs the events for their session.
+fn are_distinct<'f>(fragments: impl ExactSizeIterator<Item = FragmentRef<'f>> + Clone) -> bool {
+    let total: usize = fragments.clone().map(|fragment| fragment.as_bytes().len()).sum();
+    if fragments.len() * TOKEN_BYTES_MAX <= total {
+        return true;
+    }
+
+    let middle = fragments.len() / 2;
+    let mut samples = fragments.skip(middle).map(FragmentRef::as_bytes);
+    let (Some(one), Some(other)) = (samples.next(), samples.next()) else { return false };
+    let bytes = one.len().min(other.len()).min(TOKEN_BYTES_MAX);
+
+    // A value of another length shifts the bytes after it, so they are compared from both ends.
+    let from_start = one.iter().zip(other).take(bytes).filter(|(a, b)| a == b).count();
+    let from_end =
+        one.iter().rev().zip(other.iter().rev()).take(bytes).filter(|(a, b)| a == b).count();
+    let shared = if one.len() == other.len() { from_start } else { from_start + from_end };
+    shared + DISTINCT_BYTES_MIN.max(shared) <= bytes
 }
 
 /// Whether fragments of these lengths make one pack.

@@ -125,6 +125,14 @@ impl<'a> FragmentRef<'a> {
         }
     }
 
+    /// The short form or the text, whichever it has.
+    pub(crate) fn as_bytes(self) -> &'a [u8] {
+        match self {
+            FragmentRef::Short(short) => short.bytes,
+            FragmentRef::Expanded(text) | FragmentRef::Other(text) => text,
+        }
+    }
+
     pub(crate) fn is_text(self) -> bool {
         match self {
             FragmentRef::Short(short) => short.is_text(),

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::envelope::{Shortened, shorten};
 use super::form::{Changes, Form, HOLES_MAX, SampleParts, Values, counter};
 use super::fragment::FragmentRef;
-use super::pack::{Pack, put_section};
+use super::pack::{Pack, put_section, put_section_length};
 use super::varint::{Input, put_bytes, put_number, put_step};
 use crate::ids::Micros;
 use crate::limits::{CHUNK_BLOCK_BYTES, PACK_EVENTS_MAX, PACK_TEXT_BYTES_MAX};
@@ -232,17 +232,33 @@ impl Packer {
 
     /// The events so far, at least one.
     pub(crate) fn pack(&self) -> Pack {
-        let mut head = Vec::with_capacity(self.steps.len() + 256 * self.lanes.len() + 32);
+        // Values and steps may be long, so they are copied only into the pack. `gaps` has their
+        // places among the other bytes of the head.
+        let mut head = Vec::with_capacity(256 * self.lanes.len() + 32);
+        let mut gaps = Vec::with_capacity(self.lanes.len() + 1);
         put_number(&mut head, self.base.unwrap_or(0));
         put_number(&mut head, self.lanes.len() as u64);
-        self.lanes.iter().for_each(|lane| lane.put(&mut head));
-        head.extend_from_slice(&self.steps);
+        for lane in &self.lanes {
+            let values = lane.put(&mut head);
+            gaps.push((head.len(), values));
+        }
+        gaps.push((head.len(), &self.steps));
         self.run.iter().for_each(|run| run.put(&mut head));
+
+        let head_bytes = head.len() + gaps.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
         let apart = self.lanes.iter().filter(|lane| ROWS_APART <= lane.rows);
-        let sections = std::iter::once(&head).chain(apart.flat_map(|it| [&it.times, &it.values]));
-        let bytes = sections.clone().map(|section| section.len() + 4).sum();
+        let columns = apart.flat_map(|lane| [&lane.times, &lane.values]);
+        let bytes = head_bytes + 4 + columns.clone().map(|it| it.len() + 4).sum::<usize>();
         Pack::write((self.events, self.text_bytes), bytes, |out| {
-            sections.for_each(|section| put_section(out, section));
+            put_section_length(out, head_bytes);
+            let mut copied = 0;
+            for (at, bytes) in gaps {
+                out.extend_from_slice(&head[copied..at]);
+                out.extend_from_slice(bytes);
+                copied = at;
+            }
+            out.extend_from_slice(&head[copied..]);
+            columns.for_each(|column| put_section(out, column));
         })
     }
 }
@@ -295,8 +311,8 @@ impl Lane {
         }
     }
 
-    /// Writes the form, and the rows if they are few.
-    fn put(&self, out: &mut Vec<u8>) {
+    /// Writes the form, and the rows if they are few. Returns the values that must follow.
+    fn put(&self, out: &mut Vec<u8>) -> &[u8] {
         shorten(&self.form.sample, out);
         put_number(out, self.form.holes.len() as u64);
         let mut end = 0;
@@ -307,19 +323,27 @@ impl Lane {
         }
         let is_apart = ROWS_APART <= self.rows;
         put_number(out, is_apart.into());
-        if !is_apart {
-            put_bytes(out, &self.times);
-            put_bytes(out, &self.values);
+        if is_apart {
+            return &[];
         }
+        put_bytes(out, &self.times);
+        put_number(out, self.values.len() as u64);
+        &self.values
     }
 }
 
 /// Grows a short buffer by a quarter. Most sessions have few events in memory, and doubling would
 /// leave much of their memory unused.
-#[inline]
+#[inline(always)]
 fn make_room(buffer: &mut Vec<u8>, bytes: usize) {
     const SHORT_BYTES: usize = 2048;
-    if buffer.capacity() - buffer.len() < bytes && buffer.len() < SHORT_BYTES {
+    if bytes <= buffer.capacity() - buffer.len() {
+        return;
+    }
+    if buffer.len() < SHORT_BYTES {
         buffer.reserve_exact(bytes.max(buffer.len() / 4 + 32));
+    } else if (CHUNK_BLOCK_BYTES / 3..CHUNK_BLOCK_BYTES).contains(&buffer.len()) {
+        // Doubling would copy it once more just before the pack is full.
+        buffer.reserve_exact(CHUNK_BLOCK_BYTES - buffer.len() + bytes);
     }
 }

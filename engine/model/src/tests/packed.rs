@@ -234,7 +234,12 @@ proptest! {
     ) {
         for command in commands(&fragments, number) {
             let bytes = Encoder::default().packed(&command).unwrap().to_vec();
-            prop_assert_eq!(&released_command::encode(&command).unwrap(), &bytes);
+            let read = released_command::decode(&bytes).unwrap();
+            prop_assert_eq!(format!("{read:?}"), format!("{command:?}"));
+            // The release put any eight fragments into a pack, however distinct they were.
+            if fragments.len() < 8 {
+                prop_assert_eq!(&released_command::encode(&command).unwrap(), &bytes);
+            }
             for bytes in changes.iter().map(|changes| mutated(bytes.clone(), changes)) {
                 // The same text has several short forms.
                 let shown = |command: Option<Command>| format!("{command:?}");
@@ -426,4 +431,54 @@ fn a_command_adds_few_bytes_to_its_payloads() {
     let of_lone = bytes(&all[4]) - "s".len();
     println!("a line: {of_line} bytes, a lone append: {of_lone}, payload: {}", payload(1).len());
     assert!(of_line <= payload(1).len() + 20 && of_lone <= payload(1).len() + 130);
+}
+
+/// Fragments with consecutive passages of English.
+fn passages(bytes: usize) -> Vec<String> {
+    let pages = [
+        include_str!("../../../../docs/internals/architecture.md"),
+        include_str!("../../../../docs/internals/invariants.md"),
+        include_str!("../../../../docs/reference/protocol.md"),
+        include_str!("../../../../docs/operating/disasters.md"),
+    ];
+    let words = pages.iter().flat_map(|page| page.split(|it: char| !it.is_ascii_alphabetic()));
+    let prose = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
+    let passage = |(seq, text)| {
+        let payload = format!(r#"{{"text":"{}"}}"#, String::from_utf8_lossy(text));
+        fragment("output", &payload, ("worker", seq), "someone")
+    };
+    (1..).zip(prose.as_bytes().chunks(bytes)).map(passage).collect()
+}
+
+#[test]
+fn only_similar_events_of_a_command_make_a_pack() {
+    for (bytes, is_pack) in [(5, true), (100, true), (245, false), (4_000, false)] {
+        let command = commands(&passages(bytes)[..12], 7).swap_remove(2);
+        let entry = Encoder::default().packed(&command).unwrap().to_vec();
+        assert_eq!(released_command::encode(&command).unwrap() == entry, is_pack, "{bytes}");
+        assert_eq!(released_command::decode(&entry), Some(command));
+    }
+}
+
+#[test]
+fn short_calls_between_long_outputs_make_no_pack() {
+    let pairs = passages(20).into_iter().zip(passages(4_000)).take(6);
+    let fragments: Vec<String> = pairs.flat_map(<[String; 2]>::from).collect();
+    let command = commands(&fragments, 7).swap_remove(2);
+    let entry = Encoder::default().packed(&command).unwrap().to_vec();
+    assert_ne!(released_command::encode(&command).unwrap(), entry);
+    assert_eq!(released_command::decode(&entry), Some(command));
+}
+
+#[test]
+fn the_quicker_compression_of_bulk_adds_less_than_a_tenth() {
+    for bytes in [245, 4_000] {
+        let blocks = check(&stamped(passages(bytes)));
+        let pack = blocks[0].whole_pack().unwrap();
+        let usual = zstd::bulk::compress(pack.as_bytes(), 1).unwrap().len();
+        let stored = compressed(pack);
+        println!("events of {bytes} bytes: {} bytes, and {usual} at level 1", stored.len());
+        assert!(stored.len() < usual + usual / 10);
+        assert_eq!(Pack::compress_all(std::slice::from_ref(pack))[0].as_bytes(), stored);
+    }
 }

@@ -22,7 +22,7 @@ use crate::connection::Upgraded;
 use crate::link::{Denial, Link, Overdue};
 use crate::meters::TailClosed;
 use crate::server::Server;
-use crate::socket::Socket;
+use crate::socket::{READ_BYTES, Socket};
 use crate::ws::frames::Frame;
 use crate::ws::{Allowance, CloseReason, Peer, Turn};
 
@@ -237,7 +237,7 @@ impl<S: Service> Life<S> {
                 Some(_) => peer.read(bytes, |_| {}),
                 None => peer.read(bytes, |text| service.receive(text)),
             };
-            let Poll::Ready(read) = self.socket.poll_take(cx, usize::MAX, reading) else {
+            let Poll::Ready(read) = self.socket.poll_take(cx, READ_BYTES, reading) else {
                 return Poll::Pending;
             };
             let is_gone = read.is_err() || self.socket.at_end();

@@ -43,6 +43,20 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
+    /// Reads an object. `read` gets each name as a JSON string, and reads its value.
+    pub(crate) fn fields(
+        &mut self,
+        mut read: impl FnMut(&'a str, &mut Scanner<'a>) -> Option<()>,
+    ) -> Option<()> {
+        let (text, depth_left) = (self.text, self.depth_left.checked_sub(1)?);
+        self.rest = after_parts(after_byte(self.rest, b'{')?, b'}', |name| {
+            let colon = after_string(after_byte(name, b'"')?)?;
+            let mut value = Scanner { text, rest: after_colon(colon)?, depth_left };
+            read(between(text, name, colon)?, &mut value).map(|()| value.rest)
+        })?;
+        Some(())
+    }
+
     /// Reads a list. `read` reads each element.
     pub fn list(&mut self, mut read: impl FnMut(&mut Scanner<'a>) -> Option<()>) -> Option<()> {
         let (text, depth_left) = (self.text, self.depth_left.checked_sub(1)?);
@@ -198,8 +212,9 @@ const MANY: usize = 32;
 
 /// Whether a byte of a string is its end, an escape, or a control character, which must be escaped.
 fn is_special(byte: u8) -> bool {
-    // Without a branch, so that the compiler can look at many bytes at once.
-    (byte == b'"') | (byte == b'\\') | (byte < b' ')
+    // Without a branch, so that the compiler can look at many bytes at once. The flipped bit swaps
+    // the quote with the space, which saves a comparison.
+    (byte ^ 2 <= b' ') | (byte == b'\\')
 }
 
 /// The number of bytes in front of the first special one.
@@ -215,7 +230,7 @@ fn plain_bytes(text: &[u8]) -> usize {
         rest = after;
     }
     while let Some((many, after)) = rest.split_first_chunk::<MANY>() {
-        if many.iter().fold(0, |any, byte| any | u8::from(is_special(*byte))) != 0 {
+        if many.iter().fold(false, |any, byte| any | is_special(*byte)) {
             break;
         }
         rest = after;

@@ -262,7 +262,9 @@ fn fingerprints_are_pinned() {
     let batch = |events: &str| {
         let session = SessionId::new("s").unwrap();
         let caller = (&Identity::service(), None);
-        event::batch(session, &JsonFields::default(), events, caller).unwrap().batch
+        event::batch(session, &JsonFields::default(), &event::listed(events).unwrap(), caller)
+            .unwrap()
+            .batch
     };
     let AppendBatch { events, fingerprint, .. } = batch(events);
     let digests = [events[1].fingerprint, fingerprint].map(u128::from_le_bytes);
@@ -330,5 +332,29 @@ proptest! {
         let append = append(&format!("{{\"type\":\"t\",\"payload\":{text}}}"));
         let start = "\"type\":\"t\",\"payload\":";
         prop_assert_eq!(&append.fragment.to_string()[start.len()..start.len() + text.len()], &text);
+    }
+}
+
+#[test]
+fn one_pass_over_a_batch_finds_what_two_passes_do() {
+    let event = r#"{"type":"a","pay\u006coad":{"events":[1]},"other":1}"#;
+    let nested = |depth| format!(r#"{{"refs":{}{}}}"#, "[".repeat(depth), "]".repeat(depth));
+    let depth = model::limits::JSON_DEPTH_MAX;
+    for (body, is_read) in [
+        (format!(r#" {{"run":3, "events" : [{event}, {{}}],"close":true}} "#), true),
+        (format!(r#"{{"events":[{}]}}"#, nested(depth - 3)), true),
+        (format!(r#"{{"events":[{}]}}"#, nested(depth - 2)), false),
+        (format!(r#"{{"events":[{event}],"events":[{{}}]}}"#), false),
+        (format!(r#"{{"events":[{event}],"\u0065vents":[{{}}]}}"#), false),
+        (format!(r#"{{"events":[{event},1]}}"#), false),
+        (format!(r#"{{"events":[{event}]}}x"#), false),
+        (format!(r#"{{"events":[{}]}}"#, ["{}"; 1_001].join(",")), false),
+    ] {
+        let read = JsonFields::parse_batch(body.as_bytes());
+        assert_eq!(read.is_some(), is_read, "{body}");
+        if let Some((fields, events)) = read {
+            assert_eq!(fields, JsonFields::parse(body.as_bytes()).unwrap());
+            assert_eq!(events, event::listed(fields.events.unwrap()).unwrap());
+        }
     }
 }
