@@ -198,6 +198,7 @@ impl Router {
         Box::pin(Traced::new(trace, self.respond(connection, request)))
     }
 
+    #[inline(always)]
     fn check_host(
         &self,
         connection: &Connection,

@@ -7,10 +7,10 @@
 //! once its end is reached. So it takes about as much memory as the text, and linear time except
 //! for the sorting.
 
-use memchr::memchr2;
+use std::cmp::Ordering;
 
-use crate::json::quoted;
 use crate::json::surrogates::{ESCAPE_BYTES, find_unpaired};
+use crate::json::{quote_or_escape, quoted};
 use crate::limits::JSON_DEPTH_MAX;
 
 /// Appends the canonical form of a JSON text to `out`. An unpaired surrogate stays an escape, in
@@ -55,7 +55,9 @@ impl Fingerprinter {
         self.form.reserve(parts.iter().map(bytes).sum());
         for part in parts {
             match part {
-                Part::Form(form) => self.form.extend_from_slice(form.as_bytes()),
+                Part::Form(form) | Part::Text(form @ "{}") => {
+                    self.form.extend_from_slice(form.as_bytes())
+                }
                 Part::Text(text) => {
                     self.scratch.members.clear();
                     let (out, scratch) = (&mut self.form, &mut self.scratch);
@@ -87,15 +89,15 @@ pub fn fingerprint(texts: &[&str]) -> Option<[u8; 16]> {
 /// The fingerprint of a list of fingerprints, each as a JSON string of 32 digits, the last byte
 /// first.
 pub fn fingerprint_of(fingerprints: impl ExactSizeIterator<Item = [u8; 16]>) -> [u8; 16] {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut form =
-        Vec::with_capacity(fingerprints.len() * "\"0123456789abcdef0123456789abcdef\"\n".len());
+    const LINE: [u8; 35] = *b"\"0123456789abcdef0123456789abcdef\"\n";
+    let digit = |half: u8| half.wrapping_add(if half < 10 { b'0' } else { b'a' - 10 });
+    let mut form = Vec::with_capacity(fingerprints.len() * LINE.len());
     for fingerprint in fingerprints {
-        form.push(b'"');
-        for byte in fingerprint.iter().rev() {
-            form.extend([DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
+        let mut line = LINE;
+        for (pair, byte) in line[1..].as_chunks_mut().0.iter_mut().zip(fingerprint.iter().rev()) {
+            *pair = [digit(byte >> 4), digit(byte & 15)];
         }
-        form.extend(b"\"\n");
+        form.extend_from_slice(&line);
     }
     digest(&form)
 }
@@ -130,6 +132,16 @@ struct Member {
     start: usize,
     name_end: usize,
     end: usize,
+}
+
+impl Member {
+    /// Orders two fields by their names, without the quotes.
+    #[inline]
+    fn compare(&self, other: &Member, out: &[u8]) -> Ordering {
+        let [own, other] = [self, other].map(|it| &out[it.start + 1..it.name_end - 1]);
+        // The first letter mostly decides, and needs no call.
+        own.first().cmp(&other.first()).then_with(|| own.cmp(other))
+    }
 }
 
 impl Writer<'_> {
@@ -178,9 +190,10 @@ impl Writer<'_> {
                 b',' => self.at += 1,
                 b'"' => {
                     let member = self.member(depth)?;
-                    is_sorted &= self.scratch.members[first..]
-                        .last()
-                        .is_none_or(|last| self.name(last) < self.name(&member));
+                    is_sorted = is_sorted
+                        && self.scratch.members[first..]
+                            .last()
+                            .is_none_or(|last| last.compare(&member, self.out).is_lt());
                     self.scratch.members.push(member);
                 }
                 _ => return None,
@@ -214,46 +227,40 @@ impl Writer<'_> {
 
     /// Sorts the fields from `first` on, and keeps each name once.
     fn sort(&mut self, first: usize) {
-        let mut members = self.scratch.members.split_off(first);
+        let Scratch { members, sorted } = self.scratch;
+        let members = &mut members[first..];
         let start = members.first().map_or(self.out.len(), |member| member.start);
         // Stable, so that of several fields with one name the last stays last.
-        members.sort_by(|a, b| self.name(a).cmp(self.name(b)));
-        self.scratch.sorted.clear();
+        members.sort_by(|a, b| a.compare(b, self.out));
+
+        sorted.clear();
         for (at, member) in members.iter().enumerate() {
-            let next = members.get(at + 1);
-            if next.is_none_or(|next| self.name(next) != self.name(member)) {
-                self.scratch.sorted.extend_from_slice(&self.out[member.start..member.end]);
+            if members.get(at + 1).is_none_or(|next| next.compare(member, self.out).is_ne()) {
+                sorted.extend_from_slice(&self.out[member.start..member.end]);
             }
         }
         self.out.truncate(start);
-        self.out.extend_from_slice(&self.scratch.sorted);
-        self.scratch.members.extend(members);
-    }
-
-    /// A field's name without its quotes.
-    fn name(&self, member: &Member) -> &[u8] {
-        &self.out[member.start + 1..member.name_end - 1]
+        self.out.extend_from_slice(sorted);
     }
 
     fn string(&mut self) -> Option<()> {
         let bytes = self.text.as_bytes();
         let start = self.at;
         let mut end = start + 1;
-        let mut has_escape = false;
+        let mut is_canonical = true;
         loop {
-            end += memchr2(b'"', b'\\', &bytes[end..])?;
+            end = quote_or_escape(bytes, end)?;
             if bytes[end] == b'"' {
                 break;
             }
-            has_escape = true;
+            // The canonical form has these escapes too, so most prose needs no decoding.
+            is_canonical &= matches!(bytes.get(end + 1)?, b'"' | b'\\' | b'n' | b'r' | b't');
             end += 2;
-            if bytes.len() <= end {
-                return None;
-            }
         }
+
         self.at = end + 1;
-        let string = &self.text[start..=end];
-        if !has_escape {
+        let string = &self.text[start..self.at];
+        if is_canonical {
             self.out.extend_from_slice(string.as_bytes());
         } else if let Ok(decoded) = serde_json::from_str::<String>(string) {
             serde_json::to_writer(&mut *self.out, &decoded).expect("memory takes every write");

@@ -50,31 +50,37 @@ const fn steps() -> [i32; 256] {
     steps
 }
 
-/// The position after a string whose first character is at `at`. Most of a text is in strings, so
-/// they are searched many bytes at once.
+/// The position after a string whose first character is at `at`.
 pub fn string_end(text: &[u8], mut at: usize) -> usize {
+    while let Some(found) = quote_or_escape(text, at) {
+        if text[found] == b'"' {
+            return found + 1;
+        }
+        // An escaped character does not end the string.
+        at = found + 2;
+    }
+    text.len()
+}
+
+/// The position of the first quote or backslash from `at` on. Most of a text is in strings, so they
+/// are searched many bytes at once.
+#[inline(always)]
+pub(crate) fn quote_or_escape(text: &[u8], mut at: usize) -> Option<usize> {
     // A name or a token ends before such a search has paid for its start.
     for _ in 0..2 {
-        let Some(word) = text.get(at..).and_then(<[u8]>::first_chunk) else { break };
+        let Some(word) = text.get(at..)?.first_chunk() else { break };
         let word = u64::from_le_bytes(*word);
         let found = first_match(word, b'"') | first_match(word, b'\\');
         at += found.trailing_zeros() as usize / 8;
         if found != 0 {
-            break;
+            return Some(at);
         }
     }
-    if text.get(at) == Some(&b'"') {
-        return at + 1;
+    match text.get(at..)? {
+        rest if rest.len() < 8 => rest.iter().position(|byte| matches!(byte, b'"' | b'\\')),
+        rest => memchr2(b'"', b'\\', rest),
     }
-    while let Some(found) = text.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
-        at += found + 1;
-        if text[at - 1] == b'"' {
-            return at;
-        }
-        // An escaped character does not end the string.
-        at += 1;
-    }
-    text.len()
+    .map(|found| at + found)
 }
 
 /// A number whose lowest set bit lies in the word's lowest byte of this value; 0 if there is none.

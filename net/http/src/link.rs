@@ -348,7 +348,7 @@ impl Link {
     }
 
     /// One poll of [`Link::until`], after [`Link::look_at`] with the same deadline.
-    #[inline]
+    #[inline(always)]
     pub fn poll_until<T>(
         &self,
         cx: &mut Context<'_>,

@@ -218,11 +218,13 @@ impl<'a> Split<'a> {
     #[inline]
     fn is_exact(&self) -> bool {
         let parts = &self.parts;
-        self.present & 1 << WHOLE == 0
+        let is_usual = |part: usize| self.present & 1 << part == 0;
+        is_usual(WHOLE)
             && !parts[PAYLOAD].ends_with(b"\"")
-            && (self.present & 1 << TENANT == 0 || !parts[TENANT].contains(&b'"'))
-            && !parts[METADATA].contains(&b'}')
-            && matches!(parts[REFS], [b'{', inner @ .., b'}'] if !inner.contains(&b'}'))
+            && (is_usual(TENANT) || !parts[TENANT].contains(&b'"'))
+            && (is_usual(METADATA) || !parts[METADATA].contains(&b'}'))
+            && (is_usual(REFS)
+                || matches!(parts[REFS], [b'{', inner @ .., b'}'] if !inner.contains(&b'}')))
     }
 
     /// The outline of an event whose fragment begins at `start`, if the parts are exact.

@@ -81,8 +81,15 @@ impl Stamps {
         let digits = seq.0.checked_ilog10()? as usize + 1;
         let json_bytes = fragment.text_bytes() + FIXED_BYTES + digits;
         let outline = split.short_outline()?.of_short_event(json_bytes)?;
-        let mut bytes = Vec::with_capacity(split.short_bytes() + size_of::<u64>());
-        split.write_short(&mut bytes);
+        let short_bytes = split.short_bytes();
+        let mut bytes = Vec::with_capacity(short_bytes + size_of::<u64>());
+        match fragment {
+            // Another program may have written longer varints, which the outline does not count.
+            FragmentRef::Short(it) if it.bytes.len() == short_bytes => {
+                bytes.extend_from_slice(it.bytes)
+            }
+            _ => split.write_short(&mut bytes),
+        }
         bytes.extend_from_slice(&at.0.to_le_bytes());
         Some(Event::outlined(seq, bytes.into(), Some(outline)))
     }

@@ -271,6 +271,8 @@ impl Appends {
         }
     }
 
+    // Inlined, it costs nothing where a caller wants another property of the command.
+    #[inline(always)]
     pub(crate) fn is_idempotent(&self) -> bool {
         match self {
             Appends::One(append) => append.is_idempotent(),

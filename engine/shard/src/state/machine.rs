@@ -269,9 +269,11 @@ impl Machine {
         }
         let session = self.sessions.change(slot);
         session.dirty_until = flushes + 1;
-        self.capture.take(id, slot, session);
-        for frames in self.frames.values_mut() {
-            frames.take(id, session);
+        if self.capture.number != 0 {
+            self.capture.take(id, slot, session);
+        }
+        if !self.frames.is_empty() {
+            self.frames.values_mut().for_each(|frames| frames.take(id, session));
         }
         session
     }

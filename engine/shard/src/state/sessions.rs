@@ -317,6 +317,7 @@ impl Sessions {
     /// Records a session's time of activity after a change.
     pub(crate) fn note_time(&mut self, slot: Slot) {
         self.times.update(slot, Some(self.slab.get(slot).last_at));
+        self.changed.take_if(|changed| *changed == slot);
     }
 
     /// The number of sessions that have ever entered memory.

@@ -35,7 +35,8 @@ impl Wire {
         match self {
             Wire::Plain(stream) => (stream, None),
             Wire::Tls(wire) => {
-                let TlsWire { stream, tls, under_way, has_sent_close_notify } = *wire;
+                let TlsWire { stream, tls, under_way, has_sent_close_notify, is_drained: _ } =
+                    *wire;
                 assert!(under_way == 0 && !has_sent_close_notify, "no response has begun");
                 (stream, Some(Box::new(tls)))
             }
@@ -171,12 +172,14 @@ pub struct TlsWire {
     /// Bytes of a write that are encrypted and not yet all accepted by the socket.
     under_way: usize,
     has_sent_close_notify: bool,
+    /// Whether TLS has no plaintext until the socket brings more. Most polls find nothing.
+    is_drained: bool,
 }
 
 impl TlsWire {
     /// Begins TLS on a connection on which nothing was sent yet.
     pub(crate) fn new(stream: TcpStream, tls: ServerConnection) -> TlsWire {
-        TlsWire { stream, tls, under_way: 0, has_sent_close_notify: false }
+        TlsWire { stream, tls, under_way: 0, has_sent_close_notify: false, is_drained: false }
     }
 
     /// Performs the handshake.
@@ -228,16 +231,20 @@ impl TlsWire {
         mut read: impl FnMut(Reader<'_>) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>> {
         loop {
-            match read(self.tls.reader()) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                // Many clients close their socket without `close_notify`. HTTP has its own lengths,
-                // so truncation is noticed there.
-                Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                    return Poll::Ready(Ok(0));
+            if !self.is_drained {
+                match read(self.tls.reader()) {
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => self.is_drained = true,
+                    // Many clients close their socket without `close_notify`. HTTP has its own
+                    // lengths, so truncation is noticed there.
+                    Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                        return Poll::Ready(Ok(0));
+                    }
+                    read => return Poll::Ready(read),
                 }
-                read => return Poll::Ready(read),
             }
+
             ready!(self.poll_fill(cx))?;
+            self.is_drained = false;
             if let Err(error) = self.tls.process_new_packets() {
                 return Poll::Ready(Err(self.refuse(cx, error)));
             }

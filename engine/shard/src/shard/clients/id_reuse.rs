@@ -60,6 +60,9 @@ impl Shard {
     }
 
     pub(crate) fn look_at_id_waiters(&mut self, now: Now) {
+        if self.waiting.id_reuse.ending.is_empty() && self.waiting.id_reuse.waiters.is_empty() {
+            return;
+        }
         self.waiting.id_reuse.ending.retain(|_, (group, index)| {
             self.groups[*group].is_serving() && self.groups[*group].applied().index < *index
         });
