@@ -44,29 +44,22 @@ impl Log {
     /// A log read back from disk: all entries are durable, and those up to the floor are applied.
     pub(crate) fn new(snapshot: Snapshot, entries: Vec<Entry>) -> Log {
         let floor = snapshot.last;
-        let mut members = Members::new(floor.index, snapshot.membership);
-        let mut last = floor;
-        for entry in &entries {
-            assert!(entry.index == last.index.next(), "entries are contiguous");
-            assert!(last.term <= entry.term, "terms ascend along the log");
-            last = entry.id();
-            note(&mut members, entry);
-        }
+        let last = entries.last().map_or(floor.index, |entry| entry.index);
         let mut log = Log {
             floor,
-            entries: entries.into(),
-            last,
+            entries: VecDeque::with_capacity(entries.len()),
+            last: floor,
             #[cfg(feature = "sabotage")]
             keeps_members: false,
-            members,
+            members: Members::new(floor.index, snapshot.membership),
             loaded: floor.index,
-            submitted: last.index,
-            durable: last.index,
+            submitted: last,
+            durable: last,
             committed: floor.index,
             handed: floor.index,
             applied: floor.index,
         };
-        log.note_loaded();
+        entries.into_iter().for_each(|entry| log.append(entry));
         log
     }
 

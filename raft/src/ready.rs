@@ -190,13 +190,7 @@ impl Node {
         if receipt.term == term {
             self.hard.durable =
                 HardState { term, vote: receipt.vote.or(self.hard.durable_vote(term)) };
-            if self
-                .restoring
-                .as_ref()
-                .is_some_and(|r| receipt.restored == Some(r.snapshot.last.index))
-            {
-                self.restoring = None;
-            }
+            self.restoring.take_if(|it| receipt.restored == Some(it.snapshot.last.index));
             if let Some(last) = receipt.last {
                 self.log.persisted(last);
             }

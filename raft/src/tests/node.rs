@@ -285,7 +285,7 @@ fn appends_can_be_in_flight() {
 }
 
 #[test]
-#[should_panic(expected = "entries are contiguous")]
+#[should_panic(expected = "an entry continues the log")]
 fn a_restored_log_is_contiguous() {
     let entries = vec![entry(1, 1), entry(1, 3)];
     drop(Node::new(config(1), Restored { entries, ..restored(1, 1, &[]) }));

@@ -94,10 +94,8 @@ pub struct StoredIn {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMark {
     pub group: GroupId,
-    /// The term of the last entry applied.
-    pub term: Term,
     /// The last entry applied.
-    pub index: Index,
+    pub last: EntryId,
     pub current_term: Term,
     pub vote: Option<NodeId>,
     /// Its members as of the last entry applied.
@@ -107,10 +105,10 @@ pub struct GroupMark {
     pub has_later_commands: bool,
     /// Whether the group numbers the lives of ids, from its first command on that ends sessions.
     pub numbers_lives: bool,
-    /// Whether the group has left this node and its sessions were dropped. Entries after `index` do
+    /// Whether the group has left this node and its sessions were dropped. Entries after `last` do
     /// not count then. In a snapshot: whether it may supersede records that cannot be read.
     pub is_dropped: bool,
-    /// Whether the group has deletions or marks of entries after `index`. Those entries must not be
+    /// Whether the group has deletions or marks of entries after `last`. Those entries must not be
     /// applied then.
     pub has_early_changes: bool,
     /// It decides which sessions the group has. Their frames may name a group that was split from
@@ -119,10 +117,6 @@ pub struct GroupMark {
 }
 
 impl GroupMark {
-    pub(crate) fn applied(&self) -> EntryId {
-        EntryId { term: self.term, index: self.index }
-    }
-
     /// The oldest format that can hold the group.
     fn format(&self) -> u16 {
         match self {
@@ -139,7 +133,7 @@ impl GroupMark {
 
 /// The last entry of a group that a checkpoint covers.
 pub(crate) fn covered(marks: &[GroupMark], group: GroupId) -> u64 {
-    mark_of(marks, group).map_or(0, |mark| mark.index.0)
+    mark_of(marks, group).map_or(0, |mark| mark.last.index.0)
 }
 
 pub(crate) fn mark_of(marks: &[GroupMark], group: GroupId) -> Option<&GroupMark> {
@@ -167,8 +161,8 @@ pub(crate) fn put_head(out: &mut Vec<u8>, identity: LogIdentity, head: &Head) {
         out.put_u32(u32::try_from(head.groups.len()).expect("a shard's groups are few"));
         for mark in &head.groups {
             out.put_u32(mark.group.0);
-            out.put_u64(mark.term.0);
-            out.put_u64(mark.index.0);
+            out.put_u64(mark.last.term.0);
+            out.put_u64(mark.last.index.0);
             out.put_u64(mark.current_term.0);
             put_optional(out, mark.vote.map(|node| node.0));
             put_membership(out, &mark.membership);
@@ -359,8 +353,7 @@ fn take_mark(take: &mut Take<'_>, format: u16) -> Option<GroupMark> {
     let lineage = if FORMAT_SPLIT <= format { take_lineage(take)? } else { Lineage::new() };
     (flags <= known).then_some(GroupMark {
         group,
-        term,
-        index,
+        last: EntryId { term, index },
         current_term,
         vote,
         membership,

@@ -237,7 +237,7 @@ impl Flush {
             let parent = |group: &GroupId| machine.splits.placement.parent(*group);
             let mut groups = std::iter::successors(Some(key.0), parent);
             let mark = groups.find_map(|group| mark_of(&self.head.groups, group));
-            if mark.is_some_and(|mark| record.index <= mark.index) {
+            if mark.is_some_and(|mark| record.index <= mark.last.index) {
                 put_deletion(&mut self.scratch, key, record);
                 self.later_frames += 1;
             }

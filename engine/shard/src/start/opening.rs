@@ -119,7 +119,7 @@ impl Opening {
             let log = self.log_of(*group).filter(|_| is_possible);
             let log = log.ok_or("checkpoint names a foreign group")?;
             log.hard_state = HardState { term: *current_term, vote: *vote };
-            log.floor = mark.applied();
+            log.floor = mark.last;
             log.membership = Arc::clone(membership);
             log.has_later_commands = mark.has_later_commands;
             log.numbers_lives = mark.numbers_lives;
@@ -297,7 +297,7 @@ impl Opening {
             return Err("a snapshot is of one group".to_owned());
         };
         let log = self.groups.get_mut(&mark.group).ok_or("snapshot names a foreign group")?;
-        if head.number != file || log.snapshot != Some(file) || log.floor != mark.applied() {
+        if head.number != file || log.snapshot != Some(file) || log.floor != mark.last {
             return Err("the snapshot is not the one the log speaks of".to_owned());
         }
         log.has_later_commands |= mark.has_later_commands;

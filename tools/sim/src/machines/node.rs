@@ -290,7 +290,7 @@ pub(crate) fn open(options: Options, disk: &mut Disk) -> Result<(Shard, FoundLog
         Seen::Checkpoint(head) => {
             for mark in &head.groups {
                 let group = found.groups.entry(mark.group.0).or_default();
-                (group.floor, group.floor_term) = (mark.index, mark.term);
+                (group.floor, group.floor_term) = (mark.last.index, mark.last.term);
                 group.hard = (mark.current_term, mark.vote);
             }
         }

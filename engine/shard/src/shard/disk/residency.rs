@@ -26,20 +26,13 @@ impl Options {
         usize::try_from((self.cache_bytes() / 16).clamp(256, 16 * 1024)).expect("it is small")
     }
 
-    /// The memory for the keys of a table that a flush writes. Those of a chat take about a
-    /// quarter of its own memory, and a flush begins at a third of the cache. The sessions of a
-    /// conversion can far exceed the budget, and would otherwise take thousands of tables.
-    fn flush_key_bytes(&self, budgeted_bytes: u64) -> usize {
-        let bytes = self.cache_bytes().max(budgeted_bytes / 2) / 12;
-        usize::try_from(bytes.clamp(1 << 10, 1 << 27)).expect("it is small")
-    }
-
     pub(crate) fn table_plan(&self, budgeted_bytes: u64, earlier: Tables) -> TablePlan {
-        TablePlan {
-            earlier,
-            page_bytes: self.page_bytes(),
-            key_bytes_max: self.flush_key_bytes(budgeted_bytes),
-        }
+        // The keys of a chat take about a quarter of its own memory, and a flush begins at a third
+        // of the cache. The sessions of a conversion can far exceed the budget, and would otherwise
+        // take thousands of tables.
+        let bytes = self.cache_bytes().max(budgeted_bytes / 2) / 12;
+        let key_bytes_max = usize::try_from(bytes.clamp(1 << 10, 1 << 27)).expect("it is small");
+        TablePlan { earlier, page_bytes: self.page_bytes(), key_bytes_max }
     }
 
     /// Whether sessions take most of their budget. Background work must then wait before it keeps

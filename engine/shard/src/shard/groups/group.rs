@@ -443,14 +443,9 @@ impl Group {
     }
 
     pub(crate) fn note_applied(&mut self, entry: &Entry) {
-        assert_eq!(
-            entry.index.0,
-            self.applied.index.0 + 1,
-            "entries are applied in order, each once"
-        );
+        assert_eq!(entry.index, self.applied.index.next(), "entries are applied once, in order");
         self.applied = entry.id();
-        let status = self.node.status();
-        if status.role == Role::Leader && status.term == entry.term {
+        if self.leads(entry.term) {
             self.serving = Some(entry.term);
         }
     }
@@ -578,8 +573,7 @@ impl Group {
         let hard_state = self.node.hard_state();
         GroupMark {
             group: self.id,
-            term: self.applied.term,
-            index: self.applied.index,
+            last: self.applied,
             current_term: hard_state.term,
             vote: hard_state.vote,
             membership: self.node.membership_applied(),

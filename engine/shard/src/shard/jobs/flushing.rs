@@ -145,7 +145,7 @@ fn group_marks(parts: &Parts, unreplaced: Option<Unreplaced>) -> Vec<GroupMark> 
     let groups = parts.groups.iter().filter(|group| splits.exists(group.id));
     let marks = groups.map(|group| group.mark(splits.lineage(group.id).to_vec()));
     let in_file = |mark: GroupMark| match unreplaced.filter(|it| it.group == mark.group) {
-        Some(Unreplaced { last, .. }) => GroupMark { term: last.term, index: last.index, ..mark },
+        Some(Unreplaced { last, .. }) => GroupMark { last, ..mark },
         None => mark,
     };
     marks.map(in_file).collect()

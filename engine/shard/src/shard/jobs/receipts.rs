@@ -266,9 +266,7 @@ impl Subject {
             }
             Subject::Texts { slot, born, texts } => {
                 let Some(pending) = machine.pending_texts_mut(*slot, *born) else { return false };
-                for text in
-                    pending.iter_mut().filter(|it| texts.contains(&(it.index, it.redaction)))
-                {
+                for text in pending.filter(|it| texts.contains(&(it.index, it.redaction))) {
                     note(&mut text.in_archive);
                 }
             }

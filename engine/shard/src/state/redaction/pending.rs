@@ -87,10 +87,10 @@ impl Machine {
         &mut self,
         slot: Slot,
         born: u64,
-    ) -> Option<&mut [PendingText]> {
+    ) -> Option<impl Iterator<Item = &mut PendingText>> {
         let session = self.sessions.get_mut_if(slot).filter(|it| it.born == born)?;
         let redactions = session.extras.as_mut().and_then(|extras| extras.redactions.as_mut());
-        Some(redactions.map_or(&mut [], |redactions| &mut redactions.pending))
+        Some(redactions.into_iter().flat_map(|redactions| &mut redactions.pending))
     }
 
     /// The first entry of a group that released text of a keeper which an archive may still hold.

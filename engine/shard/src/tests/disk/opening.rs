@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::ids::GroupId;
-use raft::{HardState, Index, Membership, NodeId, Term};
+use raft::{EntryId, HardState, Index, Membership, NodeId, Term};
 
 use crate::cluster::membership::{put_membership, snapshot_record};
 use crate::effect::SegmentNumber;
@@ -42,8 +42,7 @@ fn opened(
     let options = options(1, 1 << 20);
     let mark = GroupMark {
         group: GroupId(0),
-        term: Term(floor.0),
-        index: Index(floor.1),
+        last: EntryId { term: Term(floor.0), index: Index(floor.1) },
         current_term: promise.term,
         vote: promise.vote,
         membership,

@@ -45,8 +45,8 @@ impl Checkpoint {
                 }
             })?;
             let groups = head.groups.iter().filter(|_| self.all).map(|mark| {
-                let (group, index) = (mark.group.0, mark.index.0);
-                format!("    group {group} applied index {index} term {}", mark.term.0)
+                let (group, index) = (mark.group.0, mark.last.index.0);
+                format!("    group {group} applied index {index} term {}", mark.last.term.0)
             });
             let tables = head.stored.iter().flat_map(|stored| &stored.tables).map(|table| {
                 format!(

@@ -86,7 +86,7 @@ impl Receipts {
         let Check { group, archive: Some(archive), erased, .. } = check else { return };
         let born = parts.machine.sessions.get(slot).born;
         let pending = parts.machine.pending_texts_mut(slot, born).expect("it is in its slot");
-        for text in pending.iter_mut().filter(|it| it.index <= erased) {
+        for text in pending.filter(|it| it.index <= erased) {
             text.in_archive.erased_by_all_at.get_or_insert(now.monotonic);
         }
         let session = parts.machine.sessions.get(slot);

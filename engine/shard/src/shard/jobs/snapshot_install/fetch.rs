@@ -288,8 +288,7 @@ impl Incoming {
         let Snapshot { last, membership } = self.head();
         let mark = GroupMark {
             group: self.group,
-            term: last.term,
-            index: last.index,
+            last: *last,
             current_term: last.term,
             vote: None,
             membership: Arc::clone(membership),
