@@ -244,11 +244,15 @@ pub const PACE_WINDOW_MS: u64 = 500;
 pub const SLOW_PAUSE_MS_MIN: u64 = 10_000;
 /// See [`SLOW_PAUSE_MS_MIN`].
 pub const SLOW_PAUSE_MS_MAX: u64 = 320_000;
-/// Bytes of applied entries that a shard keeps in memory for followers that are behind, in equal
-/// shares for the groups that its node holds: two seconds of a core's fastest appends. A follower
-/// that is further behind gets a snapshot. When the shares shrink, a quiet group keeps its former
-/// share until its next entry.
+/// Bytes of applied entries that a shard keeps in memory for followers that are behind: two seconds
+/// of a core's fastest appends. Its groups share them by need. A follower that is further behind
+/// gets a snapshot.
 pub const LOG_KEPT_BYTES_PER_SHARD: usize = 64 * 1024 * 1024;
+/// How often a shard checks that bound while it applies as many bytes: once for each MiB.
+pub const LOG_KEPT_CHECKS: usize = 64;
+/// A group yields all but one of so many parts of its equal share to other groups. After an
+/// election, the new leader needs that part for followers that are slightly behind.
+pub const LOG_KEPT_SHARE_PARTS: usize = 4;
 /// The factor by which a shard keeps more entries for groups whose snapshots it sends: the
 /// receivers continue from there.
 pub const LOG_KEPT_WHILE_SENDING: usize = 4;

@@ -464,6 +464,8 @@ pub struct Facts {
     pub erased_bytes: u64,
     /// Chunks in which such blocks could not be overwritten.
     pub erasures_failed: u64,
+    /// Times a leader began to leave a group out of erasure for a member that is down.
+    pub erasures_postponed: u64,
     /// Reads of events that only the archive has.
     pub archive_reads: u64,
     /// Of those, reads that failed.

@@ -185,6 +185,8 @@ pub struct Shard {
     pub(crate) groups: Vec<Group>,
     active_groups: ActiveGroups,
     splitting: Splitting,
+    /// Bytes of the entries that were applied since the last check of `log_kept_bytes`.
+    unchecked_kept_bytes: usize,
     pub(crate) machine: Machine,
 
     // What clients ask for.
@@ -233,6 +235,7 @@ impl Shard {
         let mut shard = Shard {
             active_groups: ActiveGroups::new(&groups, options.cluster.own),
             splitting,
+            unchecked_kept_bytes: 0,
             machine,
             proposals: Proposals::default(),
             waiting: Waiting::default(),

@@ -421,6 +421,7 @@ impl World {
         self.check_budget(node, shard);
         self.note_splits(node, shard);
         self.note_dropped_groups(node, shard);
+        self.check_erased_entries(node, shard);
         self.count_upkeep(node, shard);
         self.note_damaged_table(node, shard);
         for op in sinks.ops.drain(..) {

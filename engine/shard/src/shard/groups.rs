@@ -4,6 +4,7 @@ pub(crate) mod active_groups;
 mod apply;
 mod commit;
 pub(crate) mod group;
+mod kept_entries;
 mod leadership;
 mod members;
 pub(crate) mod replica;

@@ -1,6 +1,7 @@
 //! Three shards and a network of queues: elections, replication, the death of a leader, a node that
 //! comes back far behind, one that comes back with nothing.
 
+mod absence;
 mod attempts;
 mod cleanup;
 mod doubling;

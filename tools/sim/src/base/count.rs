@@ -160,6 +160,7 @@ names! {
         SessionDeleted "session deleted",
         SessionForked "session forked",
         ErasedBytes "bytes of deleted events overwritten",
+        ErasurePostponed "group left out of erasure for an absent member",
         RunBegun "run begun",
         RunLost "run lost",
         ContextChanged "change of a context or conversation",

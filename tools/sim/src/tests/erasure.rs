@@ -28,6 +28,11 @@ fn damaged_nodes_are_audited() {
 }
 
 #[test]
+fn postponed_erasures_are_audited() {
+    check("faults=kill calm=500", Fault::Kill, Reached::ErasurePostponed);
+}
+
+#[test]
 fn restored_nodes_are_audited() {
     check("faults=old-disk calm=500", Fault::RestoredDisk, Reached::ErasureAuditedAfterDamage);
 }

@@ -203,6 +203,7 @@ impl World {
             self.counters.reach_times(Reached::EvictedBytes, facts.evicted_bytes);
             self.counters.reach_times(Reached::ChunkRepacked, facts.chunks_repacked);
             self.counters.reach_times(Reached::ErasedBytes, facts.erased_bytes);
+            self.counters.reach_times(Reached::ErasurePostponed, facts.erasures_postponed);
             self.counters.reach_times(Reached::EvictionRefused, facts.evictions_refused);
         }
     }

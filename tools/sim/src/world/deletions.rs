@@ -63,6 +63,22 @@ impl World {
         }
     }
 
+    /// Checks that no leader reports entries as erased that it still has in memory.
+    pub(crate) fn check_erased_entries(&mut self, node: usize, shard: u32) {
+        let running = self.nodes[node].running(shard).expect("it has just run");
+        // The check visits every group of the shard.
+        if !running.turns.is_multiple_of(u64::from(self.options.groups).max(16)) {
+            return;
+        }
+        for (group, status) in running.shard.statuses().filter(|(_, it)| it.role.leads()) {
+            let erased = running.shard.erased_up_to(group);
+            if Some(status.first) <= erased {
+                let text = format!("node {node} reports {erased:?} of {group:?} with {status:?}");
+                self.findings.add(Kind::NotErased, text);
+            }
+        }
+    }
+
     /// Tells the checker of groups that a shard has dropped in its last turn.
     pub(crate) fn note_dropped_groups(&mut self, node: usize, shard: u32) {
         let id = self.nodes[node].id();

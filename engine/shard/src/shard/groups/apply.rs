@@ -100,6 +100,7 @@ impl Shard {
         group.only_appends &= matches!(command, Some(Decoded::Append(_)));
         group.note_applied(entry);
         let bytes = entry.bytes();
+        self.unchecked_kept_bytes += bytes;
         group.kept_bytes += bytes;
         group.kept.push_back(u32::try_from(bytes).expect("requests are bounded"));
         self.log_reads.unapplied = self.log_reads.unapplied.saturating_sub(1);
@@ -141,28 +142,6 @@ impl Shard {
             self.turn.replies.push((resolved.ticket, reply));
         }
         work + texts * APPLIED_TEXT_WEIGHT
-    }
-
-    /// Drops entries from memory that followers are unlikely to need: a follower that is further
-    /// behind gets a snapshot instead. Entries after such a snapshot are kept until it is
-    /// installed, while the shard has room for that.
-    fn keep_some(&mut self, slot: usize) {
-        let is_alone = self.groups[slot].node.membership().members().nth(1).is_none();
-        let limit = if is_alone { 0 } else { self.kept_limit() };
-        let passed = self.exports.passed(slot);
-        if self.groups[slot].kept_bytes <= limit {
-            return;
-        }
-        let room = match passed {
-            None => 0,
-            // The group takes no new commands then. Only entries that were in flight when the room
-            // was used up come on top.
-            Some(_) if self.exports.holds(slot) => usize::MAX,
-            Some(_) => self.room_to_keep(),
-        };
-        self.groups[slot].drop_kept(|index, kept_bytes| {
-            limit < kept_bytes && (0 == room || passed.is_none_or(|passed| index <= passed))
-        });
     }
 
     /// Applies a command. `counts` is set on the node that proposed it, so that replicas and

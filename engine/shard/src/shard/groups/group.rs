@@ -11,7 +11,8 @@ use model::ids::{GroupId, Placement};
 use model::limits::{APPEND_BYTES_MAX, APPENDS_IN_FLIGHT_MAX};
 use model::request::{Request, RetrySafety};
 use raft::{
-    Body, Config, Entry, EntryId, HardState, Index, Node, NodeId, Restored, Role, Snapshot, Term,
+    Body, Config, Entry, EntryId, HardState, Index, Node, NodeId, PeerState, PeerStatus, Restored,
+    Role, Snapshot, Term,
 };
 
 #[cfg(feature = "sabotage")]
@@ -448,6 +449,17 @@ impl Group {
         if self.leads(entry.term) {
             self.serving = Some(entry.term);
         }
+    }
+
+    /// The followers of this leader that may be able to catch up without a snapshot.
+    #[inline]
+    pub(crate) fn followers_within_log(&self) -> impl Iterator<Item = PeerStatus> {
+        self.node.progress().filter(|peer| {
+            let dropped = self.applied.index.0 - self.kept.len() as u64;
+            // After an election or the follower's restart, the end of its log is unknown.
+            let is_unknown = peer.matched == Index(0);
+            peer.state != PeerState::Snapshot && (dropped <= peer.matched.0 || is_unknown)
+        })
     }
 
     /// Drops the oldest applied entries from memory. `may_drop` gets the index of each, and the

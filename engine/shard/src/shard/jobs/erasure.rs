@@ -19,12 +19,16 @@
 //! A pass also covers pending [redactions](crate::state::redaction). It first [rewrites](rewriting)
 //! the blocks with their text. The steps above then erase the old blocks, entries and checkpoints.
 //!
+//! A leader leaves a group out of one pass if a member [has just gone down](absences).
+//!
 //! If a chunk cannot be erased, the pass still erases all other files, but reports nothing. A
 //! damaged chunk is marked for replacement. The next pass covers the same deletions again. So does
 //! the pass that replaces one which finds no room in step 3.
 //!
 //! Otherwise the node reports to the leader of each group, which empties the archives.
 
+mod absences;
+mod entries;
 mod records;
 mod rewriting;
 mod selection;
@@ -36,8 +40,9 @@ use std::sync::Arc;
 
 use model::ending::NumberedLife;
 use model::ids::{GroupId, Now, Seq, SessionId};
-use raft::{EntryId, Index, Role};
+use raft::{EntryId, Index};
 
+use self::absences::Absences;
 use self::records::RecordErasure;
 use self::rewriting::Redacted;
 use self::selection::{IDS_PER_RECORD, Selection};
@@ -52,6 +57,7 @@ use crate::readers::tails::Tails;
 use crate::shard::Options;
 use crate::shard::disk::archiver::{ARCHIVER_REQUESTS, request_erase_step};
 use crate::shard::groups::group::Group;
+use crate::shard::peers::neighbours::Neighbours;
 use crate::shard::peers::snapshot_export::Exports;
 use crate::state::machine::Machine;
 use crate::state::residency::holds::{HoldReason, HoldToken};
@@ -72,6 +78,7 @@ const FILTERED_IDS_MAX: usize = 2_048;
 #[derive(Debug, Default)]
 pub(crate) struct Erasure {
     state: State,
+    absences: Absences,
     /// When the next pass may begin, and when the running one is checked next.
     rests_until: u64,
     check_at: u64,
@@ -162,6 +169,7 @@ pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
     pub(crate) groups: &'a mut [Group],
     pub(crate) exports: &'a Exports,
+    pub(crate) neighbours: &'a Neighbours,
     pub(crate) machine: &'a mut Machine,
     pub(crate) wal: &'a mut Wal,
     /// The last segment that the log must remove.
@@ -201,7 +209,7 @@ impl Erasure {
     /// Continues the pass, or begins one.
     pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
         let State::Passing(pass) = &mut self.state else { return self.select(parts, now) };
-        let next = pass.work(parts, now);
+        let next = pass.work(parts, &mut self.absences, now);
         self.chunk_error = pass.error.take().or(self.chunk_error.take());
         if pass.step == Step::Done {
             self.end_pass(parts, now);
@@ -254,7 +262,9 @@ impl Erasure {
 
     fn select(&mut self, parts: &mut Parts, now: Now) -> Next {
         if matches!(self.state, State::Resting) && self.is_due(parts, now) {
-            self.state = State::Selecting(Selection::new(parts.machine));
+            let mut groups = parts.machine.erasing_groups();
+            groups.retain(|group| !self.absences.postpone(parts, *group, Index(u64::MAX), now));
+            self.state = State::Selecting(Selection::new(parts.machine, groups));
         }
         let State::Selecting(selection) = &mut self.state else { return Next::Idle };
         let next = selection.work(parts);
@@ -349,6 +359,7 @@ impl Erasure {
             return;
         }
         self.chunk_error = None;
+        self.absences.end_pass(&pass.up_to);
         if parts.machine.unerased.end_pass(pass.up_to) {
             // A checkpoint without them spares the next start another pass.
             parts.files.request_checkpoint();
@@ -384,7 +395,7 @@ impl Erasure {
 
 impl Pass {
     /// Does a slice of work.
-    fn work(&mut self, parts: &mut Parts, now: Now) -> Next {
+    fn work(&mut self, parts: &mut Parts, absences: &mut Absences, now: Now) -> Next {
         let before = self.step;
         let mut next = Next::Idle;
         match self.step {
@@ -401,8 +412,7 @@ impl Pass {
             }
             Step::Records => next = self.erase_records(parts),
             Step::Memory => {
-                while self.in_memory.pop_if(|it| forget_entries(parts, it.0, it.1)).is_some() {}
-                if self.in_memory.is_empty() {
+                if self.drop_entries(parts, absences, now) {
                     parts.reads.kept.clear();
                     parts.tails.drop_blocks();
                     parts.reads.ahead.clear();
@@ -643,29 +653,4 @@ fn lives_since_pass_began(parts: &Parts) -> Vec<(SessionId, u64)> {
         [first].into_iter().chain(present).map(|life| (id.clone(), life))
     });
     lives.collect()
-}
-
-/// Drops entries of a group from memory. Returns whether that is done: a follower that answers
-/// may still need them. One that is down gets a snapshot.
-fn forget_entries(parts: &mut Parts, group: GroupId, up_to: Index) -> bool {
-    // The entries before a split are those of the parent.
-    let placement = parts.options.placement;
-    if let Some(parent) = placement.parent(group).filter(|it| parts.machine.splits.exists(*it)) {
-        let made_by =
-            parts.machine.splits.lineage(group)[usize::from(placement.made_by(group)) - 1];
-        let applied = parts.group(parent).applied().index;
-        if !forget_entries(parts, parent, up_to.min(made_by.index).min(applied)) {
-            return false;
-        }
-    }
-    let slot = parts.options.slot_of(group);
-    let is_passed = parts.exports.passed(slot).is_none_or(|passed| up_to <= passed);
-    let group = &mut parts.groups[slot];
-    let leads = group.node.status().role == Role::Leader;
-    let is_needed = leads && group.node.progress().any(|peer| peer.active && peer.matched < up_to);
-    if !is_passed || is_needed {
-        return false;
-    }
-    group.drop_kept(|index, _| index <= up_to);
-    true
 }

@@ -121,6 +121,11 @@ impl Neighbours {
         })
     }
 
+    /// When a node was last connected, or last sent a pulse.
+    pub(crate) fn seen_at(&self, node: NodeId) -> Option<u64> {
+        self.nodes.get(&node).map(|neighbour| neighbour.seen)
+    }
+
     pub(crate) fn is_ready(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(Neighbour::is_ready)
     }

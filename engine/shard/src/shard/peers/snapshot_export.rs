@@ -145,7 +145,12 @@ impl Exports {
 
     /// The last entry of a group that no receiver of its snapshots will ask for; `None` if there is
     /// no receiver.
+    #[inline]
     pub(crate) fn passed(&self, slot: usize) -> Option<Index> {
+        // Each append asks, and snapshots are rare.
+        if self.running.is_empty() && self.catching_up.is_empty() {
+            return None;
+        }
         let running = self.running.values().filter(|export| export.slot == slot);
         let heads = running.filter_map(|export| export.head.as_ref().map(|head| head.last.index));
         let catching_up = self.catching_up.range((slot, NodeId(0))..=(slot, NodeId(u64::MAX)));
@@ -378,7 +383,7 @@ impl Shard {
     /// Removes followers that replicate again and need no more than the log keeps anyway, and those
     /// that make no progress.
     fn look_at_catching_up(&mut self, now: Now) {
-        let (groups, limit) = (&self.groups, self.kept_limit());
+        let (groups, limit) = (&self.groups, self.kept_share());
         let lagging = &mut self.exports.lagging;
         self.exports.catching_up.retain(|(slot, to), catching_up| {
             let group = &groups[*slot];
@@ -407,13 +412,7 @@ impl Shard {
         });
     }
 
-    /// Bytes of applied entries that each group keeps for followers that are a little behind. In a
-    /// large cluster a node holds few of the groups, and only those get a share.
-    pub(crate) fn kept_limit(&self) -> usize {
-        self.options.log_kept_bytes / self.active_groups.involved.len().max(1)
-    }
-
-    /// Bytes beyond that limit that are left for all groups whose snapshots are being sent.
+    /// Bytes of applied entries that are left for all groups whose snapshots are being sent.
     pub(crate) fn room_to_keep(&self) -> usize {
         let slots = self.exports.kept_slots().into_iter();
         let kept: usize = slots.map(|slot| self.groups[slot].kept_bytes).sum();

@@ -2,8 +2,9 @@
 
 use model::command::Command;
 use model::fork::KeepShared;
-use model::ids::Now;
+use model::ids::{GroupId, Now};
 use model::limits::RECORD_BYTES_MAX;
+use raft::Index;
 
 use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
@@ -112,6 +113,7 @@ impl Shard {
             options: &self.options,
             groups: &mut self.groups,
             exports: &self.exports,
+            neighbours: &self.neighbours,
             machine: &mut self.machine,
             wal: &mut self.wal,
             must_go: &mut self.recycling.must_go,
@@ -153,6 +155,11 @@ impl Shard {
             self.propose_own(self.slot_of(group), command, now);
         }
         result
+    }
+
+    /// The entry up to which this node reports a group's deletions and redactions as erased.
+    pub fn erased_up_to(&self, group: GroupId) -> Option<Index> {
+        self.machine.unerased.erased_up_to(group)
     }
 
     /// What keeps this shard from completing deletions until an operator acts.

@@ -184,7 +184,10 @@ fn restart_behind_the_log(net: &mut Net, full: NodeId) {
     net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });
     net.kill(full);
     net.pass(12_000);
-    // Its erasure ends the leader's log.
+    // This erasure ends the leader's log, since the follower has been down for over a pause.
+    for shard in net.nodes.values_mut().filter_map(|node| node.shard.as_mut()) {
+        shard.options.erase_pause_micros = 10_000_000;
+    }
     net.call(&create("brief"));
     net.call(&delete("brief"));
     net.pass(12_000);

@@ -38,11 +38,11 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn new(machine: &mut Machine) -> Selection {
+    pub(super) fn new(machine: &mut Machine, groups: BTreeSet<GroupId>) -> Selection {
         // An abandoned pass leaves its watch.
         machine.unerased.end_watch();
         Selection {
-            groups: machine.erasing_groups(),
+            groups,
             room: ERASED_PER_PASS,
             is_partial: machine.lacks_pinned(),
             ..Default::default()

@@ -1,0 +1,66 @@
+//! Leaves a group out of erasure while a member has just gone down.
+//!
+//! A pass drops a deletion's entry and all before it. A member that lacks them would need a
+//! snapshot, and the receipt waits for that member anyway. So its leader postpones the group until
+//! the member has caught up, or for one pause between passes since the member was last seen.
+
+use std::collections::BTreeMap;
+
+use model::ids::{GroupId, Now};
+use raft::{Index, PeerStatus};
+
+use super::Parts;
+
+#[derive(Debug, Default)]
+pub(super) struct Absences {
+    /// Until when each postponed group may wait, in monotonic microseconds. A deadline stays until
+    /// a pass has covered the group, so members that keep failing cannot extend it.
+    deadlines: BTreeMap<GroupId, u64>,
+}
+
+impl Absences {
+    /// Decides whether a group's deletions and redactions up to an entry wait for a later pass.
+    pub(super) fn postpone(
+        &mut self,
+        parts: &mut Parts,
+        group: GroupId,
+        up_to: Index,
+        now: Now,
+    ) -> bool {
+        if parts.files.space.no_space() {
+            return false;
+        }
+        // A member that has returned needs some time before it takes entries.
+        if let Some(deadline) = self.deadlines.get(&group) {
+            return now.monotonic < *deadline && behind(parts, group, up_to).next().is_some();
+        }
+
+        let is_down =
+            |peer: &PeerStatus| !peer.active || !parts.neighbours.is_alive(peer.id, group);
+        let down = behind(parts, group, up_to).filter(is_down);
+        let seen_at = down.filter_map(|peer| parts.neighbours.seen_at(peer.id)).max();
+        let deadline = seen_at.map(|at| at.saturating_add(parts.options.erase_pause_micros));
+        let Some(deadline) = deadline.filter(|it| now.monotonic < *it) else { return false };
+
+        self.deadlines.insert(group, deadline);
+        parts.facts.erasures_postponed += 1;
+        true
+    }
+
+    /// Notes that a pass reports groups as erased up to these entries.
+    pub(super) fn end_pass(&mut self, up_to: &BTreeMap<GroupId, Index>) {
+        self.deadlines.retain(|group, _| !up_to.contains_key(group));
+    }
+}
+
+/// The followers that lack an unerased deletion or redaction up to an entry, and can still get it
+/// from the log.
+fn behind(parts: &Parts, group: GroupId, up_to: Index) -> impl Iterator<Item = PeerStatus> {
+    let machine = &*parts.machine;
+    let erased = machine.unerased.erased_up_to(group).unwrap_or(Index(0));
+    parts.group(group).followers_within_log().filter(move |peer| {
+        let from = peer.matched.max(erased).next();
+        machine.deletions.pending_of(group, from).next().is_some_and(|(index, _)| index <= up_to)
+            || machine.pending_texts.of(group, from).next().is_some_and(|(index, _)| index <= up_to)
+    })
+}
