@@ -10,7 +10,7 @@ use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use objects::Objects;
-use objects::archiver::Backend;
+use objects::archiver::{Backend, Threads};
 use objects::bucket::{Bucket, ConditionForms, Listing, Object, Only, Put};
 use objects::formats::{
     BucketLocation, ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument,
@@ -40,7 +40,7 @@ pub enum AnyBucket {
 impl AnyStore {
     /// # Errors
     /// If the settings are invalid.
-    pub(crate) fn new(adapter: &Adapter, user: User) -> Result<AnyStore, String> {
+    pub(crate) fn new(adapter: &Adapter, user: User, threads: Threads) -> Result<AnyStore, String> {
         let objects = |bucket, tries| AnyStore::Objects(Box::new(Objects::new(bucket, tries)));
         Ok(match adapter {
             Adapter::None => return Err("no archive is configured".to_owned()),
@@ -48,7 +48,9 @@ impl AnyStore {
             Adapter::S3(s3) => {
                 objects(AnyBucket::S3(Box::new(S3Bucket::new(s3, user)?)), s3.write_retries)
             }
-            Adapter::Postgres(it) => AnyStore::Postgres(Box::new(Postgres::new(it, user)?)),
+            Adapter::Postgres(it) => {
+                AnyStore::Postgres(Box::new(Postgres::new(it, user, threads)?))
+            }
         })
     }
 

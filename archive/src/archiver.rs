@@ -1,4 +1,4 @@
-//! The archive's thread, and its queue.
+//! The archive's threads, and their queues.
 
 mod restrictions;
 
@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use model::config::{Adapter, ArchiveLayout, ArchiveSettings};
+use model::ids::SessionId;
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use model::metric::Metric;
-use objects::archiver::{Status, StatusBoard, WorkerSettings};
+use objects::archiver::{Status, StatusBoard, Threads, WorkerSettings};
 use objects::formats::CHECK_MAX;
 use objects::ownership::NodeDirectory;
 use objects::store::{ArchiveError, ArchiveResult};
@@ -38,11 +39,13 @@ const CALL_BYTES_MIN: usize = ARCHIVE_JOBS_BYTES_MAX / ARCHIVE_JOBS_MAX;
 
 pub type Worker = objects::archiver::Worker<AnyStore, SystemClock>;
 
-/// Runs a node's worker and tasks on an unpinned thread, so that neither a slow archive nor signing
-/// and compression delays a core. The thread ends after the last handle and the last task.
+/// Runs a node's worker and tasks on unpinned threads, so that neither a slow archive nor signing
+/// and compression delays a core. A thread ends after the last handle and its last task.
 #[derive(Debug, Clone)]
 pub struct Archiver {
-    queue: UnboundedSender<Call<Worker>>,
+    threads: Threads,
+    /// One for each thread.
+    queues: Arc<[UnboundedSender<Call<Arc<Worker>>>]>,
     /// The bytes of the calls that are queued or running.
     room: Arc<Semaphore>,
     board: Arc<StatusBoard>,
@@ -51,7 +54,7 @@ pub struct Archiver {
 }
 
 impl Archiver {
-    /// Starts the thread of a node, whether the archive is reachable or not.
+    /// Starts one thread, whether the archive is reachable or not.
     ///
     /// # Errors
     /// If no archive is configured, or its settings are invalid.
@@ -60,7 +63,20 @@ impl Archiver {
         cluster: u64,
         directory: NodeDirectory,
     ) -> Result<Archiver, String> {
-        let store = AnyStore::new(&settings.adapter, User::Server)?;
+        Archiver::start_on(Threads::ONE, settings, cluster, directory)
+    }
+
+    /// Like [`Archiver::start`], with any number of threads.
+    ///
+    /// # Errors
+    /// Those of `start`.
+    pub fn start_on(
+        threads: Threads,
+        settings: &ArchiveSettings,
+        cluster: u64,
+        directory: NodeDirectory,
+    ) -> Result<Archiver, String> {
+        let store = AnyStore::new(&settings.adapter, User::Server, threads)?;
         let credentials = store.credentials();
         let mut identity_age_max = Duration::ZERO;
         if let Adapter::S3(s3) = &settings.adapter {
@@ -78,40 +94,50 @@ impl Archiver {
             identity_age_max,
             read_cache: settings.read_cache,
         };
-        let shared = Arc::clone(&board);
-        let create = move || {
-            // Appends have priority, also over the threads that this one starts.
-            if let Err(error) = nice(NICENESS) {
-                tracing::warn!(%error, "cannot lower the archiver's priority");
-            }
-            if let Some(credentials) = store.credentials() {
-                tokio::spawn(measure_renewal(credentials, settings.check_pause));
-            }
-            let worker = Rc::new(Worker::new(store, SystemClock, settings, shared));
-            let maintained = Rc::clone(&worker);
-            tokio::task::spawn_local(async move { maintained.maintain().await });
-            worker
-        };
-        let queue = calls::serve("archiver", create)
-            .map_err(|error| format!("cannot start the archiver's thread: {error}"))?;
-        let room = Arc::new(Semaphore::new(ARCHIVE_JOBS_BYTES_MAX));
-        Ok(Archiver { queue, room, board, credentials })
+
+        let worker = Worker::for_threads(store, SystemClock, settings, Arc::clone(&board), threads);
+        let worker = Arc::new(worker);
+        let queues = (0..threads.count())
+            .map(|thread| start_thread(thread, Arc::clone(&worker), settings.check_pause))
+            .collect::<Result<_, _>>()?;
+        let room = Arc::new(Semaphore::new(threads.count() * ARCHIVE_JOBS_BYTES_MAX));
+        Ok(Archiver { threads, queues, room, board, credentials })
     }
 
-    /// Starts a task outside the queue's bound.
+    /// Starts a task on the first thread, outside the queues' bound.
     pub fn spawn<T: Send + 'static>(
         &self,
         task: impl AsyncFnOnce(&Worker) -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
-        let (call, result) = calls::new(task);
-        assert!(self.queue.send(call).is_ok(), "the thread lives as long as a handle");
+        self.spawn_on(0, task)
+    }
+
+    /// The same on any of the [`Archiver::threads`].
+    pub fn spawn_on<T: Send + 'static>(
+        &self,
+        thread: usize,
+        task: impl AsyncFnOnce(&Worker) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (call, result) = calls::new(async move |worker: &Arc<Worker>| task(worker).await);
+        assert!(self.queues[thread].send(call).is_ok(), "the threads live as long as a handle");
         result
     }
 
-    /// Queues work of the given size. It runs even if the caller drops the result, and fails if
-    /// the queue is full. Work that exceeds the whole bound is accepted when the queue is empty.
+    /// Queues work of the given size for a session's thread. It runs even if the caller drops the
+    /// result, and fails if the queues are full. Work that exceeds one thread's share of the bound
+    /// counts as that share.
     pub fn call<T: Send + 'static>(
         &self,
+        session: &SessionId,
+        bytes: usize,
+        work: impl AsyncFnOnce(&Worker) -> ArchiveResult<T> + Send + 'static,
+    ) -> BoxFuture<'static, ArchiveResult<T>> {
+        self.call_on(self.threads.of_session(session), bytes, work)
+    }
+
+    fn call_on<T: Send + 'static>(
+        &self,
+        thread: usize,
         bytes: usize,
         work: impl AsyncFnOnce(&Worker) -> ArchiveResult<T> + Send + 'static,
     ) -> BoxFuture<'static, ArchiveResult<T>> {
@@ -120,7 +146,7 @@ impl Archiver {
         let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
             return Box::pin(async { Err(ArchiveError::QueueFull) });
         };
-        let result = self.spawn(async move |worker| {
+        let result = self.spawn_on(thread, async move |worker| {
             let _room = room;
             work(worker).await
         });
@@ -132,7 +158,7 @@ impl Archiver {
         &self,
         read: impl AsyncFnOnce(&Reader) -> ArchiveResult<T> + Send + 'static,
     ) -> BoxFuture<'static, Result<T, String>> {
-        let found = self.call(0, async move |worker| {
+        let found = self.call_on(0, 0, async move |worker| {
             let reader = Reader::new(worker.store());
             let found = tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(read(&reader))).await;
             found.map_err(|_| ArchiveError::Transient("it did not respond in time".to_owned()))?
@@ -147,9 +173,37 @@ impl Archiver {
         status
     }
 
+    pub fn threads(&self) -> Threads {
+        self.threads
+    }
+
     pub fn board(&self) -> &StatusBoard {
         &self.board
     }
+}
+
+/// The first thread also does the worker's periodic work.
+fn start_thread(
+    number: usize,
+    worker: Arc<Worker>,
+    check_pause: Duration,
+) -> Result<UnboundedSender<Call<Arc<Worker>>>, String> {
+    let create = move || {
+        // Appends have priority, also over the threads that this one starts.
+        if let Err(error) = nice(NICENESS) {
+            tracing::warn!(%error, "cannot lower the archiver's priority");
+        }
+        if number == 0 {
+            if let Some(credentials) = worker.store().credentials() {
+                tokio::spawn(measure_renewal(credentials, check_pause));
+            }
+            let maintained = Arc::clone(&worker);
+            tokio::task::spawn_local(async move { maintained.maintain().await });
+        }
+        Rc::new(worker)
+    };
+    calls::serve("archiver", create)
+        .map_err(|error| format!("cannot start the archiver's thread: {error}"))
 }
 
 /// Updates the metric that says whether S3 credentials can be renewed.

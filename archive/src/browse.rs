@@ -7,6 +7,7 @@ mod upkeep;
 
 use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use model::api::{Event, SessionRow};
 use model::archived::Point;
@@ -15,6 +16,7 @@ use model::ending::NumberedLife;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
 use model::life::Life;
 use model::reconcile::KnownSession;
+use objects::archiver::Threads;
 use objects::formats::{ContextDocument, DeletionMark, RedactionMark};
 use objects::ownership::Holder;
 use objects::store::{ArchiveResult, Layout, Store};
@@ -108,8 +110,8 @@ impl Browser {
     /// # Errors
     /// If no archive is configured, or its settings are invalid.
     pub fn new(settings: &ArchiveSettings) -> Result<Browser, String> {
-        let store = AnyStore::new(&settings.adapter, User::Command)?;
-        let calls = calls::serve("archive", move || Rc::new(Reader::new(Rc::new(store))));
+        let store = AnyStore::new(&settings.adapter, User::Command, Threads::ONE)?;
+        let calls = calls::serve("archive", move || Rc::new(Reader::new(Arc::new(store))));
         Ok(Browser { calls: calls.map_err(|error| format!("cannot start a thread: {error}"))? })
     }
 

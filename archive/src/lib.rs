@@ -1,6 +1,6 @@
 //! Long-term storage of committed events: in a directory, a bucket or a database.
 //!
-//! In reading order: [`Archiver`] passes [`calls`] to its thread, where the [`Worker`] and the
+//! In reading order: [`Archiver`] passes [`calls`] to its threads, where the [`Worker`] and the
 //! [`tasks`] of the crate `objects` run. [`AnyStore`] is the configured archive: `objects` stores
 //! events in a `directory` or in `s3`, and `postgres` stores them in tables. [`Browser`] reads an
 //! archive without a server.
@@ -21,7 +21,9 @@ pub use any_store::AnyStore;
 pub use archiver::{ArchivedRestrictions, Archiver, Worker};
 pub use browse::{Attachment, Attachments, Browser, Packed, Reader, Refused, Repacked, Sessions};
 pub use clock::SystemClock;
-pub use objects::archiver::{Clock, Node, Stall, Status, StatusBoard, Writer, reconcile, tasks};
+pub use objects::archiver::{
+    Clock, Node, Stall, Status, StatusBoard, Threads, Writer, reconcile, tasks,
+};
 pub use objects::formats::keys::object_start;
 pub use objects::formats::{
     ContextDocument, DeletionMark, Line, Members, Origin, Recognized, RecordDocument,

@@ -21,7 +21,7 @@ mod sessions;
 mod target;
 mod tls;
 
-use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use batches::Batches;
 use catalog::Catalog;
@@ -33,10 +33,12 @@ use model::config::PostgresSettings;
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use objects::archiver::Threads;
 use objects::formats::{
     ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument, RedactionMark,
     Redactions, SessionDocument,
 };
+use objects::locked::Locked;
 use objects::store::evidence::{Counted, Counter, Holding, Remains};
 use objects::store::{ArchiveError, ArchiveResult, Identity, Layout, Listed, Store, Stored};
 use pool::Pool;
@@ -63,36 +65,40 @@ pub struct Postgres {
     write_rows: u32,
     read_rows: u32,
     /// The result of the last look at the catalogue.
-    schema: Cell<Schema>,
+    schema: Locked<Schema>,
     /// Whether the log already says that there is no column for the state of contexts.
-    lacks_contexts: Cell<bool>,
+    lacks_contexts: AtomicBool,
     /// Advice to the operator about the tables.
-    advice: RefCell<Option<String>>,
+    advice: Locked<Option<String>>,
     /// The tables that the advice is about. A write may notice a migration earlier.
-    advised: Cell<Schema>,
+    advised: Locked<Schema>,
 }
 
 impl Postgres {
     /// # Errors
     /// If a TLS file cannot be used.
-    pub(crate) fn new(settings: &PostgresSettings, user: User) -> Result<Postgres, String> {
+    pub(crate) fn new(
+        settings: &PostgresSettings,
+        user: User,
+        threads: Threads,
+    ) -> Result<Postgres, String> {
         let target = Target::new(settings)?;
         Ok(Postgres {
             pool: Pool::new(target, settings.pool_size as usize, user),
-            batches: Batches::new(settings.write_batch_rows as usize),
+            batches: Batches::new(settings.write_batch_rows as usize, threads),
             migrate: settings.migrate,
             write_rows: settings.write_batch_rows,
             read_rows: settings.read_batch_rows,
-            schema: Cell::default(),
-            lacks_contexts: Cell::new(false),
-            advice: RefCell::default(),
-            advised: Cell::default(),
+            schema: Locked::default(),
+            lacks_contexts: AtomicBool::new(false),
+            advice: Locked::default(),
+            advised: Locked::default(),
         })
     }
 
     /// Advice to the operator about the tables, from the last check.
     pub(crate) fn advice(&self) -> Option<String> {
-        self.advice.borrow().clone()
+        self.advice.lock().clone()
     }
 
     pub(crate) async fn foreign_tables(&self) -> ArchiveResult<Option<ForeignTables>> {
@@ -148,7 +154,7 @@ impl Store for Postgres {
         self.schema.set(schema);
         if self.advised.get() != schema || !is_known(id) {
             let advice = schema::advice(&self.pool).await?;
-            self.advice.replace(advice);
+            self.advice.set(advice);
             self.advised.set(schema);
         }
         Ok(Identity { id, conditional: true, layout: Layout::V1 })
@@ -191,7 +197,7 @@ impl Store for Postgres {
         self.upsert_session(life, row).await?;
         let Some(state) = context else { return Ok(()) };
         if !self.schema().await?.has_contexts {
-            if !self.lacks_contexts.replace(true) {
+            if !self.lacks_contexts.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     "settings of contexts are not archived: MIGRATE_ON_BOOT is off, and table \
                      sessions lacks the column context_json (text)"

@@ -20,6 +20,7 @@ use model::config::{S3_ENCRYPTION, S3Credentials, S3Encryption, S3Settings};
 use model::metric::Metric;
 use objects::bucket::{Bucket, ConditionForms, Listing, Object, Only, Put, Tag};
 use objects::formats::{BucketLocation, keys};
+use objects::locked::Locked;
 use objects::store::{ArchiveError, ArchiveResult};
 use response::S3Response;
 use rusoto_core::signature::SignedRequest;
@@ -40,7 +41,7 @@ pub struct S3Bucket {
     prefix: String,
     place: BucketLocation,
     encryption: Option<S3Encryption>,
-    condition_forms: Cell<ConditionForms>,
+    condition_forms: Locked<ConditionForms>,
 }
 
 impl std::fmt::Debug for S3Bucket {
@@ -113,7 +114,7 @@ impl S3Bucket {
             prefix,
             place,
             encryption: settings.encryption.clone(),
-            condition_forms: Cell::new(ConditionForms::STANDARD),
+            condition_forms: Locked::new(ConditionForms::STANDARD),
         })
     }
 

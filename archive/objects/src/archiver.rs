@@ -2,7 +2,7 @@
 //! a [`Clock`] and a [`Node`].
 //!
 //! ```text
-//!  cores            |  the archive's thread
+//!  cores            |  the archive's threads
 //!  shards <--requests-- tasks --calls--> worker --requests--> store
 //!     |             |                      ^
 //!     +--reads, comparisons, erasures------+
@@ -12,6 +12,7 @@
 //! for other archives. The [`Worker`] runs each operation with locks and retries, and keeps the
 //! [`Status`]. [`Writer`] lists the operations that change sessions. [`reconcile`] notices when the
 //! node or the archive goes back in time. [`Progress`] notices when events wait too long.
+//! [`Threads`] divides the work of a large node.
 
 mod backend;
 mod cache;
@@ -29,6 +30,7 @@ pub mod reconcile;
 pub(crate) mod round;
 mod status;
 pub mod tasks;
+mod threads;
 mod worker;
 mod writer;
 
@@ -37,5 +39,6 @@ pub use clock::Clock;
 pub use node::Node;
 pub use progress::{Progress, Stall};
 pub use status::{Status, StatusBoard};
+pub use threads::Threads;
 pub use worker::{Worker, WorkerSettings};
 pub use writer::Writer;

@@ -20,7 +20,7 @@ pub const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 128 * 1024;
 
 /// Object storage. It also supplies time and randomness, so that the code in this crate is
 /// deterministic.
-#[expect(async_fn_in_trait, reason = "all archive operations run on one thread")]
+#[expect(async_fn_in_trait, reason = "a future stays on the thread that created it")]
 pub trait Bucket {
     /// Returns an object, or `None` if there is none of that name.
     async fn get(&self, key: &str) -> ArchiveResult<Option<Object>>;

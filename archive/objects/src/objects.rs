@@ -17,7 +17,6 @@ mod sessions;
 mod tenant_layout;
 mod writing;
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -36,6 +35,7 @@ use crate::formats::{
     ContextDocument, DeletionMark, Line, MarkPage, OwnerNote, RecordDocument, RedactionMark,
     Redactions, SessionDocument, keys,
 };
+use crate::locked::Locked;
 use crate::objects::open_objects::OpenObjects;
 use crate::packed;
 use crate::packed::folder::{self, Folder};
@@ -55,12 +55,12 @@ pub struct Objects<B> {
     bucket: Paced<B>,
     /// Attempts of a write that conflicts with other writers.
     tries: u32,
-    open: RefCell<OpenObjects>,
-    identity: RefCell<Option<Identity>>,
+    open: Locked<OpenObjects>,
+    identity: Locked<Option<Identity>>,
     /// The listing that was used last comes first.
-    folders: RefCell<VecDeque<Listing>>,
+    folders: Locked<VecDeque<Listing>>,
     /// The folder of the last session that was read from another version's layout.
-    tenant_folder: RefCell<Option<(SessionId, String)>>,
+    tenant_folder: Locked<Option<(SessionId, String)>>,
 }
 
 impl<B: Bucket> Objects<B> {
@@ -99,7 +99,7 @@ impl<B: Bucket> Objects<B> {
     }
 
     fn known_layout(&self) -> Option<Layout> {
-        self.identity.borrow().map(|identity| identity.layout)
+        self.identity.lock().map(|identity| identity.layout)
     }
 
     /// Refuses a life that has a mark, such as one that an old backup has brought back.
@@ -117,7 +117,7 @@ impl<B: Bucket> Objects<B> {
         stored: Option<Point>,
     ) -> ArchiveResult<Arc<Folder>> {
         let is_it = |known: &&Listing| (&known.0, Some(known.1)) == (life, stored);
-        let known = self.folders.borrow().iter().find(is_it).map(|known| Arc::clone(&known.2));
+        let known = self.folders.lock().iter().find(is_it).map(|known| Arc::clone(&known.2));
         match known {
             Some(folder) => Ok(folder),
             None => Folder::of_life(self.bucket(), life).await.map(Arc::new),
@@ -151,7 +151,7 @@ impl<B: Bucket> Objects<B> {
     ) -> ArchiveResult<Vec<Line>> {
         let folder = self.folder(life, stored).await?;
         let lines = folder.read(self.bucket(), stored, first).await;
-        let mut folders = self.folders.borrow_mut();
+        let mut folders = self.folders.lock();
         folders.retain(|known| known.0 != *life);
         if let Some(stored) = stored.filter(|_| lines.as_ref().is_ok_and(|it| !it.is_empty())) {
             folders.push_front((life.clone(), stored, folder));
@@ -170,13 +170,13 @@ impl<B: Bucket> Objects<B> {
     }
 
     fn forget(&self, life: &NumberedLife) {
-        self.open.borrow_mut().forget(life);
-        self.open.borrow_mut().take_row(life);
-        self.tenant_folder.replace(None);
+        self.open.lock().forget(life);
+        self.open.lock().take_row(life);
+        self.tenant_folder.set(None);
     }
 
     async fn folder_of_tenant(&self, session: &SessionId) -> ArchiveResult<Option<String>> {
-        if let Some((known, folder)) = &*self.tenant_folder.borrow()
+        if let Some((known, folder)) = &*self.tenant_folder.lock()
             && known == session
         {
             return Ok(Some(folder.clone()));
@@ -192,7 +192,7 @@ impl<B: Bucket> Objects<B> {
         {
             return Ok(None);
         }
-        self.tenant_folder.replace(Some((session.clone(), names.folder.clone())));
+        self.tenant_folder.set(Some((session.clone(), names.folder.clone())));
         Ok(Some(names.folder))
     }
 }
@@ -200,8 +200,10 @@ impl<B: Bucket> Objects<B> {
 impl<B: Bucket> Store for Objects<B> {
     async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity> {
         let identity = find_identity(self.bucket(), known).await?;
-        if self.identity.replace(Some(identity)) != Some(identity) {
-            self.open.borrow_mut().forget_all();
+        // No thread may see the new identity beside the objects of the old one.
+        let mut current = self.identity.lock();
+        if current.replace(identity) != Some(identity) {
+            self.open.lock().forget_all();
         }
         Ok(identity)
     }
@@ -212,7 +214,7 @@ impl<B: Bucket> Store for Objects<B> {
 
     async fn create_identity(&self, proven: Option<ArchiveId>) -> ArchiveResult<()> {
         // A node that starts on an archive without its identity has not identified it yet.
-        if self.identity.borrow().is_none() {
+        if self.identity.lock().is_none() {
             self.discover_conditions().await?;
         }
         identity::create(self.bucket(), proven).await.map(drop)
@@ -224,7 +226,7 @@ impl<B: Bucket> Store for Objects<B> {
         row: &SessionRow,
         lines: &[Line],
     ) -> ArchiveResult<Stored> {
-        let has_row = self.open.borrow_mut().take_row(life);
+        let has_row = self.open.lock().take_row(life);
         if !has_row && self.is_new(life) {
             self.must_not_be_deleted(life).await?;
             sessions::write(&self.bucket, (row, life.generation), self.conditional()).await?;
@@ -245,12 +247,12 @@ impl<B: Bucket> Store for Objects<B> {
             Some(it) => sessions::write_context(&self.bucket, session, it, is_conditional).await?,
             None => sessions::write(&self.bucket, session, is_conditional).await?,
         }
-        self.open.borrow_mut().put_row(life);
+        self.open.lock().put_row(life);
         Ok(())
     }
 
     async fn write_record(&self, record: &RecordDocument) -> ArchiveResult<()> {
-        let open = self.open.borrow_mut().get(&record.life).map(|open| open.checksum);
+        let open = self.open.lock().get(&record.life).map(|open| open.checksum);
         records::write(&self.bucket, RecordDocument { open, ..record.clone() }).await
     }
 

@@ -17,7 +17,7 @@ use crate::store::evidence::{Counted, Counter, Holding, Remains};
 
 /// An archive. All operations are idempotent. An archive tells lives apart by `created_at` and
 /// `generation`, and does not store their `number`.
-#[expect(async_fn_in_trait, reason = "all archive operations run on one thread")]
+#[expect(async_fn_in_trait, reason = "a future stays on the thread that created it")]
 pub trait Store {
     /// Returns the identity of the archive. Cheap if it is still the known one. A missing identity
     /// is created, unless one is known: that is [`ArchiveError::Vanished`].

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{HashSet, VecDeque};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt};
@@ -32,7 +33,7 @@ const IN_V1: &str = "v1:";
 
 #[expect(missing_debug_implementations, reason = "it holds users' events")]
 pub struct Reader {
-    pub(super) store: Rc<AnyStore>,
+    pub(super) store: Arc<AnyStore>,
     layout: Cell<Option<Layout>>,
     pub(super) catalog: Catalog,
     /// When the catalog was last refreshed.
@@ -55,7 +56,7 @@ enum SessionSource {
 }
 
 impl Reader {
-    pub(crate) fn new(store: Rc<AnyStore>) -> Reader {
+    pub(crate) fn new(store: Arc<AnyStore>) -> Reader {
         let (layout, catalog, refreshed, marked, shown, places) = Default::default();
         Reader { store, layout, catalog, refreshed, marked, shown, places }
     }

@@ -1,11 +1,12 @@
 //! Group commit: the sessions that need the same statement at the same time share it.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use objects::archiver::Threads;
+use objects::locked::Locked;
 use objects::store::ArchiveResult;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::yield_now;
@@ -39,7 +40,8 @@ impl<T> BatchEntry<T> {
 /// opens a batch owns it and runs it, so no part outlives its callers.
 pub(super) struct Batcher<T> {
     rows_max: usize,
-    open: RefCell<Weak<Mutex<Batch<T>>>>,
+    open: Locked<Weak<Locked<Batch<T>>>>,
+    /// One statement runs for each of the archiver's threads.
     turn: Semaphore,
 }
 
@@ -53,8 +55,8 @@ struct Batch<T> {
 type Member<T> = (Arc<BatchEntry<T>>, oneshot::Sender<ArchiveResult<Option<Row>>>);
 
 impl<T> Batcher<T> {
-    pub(super) fn new(rows_max: usize) -> Batcher<T> {
-        Batcher { rows_max, open: RefCell::default(), turn: Semaphore::new(1) }
+    pub(super) fn new(rows_max: usize, threads: Threads) -> Batcher<T> {
+        Batcher { rows_max, open: Locked::default(), turn: Semaphore::new(threads.count()) }
     }
 
     /// Runs a statement that begins after this call, for this part and perhaps others. `statement`
@@ -80,10 +82,11 @@ impl<T> Batcher<T> {
     }
 
     /// Adds a member to the open batch, or else to a new one, which the caller must lead.
-    fn join(&self, member: Member<T>) -> Option<Arc<Mutex<Batch<T>>>> {
+    fn join(&self, member: Member<T>) -> Option<Arc<Locked<Batch<T>>>> {
         let (id, rows, bytes) = (member.0.fence.id.clone(), member.0.rows, member.0.bytes);
-        if let Some(open) = self.open.borrow().upgrade() {
-            let mut open = open.lock().expect("a panic would have ended the process");
+        let mut newest = self.open.lock();
+        if let Some(open) = newest.upgrade() {
+            let mut open = open.lock();
             let fits = open.rows + rows <= self.rows_max && open.bytes + bytes <= BATCH_BYTES_MAX;
             if fits && !open.members.contains_key(&id) {
                 open.members.insert(id, member);
@@ -91,21 +94,25 @@ impl<T> Batcher<T> {
                 return None;
             }
         }
-        let batch = Arc::new(Mutex::new(Batch { members: [(id, member)].into(), rows, bytes }));
-        self.open.replace(Arc::downgrade(&batch));
+        let batch = Arc::new(Locked::new(Batch { members: [(id, member)].into(), rows, bytes }));
+        *newest = Arc::downgrade(&batch);
         Some(batch)
     }
 
     async fn lead(
         &self,
-        batch: Arc<Mutex<Batch<T>>>,
+        batch: Arc<Locked<Batch<T>>>,
         statement: impl AsyncFn(&[&BatchEntry<T>]) -> ArchiveResult<Vec<Row>>,
     ) {
         let _turn = timeout(TURN_WAIT, self.turn.acquire()).await;
         // The jobs that are ready to run join first.
         yield_now().await;
-        let batch = Arc::into_inner(batch).expect("only the leader keeps a batch");
-        let mut members = batch.into_inner().expect("a panic would have ended the process").members;
+        let batch = {
+            // A caller on another thread refers to the batch while it joins.
+            let _no_joins = self.open.lock();
+            Arc::into_inner(batch).expect("only the leader keeps a batch")
+        };
+        let mut members = std::mem::take(&mut batch.lock().members);
         // A cancelled caller no longer holds its session's turn.
         members.retain(|_, (_, sender)| !sender.is_closed());
         let parts: Vec<&BatchEntry<T>> = members.values().map(|(part, _)| &**part).collect();

@@ -2,6 +2,7 @@
 //! separately, and returns the ids of those that it has written.
 
 use model::api::SessionRow;
+use objects::archiver::Threads;
 use objects::formats::Line;
 use objects::store::ArchiveResult;
 use tokio_postgres::Row;
@@ -49,14 +50,14 @@ struct DocumentChange {
 }
 
 impl Batches {
-    pub(super) fn new(rows_max: usize) -> Batches {
+    pub(super) fn new(rows_max: usize, threads: Threads) -> Batches {
         Batches {
-            lookups: Batcher::new(rows_max),
-            inserts: Batcher::new(rows_max),
-            updates: Batcher::new(rows_max),
-            contexts: Batcher::new(rows_max),
-            records: Batcher::new(rows_max),
-            events: Batcher::new(rows_max),
+            lookups: Batcher::new(rows_max, threads),
+            inserts: Batcher::new(rows_max, threads),
+            updates: Batcher::new(rows_max, threads),
+            contexts: Batcher::new(rows_max, threads),
+            records: Batcher::new(rows_max, threads),
+            events: Batcher::new(rows_max, threads),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! A bounded pool of database connections.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use objects::locked::Locked;
 use objects::store::{ArchiveError, ArchiveResult};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -27,13 +27,13 @@ pub(super) struct Pool {
     /// One permit for each connection that is in use, or abandoned and not closed yet.
     permits: Arc<Semaphore>,
     /// Idle connections and when each became idle. The last one was used most recently.
-    idle: RefCell<Vec<(Link, Instant)>>,
+    idle: Locked<Vec<(Link, Instant)>>,
 }
 
 impl Pool {
     pub(super) fn new(target: Target, size: usize, user: User) -> Pool {
         let retries = (user == User::Command).then(|| Retries::new(user));
-        Pool { target, retries, permits: Arc::new(Semaphore::new(size)), idle: RefCell::default() }
+        Pool { target, retries, permits: Arc::new(Semaphore::new(size)), idle: Locked::default() }
     }
 
     pub(super) async fn query(
@@ -96,7 +96,7 @@ impl Pool {
 
     /// Takes the most recently used connection, and closes those that have been idle for too long.
     fn idle(&self) -> Option<Link> {
-        let mut idle = self.idle.borrow_mut();
+        let mut idle = self.idle.lock();
         idle.retain(|(link, since)| !link.client.is_closed() && since.elapsed() < IDLE);
         idle.pop().map(|(link, _)| link)
     }
@@ -118,7 +118,7 @@ impl Lease<'_> {
 
     fn release(mut self) {
         if let Some((link, _permit)) = self.held.take() {
-            self.pool.idle.borrow_mut().push((link, Instant::now()));
+            self.pool.idle.lock().push((link, Instant::now()));
         }
     }
 }

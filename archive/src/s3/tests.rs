@@ -73,11 +73,12 @@ async fn a_full_queue_refuses_calls_until_one_ends() {
     let store = MemoryStore::start(Rules::PLAIN);
     let archiver = open(&store, "events");
     let (release, released) = tokio::sync::oneshot::channel::<()>();
-    let large = archiver.call(usize::MAX, async move |_| Ok(released.await.is_ok()));
-    assert_eq!(archiver.call(0, async |_| Ok(())).await, Err(ArchiveError::QueueFull));
+    let id = SessionId::new("a").unwrap();
+    let large = archiver.call(&id, usize::MAX, async move |_| Ok(released.await.is_ok()));
+    assert_eq!(archiver.call(&id, 0, async |_| Ok(())).await, Err(ArchiveError::QueueFull));
     release.send(()).unwrap();
     assert_eq!(large.await, Ok(true));
-    assert_eq!(archiver.call(0, async |_| Ok(())).await, Ok(()));
+    assert_eq!(archiver.call(&id, 0, async |_| Ok(())).await, Ok(()));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Connects the archiver's tasks, which run on the archive's thread, to the cores.
+//! Connects the archiver's tasks, which run on the archive's threads, to the cores.
 
 pub(crate) mod access;
 pub(crate) mod directory;
@@ -38,7 +38,7 @@ pub(crate) struct Archiving {
     pub(crate) reconciling: Reconciling,
 }
 
-/// A core, as the archive's thread sees it.
+/// A core, as its thread of the archiver sees it.
 struct Core<'a> {
     number: usize,
     /// The shards of the whole node.
@@ -65,7 +65,7 @@ impl Archiving {
             stopper.status().set_held_back(reconciling.start.memory.is_copy);
             rt::spawn_local(backlog.judge(gateway.clone(), schedule.patience()));
         }
-        archiver.spawn(async move |worker| {
+        archiver.spawn_on(archiver.threads().of_core(number), async move |worker| {
             let core = Core {
                 number,
                 shards,
@@ -159,7 +159,10 @@ impl Node for Core<'_> {
     }
 
     async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
-        self.on_core(async move |gateway| gateway.unarchived_of_node(request).await).await
+        let threads = self.worker.threads();
+        let own = threads.of_core(self.number);
+        let is_own = move |core| threads.of_core(core) == own;
+        self.on_core(async move |gateway| gateway.unarchived_of_cores(is_own, request).await).await
     }
 
     async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use archive::Archiver;
 use archive::tasks::{Pace, Schedule};
+use archive::{Archiver, Threads};
 use model::config::{self, Adapter, AuthMode, Secret, ServeConfig};
 use model::doubling::groups_default;
 use model::health::Cause;
@@ -289,7 +289,9 @@ fn start_archiver(
         return Ok(None);
     }
     let directory = directory::describe(config, is_copy, &reconciling.start);
-    let archiver = Archiver::start(settings, cluster, directory).map_err(Failure::failed)?;
+    let threads = Threads::for_cores(cores as usize);
+    let archiver =
+        Archiver::start_on(threads, settings, cluster, directory).map_err(Failure::failed)?;
     reconciling.start.restrict(archiver.board());
     let schedule = Schedule {
         pace: Pace::new(Duration::from_millis(settings.flush_interval_ms), config.erase_within),

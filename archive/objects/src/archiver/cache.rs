@@ -25,6 +25,8 @@ pub(crate) struct ReadCache {
     settings: ReadCacheSettings,
     entries: BTreeMap<Key, Entry>,
     bytes: u64,
+    /// Its part of the metric, which sums the caches of all threads.
+    bytes_recorded: u64,
 }
 
 #[derive(Debug)]
@@ -44,7 +46,7 @@ enum Packed {
 
 impl ReadCache {
     pub(crate) fn new(settings: ReadCacheSettings) -> ReadCache {
-        ReadCache { settings, entries: BTreeMap::new(), bytes: 0 }
+        ReadCache { settings, entries: BTreeMap::new(), bytes: 0, bytes_recorded: 0 }
     }
 
     /// Consecutive events of the same 256 that include `seq`; none if the cache lacks that event.
@@ -114,7 +116,7 @@ impl ReadCache {
     /// Evicts entries that were not used for the configured time.
     pub(crate) fn clean(&mut self, now: Duration) {
         let ttl = Duration::from_millis(self.settings.ttl_ms);
-        self.retain(|_, entry| now - entry.used < ttl);
+        self.retain(|_, entry| now.saturating_sub(entry.used) < ttl);
     }
 
     /// Removes the events of a session.
@@ -154,9 +156,11 @@ impl ReadCache {
         }
     }
 
-    fn record_size(&self) {
+    fn record_size(&mut self) {
         // Exact up to 2^53 bytes.
-        metrics::gauge!(Metric::ArchiveReadCacheBytes.name()).set(self.bytes as f64);
+        let growth = self.bytes as f64 - self.bytes_recorded as f64;
+        metrics::gauge!(Metric::ArchiveReadCacheBytes.name()).increment(growth);
+        self.bytes_recorded = self.bytes;
     }
 }
 

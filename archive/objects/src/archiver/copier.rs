@@ -1,5 +1,8 @@
 //! Copies a node's sessions to a packed archive. Two tasks share a [`Copier`]: one writes a pack
 //! each flush interval, and the other writes sessions' own objects and removes covered packs.
+//!
+//! Each thread has a copier for the sessions of its cores. Like those of different nodes, the
+//! copiers know nothing of each other's packs.
 
 mod waiting;
 
@@ -100,7 +103,7 @@ impl Copier {
         Copier { archive, pace, waiting, adopt_at, began, unmarked, is_cut }
     }
 
-    /// Writes the news of all sessions that the node leads, as one pack unless it is very large.
+    /// Writes the news of all sessions that its cores lead, as one pack unless it is very large.
     pub(crate) async fn write_packs(&self, node: &impl Node) {
         self.began.get_or_init(|| node.wall());
         let (mut round, pack, began) = (Round::default(), RefCell::new(Vec::new()), node.now());
@@ -133,10 +136,10 @@ impl Copier {
         }
 
         let mut progress = node.board().progress();
-        progress.forget_unlisted(Scope::Node, &round);
-        progress.set_events_left(self.is_cut.get(), node.now());
+        progress.forget_unlisted(scope(node), &round);
+        progress.set_events_left(thread(node), self.is_cut.get(), node.now());
         if is_put && !self.is_cut.get() {
-            progress.complete_round(Scope::Node, node.now());
+            progress.complete_round(scope(node), node.now());
         }
     }
 
@@ -245,7 +248,7 @@ impl Copier {
         let time = if is_urgent { Duration::ZERO } else { self.pace.spread() };
         each(node, sessions.into(), time, async |(life, news)| {
             let turn = ObjectStep::Turn(life.clone());
-            node.board().progress().begin_step(turn.clone(), node.now());
+            node.board().progress().begin_step(thread(node), turn.clone(), node.now());
             let storing = self.store(node, &life, news).await;
             node.board().progress().end_step(&turn, node.now());
 
@@ -266,7 +269,8 @@ impl Copier {
         })
         .await;
 
-        node.board().progress().begin_step(ObjectStep::Cleanup, node.now());
+        let cleanup = ObjectStep::Cleanup { thread: thread(node) };
+        node.board().progress().begin_step(thread(node), cleanup.clone(), node.now());
         let are_marked = self.confirm_and_mark(node, marks.take()).await;
         if !are_marked {
             stored
@@ -280,7 +284,7 @@ impl Copier {
         let remove = async |key: String| drop(node.writer().remove_pack(self.archive, &key).await);
         each(node, covered.into(), time, remove).await;
         let has_orphans = self.adopt_orphans(node).await;
-        node.board().progress().end_step(&ObjectStep::Cleanup, node.now());
+        node.board().progress().end_step(&cleanup, node.now());
 
         has_orphans || (are_marked && (is_full || is_cut.get()))
     }
@@ -356,7 +360,8 @@ impl Copier {
     /// Returns whether more orphans wait.
     async fn adopt_orphans(&self, node: &impl Node) -> bool {
         let now = node.now();
-        if now < self.adopt_at.get() {
+        // Further threads would only repeat the work on the same packs.
+        if thread(node) != 0 || now < self.adopt_at.get() {
             return false;
         }
         let age = u64::try_from(self.pace.orphan_age().as_micros()).unwrap_or(u64::MAX);
@@ -374,7 +379,7 @@ impl Copier {
         adopted.has_more
     }
 
-    /// The next page of the sessions that this node leads and the archive lacks.
+    /// The next page of the sessions that its cores lead and the archive lacks.
     async fn unarchived(&self, node: &impl Node, is_probe: bool) -> UnarchivedPage {
         // Without the archive, reading many sessions from the disk would be useless.
         let limit = if is_probe { 1 } else { ARCHIVE_SESSIONS_PER_SCAN };
@@ -422,11 +427,19 @@ pub(crate) fn progress(session: &UnarchivedRow) -> PackedProgress {
     PackedProgress { packed: from(packed), stored: from(stored) }
 }
 
+fn thread(node: &impl Node) -> usize {
+    node.worker().threads().of_core(node.core())
+}
+
+fn scope(node: &impl Node) -> Scope {
+    Scope::Thread { number: thread(node), of: node.worker().threads() }
+}
+
 /// Records the result of a write with a session's news.
 fn end_turn(node: &impl Node, life: &NumberedLife, error: Option<&ArchiveError>) {
     match error {
         Some(error) => fail_turn(node, life, error),
-        None => node.board().progress().pass_turn(Scope::Node, life, node.now()),
+        None => node.board().progress().pass_turn(scope(node), life, node.now()),
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct DeletedSessions {
 impl DeletedSessions {
     /// Returns whether the session is new here.
     pub(crate) fn add(&mut self, life: NumberedLife, now: Duration) -> bool {
-        let is_old = |(at, _): &mut (Duration, NumberedLife)| MEMORY <= now - *at;
+        let is_old = |(at, _): &mut (Duration, NumberedLife)| *at + MEMORY <= now;
         while let Some((_, life)) = self.order.pop_front_if(is_old) {
             self.known.remove(&life);
         }

@@ -18,7 +18,7 @@ use super::{Backend, Clock, Status, StatusBoard, Worker, Writer};
 ///
 /// Once the server stops, requests and sleeps no longer return. So each task halts between two
 /// operations of the worker, and none is cancelled while its write may still reach the store.
-#[expect(async_fn_in_trait, reason = "all tasks run on the archive's thread")]
+#[expect(async_fn_in_trait, reason = "a future stays on the thread that created it")]
 pub trait Node: Clock {
     type Store: Backend;
     type Time: Clock;
@@ -33,7 +33,7 @@ pub trait Node: Clock {
     /// The next sessions that the archive lacks, of the groups that this core leads.
     async fn unarchived(&self, request: Unarchived) -> UnarchivedPage;
 
-    /// The same for all cores.
+    /// The same for all cores whose tasks run on this core's thread.
     async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage;
 
     /// Has marks replicated, and returns whether all of them were.

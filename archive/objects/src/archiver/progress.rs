@@ -16,6 +16,7 @@ use model::ids::SessionId;
 use model::limits::ARCHIVE_CONFLICTS_SHOWN_MAX;
 
 use super::round::Round;
+use super::threads::Threads;
 use crate::bucket::UPLOAD_BYTES_PER_SECOND_MIN;
 use crate::error::ArchiveError;
 
@@ -31,16 +32,21 @@ const UPLOAD_COVERED: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     Core(usize),
-    /// The layout `packed` has one round for all cores.
-    Node,
+    /// The layout `packed` has one round for all cores of a thread.
+    Thread {
+        number: usize,
+        of: Threads,
+    },
 }
 
 /// A step of the loop that writes sessions' own objects. The next batch waits for each of them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ObjectStep {
     Turn(NumberedLife),
-    /// The marks, removals and adoptions that follow a batch.
-    Cleanup,
+    /// The marks, removals and adoptions that follow a thread's batch.
+    Cleanup {
+        thread: usize,
+    },
 }
 
 /// Events that have waited too long.
@@ -60,8 +66,8 @@ pub struct Progress {
     cores: BTreeMap<usize, Core>,
     failing: BTreeMap<NumberedLife, Failing>,
     running: BTreeMap<ObjectStep, RunningStep>,
-    /// Since when each round of packs has left events to sessions' own objects.
-    left_since: Option<Duration>,
+    /// Since when each round of packs has left events to sessions' own objects, by thread.
+    left_since: BTreeMap<usize, Duration>,
     /// The last extension of a step that has ended, and the time of that end.
     last_extension: Option<(Duration, Duration)>,
     /// The last error of any operation that copying needs, and its time.
@@ -90,6 +96,7 @@ struct Failing {
 
 #[derive(Debug)]
 struct RunningStep {
+    thread: usize,
     began_at: Duration,
     /// The time that its upload may take beyond the patience.
     extension: Duration,
@@ -97,7 +104,10 @@ struct RunningStep {
 
 impl Scope {
     fn covers(self, core: usize) -> bool {
-        self == Scope::Node || self == Scope::Core(core)
+        match self {
+            Scope::Core(own) => own == core,
+            Scope::Thread { number, of } => of.of_core(core) == number,
+        }
     }
 }
 
@@ -188,7 +198,7 @@ impl Progress {
             let turn = self.running.get(&ObjectStep::Turn(life.clone()));
             let since = turn.and_then(|turn| self.holds_events_since(turn)).unwrap_or(now);
             let first_at = known.map_or(since, |known| known.first_at);
-            let interval = now - known.map_or(since, |known| known.last_at);
+            let interval = now.saturating_sub(known.map_or(since, |known| known.last_at));
             let failing = Failing { core, first_at, last_at: now, interval, error: error.clone() };
             self.failing.insert(life.clone(), failing);
         }
@@ -207,12 +217,16 @@ impl Progress {
     }
 
     /// Records whether a round of packs has left events to sessions' own objects.
-    pub(crate) fn set_events_left(&mut self, are_left: bool, now: Duration) {
-        self.left_since = are_left.then(|| self.left_since.unwrap_or(now));
+    pub(crate) fn set_events_left(&mut self, thread: usize, are_left: bool, now: Duration) {
+        if are_left {
+            self.left_since.entry(thread).or_insert(now);
+        } else {
+            self.left_since.remove(&thread);
+        }
     }
 
-    pub(crate) fn begin_step(&mut self, step: ObjectStep, now: Duration) {
-        self.running.insert(step, RunningStep { began_at: now, extension: Duration::ZERO });
+    pub(crate) fn begin_step(&mut self, thread: usize, step: ObjectStep, now: Duration) {
+        self.running.insert(step, RunningStep { thread, began_at: now, extension: Duration::ZERO });
     }
 
     /// Gives a session's turn the time to upload an object at the lowest expected rate.
@@ -235,7 +249,7 @@ impl Progress {
 
     /// `None` if packs have all events, so that none waits for the step.
     fn holds_events_since(&self, step: &RunningStep) -> Option<Duration> {
-        self.left_since.map(|left_since| left_since.max(step.began_at))
+        self.left_since.get(&step.thread).map(|left_since| step.began_at.max(*left_since))
     }
 
     fn cores_of(&mut self, scope: Scope) -> impl Iterator<Item = &mut Core> {
@@ -249,7 +263,9 @@ impl ObjectStep {
             ObjectStep::Turn(life) => {
                 format!("the write of an object of session {} has not ended", life.session())
             }
-            ObjectStep::Cleanup => "the removal or adoption of packs has not ended".to_owned(),
+            ObjectStep::Cleanup { .. } => {
+                "the removal or adoption of packs has not ended".to_owned()
+            }
         }
     }
 }

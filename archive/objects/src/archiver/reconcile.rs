@@ -44,7 +44,7 @@ pub use trust::{Peer, PeerArchive};
 const STEP: Duration = Duration::from_millis(200);
 
 /// What reconciliation needs of a node beyond [`Node`].
-#[expect(async_fn_in_trait, reason = "all tasks run on the archive's thread")]
+#[expect(async_fn_in_trait, reason = "a future stays on the thread that created it")]
 pub trait Host: Node {
     fn shards(&self) -> u32;
 

@@ -103,7 +103,8 @@ impl Status {
     }
 }
 
-/// The status, updated by the archiver's thread.
+/// The status, updated by the archiver's threads. Each reads the clock before it takes the lock, so
+/// the times of updates may be out of order.
 #[derive(Debug)]
 pub struct StatusBoard {
     pub(crate) directory: NodeDirectory,
@@ -238,7 +239,7 @@ impl StatusBoard {
         if !failed || !inner.errors.is_empty() {
             return;
         }
-        let outage = now - inner.status.since;
+        let outage = now.saturating_sub(inner.status.since);
         inner.status.since = now;
         metrics::gauge!(Metric::ArchiveUp.name()).set(1.0);
         tracing::info!(
@@ -275,10 +276,10 @@ impl StatusBoard {
     pub(crate) fn throttles(&self, operation: ArchiveOperation, error: &str, now: Duration) {
         self.progress().note_error(error.to_owned(), now);
         let mut inner = self.inner();
-        let before = inner.throttled.filter(|(_, last)| now - *last < THROTTLED_MAX);
+        let before = inner.throttled.filter(|(_, last)| now < *last + THROTTLED_MAX);
         let since = before.map_or(now, |(since, _)| since);
         inner.throttled = Some((since, now));
-        if THROTTLED_MAX <= now - since {
+        if since + THROTTLED_MAX <= now {
             drop(inner);
             return self.fails(operation, error, now);
         }

@@ -39,12 +39,15 @@ impl Schedule {
     }
 }
 
-/// Runs the tasks for one core, and never returns. Those of the whole node use the first core.
+/// Runs the tasks for one core, and never returns. Those of a thread, or of the whole node, use its
+/// first core.
 pub async fn run(node: &impl Node, schedule: Schedule) {
     let mut tasks = vec![rounds::run(node, schedule).boxed_local(), evict(node).boxed_local()];
+    if node.core() < node.worker().threads().count() {
+        tasks.push(packing::run(node, schedule.pace).boxed_local());
+    }
     if node.core() == 0 {
         tasks.extend([
-            packing::run(node, schedule.pace).boxed_local(),
             sweeping::run(node, schedule.erase_within).boxed_local(),
             redactions::run(node, schedule.erase_within).boxed_local(),
             conflicts::dismiss_ended(node).boxed_local(),

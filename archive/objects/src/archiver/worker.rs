@@ -5,10 +5,7 @@ mod erasing;
 mod reading;
 mod writing;
 
-use std::cell::RefCell;
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join3;
@@ -28,15 +25,17 @@ use crate::archiver::clock::{Clock, backoff};
 use crate::archiver::comparing;
 use crate::archiver::deleted::DeletedSessions;
 use crate::archiver::status::{ArchiveOperation, StatusBoard};
+use crate::archiver::threads::{Threads, place_of};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::{Line, RecentRedactions};
+use crate::locked::Locked;
 use crate::packed::packs::PackWatch;
 use crate::store::evidence::Counter;
 use checks::{Known, KnownOwner};
 
 /// Attempts of one operation, while the archive is considered available.
 const TRIES: u32 = 5;
-/// The number of locks that sessions share by hash. Writes of one session run in series.
+/// The locks that sessions share by hash, for each thread. Writes of one session run in series.
 const TURNS: usize = 256;
 
 #[derive(Debug, Clone, Copy)]
@@ -50,18 +49,22 @@ pub struct WorkerSettings {
     pub read_cache: ReadCacheSettings,
 }
 
+/// A node has one, which all threads of its archiver share.
 #[derive(Debug)]
 pub struct Worker<S, C> {
-    store: Rc<S>,
+    store: Arc<S>,
     clock: C,
     pub(super) settings: WorkerSettings,
+    threads: Threads,
     board: Arc<StatusBoard>,
     /// The last read of events that has failed.
-    failed_read: RefCell<Option<(NumberedLife, Option<Point>, Seq)>>,
-    cache: RefCell<ReadCache>,
-    deleted: RefCell<DeletedSessions>,
-    redacted: RefCell<RecentRedactions>,
-    known: RefCell<Known>,
+    failed_read: Locked<Option<(NumberedLife, Option<Point>, Seq)>>,
+    /// One for each thread, since a cache compresses and parses under its lock. The order of locks
+    /// is `known`, a cache, and then `deleted` or `redacted`.
+    caches: Vec<Locked<ReadCache>>,
+    deleted: Locked<DeletedSessions>,
+    redacted: Locked<RecentRedactions>,
+    known: Locked<Known>,
     /// Held while the archive's identity is read.
     identifying: Mutex<()>,
     owner: Mutex<KnownOwner>,
@@ -75,8 +78,8 @@ pub struct Worker<S, C> {
     writes: Semaphore,
     /// The bytes of the writes that wait or run.
     write_bytes: Semaphore,
-    /// Held while a large part is compressed, so that this takes at most one more CPU.
-    compressing: Mutex<()>,
+    /// Held while a large part is compressed, so that this takes at most one more CPU a thread.
+    compressing: Semaphore,
     reads: Semaphore,
     /// The objects of all windows that are in flight.
     window_reads: Semaphore,
@@ -85,28 +88,43 @@ pub struct Worker<S, C> {
 
 impl<S: Backend, C: Clock> Worker<S, C> {
     pub fn new(store: S, clock: C, settings: WorkerSettings, board: Arc<StatusBoard>) -> Self {
+        Worker::for_threads(store, clock, settings, board, Threads::ONE)
+    }
+
+    pub fn for_threads(
+        store: S,
+        clock: C,
+        settings: WorkerSettings,
+        board: Arc<StatusBoard>,
+        threads: Threads,
+    ) -> Self {
+        let count = threads.count();
+        let bytes_max = settings.read_cache.bytes_max / count as u64;
+        let cache = ReadCacheSettings { bytes_max, ..settings.read_cache };
+
         Worker {
-            writes: Semaphore::new(board.status().writes_at_once()),
-            store: Rc::new(store),
+            writes: Semaphore::new(count * board.status().writes_at_once()),
+            store: Arc::new(store),
             clock,
             settings,
+            threads,
             board,
-            failed_read: RefCell::default(),
-            cache: RefCell::new(ReadCache::new(settings.read_cache)),
-            deleted: RefCell::default(),
-            redacted: RefCell::default(),
-            known: RefCell::default(),
+            failed_read: Locked::default(),
+            caches: (0..count).map(|_| Locked::new(ReadCache::new(cache))).collect(),
+            deleted: Locked::default(),
+            redacted: Locked::default(),
+            known: Locked::default(),
             identifying: Mutex::new(()),
             owner: Mutex::default(),
             packs: Mutex::default(),
             packing: RwLock::default(),
-            turns: (0..TURNS).map(|_| RwLock::new(())).collect(),
-            reading: (0..TURNS).map(|_| Mutex::new(())).collect(),
-            write_bytes: Semaphore::new(ARCHIVE_JOBS_BYTES_MAX),
-            compressing: Mutex::new(()),
-            reads: Semaphore::new(ARCHIVE_READS_AT_ONCE),
-            window_reads: Semaphore::new(2 * ARCHIVE_WINDOW_OBJECTS),
-            compares: Semaphore::new(ARCHIVE_COMPARES_AT_ONCE),
+            turns: (0..count * TURNS).map(|_| RwLock::new(())).collect(),
+            reading: (0..count * TURNS).map(|_| Mutex::new(())).collect(),
+            write_bytes: Semaphore::new(count * ARCHIVE_JOBS_BYTES_MAX),
+            compressing: Semaphore::new(count),
+            reads: Semaphore::new(count * ARCHIVE_READS_AT_ONCE),
+            window_reads: Semaphore::new(count * 2 * ARCHIVE_WINDOW_OBJECTS),
+            compares: Semaphore::new(count * ARCHIVE_COMPARES_AT_ONCE),
         }
     }
 
@@ -115,13 +133,17 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         join3(self.watch(), self.repeat_failed_reads(), self.clean_cache()).await;
     }
 
+    pub fn threads(&self) -> Threads {
+        self.threads
+    }
+
     pub fn board(&self) -> &StatusBoard {
         &self.board
     }
 
     /// The store without locks and retries, for reads that must not change the status.
-    pub fn store(&self) -> Rc<S> {
-        Rc::clone(&self.store)
+    pub fn store(&self) -> Arc<S> {
+        Arc::clone(&self.store)
     }
 
     /// Succeeds if the archive, not the cache, holds these events, except for line breaks between
@@ -266,9 +288,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
                     self.board.throttles(tried, &error.to_string(), self.clock.now());
                     return Err(error);
                 }
-                Err(ArchiveError::Vanished(_)) if failed < TRIES => {
-                    self.known.borrow_mut().looked = None
-                }
+                Err(ArchiveError::Vanished(_)) if failed < TRIES => self.known.lock().looked = None,
                 Err(ArchiveError::Transient(_) | ArchiveError::Replaced) if failed < tries => {}
                 Err(error) => {
                     self.board.fails(tried, &error.to_string(), self.clock.now());
@@ -280,13 +300,10 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     fn turn(&self, session: &SessionId) -> &RwLock<()> {
-        &self.turns[place_of(&session.as_str())]
+        &self.turns[place_of(&session.as_str(), self.turns.len())]
     }
-}
 
-/// The index of a lock, by hash.
-fn place_of(name: &impl Hash) -> usize {
-    let mut hasher = DefaultHasher::new();
-    name.hash(&mut hasher);
-    usize::try_from(hasher.finish() % TURNS as u64).expect("it is small")
+    fn cache(&self, life: &NumberedLife) -> MutexGuard<'_, ReadCache> {
+        self.caches[self.threads.of_session(life.session())].lock()
+    }
 }

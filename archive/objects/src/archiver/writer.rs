@@ -13,7 +13,7 @@ use crate::packed::part::{Frame, LifePart};
 
 /// All operations are idempotent, and only the archive's owner can run them. Those that name an
 /// archive belong to the layout `packed`, and fail in any other archive.
-#[expect(async_fn_in_trait, reason = "all archive operations run on one thread")]
+#[expect(async_fn_in_trait, reason = "a future stays on the thread that created it")]
 pub trait Writer {
     /// Stores events: at least one, in order, without a gap. A write that does not begin at an
     /// [`object_start`](crate::formats::keys::object_start) must first read the object's earlier

@@ -1,7 +1,6 @@
 //! Pacing of objects that the store throttles. Writes of such an object are refused locally for a
 //! minute, while others continue. From then on it is written once a minute at most.
 
-use std::cell::RefCell;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use bytes::Bytes;
 use crate::bucket::{Bucket, ConditionForms, Listing, Object, Only, Put};
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::BucketLocation;
+use crate::locked::Locked;
 
 /// The time between two writes of a throttled object.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -23,16 +23,16 @@ pub(crate) struct Paced<B> {
     /// The bucket without pacing.
     pub(crate) bucket: B,
     /// When a throttled object may be written again, by the bucket's clock.
-    due: RefCell<HashMap<Box<str>, Duration>>,
+    due: Locked<HashMap<Box<str>, Duration>>,
 }
 
 impl<B: Bucket> Paced<B> {
     pub(crate) fn new(bucket: B) -> Paced<B> {
-        Paced { bucket, due: RefCell::default() }
+        Paced { bucket, due: Locked::default() }
     }
 
     fn postpone(&self, key: &str) {
-        let (mut due, now) = (self.due.borrow_mut(), self.bucket.clock());
+        let (mut due, now) = (self.due.lock(), self.bucket.clock());
         if OBJECTS_MAX <= due.len() {
             due.retain(|_, due| now < *due);
         }
@@ -48,7 +48,7 @@ impl<B: Bucket> Bucket for Paced<B> {
     }
 
     async fn put(&self, key: &str, body: Bytes, only: &Only) -> ArchiveResult<Put> {
-        let due = self.due.borrow().get(key).copied();
+        let due = self.due.lock().get(key).copied();
         let wait = due.map(|due| due.saturating_sub(self.bucket.clock()));
         if let Some(wait) = wait.filter(|wait| !wait.is_zero()) {
             let seconds = wait.as_secs() + 1;

@@ -14,7 +14,7 @@ use crate::store::evidence::Holding;
 impl<B: Bucket> Objects<B> {
     pub(super) async fn read_holding(&self, life: &NumberedLife) -> ArchiveResult<Holding> {
         self.forget(life);
-        self.folders.borrow_mut().retain(|known| known.0 != *life);
+        self.folders.lock().retain(|known| known.0 != *life);
         let (layout, bucket) = (self.known_layout(), self.bucket());
         // `repack` moves events from `v1` to `packed`, so this order misses none.
         let mut holding = match layout {

@@ -60,7 +60,7 @@ impl<B: Bucket> Objects<B> {
     }
 
     pub(super) fn conditional(&self) -> bool {
-        self.identity.borrow().is_none_or(|identity| identity.conditional)
+        self.identity.lock().is_none_or(|identity| identity.conditional)
     }
 
     /// Writes events that belong to the same object, or to several if they are very large.
@@ -68,7 +68,7 @@ impl<B: Bucket> Objects<B> {
         let chunk = keys::object_start(lines[0].seq);
         let mut lost = 0;
         'again: loop {
-            let known = self.open.borrow_mut().get(life).cloned();
+            let known = self.open.lock().get(life).cloned();
             let known = known.filter(|open| keys::object_start(open.start) == chunk);
             let mut start = known.as_ref().map_or(chunk, |open| open.start);
             let mut inserted = 0;
@@ -90,7 +90,7 @@ impl<B: Bucket> Objects<B> {
                     None => self.merge(life, start, rest).await?,
                 };
                 let Some(taken) = taken else {
-                    self.open.borrow_mut().forget(life);
+                    self.open.lock().forget(life);
                     lost += 1;
                     if lost == self.tries {
                         let key = keys::events(life.session(), start);
@@ -126,7 +126,7 @@ impl<B: Bucket> Objects<B> {
     ) -> ArchiveResult<()> {
         let is_complete =
             start <= taken.last && (taken.full || taken.last == keys::object_end(taken.last));
-        let checksum = self.open.borrow_mut().get(life).map(|open| open.checksum);
+        let checksum = self.open.lock().get(life).map(|open| open.checksum);
         match checksum.filter(|it| is_complete && it.start == start.0) {
             Some(checksum) => checksums::write(&self.bucket, life, checksum).await,
             None => Ok(()),
@@ -194,7 +194,7 @@ impl<B: Bucket> Objects<B> {
         if let Some(last) = known_last
             && self.was_cut_after(life, last, &merged).await?
         {
-            self.open.borrow_mut().forget(life);
+            self.open.lock().forget(life);
             return Ok(Some(Taken { last, inserted: 0, full: true }));
         }
         let fitting = chunk::fitting(&merged).max(before);
@@ -257,7 +257,7 @@ impl<B: Bucket> Objects<B> {
                 match self.bucket.get(&key).await? {
                     Some(_) => Ok(false),
                     None => {
-                        self.open.borrow_mut().forget(life);
+                        self.open.lock().forget(life);
                         Err(ArchiveError::Vanished(format!("object {key}")))
                     }
                 }
@@ -268,11 +268,11 @@ impl<B: Bucket> Objects<B> {
 
     /// Checks that the archive is still the one found last.
     async fn must_be_the_same(&self) -> ArchiveResult<()> {
-        let known = self.identity.borrow().map(|identity| identity.id);
+        let known = self.identity.lock().map(|identity| identity.id);
         if known.is_none() || identity::read(&self.bucket).await? == known {
             return Ok(());
         }
-        self.open.borrow_mut().forget_all();
+        self.open.lock().forget_all();
         Err(ArchiveError::Vanished("an object that was written before".to_owned()))
     }
 
@@ -281,11 +281,11 @@ impl<B: Bucket> Objects<B> {
         let (bytes, hash, written) = (body.len(), blake3::hash(body), self.bucket.clock());
         let object =
             OpenObject { start, last: Seq(checksum.last), bytes, hash, checksum, tag, written };
-        self.open.borrow_mut().put(life.clone(), object);
+        self.open.lock().put(life.clone(), object);
     }
 
     /// Whether nothing is known about a session, so that it may have no session object yet.
     pub(super) fn is_new(&self, life: &NumberedLife) -> bool {
-        self.open.borrow_mut().get(life).is_none()
+        self.open.lock().get(life).is_none()
     }
 }

@@ -5,12 +5,14 @@ use std::time::Duration;
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 
+use crate::archiver::Threads;
 use crate::archiver::progress::{ObjectStep, Progress, Scope, Stall};
 use crate::archiver::round::Round;
 use crate::store::ArchiveError;
 
 const PATIENCE: Duration = Duration::from_secs(40);
 const CORE: Scope = Scope::Core(0);
+const NODE: Scope = Scope::Thread { number: 0, of: Threads::ONE };
 
 fn life(id: &str) -> NumberedLife {
     NumberedLife::new(SessionId::new(id).unwrap(), Micros(1), 0)
@@ -70,7 +72,7 @@ fn a_write_that_hangs_stalls_although_deletions_shrink_the_backlog() {
 #[test]
 fn a_backlog_stalls_only_while_it_grows() {
     let found = stalls(|progress, now| {
-        progress.pass_turn(Scope::Node, &life("busy"), now);
+        progress.pass_turn(NODE, &life("busy"), now);
         Some(10_000 - now.as_secs().abs_diff(100))
     });
     assert_eq!(span(&found), Some((40, 104)));
@@ -81,13 +83,42 @@ fn a_backlog_stalls_only_while_it_grows() {
 fn large_sessions_whose_turns_end_are_no_stall() {
     let found = stalls(|progress, now| {
         let turn = |number: u64| ObjectStep::Turn(life(&number.to_string()));
-        progress.set_events_left(true, now);
-        progress.pass_turn(Scope::Node, &life("busy"), now);
-        progress.begin_step(turn(now.as_secs() + 30), now);
+        progress.set_events_left(0, true, now);
+        progress.pass_turn(NODE, &life("busy"), now);
+        progress.begin_step(0, turn(now.as_secs() + 30), now);
         progress.end_step(&turn(now.as_secs()), now);
         Some(10_000 - now.as_secs())
     });
     assert_eq!(found, []);
+}
+
+#[test]
+fn the_packs_of_one_thread_do_not_hide_the_backlog_of_another() {
+    let stall_beside = |number| {
+        span(&stalls(|progress, now| {
+            progress.complete_round(Scope::Thread { number, of: Threads::for_cores(16) }, now);
+            Some(1)
+        }))
+    };
+    assert_eq!(stall_beside(0), None);
+    assert_eq!(stall_beside(1), Some((40, 1_200)));
+}
+
+#[test]
+fn a_step_that_hangs_stalls_only_the_large_events_of_its_thread() {
+    let stall_with_events_of = |waiting| {
+        span(&stalls(|progress, now| {
+            (0..2).for_each(|thread| progress.set_events_left(thread, thread == waiting, now));
+            if now.is_zero() {
+                progress.begin_step(0, ObjectStep::Cleanup { thread: 0 }, now);
+            }
+            progress.begin_step(1, ObjectStep::Cleanup { thread: 1 }, now);
+            progress.end_step(&ObjectStep::Cleanup { thread: 1 }, now);
+            None
+        }))
+    };
+    assert_eq!(stall_with_events_of(0), Some((40, 1_200)));
+    assert_eq!(stall_with_events_of(1), None);
 }
 
 #[test]
@@ -129,7 +160,7 @@ fn a_session_whose_writes_hang_stays_stalled_between_its_failures() {
         if now.as_secs().is_multiple_of(150) {
             progress.fail_turn(0, &life("stuck"), &denied(), now);
         }
-        progress.pass_turn(Scope::Node, &life("busy"), now);
+        progress.pass_turn(NODE, &life("busy"), now);
         Some(1)
     });
     assert_eq!(span(&found), Some((150, 1_200)));
@@ -159,6 +190,6 @@ fn a_stall_ends_when_its_session_passes_or_no_longer_waits() {
     };
     assert!(!after(&|it| it.pass_turn(CORE, &life("stuck"), PATIENCE)));
     assert!(!after(&|it| it.forget_unlisted(CORE, &Round::default())));
-    assert!(!after(&|it| it.forget_unlisted(Scope::Node, &Round::default())));
+    assert!(!after(&|it| it.forget_unlisted(NODE, &Round::default())));
     assert!(after(&|it| it.forget_unlisted(Scope::Core(1), &Round::default())));
 }

@@ -10,7 +10,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{FutureExt, join};
+use futures_util::future::{FutureExt, join, join_all};
 use model::archived::{EraseStep, Point};
 use model::config::ReadCacheSettings;
 use model::ending::NumberedLife;
@@ -18,7 +18,7 @@ use model::ids::{Micros, Seq};
 
 use super::memory::{Memory, done, lines, session};
 use crate::Objects;
-use crate::archiver::{Clock, StatusBoard, Worker, WorkerSettings, Writer};
+use crate::archiver::{Clock, StatusBoard, Threads, Worker, WorkerSettings, Writer};
 use crate::bucket::{Bucket, Listing, Object, Only, Put};
 use crate::formats::{Line, keys};
 use crate::ownership::{Holder, NodeDirectory};
@@ -139,6 +139,35 @@ fn a_deletion_during_a_read_leaves_nothing_in_the_cache() {
     assert_eq!(chat.round_trips(chat.read(1, 1)), 2);
 }
 
+#[test]
+fn eight_more_chats_are_read_at_once_for_every_eight_cores() {
+    for (cores, at_once) in [(1, 8), (8, 8), (9, 16), (16, 16), (32, 32)] {
+        let chat = Chat::on_cores(cores, Distant::default(), None, 0, "");
+        let lives = Vec::from_iter((0..80).map(|number| session(&format!("s{number}"), 10).0));
+        let reads =
+            lives.iter().map(|it| chat.worker.read(None, (it, None), Seq(1)..=Seq(1), None));
+        let mut reads = pin!(join_all(reads));
+
+        // The clock stands still, so no request ends.
+        assert!((0..100).all(|_| reads.as_mut().now_or_never().is_none()));
+        // Chats whose hashes select the same lock take turns.
+        let begun = chat.objects_fetched();
+        assert!((at_once - 2..=at_once).contains(&begun), "{begun} reads on {cores} cores");
+    }
+}
+
+#[test]
+fn a_deletion_empties_the_cache_of_any_thread() {
+    for cores in [16, 24, 32, 40] {
+        let chat = Chat::on_cores(cores, Chat::in_v1(1, "token").bucket, None, 256, "token");
+        chat.round_trips(chat.read(1, 256));
+        assert_eq!(chat.round_trips(chat.read(1, 1)), 0);
+
+        chat.round_trips(chat.worker.erase_step(&life(), &EraseStep::Writes));
+        assert_eq!(chat.round_trips(chat.read(1, 1)), 2);
+    }
+}
+
 fn life() -> NumberedLife {
     session("a", 10).0
 }
@@ -159,6 +188,16 @@ impl Chat {
     }
 
     fn new(bucket: Distant, stored: Option<Point>, events: u64, text: &str) -> Chat {
+        Chat::on_cores(1, bucket, stored, events, text)
+    }
+
+    fn on_cores(
+        cores: usize,
+        bucket: Distant,
+        stored: Option<Point>,
+        events: u64,
+        text: &str,
+    ) -> Chat {
         let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
         let board = Arc::new(StatusBoard::new("s3", String::new(), 1, directory));
         let read_cache = ReadCacheSettings {
@@ -175,7 +214,9 @@ impl Chat {
             identity_age_max: pause,
             read_cache,
         };
-        let worker = Worker::new(Objects::new(bucket.clone(), 4), bucket.clone(), settings, board);
+        let store = Objects::new(bucket.clone(), 4);
+        let threads = Threads::for_cores(cores);
+        let worker = Worker::for_threads(store, bucket.clone(), settings, board, threads);
         let chat = Chat { bucket, worker, stored, events, text: text.to_owned() };
         chat.round_trips(chat.worker.ownership(Duration::ZERO));
         chat

@@ -92,9 +92,15 @@ impl Gateway {
         self.unarchived_of(self.hub().own_shards().collect(), request).await
     }
 
-    /// The same for all shards of the node. The limit applies to each shard.
-    pub async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
-        self.unarchived_of((0..self.hub().placement.shards()).map(ShardId).collect(), request).await
+    /// The same for the shards of some cores. The limit applies to each shard.
+    pub async fn unarchived_of_cores(
+        &self,
+        is_chosen: impl Fn(usize) -> bool,
+        request: Unarchived,
+    ) -> UnarchivedPage {
+        let shards = (0..self.hub().placement.shards()).map(ShardId);
+        let chosen = shards.filter(|shard| is_chosen(self.hub().core_of_shard(*shard)));
+        self.unarchived_of(chosen.collect(), request).await
     }
 
     async fn unarchived_of(&self, shards: Vec<ShardId>, request: Unarchived) -> UnarchivedPage {

@@ -155,7 +155,11 @@ impl Hub {
     }
 
     pub(crate) fn core_of(&self, session: &SessionId) -> usize {
-        self.homes[self.placement.shard_of(session.as_str()).0 as usize]
+        self.core_of_shard(self.placement.shard_of(session.as_str()))
+    }
+
+    pub(crate) fn core_of_shard(&self, shard: ShardId) -> usize {
+        self.homes[shard.0 as usize]
     }
 
     pub(crate) fn outboxes(&self) -> &[Rc<Outbox>] {

@@ -1,4 +1,4 @@
-//! Passes the requests of shards and APIs to the archive's thread.
+//! Passes the requests of shards and APIs to the archive's threads.
 
 use archive::{ArchiveError, Archiver, RedactionMark, Writer};
 use model::ids::SessionId;
@@ -13,7 +13,8 @@ pub(crate) struct ArchiveAccess(pub(crate) Archiver);
 impl Archive for ArchiveAccess {
     fn read(&self, request: ArchiveRead) -> PendingCompletion {
         let ArchiveRead { read, archive, life, stored, first, last, nearby } = request;
-        let events = self.0.call(0, async move |worker| {
+        let session = life.session().clone();
+        let events = self.0.call(&session, 0, async move |worker| {
             worker.read(Some(archive), (&life, stored), first..=last, nearby).await
         });
         Box::pin(async move {
@@ -27,9 +28,11 @@ impl Archive for ArchiveAccess {
 
     fn compare(&self, request: ArchiveCompare) -> PendingCompletion {
         let ArchiveCompare { number, archive, life, stored, events } = request;
+        let session = life.session().clone();
         let bytes = events.iter().map(|event| size_of_val(event) + event.json.len()).sum();
-        let compared =
-            self.0.call(bytes, async move |it| it.compare(archive, &life, stored, events).await);
+        let compared = self.0.call(&session, bytes, async move |it| {
+            it.compare(archive, &life, stored, events).await
+        });
         Box::pin(async move {
             let outcome = match compared.await {
                 Ok(()) => Compared::Same,
@@ -42,7 +45,9 @@ impl Archive for ArchiveAccess {
 
     fn erase(&self, request: ArchiveErase) -> PendingCompletion {
         let ArchiveErase { number, life, what } = request;
-        let step = self.0.call(0, async move |worker| worker.erase_step(&life, &what).await);
+        let session = life.session().clone();
+        let step =
+            self.0.call(&session, 0, async move |worker| worker.erase_step(&life, &what).await);
         Box::pin(async move { Completion::ArchiveErased { number, is_done: step.await.is_ok() } })
     }
 }

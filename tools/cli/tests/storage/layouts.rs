@@ -10,6 +10,7 @@ mod released;
 mod scheduling;
 mod stores;
 mod switching;
+mod threads;
 
 use serde_json::{Value, json};
 

@@ -60,7 +60,7 @@ const ORDERS: &[(&str, Layers)] = &[
     (
         "archive/objects/src/",
         &[
-            &["error"],
+            &["error", "locked"],
             &["formats"],
             &["bucket"],
             &["packed"],

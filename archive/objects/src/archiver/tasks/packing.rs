@@ -1,4 +1,4 @@
-//! Runs the copier of a packed archive. A node has only one, so that it writes one pack a flush
+//! Runs the copier of a packed archive. A thread has only one, so that it writes one pack a flush
 //! interval.
 
 use std::cell::Cell;

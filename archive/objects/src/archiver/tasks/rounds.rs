@@ -69,7 +69,7 @@ pub(super) async fn run(node: &impl Node, schedule: Schedule) {
         if !is_behind {
             node.sleep(next.saturating_sub(node.now())).await;
         }
-        // The first core shows the backlog of a packed archive for all.
+        // A thread's first core shows the backlog of a packed archive for all its cores.
         if rounds.archive().is_none() {
             show_backlog(node.core(), &UnarchivedPage::default());
         }

@@ -53,7 +53,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     fn advise(&self) {
-        let identity = self.known.borrow().identity;
+        let identity = self.known.lock().identity;
         let lacks_tails = identity.is_some_and(|it| !it.conditional && it.layout == Layout::V1);
         let advice = (lacks_tails && !self.settings.wants_packed).then(|| NO_CONDITIONS.to_owned());
         if identity.is_some() {
@@ -72,7 +72,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     pub(super) fn layout(&self) -> Option<Layout> {
-        self.known.borrow().identity.map(|identity| identity.layout)
+        self.known.lock().identity.map(|identity| identity.layout)
     }
 
     /// Fails unless this cluster may change the archive. A node that has hung checks again first.
@@ -90,7 +90,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     pub(crate) async fn ownership(&self, age: Duration) -> ArchiveResult<Ownership> {
         let asked = self.clock.now();
         let mut known = self.owner.lock().await;
-        let archive = self.known.borrow().identity.map(|identity| identity.id);
+        let archive = self.known.lock().identity.map(|identity| identity.id);
         if let Some((_, claim, _)) = known.filter(|it| Some(it.0) == archive && asked <= it.2 + age)
         {
             return Ok(claim.ownership());
@@ -143,16 +143,16 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         if let Some(identity) = self.identity_known(since) {
             return identity;
         }
-        let (before, began) = (self.known.borrow().identity, self.clock.now());
+        let (before, began) = (self.known.lock().identity, self.clock.now());
         let found = Box::pin(self.identify(before)).await;
         self.board.set_lacks_identity(matches!(found, Err(ArchiveError::Vanished(_))));
-        let mut known = self.known.borrow_mut();
+        let mut known = self.known.lock();
         known.looked = Some(began);
         match &found {
             Ok(identity) => {
                 known.failed = None;
                 if known.identity.replace(*identity) != Some(*identity) {
-                    self.cache.borrow_mut().clear();
+                    self.caches.iter().for_each(|cache| cache.lock().clear());
                     self.board.is(*identity);
                     drop(known);
                     self.advise();
@@ -202,7 +202,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             }
             self.store.create_identity(proven).await?;
         }
-        self.known.borrow_mut().failed = None;
+        self.known.lock().failed = None;
         self.identity_since(self.clock.now()).await?;
         // The note about the owner may be lost too, and the first server to notice that writes it.
         self.ownership(Duration::ZERO).await.map(drop)
@@ -227,7 +227,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     fn identity_known(&self, since: Duration) -> Option<ArchiveResult<Identity>> {
-        let known = self.known.borrow();
+        let known = self.known.lock();
         if let Some((error, _, until)) = &known.failed {
             return (self.clock.now() < *until).then(|| Err(error.clone()));
         }

@@ -20,11 +20,9 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     pub(super) async fn delete(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
         let asked = self.clock.now();
         let _turn = self.turn(life.session()).read().await;
-        if self.deleted.borrow_mut().add(life.clone(), self.clock.now())
-            || *what == EraseStep::Writes
-        {
+        if self.deleted.lock().add(life.clone(), self.clock.now()) || *what == EraseStep::Writes {
             drop(self.packing.write().await);
-            self.cache.borrow_mut().forget(life);
+            self.cache(life).forget(life);
             self.board.dismiss(life);
         }
         let Some(archive) = what.archive() else { return Ok(()) };
@@ -59,10 +57,10 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     ) -> ArchiveResult<()> {
         let asked = self.clock.now();
         let _turn = self.turn(life.session()).write().await;
-        redactions.iter().for_each(|it| self.redacted.borrow_mut().add(life, *it, asked));
+        redactions.iter().for_each(|it| self.redacted.lock().add(life, *it, asked));
         let Some(archive) = step.archive() else {
             drop(self.packing.write().await);
-            self.cache.borrow_mut().forget(life);
+            self.cache(life).forget(life);
             return Ok(());
         };
         self.check_archive(Some(archive)).await?;
@@ -86,6 +84,6 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     /// The redactions of a life that this node has erased lately.
     pub(super) fn redactions(&self, life: &NumberedLife) -> Redactions {
-        self.redacted.borrow().of(life)
+        self.redacted.lock().of(life)
     }
 }

@@ -18,10 +18,11 @@ use model::limits::{
 };
 use model::metric::Metric;
 
-use super::{Worker, place_of};
+use super::Worker;
 use crate::archiver::backend::Backend;
 use crate::archiver::clock::Clock;
 use crate::archiver::status::ArchiveOperation;
+use crate::archiver::threads::place_of;
 use crate::error::{ArchiveError, ArchiveResult};
 use crate::formats::{Line, chunk, keys};
 use crate::store::Layout;
@@ -78,12 +79,12 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let is_long = ARCHIVE_OBJECT_EVENTS <= last.0 - first.0 + 1;
         let nearby = nearby.filter(|_| is_long).unwrap_or(first..=last);
         let last = last.min(keys::object_end(first));
-        let cached = || self.cache.borrow_mut().get(source.0, first, self.clock.now());
+        let cached = || self.cache(source.0).get(source.0, first, self.clock.now());
         let mut lines = cached();
         if lines.is_empty() {
             // Concurrent readers of a chat cause one window. A packed object can exceed a window.
             let part = (!self.is_packed(source)).then_some(first.0 / WINDOW_EVENTS);
-            let _one = self.reading[place_of(&(source.0, part))].lock().await;
+            let _one = self.reading[place_of(&(source.0, part), self.reading.len())].lock().await;
             lines = cached();
             count_lookup(!lines.is_empty());
             if lines.is_empty() {
@@ -106,7 +107,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     ) -> ArchiveResult<T> {
         let result = self.attempts(ArchiveOperation::Read, work).await;
         if result.is_err() {
-            self.failed_read.replace(Some((life.clone(), stored, first)));
+            self.failed_read.set(Some((life.clone(), stored, first)));
         }
         result
     }
@@ -116,10 +117,10 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         loop {
             self.clock.sleep(self.settings.check_pause).await;
             if !self.board.has_failed(ArchiveOperation::Read) {
-                self.failed_read.take();
+                self.failed_read.set(None);
                 continue;
             }
-            let failed = self.failed_read.borrow().clone();
+            let failed = self.failed_read.lock().clone();
             let read = async |_| match &failed {
                 Some((life, stored, seq)) => {
                     self.store.read(life, *stored, *seq, *seq).await.map(drop)
@@ -136,7 +137,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let interval = Duration::from_millis(self.settings.read_cache.cleanup_interval_ms);
         loop {
             self.clock.sleep(interval).await;
-            self.cache.borrow_mut().clean(self.clock.now());
+            self.caches.iter().for_each(|cache| cache.lock().clean(self.clock.now()));
         }
     }
 
@@ -152,7 +153,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         nearby: &RangeInclusive<Seq>,
     ) -> ArchiveResult<Vec<Line>> {
         let (life, stored) = source;
-        let was_deleted = self.deleted.borrow().has(life);
+        let was_deleted = self.deleted.lock().has(life);
         let read = async |archive| {
             let began = self.clock.now();
             let found = chunk::run_around(self.store.read(life, stored, first, last).await?, first);
@@ -176,9 +177,12 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         // Packed objects repeat events of their predecessors.
         lines.sort_by_key(|line| line.seq);
         lines.dedup_by_key(|line| line.seq);
+
+        // An erasure on another thread is either known below, or empties the cache afterwards.
+        let mut cache = self.cache(life);
         // A redaction may have emptied the cache meanwhile, and not reached the archive yet.
         self.redactions(life).mask(&mut lines);
-        if !was_deleted && self.deleted.borrow().has(life) {
+        if !was_deleted && self.deleted.lock().has(life) {
             // The deletion has emptied the cache meanwhile.
             return Ok(chunk::run_around(lines, first));
         }
@@ -189,13 +193,14 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let start = keys::object_start(first);
         runs.sort_by_key(|run| Reverse(run[0].seq.0.abs_diff(start.0)));
         for run in runs {
-            self.cache.borrow_mut().put(life, run, self.clock.now());
+            cache.put(life, run, self.clock.now());
         }
         Ok(chunk::run_around(lines, first))
     }
 
     fn window_bytes(&self) -> u64 {
-        ARCHIVE_WINDOW_BYTES.min(self.settings.read_cache.bytes_max / WINDOW_SHARE)
+        let cache_bytes = self.settings.read_cache.bytes_max / self.caches.len() as u64;
+        ARCHIVE_WINDOW_BYTES.min(cache_bytes / WINDOW_SHARE)
     }
 
     /// The events to get before and after the `found` ones; `None` if there are none. The later
@@ -212,7 +217,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let room = (self.window_bytes() * count / bytes_of(found))
             .min(WINDOW_EVENTS)
             .saturating_sub(count);
-        let cache = self.cache.borrow();
+        let cache = self.cache(life);
         let later = room.min(nearby.end().0.saturating_sub(last.0));
         let later = later.min(cache.missing_after(life, last));
         let earlier = (room - later).min(first.0.saturating_sub(nearby.start().0));

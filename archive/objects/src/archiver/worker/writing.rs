@@ -21,7 +21,7 @@ use crate::packed::orphans::{self, Adopted};
 use crate::packed::part::{Frame, LifePart};
 use crate::packed::{folder, packs, replacing};
 
-/// Compressing a larger part on the archive's thread would delay clients' reads.
+/// Compressing a larger part on an archiver's thread would delay clients' reads.
 const SMALL_PART_BYTES: usize = 64 * 1024;
 
 impl<S: Backend, C: Clock> Writer for Worker<S, C> {
@@ -91,7 +91,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         let _room = self.reserve(frames.iter().map(|it| it.bytes.len()).sum())?;
         let _turns = self.packing.read().await;
         let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
-            let living = frames.iter().filter(|it| !self.deleted.borrow().has(&it.life));
+            let living = frames.iter().filter(|it| !self.deleted.lock().has(&it.life));
             let masked = living.map(|it| self.masked(it)).collect::<Result<Vec<_>, _>>()?;
             packs::put(bucket, &masked, now).await
         });
@@ -104,7 +104,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         self.board.progress().allow_upload(&frame.life, frame.bytes.len());
         let _turn = self.turn(frame.life.session()).write().await;
         let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
-            if self.deleted.borrow().has(&frame.life) {
+            if self.deleted.lock().has(&frame.life) {
                 return Ok(None);
             }
             let masked = self.masked(&frame)?;
@@ -132,7 +132,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
     async fn check_living(&self, archive: ArchiveId, life: &NumberedLife) -> ArchiveResult<bool> {
         let check = self.in_bucket(archive, ArchiveOperation::Cleanup, async |bucket| {
             let is_marked = self.store.is_deleted(life).await?;
-            if is_marked && !self.deleted.borrow().has(life) {
+            if is_marked && !self.deleted.lock().has(life) {
                 folder::erase(bucket, life).await?;
                 return Err(ArchiveError::Conflict(Seq(0)));
             }
@@ -178,11 +178,11 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             return Ok(part.encode());
         }
         let _room = self.reserve(bytes)?;
-        let _one = self.compressing.lock().await;
+        let _permit = self.compressing.acquire().await;
         Ok(self.clock.compute(move || part.encode()).await)
     }
 
-    /// A write that exceeds the whole bound is accepted while it is the only one.
+    /// A write that exceeds one thread's share of the bound counts as that share.
     fn reserve(&self, bytes: usize) -> ArchiveResult<SemaphorePermit<'_>> {
         let bytes = u32::try_from(bytes.min(ARCHIVE_JOBS_BYTES_MAX)).expect("it is some megabytes");
         self.write_bytes.try_acquire_many(bytes).map_err(|_| ArchiveError::QueueFull)
@@ -195,7 +195,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         write: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
     ) -> ArchiveResult<T> {
         let _turn = self.turn(life.session()).write().await;
-        if self.deleted.borrow().has(life) {
+        if self.deleted.lock().has(life) {
             return Err(ArchiveError::SessionDeleted);
         }
         let mut written = self.change(&write).await;
