@@ -85,6 +85,14 @@ pub(crate) fn of_process(stat: &str, fields: usize) -> Option<Duration> {
     (ticks.len() == fields).then(|| time(ticks.iter().sum()))
 }
 
+/// The exact time of the main thread of the process with this `stat`. In a short round, each of
+/// PostgreSQL's many processes uses only a few ticks.
+pub(crate) fn of_main_thread(stat: &str) -> Option<Duration> {
+    let (pid, _) = stat.split_once(' ')?;
+    let schedstat = fs::read_to_string(format!("/proc/{pid}/schedstat")).ok()?;
+    schedstat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
+}
+
 fn time(ticks: u64) -> Duration {
     Duration::from_millis(ticks.saturating_mul(TICK_MILLIS))
 }

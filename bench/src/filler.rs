@@ -14,6 +14,7 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::ARCHIVE_JOBS_MAX;
 
+use crate::request::prose::Prose;
 use crate::scenario::until;
 
 /// The id under which the filler owns the archive.
@@ -28,7 +29,7 @@ pub(crate) struct Stream {
     pub(crate) sessions: usize,
     /// Events a second, of all sessions together.
     pub(crate) events: f64,
-    /// The payload of each event, as JSON.
+    /// The JSON of a payload, whose text differs in each event.
     pub(crate) payload: String,
 }
 
@@ -112,7 +113,12 @@ fn fill(
                 continue;
             }
             let first = object_start(Seq(before + 1));
-            let line = |seq| Line::of_event(Seq(seq), event(seq, &stream.payload).into());
+            let mut prose = Prose::of_writer(session as usize);
+            let line = |seq| {
+                let mut payload = stream.payload.clone().into_bytes();
+                prose.renew(&mut payload);
+                Line::of_event(Seq(seq), event(seq, &String::from_utf8_lossy(&payload)).into())
+            };
             let lines: Vec<Line> = (first.0..=last).map(line).collect();
             let row = row(format!("{name}-{session}"));
             if tally.lock().expect(UNPOISONED).under_way == ARCHIVE_JOBS_MAX {

@@ -18,6 +18,7 @@ use tungstenite::{Message, WebSocket};
 
 use crate::load::{Verdict, Workload};
 use crate::report::Latencies;
+use crate::request::prose::Prose;
 use crate::request::{Target, Template, digits, seq_of};
 
 /// The timeout for a handshake, and for the next event of a replay.
@@ -34,7 +35,8 @@ const TIME_NAME: &str = "\"meant\":";
 /// A payload of about `bytes` bytes that begins with the intended time.
 pub(crate) fn payload(bytes: usize, nanos: u64) -> String {
     let frame = format!("{{{TIME_NAME}{nanos:>TIME_DIGITS$},\"text\":\"\"}}");
-    let text = "x".repeat(bytes.saturating_sub(frame.len()));
+    let text = Prose::of_writer(nanos.try_into().unwrap_or_default())
+        .take(bytes.saturating_sub(frame.len()));
     format!("{{{TIME_NAME}{nanos:>TIME_DIGITS$},\"text\":\"{text}\"}}")
 }
 
@@ -58,6 +60,7 @@ pub(crate) struct Stamped<'a> {
 #[derive(Debug)]
 struct Producer {
     template: Template,
+    prose: Prose,
     time_at: usize,
     seq: u64,
     /// Whether the request in the buffer has no response yet: it is then repeated unchanged.
@@ -79,7 +82,7 @@ impl<'a> Stamped<'a> {
             template.write(&mut bytes, 0, 1);
             let name = bytes.windows(TIME_NAME.len()).position(|part| part == TIME_NAME.as_bytes());
             let time_at = name.expect("the payload names it") + TIME_NAME.len();
-            Producer { template, time_at, seq: 1, pending: false }
+            Producer { template, prose: Prose::of_writer(client), time_at, seq: 1, pending: false }
         };
         Stamped { clients: (0..clients).map(producer).collect(), origin, acknowledged }
     }
@@ -90,6 +93,7 @@ impl Workload for Stamped<'_> {
         let producer = &mut self.clients[client];
         if !producer.pending {
             producer.template.write(request, 0, producer.seq);
+            producer.prose.renew(request);
             let nanos = at.saturating_duration_since(self.origin).as_nanos();
             let nanos = u64::try_from(nanos).expect("a run of few centuries");
             let field = producer.time_at..producer.time_at + TIME_DIGITS;

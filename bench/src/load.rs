@@ -43,8 +43,13 @@ pub(crate) trait Workload: Send {
     ///
     /// # Errors
     /// If it is malformed.
-    fn scan(received: &[u8]) -> Result<Option<Reply>, Malformed> {
+    fn scan(&self, received: &[u8]) -> Result<Option<Reply>, Malformed> {
         client::scan(received)
+    }
+
+    /// A client's node, in place of the plan's.
+    fn node(&self, _client: usize) -> Option<Address> {
+        None
     }
 }
 
@@ -168,7 +173,8 @@ impl<W: Workload> Driver<W> {
             outcome: LoadResult::default(),
         };
         for client in 0..clients {
-            let connection = Connection::open(address).map_err(Failure::Connect)?;
+            let node = driver.workload.node(client).unwrap_or(address);
+            let connection = Connection::open(node).map_err(Failure::Connect)?;
             driver.clients.push(Client {
                 connection,
                 meant: None,
@@ -306,7 +312,7 @@ impl<W: Workload> Driver<W> {
             return Ok(());
         }
         let state = &mut self.clients[client];
-        let reply = match state.connection.receive(W::scan) {
+        let reply = match state.connection.receive(|received| self.workload.scan(received)) {
             Ok(None) => return Ok(()),
             Ok(Some(reply)) => reply,
             Err(lost) => return self.lost(client, &lost, moments),
@@ -360,7 +366,8 @@ impl<W: Workload> Driver<W> {
 
     fn reconnect(&mut self, client: usize) -> Result<(), Failure> {
         let state = &mut self.clients[client];
-        state.connection.reopen(self.address).map_err(Failure::Connect)?;
+        let node = self.workload.node(client).unwrap_or(self.address);
+        state.connection.reopen(node).map_err(Failure::Connect)?;
         state.blocked = false;
         state.free_since = Instant::now();
         self.watch(client)

@@ -40,7 +40,7 @@ impl Options {
     }
 }
 
-fn seconds(text: &str) -> Result<f64, String> {
+pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     seconds_from(0.0, text)
 }
 
@@ -87,6 +87,12 @@ pub(crate) enum Scenario {
     Answers(Answers),
     /// Measure the latency and the rate of acknowledged appends.
     Append(Append),
+    /// Measure batches of events and their replay, in MB/s beside the device's limit.
+    Bulk(Bulk),
+    /// Measure appends on three nodes in a closed loop, also beside NATS JetStream.
+    ClusterAppends(ClusterAppends),
+    /// Measure the CPU time of warm pages and sidebars, beside the installed PostgreSQL.
+    ChatReads(ChatReads),
     /// Measure the latency from an append to its delivery on a tail, and the speed of a replay.
     Tail(Tail),
     /// Measure the memory for each idle topic of a client's sockets.
@@ -105,6 +111,8 @@ pub(crate) enum Scenario {
     Log(Log),
     /// Measure whether shards on several threads slow each other down, without sockets and disks.
     Cores(Cores),
+    /// Count the CPU time, messages and syncs of each operation, on clusters of several sizes.
+    Costs(crate::scenario::costs::options::Costs),
     /// Measure the rate at which sessions are created.
     Create(Create),
     /// Measure the time from start to readiness after a kill, and the memory for each idle session.
@@ -158,7 +166,7 @@ pub(crate) struct Survey {
     #[arg(long, default_value_t = 15)]
     pub(crate) minutes: u32,
     /// The measured time of each side of the chat product; 0 to omit that section.
-    #[arg(long, default_value_t = 60, value_name = "SECONDS", conflicts_with = "url")]
+    #[arg(long, default_value_t = 30, value_name = "SECONDS", conflicts_with = "url")]
     pub(crate) product_seconds: u16,
 }
 
@@ -173,7 +181,7 @@ pub(crate) struct Product {
     /// Visits a second. Each loads a sidebar and opens a chat.
     #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=100_000))]
     pub(crate) visits: u32,
-    /// The number of users. Each begins with 20 chats of two questions and answers.
+    /// The number of users. Each begins with 20 chats of 1 to 28 questions and answers.
     #[arg(long, default_value = "500")]
     pub(crate) users: NonZeroU32,
     /// The measured time of each round, in seconds.
@@ -189,12 +197,27 @@ pub(crate) struct Product {
     /// Apply the same load to the installed PostgreSQL and Valkey, in turns with the server.
     #[arg(long)]
     pub(crate) peer: bool,
+    /// What each side includes; by default `complete`, and both with `--peer`.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    pub(crate) setup: Vec<Setup>,
     /// Another binary of Starcite, 0.5.0 or later, measured in turns with the first one.
     #[arg(long, value_name = "PATH")]
     pub(crate) versus: Option<PathBuf>,
     /// Write a plot of each operation's latency over time to this SVG file.
     #[arg(long, value_name = "FILE")]
     pub(crate) plot: Option<PathBuf>,
+    /// Write a bar chart of the median CPU time, p50 and p99 to this SVG file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) chart: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Setup {
+    /// TLS, access tokens and gzip. Starcite has an archive. The peer has an application server,
+    /// which needs `node` and `npm`.
+    Complete,
+    /// None of these.
+    Bare,
 }
 
 impl Default for Product {
@@ -369,6 +392,79 @@ pub(crate) struct Append {
     /// Apply the same load to other installed programs, in turns with the server.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "PEER")]
     pub(crate) beside: Vec<Peer>,
+    /// Whether events have a producer; by default `with`. Peers get no deduplication, so the
+    /// default with `--beside` is `without,with`.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    pub(crate) producer: Vec<Producer>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Producer {
+    Without,
+    With,
+}
+
+#[derive(Debug, Clone, Parser)]
+pub(crate) struct Bulk {
+    /// The sizes to measure, as bytes of a payload's JSON.
+    #[arg(long, value_delimiter = ',', default_value = "256,4096")]
+    pub(crate) bytes: Vec<usize>,
+    /// The number of events in one request.
+    #[arg(long, default_value = "100", value_name = "EVENTS", value_parser = value_parser!(u32).range(1..=BATCH_EVENTS_MAX as i64))]
+    pub(crate) batch: u32,
+    /// The number of connections, each with its own session and one request in flight.
+    #[arg(long, default_value_t = 16, value_parser = value_parser!(u16).range(1..=256))]
+    pub(crate) clients: u16,
+    /// The measured time of each round's batches, in seconds.
+    #[arg(long, default_value_t = 3.0, value_parser = |text: &str| seconds_from(0.1, text))]
+    pub(crate) seconds: f64,
+    /// The warm-up before it, in seconds.
+    #[arg(long, default_value_t = 0.5, value_parser = seconds)]
+    pub(crate) warmup: f64,
+    /// Whether events have a producer; both ways are measured in turns.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "without,with")]
+    pub(crate) producer: Vec<Producer>,
+    /// Apply the same load to the installed Valkey, as pipelined `XADD` and as `XRANGE`.
+    #[arg(long)]
+    pub(crate) peer: bool,
+    /// Another binary of Starcite, measured in turns with the first one.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) versus: Option<PathBuf>,
+}
+
+impl Default for Bulk {
+    fn default() -> Bulk {
+        Bulk::parse_from(["bulk"])
+    }
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ClusterAppends {
+    /// The loads to measure, as numbers of clients with one append in flight.
+    #[arg(long, value_delimiter = ',', default_value = "64,256")]
+    pub(crate) clients: Vec<NonZeroU32>,
+    /// The measured time of each round, in seconds.
+    #[arg(long, default_value_t = 1.5, value_parser = |text: &str| seconds_from(0.1, text))]
+    pub(crate) seconds: f64,
+    /// The warm-up before it, in seconds.
+    #[arg(long, default_value_t = 0.5, value_parser = seconds)]
+    pub(crate) warmup: f64,
+    /// Apply the same load to three nodes of the installed `nats-server`, 2.11 or later.
+    #[arg(long)]
+    pub(crate) peer: bool,
+    /// Another binary of Starcite, measured in turns with the first one.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) versus: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ChatReads {
+    /// The number of users, who have 50 short chats each.
+    #[arg(long, default_value = "20")]
+    pub(crate) users: NonZeroUsize,
+    /// The time of each round, in seconds. The kernel counts CPU time in hundredths.
+    #[arg(long, default_value_t = 0.5, value_parser = seconds)]
+    pub(crate) seconds: f64,
 }
 
 /// A program to compare with.

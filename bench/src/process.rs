@@ -93,7 +93,12 @@ impl Process {
         let children = all.filter(|stat| {
             stat.rsplit_once(") ").and_then(|it| it.1.split(' ').nth(1)) == Some(id.as_str())
         });
-        Ok(children.chain([own]).filter_map(|stat| cpu::of_process(&stat, 4)).sum())
+        let time = |stat: String| {
+            let rounded = cpu::of_process(&stat, 2)?;
+            let of_ended = cpu::of_process(&stat, 4)? - rounded;
+            Some(rounded.max(cpu::of_main_thread(&stat).unwrap_or_default()) + of_ended)
+        };
+        Ok(children.chain([own]).filter_map(time).sum())
     }
 
     /// Its current memory in bytes.

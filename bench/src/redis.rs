@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Malformed, REPLY_BYTES_MAX, Reply};
 use crate::load::{Verdict, Workload};
 use crate::process::Process;
+use crate::request::prose::Prose;
 
 pub(crate) const REDIS: &str = "redis-server";
 pub(crate) const VALKEY: &str = "valkey-server";
@@ -55,7 +56,9 @@ fn responds(address: SocketAddr) -> bool {
 /// transaction.
 #[derive(Debug)]
 pub(crate) struct Entries {
-    requests: Vec<Vec<u8>>,
+    requests: Vec<(Vec<u8>, Prose)>,
+    /// The number of responses to a request.
+    responses: usize,
 }
 
 impl Entries {
@@ -72,17 +75,25 @@ impl Entries {
                 1 => entry,
                 _ => [command(&["MULTI"]), entry.repeat(batch), command(&["EXEC"])].concat(),
             };
-            request.into_bytes()
+            (request.into_bytes(), Prose::of_writer(client))
         };
-        Entries { requests: clients.map(request).collect() }
+        Entries { requests: clients.map(request).collect(), responses: 1 }
+    }
+
+    /// Sends so many requests at once, without a transaction around them.
+    pub(crate) fn pipelined(mut self, count: usize) -> Entries {
+        self.requests.iter_mut().for_each(|(request, _)| *request = request.repeat(count));
+        Entries { responses: count, ..self }
     }
 }
 
 impl Workload for Entries {
     fn next(&mut self, client: usize, _at: Instant, request: &mut Vec<u8>) -> bool {
+        let (template, prose) = &mut self.requests[client];
         if request.is_empty() {
-            request.clone_from(&self.requests[client]);
+            request.clone_from(template);
         }
+        prose.renew(request);
         true
     }
 
@@ -90,8 +101,14 @@ impl Workload for Entries {
         Verdict::of(status)
     }
 
-    fn scan(received: &[u8]) -> Result<Option<Reply>, Malformed> {
-        scan(received)
+    fn scan(&self, received: &[u8]) -> Result<Option<Reply>, Malformed> {
+        let mut all = Reply { status: DONE, head_bytes: 0, bytes: 0, last: false };
+        for _ in 0..self.responses {
+            let Some(next) = scan(&received[all.bytes..])? else { return Ok(None) };
+            all.status = all.status.max(next.status);
+            all.bytes += next.bytes;
+        }
+        Ok(Some(all))
     }
 }
 

@@ -103,6 +103,7 @@ fn micros(nanos: u64) -> f64 {
 pub(crate) enum Unit {
     PerSecond,
     MebibytesPerSecond,
+    MegabytesPerSecond,
     Micros,
     Millis,
     Bytes,
@@ -117,6 +118,7 @@ impl fmt::Display for Unit {
         f.write_str(match self {
             Unit::PerSecond => "1/s",
             Unit::MebibytesPerSecond => "MiB/s",
+            Unit::MegabytesPerSecond => "MB/s",
             Unit::Micros => "us",
             Unit::Millis => "ms",
             Unit::Bytes => "B",
@@ -293,9 +295,21 @@ impl Report {
 
     /// The median of a figure of a case.
     pub(crate) fn median(&self, case: &str, figure: &str) -> Option<f64> {
+        self.spread(case, figure).map(|spread| spread.median)
+    }
+
+    pub(crate) fn case_names(&self) -> impl Iterator<Item = &str> {
+        self.cases.iter().map(|case| case.name.as_str())
+    }
+
+    pub(crate) fn notes(&self) -> &[String] {
+        &self.notes
+    }
+
+    pub(crate) fn spread(&self, case: &str, figure: &str) -> Option<Spread> {
         let case = self.cases.iter().find(|known| known.name == case)?;
         let (_, _, spread) = case.spreads().into_iter().find(|(name, _, _)| name == figure)?;
-        Some(spread.median)
+        Some(spread)
     }
 }
 

@@ -1,10 +1,13 @@
 //! The requests of a client, created once as bytes and patched in place, and the one value read
 //! from their responses.
 
+pub(crate) mod prose;
+
 use std::fmt::Write as _;
 
 use crate::address::Address;
 use crate::options::Api;
+use crate::request::prose::Prose;
 
 /// The digits of a session's number in its name, so that every request has the same length.
 const SESSION_DIGITS: usize = 8;
@@ -147,9 +150,21 @@ impl Template {
         Template { session_at: number_at(&bytes, &session), bytes, seqs_at }
     }
 
+    /// Like [`Template::append`], without a producer.
+    pub(crate) fn plain_append(target: &Target, payload: &str, batch: usize) -> Template {
+        let session = target.session(0);
+        let event = format!("{{\"type\":\"content\",\"payload\":{payload}}}");
+        let body = match batch {
+            1 => event,
+            _ => format!("{{\"events\":[{}]}}", vec![&event[..]; batch].join(",")),
+        };
+        let bytes = target.request(&format!("POST /v1/sessions/{session}/append"), &body);
+        Template { session_at: number_at(&bytes, &session), bytes, seqs_at: Vec::new() }
+    }
+
     /// A message to a context or a conversation, whose only part has a text of this length.
     pub(crate) fn message(target: &Target, text_bytes: usize) -> Template {
-        let (session, text) = (target.session(0), words(text_bytes));
+        let (session, text) = (target.session(0), Prose::of_writer(0).take(text_bytes));
         let (api, count) = match target.api {
             Api::Conversations => ("conversations", ""),
             Api::Sessions | Api::Streams | Api::Contexts => ("contexts", ",\"token_count\":60"),
@@ -201,11 +216,6 @@ fn number_at(request: &[u8], session: &str) -> usize {
     name.expect("the name is in the path") + session.len() - SESSION_DIGITS
 }
 
-/// A text of this length, for which tokens are counted.
-fn words(bytes: usize) -> String {
-    "The build has failed again, and nobody knows why. ".chars().cycle().take(bytes).collect()
-}
-
 /// Writes a number at the end of a field, and pads it with `fill`.
 pub(crate) fn digits(field: &mut [u8], mut number: u64, fill: u8) {
     for (place, byte) in field.iter_mut().rev().enumerate() {
@@ -225,7 +235,7 @@ pub(crate) fn payload(bytes: usize) -> Result<String, String> {
     let Some(text) = bytes.checked_sub(FRAME.len()) else {
         return Err(format!("--bytes is {bytes}; a payload has at least {} bytes", FRAME.len()));
     };
-    Ok(format!("{{\"text\":\"{}\"}}", "x".repeat(text)))
+    Ok(format!("{{\"text\":\"{}\"}}", Prose::of_writer(0).take(text)))
 }
 
 /// The first `seq` in the response to an append.

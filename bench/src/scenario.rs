@@ -8,12 +8,12 @@ pub(crate) mod callers;
 pub(crate) mod chats;
 pub(crate) mod contender;
 pub(crate) mod cores;
+pub(crate) mod costs;
 pub(crate) mod create;
 pub(crate) mod disk;
 pub(crate) mod footprint;
 pub(crate) mod idle_chats;
 pub(crate) mod log;
-mod long_chat;
 pub(crate) mod model_output;
 pub(crate) mod pipe;
 pub(crate) mod product;
@@ -182,6 +182,44 @@ pub(crate) fn rounds(
         }
     }
     Ok(())
+}
+
+/// Measures each contender once, and returns the results in the contenders' order. Every other run
+/// goes backward, so that none of them always follows another.
+pub(crate) fn in_turns<C, T>(
+    run: u32,
+    contenders: impl DoubleEndedIterator<Item = C>,
+    measure: impl FnMut(C) -> Result<T, String>,
+) -> Result<Vec<T>, String> {
+    if run.is_multiple_of(2) {
+        return contenders.map(measure).collect();
+    }
+    let mut results = contenders.rev().map(measure).collect::<Result<Vec<_>, _>>()?;
+    results.reverse();
+    Ok(results)
+}
+
+/// Adds adjacent rounds to the cases `PREFIX, NAME`. The first round also gets its `compared`
+/// figures divided by those of each other round.
+pub(crate) fn add_compared(
+    report: &mut Report,
+    prefix: &str,
+    mut rounds: Vec<(&str, Vec<Figure>)>,
+    compared: &[&str],
+) {
+    let Some(((_, ours), others)) = rounds.split_first_mut() else { return };
+    for (other, theirs) in others {
+        for name in compared {
+            let value = |all: &[Figure]| all.iter().find(|it| it.name == *name).map(|it| it.value);
+            let pair = value(ours).zip(value(theirs).filter(|it| 0.0 < *it));
+            let ratio = pair.map(|(ours, theirs)| ours / theirs);
+            ours.extend(ratio.map(|it| Figure::new(format!("{name} / {other}"), Unit::Ratio, it)));
+        }
+    }
+
+    for (name, figures) in rounds {
+        report.add(&format!("{prefix}, {name}"), figures);
+    }
 }
 
 /// The part of the latency that the generator itself causes.

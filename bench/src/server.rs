@@ -8,6 +8,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
 
 use model::config;
@@ -45,6 +46,24 @@ pub(crate) fn program(given: Option<&Path>) -> Result<PathBuf, String> {
         "{} does not exist: build the server, or select it with --server, or a running one with --url",
         path.display()
     ))
+}
+
+/// A binary of Starcite.
+#[derive(Debug, Clone)]
+pub(crate) struct Binary {
+    pub(crate) path: PathBuf,
+    /// With these, its nodes inherit no variable from this process.
+    pub(crate) settings: Option<Vec<(&'static str, String)>>,
+}
+
+impl Binary {
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        if let Some(settings) = &self.settings {
+            command.env_clear().envs(settings.clone());
+        }
+        command
+    }
 }
 
 /// A server process. It is killed when this is dropped.
@@ -91,7 +110,7 @@ impl Server {
     }
 
     /// Like [`Server::start_nodes`], at addresses that have TLS if the variables configure it.
-    fn start_nodes_at(
+    pub(crate) fn start_nodes_at(
         command: impl Fn() -> Command,
         dir: &Path,
         nodes: usize,
@@ -146,6 +165,19 @@ impl Server {
     pub(crate) fn when_ready(mut self) -> Result<Server, String> {
         self.start_time = self.process.wait_until(|| ready(self.address))?;
         Ok(self)
+    }
+
+    /// Stops the nodes of a cluster together. An instrumented binary writes its profile only in
+    /// an orderly stop.
+    ///
+    /// # Errors
+    /// Those of [`Process::stop`].
+    pub(crate) fn stop_all(nodes: Vec<Server>) -> Result<(), String> {
+        thread::scope(|scope| {
+            let stop = |node: Server| scope.spawn(move || node.process.stop());
+            let stops: Vec<_> = nodes.into_iter().map(stop).collect();
+            stops.into_iter().try_for_each(|stop| stop.join().expect("a stop returns its errors"))
+        })
     }
 
     pub(crate) fn address(&self) -> SocketAddr {

@@ -3,7 +3,7 @@
 //! A run passes through all sections of the [`plan`], and raises each section's load until the
 //! [`subject`]s are overloaded. The [`rig`] measures one round, on nodes that it starts or on a
 //! [`running`] cluster. The [`results`] and the [`facts`] become [`files`], such as the [`page`].
-//! The [`chat_product`] is measured once, before the runs.
+//! The [`chat_product`] and the batches are measured before the runs.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "the command shows its progress")]
 
 mod chat_product;
@@ -18,12 +18,14 @@ pub(crate) mod subject;
 
 use std::ffi::OsStr;
 use std::num::NonZeroU32;
+use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::cpu::Meter;
-use crate::options::{Common, Survey, Where};
-use crate::report::CPUS_QUIET;
-use crate::scenario::Under;
+use crate::options::{Bulk, Common, Survey, Where};
+use crate::report::{CPUS_QUIET, Report};
+use crate::scenario::append::bulk;
+use crate::scenario::{Under, smoke};
 use crate::scratch::Scratch;
 use crate::server::{self, builds};
 use crate::survey::chat_product::ChatProduct;
@@ -69,6 +71,7 @@ fn measure(
         started: SystemTime::now(),
         facts: facts::all(options, common, place, peers)?,
         product: None,
+        bulk: None,
         sections: plan::parts(options).into_iter().map(Section::new).collect(),
         notes: peers.missing.clone(),
         failures: Vec::new(),
@@ -84,7 +87,16 @@ fn measure(
     if let (Place::Here(program), 1..) = (place, options.product_seconds) {
         let (peer, faults) =
             (peers.of_product.clone(), [&mut results.failures, &mut results.notes]);
-        results.product = ChatProduct::measure(options, common, program, peer, faults);
+        results.product =
+            ChatProduct::measure(options, common, rig::binary(program, 1), peer, faults);
+        files::write(&results, &out)?;
+    }
+    // A closed loop cannot keep to a maximum rate.
+    if let (Place::Here(program), None) = (place, options.max_rate) {
+        match measure_bulk(options, common, program, peers) {
+            Ok(report) => results.bulk = Some(report),
+            Err(why) => results.failures.push(format!("{}: {why}", page::BULK_TITLE)),
+        }
         files::write(&results, &out)?;
     }
     let mut runner = Runner { options, common, place, peers, began, results };
@@ -112,6 +124,27 @@ fn measure(
         println!("\n{}", lines.join("\n"));
     }
     outcome.map(|()| results.failures.is_empty())
+}
+
+fn measure_bulk(
+    survey: &Survey,
+    common: &Common,
+    program: &Path,
+    peers: &Peers,
+) -> Result<Report, String> {
+    eprintln!("{}", page::BULK_TITLE);
+    let options = Bulk {
+        // Valkey keeps every byte in memory, and a longer round would take many gigabytes.
+        seconds: survey.seconds.min(Bulk::default().seconds),
+        warmup: survey.warmup.min(Bulk::default().warmup),
+        peer: peers.installed.iter().any(|it| it.0 == Subject::Valkey),
+        ..if common.smoke { smoke::bulk_options() } else { Bulk::default() }
+    };
+    let runs = common.runs.min(NonZeroU32::new(RUNS_MIN).expect("it is not zero"));
+    let binaries = [(Subject::Starcite.name().to_owned(), rig::binary(program, 1))];
+
+    let report = bulk::measure(&options, &Common { runs, ..common.clone() }, &binaries)?;
+    if report.sound() { Ok(report) } else { Err(report.notes().join("; ")) }
 }
 
 struct Runner<'a> {
@@ -191,7 +224,9 @@ impl Runner<'_> {
                 || outcome.is_err() && run == 1 && load == part.loads[0];
             match subject {
                 Subject::Starcite if is_final => return Err(fault),
-                Subject::Starcite | Subject::Device => self.results.failures.push(fault),
+                Subject::Starcite | Subject::WithProducer | Subject::Device => {
+                    self.results.failures.push(fault)
+                }
                 _ => self.results.notes.push(fault),
             }
         }

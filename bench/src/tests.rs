@@ -19,3 +19,4 @@ mod server;
 mod smoke;
 mod survey;
 mod upgrade;
+mod workload;

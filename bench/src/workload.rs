@@ -3,10 +3,12 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use crate::address::Address;
 use crate::load::{self, Verdict, Workload};
 use crate::load_result::{Failure, LoadResult};
-use crate::options::Api;
+use crate::options::{Api, Producer};
 use crate::pace::{Pace, Plan};
+use crate::request::prose::Prose;
 use crate::request::{Target, Template, payload, seq_of};
 
 /// The number of connections that create or fill sessions.
@@ -26,11 +28,15 @@ pub(crate) struct Appends {
     batch: usize,
     /// Appends that are not started yet.
     left: u64,
+    producer: Producer,
+    /// The nodes that the clients are spread over, if any.
+    nodes: Vec<Address>,
 }
 
 #[derive(Debug)]
 struct Appender {
     template: Template,
+    prose: Prose,
     /// Its sessions, and the seq of its next event in each.
     sessions: Vec<(usize, u64)>,
     /// The index of the current or next one.
@@ -49,9 +55,13 @@ impl Appends {
         sessions: usize,
         payload: &str,
         batch: usize,
+        producer: Producer,
     ) -> Appends {
         assert!(0 < sessions && own.end <= clients);
         let template = |client: usize| match target.api {
+            Api::Sessions if producer == Producer::Without => {
+                Template::plain_append(target, payload, batch)
+            }
             Api::Sessions => {
                 Template::append(target, &format!("bench-{client:08}"), payload, batch)
             }
@@ -62,6 +72,7 @@ impl Appends {
         };
         let appender = |client: usize| Appender {
             template: template(client),
+            prose: Prose::of_writer(client),
             sessions: if sessions < clients {
                 vec![(client % sessions, 1)]
             } else {
@@ -72,12 +83,24 @@ impl Appends {
         };
         let alone = clients <= sessions;
         let has_seq = Template::is_answered_with_seq(target);
-        Appends { clients: own.map(appender).collect(), alone, has_seq, batch, left: u64::MAX }
+        Appends {
+            clients: own.map(appender).collect(),
+            alone,
+            has_seq,
+            batch,
+            left: u64::MAX,
+            producer,
+            nodes: Vec::new(),
+        }
     }
 
     /// The same, limited to this many appends.
     pub(crate) fn limited(self, appends: u64) -> Appends {
         Appends { left: appends, ..self }
+    }
+
+    pub(crate) fn spread_over(self, nodes: Vec<Address>) -> Appends {
+        Appends { nodes, ..self }
     }
 
     /// The length of a request in bytes.
@@ -89,14 +112,22 @@ impl Appends {
 impl Workload for Appends {
     fn next(&mut self, client: usize, _at: Instant, request: &mut Vec<u8>) -> bool {
         let appender = &mut self.clients[client];
-        if !appender.pending {
+        let is_new = !appender.pending;
+        if is_new {
             let Some(left) = self.left.checked_sub(1) else { return false };
             self.left = left;
             appender.pending = true;
         }
         let (session, seq) = appender.sessions[appender.turn];
         appender.template.write(request, session, seq);
+        if is_new {
+            appender.prose.renew(request);
+        }
         true
+    }
+
+    fn node(&self, client: usize) -> Option<Address> {
+        client.checked_rem(self.nodes.len()).map(|node| self.nodes[node])
     }
 
     fn answered(&mut self, client: usize, status: u16, body: &[u8]) -> Verdict {
@@ -114,6 +145,8 @@ impl Workload for Appends {
         match seq_of(body) {
             None if !self.has_seq => Verdict::Done,
             Some(seq) if !self.alone || seq == expected => Verdict::Done,
+            // A retry without a producer can append its events twice.
+            Some(seq) if self.producer == Producer::Without && expected < seq => Verdict::Done,
             _ => Verdict::Wrong,
         }
     }
@@ -237,7 +270,8 @@ pub(crate) fn append_events(
     payload_bytes: usize,
 ) -> Result<(), String> {
     let payload = payload(payload_bytes)?;
-    let appends = Appends::new(target, FILLERS, 0..FILLERS, sessions, &payload, 1).limited(events);
+    let appends = Appends::new(target, FILLERS, 0..FILLERS, sessions, &payload, 1, Producer::With)
+        .limited(events);
     let outcome = exhaust(target, FILLERS, appends)?;
     if outcome.done_ever == events {
         return Ok(());

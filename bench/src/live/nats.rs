@@ -14,7 +14,7 @@ use crate::scenario::until;
 
 pub(crate) const PROGRAM: &str = "nats-server";
 /// The first line of every connection.
-pub(super) const CONNECT: &str = "CONNECT {\"verbose\":false}\r\n";
+pub(crate) const CONNECT: &str = "CONNECT {\"verbose\":false}\r\n";
 /// A cluster without a leader ignores requests, so a request is retried after this time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -92,6 +92,21 @@ pub(crate) fn create(
         Ok(subject)
     };
     (0..answers).map(consumer).collect()
+}
+
+/// The node that leads the first stream.
+///
+/// # Errors
+/// If the stream gets no leader.
+pub(crate) fn leader(nodes: &[SocketAddr]) -> Result<SocketAddr, String> {
+    let mut api = Api::connect(nodes[0]).map_err(|error| format!("{}: {error}", nodes[0]))?;
+    let mut leader = None;
+    until("the stream has a leader", || {
+        let info = api.request("STREAM.INFO.s0", "{}").unwrap_or_default();
+        leader = (0..nodes.len()).find(|node| info.contains(&format!("\"leader\":\"n{node}\"")));
+        Ok(leader.is_some())
+    })?;
+    Ok(nodes[leader.expect("it was awaited")])
 }
 
 /// A connection to JetStream's API.

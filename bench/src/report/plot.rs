@@ -1,9 +1,9 @@
 //! Plots of latency, as SVG. They have no background, and their colors are legible on both light
 //! and dark pages.
 
-const COLORS: [&str; 8] =
+pub(crate) const COLORS: [&str; 8] =
     ["#2f81f7", "#e5534b", "#2da44e", "#bf8700", "#a371f7", "#1b9aaa", "#db61a2", "#a0785a"];
-const GRAY: &str = "#778089";
+pub(crate) const GRAY: &str = "#778089";
 pub(crate) const WIDE: f64 = 720.0;
 /// The width for a phone, and for several plots in a row.
 pub(crate) const NARROW: f64 = 360.0;
@@ -12,7 +12,7 @@ const LEFT: f64 = 64.0;
 const RIGHT: f64 = 30.0;
 const TOP: f64 = 36.0;
 /// An estimate, since the viewer chooses the font.
-const CHARACTER_WIDTH: f64 = 7.5;
+pub(crate) const CHARACTER_WIDTH: f64 = 7.5;
 const SOLID: &str = r#"stroke-width="2.5""#;
 const DASHED: &str = r#"stroke-width="1.5" stroke-dasharray="5 4""#;
 const THIN: &str = r#"stroke-width="1""#;
@@ -211,7 +211,7 @@ impl Canvas {
     }
 }
 
-fn document(width: f64, height: f64, parts: &[String]) -> String {
+pub(crate) fn document(width: f64, height: f64, parts: &[String]) -> String {
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
          viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"13\" \
@@ -220,7 +220,7 @@ fn document(width: f64, height: f64, parts: &[String]) -> String {
     )
 }
 
-fn dot(x: f64, y: f64, color: &str) -> String {
+pub(crate) fn dot(x: f64, y: f64, color: &str) -> String {
     format!(r#"<circle cx="{x:.1}" cy="{y:.1}" r="4" fill="{color}"/>"#)
 }
 
@@ -232,6 +232,6 @@ fn ring(x: f64, y: f64, color: &str) -> String {
     format!(r#"<circle cx="{x:.1}" cy="{y:.1}" r="5.5" fill="none" stroke="{color}"/>"#)
 }
 
-fn text(x: f64, y: f64, anchor: &str, content: &str) -> String {
+pub(crate) fn text(x: f64, y: f64, anchor: &str, content: &str) -> String {
     format!(r#"<text x="{x:.1}" y="{y:.1}" text-anchor="{anchor}">{}</text>"#, escaped(content))
 }

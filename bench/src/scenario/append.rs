@@ -1,5 +1,8 @@
 //! The `append` scenario: the latency of acknowledged appends, and their rate.
 
+pub(crate) mod bulk;
+pub(crate) mod cluster;
+
 use std::num::NonZeroU32;
 use std::ops::Range;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use crate::filler::Stream;
 use crate::hog::{Background, Hogs};
 use crate::load;
 use crate::load_result::LoadResult;
-use crate::options::{Api, Append, Common, Peer};
+use crate::options::{Api, Append, Common, Peer, Producer};
 use crate::pace::{Pace, Plan};
 use crate::peer::PeerServer;
 use crate::redis::Entries;
@@ -60,7 +63,7 @@ pub(crate) fn run(options: &Append, common: &Common) -> Result<Report, String> {
             theirs.push((peer.peer.to_string(), round));
         }
         let mut ours = Vec::new();
-        for variants in variants.chunk_by(|a, b| a.server == b.server) {
+        for variants in variants.chunk_by(|a, b| (a.server, a.producer) == (b.server, b.producer)) {
             let server = variants[0].server;
             let mut under =
                 servers[server].take().map_or_else(|| start(server, options, common), Ok)?;
@@ -105,6 +108,7 @@ pub(crate) struct Variant {
     /// The index of the server.
     server: usize,
     api: Api,
+    producer: Producer,
     /// The query of concurrent lists, if any.
     lists: Option<String>,
 }
@@ -116,19 +120,42 @@ fn variants(options: &Append) -> Vec<Variant> {
         (None, Some(_)) => vec![String::new(), ", versus".to_owned()],
         (Some(first), Some(second)) => vec![format!(", {first}"), format!(", {second}")],
     };
+    let producers = match (&options.producer[..], &options.beside[..]) {
+        ([], []) => &[Producer::With][..],
+        ([], _) => &[Producer::Without, Producer::With],
+        (chosen, _) => chosen,
+    };
+
     let mut variants = Vec::new();
     for (server, server_name) in servers.iter().enumerate() {
         for api in options.to.iter().copied() {
             let api_name = if 1 < options.to.len() { format!(", {api}") } else { String::new() };
-            let name = format!("{server_name}{api_name}");
-            variants.push(Variant { name: name.clone(), server, api, lists: None });
-            if options.lists.is_some() {
-                let name = format!("{name}, beside lists");
-                variants.push(Variant { name, server, api, lists: options.lists.clone() });
+            // Only the events of sessions have a producer.
+            let producers = if api == Api::Sessions { producers } else { &producers[..1] };
+            for producer in producers.iter().copied() {
+                let name = format!("{server_name}{api_name}{}", producer.suffix(producers));
+                variants.push(Variant { name: name.clone(), server, api, producer, lists: None });
+                if options.lists.is_some() {
+                    let name = format!("{name}, beside lists");
+                    variants.push(Variant {
+                        name,
+                        server,
+                        api,
+                        producer,
+                        lists: options.lists.clone(),
+                    });
+                }
             }
         }
     }
     variants
+}
+
+impl Producer {
+    /// The end of a case's name, among the cases of `all`.
+    fn suffix(self, all: &[Producer]) -> &'static str {
+        if self == Producer::With && 1 < all.len() { ", with a producer" } else { "" }
+    }
 }
 
 /// The first variant, for scenarios that compare something else.
@@ -215,9 +242,10 @@ impl AppendShape {
     pub(crate) fn apply(
         &self,
         target: &Target,
+        producer: Producer,
         edge: &mut dyn FnMut(),
     ) -> Result<LoadResult, String> {
-        let ran = load::run(&self.plan(target.address), self.workloads(target), edge);
+        let ran = load::run(&self.plan(target.address), self.workloads(target, producer), edge);
         ran.map(|(outcome, _)| outcome).map_err(|failure| failure.to_string())
     }
 
@@ -242,7 +270,7 @@ impl AppendShape {
             }
             Peer::DurableStreams => {
                 create_sessions(&target, self.sessions)?;
-                self.apply(&target, edge)
+                self.apply(&target, Producer::Without, edge)
             }
         }
     }
@@ -293,9 +321,18 @@ impl AppendShape {
         iter::once(per_second("appends", done, self.measured)).chain(events)
     }
 
-    fn workloads(&self, target: &Target) -> Vec<(usize, Appends)> {
-        let appends =
-            |own| Appends::new(target, self.clients, own, self.sessions, &self.payload, self.batch);
+    fn workloads(&self, target: &Target, producer: Producer) -> Vec<(usize, Appends)> {
+        let appends = |own| {
+            Appends::new(
+                target,
+                self.clients,
+                own,
+                self.sessions,
+                &self.payload,
+                self.batch,
+                producer,
+            )
+        };
         self.shares().map(|own| (own.len(), appends(own))).collect()
     }
 }
@@ -368,7 +405,7 @@ pub(crate) fn append_round(
     }
     let mut server_cpu = Vec::new();
     let server = under.server.as_ref();
-    let workloads = shape.workloads(&target);
+    let workloads = shape.workloads(&target, variant.producer);
     let (appended, listed) = thread::scope(|scope| {
         let lists = variant.lists.as_ref().map(|query| {
             let lists = vec![(1, Lists(target.list(query)))];

@@ -1,6 +1,8 @@
 //! The `chats` scenario: what a chat product asks for beside appends. A user's newest chats among
 //! those of many users, the end of a long chat, a fork of it, and deletions.
 
+pub(crate) mod reads;
+
 use std::time::Instant;
 
 use crate::client::blocking;

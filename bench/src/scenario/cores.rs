@@ -22,6 +22,7 @@ use shard::shard::{Options, Shard};
 use crate::hog::Hogs;
 use crate::options::{Common, Cores};
 use crate::report::{Figure, Report, Unit};
+use crate::request::prose::Prose;
 use crate::scenario::cores::null_disk::NullDisk;
 use crate::scenario::disk::per_second;
 use crate::scenario::{quotient, rounds, seconds};
@@ -124,11 +125,13 @@ impl Core {
             Command::Create(Create { session, title: None, metadata, creator, at: 0 })
         }));
         self.replies.0.clear();
-        let fragment = format!(r#""type":"content","payload":{{"text":"{}"}}"#, "x".repeat(bytes));
+        let mut prose = Prose::of_writer(0);
         let (end, mut appends) = (Instant::now() + time, 0);
         while Instant::now() < end {
             let asked = Instant::now();
             self.carry_out(sessions.iter().cloned().map(|session| {
+                let text = prose.take(bytes);
+                let fragment = format!(r#""type":"content","payload":{{"text":"{text}"}}"#);
                 let (fragment, dedupe) = (fragment.as_str().into(), Dedupe::Nothing);
                 let (expected_seq, fingerprint) = (None, [0; 16]);
                 Command::Append(Append {

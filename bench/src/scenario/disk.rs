@@ -3,6 +3,7 @@
 //! is the server's own.
 
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,11 +15,13 @@ use runtime::{LogIo, SyncStrategy, direct};
 use crate::hog::Hogs;
 use crate::options::{Common, Disk};
 use crate::report::{Figure, Latencies, Report, Unit};
+use crate::request::prose::Prose;
 use crate::scenario::{rounds, seconds};
 use crate::scratch::Scratch;
 
 /// The size of the test file in blocks, which are written in a cycle.
 const FILE_BLOCKS: u64 = 16 * 1024;
+const TRANSFER_BYTES: usize = 4 * 1024 * 1024;
 /// Writes before the measurement.
 const WARMUP_WRITES: usize = 32;
 
@@ -90,6 +93,42 @@ impl Probe {
         }
         Ok(())
     }
+}
+
+/// The device's bytes a second for large synced writes and for large reads, one at a time.
+///
+/// # Errors
+/// If a file below `parent` cannot be written or read.
+pub(crate) fn bandwidth(parent: &Path, time: Duration) -> Result<[f64; 2], String> {
+    let scratch = Scratch::new(parent)?;
+    let path = scratch.path().join("probe");
+    let file_bytes = FILE_BLOCKS * BLOCK_BYTES as u64;
+    let mut buffer = AlignedBuffer::with_capacity(TRANSFER_BYTES);
+    buffer.extend_from_slice(Prose::of_writer(0).take(TRANSFER_BYTES).as_bytes());
+
+    let rate = |transfer: &mut dyn FnMut(u64) -> io::Result<()>| {
+        let start = Instant::now();
+        let mut bytes = 0;
+        while bytes == 0 || start.elapsed() < time {
+            transfer(bytes % file_bytes)?;
+            bytes += TRANSFER_BYTES as u64;
+        }
+        io::Result::Ok(bytes as f64 / start.elapsed().as_secs_f64())
+    };
+    let mut measure = || {
+        let file = direct::create(&path)?;
+        direct::fill_with_zeros(&file, file_bytes)?;
+        file.sync_all()?;
+        let writes = rate(&mut |offset| {
+            file.write_all_at(buffer.as_slice(), offset)?;
+            file.sync_data()
+        })?;
+
+        let file = direct::open_for_read(&path)?;
+        let reads = rate(&mut |offset| file.read_exact_at(buffer.as_mut_slice(), offset))?;
+        io::Result::Ok([writes, reads])
+    };
+    measure().map_err(|error| format!("{} cannot be probed: {error}", parent.display()))
 }
 
 /// Runs the scenario `disk`.

@@ -1,6 +1,7 @@
 //! The `footprint` scenario: the bytes that a token takes in memory, in the log and in chunks, and
 //! how fast a chat of such tokens is read.
 
+mod long_chat;
 mod other_stores;
 
 use std::path::Path;
@@ -11,7 +12,7 @@ use crate::options::{Common, Footprint, Form, Store, Writes};
 use crate::report::{Figure, Report, Unit};
 use crate::scenario::model_output::Answer;
 use crate::scenario::stored::{Stored, flush};
-use crate::scenario::{binaries, long_chat, quotient};
+use crate::scenario::{binaries, quotient};
 
 /// Runs the scenario. Sizes do not vary between rounds, so they are measured once.
 ///

@@ -21,6 +21,7 @@ use crate::options::{Common, Log as Options};
 #[cfg(feature = "raft-engine")]
 use crate::report::Unit;
 use crate::report::{Figure, Latencies, Report};
+use crate::request::prose::{self, Prose};
 use crate::scenario::disk::{self, Probe, per_second};
 use crate::scenario::{rounds, seconds};
 use crate::scratch::Scratch;
@@ -39,6 +40,7 @@ pub(crate) fn run(options: &Options, common: &Common) -> Result<Report, String> 
     report.set("dir", common.dir.display().to_string());
     report.set("seconds", options.seconds);
     report.set("payload_bytes", options.bytes);
+    prose::prepare();
     let time = seconds(options.seconds)?;
     let segments = Segments::new(&common.dir)?;
     let mut probe = Probe::new(&common.dir)?;
@@ -189,7 +191,8 @@ async fn commit(writer: &LogWriter, files: &[Arc<File>], shape: Shape) -> Result
         latencies: Latencies::default(),
     }));
     for number in 0..shape.writers {
-        rt::spawn_local(write(Rc::clone(&log), number, vec![b'x'; shape.payload_bytes]));
+        let payload = Prose::of_writer(number).take(shape.payload_bytes).into_bytes();
+        rt::spawn_local(write(Rc::clone(&log), number, payload));
     }
     while let Some(LogWrite { segment, offset, buffer, batch }) = sealed(&log).await {
         let file = &files[usize::try_from(segment.0 % SEGMENT_FILES).expect("a small number")];

@@ -79,6 +79,13 @@ impl Answer {
     }
 }
 
+/// The tokens of an endless text.
+pub(crate) fn words(seed: u64) -> impl Iterator<Item = String> {
+    let mut random = Random::new(seed);
+    let common: Vec<&str> = COMMON.split(' ').collect();
+    std::iter::repeat_with(move || token(&common, &mut random))
+}
+
 /// A punctuation mark, or a word with the space before it.
 fn token(common: &[&str], random: &mut Random) -> String {
     if let Some(mark) = [",", "."].get(random.below(18)) {

@@ -1,39 +1,49 @@
 //! The `product` scenario: everything that a chat product does, at once and in an open loop.
 //!
-//! The [`traffic`] goes to a [`store`], which is [`starcite`] or its [`peer`]. The [`ledger`]
-//! checks what the traffic reads, and the [`timeline`] keeps its latencies.
+//! The [`traffic`] follows a [`schedule`], and goes to the [`store`] of each [`side`]. That is
+//! [`starcite`], or its [`peer`] with or without an [`application`] server. The [`ledger`] checks
+//! what the traffic reads, the [`timeline`] keeps its latencies, and the [`chart`] shows them.
 
+mod application;
+pub(crate) mod chart;
 mod https;
 pub(crate) mod ledger;
 pub(crate) mod peer;
 mod pool;
-mod postgres;
+pub(super) mod postgres;
+pub(crate) mod schedule;
+pub(crate) mod side;
 mod starcite;
 pub(crate) mod store;
 pub(crate) mod timeline;
 mod timer;
 pub(crate) mod traffic;
+mod web;
 
 use std::ffi::OsStr;
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
+use std::time::Instant;
 
+use self::side::{Side, Software};
 use self::timeline::{Operation, Timeline};
-use crate::hog::Hogs;
-use crate::live::allow_connections;
+use crate::hog::{Hogs, backgrounds};
 use crate::options::{Common, Product};
-use crate::report::{Figure, Report, Unit, plot};
-use crate::scenario::{binaries, rounds};
+use crate::report::{Figure, Report, plot};
+use crate::scenario::{add_compared, binaries, in_turns, rounds};
+use crate::server::Binary;
 
 /// The figure for the average number of CPUs that all servers of a side have used.
 pub(crate) const SERVER_CPUS: &str = "server cpus";
 
-#[derive(Debug)]
-pub(crate) enum Side {
-    /// A binary. With settings, its nodes inherit no other variable from this process.
-    Starcite(PathBuf, Option<Vec<(&'static str, String)>>),
-    Peer(peer::Programs),
+/// The filled servers of a side. They serve all its rounds, because a fill takes long.
+pub(crate) trait Running {
+    /// Waits for background work that would disturb the next round of any side.
+    fn settle(&self) -> store::Result<()> {
+        Ok(())
+    }
+
+    fn measure(&mut self) -> store::Result<Outcome>;
+    fn stop(self: Box<Self>) -> store::Result<()>;
 }
 
 /// What one round of one side has measured.
@@ -51,40 +61,68 @@ pub(crate) struct Outcome {
 /// # Errors
 /// If a side cannot be started or filled, or the plot cannot be written.
 pub(crate) fn run(options: &Product, common: &Common, path: &OsStr) -> Result<Report, String> {
-    let binaries = binaries(common, options.versus.as_deref())?.into_iter();
-    let mut sides: Vec<_> = binaries.map(|(name, it)| (name, Side::Starcite(it, None))).collect();
+    let ours = |(name, path)| (name, Software::Starcite(Binary { path, settings: None }));
+    let binaries = binaries(common, options.versus.as_deref())?;
+    let mut contenders: Vec<_> = binaries.into_iter().map(ours).collect();
     if options.peer {
-        sides.push((peer::NAME.to_owned(), Side::Peer(peer::Programs::find(path)?)));
+        contenders.push((peer::NAME.to_owned(), Software::Peer(peer::Programs::find(path)?)));
     }
+
     let mut report = Report::new("product");
     report.set("load", traffic::describe(options));
+    let sides = Side::all(&contenders, &options.setup, |note| report.note(note));
     let mut pooled: Vec<(String, Timeline)> = Vec::new();
     // A bad path must not waste a measurement.
     write_plot(options, &pooled)?;
-    rounds(common, |_, background| {
+    write_chart(options, &sides, &report, 0)?;
+
+    let began = Instant::now();
+    let mut running = Vec::new();
+    for side in &sides {
+        report.note(format!("{}: {}", side.name, side.describe(options)));
+        show_progress(began, "Filling", side);
+        running.push((side, side.start(options, common).map_err(|it| side.explain(&it))?));
+    }
+    for (side, servers) in &running {
+        servers.settle().map_err(|it| side.explain(&it))?;
+    }
+
+    rounds(common, |run, background| {
         let _hogs = Hogs::start(background.hogs);
-        let mut measured = Vec::new();
-        for (name, side) in &sides {
-            let case = format!("{}, {name}", background.name);
-            let outcome = side.measure(options, common).map_err(|why| format!("{name}: {why}"))?;
-            report.note(format!("{name}: {}", side.describe(options)));
-            outcome.fault.iter().for_each(|fault| report.doubt(format!("{case}: {fault}")));
-            measured.push((case.clone(), outcome.figures(), outcome.server_cpus()));
-            let label = if common.hog.is_some() { case } else { name.clone() };
-            match pooled.iter_mut().find(|it| it.0 == label) {
-                Some((_, timeline)) => timeline.merge(outcome.timeline),
-                None => pooled.push((label, outcome.timeline)),
+        for pair in running.chunk_by_mut(|a, b| a.0.setup == b.0.setup) {
+            let outcomes = in_turns(run, pair.iter_mut(), |(side, servers)| {
+                show_progress(began, &format!("Round {} of", run + 1), side);
+                let outcome = servers.measure().and_then(|it| servers.settle().map(|()| it));
+                outcome.map_err(|it| side.explain(&it))
+            })?;
+
+            let mut measured = Vec::new();
+            for ((side, _), outcome) in pair.iter().zip(outcomes) {
+                let case = format!("{}, {}", background.name, side.name);
+                outcome.fault.iter().for_each(|fault| report.doubt(format!("{case}: {fault}")));
+                measured.push((side.name.as_str(), outcome.figures()));
+                let label = if common.hog.is_some() { case } else { side.name.clone() };
+                match pooled.iter_mut().find(|it| it.0 == label) {
+                    Some((_, timeline)) => timeline.merge(outcome.timeline),
+                    None => pooled.push((label, outcome.timeline)),
+                }
             }
+            add_compared(&mut report, &background.name, measured, &[SERVER_CPUS]);
         }
-        let ratios = sides.iter().zip(&measured).skip(1).filter(|(_, other)| 0.0 < other.2);
-        let ratios = Vec::from_iter(ratios.map(|((name, _), other)| {
-            Figure::new(format!("{SERVER_CPUS} / {name}"), Unit::Ratio, measured[0].2 / other.2)
-        }));
-        measured[0].1.extend(ratios);
-        measured.into_iter().for_each(|(case, figures, _)| report.add(&case, figures));
-        write_plot(options, &pooled)
+        write_plot(options, &pooled)?;
+        write_chart(options, &sides, &report, run + 1)
     })?;
+
+    for (side, servers) in running {
+        servers.stop().unwrap_or_else(|it| report.doubt(side.explain(&it)));
+    }
     Ok(report.conclude())
+}
+
+#[expect(clippy::print_stderr, reason = "the scenario takes minutes")]
+fn show_progress(began: Instant, step: &str, side: &Side) {
+    let seconds = began.elapsed().as_secs();
+    eprintln!("{}:{:02}  {step} {}", seconds / 60, seconds % 60, side.name);
 }
 
 fn write_plot(options: &Product, sides: &[(String, Timeline)]) -> Result<(), String> {
@@ -94,46 +132,20 @@ fn write_plot(options: &Product, sides: &[(String, Timeline)]) -> Result<(), Str
         .map_err(|error| format!("--plot {}: {error}", file.display()))
 }
 
-impl Side {
-    /// Starts its servers, fills them with chats, and applies the traffic.
-    ///
-    /// # Errors
-    /// If they cannot be started or filled.
-    pub(crate) fn measure(&self, options: &Product, common: &Common) -> Result<Outcome, String> {
-        // An answer also has a timer, and visits need connections too.
-        allow_connections(options.answers.get().saturating_mul(2))?;
-        let outcome = match self {
-            Side::Peer(programs) => peer::measure(programs, options, common),
-            Side::Starcite(program, settings) => {
-                let command = || {
-                    let mut command = Command::new(program);
-                    if let Some(settings) = settings {
-                        command.env_clear().envs(settings.clone());
-                    }
-                    command
-                };
-                starcite::measure(command, options, common)
-            }
-        };
-        outcome.map_err(|failure| store::explain(&failure))
-    }
-
-    /// What its figures include.
-    pub(crate) fn describe(&self, Product { nodes, memory, .. }: &Product) -> String {
-        match self {
-            Side::Starcite(..) => format!(
-                "{nodes} node{} with TLS, a JWT for each user, {memory} of memory for events, and \
-                 a packed archive in a directory. Every token is synced, kept and archived.",
-                if *nodes == 1 { "" } else { "s" }
-            ),
-            Side::Peer(programs) => format!(
-                "{} has a row for each finished message, and {} keeps live tokens for a minute. \
-                 Both sync every write. They have no TLS, access control for users, replica or \
-                 archive, and the API server that browsers would need is not measured.",
-                programs.versions[0], programs.versions[1]
-            ),
-        }
-    }
+fn write_chart(
+    options: &Product,
+    sides: &[Side],
+    report: &Report,
+    runs: u32,
+) -> Result<(), String> {
+    let Some(file) = &options.chart else { return Ok(()) };
+    let quiet = backgrounds(None).remove(0).name;
+    let rounds = if runs == 1 { "One round".into() } else { format!("Medians of {runs} rounds") };
+    let caption = format!("{rounds}: {}.", traffic::describe(options));
+    let svg = chart::draw(&Vec::from_iter(sides), &caption, |side, figure| {
+        report.median(&format!("{quiet}, {}", side.name), figure)
+    });
+    fs::write(file, svg).map_err(|error| format!("--chart {}: {error}", file.display()))
 }
 
 impl Outcome {

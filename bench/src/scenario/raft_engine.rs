@@ -11,6 +11,7 @@ use raft_engine::{Config, Engine, LogBatch, ReadableSize};
 
 use crate::options::Common;
 use crate::report::{Latencies, Report};
+use crate::request::prose::Prose;
 use crate::scenario::log::{Round, Shape};
 use crate::scratch::Scratch;
 
@@ -101,7 +102,7 @@ impl Log {
         payload_bytes: usize,
     ) -> Result<Latencies, String> {
         let mut latencies = Latencies::default();
-        let payload = vec![b'x'; payload_bytes];
+        let payload = Prose::of_writer(0).take(payload_bytes).into_bytes();
         let mut batch = LogBatch::with_capacity(1);
         loop {
             let start = Instant::now();

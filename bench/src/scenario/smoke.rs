@@ -3,8 +3,8 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 
 use crate::options::{
-    Answers, Api, Append, Archive, Chats, Common, Cores, Create, Disk, Footprint, Form, Log, Pipe,
-    Product, Restart, Tail, Topics, Way, Where, Writes,
+    Answers, Api, Append, Archive, Bulk, Chats, Common, Cores, Create, Disk, Footprint, Form, Log,
+    Pipe, Product, Restart, Tail, Topics, Way, Where, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
@@ -42,6 +42,7 @@ pub(crate) fn all(common: &Common, show: &mut dyn FnMut(&Report, &Common)) -> Re
     run(shards(&common))?;
     run(appends(&common, None, None))?;
     run(appends(&common, None, Some(number(500))))?;
+    run(append::bulk::run(&bulk_options(), &common))?;
     run(tails(&common, None))?;
     run(idle_topics(&common))?;
     run(pipes(&common))?;
@@ -133,7 +134,12 @@ pub(crate) fn append_options(url: Option<String>, rate: Option<NonZeroU32>) -> A
         threads: number(2),
         against_disk: rate.is_none(),
         beside: Vec::new(),
+        producer: Vec::new(),
     }
+}
+
+pub(crate) fn bulk_options() -> Bulk {
+    Bulk { bytes: vec![BYTES], clients: 2, seconds: SECONDS, warmup: 0.0, ..Bulk::default() }
 }
 
 pub(crate) fn tails(common: &Common, url: Option<String>) -> Result<Report, String> {

@@ -108,6 +108,14 @@ impl Credentials {
         ]
     }
 
+    /// The same certificate and issuer, for the peer's application server.
+    pub(crate) fn application_settings(&self) -> Value {
+        json!({
+            "tls": {"cert": self.certificate_pem, "key": self.key_pem},
+            "jwt": {"issuer": ISSUER, "audience": AUDIENCE, "keys": self.jwks_url},
+        })
+    }
+
     /// The JWT of a principal that may create, read and append.
     pub(crate) fn jwt(&self, tenant: &str, subject: &str) -> String {
         self.sign(

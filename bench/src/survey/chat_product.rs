@@ -1,15 +1,15 @@
 //! The first section of a report: one round of the `product` scenario for each side.
 
-use std::path::Path;
-
 use serde_json::{Value, json};
 
 use crate::options::{Common, Product, Survey};
 use crate::scenario::product::peer::{self, Programs};
-use crate::scenario::product::{Outcome, Side, timeline, traffic};
+use crate::scenario::product::side::{Side, Software};
+use crate::scenario::product::{Outcome, chart, store, timeline, traffic};
 use crate::scenario::smoke;
+use crate::server::Binary;
+use crate::survey::plan;
 use crate::survey::subject::Subject;
-use crate::survey::{plan, rig};
 
 pub(super) const TITLE: &str = "A chat product";
 
@@ -21,7 +21,7 @@ pub(crate) struct ChatProduct {
 
 #[derive(Debug)]
 pub(super) struct Measured {
-    pub(super) name: &'static str,
+    pub(super) side: Side,
     pub(super) includes: String,
     pub(super) outcome: Outcome,
 }
@@ -31,7 +31,7 @@ impl ChatProduct {
     pub(super) fn measure(
         survey: &Survey,
         common: &Common,
-        program: &Path,
+        binary: Binary,
         peer: Option<Programs>,
         [failures, notes]: [&mut Vec<String>; 2],
     ) -> Option<ChatProduct> {
@@ -41,36 +41,51 @@ impl ChatProduct {
             true => smoke::product_options(),
             false => Product { answers, users: answers, visits, seconds, ..Product::default() },
         };
-        let (load, mut sides) = (traffic::describe(&options), Vec::new());
-        let ours = Side::Starcite(program.to_owned(), Some(rig::environment(1)));
-        let ours = (Subject::Starcite.name(), ours, failures);
-        let peer = peer.map(|programs| (peer::NAME, Side::Peer(programs), notes));
-        for (name, side, faults) in [ours].into_iter().chain(peer) {
-            eprintln!("{TITLE}, {name}: {load}");
-            match side.measure(&options, common) {
-                Err(fault) | Ok(Outcome { fault: Some(fault), .. }) => {
-                    eprintln!("  {fault}");
-                    faults.push(format!("{TITLE}, {name}: {fault}"));
-                    break;
-                }
+        let load = traffic::describe(&options);
+        let mut contenders = vec![(Subject::Starcite.name().into(), Software::Starcite(binary))];
+        contenders.extend(peer.map(|programs| (peer::NAME.to_owned(), Software::Peer(programs))));
+
+        let mut sides = Vec::new();
+        for side in Side::all(&contenders, &[], |note| notes.push(note)) {
+            eprintln!("{TITLE}, {}: {load}", side.name);
+            match one_round(&side, &options, common) {
                 Ok(outcome) => {
-                    sides.push(Measured { name, includes: side.describe(&options), outcome });
+                    sides.push(Measured { includes: side.describe(&options), side, outcome });
+                }
+                Err(failure) => {
+                    let fault = format!("{TITLE}, {}", side.explain(&failure));
+                    eprintln!("  {fault}");
+                    if matches!(side.software, Software::Starcite(_)) {
+                        failures.push(fault);
+                        break;
+                    }
+                    notes.push(fault);
                 }
             }
         }
         (!sides.is_empty()).then_some(ChatProduct { load, sides })
     }
 
+    pub(super) fn chart(&self) -> String {
+        let sides: Vec<_> = self.sides.iter().map(|it| &it.side).collect();
+        let figures: Vec<_> = self.sides.iter().map(|it| it.outcome.figures()).collect();
+        chart::draw(&sides, &format!("One round: {}.", self.load), |side, name| {
+            let place = sides.iter().position(|it| it.name == side.name)?;
+            figures[place].iter().find(|it| it.name == name).map(|it| it.value)
+        })
+    }
+
     pub(super) fn plots(&self) -> Vec<String> {
-        let sides: Vec<_> = self.sides.iter().map(|it| (it.name, &it.outcome.timeline)).collect();
+        let sides: Vec<_> =
+            self.sides.iter().map(|it| (&*it.side.name, &it.outcome.timeline)).collect();
         timeline::plots(&sides)
     }
 
     pub(super) fn json(&self) -> Value {
-        let side = |Measured { name, includes, outcome }: &Measured| {
+        let side = |Measured { side, includes, outcome }: &Measured| {
             let figures = outcome.figures();
             json!({
-                "subject": name,
+                "subject": side.name,
                 "includes": includes,
                 "figures": Value::from_iter(figures.iter().map(|it| (&it.name, it.value))),
                 "units": Value::from_iter(figures.iter().map(|it| (&it.name, it.unit.to_string()))),
@@ -78,4 +93,12 @@ impl ChatProduct {
         };
         json!({"load": self.load, "sides": Value::from_iter(self.sides.iter().map(side))})
     }
+}
+
+fn one_round(side: &Side, options: &Product, common: &Common) -> store::Result<Outcome> {
+    let mut servers = side.start(options, common)?;
+    servers.settle()?;
+    let outcome = servers.measure()?;
+    servers.stop()?;
+    outcome.fault.clone().map_or(Ok(outcome), |fault| Err(fault.into()))
 }

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use humantime::format_rfc3339_seconds;
 use serde_json::{Value, json};
 
-use crate::report::{Spread, histogram_log, plot};
+use crate::report::{Report, Spread, histogram_log, plot};
 use crate::survey::chat_product::ChatProduct;
 use crate::survey::page;
 use crate::survey::results::{Case, Results, Round, Section};
@@ -36,6 +36,7 @@ pub(super) fn write(results: &Results, dir: &Path) -> Result<(), String> {
     };
     if let Some(product) = &results.product {
         put("product.svg", plot::grid(&product.plots()))?;
+        put("product-chart.svg", product.chart())?;
     }
     for section in &results.sections {
         let line = |Round { subject, load, start, sample, .. }: &Round| {
@@ -58,6 +59,7 @@ pub(super) fn json(results: &Results) -> Value {
         "started": format_rfc3339_seconds(results.started).to_string(),
         "runs": results.runs,
         "product": results.product.as_ref().map(ChatProduct::json),
+        "bulk": results.bulk.as_ref().map(Report::json),
         "sections": Value::from_iter(results.sections.iter().map(|it| (it.part.id, section(it)))),
         "notes": results.notes,
         "failures": results.failures,

@@ -2,18 +2,21 @@
 
 use humantime::format_rfc3339_seconds;
 
-use crate::report::Spread;
 use crate::report::plot::{self, Point, Series, escaped, grouped};
+use crate::report::{Report, Spread};
 use crate::scenario::LIMITED;
 use crate::scenario::answers::{LONGEST_GAP, Outage};
+use crate::scenario::append::bulk::{PEER, REPLAY, REPLAY_CPU, WRITE, WRITE_CPU};
 use crate::scenario::product::timeline::Operation;
 use crate::survey::chat_product::{self, ChatProduct, Measured};
 use crate::survey::plan::{Part, Work};
 use crate::survey::results::{ACHIEVED, Case, Results, Round, Sample, Section};
 use crate::survey::subject::Subject;
 
+pub(super) const BULK_TITLE: &str = "Batches and replays";
+
 /// The headings of a table's columns, each with the HTML of its cell.
-type Row = Vec<(&'static str, Option<String>)>;
+type Row<'a> = Vec<(&'a str, Option<String>)>;
 
 pub(crate) fn html(results: &Results) -> String {
     let mut body = String::new();
@@ -25,6 +28,9 @@ pub(crate) fn html(results: &Results) -> String {
     if let Some(text) = results.product.as_ref().map(product_finding) {
         body += &format!("<dt><a href=\"#product\">{}</a><dd>{text}\n", chat_product::TITLE);
     }
+    if let Some(text) = results.bulk.as_ref().map(bulk_finding) {
+        body += &format!("<dt><a href=\"#bulk\">{BULK_TITLE}</a><dd>{text}\n");
+    }
     for section in &results.sections {
         let (Part { id, title, .. }, text) = (&section.part, finding(section));
         body += &format!("<dt><a href=\"#{id}\">{title}</a><dd>{text}\n");
@@ -32,6 +38,7 @@ pub(crate) fn html(results: &Results) -> String {
     body += "</dl>";
     body += &list(&results.notes);
     body.extend(results.product.iter().map(product_section));
+    body.extend(results.bulk.iter().map(bulk_section));
     body.extend(results.sections.iter().filter(|it| it.rounds().next().is_some()).map(section));
     for (heading, facts) in &results.facts {
         let facts = facts.iter().map(|(name, value)| format!("<dt>{name}<dd>{}\n", escaped(value)));
@@ -50,7 +57,8 @@ pub(crate) fn html(results: &Results) -> String {
 pub(super) fn summary(results: &Results) -> Vec<String> {
     let product = results.product.iter().map(|it| (chat_product::TITLE, product_finding(it)));
     let others = results.sections.iter().map(|it| (it.part.title, finding(it)));
-    product.chain(others).map(|(title, text)| format!("{title}: {text}")).collect()
+    let bulk = results.bulk.iter().map(|it| (BULK_TITLE, bulk_finding(it)));
+    product.chain(bulk).chain(others).map(|(title, text)| format!("{title}: {text}")).collect()
 }
 
 pub(super) fn progress(sample: &Sample) -> String {
@@ -73,7 +81,7 @@ pub(super) fn load_plot(section: &Section, width: f64) -> Option<String> {
 }
 
 fn product_finding(product: &ChatProduct) -> String {
-    let side = |Measured { name, outcome, .. }: &Measured| {
+    let side = |Measured { side, outcome, .. }: &Measured| {
         let mut parts = vec![format!("{} CPUs", number(outcome.server_cpus()))];
         for operation in [Operation::Token, Operation::Open] {
             let p99 = outcome.timeline.total(operation).percentile("p99");
@@ -81,7 +89,7 @@ fn product_finding(product: &ChatProduct) -> String {
         }
         let limited = outcome.costs.iter().find(|it| it.name == LIMITED && it.value == 1.0);
         parts.extend(limited.map(|it| it.name.clone()));
-        format!(" {name}: {}.", parts.join(", "))
+        format!(" {}: {}.", side.name, parts.join(", "))
     };
     format!("{}.{}", product.load, product.sides.iter().map(side).collect::<String>())
 }
@@ -89,11 +97,11 @@ fn product_finding(product: &ChatProduct) -> String {
 fn product_section(product: &ChatProduct) -> String {
     let (mut latencies, mut costs) = (Vec::new(), Vec::new());
     for (operation, name) in Operation::ALL {
-        latencies.extend(product.sides.iter().map(|side| {
-            let all = side.outcome.timeline.total(operation);
+        latencies.extend(product.sides.iter().map(|Measured { side, outcome, .. }| {
+            let all = outcome.timeline.total(operation);
             vec![
                 ("operation", Some(name.to_owned())),
-                ("", Some(side.name.to_owned())),
+                ("", Some(side.name.clone())),
                 ("samples", Some(grouped(all.count() as f64))),
                 ("p50 ms", all.percentile("p50").map(millis)),
                 ("p99 ms", all.percentile("p99").map(millis)),
@@ -103,27 +111,63 @@ fn product_section(product: &ChatProduct) -> String {
     }
     for figure in product.sides.iter().flat_map(|side| &side.outcome.costs) {
         let mut row = vec![("", Some(format!("{} {}", figure.name, figure.unit)))];
-        row.extend(product.sides.iter().map(|side| {
-            let value = side.outcome.costs.iter().find(|it| it.name == figure.name);
+        row.extend(product.sides.iter().map(|Measured { side, outcome, .. }| {
+            let value = outcome.costs.iter().find(|it| it.name == figure.name);
             let show = |it: f64| if it.fract() == 0.0 { grouped(it) } else { number(it) };
-            (side.name, value.map(|it| show(it.value)))
+            (side.name.as_str(), value.map(|it| show(it.value)))
         }));
         if !costs.contains(&row) {
             costs.push(row);
         }
     }
-    let sides = product.sides.iter().map(|side| format!("{}: {}", side.name, side.includes));
+    let sides = product.sides.iter().map(|it| format!("{}: {}", it.side.name, it.includes));
     format!(
         "<h2 id=product>{}</h2><p>Users load sidebars, open chats, ask questions, read live \
          answers and delete chats, all at once and in an open loop. Every result is checked. Each \
          side has one round. A percentile's steps are as wide as its need for samples requires.\
-         </p>{}<div class=plots>{}</div>{}<h3>CPU time and background work</h3>{}",
+         </p>{}{}<div class=plots>{}</div>{}<h3>CPU time and background work</h3>{}",
         chat_product::TITLE,
         list(&sides.collect::<Vec<_>>()),
+        product.chart(),
         product.plots().concat(),
         table(latencies),
         table(costs)
     )
+}
+
+fn bulk_finding(bulk: &Report) -> String {
+    let rates = |case| {
+        let [write, replay] = [WRITE, REPLAY].map(|it| bulk.median(case, it).map(number));
+        Some(format!("{}: {} and {}", without_background(case), write?, replay?))
+    };
+    let cases: Vec<_> = bulk.case_names().filter_map(rates).collect();
+    format!("MB/s written and read by {}.", cases.join("; "))
+}
+
+fn bulk_section(bulk: &Report) -> String {
+    let row = |case| {
+        let figure = |name: &str| cell(bulk.spread(case, name), number);
+        vec![
+            ("", Some(without_background(case).to_owned())),
+            ("write, MB/s", figure(WRITE)),
+            ("divided by Valkey's", figure(&format!("{WRITE} / {PEER}"))),
+            ("CPU per event, &micro;s", figure(WRITE_CPU)),
+            ("replay, MB/s", figure(REPLAY)),
+            ("divided by Valkey's", figure(&format!("{REPLAY} / {PEER}"))),
+            ("CPU per event, &micro;s", figure(REPLAY_CPU)),
+        ]
+    };
+    format!(
+        "<h2 id=bulk>{BULK_TITLE}</h2><p>Clients append synced batches of prose in a closed loop, \
+         and then read them all back. Rates count the bytes of payloads. The device writes and \
+         syncs, or reads, 4 MiB at a time. A replay can come from memory.</p>{}{}",
+        table(bulk.case_names().map(row).collect()),
+        list(bulk.notes())
+    )
+}
+
+fn without_background(case: &str) -> &str {
+    case.split_once(", ").map_or(case, |(_, name)| name)
 }
 
 fn finding(section: &Section) -> String {
@@ -180,9 +224,9 @@ fn section(section: &Section) -> String {
     }
     html += &table(cases.iter().map(|case| case_row(section, case)).collect());
     let compared = cases.iter().filter(|case| !case.pairs.is_empty());
-    let ratios: Vec<Row> = compared.map(|case| ratio_row(section, case)).collect();
+    let ratios: Vec<Row<'_>> = compared.map(|case| ratio_row(section, case)).collect();
     if !ratios.is_empty() {
-        html += "<h3>Starcite divided by each peer</h3><p>Above 1, the peer is ahead.</p>";
+        html += "<h3>Starcite divided by each other row</h3><p>Above 1, the other is ahead.</p>";
         html += &table(ratios);
     }
     html += "<h3>Percentiles</h3><div class=plots>";
@@ -222,7 +266,7 @@ fn introduction(part: &Part) -> String {
     format!("{work}{}", if 1 < part.nodes { shared } else { "" })
 }
 
-fn case_row(section: &Section, case: &Case<'_>) -> Row {
+fn case_row(section: &Section, case: &Case<'_>) -> Row<'static> {
     let (pooled, [p50, p99, cpu]) = (case.pooled(), section.compared());
     let gap = case.spread(LONGEST_GAP).filter(|_| matches!(section.part.work, Work::Failover(_)));
     let overloaded = case.samples.iter().filter(|sample| sample.is_overloaded()).count();
@@ -242,7 +286,7 @@ fn case_row(section: &Section, case: &Case<'_>) -> Row {
     ]
 }
 
-fn ratio_row(section: &Section, case: &Case<'_>) -> Row {
+fn ratio_row(section: &Section, case: &Case<'_>) -> Row<'static> {
     let [p50, p99, cpu] = section.compared().map(|figure| cell(case.ratio(figure), number));
     let limited = case.pairs.iter().filter(|pair| pair.iter().any(|it| it.is_limited()));
     vec![
@@ -256,7 +300,7 @@ fn ratio_row(section: &Section, case: &Case<'_>) -> Row {
     ]
 }
 
-fn round_row(part: &Part, Round { run, subject, load, sample, .. }: &Round) -> Row {
+fn round_row(part: &Part, Round { run, subject, load, sample, .. }: &Round) -> Row<'static> {
     let remarks = escaped(&sample.remarks().join(", "));
     vec![
         (part.load_unit(), Some(grouped(load.get().into()))),
@@ -271,7 +315,7 @@ fn round_row(part: &Part, Round { run, subject, load, sample, .. }: &Round) -> R
 }
 
 /// A table of at least one row, without the columns that are empty.
-fn table(rows: Vec<Row>) -> String {
+fn table(rows: Vec<Row<'_>>) -> String {
     let columns = (0..rows[0].len()).filter(|at| rows.iter().any(|row| row[*at].1.is_some()));
     let mut html = "<div class=table tabindex=0><table><tr>".to_owned();
     html.extend(columns.clone().map(|at| format!("<th>{}", rows[0][at].0)));

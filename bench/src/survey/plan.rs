@@ -90,7 +90,9 @@ impl Part {
             _ => false,
         };
         let first = if self.work == Work::Device { Subject::Device } else { Subject::Starcite };
-        [first].into_iter().chain(peers.installed.iter().map(|it| it.0).filter(competes)).collect()
+        let peers = peers.installed.iter().map(|it| it.0).filter(competes);
+        let last = ((self.work, self.nodes) == (Work::Appends, 1)).then_some(Subject::WithProducer);
+        [first].into_iter().chain(peers).chain(last).collect()
     }
 
     /// The labels of its plot against the load, if it raises the load.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::time::{Duration, SystemTime};
 
-use crate::report::{Figure, Latencies, Spread};
+use crate::report::{Figure, Latencies, Report, Spread};
 use crate::scenario::{LIMITED, P99_MICROS_MAX, answers, append};
 use crate::survey::chat_product::ChatProduct;
 use crate::survey::plan::{Part, Work};
@@ -24,6 +24,7 @@ pub(crate) struct Results {
     /// By heading.
     pub(crate) facts: Vec<(&'static str, Facts)>,
     pub(crate) product: Option<ChatProduct>,
+    pub(crate) bulk: Option<Report>,
     pub(crate) sections: Vec<Section>,
     pub(crate) notes: Vec<String>,
     /// Why the figures are invalid.

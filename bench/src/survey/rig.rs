@@ -2,8 +2,7 @@
 
 use std::env;
 use std::num::{NonZeroU32, NonZeroUsize};
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use model::config::{self, Variable};
@@ -13,7 +12,7 @@ use crate::live::allow_connections;
 use crate::live::protocol::{Kind, Protocol};
 use crate::live::timetable::Timetable;
 use crate::load_result::LoadResult;
-use crate::options::{Common, Survey};
+use crate::options::{Common, Producer, Survey};
 use crate::peer::PeerServer;
 use crate::process::Process;
 use crate::report::{Figure, Latencies};
@@ -24,7 +23,7 @@ use crate::scenario::contender::{await_balance, start_broker};
 use crate::scenario::disk::{Probe, per_second};
 use crate::scenario::{LIMITED, cpu_per_request, errors, is_limit, lateness, seconds, target};
 use crate::scratch::Scratch;
-use crate::server::Server;
+use crate::server::{Binary, Server};
 use crate::survey::plan::{PAYLOAD_BYTES, Part, TOKEN_RATE, Work};
 use crate::survey::results::{ACHIEVED, ALL_BUSY, Sample};
 use crate::survey::running::Running;
@@ -103,6 +102,11 @@ impl<'a> Rig<'a> {
         let threads = append_threads().min(clients);
         let shape =
             AppendShape::open(rate, clients, threads, PAYLOAD_BYTES, self.warmup, measured)?;
+        // In a cluster, a client needs a producer to retry after a failover.
+        let producer = match (subject, self.part.nodes) {
+            (Subject::Starcite, 1) => Producer::Without,
+            _ => Producer::With,
+        };
         let mut cpu = Vec::new();
         let outcome = match subject.for_appends() {
             Some(peer) => {
@@ -111,7 +115,7 @@ impl<'a> Rig<'a> {
             }
             None => self.with_sessions(clients, |target, nodes| {
                 let of_all = |nodes: &Nodes| nodes.servers.iter().map(|it| it.process.cpu()).sum();
-                shape.apply(target, &mut || cpu.extend(nodes.map(of_all)))
+                shape.apply(target, producer, &mut || cpu.extend(nodes.map(of_all)))
             })?,
         };
         let mut sample = append_sample(&outcome, threads, measured);
@@ -161,11 +165,7 @@ impl<'a> Rig<'a> {
             Place::Running(running) => return running.with_sessions(count, |it| work(it, None)),
             Place::Here(program) => program,
         };
-        let command = || {
-            let mut command = Command::new(program);
-            command.env_clear().envs(environment(self.part.nodes));
-            command
-        };
+        let command = || binary(program, self.part.nodes).command();
         let nodes = match self.cluster.take() {
             Some(nodes) => nodes,
             None => {
@@ -180,6 +180,10 @@ impl<'a> Rig<'a> {
         self.cluster = (1 < self.part.nodes).then_some(nodes);
         outcome
     }
+}
+
+pub(super) fn binary(program: &Path, nodes: usize) -> Binary {
+    Binary { path: program.to_owned(), settings: Some(environment(nodes)) }
 }
 
 /// The settings of each of so many nodes. They divide the CPUs that the generator leaves them.

@@ -26,6 +26,8 @@ pub(crate) enum Subject {
     Nats,
     DurableStreams,
     Device,
+    /// Starcite, for appends that it deduplicates, which no peer does.
+    WithProducer,
 }
 
 impl Subject {
@@ -37,6 +39,7 @@ impl Subject {
             Subject::Nats => "NATS",
             Subject::DurableStreams => "Durable Streams",
             Subject::Device => "Device",
+            Subject::WithProducer => "Starcite with a producer",
         }
     }
 
@@ -45,7 +48,7 @@ impl Subject {
             Subject::Valkey => Some(Peer::Valkey),
             Subject::Redis => Some(Peer::Redis),
             Subject::DurableStreams => Some(Peer::DurableStreams),
-            Subject::Starcite | Subject::Nats | Subject::Device => None,
+            Subject::Starcite | Subject::Nats | Subject::Device | Subject::WithProducer => None,
         }
     }
 
@@ -54,7 +57,10 @@ impl Subject {
             Subject::Valkey => Some(Broker::Valkey),
             Subject::Redis => Some(Broker::Redis),
             Subject::Nats => Some(Broker::Nats),
-            Subject::Starcite | Subject::DurableStreams | Subject::Device => None,
+            Subject::Starcite
+            | Subject::DurableStreams
+            | Subject::Device
+            | Subject::WithProducer => None,
         }
     }
 }

@@ -28,7 +28,7 @@ fn missing_sources_are_named() {
 
 #[test]
 #[ignore = "needs Node.js"]
-fn the_typescript_writer_passes_the_checks_of_its_client() {
+fn the_javascript_programs_pass_the_checks_of_the_client() {
     let (client, scratch) = (sources().join("tools/clients/typescript"), scratch());
     let (modules, writer) = (node_project(&client), sources().join("bench/writers/pipe.mjs"));
     // The linter's settings import packages from the folder that they are in.
@@ -36,14 +36,21 @@ fn the_typescript_writer_passes_the_checks_of_its_client() {
     std::os::unix::fs::symlink(modules, folder.join("node_modules")).unwrap();
     std::fs::copy(client.join("eslint.config.js"), folder.join("eslint.config.mjs")).unwrap();
     std::fs::copy(&writer, folder.join("pipe.mjs")).unwrap();
+    let original = sources().join("bench/application");
+    let application = folder.join("application");
+    std::fs::create_dir(&application).unwrap();
+    std::fs::copy(original.join("server.mjs"), application.join("server.mjs")).unwrap();
+    std::os::unix::fs::symlink(node_project(&original), application.join("node_modules")).unwrap();
     let settings = serde_json::json!({
         "extends": client.join("tsconfig.json"),
         "compilerOptions": { "skipLibCheck": true },
-        "files": [writer],
+        "files": [writer, "application/server.mjs"],
         "include": [],
     });
     std::fs::write(folder.join("tsconfig.json"), settings.to_string()).unwrap();
-    for words in ["eslint/bin/eslint.js pipe.mjs", "typescript7/bin/tsc -p ."] {
+    for words in
+        ["eslint/bin/eslint.js pipe.mjs application/server.mjs", "typescript7/bin/tsc -p ."]
+    {
         let words = format!("node_modules/{words}");
         check(Command::new("node").args(words.split(' ')).current_dir(folder));
     }
@@ -51,14 +58,13 @@ fn the_typescript_writer_passes_the_checks_of_its_client() {
 
 #[test]
 #[ignore = "needs Python"]
-fn the_python_programs_pass_the_checks_of_the_client() {
+fn the_python_writer_passes_the_checks_of_the_client() {
     let (client, scratch) = (sources().join("tools/clients/python"), scratch());
     let packages = python_requirements(&client.join("requirements-dev.txt"));
     for words in ["ruff check", "ruff format --check", "mypy"] {
         let mut command = Command::new("python3");
         command.arg("-m").args(words.split(' '));
-        let programs = ["writers/pipe.py", "chat_reads.py", "nats_appends.py", "sockets.py"];
-        command.args(programs.map(|it| sources().join("bench").join(it)));
+        command.arg(sources().join("bench/writers/pipe.py"));
         command.current_dir(&client).env("PYTHONPATH", &packages);
         check(command.envs(["RUFF_CACHE_DIR", "MYPY_CACHE_DIR"].map(|it| (it, scratch.path()))));
     }

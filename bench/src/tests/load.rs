@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use crate::load;
 use crate::load_result::{Failure, LoadResult};
+use crate::options::Producer;
 use crate::pace::{Pace, Plan};
 use crate::request::payload;
 use crate::scenario::target;
@@ -29,7 +30,9 @@ fn open(rate: u32) -> Pace {
 fn run(server: &FakeServer, pace: Pace, sessions: usize) -> Result<LoadResult, Failure> {
     let target = target(server.address(), None, 1);
     create_sessions(&target, sessions).unwrap();
-    let appends = |own| Appends::new(&target, CLIENTS, own, sessions, &payload(64).unwrap(), 1);
+    let appends = |own| {
+        Appends::new(&target, CLIENTS, own, sessions, &payload(64).unwrap(), 1, Producer::With)
+    };
     let workloads = vec![(2, appends(0..2)), (4, appends(2..6))];
     let mut edges = 0;
     let outcome = load::run(&plan(server, pace), workloads, &mut || edges += 1);
@@ -66,7 +69,7 @@ fn a_server_that_does_not_respond_is_charged_for_all_due_requests() {
     let server = FakeServer::start(Fault::Swallow);
     let target = target(server.address(), None, 1);
     create_sessions(&target, 1).unwrap();
-    let appends = Appends::new(&target, 1, 0..1, 1, &payload(64).unwrap(), 1);
+    let appends = Appends::new(&target, 1, 0..1, 1, &payload(64).unwrap(), 1, Producer::With);
     let ran = load::run(&plan(&server, open(500)), vec![(1, appends)], &mut || {});
     let (outcome, _) = ran.unwrap();
     assert_eq!(outcome.done_ever, 4);

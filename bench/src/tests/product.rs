@@ -5,6 +5,7 @@ use futures_util::FutureExt;
 
 use crate::options::{Common, Product};
 use crate::scenario::product::ledger::{Ledger, State};
+use crate::scenario::product::schedule::{Schedule, TOKEN_GAP};
 use crate::scenario::product::store::{Chat, Reader, Result};
 use crate::scenario::product::timeline::{Operation, Timeline};
 use crate::scenario::product::traffic::read_answer;
@@ -114,17 +115,42 @@ fn a_percentile_gets_the_shortest_intervals_with_enough_samples() {
 }
 
 #[test]
+fn shortened_answers_leave_the_measured_time_its_whole_load() {
+    let schedule = Schedule::new(&Product { seconds: 12.0, ..Product::default() }).unwrap();
+    let measured = schedule.measured();
+    assert_eq!(measured, SECOND * 2..SECOND * 14);
+
+    let turns = schedule.turns(1).map(|it| it.planned..it.planned + TOKEN_GAP * it.tokens);
+    let answers: Vec<_> = turns.collect();
+    for tenth in 20..140 {
+        let live = answers.iter().filter(|it| it.contains(&(SECOND * tenth / 10))).count();
+        assert!(live.abs_diff(100) <= 2, "{live} answers at {tenth}");
+    }
+    assert_eq!(answers.iter().filter(|it| measured.contains(&it.start)).count(), 200);
+    assert_eq!(answers.iter().filter(|it| measured.contains(&it.end)).count(), 200);
+    assert!(answers.iter().all(|it| it.end <= measured.end + TOKEN_GAP));
+}
+
+#[test]
 #[ignore = "needs PostgreSQL"]
 fn three_nodes_and_the_peer_get_the_same_traffic() {
     let server = server();
     let programs = "select setting from pg_config where name = 'BINDIR'";
     let postgres = services::Postgres::start().query("postgres", programs);
     let valkey = services::conda_package("valkey-server", "9.1.0").join("bin");
-    let path = env::join_paths([postgres.into(), valkey]).unwrap();
+    let system = env::var_os("PATH").unwrap();
+    let directories = [postgres.into(), valkey].into_iter().chain(env::split_paths(&system));
+    let path = env::join_paths(directories).unwrap();
     let out = Scratch::new(&folder()).unwrap();
     let plot = out.path().join("plot.svg");
-    let options =
-        Product { nodes: 3, peer: true, plot: Some(plot.clone()), ..smoke::product_options() };
+    let chart = out.path().join("chart.svg");
+    let options = Product {
+        nodes: 3,
+        peer: true,
+        plot: Some(plot.clone()),
+        chart: Some(chart.clone()),
+        ..smoke::product_options()
+    };
     // PostgreSQL's user may have no access to the build directory.
     let common = Common { dir: "/var/tmp".into(), ..common(Some(server)) };
     let error = product::run(&options, &common, out.path().as_os_str()).unwrap_err();
@@ -132,15 +158,25 @@ fn three_nodes_and_the_peer_get_the_same_traffic() {
 
     let report = product::run(&options, &common, &path).unwrap();
     assert!(report.sound(), "{}", report.table());
-    let both = |figure: &str| {
-        ["Starcite", peer::NAME].map(|it| report.median(&format!("quiet, {it}"), figure).unwrap())
-    };
-    let plot = fs::read_to_string(plot).unwrap();
-    for (operation, name) in Operation::ALL {
-        let [ours, theirs] = both(&format!("{name} samples"));
-        // A turn creates a chat if the planned one is still busy.
-        assert!(ours == theirs || matches!(operation, Operation::Create), "{name}");
-        assert!(0.0 < ours && plot.contains(&format!(">{}<", operation.name())), "{name}");
+    let [plot, chart] = [plot, chart].map(|file| fs::read_to_string(file).unwrap());
+    for setup in ["complete", "bare"] {
+        let cases = ["Starcite", peer::NAME].map(|it| format!("quiet, {it}, {setup}"));
+        let both = |figure: &str| cases.each_ref().map(|it| report.median(it, figure).unwrap());
+        for (operation, name) in Operation::ALL {
+            let [ours, theirs] = both(&format!("{name} samples"));
+            // A turn creates a chat if the planned one is still busy.
+            assert!(ours == theirs || matches!(operation, Operation::Create), "{name}");
+            assert!(0.0 < ours && plot.contains(&format!(">{name}<")), "{name}");
+            assert!(chart.contains(&format!(">{name}<")) || matches!(operation, Operation::Lag));
+        }
+        let [ours, theirs] = both("server cpus");
+        let ratio = report.median(&cases[0], &format!("server cpus / {}, {setup}", peer::NAME));
+        assert_eq!(ratio, (0.0 < theirs).then_some(ours / theirs));
     }
-    assert!(plot.contains(peer::NAME) && !plot.contains("NaN"));
+
+    let complete = format!("quiet, {}, complete", peer::NAME);
+    let cpus = |part| report.median(&complete, &format!("{part} cpus")).unwrap();
+    let parts = cpus("PostgreSQL") + cpus("Valkey") + cpus("application server");
+    assert!((cpus("server") - parts).abs() < 1e-9);
+    assert!([plot, chart].iter().all(|svg| svg.contains(peer::NAME) && !svg.contains("NaN")));
 }

@@ -1,13 +1,13 @@
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::{Path, PathBuf};
 
 use crate::options::{
-    Answers, Append, ArchiveCost, Callers, Careless, Common, Footprint, IdleChats, Layout,
-    ObjectStore, Operation, Store, Upgrade, Way, Writes,
+    Answers, Append, ArchiveCost, Callers, Careless, ChatReads, ClusterAppends, Common, Footprint,
+    IdleChats, Layout, ObjectStore, Operation, Producer, Store, Upgrade, Way, Writes,
 };
 use crate::report::Report;
 use crate::scenario::{
-    answers, append, archive_cost, callers, footprint, idle_chats, smoke, upgrade,
+    answers, append, archive_cost, callers, chats, footprint, idle_chats, smoke, upgrade,
 };
 use crate::tests::fake_server::{FakeServer, Fault};
 
@@ -96,7 +96,7 @@ fn everything_runs_against_the_server() {
         scenarios.push(report.json()["scenario"].as_str().unwrap().to_owned());
     });
     assert!(sound.unwrap());
-    let before = ["product", "answers", "disk", "log", "cores", "append", "append"];
+    let before = ["product", "answers", "disk", "log", "cores", "append", "append", "bulk"];
     let after = ["tail", "topics", "pipe", "chats", "footprint", "create", "restart", "archive"];
     assert_eq!(scenarios, [&before[..], &after[..]].concat());
 }
@@ -148,14 +148,38 @@ fn the_appends_of_two_binaries_are_compared() {
     let server = server();
     let run = |versus: &Path| {
         let versus = Some(versus.display().to_string());
-        let options = Append { versus, ..smoke::append_options(None, None) };
+        let producer = vec![Producer::Without, Producer::With];
+        let options = Append { versus, producer, ..smoke::append_options(None, None) };
         append::run(&options, &common(Some(server.clone())))
     };
     let report = run(&server).unwrap();
     has(&report, "quiet", &["appends / versus appends"]);
+    has(&report, "quiet, with a producer", &["appends / versus appends"]);
     has(&report, "quiet, versus", &["appends", "server cpu/append"]);
     let error = run(Path::new("no-such-server")).unwrap_err();
     assert!(error.contains("no-such-server does not exist"), "{error}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn appends_are_spread_over_three_nodes() {
+    let clients = vec![NonZeroU32::new(6).unwrap()];
+    let options = ClusterAppends { clients, seconds: 0.2, warmup: 0.0, peer: false, versus: None };
+    let report = append::cluster::run(&options, &common(Some(server()))).unwrap();
+    has(&report, "quiet, 6 clients, Starcite", &["appends", "server cpu/append"]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn both_stores_return_complete_pages_and_sidebars() {
+    let programs = "select setting from pg_config where name = 'BINDIR'";
+    let path = services::Postgres::start().query("postgres", programs);
+    // PostgreSQL's user may have no access to the build directory.
+    let common = Common { dir: "/var/tmp".into(), ..common(Some(server())) };
+    let options = ChatReads { users: NonZeroUsize::MIN, seconds: 0.0 };
+    let report = chats::reads::run(&options, &common, path.as_ref()).unwrap();
+    assert_eq!(report.case_names().count(), 9);
+    has(&report, "quiet, sidebar on three nodes", &["PostgreSQL cpu/read", "with gzip cpu/read"]);
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn section(turns: Vec<Vec<Round>>) -> Section {
 
 /// Runs a short report without peers, and returns its JSON.
 fn report(words: &str, out: &Path) -> Result<Value, String> {
-    let options = options(&format!("--max-rate 200 --clients 4 --seconds 0.1 --warmup 0 {words}"));
+    let options = options(&format!("--clients 4 --seconds 0.1 --warmup 0 {words}"));
     let options = Survey { out: Some(out.to_owned()), ..options };
     assert!(survey::run(&options, &common(Some(server())), out.as_os_str())?);
     Ok(serde_json::from_slice(&fs::read(out.join("report.json")).unwrap()).unwrap())
@@ -99,6 +99,7 @@ fn the_page_marks_each_round_that_the_generator_limited() {
         started: UNIX_EPOCH,
         facts: Vec::new(),
         product: None,
+        bulk: None,
         sections: vec![section([(0.9, 1.0), (0.8, 499.0), (0.1, 500.0)].map(limited).into())],
         notes: Vec::new(),
         failures: vec!["502 <html>".to_owned()],
@@ -130,23 +131,31 @@ fn a_histogram_has_the_format_of_an_interval_log() {
 #[ignore = "slow"]
 fn a_machine_gets_every_section_and_the_names_of_missing_peers() {
     let out = Scratch::new(&folder()).unwrap();
-    let json = report("", out.path()).unwrap();
+    let json = report("--rates 200 --answers 4", out.path()).unwrap();
     let read = |name: &str| fs::read_to_string(out.path().join(name)).unwrap();
     let page = read("report.html");
     for id in ["answers", "appends", "answers-3-nodes", "appends-3-nodes", "failover", "device"] {
         assert!(page.contains(&format!("<h2 id={id}>")), "{id}");
-        assert_eq!(read(&format!("{id}.hlog")).matches("\nTag=").count(), 1, "{id}");
+        let rounds = if id == "appends" { 2 } else { 1 };
+        assert_eq!(read(&format!("{id}.hlog")).matches("\nTag=").count(), rounds, "{id}");
     }
     assert_eq!(page.find("<h2"), page.find("<h2 id=product>"));
     assert!(Some(0.0) < json["product"]["sides"][0]["figures"]["sidebar p50"].as_f64());
     assert!(read("product.svg").contains(">sidebar<"));
+    for part in ["<td>100 x 256 B, Starcite<", "<td>the device<", &read("product-chart.svg")] {
+        assert!(page.contains(part), "{part}");
+    }
     for id in ["failover", "silence"] {
         let failover = &json["sections"][id]["rounds"][0];
         assert_eq!(failover["samples"], 60);
         assert!(Some(1.0) <= failover["figures"]["reconnections"].as_f64(), "{failover}");
     }
     assert!(page.contains(&read("answers.svg")) && page.contains("valkey-server is not in PATH"));
-    assert!(report("", out.path()).unwrap_err().contains("new or empty directory"));
+    assert!(
+        report("--rates 200 --answers 4", out.path())
+            .unwrap_err()
+            .contains("new or empty directory")
+    );
 }
 
 #[test]
@@ -158,7 +167,7 @@ fn a_running_cluster_keeps_only_the_sessions_that_it_had() {
     let other = target(server.address().into(), None, 1);
     let send = |request: Vec<u8>| Client::connect(other.address).unwrap().json(&request).unwrap();
     send(other.create(0));
-    let words = format!("--url {} --token t0ps3cret", server.address());
+    let words = format!("--url {} --max-rate 200 --token t0ps3cret", server.address());
     let json = report(&words, &scratch.path().join("out")).unwrap();
     assert_eq!(json["sections"]["answers"]["rounds"][0]["samples"], 20);
     assert!(json["notes"][0].as_str().unwrap().contains("feeds and its archive"));

@@ -8,19 +8,22 @@ use std::process::Command;
 use crate::cargo::{cargo_with, target};
 use crate::package::{build_harness, call};
 
-/// The loads for the profile: appends from one client and from many, single ones and batches, to
-/// sessions and contexts, streams, tails, and live answers, also with TLS, HTTP/2 and JWTs.
-const LOADS: [&[&str]; 10] = [
-    &["append", "--closed", "--seconds", "4", "--warmup", "0", "--clients", "1"],
-    &["append", "--closed", "--seconds", "6", "--warmup", "0", "--clients", "64"],
-    &["append", "--closed", "--seconds", "3", "--warmup", "0", "--clients", "256"],
-    &["append", "--closed", "--seconds", "2", "--warmup", "0", "--clients", "8", "--batch", "100"],
-    &["append", "--closed", "--seconds", "2", "--warmup", "0", "--to", "contexts,conversations"],
-    &["append", "--closed", "--seconds", "3", "--warmup", "0", "--to", "streams"],
-    &["pipe", "--seconds", "3", "--open", "1"],
-    &["tail", "--rate", "500", "--seconds", "4", "--tails", "20", "--replay", "50000"],
-    &["answers", "--answers", "100,600", "--seconds", "3", "--warmup", "0", "--way", "pipe,run"],
-    &["answers", "--answers", "100,300", "--seconds", "5", "--warmup", "0", "--way", "production"],
+/// The loads for the profile. The compiler treats code that none of them runs as cold. Each must
+/// stop its servers in order, because a killed server writes no counts.
+const LOADS: [&str; 13] = [
+    "product --users 10 --seconds 20",
+    "product --users 5 --seconds 10 --answers 50 --visits 25 --nodes 3",
+    "bulk --seconds 1 --warmup 0",
+    "cluster-appends --seconds 2 --warmup 0 --clients 1,64",
+    "append --closed --seconds 2 --warmup 0 --clients 1 --producer without,with",
+    "append --closed --seconds 3 --warmup 0 --clients 64 --producer without,with",
+    "append --closed --seconds 3 --warmup 0 --clients 256",
+    "append --closed --seconds 2 --warmup 0 --to contexts,conversations",
+    "append --closed --seconds 3 --warmup 0 --to streams",
+    "pipe --seconds 3 --open 1",
+    "tail --rate 500 --seconds 4 --tails 20 --replay 50000",
+    "answers --answers 100,600 --seconds 3 --warmup 0 --way pipe,run",
+    "answers --answers 100,300 --seconds 5 --warmup 0 --way production",
 ];
 
 /// What the compiler brings for it.
@@ -65,9 +68,9 @@ impl Tools {
         let counting = compile(root, &folder, &self.host, &flag)?;
         let harness = build_harness(root)?;
         for load in LOADS {
-            println!("starcite-bench {}", load.join(" "));
+            println!("starcite-bench {load}");
             let mut bench = Command::new(&harness);
-            bench.args(load).args(["--runs", "1", "--server"]).arg(&counting);
+            bench.args(load.split(' ')).args(["--runs", "1", "--server"]).arg(&counting);
             call(bench.arg("--dir").arg(&folder))?;
         }
         call(Command::new(&self.merger).arg("merge").arg("-o").arg(&profile).arg(&counts))?;

@@ -13,6 +13,7 @@ use super::FEED;
 use crate::client::blocking::Client;
 use crate::options::Careless;
 use crate::request::Target;
+use crate::request::prose::Prose;
 use crate::workload::{create_sessions, once_each};
 
 /// The round trip of a client in the same data centre, after each refusal.
@@ -154,7 +155,7 @@ impl Caller {
 
     /// Creates a temporary chat. Each refusal halves the attachment, until nothing fits.
     fn attach(&mut self) -> Result<bool, String> {
-        let attachment = "x".repeat(self.attachment_bytes);
+        let attachment = Prose::of_writer(0).take(self.attachment_bytes);
         let chat = format!(r#"{{"ttl_seconds":1,"metadata":{{"attachment":"{attachment}"}}}}"#);
         let (status, _) = self.client.exchange(&self.target.request("POST /v1/sessions", &chat))?;
         if status != 201 {

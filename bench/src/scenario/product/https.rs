@@ -1,25 +1,34 @@
-//! An HTTP/1.1 connection over TLS, whose bodies can be written and read piece by piece.
+//! An HTTP/1.1 connection with or without TLS, whose bodies are written and read piece by piece.
 
 use std::io;
 use std::net::SocketAddr;
 
 use flate2::read::GzDecoder;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use crate::scenario::product::store::Result;
 use crate::server::credentials::HOST;
 
-pub(super) struct Connection(Box<BufReader<TlsStream<TcpStream>>>);
+pub(super) struct Connection(BufReader<Box<dyn Socket>>);
+
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
 impl Connection {
     pub(super) async fn open(node: SocketAddr, tls: &TlsConnector) -> Result<Connection> {
         let socket = TcpStream::connect(node).await?;
         socket.set_nodelay(true)?;
         let socket = Box::pin(tls.connect(HOST.try_into()?, socket)).await?;
-        Ok(Connection(Box::new(BufReader::new(socket))))
+        Ok(Connection(BufReader::new(Box::new(socket))))
+    }
+
+    pub(super) async fn open_plain(node: SocketAddr) -> Result<Connection> {
+        let socket = TcpStream::connect(node).await?;
+        socket.set_nodelay(true)?;
+        Ok(Connection(BufReader::new(Box::new(socket))))
     }
 
     pub(super) async fn send(&mut self, text: &str) -> Result<()> {

@@ -2,7 +2,6 @@
 //! message, and a stream of Valkey for each live answer.
 
 use std::collections::VecDeque;
-use std::env;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -13,17 +12,18 @@ use tokio::net::TcpStream;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{NoTls, Row, Statement};
 
-use crate::options::{Common, Product};
-use crate::process::version;
+use crate::options::{Common, Product, Setup};
+use crate::process::{Process, version};
 use crate::redis::{self, command};
 use crate::report::Figure;
 use crate::scenario::model_output::Answer;
+use crate::scenario::product::application::{self, NodeJs};
 use crate::scenario::product::pool::Pool;
 use crate::scenario::product::store::{
-    Chat, Reader, Result, SIDEBAR_CHATS, Store, TITLE, UPLOAD_TOKENS,
+    Chat, Reader, Result, SIDEBAR_CHATS, Store, TITLE, UPLOAD_TOKENS, principal,
 };
 use crate::scenario::product::traffic::{self, Traffic};
-use crate::scenario::product::{Outcome, postgres};
+use crate::scenario::product::{Outcome, Running, postgres};
 use crate::scratch::Scratch;
 
 pub(crate) const NAME: &str = "PostgreSQL + Valkey";
@@ -41,8 +41,9 @@ const CREATE: &str = "insert into chats (id, owner, title) values ($1, $2, $3)";
 const DELETE: &str = "delete from chats where id = $1";
 const SIDEBAR: &str = "select * from chats where owner = $1 order by updated_at desc limit $2";
 const MESSAGES: &str = "select * from messages where chat = $1 order by seq desc limit $2";
-/// Lets a page that reloads find the live answer.
+/// Lets a reader find the live answer.
 const BEGIN: &str = "update chats set stream = $2 where id = $1";
+const STREAM: &str = "select stream from chats where id = $1";
 const APPEND: &str = "
     with chat as (update chats set length = length + 1, stream = null, updated_at = now()
         where id = $1 returning id, length)
@@ -54,55 +55,87 @@ pub(crate) struct Programs {
     valkey: PathBuf,
     /// Of PostgreSQL and of Valkey, with their names.
     pub(super) versions: [String; 2],
+    /// Only the complete set-up needs it.
+    pub(super) node: std::result::Result<NodeJs, String>,
 }
 
 impl Programs {
     /// # Errors
     /// If one is not installed.
     pub(crate) fn find(path: &OsStr) -> std::result::Result<Programs, String> {
-        let find = |program: &str| {
-            let directories = env::split_paths(path).chain(postgres::system_directories());
-            let file = directories.map(|dir| dir.join(program)).find(|file| file.is_file());
-            let file = file.and_then(|file| std::path::absolute(file).ok());
-            file.ok_or_else(|| format!("{program} is not in PATH"))
-        };
-        let (valkey, postgres) = (find(redis::VALKEY)?, find("postgres")?);
+        let valkey = postgres::find(redis::VALKEY, path)?;
+        let postgres = postgres::find("postgres", path)?;
         let named = |name: &str, program: &Path| {
             let number = |text: String| text.split(' ').nth(2).unwrap_or("").replace("v=", "");
             version(program).map(|text| format!("{name} {}", number(text)))
         };
         let versions = [named("PostgreSQL", &postgres)?, named("Valkey", &valkey)?];
-        Ok(Programs { postgres, valkey, versions })
+        Ok(Programs { postgres, valkey, versions, node: NodeJs::find(path) })
     }
 }
 
-pub(super) fn measure(programs: &Programs, options: &Product, common: &Common) -> Result<Outcome> {
-    let (tables, streams) = (Scratch::new(&common.dir)?, Scratch::new(&common.dir)?);
-    let (postgres, login) = postgres::start(&programs.postgres, tables.path())?;
+/// Starts the servers, and fills them with chats.
+pub(super) fn start(
+    programs: &Programs,
+    setup: Setup,
+    options: &Product,
+    common: &Common,
+) -> Result<Box<dyn Running>> {
+    let scratch = || Scratch::new(&common.dir);
+    let dirs = [scratch()?, scratch()?, scratch()?];
+    let [tables, streams, sources] = dirs.each_ref().map(Scratch::path);
+    let (postgres, login) = postgres::start(&programs.postgres, tables)?;
     let address = services::free_address();
-    let valkey = redis::start(&programs.valkey.to_string_lossy(), address, streams.path())?;
+    let valkey = redis::start(&programs.valkey.to_string_lossy(), address, streams)?;
+    let mut others = vec![("Valkey", valkey)];
 
     let runtime = traffic::runtime()?;
-    let client = runtime.block_on(Client::connect(&login, address))?;
-    let traffic = Traffic::filled(&runtime, &client, options)?;
-    for statement in ["vacuum analyze chats, messages", "checkpoint"] {
-        runtime.block_on(client.databases[0].client.batch_execute(statement))?;
+    let workers = runtime.block_on(Client::connect(&login, address))?;
+    if setup == Setup::Bare {
+        let traffic = Traffic::filled(runtime, workers, options)?;
+        traffic.runtime.block_on(traffic.store.vacuum())?;
+        return Ok(Box::new(Servers { traffic, others, postgres, _dirs: dirs }));
     }
-    let before = postgres::checkpoints(&postgres)?;
-    let servers = [("PostgreSQL".to_owned(), &postgres), ("Valkey".to_owned(), &valkey)];
-    let mut outcome = traffic.measure(&servers)?;
-    outcome.costs.push(Figure::count("checkpoints", postgres::checkpoints(&postgres)? - before));
-    // PostgreSQL stops only after its connections have closed.
-    drop(runtime);
-    postgres.stop()?;
-    Ok(outcome)
+
+    let (server, browsers) = programs.node.clone()?.start(sources, &login, address, options)?;
+    others.push(("application server", server));
+    let traffic = Traffic::filled(runtime, application::Client { browsers, workers }, options)?;
+    traffic.runtime.block_on(traffic.store.workers.vacuum())?;
+    Ok(Box::new(Servers { traffic, others, postgres, _dirs: dirs }))
+}
+
+struct Servers<S> {
+    traffic: Traffic<S>,
+    others: Vec<(&'static str, Process)>,
+    postgres: Process,
+    _dirs: [Scratch; 3],
+}
+
+impl<S: Store> Running for Servers<S> {
+    fn measure(&mut self) -> Result<Outcome> {
+        let mut servers = vec![("PostgreSQL".to_owned(), &self.postgres)];
+        servers.extend(self.others.iter().map(|(name, process)| ((*name).to_owned(), process)));
+
+        let before = postgres::checkpoints(&self.postgres)?;
+        let mut outcome = self.traffic.measure(&servers)?;
+        let checkpoints = postgres::checkpoints(&self.postgres)? - before;
+        outcome.costs.push(Figure::count("checkpoints", checkpoints));
+        Ok(outcome)
+    }
+
+    fn stop(self: Box<Self>) -> Result<()> {
+        // PostgreSQL stops only after its connections have closed.
+        drop(self.traffic);
+        drop(self.others);
+        Ok(self.postgres.stop()?)
+    }
 }
 
 struct Client {
     /// Each query in progress holds a reference.
     databases: Vec<Rc<Database>>,
     valkey: SocketAddr,
-    writers: Pool<Valkey>,
+    idle: Pool<Valkey>,
 }
 
 struct Database {
@@ -122,10 +155,12 @@ struct Run {
     valkey: Valkey,
 }
 
-struct StreamReader {
+struct StreamReader<'a> {
     key: String,
     cursor: String,
-    valkey: Valkey,
+    /// It returns to `idle` at the answer's end.
+    valkey: Option<Valkey>,
+    idle: &'a Pool<Valkey>,
     /// The id, the field and the value of each received entry.
     strings: VecDeque<String>,
 }
@@ -134,7 +169,7 @@ impl Store for Client {
     type Run = Run;
 
     async fn create(&self, chat: Chat) -> Result<()> {
-        self.query(CREATE, &[&chat.to_string(), &chat.user.to_string(), &TITLE]).await.map(drop)
+        self.query(CREATE, &[&chat.to_string(), &principal(chat.user), &TITLE]).await.map(drop)
     }
 
     async fn delete(&self, chat: Chat) -> Result<()> {
@@ -142,7 +177,7 @@ impl Store for Client {
     }
 
     async fn sidebar(&self, user: usize) -> Result<Vec<String>> {
-        let rows = self.query(SIDEBAR, &[&user.to_string(), &(SIDEBAR_CHATS as i64)]).await?;
+        let rows = self.query(SIDEBAR, &[&principal(user), &(SIDEBAR_CHATS as i64)]).await?;
         Ok(rows.iter().map(|row| row.get("id")).collect())
     }
 
@@ -155,15 +190,21 @@ impl Store for Client {
         self.append(chat, "user", text).await
     }
 
-    async fn follow(&self, chat: Chat, question: u64) -> Result<impl Reader> {
-        let (key, valkey) = (key(chat, question), Valkey::open(self.valkey).await?);
-        Ok(StreamReader { key, cursor: "0".to_owned(), valkey, strings: VecDeque::new() })
+    async fn follow(&self, chat: Chat, _question: u64, _tokens: u32) -> Result<impl Reader> {
+        let rows = self.query(STREAM, &[&chat.to_string()]).await?;
+        Ok(StreamReader {
+            key: rows.first().ok_or("the chat does not exist")?.try_get("stream")?,
+            cursor: "0".to_owned(),
+            valkey: Some(self.idle.take(Valkey::open(self.valkey)).await?),
+            idle: &self.idle,
+            strings: VecDeque::new(),
+        })
     }
 
     async fn begin(&self, chat: Chat, question: u64) -> Result<Run> {
-        let key = key(chat, question);
+        let key = format!("{chat}:{question}");
         self.query(BEGIN, &[&chat.to_string(), &key]).await?;
-        Ok(Run { chat, key, valkey: self.writers.take(Valkey::open(self.valkey)).await? })
+        Ok(Run { chat, key, valkey: self.idle.take(Valkey::open(self.valkey)).await? })
     }
 
     async fn write(&self, run: &mut Run, payload: &str) -> Result<()> {
@@ -177,7 +218,7 @@ impl Store for Client {
         self.append(chat, "assistant", text).await?;
         valkey.send(&[&["XADD", &key, "*", "end", "done"], &["EXPIRE", &key, "60"]]).await?;
         valkey.receive().await?;
-        self.writers.put(valkey);
+        self.idle.put(valkey);
         Ok(())
     }
 
@@ -197,12 +238,20 @@ impl Client {
                 client.batch_execute(SCHEMA).await?;
             }
             let mut prepared = Vec::new();
-            for text in [CREATE, DELETE, SIDEBAR, MESSAGES, BEGIN, APPEND] {
+            for text in [CREATE, DELETE, SIDEBAR, MESSAGES, BEGIN, STREAM, APPEND] {
                 prepared.push((text, client.prepare(text).await?));
             }
             databases.push(Rc::new(Database { client, prepared }));
         }
-        Ok(Client { databases, valkey, writers: Pool::new() })
+        Ok(Client { databases, valkey, idle: Pool::new() })
+    }
+
+    /// Does the background work that the fill has caused.
+    async fn vacuum(&self) -> Result<()> {
+        for statement in ["vacuum analyze chats, messages", "checkpoint"] {
+            self.databases[0].client.batch_execute(statement).await?;
+        }
+        Ok(())
     }
 
     async fn append(&self, chat: Chat, role: &str, text: &str) -> Result<u64> {
@@ -219,17 +268,21 @@ impl Client {
     }
 }
 
-impl Reader for StreamReader {
+impl Reader for StreamReader<'_> {
     async fn token(&mut self) -> Result<Option<String>> {
+        let Some(valkey) = &mut self.valkey else { return Ok(None) };
         if self.strings.is_empty() {
             let read = ["XREAD", "BLOCK", "0", "STREAMS", &self.key, &self.cursor];
-            self.valkey.send(&[&read]).await?;
+            valkey.send(&[&read]).await?;
             // The response begins with the key.
-            self.strings.extend(self.valkey.receive().await?.into_iter().skip(1));
+            self.strings.extend(valkey.receive().await?.into_iter().skip(1));
         }
         let mut next = || self.strings.pop_front().ok_or("an entry of Valkey is incomplete");
         self.cursor = next()?;
         let (field, value) = (next()?, next()?);
+        if let Some(valkey) = self.valkey.take_if(|_| field == "end") {
+            self.idle.put(valkey);
+        }
         Ok((field == "token").then_some(value))
     }
 }
@@ -262,8 +315,4 @@ impl Valkey {
         }
         Ok(strings)
     }
-}
-
-fn key(chat: Chat, question: u64) -> String {
-    format!("{chat}:{question}")
 }

@@ -4,11 +4,10 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use model::limits::KEEP_ALIVE_SECONDS;
-
 use crate::scenario::product::store::Result;
 
-const IDLE_MAX: Duration = Duration::from_secs(KEEP_ALIVE_SECONDS / 2);
+/// The servers' idle timeout. Connections must outlast the rounds of the other sides.
+pub(super) const KEEP_ALIVE: Duration = Duration::from_hours(1);
 
 pub(super) struct Pool<C>(RefCell<VecDeque<(C, Instant)>>);
 
@@ -22,7 +21,9 @@ impl<C> Pool<C> {
         loop {
             let oldest = self.0.borrow_mut().pop_front();
             match oldest {
-                Some((connection, since)) if since.elapsed() < IDLE_MAX => return Ok(connection),
+                Some((connection, since)) if since.elapsed() < KEEP_ALIVE / 2 => {
+                    return Ok(connection);
+                }
                 Some(_) => {}
                 None => return connect.await,
             }

@@ -1,12 +1,13 @@
 //! An installed PostgreSQL with its default durability. The server of `services` is for tests: it
 //! keeps its data in memory, and does not sync.
 
+use std::ffi::OsStr;
 use std::fs::{self, Permissions};
-use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, io};
 
 use ring::rand::{SystemRandom, generate};
 
@@ -15,8 +16,19 @@ use crate::process::Process;
 /// The user and the group that replace root, which PostgreSQL refuses.
 const NOBODY: u32 = 65_534;
 
+/// Looks for a program in the directories of `path`, and then in those of PostgreSQL.
+///
+/// # Errors
+/// If it is not installed.
+pub(crate) fn find(program: &str, path: &OsStr) -> Result<PathBuf, String> {
+    let directories = env::split_paths(path).chain(system_directories());
+    let file = directories.map(|dir| dir.join(program)).find(|file| file.is_file());
+    let file = file.and_then(|file| std::path::absolute(file).ok());
+    file.ok_or_else(|| format!("{program} is not in PATH"))
+}
+
 /// The directories in which Debian has the programs, newest version first.
-pub(crate) fn system_directories() -> Vec<PathBuf> {
+fn system_directories() -> Vec<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut all: Vec<_> = versions.map(|version| version.path().join("bin")).collect();
     all.sort_by(|a, b| b.cmp(a));
@@ -58,7 +70,7 @@ pub(crate) fn start(program: &Path, dir: &Path) -> Result<(Process, String), Str
     let log = process.log().to_owned();
     process
         .wait_until(|| fs::read_to_string(&log).is_ok_and(|it| it.contains("ready to accept")))?;
-    Ok((process, format!("host={host} port={port} user=postgres password={password}")))
+    Ok((process, format!("postgres://postgres:{password}@{address}/postgres")))
 }
 
 /// The number of checkpoints that the server has begun.

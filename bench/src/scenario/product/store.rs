@@ -29,13 +29,14 @@ pub(crate) trait Store {
     async fn delete(&self, chat: Chat) -> Result<()>;
     /// The ids of a user's most recent chats.
     async fn sidebar(&self, user: usize) -> Result<Vec<String>>;
-    /// The texts of the last messages, or of all. A missing chat has none.
+    /// The texts of the last messages, for a browser, or of all, for a worker. A missing chat has
+    /// none.
     async fn messages(&self, chat: Chat, last: Option<usize>) -> Result<Vec<String>>;
     /// Stores a question, and returns its position.
     async fn ask(&self, chat: Chat, text: &str) -> Result<u64>;
-    /// Follows the answer to a question, on a new connection.
-    async fn follow(&self, chat: Chat, question: u64) -> Result<impl Reader>;
     async fn begin(&self, chat: Chat, question: u64) -> Result<Self::Run>;
+    /// Follows an answer of so many tokens that has begun.
+    async fn follow(&self, chat: Chat, question: u64, tokens: u32) -> Result<impl Reader>;
     async fn write(&self, run: &mut Self::Run, payload: &str) -> Result<()>;
     /// Returns when the whole answer is durable.
     async fn end(&self, run: Self::Run, text: &str) -> Result<()>;
@@ -55,8 +56,13 @@ impl fmt::Display for Chat {
     }
 }
 
+/// A user's name in access tokens, and as the owner of chats.
+pub(super) fn principal(user: usize) -> String {
+    format!("user:{user}")
+}
+
 /// A failure with its causes, since PostgreSQL's client keeps the server's message in a cause.
-pub(super) fn explain(failure: &Failure) -> String {
+pub(crate) fn explain(failure: &Failure) -> String {
     let causes = iter::successors(failure.source(), |&cause| cause.source());
     causes.fold(failure.to_string(), |text, cause| format!("{text}: {cause}"))
 }

@@ -52,7 +52,7 @@ impl Operation {
 #[derive(Debug)]
 pub(crate) struct Timeline {
     /// From the start of the traffic.
-    pub(super) measured: Range<Duration>,
+    measured: Range<Duration>,
     /// By operation, then by slot.
     samples: Vec<[Vec<Duration>; SLOTS]>,
 }

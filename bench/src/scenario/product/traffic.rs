@@ -7,7 +7,6 @@ use std::{fs, thread};
 
 use futures_util::future::try_join;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use histories::dice::Dice;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
@@ -17,16 +16,17 @@ use crate::process::Process;
 use crate::report::{Figure, Unit};
 use crate::scenario::model_output::Answer;
 use crate::scenario::product::ledger::{Ledger, State};
+use crate::scenario::product::schedule::{Arrival, Schedule, TOKEN_GAP};
 use crate::scenario::product::store::{Chat, Reader, Result, SIDEBAR_CHATS, Store, explain};
 use crate::scenario::product::timeline::{Operation, Timeline};
 use crate::scenario::product::timer::Timer;
 use crate::scenario::product::{Outcome, SERVER_CPUS};
-use crate::scenario::{LIMITED, cpu_per_request, is_limit, seconds};
+use crate::scenario::{LIMITED, cpu_per_request, is_limit};
 
-const TOKEN_GAP: Duration = Duration::from_millis(20);
 const QUESTION_TOKENS: usize = 15;
-/// The turns that each chat has before the measurement.
-const FILLED_TURNS: usize = 2;
+/// The turns of a user's chats before the measurement. Most chats are short, and a few are long.
+const FILLED_TURNS: [usize; SIDEBAR_CHATS] =
+    [28, 1, 4, 2, 16, 1, 6, 3, 12, 2, 5, 1, 10, 2, 7, 3, 8, 1, 4, 2];
 const FILL_WRITERS: usize = 32;
 /// The messages that a page shows when it opens a chat.
 const OPENED_MESSAGES: usize = 20;
@@ -35,10 +35,11 @@ const TURNS_PER_DELETION: usize = 20;
 /// The longest delay of a visit or a turn. It also bounds how many are in progress.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct Traffic<'a, S> {
-    runtime: &'a Runtime,
-    store: &'a S,
-    options: &'a Product,
+pub(super) struct Traffic<S> {
+    pub(super) store: S,
+    pub(super) runtime: Runtime,
+    schedule: Schedule,
+    rounds: u64,
     start: Instant,
     ledger: RefCell<Ledger>,
     timeline: RefCell<Timeline>,
@@ -90,45 +91,46 @@ pub(crate) async fn read_answer(
     Ok(())
 }
 
-impl<'a, S: Store> Traffic<'a, S> {
+impl<S: Store> Traffic<S> {
     /// Gives each user a sidebar of chats.
-    pub(super) fn filled(runtime: &'a Runtime, store: &'a S, options: &'a Product) -> Result<Self> {
-        // After the time of one answer, all answers are live.
-        let (users, warmup) = (options.users.get() as usize, TOKEN_GAP * options.tokens);
+    pub(super) fn filled(runtime: Runtime, store: S, options: &Product) -> Result<Self> {
+        let users = options.users.get() as usize;
+        let schedule = Schedule::new(options)?;
         let traffic = Traffic {
-            runtime,
             store,
-            options,
+            runtime,
+            schedule,
+            rounds: 0,
             start: Instant::now(),
             ledger: RefCell::new(Ledger::new(users)),
-            timeline: RefCell::new(Timeline::new(warmup..warmup + seconds(options.seconds)?)),
+            timeline: RefCell::new(Timeline::new(schedule.measured())),
             texts: Cell::new(0),
             failures: Cell::new(0),
             first_failure: OnceCell::new(),
         };
         let chats = stream::iter(0..users * SIDEBAR_CHATS).map(Ok);
-        let fill = |chat| within(TIMEOUT, traffic.fill_chat(chat % users));
-        let filled = runtime.block_on(chats.try_for_each_concurrent(FILL_WRITERS, fill));
+        let fill = |chat| within(TIMEOUT, traffic.fill_chat(chat % users, options.tokens));
+        let filled = traffic.runtime.block_on(chats.try_for_each_concurrent(FILL_WRITERS, fill));
         filled.map_err(|failure| format!("the fill has failed: {}", explain(&failure)))?;
         Ok(traffic)
     }
 
-    /// Applies the traffic, and measures the CPU time of these servers.
-    pub(super) fn measure(mut self, servers: &[(String, &Process)]) -> Result<Outcome> {
+    /// Applies one round of the traffic, and measures the CPU time of these servers.
+    pub(super) fn measure(&mut self, servers: &[(String, &Process)]) -> Result<Outcome> {
+        self.rounds += 1;
         self.start = Instant::now();
-        let (start, measured) = (self.start, self.timeline.borrow().measured.clone());
+        let (start, measured) = (self.start, self.schedule.measured());
         let cpu_at = |time: Duration| -> Result<Vec<Duration>> {
             thread::sleep(time.saturating_sub(start.elapsed()));
             let own = cpu::of_process(&fs::read_to_string("/proc/self/stat")?, 2);
             let own = own.ok_or_else(|| "the kernel reports no CPU time".into());
             servers.iter().map(|it| Ok(it.1.cpu_with_children()?)).chain([own]).collect()
         };
-        let Product { answers, visits, tokens, .. } = *self.options;
-        let turns = self.arrivals(1, TOKEN_GAP * tokens / answers.get(), |number, chat, clock| {
-            within(TIMEOUT + TOKEN_GAP * tokens, self.turn(number, chat, clock))
+        let turns = self.arrivals(self.schedule.turns(self.rounds), |turn, clock| {
+            within(TIMEOUT + TOKEN_GAP * turn.tokens, self.turn(turn, clock))
         });
-        let visits = self.arrivals(2, Duration::from_secs(1) / visits, |_, chat, clock| {
-            within(TIMEOUT, self.visit(chat, clock))
+        let visits = self.arrivals(self.schedule.visits(self.rounds), |visit, clock| {
+            within(TIMEOUT, self.visit(visit.chat, clock))
         });
         let [before, after] = thread::scope(|scope| {
             let meter = scope.spawn(|| [measured.start, measured.end].map(cpu_at));
@@ -139,7 +141,8 @@ impl<'a, S: Store> Traffic<'a, S> {
         let mut used: Vec<Duration> = used.collect();
         let own = used.pop().expect("it was added last");
 
-        let (timeline, failures) = (self.timeline.into_inner(), self.failures.get());
+        let timeline = self.timeline.replace(Timeline::new(measured));
+        let failures = self.failures.take();
         let share = |time: Duration| time.div_duration_f64(timeline.length());
         let cpus = |name: &str, time| Figure::new(name, Unit::Count, share(time));
         let [lags, delays] = [Operation::Lag, Operation::Token].map(|it| timeline.total(it));
@@ -153,30 +156,23 @@ impl<'a, S: Store> Traffic<'a, S> {
             Figure::count(LIMITED, is_limited.into()),
             Figure::count("failures", failures),
         ]);
-        let fault = self.first_failure.get();
+        let fault = self.first_failure.take();
         let fault = fault.map(|it| format!("{failures} visits or turns failed, the first at {it}"));
         Ok(Outcome { timeline, costs, fault })
     }
 
-    /// Begins `work` once in each interval, at a random time and with a random chat.
+    /// Begins `work` at each planned time.
     async fn arrivals<F: Future<Output = Result<()>>>(
         &self,
-        seed: u64,
-        interval: Duration,
-        work: impl Fn(usize, Chat, Clock) -> F,
+        plan: impl Iterator<Item = Arrival>,
+        work: impl Fn(Arrival, Clock) -> F,
     ) -> Result<()> {
-        let (mut dice, end) = (Dice::unsalted(seed), self.timeline.borrow().measured.end);
-        let plan = (0_usize..).map(|number| {
-            let planned = interval.mul_f64(number as f64 + dice.below(1_000_000) as f64 / 1e6);
-            let user = dice.index(self.options.users.get() as usize);
-            let chat = Chat { user, number: dice.index(SIDEBAR_CHATS) };
-            (number, chat, Clock { planned, due: self.start + planned })
-        });
         let (timer, work) = (&Timer::new()?, &work);
-        stream::iter(plan.take_while(|it| it.2.planned < end))
-            .then(|it| async move { timer.sleep_until(it.2.due).await.map(|()| it) })
-            .try_for_each_concurrent(None, |(number, chat, clock)| async move {
-                if let Err(failure) = work(number, chat, clock).await {
+        stream::iter(plan)
+            .then(|it| async move { timer.sleep_until(self.start + it.planned).await.map(|()| it) })
+            .try_for_each_concurrent(None, |arrival| async move {
+                let clock = Clock { planned: arrival.planned, due: self.start + arrival.planned };
+                if let Err(failure) = work(arrival, clock).await {
                     self.failures.set(self.failures.get() + 1);
                     let text = || format!("{:.1?}: {}", self.start.elapsed(), explain(&failure));
                     self.first_failure.get_or_init(text);
@@ -193,19 +189,21 @@ impl<'a, S: Store> Traffic<'a, S> {
         self.timed(Operation::Open, &mut clock, self.read(chat, Some(OPENED_MESSAGES))).await
     }
 
-    async fn turn(&self, number: usize, mut chat: Chat, mut clock: Clock) -> Result<()> {
-        let (store, began, clock) = (self.store, clock.due, &mut clock);
+    async fn turn(&self, turn: Arrival, mut clock: Clock) -> Result<()> {
+        let Arrival { number, mut chat, tokens, .. } = turn;
+        let (store, began, clock) = (&self.store, clock.due, &mut clock);
         if number.is_multiple_of(TURNS_PER_CREATION) || !self.ledger.borrow().takes_turn(chat) {
             chat = self.ledger.borrow_mut().add(chat.user);
             self.timed(Operation::Create, clock, store.create(chat)).await?;
         }
         self.ledger.borrow_mut().set(chat, State::Busy);
         let question = self.timed(Operation::Question, clock, self.ask(chat)).await?;
-        let reader = self.timed(Operation::Follow, clock, store.follow(chat, question)).await?;
         self.timed(Operation::History, clock, self.read(chat, None)).await?;
         let run = self.timed(Operation::RunStart, clock, store.begin(chat, question)).await?;
+        let follow = store.follow(chat, question, tokens);
+        let reader = self.timed(Operation::Follow, clock, follow).await?;
 
-        let answer = self.compose(chat, self.options.tokens as usize);
+        let answer = self.compose(chat, tokens as usize);
         clock.due = Instant::now();
         let Clock { planned, due } = *clock;
         let read = read_answer(reader, &answer.payloads, |token| {
@@ -246,12 +244,12 @@ impl<'a, S: Store> Traffic<'a, S> {
         self.timed(Operation::RunEnd, clock, self.store.end(run, &answer.text)).await
     }
 
-    async fn fill_chat(&self, user: usize) -> Result<()> {
+    async fn fill_chat(&self, user: usize, tokens: u32) -> Result<()> {
         let (began, chat) = (Instant::now(), self.ledger.borrow_mut().add(user));
         self.store.create(chat).await?;
-        for _ in 0..FILLED_TURNS {
+        for _ in 0..FILLED_TURNS[chat.number] {
             let question = self.ask(chat).await?;
-            let answer = self.compose(chat, self.options.tokens as usize);
+            let answer = self.compose(chat, tokens as usize);
             self.store.import(chat, question, &answer).await?;
             self.ledger.borrow_mut().acknowledge(chat, Instant::now());
         }

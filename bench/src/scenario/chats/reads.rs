@@ -1,0 +1,132 @@
+//! The `chat-reads` scenario: the CPU time of a chat product's warm reads, in [`starcite`] and in
+//! [`postgres`]. Both have each [`chat`].
+
+mod chat;
+mod postgres;
+mod starcite;
+
+use std::ffi::OsStr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use model::limits::GROUPS_DEFAULT;
+
+use self::chat::{Chat, Read, Style};
+use self::postgres::Postgres;
+use self::starcite::Starcite;
+use crate::hog::Hogs;
+use crate::options::{ChatReads, Common};
+use crate::report::{Figure, Report, Unit};
+use crate::scenario::product::store::{Result, explain};
+use crate::scenario::{in_turns, quotient, rounds, seconds};
+
+const CONNECTIONS: usize = 8;
+const CHATS_PER_USER: usize = 50;
+
+/// Runs the scenario. Looks for PostgreSQL in the directories of `path`.
+///
+/// # Errors
+/// If a server cannot be started or filled, or a read is incomplete.
+pub(crate) fn run(
+    options: &ChatReads,
+    common: &Common,
+    path: &OsStr,
+) -> std::result::Result<Report, String> {
+    measure(options, common, path).map(Report::conclude).map_err(|failure| explain(&failure))
+}
+
+fn measure(options: &ChatReads, common: &Common, path: &OsStr) -> Result<Report> {
+    let mut report = Report::new("chat-reads");
+    report.set("users", options.users.get());
+    report.set("seconds", options.seconds);
+    let time = seconds(options.seconds)?;
+
+    let users = options.users.get();
+    let short = |number| Chat { user: number % users, number, style: Style::Messages, turns: 1 };
+    let short: Vec<_> = (0..users * CHATS_PER_USER).map(short).collect();
+    let chats = |user, count, style, turns| {
+        Vec::from_iter((0..count).map(|number| Chat { user: users + user, number, style, turns }))
+    };
+    let [few, many, groups] = if common.smoke { [1, 12, 16] } else { [20, 200, 4_096] };
+    let usual = chats(0, 4, Style::UseChat, few);
+    let long = chats(1, 1, Style::UseChat, many);
+    let joined = chats(2, 4, Style::Tokens, few);
+    let long_joined = chats(3, 1, Style::Tokens, many);
+    let all = [&short[..], &usual, &long, &joined, &long_joined].concat();
+
+    let postgres = Postgres::filled(common, path, &all)?;
+    let [single, grouped, cluster] = thread::scope(|scope| {
+        let default = GROUPS_DEFAULT as usize;
+        let fill = |(nodes, groups, chats)| {
+            scope.spawn(move || Starcite::filled(common, nodes, groups, chats))
+        };
+        let fills = [(1, default, &all[..]), (1, groups, &short), (3, default, &short)].map(fill);
+        fills.map(|fill| fill.join().expect("a fill returns its errors"))
+    });
+    let [single, grouped, cluster] = [single?, grouped?, cluster?];
+
+    let sidebars = &short[..users];
+    let cases: [(&str, _, _, &[Chat]); 9] = [
+        (&format!("last 20 messages of {few} turns"), &single, Read::Opening, &usual),
+        (&format!("last 20 messages of {many} turns"), &single, Read::Opening, &long),
+        (&format!("history of {many} turns"), &single, Read::History, &long),
+        ("last 20 messages, joined from tokens", &single, Read::Opening, &joined),
+        ("history, joined from tokens", &single, Read::History, &long_joined),
+        ("sidebar", &single, Read::Sidebar, sidebars),
+        ("sidebar with last_event", &single, Read::Previews, sidebars),
+        (&format!("sidebar with {groups} groups"), &grouped, Read::Sidebar, sidebars),
+        ("sidebar on three nodes", &cluster, Read::Sidebar, sidebars),
+    ];
+    rounds(common, |run, background| {
+        let _hogs = Hogs::start(background.hogs);
+        for (name, starcite, read, chats) in cases {
+            let codings = [Some("identity"), None, Some("gzip")];
+            let micros = in_turns(run, codings.into_iter(), |coding| {
+                let micros = match coding {
+                    Some(coding) => starcite.measure(read, chats, coding, time),
+                    None => postgres.measure(read, chats, time),
+                };
+                micros.map_err(|failure| format!("{name}: {}", explain(&failure)))
+            })?;
+            let figures = figures(micros[0], micros[1], micros[2]);
+            report.add(&format!("{}, {name}", background.name), figures);
+        }
+        Ok(())
+    })?;
+    postgres.stop()?;
+    Ok(report)
+}
+
+fn figures(plain: f64, postgres: f64, compressed: f64) -> Vec<Figure> {
+    let mut figures = vec![Figure::new("PostgreSQL cpu/read", Unit::Micros, postgres)];
+    for (name, micros) in [("Starcite", plain), ("with gzip", compressed)] {
+        figures.push(Figure::new(format!("{name} cpu/read"), Unit::Micros, micros));
+        if 0.0 < postgres {
+            figures.push(Figure::new(
+                format!("{name} / PostgreSQL"),
+                Unit::Ratio,
+                micros / postgres,
+            ));
+        }
+    }
+    figures
+}
+
+/// Repeats a read on all connections at once. Returns the microseconds of `cpu` for one read.
+fn repeat(
+    time: Duration,
+    cpu: impl Fn() -> std::result::Result<Duration, String>,
+    mut read_on_all: impl FnMut() -> Result<()>,
+) -> Result<f64> {
+    // The first read on a connection costs more.
+    read_on_all()?;
+
+    let before = cpu()?;
+    let began = Instant::now();
+    let mut reads = 0;
+    while began.elapsed() < time {
+        read_on_all()?;
+        reads += CONNECTIONS as u128;
+    }
+    Ok(quotient(cpu()?.saturating_sub(before).as_micros(), reads))
+}
