@@ -95,7 +95,7 @@ impl Archiver {
             read_cache: settings.read_cache,
         };
 
-        let worker = Worker::for_threads(store, SystemClock, settings, Arc::clone(&board), threads);
+        let worker = Worker::new(store, SystemClock, settings, Arc::clone(&board), threads);
         let worker = Arc::new(worker);
         let queues = (0..threads.count())
             .map(|thread| start_thread(thread, Arc::clone(&worker), settings.check_pause))

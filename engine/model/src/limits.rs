@@ -698,11 +698,12 @@ pub const ARCHIVE_OVERLAP_EVENTS: usize = 100;
 pub const ARCHIVE_PACK_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes of other nodes' packs that a node covers at a time. A single pack may exceed it.
 pub const ARCHIVE_ORPHAN_BYTES: usize = 32 * 1024 * 1024;
-/// Sessions that wait for their own objects on one node.
+/// Sessions that wait for their own objects, for each of the archiver's threads.
 pub const ARCHIVE_WAITING_SESSIONS_MAX: usize = 128 * 1024;
 /// Requests of the archiver's tasks in the channel to one core: one for each writer of a round.
 pub const ARCHIVE_CALLS_PER_CORE: usize = 64;
-/// Reads, comparisons, erasures and lookups that wait for the archive or are in progress.
+/// Reads, comparisons, erasures and lookups that wait for the archive or are in progress. A node
+/// multiplies this bound and the next five by its archiver's threads.
 pub const ARCHIVE_JOBS_MAX: usize = 4 * 1024;
 /// Bytes of those, and separately of the archiver's writes. A single one may exceed it.
 pub const ARCHIVE_JOBS_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -158,7 +158,7 @@ impl Node for Core<'_> {
         self.on_core(async move |gateway| gateway.unarchived(request).await).await
     }
 
-    async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
+    async fn unarchived_of_thread(&self, request: Unarchived) -> UnarchivedPage {
         let threads = self.worker.threads();
         let own = threads.of_core(self.number);
         let is_own = move |core| threads.of_core(core) == own;

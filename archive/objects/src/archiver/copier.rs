@@ -383,7 +383,7 @@ impl Copier {
     async fn unarchived(&self, node: &impl Node, is_probe: bool) -> UnarchivedPage {
         // Without the archive, reading many sessions from the disk would be useless.
         let limit = if is_probe { 1 } else { ARCHIVE_SESSIONS_PER_SCAN };
-        let mut page = node.unarchived_of_node(Unarchived { archive: self.archive, limit }).await;
+        let mut page = node.unarchived_of_thread(Unarchived { archive: self.archive, limit }).await;
         show_backlog(node.core(), &page);
         if is_probe {
             page.sessions = page.rows.len() as u64;

@@ -34,7 +34,7 @@ pub trait Node: Clock {
     async fn unarchived(&self, request: Unarchived) -> UnarchivedPage;
 
     /// The same for all cores whose tasks run on this core's thread.
-    async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage;
+    async fn unarchived_of_thread(&self, request: Unarchived) -> UnarchivedPage;
 
     /// Has marks replicated, and returns whether all of them were.
     async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool;

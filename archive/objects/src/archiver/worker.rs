@@ -87,11 +87,7 @@ pub struct Worker<S, C> {
 }
 
 impl<S: Backend, C: Clock> Worker<S, C> {
-    pub fn new(store: S, clock: C, settings: WorkerSettings, board: Arc<StatusBoard>) -> Self {
-        Worker::for_threads(store, clock, settings, board, Threads::ONE)
-    }
-
-    pub fn for_threads(
+    pub fn new(
         store: S,
         clock: C,
         settings: WorkerSettings,

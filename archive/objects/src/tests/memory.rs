@@ -17,7 +17,7 @@ use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 
 use crate::Objects;
-use crate::archiver::{Clock, StatusBoard, Worker, WorkerSettings};
+use crate::archiver::{Clock, StatusBoard, Threads, Worker, WorkerSettings};
 use crate::bucket::{Bucket, Listing, Object, Only, Put, Tag, UPLOAD_BYTES_PER_SECOND_MIN};
 use crate::formats::{Line, digest, keys};
 use crate::ownership::NodeDirectory;
@@ -82,7 +82,7 @@ impl Memory {
         };
         let settings =
             WorkerSettings { wants_packed: false, check_pause, identity_age_max, read_cache };
-        Worker::new(Objects::new(self.clone(), 4), self.clone(), settings, board)
+        Worker::new(Objects::new(self.clone(), 4), self.clone(), settings, board, Threads::ONE)
     }
 
     pub(super) fn keys(&self, prefix: &str) -> Vec<String> {

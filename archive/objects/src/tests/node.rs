@@ -72,7 +72,7 @@ impl Node for TestNode {
         &self.worker
     }
 
-    async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
+    async fn unarchived_of_thread(&self, request: Unarchived) -> UnarchivedPage {
         self.was_asked.set(true);
         self.unarchived(request).await
     }

@@ -173,7 +173,7 @@ impl archiver::Node for Node {
         &self.worker
     }
 
-    async fn unarchived_of_node(&self, _: Unarchived) -> UnarchivedPage {
+    async fn unarchived_of_thread(&self, _: Unarchived) -> UnarchivedPage {
         let mut rows: Vec<_> = self.sessions.borrow().values().map(unarchived).collect();
         rows.retain(|row| row.archived_seq < row.row.last_seq);
         UnarchivedPage { sessions: rows.len() as u64, events: 0, rows }

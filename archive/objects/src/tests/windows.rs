@@ -216,7 +216,7 @@ impl Chat {
         };
         let store = Objects::new(bucket.clone(), 4);
         let threads = Threads::for_cores(cores);
-        let worker = Worker::for_threads(store, bucket.clone(), settings, board, threads);
+        let worker = Worker::new(store, bucket.clone(), settings, board, threads);
         let chat = Chat { bucket, worker, stored, events, text: text.to_owned() };
         chat.round_trips(chat.worker.ownership(Duration::ZERO));
         chat

@@ -16,7 +16,7 @@ use model::ids::{Micros, Placement};
 use objects::Objects;
 use objects::archiver::reconcile::{self, Peer, PeerArchive, Start};
 use objects::archiver::tasks::{self, Pace, Schedule};
-use objects::archiver::{StatusBoard, Worker, WorkerSettings, Writer};
+use objects::archiver::{StatusBoard, Threads, Worker, WorkerSettings, Writer};
 use objects::ownership::{Holder, NodeDirectory};
 use objects::store::{ArchiveError, Layout};
 use shard::effect::{ArchiveCompare, ArchiveErase, ArchiveRead, Compared, Completion};
@@ -74,6 +74,7 @@ fn worker(
     wants_packed: bool,
     cache_bytes: u64,
     holder: Holder,
+    threads: Threads,
 ) -> (Worker<Objects<Way>, Way>, Arc<StatusBoard>) {
     let check_pause = Duration::from_micros(RECHECK);
     let read_cache = ReadCacheSettings { bytes_max: cache_bytes, ..READ_CACHE };
@@ -81,7 +82,8 @@ fn worker(
         WorkerSettings { wants_packed, check_pause, identity_age_max: check_pause, read_cache };
     let directory = NodeDirectory::in_memory(holder);
     let board = Arc::new(StatusBoard::new("s3", "simulated".to_owned(), CLUSTER, directory));
-    (Worker::new(Objects::new(way.clone(), 4), way.clone(), settings, Arc::clone(&board)), board)
+    let store = Objects::new(way.clone(), 4);
+    (Worker::new(store, way.clone(), settings, Arc::clone(&board), threads), board)
 }
 
 impl Archiver {
@@ -94,7 +96,10 @@ impl Archiver {
             erase_within: Duration::from_secs(6),
         };
         let wants_packed = setup.is_packed && setup.is_upgraded;
-        let (worker, board) = worker(&way, wants_packed, READ_CACHE.bytes_max, setup.holder);
+        // A node with three shards stands for a large one, which has several copiers.
+        let threads = Threads::for_cores(4 * setup.placement.shards() as usize);
+        let (worker, board) =
+            worker(&way, wants_packed, READ_CACHE.bytes_max, setup.holder, threads);
         let is_upgraded = Cell::new(setup.is_upgraded);
         let checks = Checks::default();
         let archiver = Rc::new(Archiver { way, setup, worker, board, is_upgraded, checks });

@@ -90,7 +90,8 @@ impl Archiver {
     /// a backup. A read may fail, but must not return an event of another life.
     pub(super) async fn read_earlier_lives(self: Rc<Archiver>) {
         // The node's own worker would respond from its cache, and report the failures.
-        let (reader, _) = super::worker(&self.way, false, 0, self.setup.holder);
+        let (reader, _) =
+            super::worker(&self.way, false, 0, self.setup.holder, self.worker.threads());
         for turn in 0_usize.. {
             self.way.desk.rest(LIFE_READ_INTERVAL).await;
             let next = self.checks.written.borrow().get(turn % LIVES_READ).cloned();

@@ -2,7 +2,6 @@
 //! so a deposed writer cannot finish its sessions, and more packs become orphans than in a server.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -37,7 +36,11 @@ impl Core {
         self.archiver.setup.placement.shard_of(session.as_str()).0
     }
 
-    async fn unarchived_of(&self, shards: Range<u32>, request: Unarchived) -> UnarchivedPage {
+    async fn unarchived_of(
+        &self,
+        shards: impl Iterator<Item = u32>,
+        request: Unarchived,
+    ) -> UnarchivedPage {
         let request = Unarchived { limit: request.limit.min(PAGE_SESSIONS), ..request };
         let mut all = UnarchivedPage::default();
         for shard in shards {
@@ -120,8 +123,10 @@ impl Node for Core {
         self.unarchived_of(self.shard..self.shard + 1, request).await
     }
 
-    async fn unarchived_of_node(&self, request: Unarchived) -> UnarchivedPage {
-        self.unarchived_of(0..self.archiver.setup.placement.shards(), request).await
+    async fn unarchived_of_thread(&self, request: Unarchived) -> UnarchivedPage {
+        let thread = |shard: u32| self.worker().threads().of_core(shard as usize);
+        let shards = 0..self.archiver.setup.placement.shards();
+        self.unarchived_of(shards.filter(|it| thread(*it) == thread(self.shard)), request).await
     }
 
     async fn mark_archived(&self, archive: ArchiveId, marks: Vec<LifeMark>) -> bool {
