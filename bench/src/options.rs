@@ -209,6 +209,9 @@ pub(crate) struct Product {
     /// Write a bar chart of the median CPU time, p50 and p99 to this SVG file.
     #[arg(long, value_name = "FILE")]
     pub(crate) chart: Option<PathBuf>,
+    /// Write the times of each round's slowest tokens to this file, to compare with a profile.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) slow_tokens: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

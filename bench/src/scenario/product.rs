@@ -13,6 +13,7 @@ mod pool;
 pub(super) mod postgres;
 pub(crate) mod schedule;
 pub(crate) mod side;
+pub(crate) mod slow_tokens;
 mod starcite;
 pub(crate) mod store;
 pub(crate) mod timeline;
@@ -25,6 +26,7 @@ use std::fs;
 use std::time::Instant;
 
 use self::side::{Side, Software};
+use self::slow_tokens::SlowTokens;
 use self::timeline::{Operation, Timeline};
 use crate::hog::{Hogs, backgrounds};
 use crate::options::{Common, Product};
@@ -50,6 +52,7 @@ pub(crate) trait Running {
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) timeline: Timeline,
+    pub(crate) slow_tokens: SlowTokens,
     /// CPU time and background work.
     pub(crate) costs: Vec<Figure>,
     /// Why the figures are invalid.
@@ -72,7 +75,9 @@ pub(crate) fn run(options: &Product, common: &Common, path: &OsStr) -> Result<Re
     report.set("load", traffic::describe(options));
     let sides = Side::all(&contenders, &options.setup, |note| report.note(note));
     let mut pooled: Vec<(String, Timeline)> = Vec::new();
+    let mut slow_tokens = String::new();
     // A bad path must not waste a measurement.
+    write_slow_tokens(options, &slow_tokens)?;
     write_plot(options, &pooled)?;
     write_chart(options, &sides, &report, 0)?;
 
@@ -101,6 +106,7 @@ pub(crate) fn run(options: &Product, common: &Common, path: &OsStr) -> Result<Re
                 let case = format!("{}, {}", background.name, side.name);
                 outcome.fault.iter().for_each(|fault| report.doubt(format!("{case}: {fault}")));
                 measured.push((side.name.as_str(), outcome.figures()));
+                slow_tokens += &outcome.slow_tokens.into_lines(&side.name);
                 let label = if common.hog.is_some() { case } else { side.name.clone() };
                 match pooled.iter_mut().find(|it| it.0 == label) {
                     Some((_, timeline)) => timeline.merge(outcome.timeline),
@@ -110,6 +116,7 @@ pub(crate) fn run(options: &Product, common: &Common, path: &OsStr) -> Result<Re
             add_compared(&mut report, &background.name, measured, &[SERVER_CPUS]);
         }
         write_plot(options, &pooled)?;
+        write_slow_tokens(options, &slow_tokens)?;
         write_chart(options, &sides, &report, run + 1)
     })?;
 
@@ -130,6 +137,11 @@ fn write_plot(options: &Product, sides: &[(String, Timeline)]) -> Result<(), Str
     let sides: Vec<_> = sides.iter().map(|(name, timeline)| (name.as_str(), timeline)).collect();
     fs::write(file, plot::grid(&timeline::plots(&sides)))
         .map_err(|error| format!("--plot {}: {error}", file.display()))
+}
+
+fn write_slow_tokens(options: &Product, lines: &str) -> Result<(), String> {
+    let Some(file) = &options.slow_tokens else { return Ok(()) };
+    fs::write(file, lines).map_err(|error| format!("--slow-tokens {}: {error}", file.display()))
 }
 
 fn write_chart(

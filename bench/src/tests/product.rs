@@ -6,6 +6,7 @@ use futures_util::FutureExt;
 use crate::options::{Common, Product};
 use crate::scenario::product::ledger::{Ledger, State};
 use crate::scenario::product::schedule::{Schedule, TOKEN_GAP};
+use crate::scenario::product::slow_tokens::SlowTokens;
 use crate::scenario::product::store::{Chat, Reader, Result};
 use crate::scenario::product::timeline::{Operation, Timeline};
 use crate::scenario::product::traffic::read_answer;
@@ -179,4 +180,21 @@ fn three_nodes_and_the_peer_get_the_same_traffic() {
     let parts = cpus("PostgreSQL") + cpus("Valkey") + cpus("application server");
     assert!((cpus("server") - parts).abs() < 1e-9);
     assert!([plot, chart].iter().all(|svg| svg.contains(peer::NAME) && !svg.contains("NaN")));
+}
+
+#[test]
+fn the_slowest_thousandth_of_tokens_is_listed() {
+    let mut tokens = SlowTokens::default();
+    for millis in [[7].as_slice(), &[1; 1_998], &[9]].concat() {
+        tokens.record(Duration::from_millis(millis));
+    }
+
+    let delay = |line: &str| {
+        let (due, arrival) = line.strip_suffix("\tside").unwrap().split_once('\t').unwrap();
+        format!("{:.3}", arrival.parse::<f64>().unwrap() - due.parse::<f64>().unwrap())
+    };
+    assert_eq!(
+        tokens.into_lines("side").lines().map(delay).collect::<Vec<_>>(),
+        ["0.009", "0.007"]
+    );
 }

@@ -17,6 +17,7 @@ use crate::report::{Figure, Unit};
 use crate::scenario::model_output::Answer;
 use crate::scenario::product::ledger::{Ledger, State};
 use crate::scenario::product::schedule::{Arrival, Schedule, TOKEN_GAP};
+use crate::scenario::product::slow_tokens::SlowTokens;
 use crate::scenario::product::store::{Chat, Reader, Result, SIDEBAR_CHATS, Store, explain};
 use crate::scenario::product::timeline::{Operation, Timeline};
 use crate::scenario::product::timer::Timer;
@@ -43,6 +44,7 @@ pub(super) struct Traffic<S> {
     start: Instant,
     ledger: RefCell<Ledger>,
     timeline: RefCell<Timeline>,
+    slow_tokens: RefCell<SlowTokens>,
     /// The number of texts so far, which seeds the next one.
     texts: Cell<usize>,
     failures: Cell<u64>,
@@ -104,6 +106,7 @@ impl<S: Store> Traffic<S> {
             start: Instant::now(),
             ledger: RefCell::new(Ledger::new(users)),
             timeline: RefCell::new(Timeline::new(schedule.measured())),
+            slow_tokens: RefCell::default(),
             texts: Cell::new(0),
             failures: Cell::new(0),
             first_failure: OnceCell::new(),
@@ -158,7 +161,7 @@ impl<S: Store> Traffic<S> {
         ]);
         let fault = self.first_failure.take();
         let fault = fault.map(|it| format!("{failures} visits or turns failed, the first at {it}"));
-        Ok(Outcome { timeline, costs, fault })
+        Ok(Outcome { timeline, slow_tokens: self.slow_tokens.take(), costs, fault })
     }
 
     /// Begins `work` at each planned time.
@@ -289,7 +292,11 @@ impl<S: Store> Traffic<S> {
     }
 
     fn record(&self, operation: Operation, planned: Duration, due: Instant) {
-        self.timeline.borrow_mut().record(operation, planned, due.elapsed());
+        let latency = due.elapsed();
+        self.timeline.borrow_mut().record(operation, planned, latency);
+        if matches!(operation, Operation::Token) && self.schedule.measured().contains(&planned) {
+            self.slow_tokens.borrow_mut().record(latency);
+        }
     }
 }
 
