@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::config::ReadCacheSettings;
 use model::ending::NumberedLife;
-use model::ids::Seq;
+use model::ids::{ArchiveId, Seq};
 use model::metric::Metric;
 
 use crate::formats::{Line, chunk, keys};
@@ -27,6 +27,8 @@ pub(crate) struct ReadCache {
     bytes: u64,
     /// Its part of the metric, which sums the caches of all threads.
     bytes_recorded: u64,
+    /// The archive that its events are from, once the node knows it.
+    archive: Option<ArchiveId>,
 }
 
 #[derive(Debug)]
@@ -46,7 +48,7 @@ enum Packed {
 
 impl ReadCache {
     pub(crate) fn new(settings: ReadCacheSettings) -> ReadCache {
-        ReadCache { settings, entries: BTreeMap::new(), bytes: 0, bytes_recorded: 0 }
+        ReadCache { settings, entries: BTreeMap::new(), bytes: 0, bytes_recorded: 0, archive: None }
     }
 
     /// Consecutive events of the same 256 that include `seq`; none if the cache lacks that event.
@@ -124,8 +126,14 @@ impl ReadCache {
         self.retain(|(owner, _), _| owner != life);
     }
 
-    pub(crate) fn clear(&mut self) {
+    pub(crate) fn clear_for(&mut self, archive: ArchiveId) {
+        self.archive = Some(archive);
         self.retain(|_, _| false);
+    }
+
+    /// Whether the node has found another archive in the place of this one.
+    pub(crate) fn is_replaced(&self, archive: ArchiveId) -> bool {
+        self.archive.is_some_and(|own| own != archive)
     }
 
     fn retain(&mut self, keeps: impl FnMut(&Key, &mut Entry) -> bool) {

@@ -247,8 +247,8 @@ impl Copier {
         let is_urgent = is_full || needs_room || sessions.iter().any(|(_, news)| news.is_urgent);
         let time = if is_urgent { Duration::ZERO } else { self.pace.spread() };
         each(node, sessions.into(), time, async |(life, news)| {
-            let turn = ObjectStep::Turn(life.clone());
-            node.board().progress().begin_step(thread(node), turn.clone(), node.now());
+            let turn = ObjectStep::Turn { life: life.clone(), thread: thread(node) };
+            node.board().progress().begin_step(turn.clone(), node.now());
             let storing = self.store(node, &life, news).await;
             node.board().progress().end_step(&turn, node.now());
 
@@ -270,7 +270,7 @@ impl Copier {
         .await;
 
         let cleanup = ObjectStep::Cleanup { thread: thread(node) };
-        node.board().progress().begin_step(thread(node), cleanup.clone(), node.now());
+        node.board().progress().begin_step(cleanup.clone(), node.now());
         let are_marked = self.confirm_and_mark(node, marks.take()).await;
         if !are_marked {
             stored

@@ -9,6 +9,7 @@
 //! Events that the settings or the layout keep waiting pass their turns, and so stall nothing.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use model::ending::NumberedLife;
@@ -42,11 +43,10 @@ pub(crate) enum Scope {
 /// A step of the loop that writes sessions' own objects. The next batch waits for each of them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ObjectStep {
-    Turn(NumberedLife),
+    /// The first thread adopts packs, so it may write a session together with the session's own.
+    Turn { life: NumberedLife, thread: usize },
     /// The marks, removals and adoptions that follow a thread's batch.
-    Cleanup {
-        thread: usize,
-    },
+    Cleanup { thread: usize },
 }
 
 /// Events that have waited too long.
@@ -195,8 +195,10 @@ impl Progress {
         let known = self.failing.get(life);
         if known.is_some() || self.failing.len() < ARCHIVE_CONFLICTS_SHOWN_MAX {
             // A turn that has hung must not end its stall by failing.
-            let turn = self.running.get(&ObjectStep::Turn(life.clone()));
-            let since = turn.and_then(|turn| self.holds_events_since(turn)).unwrap_or(now);
+            let turns = self.running.range(ObjectStep::turns_of(life));
+            let since = turns
+                .filter_map(|(_, turn)| self.holds_events_since(turn))
+                .fold(now, Duration::min);
             let first_at = known.map_or(since, |known| known.first_at);
             let interval = now.saturating_sub(known.map_or(since, |known| known.last_at));
             let failing = Failing { core, first_at, last_at: now, interval, error: error.clone() };
@@ -225,13 +227,14 @@ impl Progress {
         }
     }
 
-    pub(crate) fn begin_step(&mut self, thread: usize, step: ObjectStep, now: Duration) {
+    pub(crate) fn begin_step(&mut self, step: ObjectStep, now: Duration) {
+        let (ObjectStep::Turn { thread, .. } | ObjectStep::Cleanup { thread }) = step;
         self.running.insert(step, RunningStep { thread, began_at: now, extension: Duration::ZERO });
     }
 
     /// Gives a session's turn the time to upload an object at the lowest expected rate.
     pub(crate) fn allow_upload(&mut self, life: &NumberedLife, bytes: usize) {
-        if let Some(turn) = self.running.get_mut(&ObjectStep::Turn(life.clone())) {
+        for (_, turn) in self.running.range_mut(ObjectStep::turns_of(life)) {
             let upload = Duration::from_secs(bytes as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
             turn.extension = upload.saturating_sub(UPLOAD_COVERED);
         }
@@ -258,9 +261,14 @@ impl Progress {
 }
 
 impl ObjectStep {
+    fn turns_of(life: &NumberedLife) -> RangeInclusive<ObjectStep> {
+        let turn = |thread| ObjectStep::Turn { life: life.clone(), thread };
+        turn(0)..=turn(usize::MAX)
+    }
+
     fn cause(&self) -> String {
         match self {
-            ObjectStep::Turn(life) => {
+            ObjectStep::Turn { life, .. } => {
                 format!("the write of an object of session {} has not ended", life.session())
             }
             ObjectStep::Cleanup { .. } => {

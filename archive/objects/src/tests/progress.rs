@@ -82,10 +82,10 @@ fn a_backlog_stalls_only_while_it_grows() {
 #[test]
 fn large_sessions_whose_turns_end_are_no_stall() {
     let found = stalls(|progress, now| {
-        let turn = |number: u64| ObjectStep::Turn(life(&number.to_string()));
+        let turn = |number: u64| ObjectStep::Turn { life: life(&number.to_string()), thread: 0 };
         progress.set_events_left(0, true, now);
         progress.pass_turn(NODE, &life("busy"), now);
-        progress.begin_step(0, turn(now.as_secs() + 30), now);
+        progress.begin_step(turn(now.as_secs() + 30), now);
         progress.end_step(&turn(now.as_secs()), now);
         Some(10_000 - now.as_secs())
     });
@@ -110,9 +110,9 @@ fn a_step_that_hangs_stalls_only_the_large_events_of_its_thread() {
         span(&stalls(|progress, now| {
             (0..2).for_each(|thread| progress.set_events_left(thread, thread == waiting, now));
             if now.is_zero() {
-                progress.begin_step(0, ObjectStep::Cleanup { thread: 0 }, now);
+                progress.begin_step(ObjectStep::Cleanup { thread: 0 }, now);
             }
-            progress.begin_step(1, ObjectStep::Cleanup { thread: 1 }, now);
+            progress.begin_step(ObjectStep::Cleanup { thread: 1 }, now);
             progress.end_step(&ObjectStep::Cleanup { thread: 1 }, now);
             None
         }))

@@ -152,7 +152,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             Ok(identity) => {
                 known.failed = None;
                 if known.identity.replace(*identity) != Some(*identity) {
-                    self.caches.iter().for_each(|cache| cache.lock().clear());
+                    self.caches.iter().for_each(|cache| cache.lock().clear_for(identity.id));
                     self.board.is(*identity);
                     drop(known);
                     self.advise();

@@ -168,9 +168,9 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             if !self.is_packed(source) {
                 self.confirm_archive(archive).await?;
             }
-            Ok([found, lines].concat())
+            Ok((archive, [found, lines].concat()))
         };
-        let mut lines: Vec<Line> = self.attempt_read(source, first, read).await?;
+        let (archive, mut lines) = self.attempt_read(source, first, read).await?;
         if lines.is_empty() {
             return Err(ArchiveError::MissingEvent(life.session().clone(), first));
         }
@@ -182,8 +182,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         let mut cache = self.cache(life);
         // A redaction may have emptied the cache meanwhile, and not reached the archive yet.
         self.redactions(life).mask(&mut lines);
-        if !was_deleted && self.deleted.lock().has(life) {
-            // The deletion has emptied the cache meanwhile.
+        if cache.is_replaced(archive) || (!was_deleted && self.deleted.lock().has(life)) {
+            // The new archive or the deletion has emptied the cache meanwhile.
             return Ok(chunk::run_around(lines, first));
         }
         let mut runs = Vec::from_iter(lines.chunk_by(|one, next| {
