@@ -246,7 +246,9 @@ async fn read_rest(
         }
         link.transferred(part.len() as u64);
         share.grow(part.len())?;
-        whole = whole.add(part, announced.checked_sub(share.bytes));
+        // The budget counts only received bytes, so the reservations end before they could fill it.
+        let may_reserve = bodies.bytes.get() * (1 + RESERVED_PER_BYTE) <= BODIES_BYTES_MAX;
+        whole = whole.add(part, announced.checked_sub(share.bytes).filter(|_| may_reserve));
         if body.is_done() {
             break;
         }
