@@ -263,6 +263,7 @@ impl Erasure {
     fn select(&mut self, parts: &mut Parts, now: Now) -> Next {
         if matches!(self.state, State::Resting) && self.is_due(parts, now) {
             let mut groups = parts.machine.erasing_groups();
+            self.absences.retain(&groups);
             groups.retain(|group| !self.absences.postpone(parts, *group, Index(u64::MAX), now));
             self.state = State::Selecting(Selection::new(parts.machine, groups));
         }

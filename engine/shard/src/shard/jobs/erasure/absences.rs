@@ -4,7 +4,7 @@
 //! snapshot, and the receipt waits for that member anyway. So its leader postpones the group until
 //! the member has caught up, or for one pause between passes since the member was last seen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::ids::{GroupId, Now};
 use raft::{Index, PeerStatus};
@@ -45,6 +45,11 @@ impl Absences {
         self.deadlines.insert(group, deadline);
         parts.facts.erasures_postponed += 1;
         true
+    }
+
+    /// Forgets all other groups. One that has left the node may return, and be postponed again.
+    pub(super) fn retain(&mut self, erasing: &BTreeSet<GroupId>) {
+        self.deadlines.retain(|group, _| erasing.contains(group));
     }
 
     /// Notes that a pass reports groups as erased up to these entries.
