@@ -364,7 +364,10 @@ pub const FATE_PAUSE_MS_MAX: u64 = 1_000;
 pub const LEADER_LOOKUP_MS: u64 = 1_000;
 /// Inputs that a shard handles in one turn, so that a burst does not delay the log or the tails.
 pub const INPUTS_PER_TURN: usize = 1024;
-/// How long a leader holds a token while earlier ones await their quorum.
+/// Tokens that must await their quorum before a leader holds further ones. Below that rate, a held
+/// token would mostly wait alone, and save nothing.
+pub const AWAITED_TOKENS_MIN: usize = 4;
+/// How long a leader then holds a token at most.
 pub const TOKEN_HOLD_MICROS: u64 = 2_000;
 /// Held tokens that begin a round at once.
 pub const HELD_TOKENS_MAX: usize = 256;

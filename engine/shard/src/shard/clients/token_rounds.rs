@@ -1,12 +1,12 @@
 //! Lets the tokens of different uploads share a round of replication, with its syncs and frames.
-//! While a round awaits its quorum, the leader holds further tokens for the next one.
+//! While several tokens await their quorum, the leader holds further ones for the next round.
 //!
 //! The shard has neither checked nor proposed a held token. To all other code, it is a request that
 //! arrives later.
 
 use model::command::Command;
 use model::ids::Now;
-use model::limits::{HELD_TOKEN_BYTES_MAX, HELD_TOKENS_MAX, TOKEN_HOLD_MICROS};
+use model::limits::{AWAITED_TOKENS_MIN, HELD_TOKEN_BYTES_MAX, HELD_TOKENS_MAX, TOKEN_HOLD_MICROS};
 use model::request::{Request, What};
 use model::run::Appends;
 use raft::Index;
@@ -16,11 +16,11 @@ use crate::shard::Shard;
 
 #[derive(Debug, Default)]
 pub(crate) struct TokenRounds {
-    /// The entries of the newest round that may lack their quorum, each with its group's slot.
+    /// The newest tokens' entries that may lack their quorum, each with its group's slot.
     entries: Vec<(usize, Index)>,
-    /// Whether the turn that proposed them is over, so that no token can join them.
-    is_sent: bool,
-    /// In the order of their arrival. Invariant: empty unless `is_sent`.
+    /// Whether enough of them are from earlier turns, which no token can join.
+    is_holding: bool,
+    /// In the order of their arrival. Invariant: empty unless `is_holding`.
     held: Vec<(Ticket, Request)>,
     /// The monotonic time at which the first of them has waited long enough.
     due_at: Option<u64>,
@@ -43,7 +43,7 @@ impl Shard {
     /// Whether a command for a group must go through [`Shard::command_in_round`].
     #[inline]
     pub(super) fn uses_rounds(&self, slot: usize) -> bool {
-        self.waiting.tokens.is_sent || 1 < self.groups[slot].node.membership().voters.len()
+        self.waiting.tokens.is_holding || 1 < self.groups[slot].node.membership().voters.len()
     }
 
     /// Holds a token for the next round, or handles a command after all held tokens.
@@ -61,7 +61,7 @@ impl Shard {
         }
 
         let rounds = &mut self.waiting.tokens;
-        if !rounds.is_sent {
+        if !rounds.is_holding {
             return self.join_round(slot, ticket, request, now);
         }
         rounds.due_at.get_or_insert(now.monotonic + TOKEN_HOLD_MICROS);
@@ -76,17 +76,20 @@ impl Shard {
     #[inline]
     pub(crate) fn advance_token_rounds(&mut self, now: Now) {
         let rounds = &mut self.waiting.tokens;
-        let is_over = |(slot, index): &mut (usize, Index)| {
+        if rounds.entries.is_empty() {
+            return;
+        }
+        rounds.entries.retain(|(slot, index)| {
             let group = &self.groups[*slot];
-            *index <= group.node.status().committed || !group.is_serving()
-        };
-        while rounds.entries.pop_if(is_over).is_some() {}
+            group.node.status().committed < *index && group.is_serving()
+        });
 
-        if rounds.due_at.is_some_and(|at| rounds.entries.is_empty() || at <= now.monotonic) {
+        let are_few = rounds.entries.len() < AWAITED_TOKENS_MIN;
+        if rounds.due_at.is_some_and(|at| are_few || at <= now.monotonic) {
             self.release_tokens(now);
         }
         let rounds = &mut self.waiting.tokens;
-        rounds.is_sent = !rounds.entries.is_empty();
+        rounds.is_holding = AWAITED_TOKENS_MIN <= rounds.entries.len();
     }
 
     #[inline(never)]
@@ -97,7 +100,7 @@ impl Shard {
         }
         // A group that has lost its quorum must not delay the later rounds of all others.
         rounds.entries.clear();
-        rounds.is_sent = false;
+        rounds.is_holding = false;
 
         for (ticket, request) in std::mem::take(&mut rounds.held) {
             match self.refusal_until_compared(&request) {

@@ -2,12 +2,14 @@
 
 use model::api::Reply;
 use model::command::Command;
-use model::limits::{HELD_TOKEN_BYTES_MAX, HELD_TOKENS_MAX, TOKEN_HOLD_MICROS};
+use model::limits::{AWAITED_TOKENS_MIN, HELD_TOKEN_BYTES_MAX, HELD_TOKENS_MAX, TOKEN_HOLD_MICROS};
 use model::run::{AppendWith, Appends, Line, Lines};
 use raft::NodeId;
 
 use crate::tests::cluster::Net;
 use crate::tests::world::{append, create, id};
+
+const SENT: u64 = AWAITED_TOKENS_MIN as u64;
 
 fn token(text: &str) -> Command {
     let line = Line { fragment: append("s", None, text).fragment, fingerprint: [0; 16] };
@@ -23,7 +25,7 @@ fn token(text: &str) -> Command {
     Command::AppendWith(Box::new(AppendWith { events, run: None, closes: false, epoch: 0 }))
 }
 
-/// A cluster whose leader has sent one token, and gets no response yet.
+/// A cluster whose leader has sent some tokens, and gets no response yet.
 fn awaiting_quorum() -> (Net, NodeId) {
     let mut net = Net::new(1, 1 << 30);
     net.pass(4_000);
@@ -31,8 +33,10 @@ fn awaiting_quorum() -> (Net, NodeId) {
     let leader = net.leaders()[&0];
 
     net.holds = |_| true;
-    assert_eq!(net.ask(leader, token("<first>")), None);
-    assert_eq!(uncommitted(&net, leader), 1, "an idle shard holds nothing");
+    for sent in 1..=SENT {
+        assert_eq!(net.ask(leader, token("<first>")), None);
+        assert_eq!(uncommitted(&net, leader), sent, "a lightly loaded shard holds nothing");
+    }
     (net, leader)
 }
 
@@ -55,10 +59,10 @@ fn held_tokens_share_one_sync_on_each_node() {
     for _ in 0..10 {
         assert_eq!(net.ask(leader, token("held")), None);
     }
-    assert_eq!(uncommitted(&net, leader), 1);
+    assert_eq!(uncommitted(&net, leader), SENT);
 
     deliver(&mut net);
-    assert_eq!(net.nodes[&leader].clients.replies.len(), 11);
+    assert_eq!(net.nodes[&leader].clients.replies.len(), AWAITED_TOKENS_MIN + 10);
     assert_eq!(net.disk(leader).log_writes, before[0] + 1);
     assert_eq!(net.disk(follower).log_writes, before[1] + 2);
     assert_eq!(net.shard(leader).turn_due_at(), None);
@@ -73,11 +77,11 @@ fn the_first_held_token_sets_the_deadline() {
     net.now.monotonic = due_at - 1;
     net.ask(leader, token("late"));
     assert_eq!(net.shard(leader).turn_due_at(), Some(due_at));
-    assert_eq!(uncommitted(&net, leader), 1);
+    assert_eq!(uncommitted(&net, leader), SENT);
 
     net.now.monotonic = due_at;
     net.settle();
-    assert_eq!(uncommitted(&net, leader), 3);
+    assert_eq!(uncommitted(&net, leader), SENT + 2);
     assert!(net.nodes[&leader].clients.replies.is_empty(), "no quorum has them");
 }
 
@@ -89,12 +93,12 @@ fn another_command_follows_the_held_tokens_at_once() {
         net.ask(leader, token("<second>"));
         net.ask(leader, token("<third>"));
         net.ask(leader, last);
-        assert_eq!(uncommitted(&net, leader), 4);
+        assert_eq!(uncommitted(&net, leader), SENT + 3);
 
         deliver(&mut net);
         let events = net.events(leader, "s");
         for (place, text) in ["<first>", "<second>", "<third>", "<last>"].into_iter().enumerate() {
-            assert!(events[place].contains(text), "{events:?}");
+            assert!(events[AWAITED_TOKENS_MIN - 1 + place].contains(text), "{events:?}");
         }
     }
 }
@@ -103,8 +107,8 @@ fn another_command_follows_the_held_tokens_at_once() {
 fn a_full_round_begins_at_once() {
     let (mut net, leader) = awaiting_quorum();
     for _ in 0..HELD_TOKENS_MAX {
-        assert_eq!(uncommitted(&net, leader), 1);
+        assert_eq!(uncommitted(&net, leader), SENT);
         net.ask(leader, token("held"));
     }
-    assert_eq!(uncommitted(&net, leader), 1 + HELD_TOKENS_MAX as u64);
+    assert_eq!(uncommitted(&net, leader), SENT + HELD_TOKENS_MAX as u64);
 }
