@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
 use rustix::fs::{fdatasync, fstatvfs};
-use rustix::io::{Errno, ReadWriteFlags, pwritev2, retry_on_intr};
+use rustix::io::{Errno, ReadWriteFlags, pwrite, pwritev2, retry_on_intr};
 
 use crate::io_path::{self, IoPath};
 use crate::log_thread::LogThread;
@@ -238,11 +238,13 @@ pub(crate) fn write_durably(
     bytes: &[u8],
     strategy: SyncStrategy,
 ) -> Result<(), LogError> {
-    let flags = match strategy {
-        SyncStrategy::Link => ReadWriteFlags::empty(),
-        SyncStrategy::Dsync => ReadWriteFlags::DSYNC,
+    let write = || match strategy {
+        // QEMU, which runs containers of another architecture, has no `pwritev2`.
+        SyncStrategy::Link => pwrite(file, bytes, offset),
+        SyncStrategy::Dsync => {
+            pwritev2(file, &[IoSlice::new(bytes)], offset, ReadWriteFlags::DSYNC)
+        }
     };
-    let write = || pwritev2(file, &[IoSlice::new(bytes)], offset, flags);
     let failure = match retry_on_intr(write) {
         Ok(written) if written == bytes.len() => None,
         Ok(written) => Some(LogError::ShortWrite { wanted: bytes.len(), written }),
