@@ -5,6 +5,7 @@ use std::error::Error;
 use std::future::Future;
 use std::io;
 use std::sync::{Arc, Mutex};
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -29,8 +30,8 @@ use crate::tls;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest response. Other versions store 256 events of any size in one object.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024 * 1024;
-/// The most idle connections that are kept. A restore has 128 requests in flight, and all their
-/// connections are idle between two pages.
+/// The most idle connections that a thread keeps. A restore has 128 requests in flight, and all
+/// their connections are idle between two pages.
 const IDLE_MAX: usize = 256;
 
 type Sender = SendRequest<Full<Bytes>>;
@@ -43,7 +44,9 @@ struct Inner {
     host: String,
     port: u16,
     tls: Option<(TlsConnector, ServerName<'static>)>,
-    idle: Mutex<Vec<Sender>>,
+    /// By the thread that runs them. Another thread would wait for that one, and could see a
+    /// request's error before the connection's end.
+    idle: Mutex<HashMap<ThreadId, Vec<Sender>>>,
 }
 
 impl Wire {
@@ -117,7 +120,7 @@ impl Inner {
         let sent = request.body().size_hint().exact().unwrap_or(0);
         let limit = TIMEOUT + Duration::from_secs(sent / UPLOAD_BYTES_PER_SECOND_MIN);
         let (mut sender, response) = loop {
-            let idle = self.idle.lock().expect("a panic would have ended the process").pop();
+            let idle = self.with_idle(Vec::pop);
             let was_idle = idle.is_some();
             let mut sender = match idle {
                 Some(sender) if sender.is_closed() => continue,
@@ -136,12 +139,15 @@ impl Inner {
         let (head, body) = response.into_parts();
         let body = read(body, bytes_max).await?;
         if sender.ready().await.is_ok() {
-            let mut idle = self.idle.lock().expect("a panic would have ended the process");
-            if idle.len() < IDLE_MAX {
-                idle.push(sender);
-            }
+            self.with_idle(|idle| idle.extend((idle.len() < IDLE_MAX).then_some(sender)));
         }
         Ok(Response::from_parts(head, body))
+    }
+
+    /// Lends the idle connections of the calling thread.
+    fn with_idle<T>(&self, work: impl FnOnce(&mut Vec<Sender>) -> T) -> T {
+        let mut idle = self.idle.lock().expect("a panic would have ended the process");
+        work(idle.entry(thread::current().id()).or_default())
     }
 
     async fn connect(&self) -> Result<Sender, Failure> {

@@ -697,7 +697,7 @@ pub const ARCHIVE_PART_BYTES: usize = 4 * 1024 * 1024;
 pub const ARCHIVE_PART_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Events that a session's newest object has at least, so that it alone opens the chat.
 pub const ARCHIVE_OVERLAP_EVENTS: usize = 100;
-/// Compressed bytes after which a node begins another pack within one flush interval.
+/// Compressed bytes after which a copier begins another pack within one flush interval.
 pub const ARCHIVE_PACK_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes of other nodes' packs that a node covers at a time. A single pack may exceed it.
 pub const ARCHIVE_ORPHAN_BYTES: usize = 32 * 1024 * 1024;

@@ -1,4 +1,4 @@
-//! Packs: the parts that a node has collected in one flush interval, in one object.
+//! Packs: the parts that a copier has collected in one flush interval, in one object.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

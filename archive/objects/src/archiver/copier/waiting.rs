@@ -1,6 +1,6 @@
-//! The sessions whose news a node has put in packs and not yet in their own objects, and the packs
-//! that wait for them. The packs themselves are the durable form of this list: after a restart they
-//! become [orphans](crate::packed::orphans).
+//! The sessions whose news a copier has put in packs and not yet in their own objects, and the
+//! packs that wait for them. The packs themselves are the durable form of this list: after a
+//! restart they become [orphans](crate::packed::orphans).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -20,7 +20,7 @@ pub(super) struct Waiting {
     oldest: BTreeMap<NumberedLife, Duration>,
     /// How many sessions wait in each range of packs. A pack that is being recorded counts as one.
     held: BTreeMap<(u64, u64), usize>,
-    /// The node's packs by their numbers, with the times of their puts.
+    /// The copier's packs by their numbers, with the times of their puts.
     packs: BTreeMap<u64, (String, Duration)>,
     newest_pack: u64,
 }
