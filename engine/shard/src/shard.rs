@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use model::error::{Code, Refusal};
 use model::ids::{ArchiveId, GroupId, Now, Placement, SessionId, ShardId};
 use model::limits::{
-    ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, IN_USE_SECONDS,
+    AWAITED_TOKENS_MIN, ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, IN_USE_SECONDS,
     LOG_KEPT_BYTES_PER_SHARD, MERGE_PAUSE_MICROS, SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
 };
 use raft::{NodeId, Role};
@@ -87,6 +87,8 @@ pub struct Options {
     pub segment_bytes: u64,
     /// Bytes of applied entries kept in memory for followers that are behind.
     pub log_kept_bytes: usize,
+    /// Tokens that must await their quorum before a leader holds further ones; at least 1.
+    pub awaited_tokens_min: usize,
     /// Newest events of each session that eviction leaves on disk, however many bytes they take.
     pub kept_events: u64,
     /// Microseconds after its last event for which a session keeps its newest events on disk.
@@ -130,6 +132,7 @@ impl Options {
             session_cache_bytes: None,
             segment_bytes: SEGMENT_BYTES,
             log_kept_bytes: LOG_KEPT_BYTES_PER_SHARD,
+            awaited_tokens_min: AWAITED_TOKENS_MIN,
             kept_events: 0,
             in_use_micros: IN_USE_SECONDS * 1_000_000,
             erase_pause_micros: ERASE_WITHIN_MICROS / ERASE_PASSES,

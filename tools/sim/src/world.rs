@@ -413,6 +413,7 @@ impl World {
             // The conversion between the clocks rounds down.
             let wait = self.nodes[node].clock.lasts(due_at - now.monotonic + 1) + 1;
             self.queue.plan(at + wait, Event::TurnDue { node, shard });
+            self.counters.reach(Reached::TokenHeld);
         }
         let mut sinks = std::mem::take(&mut self.sinks);
         let Sinks { ops, replies, tails, messages } = &mut sinks;

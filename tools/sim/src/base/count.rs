@@ -161,6 +161,7 @@ names! {
         SessionForked "session forked",
         ErasedBytes "bytes of deleted events overwritten",
         ErasurePostponed "group left out of erasure for an absent member",
+        TokenHeld "token held for the next round",
         RunBegun "run begun",
         RunLost "run lost",
         ContextChanged "change of a context or conversation",

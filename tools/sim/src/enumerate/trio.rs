@@ -147,6 +147,7 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         session_cache_bytes: size.cache_bytes,
         segment_bytes: size.segment_bytes,
         log_kept_bytes: size.log_kept_bytes,
+        awaited_tokens_min: 1,
         kept_events: 0,
         in_use_micros: 0,
         lost_archives: Vec::new(),

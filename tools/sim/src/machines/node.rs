@@ -208,6 +208,8 @@ impl Frame {
             session_cache_bytes: self.cache,
             segment_bytes: self.segment_bytes,
             log_kept_bytes: self.log_kept_bytes,
+            // A run has few workers, whose tokens would never reach the server's number.
+            awaited_tokens_min: 1,
             kept_events: 0,
             // Short enough that whole sessions leave within a run.
             in_use_micros: 1_000_000,

@@ -6,7 +6,7 @@
 
 use model::command::Command;
 use model::ids::Now;
-use model::limits::{AWAITED_TOKENS_MIN, HELD_TOKEN_BYTES_MAX, HELD_TOKENS_MAX, TOKEN_HOLD_MICROS};
+use model::limits::{HELD_TOKEN_BYTES_MAX, HELD_TOKENS_MAX, TOKEN_HOLD_MICROS};
 use model::request::{Request, What};
 use model::run::Appends;
 use raft::Index;
@@ -84,12 +84,12 @@ impl Shard {
             group.node.status().committed < *index && group.is_serving()
         });
 
-        let are_few = rounds.entries.len() < AWAITED_TOKENS_MIN;
+        let are_few = rounds.entries.len() < self.options.awaited_tokens_min;
         if rounds.due_at.is_some_and(|at| are_few || at <= now.monotonic) {
             self.release_tokens(now);
         }
         let rounds = &mut self.waiting.tokens;
-        rounds.is_holding = AWAITED_TOKENS_MIN <= rounds.entries.len();
+        rounds.is_holding = self.options.awaited_tokens_min <= rounds.entries.len();
     }
 
     #[inline(never)]
