@@ -1,4 +1,4 @@
-//! The older forms of commands. rkyv freezes a payload's layout, so each new field once took a new
+//! The older forms of commands. rkyv freezes a payload's layout, so each set of fields has its own
 //! command. Admission and apply read their content through this module, in today's form. An
 //! [`Import`] is not converted: unlike [`CreateSession`], it keeps the session's optional fields.
 //!
