@@ -4,8 +4,8 @@
 use std::sync::mpsc::{SyncSender, sync_channel};
 
 use model::ids::ShardId;
-use runtime::pinning;
 use runtime::rt::{self, ExecutorError, ExecutorHandle, ExecutorSettings};
+use runtime::{pinning, time_slice};
 
 use crate::core::Plan;
 
@@ -71,6 +71,7 @@ impl CoreThread {
                 match job {
                     Job::Call(call) => call(),
                     Job::Serve(plan) => {
+                        time_slice::shorten();
                         rt::restart_poll_clock();
                         return plan.run().await;
                     }

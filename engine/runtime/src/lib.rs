@@ -2,13 +2,13 @@
 //! sessions, Raft or other nodes.
 //!
 //! In reading order: [`io_path`] decides whether the process uses io_uring; no other crate depends
-//! on that choice. [`pinning`] chooses the CPUs. [`rt`] is the interface for tasks, `run_queue`
-//! runs the tasks of a core, and `timers` and the [`reactor`] wake them. `sockets` register with
-//! the reactor. A [`channel`] connects two cores. [`log_writer`] waits for
-//! the batches that [`log_io`] writes through a `ring` or a `log_thread`. [`direct`] writes other
-//! files, as fast as [`write_priority`] allows. The [`watchdog`] ends a process whose core hangs,
-//! and [`fatal`] one whose disk fails. [`allocator`] provides the memory. `stalls` names a task
-//! that holds its core for too long.
+//! on that choice. [`pinning`] chooses the CPUs, and a short [`time_slice`] gets them sooner.
+//! [`rt`] is the interface for tasks, `run_queue` runs the tasks of a core, and `timers` and the
+//! [`reactor`] wake them. `sockets` register with the reactor. A [`channel`] connects two cores.
+//! [`log_writer`] waits for the batches that [`log_io`] writes through a `ring` or a `log_thread`.
+//! [`direct`] writes other files, as fast as [`write_priority`] allows. The [`watchdog`] ends a
+//! process whose core hangs, and [`fatal`] one whose disk fails. [`allocator`] provides the memory.
+//! `stalls` names a task that holds its core for too long.
 
 pub mod allocator;
 pub mod channel;
@@ -26,6 +26,7 @@ pub mod rt;
 mod run_queue;
 mod sockets;
 mod stalls;
+pub mod time_slice;
 mod timers;
 pub mod watchdog;
 pub mod write_priority;

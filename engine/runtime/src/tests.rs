@@ -10,4 +10,5 @@ mod reactor;
 mod run_queue;
 mod sockets;
 mod stalls;
+mod time_slice;
 mod waking;
