@@ -50,7 +50,8 @@ impl RangeSet {
         let mut pairs = self.0.iter().zip(other.0.iter()).flat_map(|(a, b)| a.iter().zip(b));
         // Only during a doubling does one set have ranges of more doublings than the other's first.
         let has_part = |wide: &RangeSet, narrow: &RangeSet| {
-            wide.iter().next().is_some_and(|it| usize::from(it.doublings) + 1 < narrow.0.len())
+            let first = wide.0.iter().position(|words| !words.is_empty());
+            first.is_some_and(|doublings| doublings + 1 < narrow.0.len())
                 && narrow.iter().any(|range| wide.contains(placement, range.group.0))
         };
         pairs.any(|(a, b)| a & b != 0) || has_part(self, other) || has_part(other, self)

@@ -165,12 +165,11 @@ fn key(shown: Shown, property: Property<'_>) -> Key {
         Property::ForkOf(session) => (5, "", session),
         Property::DescendantOf(session) => (6, "", session),
     };
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    let mut hash = [shown as u8, kind].iter().fold(0xcbf2_9ce4_8422_2325, add);
     // This byte separates the two: it occurs in no UTF-8 text.
-    let bytes = [shown as u8, kind].into_iter().chain(name.bytes()).chain([0xff]);
-    for byte in bytes.chain(value.bytes()) {
-        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    }
+    hash = add(name.as_bytes().iter().fold(hash, add), &0xff);
+    hash = value.as_bytes().iter().fold(hash, add);
     hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     Key::try_from(hash >> 32).expect("half of the bits are left")
 }
@@ -185,49 +184,53 @@ pub(crate) struct ListFilter {
 
 #[derive(Debug)]
 pub(crate) struct Wanted {
-    /// A session that meets it has one of these keys.
-    keys: Vec<Key>,
-    /// The index has such a session under one of these keys.
+    /// The index has a session that meets the condition under one of these keys.
     pub(crate) found_by: Vec<Key>,
+    /// Such a session has one of the first so many keys.
+    own_keys: usize,
     is_tenant: bool,
+}
+
+impl Wanted {
+    /// The condition that a session has one of some properties.
+    fn any_of<'a>(shown: &[Shown], properties: impl IntoIterator<Item = Property<'a>>) -> Wanted {
+        let mut found_by = Vec::with_capacity(2 * shown.len());
+        for property in properties {
+            found_by.extend(shown.iter().map(|shown| key(*shown, property)));
+        }
+        Wanted { own_keys: found_by.len(), found_by, is_tenant: false }
+    }
 }
 
 impl ListFilter {
     /// The filter of a list, for one tenant or for all.
     pub(crate) fn by(list: &List) -> ListFilter {
-        let keys = |property: Property<'_>| -> Vec<Key> {
-            shown_by(list.visibility).iter().map(|shown| key(*shown, property)).collect()
-        };
-        let text = |(name, value): &(Box<str>, Box<str>)| {
-            let keys_of_text = keys(Property::Text(name, value));
-            let found_by = [&keys_of_text[..], &keys(Property::ManyTexts)].concat();
-            Wanted { keys: keys_of_text, found_by, is_tenant: false }
-        };
-        let other = |property| Wanted {
-            keys: keys(property),
-            found_by: keys(property),
-            is_tenant: matches!(property, Property::Tenant(_)),
-        };
-        let mut all: Vec<Wanted> = list.metadata.iter().map(text).collect();
-        let tenant = list.tenant.as_deref().filter(|tenant| !is_default(tenant));
-        all.extend(tenant.map(|tenant| other(Property::Tenant(tenant))));
-        let origin = list.forked_from.as_ref();
-        all.extend(origin.map(|session| other(Property::ForkOf(session.as_str()))));
-        let ancestor = list.descendants_of.as_ref();
-        all.extend(ancestor.map(|session| other(Property::DescendantOf(session.as_str()))));
-        all.extend(list.creators.as_ref().and_then(|creators| {
+        let shown = shown_by(list.visibility);
+        let mut all = Vec::new();
+        for (name, value) in &list.metadata {
+            let mut wanted = Wanted::any_of(shown, [Property::Text(name, value)]);
+            wanted.found_by.extend(shown.iter().map(|shown| key(*shown, Property::ManyTexts)));
+            all.push(wanted);
+        }
+        if let Some(tenant) = list.tenant.as_deref().filter(|tenant| !is_default(tenant)) {
+            let wanted = Wanted::any_of(shown, [Property::Tenant(tenant)]);
+            all.push(Wanted { is_tenant: true, ..wanted });
+        }
+        if let Some(origin) = &list.forked_from {
+            all.push(Wanted::any_of(shown, [Property::ForkOf(origin.as_str())]));
+        }
+        if let Some(ancestor) = &list.descendants_of {
+            all.push(Wanted::any_of(shown, [Property::DescendantOf(ancestor.as_str())]));
+        }
+        if let Some(creators) = &list.creators {
             let ids = || creators.others.iter().chain([&creators.id]);
             // What a server without tokens makes has no key for that.
-            let has_default = ids().any(|id| &**id == Principal::SERVICE);
-            let made_by = || ids().flat_map(|id| keys(Property::Creator(id))).collect();
-            (!has_default).then(|| Wanted {
-                keys: made_by(),
-                found_by: made_by(),
-                is_tenant: false,
-            })
-        }));
+            if !ids().any(|id| is_default(id)) {
+                all.push(Wanted::any_of(shown, ids().map(|id| Property::Creator(id))));
+            }
+        }
         if all.is_empty() && list.visibility == Visibility::Hidden {
-            all.push(other(Property::Any));
+            all.push(Wanted::any_of(shown, [Property::Any]));
         }
         ListFilter { visibility: list.visibility, all }
     }
@@ -256,7 +259,8 @@ impl ListFilter {
 
     /// Whether a session with these keys may match the list.
     pub(crate) fn admits(&self, keys: &Keys) -> bool {
-        self.all.iter().all(|wanted| wanted.keys.iter().any(|key| keys.has(*key)))
+        let is_met = |it: &Wanted| it.found_by[..it.own_keys].iter().any(|key| keys.has(*key));
+        self.all.iter().all(is_met)
     }
 
     /// Whether the list includes sessions of this visibility.
