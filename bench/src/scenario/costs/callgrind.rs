@@ -13,6 +13,9 @@ pub(super) fn command(program: &Path, dir: &Path) -> Command {
     let mut command = Command::new("valgrind");
     // An idle server executes so little that it would notice a request of `vgdb` late.
     command.args(["--tool=callgrind", "--vgdb-poll=500", "--fair-sched=yes"]);
+    // The thread of the metrics renders them every few seconds. That would count toward whichever
+    // operation runs at the time.
+    command.args(["--toggle-collect=*::meters::exposition::serve", "--collect-atstart=yes"]);
     command.arg(format!("--callgrind-out-file={}/callgrind-%p", dir.display()));
     command.arg(prefix(dir)).arg(program);
     // Valgrind runs one thread at a time, and a thread that waits in io_uring may block the others.
