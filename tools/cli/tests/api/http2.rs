@@ -172,9 +172,12 @@ impl Client {
     /// Why the server ended the connection.
     async fn ended(self) -> Result<(), h2::Error> {
         let ended = self.connection.await.expect("it does not panic");
-        // Without these the client would end the connection itself.
-        drop(self.requests);
-        ended
+        // Until here, the handle keeps the client from ending the connection itself.
+        let refusal = self.requests.ready().await.err();
+        let was_told =
+            refusal.is_some_and(|it| it.is_go_away() && it.reason() == Some(Reason::NO_ERROR));
+        // The server does not wait for the client's GOAWAY, so the client's last write may fail.
+        ended.or_else(|error| if was_told && error.is_io() { Ok(()) } else { Err(error) })
     }
 }
 
