@@ -14,7 +14,7 @@ use runtime::watchdog::Heartbeat;
 use runtime::{LogWriter, reactor, rt};
 use shard::shard::Shard;
 
-use crate::driver::{Clock, Driver, TICK_CLUSTER, TICK_IDLE, TickClock};
+use crate::driver::{Clock, Driver};
 use crate::inbox::Inbox;
 use crate::routing::gateway::Gateway;
 use crate::routing::hub::{Homes, Hub};
@@ -26,13 +26,7 @@ use crate::storage::archive::NoArchive;
 use crate::storage::disk::{FileClient, ShardDisk};
 use crate::storage::files::FileThreads;
 use crate::storage::layout::ShardDir;
-
-/// Heartbeat interval of a core with work to do.
-const BEAT_ACTIVE: Duration = Duration::from_millis(5);
-/// Heartbeat interval of an idle core on a single node.
-const BEAT_IDLE: Duration = Duration::from_millis(50);
-/// Heartbeat interval of an idle core in a cluster, where other nodes wait for pulses.
-const BEAT_CLUSTER: Duration = Duration::from_millis(20);
+use crate::tick_clock::{BEAT_ACTIVE, BEAT_IDLE, TICK_CLUSTER, TICK_IDLE, TickClock};
 
 /// What one core needs to run.
 pub(crate) struct Plan {
@@ -88,14 +82,11 @@ impl Plan {
         });
         let files = files.map_err(|error| format!("file threads cannot be heard: {error}"))?;
         let archive = settings.archive.clone().unwrap_or_else(|| Arc::new(NoArchive));
-        let (tick_idle, beat_idle) = if settings.cluster.is_alone() {
-            (TICK_IDLE, BEAT_IDLE)
-        } else {
-            (TICK_CLUSTER, BEAT_CLUSTER)
-        };
+        let tick_idle = if settings.cluster.is_alone() { TICK_IDLE } else { TICK_CLUSTER };
         let mut watched = Vec::new();
         for (id, shard) in shards {
-            let (inbox, tick_clock) = (hub.inbox(id), TickClock::new(tick_idle));
+            let inbox = hub.inbox(id);
+            let tick_clock = Rc::new(TickClock::new(tick_idle, clock.start));
             let log = LogWriter::new(settings.sync)
                 .map_err(|error| format!("cannot start the writer of a log: {error}"))?;
             let disk = ShardDisk::new(
@@ -127,7 +118,6 @@ impl Plan {
             files: Rc::clone(&files),
             hub: Rc::clone(&hub),
             stopper: stopper.clone(),
-            beat_idle,
             stalls: histogram!(Metric::TurnStall.name(), "core" => core.to_string()),
             revision: Cell::new(0),
         };
@@ -154,7 +144,6 @@ struct Watch {
     files: Rc<FileClient>,
     hub: Rc<Hub>,
     stopper: Stopper,
-    beat_idle: Duration,
     /// The delays of heartbeats, caused by a long task or another program.
     stalls: Histogram,
     /// Revision of the operators' targets that the shards got last.
@@ -179,13 +168,13 @@ impl Watch {
         self.stopper.note_heartbeat(self.core);
         let now = Instant::now();
         let stopping = self.stopper.stopping();
-        let mut active = stopping;
+        let mut pause = if stopping { BEAT_ACTIVE } else { BEAT_IDLE };
         let revision = self.stopper.status().revision();
         if self.revision.replace(revision) != revision {
             self.hub.send_targets();
         }
         for WatchedShard { tick_clock, inbox, disk } in &self.watched {
-            active |= tick_clock.beat(now, stopping);
+            pause = pause.min(tick_clock.beat(now, stopping));
             disk.look();
             if tick_clock.due() || inbox.waiting() {
                 inbox.nudge();
@@ -196,6 +185,6 @@ impl Watch {
         if stopping {
             self.hub.wake_stopped();
         }
-        if active { BEAT_ACTIVE } else { self.beat_idle }
+        pause
     }
 }

@@ -1,7 +1,6 @@
 //! Runs a shard in turns: gather, step, settle, perform. Each shard has one driver; a core can run
 //! several beside its connections.
 
-use std::cell::Cell;
 use std::future::{pending, poll_fn};
 use std::rc::Rc;
 use std::task::Poll;
@@ -23,14 +22,8 @@ use crate::status::node_status::ShardStatus;
 use crate::status::session_refusals::SessionRefusals;
 use crate::status::stop::Stopper;
 use crate::storage::disk::ShardDisk;
+use crate::tick_clock::{TICK_BUSY, TickClock};
 
-/// Tick interval of a shard that has timers running.
-pub(crate) const TICK_BUSY: Duration = Duration::from_millis(10);
-/// Tick interval of a shard without running timers, on a single node.
-pub(crate) const TICK_IDLE: Duration = Duration::from_millis(100);
-/// Tick interval of a shard without running timers, in a cluster, where other nodes wait for
-/// pulses. It is one tick of a group's Raft node.
-pub(crate) const TICK_CLUSTER: Duration = Duration::from_millis(25);
 /// Interval between updates of a ready shard's gauges. Each update visits every group that the node
 /// holds.
 const SHOW: Duration = Duration::from_millis(500);
@@ -68,54 +61,6 @@ impl Clock {
 
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).expect("five hundred thousand years")
-}
-
-/// State that the heartbeat and a driver share.
-#[derive(Debug)]
-pub(crate) struct TickClock {
-    due: Cell<bool>,
-    last: Cell<Instant>,
-    /// Whether the shard has timers running.
-    busy: Cell<bool>,
-    /// Turns since the last heartbeat.
-    turns: Cell<u32>,
-    /// Whether the driver has returned.
-    ended: Cell<bool>,
-    /// Tick interval while the shard has no timers running.
-    idle: Duration,
-}
-
-impl TickClock {
-    /// A clock for a shard that ticks every `idle` while it has nothing to do.
-    pub(crate) fn new(idle: Duration) -> Rc<TickClock> {
-        Rc::new(TickClock {
-            idle,
-            due: Cell::new(true),
-            last: Cell::new(Instant::now()),
-            busy: Cell::new(true),
-            turns: Cell::new(0),
-            ended: Cell::new(false),
-        })
-    }
-
-    /// Marks a tick as due when its interval has passed, or at once if the shard is to stop.
-    /// Returns whether the shard was active since the last heartbeat.
-    pub(crate) fn beat(&self, now: Instant, stopping: bool) -> bool {
-        let period = if self.busy.get() { TICK_BUSY } else { self.idle };
-        if stopping || period <= now.saturating_duration_since(self.last.get()) {
-            self.due.set(true);
-        }
-        self.busy.get() || 0 < self.turns.replace(0)
-    }
-
-    /// Whether a tick is due that the driver has not run yet.
-    pub(crate) fn due(&self) -> bool {
-        self.due.get()
-    }
-
-    pub(crate) fn ended(&self) -> bool {
-        self.ended.get()
-    }
 }
 
 /// Runs one shard.
@@ -182,7 +127,7 @@ impl Driver {
         // idle.
         self.inbox.close();
         self.await_disk(&mut inputs).await;
-        self.tick_clock.ended.set(true);
+        self.tick_clock.end();
     }
 
     /// Waits for an input. Then lets the runnable tasks add their requests, except tasks that yield
@@ -231,9 +176,7 @@ impl Driver {
         for input in inputs.drain(..) {
             self.shard.step(input, now);
         }
-        let since_tick = at.saturating_duration_since(self.tick_clock.last.get());
-        if self.tick_clock.due.take() || (self.tick_clock.busy.get() && TICK_BUSY <= since_tick) {
-            self.tick_clock.last.set(at);
+        if self.tick_clock.take_tick(at) {
             self.shard.step(Input::Tick, now);
         }
         self.shard.settle(now, effects);
@@ -244,8 +187,7 @@ impl Driver {
         perform(effects, &mut self.disk, &mut clients, &mut self.peers);
         effects.shrink_to(QUEUE_SLOTS_KEPT);
         self.disk.prioritize_flush(self.shard.is_room_short());
-        self.tick_clock.busy.set(self.shard.busy());
-        self.tick_clock.turns.set(self.tick_clock.turns.get().saturating_add(1));
+        self.tick_clock.note_turn(self.shard.busy(), self.shard.mark_due_at());
     }
 
     /// Tells all cores what they use without asking the shard.

@@ -2,8 +2,8 @@
 //! shard that answers it.
 //!
 //! In reading order: [`cores`] starts the `core_threads`, `core` runs one of them, and a `driver`
-//! takes the turns of a shard over its `inbox`. [`routing`] finds the shard for a request,
-//! [`storage`] has the files, [`status`] the state of the node.
+//! takes the turns of a shard over its `inbox`, with ticks from its `tick_clock`. [`routing`] finds
+//! the shard for a request, [`storage`] has the files, [`status`] the state of the node.
 #![forbid(unsafe_code)]
 
 mod core;
@@ -15,6 +15,7 @@ pub mod routing;
 mod settings;
 pub mod status;
 pub mod storage;
+mod tick_clock;
 
 pub use core_threads::CoreThreads;
 pub use cores::{Cores, CoresError};

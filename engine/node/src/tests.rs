@@ -16,4 +16,5 @@ mod peers;
 mod pieces;
 mod reply_quota;
 mod start_progress;
+mod tick_clock;
 mod watchdog;

@@ -366,7 +366,6 @@ impl Shard {
             || self.files.locks.is_held(Lock::Checkpoint)
             || self.files.locks.is_held(Lock::Chunks)
             || self.wal.in_flight().is_some()
-            || self.wal.wants_mark()
             || self.tails.has_stalled()
             || self.queries.lists.has_paused()
             || self.files.space.no_space()

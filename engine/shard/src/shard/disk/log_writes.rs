@@ -47,6 +47,12 @@ pub(crate) struct AfterBatch {
 }
 
 impl Shard {
+    /// The monotonic time at which the shard needs a tick, so that a mark proves its newest batch.
+    #[inline]
+    pub fn mark_due_at(&self) -> Option<u64> {
+        self.wal.wants_mark().then(|| self.log_writes.active_at + MARK_AFTER_MICROS)
+    }
+
     pub(crate) fn write_log(&mut self, now: Now) {
         if self.files.space.segment_retry_at.is_none_or(|at| at <= now.monotonic) {
             self.turn.ops.extend(self.wal.segments_wanted(self.recycling.is_rewriting()));

@@ -128,8 +128,13 @@ fn an_idle_log_is_proven_by_one_mark() {
     let mut world = World::new(2, 1 << 30);
     world.create("s");
     let before = world.disk.log_writes;
-    world.pass(1_000_000);
+    assert!(!world.shard.busy(), "the mark needs only one tick");
+    let due_at = world.shard.mark_due_at().expect("the newest batch lacks its proof");
+    world.pass(due_at - world.now.monotonic - 1);
+    assert_eq!(world.disk.log_writes, before);
+    world.pass(1);
     assert_eq!(world.disk.log_writes, before + 1);
+    assert_eq!(world.shard.mark_due_at(), None);
     world.pass(1_000_000);
     world.pass(1_000_000);
     assert_eq!(world.disk.log_writes, before + 1, "one mark is enough");
