@@ -154,6 +154,11 @@ pub const BLOCK_BYTES: usize = 4096;
 /// Size at which a batch is sealed, unless a single record exceeds it. Writing 64 KiB takes as long
 /// as 4 KiB, and 256 KiB half as long again.
 pub const BATCH_BYTES: usize = 256 * 1024;
+/// The same for a batch behind a sealed one that still waits. The disk is the limit then, so fewer
+/// syncs shorten every record's wait. One turn applies this much.
+pub const BACKLOG_BATCH_BYTES: usize = APPLIED_BYTES_PER_TURN;
+/// Bytes of waiting records from which the log's next write precedes applying the previous one.
+pub const URGENT_BACKLOG_BYTES: usize = BATCH_BYTES / 2;
 /// Largest log record: the largest body, doubled by the escapes that rewriting its strings may add,
 /// plus stamped metadata.
 pub const RECORD_BYTES_MAX: usize = 2 * BODY_BYTES_MAX + 1024 * 1024;
@@ -761,7 +766,7 @@ pub const ARCHIVE_INVENTORY_PAGE: usize = 64;
 
 const _: () = assert!(BATCH_BYTES.is_multiple_of(BLOCK_BYTES));
 const _: () = assert!(SEGMENT_BYTES.is_multiple_of(BLOCK_BYTES as u64));
-const _: () = assert!(2 * (RECORD_BYTES_MAX + BATCH_BYTES) as u64 <= SEGMENT_BYTES);
+const _: () = assert!(2 * (RECORD_BYTES_MAX + BACKLOG_BATCH_BYTES) as u64 <= SEGMENT_BYTES);
 const _: () = assert!(RECORD_BYTES_MAX <= REQUEST_BYTES_PER_SHARD);
 const _: () = assert!(SEGMENTS_PER_CHECKPOINT < SEGMENTS_MAX);
 // The requests in flight fit the segments that may fill while a checkpoint is written.

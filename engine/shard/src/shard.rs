@@ -20,6 +20,7 @@ use model::ids::{ArchiveId, GroupId, Now, Placement, SessionId, ShardId};
 use model::limits::{
     AWAITED_TOKENS_MIN, ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, IN_USE_SECONDS,
     LOG_KEPT_BYTES_PER_SHARD, MERGE_PAUSE_MICROS, SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
+    URGENT_BACKLOG_BYTES,
 };
 use raft::{NodeId, Role};
 
@@ -89,6 +90,8 @@ pub struct Options {
     pub log_kept_bytes: usize,
     /// Tokens that must await their quorum before a leader holds further ones; at least 1.
     pub awaited_tokens_min: usize,
+    /// Bytes of waiting records from which the log's next write precedes applying the previous one.
+    pub urgent_backlog_bytes: usize,
     /// Newest events of each session that eviction leaves on disk, however many bytes they take.
     pub kept_events: u64,
     /// Microseconds after its last event for which a session keeps its newest events on disk.
@@ -133,6 +136,7 @@ impl Options {
             segment_bytes: SEGMENT_BYTES,
             log_kept_bytes: LOG_KEPT_BYTES_PER_SHARD,
             awaited_tokens_min: AWAITED_TOKENS_MIN,
+            urgent_backlog_bytes: URGENT_BACKLOG_BYTES,
             kept_events: 0,
             in_use_micros: IN_USE_SECONDS * 1_000_000,
             erase_pause_micros: ERASE_WITHIN_MICROS / ERASE_PASSES,

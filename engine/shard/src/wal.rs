@@ -34,7 +34,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use model::aligned::AlignedBuffer;
 use model::ids::GroupId;
-use model::limits::{BATCH_BYTES, BLOCK_BYTES, GROUPS_MAX, RECORD_BYTES_MAX, SEGMENT_BYTES};
+use model::limits::{
+    BACKLOG_BATCH_BYTES, BATCH_BYTES, BLOCK_BYTES, GROUPS_MAX, RECORD_BYTES_MAX, SEGMENT_BYTES,
+};
 
 pub use crate::wal::format::{HardState, LogFloor, LogIdentity, LogPlace, Record, RecordKind};
 pub use crate::wal::recover::{Corruption, Image, Recovered, Recovery, is_foreign};
@@ -50,7 +52,7 @@ const BUFFERS_KEPT: usize = 2;
 
 /// The largest batch. It has one record that exceeds every bound except its own, or many small
 /// ones, and the repeated hard states of the largest possible number of groups.
-const BATCH_BYTES_MAX: usize = BATCH_BYTES
+const BATCH_BYTES_MAX: usize = BACKLOG_BATCH_BYTES
     + format::record_bytes(RECORD_BYTES_MAX)
     + GROUPS_MAX as usize * format::record_bytes(size_of::<u64>());
 const _: () = assert!(BATCH_BYTES_MAX.next_multiple_of(BLOCK_BYTES) as u64 <= SEGMENT_BYTES);
@@ -63,6 +65,8 @@ pub struct Wal {
     identity: LogIdentity,
     /// A batch takes no more records beyond this many bytes.
     batch_bytes: usize,
+    /// The same for a batch behind another one that is not yet submitted.
+    backlog_batch_bytes: usize,
     segments: Segments,
     /// Batches not yet submitted, oldest first. Only the last still takes records.
     batches: VecDeque<Building>,
@@ -100,6 +104,7 @@ impl Wal {
         Wal {
             identity,
             batch_bytes: BATCH_BYTES.min(segment_bytes / 4),
+            backlog_batch_bytes: BACKLOG_BATCH_BYTES.min(segment_bytes / 4),
             segments: Segments::new(segment_bytes, recovered.segments, next),
             batches: VecDeque::new(),
             submitted: newest,
@@ -167,9 +172,10 @@ impl Wal {
 
     /// The batch that takes the next record, and its number.
     fn room_for(&mut self, bytes: usize) -> (&mut Building, BatchNumber) {
-        let is_full = |last: &Building| {
-            !last.builder.is_empty() && self.batch_bytes < last.builder.bytes() + bytes
-        };
+        let limit =
+            if 1 < self.batches.len() { self.backlog_batch_bytes } else { self.batch_bytes };
+        let is_full =
+            |last: &Building| !last.builder.is_empty() && limit < last.builder.bytes() + bytes;
         if self.batches.back().is_none_or(is_full) {
             let building = self.building();
             self.batches.push_back(building);
@@ -181,7 +187,8 @@ impl Wal {
 
     fn building(&mut self) -> Building {
         let buffer = self.buffers.pop();
-        let buffer = buffer.unwrap_or_else(|| AlignedBuffer::with_capacity(self.batch_bytes));
+        let buffer =
+            buffer.unwrap_or_else(|| AlignedBuffer::with_capacity(self.backlog_batch_bytes));
         Building {
             builder: Builder::new(buffer),
             highest: Vec::new(),
@@ -304,7 +311,9 @@ impl Wal {
 
     fn keep(&mut self, buffer: AlignedBuffer) {
         // A batch with one large record needs a large buffer, which is rarely needed again.
-        if self.buffers.len() < BUFFERS_KEPT && buffer.capacity() <= 2 * self.batch_bytes {
+        if self.buffers.len() < BUFFERS_KEPT
+            && buffer.capacity() <= self.backlog_batch_bytes.max(2 * self.batch_bytes)
+        {
             self.buffers.push(buffer);
         }
     }

@@ -8,6 +8,7 @@ mod idle_eviction;
 mod locks;
 mod log_end;
 mod log_reads;
+mod log_writes;
 mod merging;
 mod opening;
 mod packing;

@@ -7,7 +7,10 @@ mod rot;
 mod spare;
 mod tear;
 
+use std::collections::BTreeMap;
+
 use model::ids::{GroupId, ShardId};
+use model::limits::BACKLOG_BATCH_BYTES;
 
 use crate::effect::{BatchNumber, SegmentNumber};
 use crate::wal::LogIdentity;
@@ -32,4 +35,21 @@ fn what_is_durable_comes_back() {
     assert_eq!(writer.history.state(), want);
     assert_eq!(writer.start.segment, SegmentNumber(2));
     assert_eq!(writer.start.batch, BatchNumber(6));
+}
+
+#[test]
+fn batches_behind_a_waiting_one_are_larger() {
+    const ENTRIES: u64 = 30;
+    let mut writer = Writer::open(Files::new(4 * BACKLOG_BATCH_BYTES), None).unwrap();
+    let payload = vec![7; 100_000];
+    let mut entries_by_batch = BTreeMap::new();
+    for index in 1..=ENTRIES {
+        let batch = writer.wal.accept_entry(GroupId(1), 1, index, &payload);
+        *entries_by_batch.entry(batch).or_insert(0) += 1;
+    }
+    assert_eq!(Vec::from_iter(entries_by_batch.into_values()), [2, 10, 10, 8]);
+
+    writer.flush();
+    let want = writer.durable();
+    assert_eq!(Writer::open(writer.files, None).unwrap().history.state(), want);
 }

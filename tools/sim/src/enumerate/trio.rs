@@ -148,6 +148,7 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         segment_bytes: size.segment_bytes,
         log_kept_bytes: size.log_kept_bytes,
         awaited_tokens_min: 1,
+        urgent_backlog_bytes: 512,
         kept_events: 0,
         in_use_micros: 0,
         lost_archives: Vec::new(),

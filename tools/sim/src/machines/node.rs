@@ -210,6 +210,8 @@ impl Frame {
             log_kept_bytes: self.log_kept_bytes,
             // A run has few workers, whose tokens would never reach the server's number.
             awaited_tokens_min: 1,
+            // A few of the small records of a run.
+            urgent_backlog_bytes: 512,
             kept_events: 0,
             // Short enough that whole sessions leave within a run.
             in_use_micros: 1_000_000,

@@ -28,6 +28,9 @@ pub(crate) struct LogWrites {
     pub(crate) active_at: u64,
     /// Whether this node has no room for new entries, but other nodes may have.
     pub(crate) lacks_room: bool,
+    /// Whether this turn applies nothing, so that the next batch reaches the disk first. The disk
+    /// then writes while the core applies the previous batch.
+    pub(crate) goes_first: bool,
 }
 
 impl LogWrites {
@@ -114,6 +117,9 @@ impl Shard {
     pub(crate) fn batch_durable(&mut self, batch: BatchNumber, buffer: AlignedBuffer, now: Now) {
         self.health.syncs.note(buffer.len(), self.log_writes.active_at, now.monotonic);
         self.wal.durable(batch, buffer);
+        // A shard that is behind must apply in every turn, or a fast disk would outrun it.
+        self.log_writes.goes_first = self.active_groups.behind.is_empty()
+            && self.options.urgent_backlog_bytes <= self.wal.backlog_bytes();
         self.files.space.refused_batch = None;
         self.recycling.note_durable(batch, &mut self.wal);
         self.log_writes.active_at = now.monotonic;

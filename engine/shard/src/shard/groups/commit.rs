@@ -24,6 +24,10 @@ impl Shard {
     /// catches up, does not delay other groups. Groups that are behind have a share of their own,
     /// which the other groups cannot use up.
     pub(crate) fn drain_groups(&mut self, now: Now) {
+        if std::mem::take(&mut self.log_writes.goes_first) {
+            return self.drain_awake(&mut 0, now);
+        }
+
         let mut room = self.room_to_apply();
         self.drain_awake(&mut room, now);
         let mut room = self.room_to_apply();
