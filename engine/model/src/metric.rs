@@ -229,7 +229,7 @@ metrics! {
     SnapshotsInstalled "starcite_snapshots_installed_total" Counter, Count, ["shard"],
         "Snapshots installed from other nodes.";
     LearnerWaits "starcite_learner_waits_total" Counter, Count, ["shard"],
-        "Times a group began to wait for a learner. During the wait, the group refuses writes that its log cannot retain.";
+        "Times a group began to wait for a learner, or for a voter that delays a node's replacement. During the wait, the group refuses writes that its log cannot retain.";
     NoSpace "starcite_no_space" Gauge, Count, ["shard"],
         "1 while the disk lacks space for appends or for a copy of a group, else 0.";
     Slow "starcite_slow" Gauge, Count, ["shard"],

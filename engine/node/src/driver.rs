@@ -347,7 +347,7 @@ impl Driver {
         }
         let waits = self.shard.facts().learner_waits;
         if std::mem::replace(&mut warned.learner_waits, waits) < waits {
-            tracing::warn!(shard, "throttling appends so that a new replica can catch up");
+            tracing::warn!(shard, "throttling appends so that a replica can catch up");
         }
     }
 

@@ -482,8 +482,8 @@ pub struct Facts {
     pub snapshots_sent: u64,
     /// Snapshots from other nodes that were installed.
     pub snapshots_installed: u64,
-    /// Times a group began to wait for a learner to catch up. Meanwhile it refuses appends that the
-    /// log has no room to keep.
+    /// Times a group began to wait for a follower to catch up. Meanwhile it refuses appends that
+    /// the log has no room to keep.
     pub learner_waits: u64,
 }
 

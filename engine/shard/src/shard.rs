@@ -299,7 +299,10 @@ impl Shard {
                 self.turn.notices.push_back(Notice::Evict(order));
             }
             Input::FreeSpace(bytes) => self.files.space.free_bytes = Some(bytes),
-            Input::Verify(number) => self.turn.notices.push_back(Notice::Verify(number)),
+            Input::Verify(number) => {
+                self.exports.note_replacement(now);
+                self.turn.notices.push_back(Notice::Verify(number));
+            }
             Input::Tick => self.tick(now),
         }
         self.deliver_notices(now);

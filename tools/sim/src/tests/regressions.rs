@@ -128,6 +128,12 @@ fn a_slow_learner_becomes_a_voter_after_several_snapshots() {
     counts_of("781231004165 features=some");
 }
 
+/// The log outran every snapshot of a voter, so it never consented to another node's replacement.
+#[test]
+fn a_damaged_node_is_replaced_although_a_voter_is_slow() {
+    counts_of("27010501583 features=some");
+}
+
 /// The repair of a fork never ended. It needed shared events that the source's objects had lost.
 #[test]
 fn a_fork_with_objects_of_both_layouts_is_repaired_after_a_rollback() {

@@ -13,7 +13,8 @@
 //! 5. In a busy group, a learner may fall behind several snapshots in a row. From the next snapshot
 //!    on the group waits for it, for a bounded time: while the shard has no room to keep more
 //!    entries, the group refuses commands. If the learner does not catch up, the group takes
-//!    commands again for a while, each time for longer.
+//!    commands again for a while, each time for longer. The same holds for a voter while another
+//!    node waits to [replace its files](crate::cluster::replacement).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -33,7 +34,7 @@ use crate::state::machine::Place;
 use crate::state::snapshot_frames::NextFrames;
 
 /// Monotonic microseconds for which a request shows that its sender lacks a group's state. A node
-/// with damaged records sends three in that time.
+/// with damaged records or files sends at least three in that time.
 const REQUEST_MICROS: u64 = 8_000_000;
 
 /// Snapshots that are being sent, and those that wait for their turn.
@@ -52,6 +53,8 @@ pub(crate) struct Exports {
     lagging: BTreeMap<(usize, NodeId), Lag>,
     /// Slots of groups that wait for such a follower, or did so before.
     waits: BTreeMap<usize, Wait>,
+    /// Until when another node counts as waiting to replace its files.
+    replacement_until: u64,
     newest: u64,
 }
 
@@ -165,6 +168,11 @@ impl Exports {
     /// Whether a member lacks some of a group's state, and so cannot lead it.
     pub(crate) fn is_requested_by(&self, slot: usize, member: NodeId) -> bool {
         self.requesters.contains_key(&(slot, member))
+    }
+
+    /// Notes that another node waits to replace its files.
+    pub(crate) fn note_replacement(&mut self, now: Now) {
+        self.replacement_until = now.monotonic + REQUEST_MICROS;
     }
 
     /// The slots of groups whose log keeps more entries, for receivers of snapshots.
@@ -399,11 +407,15 @@ impl Shard {
             let silent = now.monotonic.saturating_sub(catching_up.at);
             silent < SNAPSHOT_SILENCE_MS * 1_000
         });
-        // A voter is only behind for a while, but a learner in this state would never become a
-        // voter.
+        // Clients wait only for a follower that blocks a change. A learner in this state would
+        // never become a voter, and a voter would never be ready to consent to a replacement.
+        let needs_voters = now.monotonic < self.exports.replacement_until;
         lagging.retain(|(slot, to), _| {
             let node = &groups[*slot].node;
-            node.status().role.leads() && node.membership().learners.contains(to)
+            let members = node.membership();
+            let is_needed =
+                members.learners.contains(to) || (needs_voters && members.is_voter(*to));
+            node.status().role.leads() && is_needed
         });
         let is_lagging = |slot: usize| lagging.keys().any(|(other, _)| *other == slot);
         self.exports.waits.retain(|slot, wait| {

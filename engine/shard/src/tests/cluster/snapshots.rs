@@ -455,6 +455,44 @@ fn a_busy_group_waits_for_a_learner_that_it_outruns() {
 }
 
 #[test]
+fn a_busy_group_waits_for_a_voter_only_while_a_node_awaits_its_replacement() {
+    let mut net = Net::new(1, 4 << 20);
+    // The group moves to its preferred leader.
+    net.pass(15_000);
+    net.call(&create("s"));
+    let leader = net.leaders()[&0];
+    let slow = founders().into_iter().find(|id| *id != leader).unwrap();
+    let text = noise(1, 4_000);
+    let write = |net: &mut Net| {
+        assert_eq!(net.leaders()[&0], leader);
+        for _ in 0..12 {
+            net.ask(leader, Command::Append(append("s", None, &text)));
+        }
+        pass_slowly(net, 10);
+    };
+    net.holds = is_bulk;
+    net.cut.insert(slow);
+    (0..20).for_each(|_| write(&mut net));
+    net.cut.clear();
+    let mut rounds = 0;
+    while facts(&net, slow).snapshots_installed < 5 {
+        write(&mut net);
+        rounds += 1;
+        assert!(rounds < 2_000, "the log outruns each snapshot");
+    }
+    assert_eq!(facts(&net, leader).learner_waits, 0);
+
+    let last = |net: &Net, node| net.nodes[&node].shard.as_ref().unwrap().status(GroupId(0)).last;
+    while last(&net, slow) < last(&net, leader) {
+        net.give(leader, Input::Verify(1));
+        write(&mut net);
+        rounds += 1;
+        assert!(rounds < 4_000, "the voter catches up");
+    }
+    assert_eq!(facts(&net, leader).learner_waits, 1);
+}
+
+#[test]
 fn a_block_that_rots_comes_from_another_replica() {
     let mut net = filled(150);
     let whole = net.events(founders()[0], "s");
