@@ -40,6 +40,7 @@ impl Shard {
 
     /// Whether this node declines a group's entries and snapshots, and leaves the group to the
     /// other voters. An eviction ends with a flush, which needs what is left of the reserve.
+    /// Deletions end with one too, and the log must not take all the room that they free.
     pub(super) fn spares_reserve(&self, slot: usize, is_committed: bool) -> bool {
         let (group, own) = (&self.groups[slot], self.options.cluster.own);
         let members = group.node.membership();
@@ -49,8 +50,14 @@ impl Shard {
                 && self.is_alive(**id, slot)
                 && (is_committed || self.neighbours.is_ready(**id))
         };
-        self.files.space.reserve.is_short()
-            && self.options.has_archive
+        let space = &self.files.space;
+        let has_backlog = || space.reserve.room_to_rewrite() <= self.wal.backlog_bytes() as u64;
+        let awaits_flush = || {
+            space.checkpoint_retry_at.is_some()
+                && self.groups.iter().any(|it| it.replica.has_early_changes())
+        };
+        space.reserve.is_short()
+            && (self.options.has_archive || has_backlog() || awaits_flush())
             // Only entries or a snapshot bring a removal or a split.
             && group.wanted.contains(&tag(own))
             && self.targets.doublings.ordered <= self.machine.splits.range(group.id).doublings

@@ -83,6 +83,67 @@ fn a_full_follower_erases_a_deleted_session_and_then_takes_a_snapshot() {
 }
 
 #[test]
+fn a_follower_with_a_full_log_collects_few_entries_that_would_take_the_freed_room() {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(2_000);
+    record_upgrade(&mut net);
+    net.call(&create("busy"));
+    let full = net.follower();
+    net.disk(full).full_for_reserve = true;
+    net.disk(full).log_writes_refused = u64::MAX;
+    for number in 0..30 {
+        net.append("busy", &noise(number, EVENT_BYTES));
+    }
+    let status = net.shard(full).status(GroupId(0));
+    let waiting = (status.last.0 - status.durable.0) * EVENT_BYTES as u64;
+    let step = net.shard(full).files.space.reserve.room_to_rewrite();
+    assert!((step / 2..2 * step).contains(&waiting), "{waiting} bytes wait");
+
+    net.disk(full).full_for_reserve = false;
+    net.disk(full).log_writes_refused = 0;
+    net.pass(20_000);
+    assert_eq!(net.events(full, "busy").len(), 30);
+}
+
+#[test]
+fn after_an_early_deletion_the_entries_of_other_groups_wait_for_the_checkpoint() {
+    let mut net = Net::new(2, 1 << 20);
+    net.pass(15_000);
+    record_upgrade(&mut net);
+    let leaders = net.leaders();
+    let full = founders().into_iter().find(|own| !leaders.values().any(|it| it == own)).unwrap();
+    let [deleted, other] = [0, 1].map(|group| {
+        let placement = net.shard(full).options.placement;
+        let mut names = (0..).map(|number| format!("chat-{number}"));
+        names.find(|name| placement.founding_group(name) == GroupId(group)).unwrap()
+    });
+    net.call(&create(&deleted));
+    net.call(&create(&other));
+    net.disk(full).full = true;
+    for number in 0..6 * SEGMENT_BYTES / EVENT_BYTES as u64 {
+        net.append(&deleted, &noise(number, EVENT_BYTES));
+    }
+    net.call(&delete(&deleted));
+    net.pass(12_000);
+    assert!(net.shard(full).groups[0].replica.has_early_changes());
+
+    let disk = net.disk(full);
+    (disk.full, disk.full_for_files, disk.full_for_reserve, disk.reserved) = (false, true, true, 0);
+    net.pass(3_000);
+    let status = net.shard(full).status(GroupId(0));
+    assert_eq!(status.durable, status.last, "the log has room again");
+    let last = |net: &Net| net.shard(full).status(GroupId(1)).last;
+    let before = last(&net);
+    net.append(&other, "text");
+    net.pass(1_000);
+    assert_eq!(last(&net), before);
+
+    net.disk(full).full_for_files = false;
+    net.pass(5_000);
+    assert!(before < last(&net));
+}
+
+#[test]
 fn a_follower_that_restarts_before_a_checkpoint_catches_up() {
     let (mut net, full) = with_full_follower();
     delete_and_reuse(&mut net, full);
