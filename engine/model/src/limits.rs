@@ -261,14 +261,14 @@ pub const LOG_KEPT_SHARE_PARTS: usize = 4;
 /// The factor by which a shard keeps more entries for groups whose snapshots it sends: the
 /// receivers continue from there.
 pub const LOG_KEPT_WHILE_SENDING: usize = 4;
-/// Consecutive snapshots that were too old once a learner had installed them, since the log no
-/// longer had the entries after them. After this number the group waits for the learner.
+/// Consecutive snapshots that were too old once a follower had installed them, since the log no
+/// longer had the entries after them. After this number the group waits for the follower.
 pub const LEARNER_OUTRUN_MAX: u32 = 3;
 /// Milliseconds for which a group may then refuse commands that the log has no room to keep, from
 /// the beginning of the next snapshot. It is at least this long, and twice as long as the previous
 /// snapshot took, if that is more.
 pub const LEARNER_WAIT_MS: u64 = 5_000;
-/// The longest such wait, in milliseconds. If the learner has not caught up by then, the group
+/// The longest such wait, in milliseconds. If the follower has not caught up by then, the group
 /// accepts commands for the same time before it waits again, and for twice as long after each
 /// further wait.
 pub const LEARNER_WAIT_MAX_MS: u64 = 30_000;

@@ -104,13 +104,13 @@ struct Lag {
     took: u64,
 }
 
-/// A group's wait for a learner to catch up. There is one for all learners of the group, so that
+/// A group's wait for a follower to catch up. There is one for all its followers, so that
 /// their waits do not add up.
 #[derive(Debug, Default)]
 struct Wait {
     /// When the present wait ends; `None` if the group does not wait.
     until: Option<u64>,
-    /// How many waits ended before the learner had caught up.
+    /// How many waits ended before the follower had caught up.
     failed: u32,
     /// When the next wait may begin.
     backoff_until: u64,
@@ -182,7 +182,7 @@ impl Exports {
         taken.map(|export| export.slot).chain(catching_up).collect()
     }
 
-    /// Whether a group waits for a learner to catch up.
+    /// Whether a group waits for a follower to catch up.
     pub(crate) fn holds(&self, slot: usize) -> bool {
         self.waits.get(&slot).is_some_and(|wait| wait.until.is_some())
     }
@@ -432,7 +432,7 @@ impl Shard {
     }
 
     /// Whether a group refuses commands for now: the log has no room to keep the entries that a
-    /// learner needs after its snapshot.
+    /// follower needs after its snapshot.
     pub(crate) fn waits_for_learner(&self, slot: usize) -> bool {
         let holds = self.exports.holds(slot) && self.exports.passed(slot).is_some();
         holds && self.room_to_keep() == 0
