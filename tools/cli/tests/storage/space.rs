@@ -38,6 +38,11 @@ fn event(n: u64) -> Value {
     json!({"type": "t", "payload": payload, "producer_id": "p", "producer_seq": n})
 }
 
+fn delete(api: &Api, id: &str) {
+    let request = Request::new("DELETE", &format!("/v1/sessions/{id}"));
+    until("the chat is deleted", || [200, 404].contains(&api.call(&request).status));
+}
+
 impl Chats {
     fn create(api: &Api) -> Chats {
         Chats { ids: (0..CHATS).map(|_| api.session("chat")).collect(), heads: vec![0; CHATS] }
@@ -75,10 +80,7 @@ impl Chats {
     }
 
     fn delete_all_but_the_first(&self, api: &Api) {
-        for id in &self.ids[1..] {
-            let request = Request::new("DELETE", &format!("/v1/sessions/{id}"));
-            until("the chat is deleted", || [200, 404].contains(&api.call(&request).status));
-        }
+        self.ids[1..].iter().for_each(|id| delete(api, id));
     }
 
     fn check_first(&self, api: &Api) {
@@ -251,6 +253,16 @@ fn three_full_nodes_stay_in_service_and_recover_after_deletions() {
 #[test]
 #[ignore = "needs root"]
 fn a_full_node_that_is_far_behind_recovers_after_deletions() {
+    check_recovery_of_node_far_behind(false);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_full_node_that_is_far_behind_recovers_after_deletions_of_chats_and_then_their_forks() {
+    check_recovery_of_node_far_behind(true);
+}
+
+fn check_recovery_of_node_far_behind(has_forks: bool) {
     let _alone = alone();
     let mut cluster = Cluster::stopped(3);
     let disk = SmallDisk::new(cluster.nodes[0].directory(), "data", 180 * MIB);
@@ -259,6 +271,11 @@ fn a_full_node_that_is_far_behind_recovers_after_deletions() {
     let api = cluster.nodes[1].api();
     let mut chats = Chats::create(&api);
     chats.append_to_each(&api, 1);
+    let fork = |id: &String| {
+        let row = api.post("/v1/sessions", &json!({"fork": {"session": id}})).expect(201);
+        row["id"].as_str().unwrap().to_owned()
+    };
+    let forks: Vec<String> = chats.ids[1..].iter().filter(|_| has_forks).map(fork).collect();
     let rounds = 3 * SEGMENT_BYTES / (EVENT_BYTES * (CHATS - 1)) as u64;
     for chat in (0..rounds).flat_map(|_| 1..CHATS) {
         until("the other nodes take the append", || chats.append(&api, chat));
@@ -266,6 +283,12 @@ fn a_full_node_that_is_far_behind_recovers_after_deletions() {
     // Without the entries in its memory, it has no way to the deletions but a snapshot.
     cluster.nodes[0].kill();
     chats.delete_all_but_the_first(&api);
+    for (id, fork) in chats.ids[1..].iter().zip(&forks) {
+        // The id is free once the chat's deletion is complete, which must precede the fork's.
+        let create = || api.post("/v1/sessions", &json!({"id": id})).status;
+        until("the id is free", || [201, 409].contains(&create()));
+        delete(&api, fork);
+    }
     cluster.nodes[0].run();
     cluster.await_ready();
     api.await_erased(&chats.ids[1]);

@@ -17,6 +17,7 @@ use crate::shard::Shard;
 use crate::tests::cluster::operators::targets;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
+use crate::tests::state::forks::fork_of;
 use crate::tests::world::{FakeDisk, SEGMENT_BYTES, create, id};
 
 const EVENT_BYTES: usize = 2_000;
@@ -39,6 +40,11 @@ fn with_full_follower() -> (Net, NodeId) {
         net.call(&create(name));
         net.append(name, &format!("<of {name}>{}", noise(0, 3 * EVENT_BYTES)));
     }
+    let full = leave_full_follower_behind(&mut net);
+    (net, full)
+}
+
+fn leave_full_follower_behind(net: &mut Net) -> NodeId {
     net.nodes.values_mut().filter_map(|node| node.shard.as_mut()).for_each(Shard::flush_now);
     net.pass(500);
     let full = net.follower();
@@ -46,7 +52,7 @@ fn with_full_follower() -> (Net, NodeId) {
     for number in 0..6 * SEGMENT_BYTES / EVENT_BYTES as u64 {
         net.append("busy", &noise(number, EVENT_BYTES));
     }
-    (net, full)
+    full
 }
 
 fn has_text(net: &Net, at: NodeId, text: &str) -> bool {
@@ -80,6 +86,109 @@ fn a_full_follower_erases_a_deleted_session_and_then_takes_a_snapshot() {
     net.disk(full).full = false;
     check_that_it_catches_up(&mut net, full);
     assert!(0 < net.shard(full).facts().snapshots_installed);
+}
+
+const TREE: [&str; 4] = ["chat", "fork", "leaf", "sibling"];
+
+/// `fork` and `sibling` are forks of `chat`, and `leaf` is one of `fork`. Each stores one event.
+/// The follower has applied the deletions of `deleted`, and so has their keepers.
+fn with_forks_at_full_follower(deleted: &[&str]) -> (Net, NodeId) {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(2_000);
+    record_upgrade(&mut net);
+    net.call(&create("busy"));
+    let chat = net.call(&create("chat"));
+    let write = |net: &mut Net, name| {
+        net.append(name, &format!("<of {name}>{}", noise(0, 3 * EVENT_BYTES)));
+    };
+    write(&mut net, "chat");
+    let fork = net.call(&fork_of(chat.clone(), "fork", 1));
+    write(&mut net, "fork");
+    net.call(&fork_of(fork, "leaf", 2));
+    write(&mut net, "leaf");
+    net.call(&fork_of(chat, "sibling", 1));
+    write(&mut net, "sibling");
+    for name in deleted {
+        net.call(&delete(name));
+        net.pass(1_000);
+    }
+    let full = leave_full_follower_behind(&mut net);
+    (net, full)
+}
+
+/// Completes each deletion before the next, and gives the follower time to erase.
+fn delete_in_order(net: &mut Net, names: &[&str]) {
+    for name in names {
+        net.call(&delete(name));
+        net.pass(12_000);
+    }
+}
+
+/// The sessions of the tree whose event is on a node's disk.
+fn stored(net: &Net, at: NodeId) -> Vec<&'static str> {
+    TREE.into_iter().filter(|name| has_text(net, at, &format!("<of {name}>"))).collect()
+}
+
+#[test]
+fn a_full_follower_erases_a_deleted_base_with_its_last_fork() {
+    let (mut net, full) = with_forks_at_full_follower(&[]);
+    let steps: [(_, &[_]); 4] =
+        [("chat", &TREE), ("fork", &TREE), ("leaf", &["chat", "sibling"]), ("sibling", &[])];
+    for (name, left) in steps {
+        delete_in_order(&mut net, &[name]);
+        assert_eq!(stored(&net, full), left, "after the deletion of {name}");
+    }
+    net.disk(full).full = false;
+    net.pass(20_000);
+    let digest = |at| net.shard(at).digest(GroupId(0), &net.nodes[&at].disk).unwrap();
+    assert_eq!(digest(full), digest(net.leaders()[&0]));
+}
+
+#[test]
+fn a_full_follower_keeps_a_living_base_of_deleted_forks() {
+    let (mut net, full) = with_forks_at_full_follower(&[]);
+    delete_in_order(&mut net, &TREE[1..]);
+    assert_eq!(stored(&net, full), ["chat"]);
+    assert!(net.shard(full).machine.sessions.find("chat").is_some());
+}
+
+#[test]
+fn a_full_follower_erases_keepers_with_their_last_fork() {
+    let (mut net, full) = with_forks_at_full_follower(&["chat", "fork"]);
+    delete_in_order(&mut net, &["sibling"]);
+    assert_eq!(stored(&net, full), ["chat", "fork", "leaf"]);
+    delete_in_order(&mut net, &["leaf"]);
+    assert_eq!(stored(&net, full), [""; 0]);
+}
+
+#[test]
+fn a_full_follower_finds_a_deleted_base_in_its_tables_after_a_restart() {
+    let (mut net, full) = with_forks_at_full_follower(&[]);
+    delete_in_order(&mut net, &["chat"]);
+    restart_behind_the_log(&mut net, full);
+    net.disk(full).full_for_files = true;
+    assert!(net.shard(full).machine.sessions.resident("chat").is_none());
+    delete_in_order(&mut net, &TREE[1..]);
+    assert_eq!(stored(&net, full), [""; 0]);
+}
+
+#[test]
+fn a_late_list_of_deletions_leaves_no_deleted_base_behind() {
+    let (mut net, full) = with_forks_at_full_follower(&[]);
+    delete_in_order(&mut net, &["chat"]);
+    net.holds =
+        |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Deletions { .. }, .. });
+    delete_in_order(&mut net, &TREE[1..]);
+    let (from, _, message) = net.held.pop().unwrap();
+    // The follower forgets how far it has come, and the late list skips the base.
+    net.cut.insert(full);
+    net.pass(5_000);
+    net.cut.clear();
+    net.pass(8_000);
+    net.give(full, Input::Peer { from, message });
+    net.holds = |_| false;
+    net.pass(12_000);
+    assert_eq!(stored(&net, full), [""; 0]);
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! Learns from the leader which sessions of a stuck group were deleted, and removes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::TailEnd;
-use model::ids::SessionId;
 use model::limits::EARLY_CHANGES_PER_MESSAGE;
 use raft::{Index, NodeId};
 
 use super::{Behind, Next, Parts, has_split, note_change, send};
 use crate::cluster::peer::{DeletedLife, SnapshotStep};
+use crate::state::forks::Life;
 use crate::state::residency::loading::Reach;
 use crate::tables::Unread;
 
@@ -20,6 +20,9 @@ pub(super) struct Deletions {
     running: Option<Response>,
     /// The slots that this round has yet to ask for.
     unasked: Vec<usize>,
+    /// The deleted sessions that still have forks here. No later list may name them again, so they
+    /// are kept until the shard has recovered. The shard's sessions bound their number.
+    deleted_bases: BTreeSet<Life>,
 }
 
 /// A leader's list of deletions, while they are being carried out.
@@ -40,6 +43,9 @@ impl Deletions {
         behind: &BTreeMap<usize, Behind>,
         stuck: Vec<usize>,
     ) {
+        if behind.is_empty() && !parts.files.space.no_space() {
+            self.deleted_bases.clear();
+        }
         if self.unasked.is_empty() {
             self.unasked = stuck;
         }
@@ -70,7 +76,7 @@ impl Deletions {
         }
         for _ in 0..SESSIONS_PER_TURN {
             let Some(next) = deleted.last() else { break };
-            if remove(parts, *slot, &next.session, next.life) == Err(Unread::Pending) {
+            if remove(parts, *slot, next, &mut self.deleted_bases) == Err(Unread::Pending) {
                 return Next::Idle;
             }
             group.done = next.index;
@@ -103,18 +109,31 @@ pub(super) fn respond(parts: &mut Parts, to: NodeId, slot: usize, after: Index) 
     send(parts, to, slot, step);
 }
 
-/// Removes a session, unless forks still show its events.
-fn remove(parts: &mut Parts, slot: usize, id: &SessionId, life: u64) -> Result<(), Unread> {
-    parts.machine.load(parts.pages, id.as_str(), Reach::Family)?;
-    let (machine, group) = (&*parts.machine, parts.groups[slot].id);
-    let found = machine.sessions.find(id.as_str()).filter(|place| {
-        let session = machine.sessions.get(*place);
-        (session.group, session.life) == (group, life) && machine.forks_of(*place).is_none()
+/// Removes a session. One whose events forks still show joins `deleted_bases`, and is removed with
+/// its last fork.
+fn remove(
+    parts: &mut Parts,
+    slot: usize,
+    deleted: &DeletedLife,
+    deleted_bases: &mut BTreeSet<Life>,
+) -> Result<(), Unread> {
+    parts.machine.load(parts.pages, deleted.session.as_str(), Reach::Family)?;
+    let (sessions, group) = (&parts.machine.sessions, parts.groups[slot].id);
+    let mut next = sessions.find(deleted.session.as_str()).filter(|place| {
+        let session = sessions.get(*place);
+        (session.group, session.life) == (group, deleted.life)
     });
-    if found.is_some() {
+    while let Some(place) = next {
+        let life = parts.machine.life_of(place);
+        if parts.machine.forks_of(place).is_some() {
+            deleted_bases.insert(life);
+            break;
+        }
+        let base = parts.machine.sessions.base_of(place);
+        next = base.filter(|base| deleted_bases.remove(&parts.machine.life_of(*base)));
         assert!(!parts.files.locks.is_group_locked(), "no snapshot relies on the session's blocks");
         note_change(parts, slot);
-        let (place, _) = parts.machine.remove_missing(id);
+        parts.machine.remove_missing(&life.0);
         parts.tails.close_session(place, TailEnd::SessionDeleted, parts.machine);
     }
     Ok(())
