@@ -42,8 +42,7 @@ impl Shard {
     /// other voters. An eviction ends with a flush, which needs what is left of the reserve.
     /// Deletions end with one too, and the log must not take all the room that they free.
     pub(super) fn spares_reserve(&self, slot: usize, is_committed: bool) -> bool {
-        let (group, own) = (&self.groups[slot], self.options.cluster.own);
-        let members = group.node.membership();
+        let (members, own) = (self.groups[slot].node.membership(), self.options.cluster.own);
         // If another voter is full too, a deletion may need this node for its commit.
         let continues = |id: &&NodeId| {
             **id != own
@@ -51,18 +50,32 @@ impl Shard {
                 && (is_committed || self.neighbours.is_ready(**id))
         };
         let space = &self.files.space;
-        let has_backlog = || space.reserve.room_to_rewrite() <= self.wal.backlog_bytes() as u64;
         let awaits_flush = || {
             space.checkpoint_retry_at.is_some()
                 && self.groups.iter().any(|it| it.replica.has_early_changes())
         };
         space.reserve.is_short()
-            && (self.options.has_archive || has_backlog() || awaits_flush())
-            // Only entries or a snapshot bring a removal or a split.
-            && group.wanted.contains(&tag(own))
-            && self.targets.doublings.ordered <= self.machine.splits.range(group.id).doublings
-            && !members.is_joint()
+            && (self.options.has_archive || self.has_backlog() || awaits_flush())
+            && self.keeps_its_place(slot)
             && members.voters.len() < 2 * members.voters.iter().filter(continues).count()
+    }
+
+    /// Whether this node declines entries until its log has written those that it has. It could
+    /// acknowledge them no sooner, so this holds also while the other voters are not heard.
+    pub(super) fn limits_backlog(&self, slot: usize) -> bool {
+        self.files.space.no_space_to_write() && self.has_backlog() && self.keeps_its_place(slot)
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.files.space.reserve.room_to_rewrite() <= self.wal.backlog_bytes() as u64
+    }
+
+    /// Whether no removal or split of a group is due. Only entries or a snapshot bring those.
+    fn keeps_its_place(&self, slot: usize) -> bool {
+        let group = &self.groups[slot];
+        group.wanted.contains(&tag(self.options.cluster.own))
+            && self.targets.doublings.ordered <= self.machine.splits.range(group.id).doublings
+            && !group.node.membership().is_joint()
     }
 
     /// Whether a group's entries could commit only with a member whose disk is full.

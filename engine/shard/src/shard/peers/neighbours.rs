@@ -277,6 +277,7 @@ impl Shard {
         let backlog = self.wal.backlog_bytes() as u64;
         entries.last().is_none_or(|last| {
             backlog < LOG_BACKLOG_SEGMENTS * self.options.segment_bytes
+                && !self.limits_backlog(slot)
                 && !self.spares_reserve(slot, last.index <= *committed)
         })
     }

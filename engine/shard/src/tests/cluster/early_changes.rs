@@ -193,23 +193,40 @@ fn a_late_list_of_deletions_leaves_no_deleted_base_behind() {
 
 #[test]
 fn a_follower_with_a_full_log_collects_few_entries_that_would_take_the_freed_room() {
+    check_that_few_entries_wait(true);
+}
+
+#[test]
+fn a_follower_with_a_full_log_collects_few_entries_while_it_does_not_hear_the_other_voter() {
+    check_that_few_entries_wait(false);
+}
+
+fn check_that_few_entries_wait(hears_other: bool) {
     let mut net = Net::new(1, 1 << 20);
-    net.pass(2_000);
+    net.pass(15_000);
     record_upgrade(&mut net);
     net.call(&create("busy"));
-    let full = net.follower();
+    let (leader, full) = (net.leaders()[&0], net.follower());
+    let other = founders().into_iter().find(|it| ![leader, full].contains(it)).unwrap();
+    if !hears_other {
+        net.broken.insert((other, full));
+        net.pass(1_500);
+    }
+    assert_eq!(net.shard(full).is_alive(other, 0), hears_other);
     net.disk(full).full_for_reserve = true;
     net.disk(full).log_writes_refused = u64::MAX;
     for number in 0..30 {
         net.append("busy", &noise(number, EVENT_BYTES));
     }
     let status = net.shard(full).status(GroupId(0));
+    assert_eq!(status.leader, Some(leader), "{status:?}");
     let waiting = (status.last.0 - status.durable.0) * EVENT_BYTES as u64;
     let step = net.shard(full).files.space.reserve.room_to_rewrite();
     assert!((step / 2..2 * step).contains(&waiting), "{waiting} bytes wait");
 
     net.disk(full).full_for_reserve = false;
     net.disk(full).log_writes_refused = 0;
+    net.broken.clear();
     net.pass(20_000);
     assert_eq!(net.events(full, "busy").len(), 30);
 }
