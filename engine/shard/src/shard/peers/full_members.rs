@@ -56,14 +56,14 @@ impl Shard {
         };
         space.reserve.is_short()
             && (self.options.has_archive || self.has_backlog() || awaits_flush())
-            && self.keeps_its_place(slot)
+            && self.is_placement_stable(slot)
             && members.voters.len() < 2 * members.voters.iter().filter(continues).count()
     }
 
     /// Whether this node declines entries until its log has written those that it has. It could
     /// acknowledge them no sooner, so this holds also while the other voters are not heard.
     pub(super) fn limits_backlog(&self, slot: usize) -> bool {
-        self.files.space.no_space_to_write() && self.has_backlog() && self.keeps_its_place(slot)
+        self.files.space.no_space_to_write() && self.has_backlog() && self.is_placement_stable(slot)
     }
 
     fn has_backlog(&self) -> bool {
@@ -71,7 +71,7 @@ impl Shard {
     }
 
     /// Whether no removal or split of a group is due. Only entries or a snapshot bring those.
-    fn keeps_its_place(&self, slot: usize) -> bool {
+    fn is_placement_stable(&self, slot: usize) -> bool {
         let group = &self.groups[slot];
         group.wanted.contains(&tag(self.options.cluster.own))
             && self.targets.doublings.ordered <= self.machine.splits.range(group.id).doublings

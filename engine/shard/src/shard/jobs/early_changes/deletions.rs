@@ -20,8 +20,8 @@ pub(super) struct Deletions {
     running: Option<Response>,
     /// The slots that this round has yet to ask for.
     unasked: Vec<usize>,
-    /// The deleted sessions that still have forks here. No later list may name them again, so they
-    /// are kept until the shard has recovered. The shard's sessions bound their number.
+    /// The deleted sessions that still have forks here. Later lists can omit them, so the shard
+    /// keeps them until it has recovered. There is at most one for each of its sessions.
     deleted_bases: BTreeSet<Life>,
 }
 
