@@ -14,9 +14,9 @@
 //! directory without a manifest is either empty, left by an interrupted start, or the remains of
 //! data that must not be overwritten.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -25,18 +25,17 @@ use model::config::{DATA_DIR, NODE_NAME, NUM_GROUPS, SHARDS};
 use model::doubling::fits;
 use model::error::Fatal;
 use model::ids::{Placement, ShardId};
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 use rustix::process::geteuid;
 
-use crate::storage::files::no_space;
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::manifest::{Founding, Manifest, ManifestError};
 use crate::storage::open::{OpenError, read_only};
 
 mod discard;
+pub(crate) mod lock;
 pub mod provenance;
 
+use lock::Lock;
 use provenance::{BACKUP, ORIGIN, ORIGIN_TEMPORARY, Provenance};
 
 /// The place for backups if the data directory is a mount point. Hard links cannot leave it.
@@ -55,8 +54,7 @@ pub struct DataDir {
     path: PathBuf,
     manifest: Manifest,
     provenance: Provenance,
-    /// The lock is held while this file is open.
-    lock: File,
+    lock: Lock,
 }
 
 /// The counts that a data directory should have.
@@ -108,7 +106,7 @@ impl DataDir {
     /// node, if it cannot be decoded, or if the operating system refuses.
     pub fn open(path: &Path, node: &NodeName, wanted: Wanted) -> Result<DataDir, OpenError> {
         make_dirs(path).map_err(|error| refused("make", path, &error))?;
-        let lock = lock(path)?;
+        let lock = Lock::create(path)?;
         let manifest = match DataDir::examine(path, node, wanted)? {
             Some(manifest) => manifest,
             None => make(path, node, wanted).map_err(|error| refused("set up", path, &error))?,
@@ -267,49 +265,6 @@ pub(crate) fn make_dirs(path: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-fn lock(path: &Path) -> Result<File, OpenError> {
-    let place = path.join(LOCK);
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false).mode(0o600);
-    let mut file = options.open(&place).map_err(|error| refused("open", &place, &error))?;
-    hold(path, &mut file)?;
-    let noted = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-    match noted {
-        // Only people read the process id, and a server on a full disk must still serve reads.
-        Err(error) if !no_space(&error) => Err(refused("write", &place, &error)),
-        Ok(()) | Err(_) => Ok(file),
-    }
-}
-
-/// Locks the open lock file of a directory.
-fn hold(path: &Path, file: &mut File) -> Result<(), OpenError> {
-    match flock(&*file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(()),
-        Err(Errno::WOULDBLOCK) => {
-            let mut holder = String::new();
-            // Shown to people only, since the other process may be writing it at this moment.
-            let _ = file.take(32).read_to_string(&mut holder);
-            let holder = if holder.is_empty() { "unknown" } else { holder.trim_end() };
-            let message = format!("{} is in use by process {holder}", path.display());
-            Err(OpenError::new(Fatal::DataDirectoryInUse, message))
-        }
-        Err(error) => Err(refused("lock", &path.join(LOCK), &error.into())),
-    }
-}
-
-/// Locks a directory without writing to it. Returns `None` if it has no lock file, as in a copy.
-///
-/// # Errors
-/// If another process holds the lock, or the operating system refuses.
-pub(crate) fn hold_existing(path: &Path) -> Result<Option<File>, OpenError> {
-    let place = path.join(LOCK);
-    match File::open(&place) {
-        Ok(mut file) => hold(path, &mut file).map(|()| Some(file)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(refused("open", &place, &error)),
-    }
 }
 
 /// The error for a directory without a manifest.

@@ -10,14 +10,15 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
-use crate::storage::data_dir::{LOCK, MANIFEST, hold_existing};
+use crate::storage::data_dir::lock::Lock;
+use crate::storage::data_dir::{LOCK, MANIFEST};
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::manifest::Manifest;
 use crate::storage::open::{OpenError, failed, list, read_only};
 
 /// Whether a process holds the lock of a data directory.
 pub fn is_in_use(data_dir: &Path) -> bool {
-    hold_existing(data_dir).is_err_and(|error| error.fatal == Fatal::DataDirectoryInUse)
+    Lock::existing(data_dir).is_err_and(|error| error.fatal == Fatal::DataDirectoryInUse)
 }
 
 /// The user who created the data, if root is checking for that user.

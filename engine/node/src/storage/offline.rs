@@ -19,7 +19,7 @@ use shard::shard::Options;
 use shard::{Loss, NodeId, chunk, offline};
 
 use crate::status::start_progress::StartProgress;
-use crate::storage::data_dir;
+use crate::storage::data_dir::{self, lock::Lock};
 use crate::storage::layout::{self, ShardDir};
 use crate::storage::manifest::Manifest;
 use crate::storage::open::{DiskFiles, OpenError, corrupt, failed, list};
@@ -30,8 +30,8 @@ use crate::storage::settings_file;
 pub struct OfflineDir {
     path: PathBuf,
     manifest: Manifest,
-    /// While this file is open, no server can start on the directory. A copy has no lock file.
-    _lock: Option<File>,
+    /// While it is held, no server can start on the directory. A copy has no lock file.
+    _lock: Option<Lock>,
 }
 
 impl OfflineDir {
@@ -40,7 +40,7 @@ impl OfflineDir {
     /// # Errors
     /// If it is not a data directory, if a server is running on it, or if it cannot be read.
     pub fn open(path: &Path) -> Result<OfflineDir, OpenError> {
-        let lock = data_dir::hold_existing(path)?;
+        let lock = Lock::existing(path)?;
         let manifest = data_dir::read_manifest(path)?;
         let manifest = manifest.ok_or_else(|| data_dir::no_manifest(path))?;
         Ok(OfflineDir { path: path.to_owned(), manifest, _lock: lock })
