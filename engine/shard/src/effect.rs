@@ -308,8 +308,8 @@ pub enum Completion {
     LogRefused(LogWrite),
     /// The reserve has this size now.
     Reserved { bytes: u64 },
-    /// A segment can be written to.
-    SegmentReady { number: SegmentNumber },
+    /// A segment can be written to. A sparse one gets its space batch by batch.
+    SegmentReady { number: SegmentNumber, is_sparse: bool },
     /// Bytes were written to a file. They are not yet durable.
     FileWritten {
         file: FileName,

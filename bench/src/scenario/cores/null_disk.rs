@@ -17,7 +17,9 @@ impl Disk for NullDisk {
             DiskOp::LogWrite(write) => {
                 Completion::LogDurable { batch: write.batch, buffer: write.buffer }
             }
-            DiskOp::SegmentPrepare { number, .. } => Completion::SegmentReady { number },
+            DiskOp::SegmentPrepare { number, .. } => {
+                Completion::SegmentReady { number, is_sparse: false }
+            }
             DiskOp::Reserve { bytes } => Completion::Reserved { bytes },
             DiskOp::FileWrite { file, buffer, .. } => Completion::FileWritten { file, buffer },
             DiskOp::FilePublish { file } => Completion::FilePublished { file },

@@ -172,7 +172,8 @@ impl ShardDisk {
     pub(crate) fn job_done(&self, done: Done) {
         assert_eq!(done.shard, self.0.shard, "jobs come back to their shard");
         self.0.jobs.set(self.0.jobs.get().checked_sub(1).expect("each job is done once"));
-        if let (Completion::SegmentReady { number }, Some(made)) = (&done.completion, done.segment)
+        if let (Completion::SegmentReady { number, .. }, Some(made)) =
+            (&done.completion, done.segment)
         {
             self.0.segments.borrow_mut().insert(*number, Arc::new(made.file));
             if made.is_sparse {

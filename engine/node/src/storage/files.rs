@@ -299,7 +299,9 @@ impl FileWorker {
         let mut prepared = |number, made: Option<OpenSegment>| {
             segment = made;
             match segment {
-                Some(_) => Completion::SegmentReady { number },
+                Some(OpenSegment { is_sparse, .. }) => {
+                    Completion::SegmentReady { number, is_sparse }
+                }
                 None => Completion::NoSpace { what: NoSpace::Segment(number) },
             }
         };

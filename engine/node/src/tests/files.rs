@@ -114,7 +114,10 @@ fn a_segment_is_whole_and_zero_and_comes_open() {
         priority: WritePriority::default(),
     };
     let done = bench.run(work).unwrap();
-    assert!(matches!(done.completion, Completion::SegmentReady { number: SegmentNumber(7) }));
+    assert!(matches!(
+        done.completion,
+        Completion::SegmentReady { number: SegmentNumber(7), is_sparse: false }
+    ));
     assert_eq!(done.segment.unwrap().file.metadata().unwrap().len(), SEGMENT);
     assert_eq!(bench.names(), ["0000000000000007.log"]);
     let bytes = fs::read(bench.dir.segment(SegmentNumber(7))).unwrap();
@@ -130,7 +133,7 @@ fn a_recycled_segment_keeps_its_bytes_unless_it_is_not_whole() {
     let whole = vec![3; usize::try_from(SEGMENT).unwrap()];
     fs::write(bench.dir.segment(SegmentNumber(1)), &whole).unwrap();
     let ready = bench.prepare(2, Some(1));
-    assert!(matches!(ready, Completion::SegmentReady { number: SegmentNumber(2) }));
+    assert!(matches!(ready, Completion::SegmentReady { number: SegmentNumber(2), .. }));
     assert_eq!(bench.names(), ["0000000000000002.log"]);
     assert!(fs::read(bench.dir.segment(SegmentNumber(2))).unwrap() == whole);
 

@@ -47,6 +47,7 @@ pub(super) struct FakeDisk {
     done: VecDeque<Completion>,
     /// Whether new files and segments find room.
     pub(super) full: bool,
+    pub(super) has_sparse_segments: bool,
     /// Whether the reserve cannot grow, and its size.
     pub(super) full_for_reserve: bool,
     pub(super) reserved: u64,
@@ -209,7 +210,7 @@ impl Disk for FakeDisk {
                 } else {
                     let fresh = || vec![0; usize::try_from(segment_bytes).unwrap()];
                     self.segments.insert(number, old.unwrap_or_else(fresh));
-                    Completion::SegmentReady { number }
+                    Completion::SegmentReady { number, is_sparse: self.has_sparse_segments }
                 }
             }
             DiskOp::Reserve { bytes } => {

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::limits::SEGMENT_BYTES;
 use rustix::fs::{FallocateFlags, fallocate};
@@ -19,7 +20,7 @@ use crate::harness::operator::ask;
 use crate::harness::random::noise;
 use crate::harness::server::{Server, alone};
 use crate::harness::session::Api;
-use crate::harness::wait::until;
+use crate::harness::wait::{throughout, until};
 
 const MIB: u64 = 1024 * 1024;
 const ONE_SHARD: (&str, &str) = ("STARCITE_SHARDS", "1");
@@ -253,16 +254,31 @@ fn three_full_nodes_stay_in_service_and_recover_after_deletions() {
 #[test]
 #[ignore = "needs root"]
 fn a_full_node_that_is_far_behind_recovers_after_deletions() {
-    check_recovery_of_node_far_behind(false);
+    check_recovery_of_node_far_behind(Deletions::WhileDown);
 }
 
 #[test]
 #[ignore = "needs root"]
 fn a_full_node_that_is_far_behind_recovers_after_deletions_of_chats_and_then_their_forks() {
-    check_recovery_of_node_far_behind(true);
+    check_recovery_of_node_far_behind(Deletions::WithForks);
 }
 
-fn check_recovery_of_node_far_behind(has_forks: bool) {
+#[test]
+#[ignore = "needs root"]
+fn a_full_node_that_is_far_behind_recovers_after_deletions_that_follow_its_restart() {
+    check_recovery_of_node_far_behind(Deletions::AfterRestart);
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Deletions {
+    WhileDown,
+    /// The same, and each chat has a fork that is deleted after it.
+    WithForks,
+    AfterRestart,
+}
+
+fn check_recovery_of_node_far_behind(deletions: Deletions) {
+    let has_forks = deletions == Deletions::WithForks;
     let _alone = alone();
     let mut cluster = Cluster::stopped(3);
     let disk = SmallDisk::new(cluster.nodes[0].directory(), "data", 180 * MIB);
@@ -282,6 +298,13 @@ fn check_recovery_of_node_far_behind(has_forks: bool) {
     }
     // Without the entries in its memory, it has no way to the deletions but a snapshot.
     cluster.nodes[0].kill();
+    if deletions == Deletions::AfterRestart {
+        cluster.nodes[0].spawn();
+        let is_full = || cluster.sum(0, "starcite_no_space") == 1;
+        until("the node reports its full disk", is_full);
+        // The leaders meanwhile send the entries that it has missed.
+        throughout(Duration::from_secs(4), "the node is full", is_full);
+    }
     chats.delete_all_but_the_first(&api);
     for (id, fork) in chats.ids[1..].iter().zip(&forks) {
         // The id is free once the chat's deletion is complete, which must precede the fork's.
@@ -289,7 +312,9 @@ fn check_recovery_of_node_far_behind(has_forks: bool) {
         until("the id is free", || [201, 409].contains(&create()));
         delete(&api, fork);
     }
-    cluster.nodes[0].run();
+    if deletions != Deletions::AfterRestart {
+        cluster.nodes[0].spawn();
+    }
     cluster.await_ready();
     api.await_erased(&chats.ids[1]);
     until("appends are taken", || chats.append(&api, 0));

@@ -120,7 +120,7 @@ impl Store {
         self.files.carry_out(&op, self.segment_bytes);
         match op {
             DiskOp::SegmentPrepare { number, .. } => {
-                Done::Completed(Completion::SegmentReady { number })
+                Done::Completed(Completion::SegmentReady { number, is_sparse: false })
             }
             DiskOp::FileWrite { file, buffer, .. } => {
                 Done::Completed(Completion::FileWritten { file, buffer })

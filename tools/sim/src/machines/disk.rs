@@ -430,7 +430,7 @@ impl Disk {
         counters.reach_times(Reached::SegmentRecycled, u64::from(recycle.is_some()));
         self.files.prepare(number, recycle, self.segment_bytes);
         self.removed.clear();
-        Completion::SegmentReady { number }
+        Completion::SegmentReady { number, is_sparse: self.sparse == Some(number) }
     }
 
     fn read(

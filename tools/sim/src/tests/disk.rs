@@ -196,7 +196,7 @@ fn a_full_disk_recycles_and_refuses() {
     assert!(matches!(done, Completion::NoSpace { what: NoSpace::File(name) } if name == file));
     let done =
         rig.run(DiskOp::SegmentPrepare { number: second, recycle: Some(FIRST), has_ended: false });
-    assert!(matches!(done, Completion::SegmentReady { number } if number == second));
+    assert!(matches!(done, Completion::SegmentReady { number, .. } if number == second));
     assert_eq!(rig.disk.files.segments.keys().collect::<Vec<_>>(), [&second]);
 }
 

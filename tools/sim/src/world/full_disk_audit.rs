@@ -79,6 +79,9 @@ impl World {
         let cut = hosts[self.turns.index(hosts.len())];
         if self.turns.permille(500) {
             self.end(cut, End::PowerCut, Some(100 * MILLI));
+            // Its new segment may be sparse, and the leader has time to send what it has missed.
+            let pause = self.turns.pick(&[0, 5 * SECOND]);
+            self.run_until(self.now() + pause);
         }
         chats.iter().try_for_each(|chat| self.retry(&delete(chat)))?;
         chats.iter().try_for_each(|chat| self.await_erased(chat))?;

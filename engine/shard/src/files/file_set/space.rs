@@ -29,6 +29,8 @@ pub(crate) struct Space {
     pub(crate) free_bytes: Option<u64>,
     /// When to retry after the disk had no room for a segment.
     pub(crate) segment_retry_at: Option<u64>,
+    /// Whether the log is known to have its space. Otherwise a batch may take from the reserve.
+    pub(crate) is_log_allocated: bool,
     pub(crate) refused_batch: Option<RefusedBatch>,
     /// Since when records wait that cannot be submitted to the disk.
     pub(crate) log_stuck_since: Option<u64>,

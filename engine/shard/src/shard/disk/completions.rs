@@ -25,8 +25,9 @@ impl Shard {
                     now,
                 );
             }
-            Completion::SegmentReady { number } => {
+            Completion::SegmentReady { number, is_sparse } => {
                 self.wal.segment_ready(number);
+                self.files.space.is_log_allocated = !is_sparse;
                 self.files.space.segment_retry_at = None;
             }
             Completion::FileWritten { file, buffer } => self.files.written(file, buffer),

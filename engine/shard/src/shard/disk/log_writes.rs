@@ -105,6 +105,8 @@ impl Shard {
     /// Makes room for a batch that the disk has refused. The batch is repeated unchanged, since the
     /// disk may hold any part of it.
     pub(crate) fn batch_refused(&mut self, write: LogWrite, now: Now) {
+        // A file system that copies on write refuses batches in any segment.
+        self.files.space.is_log_allocated = false;
         let is_stuck = self.files.space.refused_batch.is_some();
         let retry_at = now.monotonic + if is_stuck { REFUSED_RETRY_MICROS } else { 0 };
         self.turn.ops.extend(self.wal.shrink());

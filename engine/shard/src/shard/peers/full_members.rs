@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::ids::Now;
 use raft::{Body, Index, Message, NodeId, PeerState, PeerStatus};
 
 use crate::cluster::peer::PeerMessage;
@@ -38,17 +39,33 @@ impl Shard {
         }
     }
 
+    /// Whether this node declines a leader's entries, since its log would take room that a
+    /// checkpoint needs. After a start on a full disk, each batch takes room from the reserve.
+    pub(super) fn declines_entries(
+        &self,
+        slot: usize,
+        leader: NodeId,
+        is_committed: bool,
+        now: Now,
+    ) -> bool {
+        let space = &self.files.space;
+        // A log that cannot write its backlog would acknowledge further entries no sooner.
+        let is_stuck = space.no_space_to_write() && self.has_backlog();
+        let needs_room = || {
+            // The room that early deletions free is for the snapshots that release old segments.
+            let is_tight = space.reserve.is_short() || !self.machine.unerased.is_empty();
+            // After a start, entries can arrive before the first pulse of another voter.
+            !self.neighbours.is_settled(leader, now.monotonic)
+                || (is_tight && self.others_have_quorum(slot, is_committed))
+        };
+        ((is_stuck || (!space.is_log_allocated && needs_room())) && self.is_placement_stable(slot))
+            || self.spares_reserve(slot, is_committed)
+    }
+
     /// Whether this node declines a group's entries and snapshots, and leaves the group to the
     /// other voters. An eviction ends with a flush, which needs what is left of the reserve.
     /// Deletions end with one too, and the log must not take all the room that they free.
     pub(super) fn spares_reserve(&self, slot: usize, is_committed: bool) -> bool {
-        let (members, own) = (self.groups[slot].node.membership(), self.options.cluster.own);
-        // If another voter is full too, a deletion may need this node for its commit.
-        let continues = |id: &&NodeId| {
-            **id != own
-                && self.is_alive(**id, slot)
-                && (is_committed || self.neighbours.is_ready(**id))
-        };
         let space = &self.files.space;
         let awaits_flush = || {
             space.checkpoint_retry_at.is_some()
@@ -57,13 +74,18 @@ impl Shard {
         space.reserve.is_short()
             && (self.options.has_archive || self.has_backlog() || awaits_flush())
             && self.is_placement_stable(slot)
-            && members.voters.len() < 2 * members.voters.iter().filter(continues).count()
+            && self.others_have_quorum(slot, is_committed)
     }
 
-    /// Whether this node declines entries until its log has written those that it has. It could
-    /// acknowledge them no sooner, so this holds also while the other voters are not heard.
-    pub(super) fn limits_backlog(&self, slot: usize) -> bool {
-        self.files.space.no_space_to_write() && self.has_backlog() && self.is_placement_stable(slot)
+    fn others_have_quorum(&self, slot: usize, is_committed: bool) -> bool {
+        let (voters, own) = (&self.groups[slot].node.membership().voters, self.options.cluster.own);
+        // If another voter is full too, a deletion may need this node for its commit.
+        let continues = |id: &&NodeId| {
+            **id != own
+                && self.is_alive(**id, slot)
+                && (is_committed || self.neighbours.is_ready(**id))
+        };
+        voters.len() < 2 * voters.iter().filter(continues).count()
     }
 
     fn has_backlog(&self) -> bool {

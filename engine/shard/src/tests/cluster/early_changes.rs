@@ -222,7 +222,9 @@ fn check_that_few_entries_wait(hears_other: bool) {
     assert_eq!(status.leader, Some(leader), "{status:?}");
     let waiting = (status.last.0 - status.durable.0) * EVENT_BYTES as u64;
     let step = net.shard(full).files.space.reserve.room_to_rewrite();
-    assert!((step / 2..2 * step).contains(&waiting), "{waiting} bytes wait");
+    // It needs no entry after the refused one while the others have a quorum.
+    let expected = if hears_other { 1..step / 2 } else { step / 2..2 * step };
+    assert!(expected.contains(&waiting), "{waiting} bytes wait");
 
     net.disk(full).full_for_reserve = false;
     net.disk(full).log_writes_refused = 0;
@@ -232,7 +234,45 @@ fn check_that_few_entries_wait(hears_other: bool) {
 }
 
 #[test]
+fn a_follower_with_a_sparse_log_takes_entries_only_once_its_group_needs_it() {
+    let mut net = Net::new(1, 1 << 20);
+    net.pass(15_000);
+    record_upgrade(&mut net);
+    net.call(&create("busy"));
+    net.pass(500);
+    let (leader, full) = (net.leaders()[&0], net.follower());
+    let other = founders().into_iter().find(|it| ![leader, full].contains(it)).unwrap();
+    let last = |net: &Net| net.shard(full).status(GroupId(0)).last;
+    let before = last(&net);
+    net.kill(full);
+    net.append("busy", "missed");
+    let disk = net.disk(full);
+    (disk.has_sparse_segments, disk.full_for_reserve, disk.reserved) = (true, true, 0);
+
+    net.broken.insert((other, full));
+    net.restart(full);
+    record_upgrade(&mut net);
+    net.pass(1_000);
+    assert_eq!(last(&net), before, "the other voter may be about to connect");
+    net.broken.clear();
+    net.pass(5_000);
+    assert_eq!(last(&net), before, "the other voters have a quorum");
+    net.kill(other);
+    net.pass(3_000);
+    assert_eq!(last(&net), net.shard(leader).status(GroupId(0)).last);
+}
+
+#[test]
 fn after_an_early_deletion_the_entries_of_other_groups_wait_for_the_checkpoint() {
+    check_that_other_groups_wait(true);
+}
+
+#[test]
+fn the_entries_of_other_groups_wait_also_with_a_whole_reserve_if_the_log_is_sparse() {
+    check_that_other_groups_wait(false);
+}
+
+fn check_that_other_groups_wait(is_reserve_short: bool) {
     let mut net = Net::new(2, 1 << 20);
     net.pass(15_000);
     record_upgrade(&mut net);
@@ -254,8 +294,11 @@ fn after_an_early_deletion_the_entries_of_other_groups_wait_for_the_checkpoint()
     assert!(net.shard(full).groups[0].replica.has_early_changes());
 
     let disk = net.disk(full);
-    (disk.full, disk.full_for_files, disk.full_for_reserve, disk.reserved) = (false, true, true, 0);
+    (disk.full, disk.full_for_files) = (false, true);
+    (disk.full_for_reserve, disk.reserved) = (is_reserve_short, 0);
+    disk.has_sparse_segments = !is_reserve_short;
     net.pass(3_000);
+    assert_eq!(net.shard(full).files.space.reserve.is_short(), is_reserve_short);
     let status = net.shard(full).status(GroupId(0));
     assert_eq!(status.durable, status.last, "the log has room again");
     let last = |net: &Net| net.shard(full).status(GroupId(1)).last;
