@@ -47,7 +47,9 @@ pub(super) struct FakeDisk {
     done: VecDeque<Completion>,
     /// Whether new files and segments find room.
     pub(super) full: bool,
-    pub(super) has_sparse_segments: bool,
+    /// Whether only segments find none, and whether the next one is sparse instead.
+    pub(super) full_for_segments: bool,
+    pub(super) is_next_sparse: bool,
     /// Whether the reserve cannot grow, and its size.
     pub(super) full_for_reserve: bool,
     pub(super) reserved: u64,
@@ -205,12 +207,13 @@ impl Disk for FakeDisk {
             }
             DiskOp::SegmentPrepare { number, recycle, .. } => {
                 let old = recycle.map(|old| self.segments.remove(&old).expect("it is there"));
-                if self.full && old.is_none() {
+                let is_sparse = std::mem::take(&mut self.is_next_sparse);
+                if (self.full || self.full_for_segments) && old.is_none() && !is_sparse {
                     Completion::NoSpace { what: NoSpace::Segment(number) }
                 } else {
                     let fresh = || vec![0; usize::try_from(segment_bytes).unwrap()];
                     self.segments.insert(number, old.unwrap_or_else(fresh));
-                    Completion::SegmentReady { number, is_sparse: self.has_sparse_segments }
+                    Completion::SegmentReady { number, is_sparse }
                 }
             }
             DiskOp::Reserve { bytes } => {

@@ -300,10 +300,16 @@ fn check_recovery_of_node_far_behind(deletions: Deletions) {
     cluster.nodes[0].kill();
     if deletions == Deletions::AfterRestart {
         cluster.nodes[0].spawn();
-        let is_full = || cluster.sum(0, "starcite_no_space") == 1;
-        until("the node reports its full disk", is_full);
+        let is_sparse = |it: fs::Metadata| it.blocks() * 512 < SEGMENT_BYTES / 2;
+        until("its log continues in a sparse segment", || {
+            let newest = segments(&cluster.nodes[0]).pop();
+            newest.is_some_and(|path| fs::metadata(path).is_ok_and(is_sparse))
+        });
         // The leaders meanwhile send the entries that it has missed.
-        throughout(Duration::from_secs(4), "the node is full", is_full);
+        let ready = || cluster.nodes[0].api().try_call(&Request::get("/health/ready"));
+        throughout(Duration::from_secs(4), "the node is not ready", || {
+            !ready().is_ok_and(|response| response.status == 200)
+        });
     }
     chats.delete_all_but_the_first(&api);
     for (id, fork) in chats.ids[1..].iter().zip(&forks) {

@@ -5,7 +5,7 @@ use model::ids::Now;
 use super::FileSet;
 use super::locks::Lock;
 use super::reserve::Reserve;
-use crate::effect::LogWrite;
+use crate::effect::{LogWrite, SegmentNumber};
 
 /// Monotonic microseconds between retries when the disk has no room.
 pub(crate) const SPACE_RETRY_MICROS: u64 = 500_000;
@@ -29,8 +29,8 @@ pub(crate) struct Space {
     pub(crate) free_bytes: Option<u64>,
     /// When to retry after the disk had no room for a segment.
     pub(crate) segment_retry_at: Option<u64>,
-    /// Whether the log is known to have its space. Otherwise a batch may take from the reserve.
-    pub(crate) is_log_allocated: bool,
+    /// The newest segment in which each batch takes room, from the reserve if need be.
+    pub(crate) sparse: Option<SegmentNumber>,
     pub(crate) refused_batch: Option<RefusedBatch>,
     /// Since when records wait that cannot be submitted to the disk.
     pub(crate) log_stuck_since: Option<u64>,

@@ -27,7 +27,9 @@ impl Shard {
             }
             Completion::SegmentReady { number, is_sparse } => {
                 self.wal.segment_ready(number);
-                self.files.space.is_log_allocated = !is_sparse;
+                if is_sparse {
+                    self.files.space.sparse = Some(number);
+                }
                 self.files.space.segment_retry_at = None;
             }
             Completion::FileWritten { file, buffer } => self.files.written(file, buffer),

@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::ids::Now;
 use raft::{Body, Index, Message, NodeId, PeerState, PeerStatus};
 
+use crate::cluster::connectivity::SETTLED_MICROS;
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::tag;
 use crate::shard::Shard;
+use crate::shard::groups::replica::{Contents, Replica};
 
 #[derive(Debug, Default)]
 pub(crate) struct FullMembers {
@@ -19,6 +21,8 @@ pub(crate) struct FullMembers {
     pub(super) told: BTreeSet<usize>,
     /// The leaders that have committed entries for which this shard has had no room, by slot.
     pub(crate) ahead: BTreeMap<usize, NodeId>,
+    /// When this shard first got entries from a leader.
+    first_entries_at: Option<u64>,
 }
 
 impl Shard {
@@ -40,26 +44,39 @@ impl Shard {
     }
 
     /// Whether this node declines a leader's entries, since its log would take room that a
-    /// checkpoint needs. After a start on a full disk, each batch takes room from the reserve.
-    pub(super) fn declines_entries(
-        &self,
-        slot: usize,
-        leader: NodeId,
-        is_committed: bool,
-        now: Now,
-    ) -> bool {
+    /// checkpoint or a snapshot needs.
+    pub(super) fn declines_entries(&mut self, slot: usize, is_committed: bool, now: Now) -> bool {
+        let first_at = *self.neighbours.full.first_entries_at.get_or_insert(now.monotonic);
         let space = &self.files.space;
         // A log that cannot write its backlog would acknowledge further entries no sooner.
         let is_stuck = space.no_space_to_write() && self.has_backlog();
+        let is_sparse = space.sparse.is_some_and(|it| self.wal.current_segment() <= Some(it));
         let needs_room = || {
-            // The room that early deletions free is for the snapshots that release old segments.
-            let is_tight = space.reserve.is_short() || !self.machine.unerased.is_empty();
             // After a start, entries can arrive before the first pulse of another voter.
-            !self.neighbours.is_settled(leader, now.monotonic)
-                || (is_tight && self.others_have_quorum(slot, is_committed))
+            let is_starting = now.monotonic < first_at + SETTLED_MICROS;
+            // An erasure may wait for a snapshot that releases old segments.
+            let is_erasing = space.no_space() && !self.machine.unerased.is_empty();
+            let is_tight = space.reserve.is_short() || is_erasing;
+            is_starting || (is_tight && self.others_have_quorum(slot, is_committed))
         };
-        ((is_stuck || (!space.is_log_allocated && needs_room())) && self.is_placement_stable(slot))
-            || self.spares_reserve(slot, is_committed)
+        let declines = is_stuck || ((is_sparse || !self.wal.has_begun()) && needs_room());
+        (declines && self.is_placement_stable(slot)) || self.spares_reserve(slot, is_committed)
+    }
+
+    /// Commits the log up to the entry before a leader's declined ones. The leader's heartbeats
+    /// name the last entry that it has sent, so this node rejects them. Entries that it never
+    /// applied would keep their segments.
+    pub(super) fn commit_before_declined(&mut self, slot: usize, message: &Message) {
+        let Body::Append { previous, committed, .. } = message.body else { return };
+        let group = &mut self.groups[slot];
+        if previous.index <= committed
+            && group.node.status().leader == Some(message.from)
+            && self.machine.splits.exists(group.id)
+            && group.replica == Replica::Running(Contents::Applied)
+            && group.commit_known(previous)
+        {
+            self.wake(slot);
+        }
     }
 
     /// Whether this node declines a group's entries and snapshots, and leaves the group to the

@@ -232,10 +232,13 @@ impl Shard {
             PeerMessage::Raft { group, message } => {
                 let Some(slot) = self.slot_of_named(group) else { return };
                 self.report_no_room(slot, &message);
-                if message.from != from
-                    || !self.has_room_for(slot, &message, now)
-                    || !is_readable(&message)
-                {
+                if message.from != from {
+                    return;
+                }
+                if !self.has_room_for(slot, &message, now) {
+                    return self.commit_before_declined(slot, &message);
+                }
+                if !is_readable(&message) {
                     return;
                 }
                 if self.machine.splits.exists(group) {
@@ -272,12 +275,12 @@ impl Shard {
 
     /// Whether the disk and the log's queue have room for a message's entries. If not, the message
     /// is dropped, and the leader sends them again.
-    fn has_room_for(&self, slot: usize, message: &Message, now: Now) -> bool {
+    fn has_room_for(&mut self, slot: usize, message: &Message, now: Now) -> bool {
         let Body::Append { entries, committed, .. } = &message.body else { return true };
         let backlog = self.wal.backlog_bytes() as u64;
         entries.last().is_none_or(|last| {
             backlog < LOG_BACKLOG_SEGMENTS * self.options.segment_bytes
-                && !self.declines_entries(slot, message.from, last.index <= *committed, now)
+                && !self.declines_entries(slot, last.index <= *committed, now)
         })
     }
 

@@ -233,33 +233,51 @@ fn check_that_few_entries_wait(hears_other: bool) {
     assert_eq!(net.events(full, "busy").len(), 30);
 }
 
-#[test]
-fn a_follower_with_a_sparse_log_takes_entries_only_once_its_group_needs_it() {
+/// A follower that restarts with a sparse log and a short reserve, and has missed one entry. It does
+/// not hear the other follower yet, which is returned last.
+fn with_sparse_follower() -> (Net, NodeId, NodeId) {
     let mut net = Net::new(1, 1 << 20);
     net.pass(15_000);
     record_upgrade(&mut net);
     net.call(&create("busy"));
+    net.append("busy", "stored");
     net.pass(500);
     let (leader, full) = (net.leaders()[&0], net.follower());
     let other = founders().into_iter().find(|it| ![leader, full].contains(it)).unwrap();
-    let last = |net: &Net| net.shard(full).status(GroupId(0)).last;
-    let before = last(&net);
     net.kill(full);
     net.append("busy", "missed");
     let disk = net.disk(full);
-    (disk.has_sparse_segments, disk.full_for_reserve, disk.reserved) = (true, true, 0);
-
+    (disk.is_next_sparse, disk.full_for_segments) = (true, true);
+    (disk.full_for_reserve, disk.reserved) = (true, 0);
     net.broken.insert((other, full));
     net.restart(full);
     record_upgrade(&mut net);
+    (net, full, other)
+}
+
+#[test]
+fn a_follower_with_a_sparse_log_takes_entries_only_once_its_group_needs_it() {
+    let (mut net, full, other) = with_sparse_follower();
+    let last = |net: &Net, at| net.shard(at).status(GroupId(0)).last;
+    let is_behind = |net: &Net| last(net, full) < last(net, net.leaders()[&0]);
     net.pass(1_000);
-    assert_eq!(last(&net), before, "the other voter may be about to connect");
+    assert!(is_behind(&net), "the other voter may be about to connect");
     net.broken.clear();
     net.pass(5_000);
-    assert_eq!(last(&net), before, "the other voters have a quorum");
+    assert!(is_behind(&net), "the other voters have a quorum");
     net.kill(other);
-    net.pass(3_000);
-    assert_eq!(last(&net), net.shard(leader).status(GroupId(0)).last);
+    net.pass(1_000);
+    assert!(!is_behind(&net));
+}
+
+#[test]
+fn a_follower_that_declines_entries_applies_those_that_it_has() {
+    let (mut net, full, _) = with_sparse_follower();
+    net.broken.clear();
+    net.pass(5_000);
+    let status = net.shard(full).status(GroupId(0));
+    assert!(status.last < net.shard(net.leaders()[&0]).status(GroupId(0)).last);
+    assert_eq!(status.applied, status.last);
 }
 
 #[test]
@@ -296,7 +314,7 @@ fn check_that_other_groups_wait(is_reserve_short: bool) {
     let disk = net.disk(full);
     (disk.full, disk.full_for_files) = (false, true);
     (disk.full_for_reserve, disk.reserved) = (is_reserve_short, 0);
-    disk.has_sparse_segments = !is_reserve_short;
+    (disk.is_next_sparse, disk.full_for_segments) = (!is_reserve_short, !is_reserve_short);
     net.pass(3_000);
     assert_eq!(net.shard(full).files.space.reserve.is_short(), is_reserve_short);
     let status = net.shard(full).status(GroupId(0));
@@ -307,7 +325,8 @@ fn check_that_other_groups_wait(is_reserve_short: bool) {
     net.pass(1_000);
     assert_eq!(last(&net), before);
 
-    net.disk(full).full_for_files = false;
+    let disk = net.disk(full);
+    (disk.full_for_files, disk.full_for_segments) = (false, false);
     net.pass(5_000);
     assert!(before < last(&net));
 }
