@@ -106,7 +106,7 @@ impl Shard {
     /// disk may hold any part of it.
     pub(crate) fn batch_refused(&mut self, write: LogWrite, now: Now) {
         // A file system that copies on write refuses batches in any segment.
-        self.files.space.sparse = Some(write.segment);
+        self.files.space.sparse = self.files.space.sparse.max(Some(write.segment));
         let is_stuck = self.files.space.refused_batch.is_some();
         let retry_at = now.monotonic + if is_stuck { REFUSED_RETRY_MICROS } else { 0 };
         self.turn.ops.extend(self.wal.shrink());

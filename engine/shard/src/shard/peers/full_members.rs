@@ -21,8 +21,8 @@ pub(crate) struct FullMembers {
     pub(super) told: BTreeSet<usize>,
     /// The leaders that have committed entries for which this shard has had no room, by slot.
     pub(crate) ahead: BTreeMap<usize, NodeId>,
-    /// When this shard first got entries from a leader.
-    first_entries_at: Option<u64>,
+    /// When this shard got its first Raft message. Its peers connect about then.
+    pub(super) first_message_at: Option<u64>,
 }
 
 impl Shard {
@@ -45,15 +45,15 @@ impl Shard {
 
     /// Whether this node declines a leader's entries, since its log would take room that a
     /// checkpoint or a snapshot needs.
-    pub(super) fn declines_entries(&mut self, slot: usize, is_committed: bool, now: Now) -> bool {
-        let first_at = *self.neighbours.full.first_entries_at.get_or_insert(now.monotonic);
+    pub(super) fn declines_entries(&self, slot: usize, is_committed: bool, now: Now) -> bool {
         let space = &self.files.space;
         // A log that cannot write its backlog would acknowledge further entries no sooner.
         let is_stuck = space.no_space_to_write() && self.has_backlog();
         let is_sparse = space.sparse.is_some_and(|it| self.wal.current_segment() <= Some(it));
         let needs_room = || {
             // After a start, entries can arrive before the first pulse of another voter.
-            let is_starting = now.monotonic < first_at + SETTLED_MICROS;
+            let first_at = self.neighbours.full.first_message_at;
+            let is_starting = first_at.is_none_or(|at| now.monotonic < at + SETTLED_MICROS);
             // An erasure may wait for a snapshot that releases old segments.
             let is_erasing = space.no_space() && !self.machine.unerased.is_empty();
             let is_tight = space.reserve.is_short() || is_erasing;
@@ -69,8 +69,9 @@ impl Shard {
     pub(super) fn commit_before_declined(&mut self, slot: usize, message: &Message) {
         let Body::Append { previous, committed, .. } = message.body else { return };
         let group = &mut self.groups[slot];
+        let status = group.node.status();
         if previous.index <= committed
-            && group.node.status().leader == Some(message.from)
+            && (status.term, status.leader) == (message.term, Some(message.from))
             && self.machine.splits.exists(group.id)
             && group.replica == Replica::Running(Contents::Applied)
             && group.commit_known(previous)

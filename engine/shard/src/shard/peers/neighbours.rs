@@ -231,6 +231,7 @@ impl Shard {
         match message {
             PeerMessage::Raft { group, message } => {
                 let Some(slot) = self.slot_of_named(group) else { return };
+                self.neighbours.full.first_message_at.get_or_insert(now.monotonic);
                 self.report_no_room(slot, &message);
                 if message.from != from {
                     return;
@@ -275,7 +276,7 @@ impl Shard {
 
     /// Whether the disk and the log's queue have room for a message's entries. If not, the message
     /// is dropped, and the leader sends them again.
-    fn has_room_for(&mut self, slot: usize, message: &Message, now: Now) -> bool {
+    fn has_room_for(&self, slot: usize, message: &Message, now: Now) -> bool {
         let Body::Append { entries, committed, .. } = &message.body else { return true };
         let backlog = self.wal.backlog_bytes() as u64;
         entries.last().is_none_or(|last| {

@@ -8,7 +8,7 @@ use model::cluster::{NameTag, PROTOCOL_6};
 use model::command::{Command, Create};
 use model::ids::{ArchiveId, GroupId, Seq};
 use model::limits::CLEANUP_SECONDS;
-use raft::NodeId;
+use raft::{Body, Content, Entry, EntryId, Message, NodeId};
 
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
@@ -273,11 +273,31 @@ fn a_follower_with_a_sparse_log_takes_entries_only_once_its_group_needs_it() {
 #[test]
 fn a_follower_that_declines_entries_applies_those_that_it_has() {
     let (mut net, full, _) = with_sparse_follower();
+    let status = net.shard(full).status(GroupId(0));
+    assert!(status.committed < status.last, "a start does not know the commit index");
     net.broken.clear();
     net.pass(5_000);
     let status = net.shard(full).status(GroupId(0));
     assert!(status.last < net.shard(net.leaders()[&0]).status(GroupId(0)).last);
     assert_eq!(status.applied, status.last);
+}
+
+#[test]
+fn declined_entries_commit_nothing_beyond_the_leaders_commit_index() {
+    let (mut net, full, _) = with_sparse_follower();
+    let (from, status) = (net.leaders()[&0], net.shard(full).status(GroupId(0)));
+    let (term, previous) = (status.term, EntryId { term: status.term, index: status.last });
+    let entry = Entry { term, index: status.last.next(), content: Content::NoOp };
+    let mut committed_after = |entries, committed| {
+        let body = Body::Append { previous, entries, committed, round: 0 };
+        let message = Message { from, to: full, term, body };
+        let message = PeerMessage::Raft { group: GroupId(0), message };
+        net.give(full, Input::Peer { from, message });
+        net.shard(full).status(GroupId(0)).committed
+    };
+    assert_eq!(committed_after(Vec::new(), status.committed), status.committed);
+    assert_eq!(committed_after(vec![entry.clone()], status.committed), status.committed);
+    assert_eq!(committed_after(vec![entry], status.last.next()), status.last);
 }
 
 #[test]
