@@ -40,7 +40,7 @@ pub use memory_disk::in_memory_or;
 pub use memory_store::{Conditions, Lists, MemoryStore, Rate, Rules};
 pub use namespace::Namespace;
 pub use pgbouncer::PgBouncer;
-pub use ports::{free_address, free_port};
+pub use ports::{free_address, free_port, stop_listening};
 pub use postgres::{Postgres, Transaction};
 pub use prometheus::Prometheus;
 pub use proxy::{Proxy, ProxyKind, RunningProxy};

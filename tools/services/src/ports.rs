@@ -4,7 +4,8 @@
 //! by `SO_REUSEPORT`. So a process claims a TCP port by holding the UDP port of the same number.
 
 use std::collections::VecDeque;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 
@@ -27,8 +28,9 @@ pub fn free_port() -> u16 {
         let step = NEXT.fetch_add(1, Ordering::Relaxed);
         let port = u16::try_from(FIRST + (base + step) % COUNT).expect("below 32768");
         if let Ok(claim) = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))
-            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+            && let Ok(probe) = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
         {
+            stop_listening(probe);
             let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
             claims.push_front(claim);
             claims.truncate(CLAIMS_MAX);
@@ -41,4 +43,14 @@ pub fn free_port() -> u16 {
 /// The loopback address with a [`free_port`].
 pub fn free_address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, free_port()).into()
+}
+
+/// Frees a listener's port at once. Dropping it is not enough: a program that another test is
+/// starting shares the socket until its `exec`.
+///
+/// # Panics
+/// If the operating system refuses.
+pub fn stop_listening(listener: TcpListener) {
+    let socket = TcpStream::from(OwnedFd::from(listener));
+    socket.shutdown(Shutdown::Both).expect("Linux can shut a listener down");
 }

@@ -253,7 +253,7 @@ fn a_removed_node_is_not_dialed_until_it_connects_again() {
         }
         Duration::from_millis(model::limits::PEER_BACKOFF_MS_MAX) < dialed_at.elapsed()
     });
-    drop(stranger);
+    services::stop_listening(stranger);
     cluster.restart(3);
     assert_eq!(ready(&cluster.nodes[3])["status"], "ok");
 }

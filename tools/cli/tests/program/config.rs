@@ -284,7 +284,7 @@ fn a_start_and_its_check_refuse_the_same_machines_and_directories() {
     agree(&mut server, &[("STARCITE_BIND", "192.0.2.1")], "cannot listen on 192.0.2.1");
     let listener = std::net::TcpListener::bind(server.address()).expect("the port is free");
     agree(&mut server, &[], "the port is in use by another program");
-    drop(listener);
+    services::stop_listening(listener);
     for shard in ["shard-0000", "shard-0001"] {
         for segment in fs::read_dir(server.data().join(shard).join("log")).expect("a log") {
             fs::remove_file(segment.expect("a segment").path()).expect("it can be removed");

@@ -66,8 +66,11 @@ fn a_log_that_is_read_again_reports_dropped_lines() {
     let writer = OpenOptions::new().write(true).open(&path).expect("it has a reader");
     let mut server = start(writer.into());
     drop(reader);
-    log_a_line(&server);
-    until("a line is dropped", || 0.0 < metric(&server.api(), "starcite_log_lines_dropped_total"));
+    // A program that another test is starting may keep the reading end open until its `exec`.
+    until("a line is dropped", || {
+        log_a_line(&server);
+        0.0 < metric(&server.api(), "starcite_log_lines_dropped_total")
+    });
     let reader = File::open(&path).expect("it has a writer");
     log_a_line(&server);
     // On another thread, because a read would block forever if the notice is missing.

@@ -233,8 +233,8 @@ fn check_that_few_entries_wait(hears_other: bool) {
     assert_eq!(net.events(full, "busy").len(), 30);
 }
 
-/// A follower that restarts with a sparse log and a short reserve, and has missed one entry. It does
-/// not hear the other follower yet, which is returned last.
+/// A follower that restarts with a sparse log and a short reserve, and has missed one entry. It
+/// does not hear the other follower yet, which is returned last.
 fn with_sparse_follower() -> (Net, NodeId, NodeId) {
     let mut net = Net::new(1, 1 << 20);
     net.pass(15_000);
