@@ -59,8 +59,8 @@ impl Shard {
             let is_tight = space.reserve.is_short() || is_erasing;
             is_starting || (is_tight && self.others_have_quorum(slot, is_committed))
         };
-        let declines = is_stuck || ((is_sparse || !self.wal.has_begun()) && needs_room());
-        (declines && self.is_placement_stable(slot)) || self.spares_reserve(slot, is_committed)
+        ((is_stuck || (is_sparse && needs_room())) && self.is_placement_stable(slot))
+            || self.spares_reserve(slot, is_committed)
     }
 
     /// Commits the log up to the entry before a leader's declined ones. The leader's heartbeats

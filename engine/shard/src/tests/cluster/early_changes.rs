@@ -285,6 +285,8 @@ fn a_follower_that_declines_entries_applies_those_that_it_has() {
 #[test]
 fn declined_entries_commit_nothing_beyond_the_leaders_commit_index() {
     let (mut net, full, _) = with_sparse_follower();
+    net.cut.insert(full);
+    net.pass(100);
     let (from, status) = (net.leaders()[&0], net.shard(full).status(GroupId(0)));
     let (term, previous) = (status.term, EntryId { term: status.term, index: status.last });
     let entry = Entry { term, index: status.last.next(), content: Content::NoOp };
