@@ -274,8 +274,8 @@ impl Shard {
         }
     }
 
-    /// Whether the disk and the log's queue have room for a message's entries. If not, the message
-    /// is dropped, and the leader sends them again.
+    /// Whether the disk and the log's queue have room for a message's entries. If not, this node
+    /// declines them, and the leader sends them again.
     fn has_room_for(&self, slot: usize, message: &Message, now: Now) -> bool {
         let Body::Append { entries, committed, .. } = &message.body else { return true };
         let backlog = self.wal.backlog_bytes() as u64;
