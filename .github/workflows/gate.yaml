@@ -62,7 +62,7 @@ jobs:
           init-shell: none
       - run: cargo xtask full --install $SEED_FLAG
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: full-output
           path: target/nextest

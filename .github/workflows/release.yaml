@@ -28,7 +28,7 @@ jobs:
         with:
           version: v4.2.0
       - run: cargo xtask release build clients chart
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: portable
           path: target/package/starcite*
@@ -66,7 +66,7 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
       - run: cargo install --locked --version 3.8.0 cargo-deb
       - run: cargo xtask package
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: server-${{ matrix.runner }}
           path: target/package/starcite*
@@ -90,11 +90,11 @@ jobs:
       - uses: helm/kind-action@v1
         with:
           install_only: true
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: portable
           path: target/package
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: server-${{ matrix.runner }}
           path: target/package
@@ -102,7 +102,7 @@ jobs:
       - run: cargo xtask release verify glibc tar clients image chart
       # Root has no cargo, so this runs the program that `cargo xtask` has built.
       - run: sudo target/xtask/starcite-xtask release verify deb
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: image-${{ matrix.runner }}
           path: target/package/starcite-image-*
@@ -120,7 +120,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: target/package
           merge-multiple: true

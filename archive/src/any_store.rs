@@ -80,6 +80,13 @@ impl Backend for AnyStore {
         Some(objects)
     }
 
+    async fn probe_write(&self, prober: u64) -> ArchiveResult<()> {
+        match self {
+            AnyStore::Objects(objects) => objects.probe_write(prober).await,
+            AnyStore::Postgres(database) => database.probe_write().await,
+        }
+    }
+
     fn advice(&self) -> Option<String> {
         let AnyStore::Postgres(store) = self else { return None };
         store.advice()

@@ -1,4 +1,8 @@
 //! The archive's threads, and their queues.
+//!
+//! The threads are unpinned and have a low priority. Reads, comparisons and erasures go to the
+//! thread that their session's hash selects. Helper threads compress large parts, so that reads do
+//! not wait for them.
 
 mod restrictions;
 

@@ -101,6 +101,12 @@ impl Postgres {
         self.advice.lock().clone()
     }
 
+    /// Inserts no row, but needs the privilege, the lock and a database that is not read-only.
+    pub(crate) async fn probe_write(&self) -> ArchiveResult<()> {
+        let insert = "insert into events (seq) select 0 where false";
+        self.pool.execute(insert, &[]).await.map(drop)
+    }
+
     pub(crate) async fn foreign_tables(&self) -> ArchiveResult<Option<ForeignTables>> {
         Ok(Catalog::read(&self.pool).await?.foreign_tables())
     }

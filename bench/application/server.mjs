@@ -141,9 +141,11 @@ async function query(name, ...values) {
  */
 async function follow(response, stream, cursor) {
   const reader = idleReaders.pop() ?? new Redis({ ...settings.valkey, enableReadyCheck: false })
-  response.writeHead(200, { "content-type": "text/event-stream" }).flushHeaders()
 
   try {
+    // As with Starcite, the headers say that the store has responded.
+    await reader.xlen(stream)
+    response.writeHead(200, { "content-type": "text/event-stream" }).flushHeaders()
     while (!response.destroyed) {
       const streams = await reader.xread("BLOCK", HEARTBEAT_MILLIS, "STREAMS", stream, cursor)
       let events = ""

@@ -3,6 +3,7 @@
 //! allocated for a request.
 
 pub(crate) mod blocking;
+pub(crate) mod patience;
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};

@@ -1,6 +1,7 @@
 //! CPU time as reported by the kernel: of a process, and of all others.
 
 use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The unit of the kernel's CPU times on Linux: hundredths of a second.
@@ -89,7 +90,12 @@ pub(crate) fn of_process(stat: &str, fields: usize) -> Option<Duration> {
 /// PostgreSQL's many processes uses only a few ticks.
 pub(crate) fn of_main_thread(stat: &str) -> Option<Duration> {
     let (pid, _) = stat.split_once(' ')?;
-    let schedstat = fs::read_to_string(format!("/proc/{pid}/schedstat")).ok()?;
+    of_thread(&Path::new("/proc").join(pid))
+}
+
+/// The exact time of the thread with this directory below `/proc`.
+pub(crate) fn of_thread(dir: &Path) -> Option<Duration> {
+    let schedstat = fs::read_to_string(dir.join("schedstat")).ok()?;
     schedstat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
 }
 

@@ -16,13 +16,12 @@ use tungstenite::client::IntoClientRequest;
 use tungstenite::handshake::client::Request;
 use tungstenite::{Message, WebSocket};
 
+use crate::client::patience::SILENCE_MAX;
 use crate::load::{Verdict, Workload};
 use crate::report::Latencies;
 use crate::request::prose::Prose;
 use crate::request::{Target, Template, digits, seq_of};
 
-/// The timeout for a handshake, and for the next event of a replay.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How often the end of the run is checked.
 const POLL: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
 /// The events in one frame of a replay: the server's limit.

@@ -53,6 +53,28 @@ pub(crate) trait Load {
     fn finish(self: Box<Self>) -> Tally;
 }
 
+/// Reads from the timetable's `end` on, until all tokens have arrived, one is out of order, or none
+/// has arrived for `silence`.
+///
+/// # Errors
+/// If the generator cannot continue.
+pub(crate) fn await_tokens(
+    load: &mut dyn Load,
+    mut end: Duration,
+    silence: Duration,
+) -> Result<(), String> {
+    loop {
+        let arrived_before = load.tally().arrived;
+        end += silence;
+        load.run_until(end)?;
+
+        let tally = load.tally();
+        if tally.is_complete() || tally.fault.is_some() || tally.arrived == arrived_before {
+            return Ok(());
+        }
+    }
+}
+
 /// The connections of all answers, without HTTP/2.
 pub(crate) struct Generator<'a> {
     protocol: &'a Protocol,

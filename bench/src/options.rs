@@ -399,6 +399,10 @@ pub(crate) struct Append {
     /// default with `--beside` is `without,with`.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) producer: Vec<Producer>,
+    /// Use TLS and an access token, on so many nodes of one core. Only a single node is pinned.
+    #[arg(long, value_name = "NODES", conflicts_with_all = ["url", "producer", "beside"])]
+    #[arg(value_parser = value_parser!(u8).range(1..=5))]
+    pub(crate) production: Option<u8>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -427,6 +431,10 @@ pub(crate) struct Bulk {
     /// Whether events have a producer; both ways are measured in turns.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "without,with")]
     pub(crate) producer: Vec<Producer>,
+    /// Also store so many megabytes of payloads in each server, and replay them from memory and
+    /// after a flush. Starcite then has one core.
+    #[arg(long, value_name = "MB")]
+    pub(crate) equal_replays: Option<NonZeroU32>,
     /// Apply the same load to the installed Valkey, as pipelined `XADD` and as `XRANGE`.
     #[arg(long)]
     pub(crate) peer: bool,
@@ -452,6 +460,9 @@ pub(crate) struct ClusterAppends {
     /// The warm-up before it, in seconds.
     #[arg(long, default_value_t = 0.5, value_parser = seconds)]
     pub(crate) warmup: f64,
+    /// Whether events have a producer. With one, each message of NATS has a `Nats-Msg-Id`.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "without")]
+    pub(crate) producer: Vec<Producer>,
     /// Apply the same load to three nodes of the installed `nats-server`, 2.11 or later.
     #[arg(long)]
     pub(crate) peer: bool,

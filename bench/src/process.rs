@@ -80,6 +80,17 @@ impl Process {
         cpu::of_process(&stat, 2).ok_or_else(|| "the kernel reports no CPU time".to_owned())
     }
 
+    /// The exact CPU time of the threads that it has now.
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub(crate) fn cpu_of_threads(&self) -> Result<Duration, String> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()));
+        let threads = threads.map_err(|_| self.ended())?.flatten();
+        let times = threads.filter_map(|thread| cpu::of_thread(&thread.path()));
+        times.reduce(|sum, time| sum + time).ok_or_else(|| "the kernel has no schedstat".to_owned())
+    }
+
     /// Like [`Process::cpu`], with its running and its ended child processes.
     ///
     /// # Errors
@@ -107,6 +118,14 @@ impl Process {
     /// If it has ended.
     pub(crate) fn memory(&self) -> Result<u64, String> {
         self.status_bytes("VmRSS:")
+    }
+
+    /// Its current memory in bytes, without pages of files such as its program.
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub(crate) fn memory_private(&self) -> Result<u64, String> {
+        self.status_bytes("RssAnon:")
     }
 
     /// Its peak memory in bytes.

@@ -59,6 +59,8 @@ pub(crate) struct Entries {
     requests: Vec<(Vec<u8>, Prose)>,
     /// The number of responses to a request.
     responses: usize,
+    /// Requests that are not started yet.
+    left: u64,
 }
 
 impl Entries {
@@ -77,7 +79,7 @@ impl Entries {
             };
             (request.into_bytes(), Prose::of_writer(client))
         };
-        Entries { requests: clients.map(request).collect(), responses: 1 }
+        Entries { requests: clients.map(request).collect(), responses: 1, left: u64::MAX }
     }
 
     /// Sends so many requests at once, without a transaction around them.
@@ -85,10 +87,16 @@ impl Entries {
         self.requests.iter_mut().for_each(|(request, _)| *request = request.repeat(count));
         Entries { responses: count, ..self }
     }
+
+    pub(crate) fn limited(self, requests: u64) -> Entries {
+        Entries { left: requests, ..self }
+    }
 }
 
 impl Workload for Entries {
     fn next(&mut self, client: usize, _at: Instant, request: &mut Vec<u8>) -> bool {
+        let Some(left) = self.left.checked_sub(1) else { return false };
+        self.left = left;
         let (template, prose) = &mut self.requests[client];
         if request.is_empty() {
             request.clone_from(template);

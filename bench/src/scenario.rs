@@ -28,6 +28,7 @@ pub(crate) mod topics;
 pub(crate) mod upgrade;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -40,6 +41,7 @@ use crate::options::{Api, Common, Where};
 use crate::report::{Figure, Report, Unit};
 use crate::request::Target;
 use crate::scratch::Scratch;
+use crate::server::credentials::Credentials;
 use crate::server::{self, Server};
 use crate::workload::refusals;
 
@@ -91,8 +93,8 @@ pub(crate) fn until(
 /// The measured server. If it was started here, it ends when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Under {
-    /// Declared before the directory, so that the server ends before its data is deleted.
-    pub(crate) server: Option<Server>,
+    /// The nodes that were started here. They end before their directory is deleted.
+    pub(crate) servers: Vec<Server>,
     address: Address,
     token: Option<String>,
     /// The number of the round.
@@ -121,13 +123,33 @@ impl Under {
         };
         let known = || std::env::var(config::TOKEN.name).ok().filter(|token| !token.is_empty());
         let token = place.token.clone().or_else(|| place.url.as_ref().and_then(|_| known()));
-        Ok(Under { server, address, token, rounds: 0, _scratch: scratch })
+        Ok(Under { servers: Vec::from_iter(server), address, token, rounds: 0, _scratch: scratch })
     }
 
     /// Uses a server that was started in `scratch`.
     pub(crate) fn started(server: Server, scratch: Scratch) -> Under {
         let address = server.address().into();
-        Under { server: Some(server), address, token: None, rounds: 0, _scratch: Some(scratch) }
+        Under { servers: vec![server], address, token: None, rounds: 0, _scratch: Some(scratch) }
+    }
+
+    /// Starts nodes of one core that require TLS and an access token.
+    ///
+    /// # Errors
+    /// If they cannot be started.
+    pub(crate) fn in_production(nodes: u8, common: &Common) -> Result<Under, String> {
+        let program = server::program(common.server.as_deref())?;
+        let scratch = Scratch::new(&common.dir)?;
+        let credentials = Credentials::generate();
+        // Pinned nodes would all take the same CPU.
+        let pin = if nodes == 1 { "on" } else { "off" };
+        let settings = [(config::CORES.name, "1".to_owned()), (config::PIN.name, pin.to_owned())];
+        let command = || Command::new(&program);
+        let servers = credentials.start_nodes(command, scratch.path(), nodes.into(), &settings)?;
+        contender::await_balance(&servers, common)?;
+
+        let address = servers[0].client_address();
+        let token = Some(credentials.backend_jwt());
+        Ok(Under { servers, address, token, rounds: 0, _scratch: Some(scratch) })
     }
 
     /// The sessions of a new round, which no other round uses.
@@ -137,8 +159,8 @@ impl Under {
     }
 
     /// Stops the server if it was started here.
-    pub(crate) fn stop(mut self) -> Result<(), String> {
-        self.server.take().map_or(Ok(()), |server| server.process.stop())
+    pub(crate) fn stop(self) -> Result<(), String> {
+        Server::stop_all(self.servers)
     }
 }
 

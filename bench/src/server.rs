@@ -17,11 +17,10 @@ use net::ClientStream;
 use services::free_address;
 
 use crate::address::Address;
+use crate::client::patience::SILENCE_MAX;
 use crate::client::{self, Malformed};
 use crate::process::Process;
 
-/// The timeout of a single request.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const PROGRAM: &str = "starcite";
 /// The name of a cluster's first node.
 pub(crate) const FIRST_NODE: &str = "n0";
@@ -184,6 +183,11 @@ impl Server {
         self.address.socket
     }
 
+    /// The address with its TLS, if it has any.
+    pub(crate) fn client_address(&self) -> Address {
+        self.address
+    }
+
     pub(crate) fn start_time(&self) -> Duration {
         self.start_time
     }
@@ -258,7 +262,7 @@ fn ready(address: Address) -> bool {
 pub(crate) fn exchange(address: Address, request: &[u8]) -> Result<(u16, Vec<u8>), String> {
     let failed = |error: std::io::Error| format!("{address}: {error}");
     let mut stream = address.connect().map_err(failed)?;
-    stream.socket().set_read_timeout(Some(REPLY_TIMEOUT)).map_err(failed)?;
+    stream.socket().set_read_timeout(Some(SILENCE_MAX)).map_err(failed)?;
     stream.write_all(request).map_err(failed)?;
     reply(&mut stream, address)
 }

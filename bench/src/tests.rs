@@ -9,6 +9,7 @@ mod load;
 mod model_output;
 mod options;
 mod pace;
+mod patience;
 mod plot;
 mod product;
 mod redis;

@@ -36,6 +36,7 @@ use reads::{MessagesRequest, Wanted};
 use serde_json::Value;
 use sessions::audit::{Actor, Entry};
 use sessions::client::{Outcome, Reader};
+use sessions::events_page::Pacer;
 use sessions::json::{Fields, digits, string};
 use sessions::{Client, Input, audit, input};
 use stream::ContextStream;
@@ -124,7 +125,7 @@ impl Api<'_> {
     async fn append(&self, input: &Input) -> Handled {
         let fields = fields::of_input(input)?;
         let rules = Rules::of_appends(self.kind);
-        let expected_version = if_version(&fields, input.query().as_ref())?;
+        let expected_version = if_version(&fields, input.query())?;
         let json = fields.get("message").ok_or_else(|| rules.refuse("message is missing"))?;
         let read = message::read(json, rules, self.counter()).await?;
         let message::Message { role, parts, metadata, part_types, tokens, is_counted } = read;
@@ -149,7 +150,7 @@ impl Api<'_> {
 
     async fn compact(&self, input: &Input) -> Handled {
         let fields = fields::of_input(input)?;
-        let expected_version = if_version(&fields, input.query().as_ref())?;
+        let expected_version = if_version(&fields, input.query())?;
         let refused = |why: &str| refuse(Code::InvalidReplacement, why.to_owned());
         let each = fields.get("replacement").and_then(elements);
         let each = each.ok_or_else(|| refused("replacement must be an array of messages"))?;
@@ -158,7 +159,9 @@ impl Api<'_> {
             return Err(refused(&why));
         }
         let mut replacements = Vec::with_capacity(each.len());
+        let mut pacer = Pacer::default();
         for (place, json) in each.into_iter().enumerate() {
+            pacer.count(json.len()).await;
             replacements.push(self.replacement(place, json).await?);
         }
         let compact = Compact { replacements, expected_version };

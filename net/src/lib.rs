@@ -51,9 +51,10 @@ pub use http::headers::trace::Trace;
 pub use http::meters::exposition::Exposition;
 pub use operator::startup_listener::{StartingNode, StartupListener};
 pub use operator::{
-    ArchiveBacklog, ArchiveLookup, ArchiveState, ArchiveWatch, Bounds, FoundSession,
-    IMPORT_BATCH_SESSIONS_MAX, Lookup, MarkedLife, MarkedRange, Operator, OperatorConfig, Position,
-    PositionQuery, Reconciliation, Startup,
+    ArchiveBacklog, ArchiveLookup, ArchiveOwnership, ArchiveReport, ArchiveRow, ArchiveState,
+    ArchiveWatch, BackupBytes, Bounds, CoreLoad, FoundSession, IMPORT_BATCH_SESSIONS_MAX, Lookup,
+    MarkedLife, MarkedRange, NodeReport, NodeRow, Operator, OperatorConfig, Overview, Position,
+    PositionQuery, ReceivedReport, Reconciliation, StartReport, Startup,
 };
 pub use peer::{CoreLinks, Credentials, Links, NewNode, PeerConfig, meet};
 pub use sessions::Notices;
@@ -172,6 +173,10 @@ impl CoreListeners {
             spawn_local(operator::record_zone(gateway.clone(), operator.clone()));
             spawn_local(operator::record_upgrade(gateway.clone(), operator.clone()));
             spawn_local(operator::doubling::complete_doublings(gateway.clone()));
+            spawn_local(operator::stalled_changes::watch_changes(
+                gateway.clone(),
+                operator.clone(),
+            ));
             spawn_local(operator::follow_other_archive(gateway.clone(), operator.clone()));
             if let Some(archive) = operator.archive_lookup.clone() {
                 let callers = Arc::clone(&callers.node);

@@ -5,7 +5,8 @@
 //! `zone` records the node's zone, `doubling` doubles the groups, `upgrade` records that all nodes
 //! are upgraded. `problems` finds what is wrong, for `overview` and for the alerts' `gauges`.
 //! `callers` shows and restricts callers, and `restriction_copy` archives those restrictions.
-//! `replication` tells a backup whether the node is behind.
+//! `replication` tells a backup whether the node is behind. `stalled_changes` notices moves,
+//! doublings and drains that make no progress.
 
 mod archive;
 mod callers;
@@ -25,6 +26,7 @@ mod replication;
 mod restriction_copy;
 pub(crate) mod routes;
 mod session_store;
+pub(crate) mod stalled_changes;
 mod start;
 pub(crate) mod startup_listener;
 mod tenants;
@@ -34,7 +36,7 @@ mod zone;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use gauges::OtherArchive;
@@ -52,8 +54,9 @@ use runtime::rt;
 use serde_json::{Map, Value, json};
 use sessions::Notices;
 use sessions::auth::Auth;
+use stalled_changes::StalledChanges;
 
-pub use archive::{ArchiveBacklog, ArchiveState, ArchiveWatch};
+pub use archive::{ArchiveBacklog, ArchiveOwnership, ArchiveReport, ArchiveState, ArchiveWatch};
 pub(crate) use follow::follow;
 pub(crate) use gauges::{follow_other_archive, measure};
 pub use import::{
@@ -62,8 +65,11 @@ pub use import::{
 };
 #[cfg(test)]
 pub(crate) use members::shares;
+pub use overview::BackupBytes;
+pub use overview::node_report::{CoreLoad, NodeReport, ReceivedReport, StartReport};
+pub use overview::response::{ArchiveRow, NodeRow, Overview};
 #[cfg(test)]
-pub(crate) use overview::absence;
+pub(crate) use overview::{absence, groups, hindrance};
 pub(crate) use overview::{overview, reason, report, says_ready};
 #[cfg(test)]
 pub(crate) use problems::judge;
@@ -142,8 +148,9 @@ pub struct Operator {
     /// The fingerprint of the key of the cluster's tokens.
     signing_key: Option<String>,
     bounds: Bounds,
-    backup_shared_bytes: Arc<AtomicU64>,
+    backup_bytes: Arc<BackupBytes>,
     other_archive: OtherArchive,
+    stalled_changes: StalledChanges,
     pub(crate) core_threads: CoreThreads,
     reconciliation: Reconciliation,
     has_heard_older_node: Arc<AtomicBool>,
@@ -167,8 +174,9 @@ impl Operator {
             notices: Vec::new(),
             signing_key: None,
             bounds: Bounds { session_store_bytes: u64::MAX, fills_disk: false },
-            backup_shared_bytes: Arc::default(),
+            backup_bytes: Arc::default(),
             other_archive: OtherArchive::default(),
+            stalled_changes: StalledChanges::default(),
             core_threads: CoreThreads::default(),
             reconciliation: Reconciliation::default(),
             has_heard_older_node: Arc::default(),
@@ -192,10 +200,10 @@ impl Operator {
         Operator { bounds, ..self }
     }
 
-    /// Sets the measurement of the data that backups have linked.
+    /// Sets the measurement of the space that backups hold.
     #[must_use]
-    pub fn with_backup_shared_bytes(self, backup_shared_bytes: Arc<AtomicU64>) -> Operator {
-        Operator { backup_shared_bytes, ..self }
+    pub fn with_backup_bytes(self, backup_bytes: Arc<BackupBytes>) -> Operator {
+        Operator { backup_bytes, ..self }
     }
 
     /// Adds further warnings for operators, which all have one cause.
@@ -218,9 +226,9 @@ impl Operator {
         name_of(&self.known(gateway.stopper().status()), member.tag())
     }
 
-    /// The state of the archive; `null` for a node without one.
-    fn archive(&self) -> Value {
-        self.archive.as_ref().map_or(Value::Null, |watch| watch.look().to_json())
+    /// The state of the archive; `None` for a node without one.
+    fn archive(&self) -> Option<ArchiveReport> {
+        self.archive.as_ref().map(|watch| watch.look().report())
     }
 
     /// Compares a token with the operators' token in constant time.

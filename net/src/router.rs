@@ -97,8 +97,20 @@ pub(crate) fn find(method: &Method, path: &str) -> Result<Found, Problem> {
     } else if let Some(route) = route::find(operator::routes::ROUTES, method, path) {
         route.map(Found::Operator)
     } else {
-        route::find(ROUTES, method, path).ok_or(Code::NotFound)?.map(Found::Own)
+        route::find(ROUTES, method, path).ok_or_else(|| not_found(path))?.map(Found::Own)
     }
+}
+
+/// Names the right route for the paths that clients confuse.
+#[cold]
+fn not_found(path: &str) -> Problem {
+    let segments: Vec<&str> = route::segments(path).take(5).collect();
+    if !matches!(segments[..], ["v1", "sessions", _, "events" | "append"]) {
+        return Code::NotFound.into();
+    }
+    let advice = "append with `POST /v1/sessions/{id}/append`, and read with \
+                  `GET /v1/sessions/{id}/events`";
+    Problem::because(Code::NotFound, advice)
 }
 
 impl Handler for Router {

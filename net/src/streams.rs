@@ -25,9 +25,10 @@ use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::{BODY_BYTES_MAX, RECORD_BYTES_MAX};
 use model::stream::{JSON, StreamAppend, StreamReply};
+use node::Gateway;
 use sessions::auth::callers::Pool;
 use sessions::deletion::delete_session;
-use sessions::system::now;
+use sessions::system::{now, require_clock};
 use sessions::{Client, Shared};
 
 use self::offset::Offsets;
@@ -97,11 +98,11 @@ enum Found {
 
 impl Found {
     /// What the session's row tells, which is never [`Found::Needed`].
-    fn of(row: Result<Box<SessionRow>, Problem>) -> Result<Found, Problem> {
+    fn of(gateway: &Gateway, row: Result<Box<SessionRow>, Problem>) -> Result<Found, Problem> {
         match row {
             Ok(row) if row.importing => Err(Code::SessionImporting.into()),
             Ok(row) if !is_over(&row) => Ok(Found::Stream(row)),
-            Ok(_) => Ok(Found::Expired),
+            Ok(_) => Ok(require_clock(gateway).map(|()| Found::Expired)?),
             Err(problem) if problem.code() == Code::SessionNotFound => Ok(Found::Nothing),
             Err(problem) => Err(problem),
         }
@@ -118,7 +119,8 @@ impl Stream<'_> {
     }
 
     async fn find(&self) -> Result<Found, Problem> {
-        let found = Found::of(self.client.ask(call::session(self.session.clone())).await)?;
+        let row = self.client.ask(call::session(self.session.clone())).await;
+        let found = Found::of(&self.client.shared.gateway, row)?;
         match found {
             Found::Expired | Found::Nothing if self.is_needed().await? => Ok(Found::Needed),
             found => Ok(found),

@@ -31,7 +31,7 @@ groups:
         annotations:
           summary: "A configured node belongs to another cluster; `starcite status` names it."
       - alert: StarciteNotReady
-        expr: "sum by (instance) (starcite_groups_not_ready) > 0 or on (instance) starcite_problem{cause='node_not_ready'} > 0"
+        expr: "starcite_problem{cause='node_not_ready'} > 0"
         for: 5m
         labels:
           severity: warning
@@ -52,7 +52,7 @@ groups:
         annotations:
           summary: "Another node has another authentication mode; give all nodes the same."
       - alert: StarciteShortOfCpu
-        expr: "sum by (instance) (starcite_slow) > 0 or on (instance) starcite_problem{cause='short_of_cpu'} > 0"
+        expr: "starcite_problem{cause='short_of_cpu'} > 0"
         for: 10m
         labels:
           severity: warning
@@ -64,9 +64,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A node with a slow network or disk gets no leaderships; `starcite status` names it."
+          summary: "A slow or unfit node gets no leaderships; `starcite status` names it and the cause."
+      - alert: StarciteClockWrong
+        expr: "starcite_problem{cause='clock_wrong'} > 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The node's clock differs from those of most nodes, so it is not ready; correct it."
       - alert: StarciteDiskFull
-        expr: "sum by (instance) (starcite_no_space) > 0 or on (instance) starcite_problem{cause='disk_full'} > 0"
+        expr: "starcite_problem{cause='disk_full'} > 0"
         for: 1m
         labels:
           severity: critical
@@ -199,7 +206,7 @@ groups:
         annotations:
           summary: "The archive is newer than the node; `starcite status` names the remedy."
       - alert: StarciteCertificateExpires
-        expr: "(starcite_tls_certificate_expiry_timestamp_seconds > 0) < time() + 14 * 86400 or on (instance) starcite_problem{cause='certificate_expires'} > 0"
+        expr: "starcite_problem{cause='certificate_expires'} > 0"
         for: 1h
         labels:
           severity: warning
@@ -268,6 +275,41 @@ groups:
           severity: critical
         annotations:
           summary: "Prometheus cannot scrape the node; check whether its process runs."
+      - alert: StarciteClusterDown
+        expr: "max without (version) (max_over_time(starcite_build_info[1d])) unless on (job, namespace) starcite_build_info"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of the cluster responds to Prometheus; check its pods or processes."
+      - alert: StarciteNodeRestarting
+        expr: "changes(process_start_time_seconds[30m]) > 3 and on (job, instance) max_over_time(starcite_build_info[30m])"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The node has restarted four times in half an hour; check its exit status and memory."
+      - alert: StarciteRequestsFail
+        expr: "sum without (method, status_class) (rate(starcite_edge_http_total{method!~'GET|HEAD|OPTIONS',status_class='5xx'}[5m])) / sum without (method, status_class) (rate(starcite_edge_http_total{method!~'GET|HEAD|OPTIONS'}[5m])) > 0.05 or (sum without (method, status_class) (rate(starcite_edge_http_total{method=~'GET|HEAD',status_class='5xx'}[5m])) / sum without (method, status_class) (rate(starcite_edge_http_total{method=~'GET|HEAD'}[5m])) > 0.05 and sum without (shard) (starcite_groups_led) > 0 and sum without (shard) (starcite_groups_not_ready) == 0)"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Over 5 % of the requests get a status of 5xx; check `starcite status` and the log."
+      - alert: StarciteAppendsSlow
+        expr: "histogram_quantile(0.99, sum without (operation, phase, outcome) (rate(starcite_request_duration_ms_bucket[5m]))) > 500"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Over 1 % of the appends take more than half a second; check disk, CPU and network."
+      - alert: StarciteBackupFails
+        expr: "rate(prober_probe_total{container='starcite-backup',result='failed'}[5m]) > 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A pod's scheduled backup fails; read the log of its container starcite-backup."
       - alert: StarciteArchiveRenewalFails
         expr: "starcite_archive_renewal_failing > 0"
         for: 5m
@@ -276,42 +318,42 @@ groups:
         annotations:
           summary: "The node cannot renew its S3 credentials; `starcite status` shows the error."
       - alert: StarciteBackpressure
-        expr: "sum by (instance) (rate(starcite_event_store_backpressure_total[5m])) > 0"
+        expr: "sum without (shard, reason) (rate(starcite_event_store_backpressure_total[5m])) > 0"
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "Requests are refused (backpressure): memory, log or disk is full."
       - alert: StarciteSlowDisk
-        expr: "histogram_quantile(0.5, sum by (instance, le) (rate(starcite_log_sync_seconds_bucket[5m]))) > 0.005"
+        expr: "histogram_quantile(0.5, sum without (shard) (rate(starcite_log_sync_seconds_bucket[5m]))) > 0.005"
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "The median log sync takes more than 5 ms; `starcite doctor` measures the drive."
       - alert: StarciteDamagedBlocks
-        expr: "sum by (instance) (rate(starcite_chunk_read_failures_total[5m])) > 0"
+        expr: "sum without (shard) (rate(starcite_chunk_read_failures_total[5m])) > 0"
         for: 0m
         labels:
           severity: critical
         annotations:
           summary: "Stored blocks are damaged or can't be read; replace the drive."
       - alert: StarciteErasureFails
-        expr: "sum by (instance) (rate(starcite_erasures_failed_total[5m])) > 0"
+        expr: "sum without (shard) (rate(starcite_erasures_failed_total[5m])) > 0"
         for: 0m
         labels:
           severity: warning
         annotations:
           summary: "Events of deleted sessions cannot be overwritten; the server's log names the file."
       - alert: StarciteConnectionsRefused
-        expr: "sum by (instance) (rate(starcite_connections_refused_total[5m])) > 0"
+        expr: "sum without (core) (rate(starcite_connections_refused_total[5m])) > 0"
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Too many connections are open; raise the limit on open files."
       - alert: StarciteAuditLinesDropped
-        expr: "sum by (instance) (rate(starcite_audit_lines_dropped_total{class!='unauthenticated'}[5m])) > 0"
+        expr: "sum without (class) (rate(starcite_audit_lines_dropped_total{class!='unauthenticated'}[5m])) > 0"
         for: 0m
         labels:
           severity: warning

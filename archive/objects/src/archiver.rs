@@ -12,8 +12,9 @@
 //! for other archives. The [`Worker`] runs each operation with locks and retries, and keeps the
 //! [`Status`]. [`Writer`] lists the operations that change sessions. [`reconcile`] notices when the
 //! node or the archive goes back in time. [`Progress`] notices when events wait too long.
-//! [`Threads`] divides the work of a large node.
+//! `access` notices when this node cannot write. [`Threads`] divides the work of a large node.
 
+pub(crate) mod access;
 mod backend;
 mod cache;
 pub mod clock;
@@ -28,12 +29,13 @@ mod node;
 pub(crate) mod progress;
 pub mod reconcile;
 pub(crate) mod round;
-mod status;
+pub(crate) mod status;
 pub mod tasks;
 mod threads;
 mod worker;
 mod writer;
 
+pub use access::{ARCHIVE_FAILING_AFTER, ARCHIVE_PROBE_INTERVAL};
 pub use backend::Backend;
 pub use clock::Clock;
 pub use node::Node;

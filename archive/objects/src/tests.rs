@@ -1,5 +1,6 @@
 //! Unit tests, with a bucket in memory where they need one.
 
+mod access;
 mod checks;
 mod chunk;
 mod conditions;
@@ -8,6 +9,7 @@ mod counters;
 mod deletions;
 mod disturbed;
 mod event;
+mod holds;
 mod keys;
 mod losses;
 mod memory;

@@ -1,8 +1,8 @@
 //! Reads an archive's revocations and suspensions for a node that starts on a copy.
 
 use model::intent::{Restrictions, restriction_copies};
+use model::json::Json;
 use objects::store::{ArchiveError, ArchiveResult};
-use serde_json::Value;
 
 use super::Worker;
 use crate::browse::Reader;
@@ -43,6 +43,5 @@ impl ArchivedRestrictions {
 }
 
 fn parse(metadata: &str) -> Result<Restrictions, String> {
-    let metadata: Value = serde_json::from_str(metadata).map_err(|error| error.to_string())?;
-    Restrictions::from_json(&metadata).ok_or_else(|| "they are malformed".to_owned())
+    Restrictions::from_json(Json::parse(metadata)?).ok_or_else(|| "they are malformed".to_owned())
 }

@@ -69,6 +69,7 @@ fn as_psql_does() {
     let server = Postgres::start();
     let (port, sockets) = (server.port(), server.directory().display().to_string());
     let coded = sockets.replace('/', "%2F");
+    let closed = services::free_port();
     let password = "password=a-secret-for-tests";
     compare(
         &server,
@@ -85,7 +86,12 @@ fn as_psql_does() {
             ),
             (true, &format!("host={sockets} port={port} user=postgres {password} sslmode=require")),
             // Selects the first server with the requested role.
-            (true, &format!("postgres://postgres:a-secret-for-tests@127.0.0.1:1,127.0.0.1:{port}")),
+            (
+                true,
+                &format!(
+                    "postgres://postgres:a-secret-for-tests@127.0.0.1:{closed},127.0.0.1:{port}"
+                ),
+            ),
             (true, "postgres://*/postgres?target_session_attrs=primary"),
             (true, "postgres://*/postgres?target_session_attrs=prefer-standby"),
             (false, "postgres://*/postgres?target_session_attrs=read-only"),

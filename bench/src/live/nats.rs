@@ -14,7 +14,7 @@ use crate::scenario::until;
 
 pub(crate) const PROGRAM: &str = "nats-server";
 /// The first line of every connection.
-pub(crate) const CONNECT: &str = "CONNECT {\"verbose\":false}\r\n";
+pub(crate) const CONNECT: &str = "CONNECT {\"verbose\":false,\"headers\":true}\r\n";
 /// A cluster without a leader ignores requests, so a request is retried after this time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
 use crate::address::Address;
+use crate::client::patience::SILENCE_MAX;
 use crate::hog::{Hogs, backgrounds};
 use crate::live::http2::Http2Generator;
 use crate::live::library::LibraryWriter;
@@ -25,8 +26,6 @@ use crate::scenario::{
 };
 use crate::server::credentials::Credentials;
 
-/// How long Starcite may take for the last tokens. A token that takes longer counts as lost.
-const LOST_AFTER: Duration = Duration::from_secs(60);
 pub(crate) const SERVER_CPU: &str = "server cpu/token";
 pub(crate) const LONGEST_GAP: &str = "longest gap";
 const CLIENT_LIMITED: &str = "client was the limit";
@@ -174,11 +173,15 @@ pub(crate) fn measure(
     let share = quotient((cpu_of_thread() - own_before).as_nanos(), began.elapsed().as_nanos());
     let client_share =
         quotient((client_cpu()? - client_before).as_nanos(), began.elapsed().as_nanos());
+    let private = survivors.iter().map(|it| it.memory_private()).sum::<Result<u64, _>>()?;
     // This fails if the writer has ended, whose tokens are not worth waiting for.
     writer.iter().try_for_each(|it| it.process.memory().map(drop))?;
     let is_starcite = !matches!(protocol.kind, Kind::Redis | Kind::Nats);
-    let is_patient = is_starcite && generator.tally().fault.is_none();
-    generator.run_until(timetable.end + if is_patient { LOST_AFTER } else { DRAIN })?;
+    if is_starcite && generator.tally().fault.is_none() {
+        live::await_tokens(generator.as_mut(), timetable.end, SILENCE_MAX)?;
+    } else {
+        generator.run_until(timetable.end + DRAIN)?;
+    }
     let (server, own) = (server_cpu()? - server_before, cpu_of_thread() - own_before);
     let client = client_cpu()? - client_before;
     memory += survivors.into_iter().map(Process::memory_peak).sum::<Result<u64, _>>()?;
@@ -204,6 +207,7 @@ pub(crate) fn measure(
     }
     figures.extend([
         mebibytes("server memory peak", memory),
+        mebibytes("server private memory", private),
         cpu_per_request("generator cpu/token", own, arrived),
         Figure::new("generator share of a cpu", Unit::Ratio, share),
     ]);

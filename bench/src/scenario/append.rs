@@ -24,6 +24,7 @@ use crate::scenario::{
     DRAIN, Under, cpu_per_request, describe, errors, judge, lateness, mebibytes, quotient, rounds,
     seconds, target,
 };
+use crate::server::Server;
 use crate::workload::{Appends, Lists, create_for_users, create_sessions};
 
 /// How long the device is measured before and after a round.
@@ -48,6 +49,9 @@ pub(crate) fn run(options: &Append, common: &Common) -> Result<Report, String> {
     let peers = options.beside.iter().map(|peer| PeerServer::start(*peer, &common.dir));
     let peers = peers.collect::<Result<Vec<_>, _>>()?;
     let variants = variants(options);
+    if let Some(nodes) = options.production {
+        report.set("production_nodes", nodes);
+    }
     if 0 < options.among {
         report.set("among_sessions", options.among);
     }
@@ -171,7 +175,10 @@ fn start(server: usize, options: &Append, common: &Common) -> Result<Under, Stri
         Some(path) => common.server = Some(path.into()),
         None => {}
     }
-    let mut under = Under::new(&place, &common)?;
+    let mut under = match options.production {
+        Some(nodes) => Under::in_production(nodes, &common)?,
+        None => Under::new(&place, &common)?,
+    };
     create_for_users(&under.target(), options.among, USERS)?;
     Ok(under)
 }
@@ -404,8 +411,10 @@ pub(crate) fn append_round(
         probe.measure(PROBE, &mut device)?;
     }
     let mut server_cpu = Vec::new();
-    let server = under.server.as_ref();
-    let workloads = shape.workloads(&target, variant.producer);
+    let servers = &under.servers;
+    let nodes: Vec<_> = servers.iter().map(Server::client_address).collect();
+    let spread = |(clients, appends): (_, Appends)| (clients, appends.spread_over(nodes.clone()));
+    let workloads = shape.workloads(&target, variant.producer).into_iter().map(spread).collect();
     let (appended, listed) = thread::scope(|scope| {
         let lists = variant.lists.as_ref().map(|query| {
             let lists = vec![(1, Lists(target.list(query)))];
@@ -413,7 +422,7 @@ pub(crate) fn append_round(
             scope.spawn(move || load::run(&plan, lists, &mut || {}))
         });
         let appended = load::run(&plan, workloads, &mut || {
-            server_cpu.extend(server.map(|server| server.process.cpu()));
+            server_cpu.push(servers.iter().map(|it| it.process.cpu()).sum::<Result<Duration, _>>());
         });
         (appended, lists.map(|lists| lists.join().expect("a load thread returns its errors")))
     });
@@ -435,11 +444,12 @@ pub(crate) fn append_round(
         figures.extend(listed.latencies.figures("list "));
     }
     figures.push(cpu_per_request("generator cpu/append", outcome.cpu, outcome.done));
-    if let Some(server) = server {
+    if !servers.is_empty() {
         let samples = server_cpu.into_iter().collect::<Result<Vec<_>, _>>()?;
         let taken = samples[1].saturating_sub(samples[0]);
         figures.push(cpu_per_request(SERVER_CPU, taken, outcome.done));
-        figures.push(mebibytes("server memory peak", server.process.memory_peak()?));
+        let peaks = servers.iter().map(|it| it.process.memory_peak());
+        figures.push(mebibytes("server memory peak", peaks.sum::<Result<_, _>>()?));
     }
     if probe.is_some() {
         figures.extend(device.figures("device "));

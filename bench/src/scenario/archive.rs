@@ -52,8 +52,8 @@ impl Health {
 /// # Errors
 /// If it cannot be completed.
 pub(crate) fn run(options: &Archive, common: &Common) -> Result<Report, String> {
-    if options.append.place.url.is_some() {
-        return Err("this scenario starts its own servers: omit --url".into());
+    if options.append.place.url.is_some() || options.append.production.is_some() {
+        return Err("this scenario starts its own servers: omit --url and --production".into());
     }
     let mut report = Report::new("archive");
     let shape = AppendShape::new(&options.append)?;
@@ -187,7 +187,7 @@ fn run_variant(
     if let Some(filler) = filler {
         figures.push(Figure::count("events of the filler", filler.stop()?));
     }
-    let server = under.server.as_ref().expect("it was started");
+    let server = under.servers.first().expect("it was started");
     for (name, metric) in [
         ("archived events", Metric::ArchiveInserted),
         ("requests to a bucket", Metric::ArchiveRequests),

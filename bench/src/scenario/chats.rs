@@ -42,7 +42,7 @@ pub(crate) fn run(options: &Chats, common: &Common) -> Result<Report, String> {
         report.add(&background.name, figures);
         Ok(())
     })?;
-    let memory = || under.server.as_ref().map(|server| server.process.memory()).transpose();
+    let memory = || under.servers.first().map(|server| server.process.memory()).transpose();
     let mut figures = Vec::from_iter(memory()?.map(|bytes| mebibytes("memory before", bytes)));
     figures.extend(delete_forked(&target)?);
     let (began, mut all) = (Instant::now(), Latencies::default());

@@ -158,7 +158,7 @@ impl Core {
     /// Gives commands to the shard, and takes turns until it has nothing more to do.
     fn carry_out(&mut self, commands: impl Iterator<Item = Command>) {
         let micros = u64::try_from(self.began.elapsed().as_micros()).expect("a round is short");
-        let now = Now { monotonic: micros, wall: Micros(micros) };
+        let now = Now { monotonic: model::ids::Instant::from_micros(micros), wall: Micros(micros) };
         for (command, number) in commands.zip(0..) {
             let request = ToShard::Request { ticket: Ticket(number), request: command.into() };
             self.shard.step(Input::Client(request), now);

@@ -236,7 +236,8 @@ impl Log {
             // The files stay; the log only learns that it may reuse their numbers.
             let _files_to_remove = self.wal.release(floor);
         }
-        if let Some(DiskOp::SegmentPrepare { number, .. }) = self.wal.segments_wanted(false) {
+        if let Some(DiskOp::SegmentPrepare { number, .. }) = self.wal.segments_wanted(false, false)
+        {
             self.wal.segment_ready(number);
         }
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use net::ClientStream;
 
+use crate::client::patience::SILENCE_MAX;
 use crate::follow::{self, Tails};
 use crate::hog::Hogs;
 use crate::options::{Common, Pipe, Where};
@@ -38,12 +39,12 @@ pub(crate) fn run(options: &Pipe, common: &Common) -> Result<Report, String> {
         let _hogs = Hogs::start(background.hogs);
         for (name, is_piped) in [("appends", false), ("streams", true)] {
             let target = under.target();
-            let server = under.server.as_ref().expect("it was started here");
+            let server = under.servers.first().expect("it was started here");
             let figures = write(options, &target, server, is_piped)?;
             report.add(&format!("{}, {name}", background.name), figures);
         }
         let target = under.target();
-        let server = under.server.as_ref().expect("it was started here");
+        let server = under.servers.first().expect("it was started here");
         let figure = open_bodies(&target, server, options.open as usize)?;
         report.add(&format!("{}, {} open streams", background.name, options.open), vec![figure]);
         Ok(())
@@ -90,6 +91,9 @@ fn write(
         (written, follower.join().expect("a follower returns its errors"))
     });
     let (written, delivered) = (written?, delivered?);
+    if delivered.missing > 0 {
+        return Err(format!("{} acknowledged events did not reach a tail", delivered.missing));
+    }
     let cpu = server.process.cpu()?.saturating_sub(cpu_before);
     let mut figures = vec![
         Figure::count("events", written),
@@ -135,6 +139,7 @@ impl Writer {
     fn open(target: &Target, session: usize, is_piped: bool) -> Result<Writer, String> {
         let failed = |error| format!("{}: {error}", target.address);
         let mut stream = target.address.connect().map_err(failed)?;
+        stream.socket().set_read_timeout(Some(SILENCE_MAX)).map_err(failed)?;
         let (id, host) = (target.session(session), target.address);
         let head = if is_piped {
             let head = format!(

@@ -19,7 +19,7 @@ pub(crate) mod store;
 pub(crate) mod timeline;
 mod timer;
 pub(crate) mod traffic;
-mod web;
+pub(crate) mod web;
 
 use std::ffi::OsStr;
 use std::fs;

@@ -135,6 +135,7 @@ pub(crate) fn append_options(url: Option<String>, rate: Option<NonZeroU32>) -> A
         against_disk: rate.is_none(),
         beside: Vec::new(),
         producer: Vec::new(),
+        production: None,
     }
 }
 

@@ -66,7 +66,7 @@ fn delivery_round(
     let (over, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
     let origin = Instant::now();
     let stamped = Stamped::new(&target, STAMPERS, options.bytes, origin, &acknowledged);
-    let (server, mut server_cpu) = (under.server.as_ref(), Vec::new());
+    let (server, mut server_cpu) = (under.servers.first(), Vec::new());
     let (outcome, delivered) = thread::scope(|scope| {
         let begin = origin + plan.warmup;
         let (over, acknowledged) = (&over, &acknowledged);

@@ -162,11 +162,26 @@ fn the_appends_of_two_binaries_are_compared() {
 
 #[test]
 #[ignore = "slow"]
+fn appends_are_measured_with_tls_and_a_token() {
+    for nodes in [1, 3] {
+        let open_loop = smoke::append_options(None, NonZeroU32::new(200));
+        let options = Append { production: Some(nodes), against_disk: true, ..open_loop };
+        let report = append::run(&options, &common(Some(server()))).unwrap();
+        has(&report, "quiet", &["p50 / device p50", "server cpu/append"]);
+        assert_eq!(report.median("quiet", "refused"), Some(0.0));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn appends_are_spread_over_three_nodes() {
     let clients = vec![NonZeroU32::new(6).unwrap()];
-    let options = ClusterAppends { clients, seconds: 0.2, warmup: 0.0, peer: false, versus: None };
+    let producer = vec![Producer::Without, Producer::With];
+    let options =
+        ClusterAppends { clients, producer, seconds: 0.2, warmup: 0.0, peer: false, versus: None };
     let report = append::cluster::run(&options, &common(Some(server()))).unwrap();
     has(&report, "quiet, 6 clients, Starcite", &["appends", "server cpu/append"]);
+    has(&report, "quiet, 6 clients, with a producer, Starcite", &["appends"]);
 }
 
 #[test]
@@ -178,7 +193,7 @@ fn both_stores_return_complete_pages_and_sidebars() {
     let common = Common { dir: "/var/tmp".into(), ..common(Some(server())) };
     let options = ChatReads { users: NonZeroUsize::MIN, seconds: 0.0 };
     let report = chats::reads::run(&options, &common, path.as_ref()).unwrap();
-    assert_eq!(report.case_names().count(), 9);
+    assert_eq!(report.case_names().count(), 11);
     has(&report, "quiet, sidebar on three nodes", &["PostgreSQL cpu/read", "with gzip cpu/read"]);
 }
 

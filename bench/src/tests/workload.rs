@@ -77,4 +77,12 @@ fn only_an_acknowledgement_of_nats_counts() {
     let check = |response| verdict(Publishers::new(1, "{}"), response);
     assert_eq!(check(b"INFO {}\r\nPING\r\nMSG ack.0 1 9\r\n{\"seq\":7}\r\n"), Verdict::Done);
     assert_eq!(check(b"MSG ack.0 1 20\r\n{\"error\":{},\"seq\":0}\r\n"), Verdict::Wrong);
+    assert_eq!(check(b"MSG ack.0 1 26\r\n{\"seq\":7,\"duplicate\":true}\r\n"), Verdict::Wrong);
+}
+
+#[test]
+fn each_message_of_nats_has_its_own_id() {
+    let [_, second, third, ..] = requests(Publishers::with_ids(1, "{}", "p"), 201);
+    let head = "HPUB s0.0 ack.0 41 43\r\nNATS/1.0\r\nNats-Msg-Id: p-00000000000";
+    assert_eq!([second, third], [2, 3].map(|number| format!("{head}{number}\r\n\r\n{{}}\r\n")));
 }

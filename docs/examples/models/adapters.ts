@@ -15,7 +15,6 @@ export const streams = createResumableStreamContext(starcite)
 export const assistant = createAssistantContext({ store: createResumableStreamStore(starcite) })
 
 // Model Context Protocol: a client that reconnects receives the messages that it missed.
-// This works with revisions 2025-03-26 to 2025-11-25. Revision 2026-07-28 has no resumption.
 export function transport(id = crypto.randomUUID()) {
   const eventStore = createEventStore(starcite, id)
   return new WebStandardStreamableHTTPServerTransport({ sessionIdGenerator: () => id, eventStore })

@@ -504,7 +504,7 @@ pub struct TailOpen {
     pub session: SessionId,
     /// The last seq that the client has; 0 for all events.
     pub cursor: Seq,
-    /// Whether the reader shows only payloads, so that live events need no JSON; see [`Event`].
+    /// Whether the reader shows only payloads, so that events need no JSON; see [`Event`].
     /// Another node does not learn this, and sends JSON.
     #[rkyv(with = rkyv::with::Skip)]
     pub wants_payloads: bool,

@@ -24,7 +24,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::limits::{
-    CONNECTIONS_DEFAULT, ERASE_WITHIN_MICROS, GROUPS_DEFAULT, GROUPS_MAX, KEEP_ALIVE_SECONDS,
+    CONNECTIONS_DEFAULT, ERASE_WITHIN_DEFAULT, GROUPS_DEFAULT, GROUPS_MAX, KEEP_ALIVE_SECONDS,
 };
 
 pub use archive::{
@@ -342,7 +342,7 @@ fn pass_interval(variable: &Variable, text: &str, examples: &str) -> Result<Dura
 impl<'a> Reader<'a> {
     fn erase_within(&self) -> Result<Duration, Problem> {
         let Some(text) = self.get(&ERASE_WITHIN) else {
-            return Ok(Duration::from_micros(ERASE_WITHIN_MICROS));
+            return Ok(Duration::from_micros(ERASE_WITHIN_DEFAULT.as_micros()));
         };
         pass_interval(&ERASE_WITHIN, text, "12h or 1day")
     }

@@ -57,6 +57,7 @@ causes! {
     OtherAuthMode       "other_auth_mode"       Degraded;
     ShortOfCpu          "short_of_cpu"          Degraded;
     NodeSlow            "node_slow"             Degraded;
+    ClockWrong          "clock_wrong"           Degraded;
     DiskFull            "disk_full"             Degraded;
     DiskLow             "disk_low"              Degraded;
     DiskFilling         "disk_filling"          Healthy;

@@ -16,6 +16,7 @@ use crate::config::{Host, NodeEntry};
 use crate::doubling::Doublings;
 use crate::fork::{BRIDGE_PREFIX, is_keeper};
 use crate::ids::{GroupId, Seq, SessionId};
+use crate::json::Json;
 
 pub use caller_name::CallerName;
 pub use restrictions::{CallerAction, CallerOrder, Restrictions};
@@ -135,21 +136,21 @@ impl OperatorCommand {
     }
 
     /// Decodes its event; `None` if this version does not know it.
-    fn of(event: &Value) -> Option<OperatorCommand> {
-        let payload = &event["payload"];
-        let node = || payload["node"].as_str().and_then(NodeName::new);
-        let number = |name| payload[name].as_u64().and_then(|number| u32::try_from(number).ok());
+    fn of(event: Json<'_>) -> Option<OperatorCommand> {
+        let payload = event.member("payload");
+        let node = || node_name(payload);
+        let number = |name| u32::try_from(payload.member(name).as_u64()?).ok();
         let group = || number("group").map(GroupId);
         let caller = |action| CallerOrder::from_json(action, payload).map(OperatorCommand::Caller);
-        Some(match event["type"].as_str()? {
+        Some(match &*event.member("type").as_str()? {
             "drain" => OperatorCommand::Drain(node()?),
             "undrain" => OperatorCommand::Undrain(node()?),
             "prefer" => OperatorCommand::Prefer(group()?, node()?),
             "release" => OperatorCommand::Release(group()?),
             "add" => OperatorCommand::Add(entry(payload)?),
             "remove" => OperatorCommand::Remove(node()?),
-            "zone" if payload["zone"].is_null() => OperatorCommand::Zone(node()?, None),
-            "zone" => OperatorCommand::Zone(node()?, Some(payload["zone"].as_str()?.into())),
+            "zone" if payload.member("zone").is_null() => OperatorCommand::Zone(node()?, None),
+            "zone" => OperatorCommand::Zone(node()?, Some(payload.member("zone").as_str()?.into())),
             "double" => OperatorCommand::Double(number("groups")?),
             "doubled" => OperatorCommand::Doubled(number("groups")?),
             "upgraded" => OperatorCommand::Upgraded(number("protocol")?.try_into().ok()?),
@@ -250,8 +251,7 @@ impl Intent {
     pub fn take(&mut self, seq: Seq, event: &[u8]) {
         assert_eq!(seq, self.seq.next(), "events come in order, each once");
         self.seq = seq;
-        let event: Value = serde_json::from_slice(event).unwrap_or_default();
-        match OperatorCommand::of(&event) {
+        match OperatorCommand::of(Json::parse(event).unwrap_or_default()) {
             Some(OperatorCommand::Drain(node)) => {
                 self.draining.entry(node).or_insert(seq);
             }
@@ -338,31 +338,32 @@ impl Intent {
 
     /// Decodes such a line; `None` if it is invalid.
     pub fn decode(line: &str) -> Option<Intent> {
-        let value: Value = serde_json::from_str(line).ok()?;
-        let mut intent = Intent { seq: Seq(value["seq"].as_u64()?), ..Intent::default() };
-        for (node, since) in value["draining"].as_object()? {
-            let node = NodeName::new(node.as_str())?;
+        let value = Json::parse(line).ok()?;
+        let mut intent = Intent { seq: Seq(value.member("seq").as_u64()?), ..Intent::default() };
+        for (node, since) in value.member("draining").as_object()? {
+            let node = NodeName::new(node)?;
             intent.draining.insert(node, Seq(since.as_u64()?));
         }
-        for item in value["preferred"].as_array()? {
-            let group = GroupId(u32::try_from(item["group"].as_u64()?).ok()?);
-            intent.preferred.insert(group, NodeName::new(item["node"].as_str()?)?);
+        for item in value.member("preferred").as_array()? {
+            let group = GroupId(u32::try_from(item.member("group").as_u64()?).ok()?);
+            intent.preferred.insert(group, node_name(item)?);
         }
-        for item in value["added"].as_array()? {
+        for item in value.member("added").as_array()? {
             let node = entry(item)?;
             intent.added.insert(node.name.clone(), node);
         }
-        for item in value["removed"].as_array()? {
-            intent.removed.insert(NodeName::new(item["node"].as_str()?)?, entry(item));
+        for item in value.member("removed").as_array()? {
+            intent.removed.insert(node_name(item)?, entry(item));
         }
         // 0.1.0 stored neither zones nor doublings, and 0.2.0 no protocol.
-        for (node, zone) in value["zones"].as_object().into_iter().flatten() {
-            intent.zones.insert(NodeName::new(node.as_str())?, zone.as_str()?.into());
+        for (node, zone) in value.member("zones").as_object().into_iter().flatten() {
+            intent.zones.insert(NodeName::new(node)?, zone.as_str()?.into());
         }
-        let count = |name| u8::try_from(value["doublings"][name].as_u64().unwrap_or(0)).ok();
+        let count =
+            |name| u8::try_from(value.member("doublings").member(name).as_u64().unwrap_or(0)).ok();
         intent.doublings = Doublings { ordered: count("ordered")?, complete: count("complete")? };
-        intent.protocol = value["protocol"].as_u64().unwrap_or(0).try_into().ok()?;
-        intent.restrictions = Arc::new(Restrictions::from_json(&value)?);
+        intent.protocol = value.member("protocol").as_u64().unwrap_or(0).try_into().ok()?;
+        intent.restrictions = Arc::new(Restrictions::from_json(value)?);
         Some(intent)
     }
 }
@@ -371,11 +372,15 @@ fn place(node: &NodeEntry) -> Value {
     json!({"node": node.name.as_str(), "host": node.host.to_string(), "port": node.port})
 }
 
-fn entry(value: &Value) -> Option<NodeEntry> {
-    let name = value["node"].as_str().and_then(NodeName::new)?;
-    let host = value["host"].as_str().and_then(Host::parse)?;
-    let port = value["port"].as_u64().and_then(|port| u16::try_from(port).ok())?;
-    (0 < port).then_some(NodeEntry { name, host, port })
+fn node_name(object: Json<'_>) -> Option<NodeName> {
+    object.member("node").as_str().and_then(NodeName::new)
+}
+
+fn entry(object: Json<'_>) -> Option<NodeEntry> {
+    let name = node_name(object)?;
+    let host = Host::parse(&object.member("host").as_str()?)?;
+    let port = u16::try_from(object.member("port").as_u64()?).ok()?;
+    (port > 0).then_some(NodeEntry { name, host, port })
 }
 
 /// The id of the session with the events.

@@ -3,6 +3,7 @@
 
 pub mod sliced_merge;
 pub mod surrogates;
+mod view;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,12 +12,19 @@ use memchr::memchr2;
 
 use crate::limits::JSON_DEPTH_MAX;
 
+pub use view::{Json, JsonObject};
+
 /// Whether a JSON text nests deeper than [`JSON_DEPTH_MAX`]. Checks only brackets outside strings;
 /// the text need not be valid.
 pub fn too_deep(text: &[u8]) -> bool {
+    is_deeper(text, JSON_DEPTH_MAX)
+}
+
+#[inline]
+fn is_deeper(text: &[u8], depth_max: usize) -> bool {
     // Counting all brackets is many times as fast, and few texts have that many at all.
     let brackets: usize = text.chunks(255).map(|some| usize::from(openings(some))).sum();
-    if brackets <= JSON_DEPTH_MAX {
+    if brackets <= depth_max {
         return false;
     }
     // A table saves a branch for each bracket.
@@ -31,7 +39,7 @@ pub fn too_deep(text: &[u8]) -> bool {
         depth = (depth + STEPS[usize::from(*byte)]).max(0);
         deepest = deepest.max(depth);
     }
-    i32::try_from(JSON_DEPTH_MAX).is_ok_and(|most| most < deepest)
+    i32::try_from(depth_max).is_ok_and(|most| deepest > most)
 }
 
 /// The number of opening brackets in at most 255 bytes. The sum fits one byte, so the compiler can

@@ -1,9 +1,9 @@
 //! The types, limits and settings that all other crates share. This crate depends on no other crate
 //! of the project. It does no IO, reads no clock and draws no random number.
 //!
-//! In reading order: [`ids`] has identifiers, [`limits`] all bounds, and [`error`] the codes of
-//! refused requests. [`command`] is what Raft replicates ([`creation`], [`history`] for imports,
-//! [`run`], [`fork`], [`stream`], [`life`], [`ending`], [`expiry`], [`redaction`] and
+//! In reading order: [`ids`] has identifiers and times, [`limits`] all bounds, and [`error`] the
+//! codes of refused requests. [`command`] is what Raft replicates ([`creation`], [`history`] for
+//! imports, [`run`], [`fork`], [`stream`], [`life`], [`ending`], [`expiry`], [`redaction`] and
 //! [`archived`]), [`request`] what clients ask of shards, [`api`] the replies, [`call`] which reply
 //! belongs to which request, and [`exchange`] the messages between connections and shards.
 //! [`fence`] limits the sessions that a client reaches, [`context`] has the types of the two older

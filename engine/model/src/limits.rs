@@ -4,6 +4,8 @@
 
 pub mod shares;
 
+use crate::ids::Duration;
+
 /// Largest request body, in bytes: fixed by the public API.
 pub const BODY_BYTES_MAX: usize = 8_000_000;
 /// Deepest nesting of a JSON document. Deeper ones are refused before they are parsed.
@@ -177,14 +179,15 @@ pub const REQUESTS_PER_SHARD: usize = 16 * 1024;
 /// Days for which a deletion is remembered, from the time on when nothing was left of the session.
 pub const DELETIONS_KEPT_DAYS: u64 = 30;
 
-/// Microseconds within which nothing is left of a deleted session on nodes that run, unless a
-/// setting says otherwise: a day.
-pub const ERASE_WITHIN_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
+/// The time within which nothing is left of a deleted session on nodes that run.
+pub const ERASE_WITHIN_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
 /// Passes that erase deleted sessions within that time.
 pub const ERASE_PASSES: u64 = 24;
-/// Seconds between checks for groups that have left a node. The second check that finds one drops
+/// How long erasure waits for a follower that answers but stays behind, before it counts as down.
+pub const ERASURE_LAG_WAIT: Duration = Duration::from_secs(3);
+/// The time between checks for groups that have left a node. The second check that finds one drops
 /// its sessions.
-pub const CLEANUP_SECONDS: u64 = 60;
+pub const CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
 /// Deleted sessions that one pass erases. The others wait for the next one.
 pub const ERASED_PER_PASS: usize = 100_000;
 /// Deletions or marks that a leader lists at once for a follower with a full disk.
@@ -212,9 +215,8 @@ pub const PIPE_SILENCE_SECONDS: u64 = 600;
 pub const PIPE_QUOTE_BYTES: usize = 512;
 /// Sessions whose time is over that a shard looks at in one tick.
 pub const TIMES_PER_TICK: usize = 256;
-/// Microseconds for which an expired session is kept, in case that the leader's clock was wrong: an
-/// hour.
-pub const EXPIRED_KEPT_MICROS: u64 = 60 * 60 * 1_000_000;
+/// How long an expired session is kept, in case that the leader's clock was wrong.
+pub const EXPIRED_RETENTION: Duration = Duration::from_secs(60 * 60);
 /// Seconds after which a fork expires whose copy has stopped.
 pub const FORK_SECONDS: u32 = 600;
 /// Other sessions that a fork reads its events from. A read looks each of them up, so a deeper fork
@@ -232,23 +234,25 @@ pub const ID_WAITERS_PER_SHARD: usize = 256;
 pub const EXPIRY_SECONDS_MAX: u32 = 100 * 365 * 24 * 60 * 60;
 /// Bytes of those requests: four of the largest records, or a hundred thousand small ones.
 pub const REQUEST_BYTES_PER_SHARD: usize = 4 * RECORD_BYTES_MAX;
-/// Milliseconds that requests wait for their entries once another node leads their group. Their
-/// outcome is unknown until this node has applied the new leader's entries at their indexes.
-pub const DEPOSED_WAIT_MS: u64 = 1_000;
-/// Milliseconds that one batch of the log may take before the shard gives up its leaderships: a
-/// leader that cannot write would delay requests that other nodes could serve.
-pub const LOG_STALL_MS: u64 = 1_000;
-/// Milliseconds between two ticks of a shard from which on the gap counts as a stall: ticks are at
-/// most 25 apart.
-pub const STILL_MS: u64 = 50;
-/// Length of a window in milliseconds. A shard is slow if it stalled for half of a window, and more
-/// than once.
-pub const PACE_WINDOW_MS: u64 = 500;
-/// Milliseconds that a slow shard must run without stalls before it leads again. Doubled if it
-/// becomes slow again soon after that, up to the maximum.
-pub const SLOW_PAUSE_MS_MIN: u64 = 10_000;
-/// See [`SLOW_PAUSE_MS_MIN`].
-pub const SLOW_PAUSE_MS_MAX: u64 = 320_000;
+/// How long requests wait for their entries once another node leads their group. Their outcome is
+/// unknown until this node has applied the new leader's entries at their indexes.
+pub const DEPOSED_WAIT: Duration = Duration::from_secs(1);
+/// How long one batch of the log may take before the shard gives up its leaderships: a leader that
+/// cannot write would delay requests that other nodes could serve.
+pub const LOG_STALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The gap between two ticks of a shard that counts as a stall. Ticks are at most 25 ms apart.
+pub const STALL_GAP_MIN: Duration = Duration::from_millis(50);
+/// A shard is slow if it stalled for half of such a window, and more than once.
+pub const STALL_WINDOW: Duration = Duration::from_millis(500);
+/// How long a slow shard must run without stalls before it leads again. Doubled if it becomes slow
+/// again soon after that, up to the maximum.
+pub const SLOW_PAUSE_MIN: Duration = Duration::from_secs(10);
+/// See [`SLOW_PAUSE_MIN`].
+pub const SLOW_PAUSE_MAX: Duration = Duration::from_secs(320);
+/// How far the wall clocks of two nodes may differ and still agree.
+pub const CLOCK_ERROR_MAX: Duration = Duration::from_secs(10);
+/// Bytes of entries that a shard sends each second to a node that declines them for a full disk.
+pub const FULL_NODE_BYTES_PER_SECOND: u64 = 256 * 1024;
 /// Bytes of applied entries that a shard keeps in memory for followers that are behind: two seconds
 /// of a core's fastest appends. Its groups share them by need. A follower that is further behind
 /// gets a snapshot.
@@ -281,9 +285,9 @@ pub const SNAPSHOT_PART_BYTES: usize = 256 * 1024;
 /// Bytes of sessions that changed before their turn in a snapshot and wait to be sent. If there
 /// would be more, the snapshot is started again.
 pub const SNAPSHOT_AHEAD_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Bytes of one session's frame: its tables of producers and keys, its metadata, and the fields
-/// around them.
-pub const SESSION_FRAME_BYTES_MAX: usize = 3 * REMEMBERED_BYTES_PER_SESSION + 4 * BODY_BYTES_MAX;
+/// Bytes of one session's frame; a longer one counts as damaged. Its title, its metadata, its
+/// creator and the newest name in each of its tables may each have filled a request.
+pub const SESSION_FRAME_BYTES_MAX: usize = 12 * RECORD_BYTES_MAX;
 /// Bytes of a session's record in an archive. A reply holds the record and the same state as a row.
 /// A session with more state has no record.
 pub const SESSION_RECORD_BYTES_MAX: usize = BODY_BYTES_MAX;
@@ -299,21 +303,21 @@ pub const EVENT_REQUESTS_PER_SHARD: usize = 32;
 pub const OFFERS_PER_SHARD: usize = 256;
 /// Damaged blocks that wait in one shard to be fetched from another replica.
 pub const REPAIRS_PER_SHARD: usize = 64;
-/// Milliseconds to wait for such a block before the next replica is asked.
-pub const REPAIR_TIMEOUT_MS: u64 = 1_000;
-/// Milliseconds before the request for a part of a snapshot is repeated.
-pub const SNAPSHOT_RETRY_MS: u64 = 500;
-/// Milliseconds without a message after which either side abandons a snapshot.
-pub const SNAPSHOT_SILENCE_MS: u64 = 5_000;
+/// How long to wait for such a block before the next replica is asked.
+pub const REPAIR_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time before the request for a part of a snapshot is repeated.
+pub const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The time without a message after which either side abandons a snapshot.
+pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Leaderships that a shard transfers in a second to balance them. If its node is being drained, it
 /// transfers a quarter of those that it leads, if that is more.
 pub const TRANSFERS_PER_SECOND: usize = 16;
-/// Milliseconds before a group is offered again to a node that did not take over its leadership:
-/// during each attempt, no node accepts the group's commands.
-pub const DECLINED_MS: u64 = 5_000;
-/// Seconds before a node that is gone, and no member here, is forgotten: each start with an empty
+/// The time before a group is offered again to a node that did not take over its leadership: during
+/// each attempt, no node accepts the group's commands.
+pub const DECLINED_WAIT: Duration = Duration::from_secs(5);
+/// The time before a node that is gone, and no member here, is forgotten: each start with an empty
 /// disk creates another member id.
-pub const NEIGHBOUR_FORGET_SECONDS: u64 = 120;
+pub const NEIGHBOUR_RETENTION: Duration = Duration::from_secs(120);
 /// Membership changes that a shard begins in a second. A group that gets two more members takes
 /// three changes. So a node with the default number of groups that grows into a cluster of three is
 /// done in a quarter of a minute.
@@ -369,15 +373,6 @@ pub const FATE_PAUSE_MS_MAX: u64 = 1_000;
 pub const LEADER_LOOKUP_MS: u64 = 1_000;
 /// Inputs that a shard handles in one turn, so that a burst does not delay the log or the tails.
 pub const INPUTS_PER_TURN: usize = 1024;
-/// Tokens that must await their quorum before a leader holds further ones. Below that rate, a held
-/// token would mostly wait alone, and save nothing.
-pub const AWAITED_TOKENS_MIN: usize = 4;
-/// How long a leader then holds a token at most.
-pub const TOKEN_HOLD_MICROS: u64 = 2_000;
-/// Held tokens that begin a round at once.
-pub const HELD_TOKENS_MAX: usize = 256;
-/// A leader holds no larger part of an upload, which pays for a round by itself.
-pub const HELD_TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Messages for which an empty queue keeps its memory. Elections in thousands of groups make queues
 /// grow by megabytes.
 pub const QUEUE_SLOTS_KEPT: usize = 1024;
@@ -542,10 +537,10 @@ pub const TAIL_WINDOW_BYTES: u64 = 256 * 1024;
 pub const TAIL_CREDIT_BYTES: u64 = 16 * 1024;
 /// Seconds that a tail's window may stay full before the tail is closed as too slow.
 pub const TAIL_STALL_SECONDS: u64 = 30;
-/// Milliseconds without a leader, or behind it, after which the tails of a group end: several
+/// The time without a leader, or behind it, after which the tails of a group end: several
 /// elections. Other nodes may have its later events, and a client must not take silence for a lack
 /// of events.
-pub const STALE_TAIL_MS: u64 = 5_000;
+pub const STALE_TAIL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of changes that a watch may have in flight before it ends: two of the largest sessions, or
 /// some fifty thousand usual ones.
 pub const WATCH_WINDOW_BYTES: u64 = 2 * BODY_BYTES_MAX as u64;
@@ -740,8 +735,8 @@ pub const ARCHIVE_READS_PER_SHARD: usize = 16;
 /// Blocks that a shard reads, and compares with the archive, at a time during eviction: other
 /// readers need the disk too.
 pub const EVICTION_BLOCKS_MAX: usize = 16;
-/// Milliseconds before a shard checks again what it could evict, after a check that found nothing.
-pub const EVICTION_PAUSE_MS: u64 = 10_000;
+/// The time before a shard checks again what it could evict, after a check that found nothing.
+pub const EVICTION_PAUSE: Duration = Duration::from_secs(10);
 /// Bytes of the chunks that a shard evicts at a time. A single chunk may exceed it.
 pub const EVICTION_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// A chunk is small if the blocks that sessions refer to take fewer bytes.
@@ -749,12 +744,12 @@ pub const SMALL_CHUNK_BYTES: u64 = 8 * 1024 * 1024;
 /// Small chunks from which on a shard merges them. A merge ends with a checkpoint, and may rewrite
 /// the result of the merge before it.
 pub const MERGED_CHUNKS_MIN: usize = 32;
-/// Microseconds between two surveys for small chunks: ten minutes.
-pub const MERGE_PAUSE_MICROS: u64 = 10 * 60 * 1_000_000;
+/// The time between two surveys for small chunks.
+pub const MERGE_PAUSE: Duration = Duration::from_secs(10 * 60);
 /// Newest events that stay on the disk of a session that is in use.
 pub const IN_USE_KEPT_EVENTS: u64 = 100;
-/// Seconds after its last event for which a session is in use.
-pub const IN_USE_SECONDS: u64 = 24 * 60 * 60;
+/// How long after its last event a session is in use.
+pub const IN_USE_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
 /// Sessions whose newest archived object is cached, so that it need not be read: some 30 MB.
 pub const ARCHIVE_OPEN_OBJECTS_MAX: usize = 128 * 1024;
 /// Sessions that are listed because the archive has other events of them.

@@ -375,4 +375,11 @@ metrics! {
         "Always 1. `path` is `uring` or `plain`; `reason` is `available`, `setting`, `refused` or `locked_memory`; `writes` is `direct` or `buffered`.";
     BuildInfo "starcite_build_info" Gauge, Count, ["version"],
         "Always 1; the label names the version.";
+    // The process, under the names that all Prometheus clients use.
+    ProcessStartTime "process_start_time_seconds" Gauge, Seconds, [],
+        "Start of the process, in seconds since 1970.";
+    ProcessCpu "process_cpu_seconds_total" Counter, Seconds, [],
+        "User and system CPU time of the process, in whole seconds.";
+    ProcessResidentMemory "process_resident_memory_bytes" Gauge, Bytes, [],
+        "Resident memory of the process.";
 }

@@ -24,10 +24,11 @@ mod pack;
 mod packer;
 mod packing;
 mod reader;
+mod short_rows;
 mod stamps;
 pub mod varint;
 
-pub use block::Block;
+pub use block::{Block, Rendering};
 pub use envelope::{Envelope, Shortened};
 pub use form::Form;
 pub use fragment::{Fragment, FragmentRef};

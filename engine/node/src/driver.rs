@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant, SystemTime};
 
 use model::config::SESSION_STORE_MAX_SIZE;
-use model::ids::{Micros, Now, ShardId};
+use model::ids::{self, Micros, Now, ShardId};
 use model::limits::QUEUE_SLOTS_KEPT;
 use runtime::fatal::ending;
 use runtime::{reactor, rt};
@@ -51,8 +51,8 @@ impl Clock {
         Clock { start: Instant::now() }
     }
 
-    fn now(&self, at: Instant) -> Now {
-        let monotonic = micros(at.saturating_duration_since(self.start));
+    pub(crate) fn now(&self, at: Instant) -> Now {
+        let monotonic = ids::Instant::from_micros(micros(at.saturating_duration_since(self.start)));
         // A clock that shows a time before 1970 is read as 1970.
         let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Now { monotonic, wall: Micros(micros(wall)) }
@@ -134,16 +134,10 @@ impl Driver {
     /// to all others, and takes one turn's worth.
     async fn gather(&self, inputs: &mut Vec<Input>) {
         if !self.shard.has_work() {
-            let input = poll_fn(|cx| {
+            poll_fn(|cx| {
                 if self.tick_clock.due() { Poll::Ready(()) } else { self.inbox.poll_waiting(cx) }
-            });
-            match self.shard.turn_due_at() {
-                None => input.await,
-                Some(micros) => {
-                    let due = self.clock.start + Duration::from_micros(micros);
-                    rt::timeout(due.saturating_duration_since(Instant::now()), input).await;
-                }
-            }
+            })
+            .await;
         }
         // A finished log write unblocks the requests that wait for it, so the turn starts at once.
         if !self.inbox.completed() {
@@ -187,7 +181,8 @@ impl Driver {
         perform(effects, &mut self.disk, &mut clients, &mut self.peers);
         effects.shrink_to(QUEUE_SLOTS_KEPT);
         self.disk.prioritize_flush(self.shard.is_room_short());
-        self.tick_clock.note_turn(self.shard.busy(), self.shard.mark_due_at());
+        let mark_due_at = self.shard.mark_due_at().map(ids::Instant::as_micros);
+        self.tick_clock.note_turn(self.shard.busy(), mark_due_at);
     }
 
     /// Tells all cores what they use without asking the shard.
@@ -229,14 +224,20 @@ impl Driver {
             self.id,
             ShardStatus {
                 gauges: levels.shard,
+                is_full: self.shard.is_full(),
+                deletions_by_group: self.shard.deletions_by_group(),
                 failing: self.shard.failing(),
                 unreachable_group: self.shard.unreachable_group(),
                 lost_groups: self.shard.lost_groups(),
                 broken_links: self.shard.broken_links(),
                 sickness: self.shard.sickness(),
                 avoided_nodes: self.shard.avoided_nodes(),
+                restarting_nodes: self.shard.restarting_nodes(),
+                clock_error_seconds: self.shard.clock_error_seconds(),
+                differing_clocks: self.shard.differing_clocks(self.clock.now(Instant::now())),
                 groups: self.shard.leaders().collect(),
                 erasure_obstacle: self.shard.erasure_obstacle(),
+                overdue_erasure: self.shard.overdue_erasure(),
                 snapshot_failure: self.shard.snapshot_failure(),
                 damaged_table: self.shard.damaged_table(),
                 unhealable_group: self.shard.unhealable_group(),
@@ -251,6 +252,7 @@ impl Driver {
         // Only the first shard gets the pulses of all other shards.
         if self.id == ShardId(0) {
             status.report_neighbours(self.shard.neighbours());
+            status.report_clock(self.clock, self.shard.clock_range());
         }
     }
 
@@ -342,7 +344,17 @@ impl Driver {
         if std::mem::replace(&mut warned.is_sick, sickness.is_some()) != sickness.is_some() {
             match sickness {
                 Some(sickness) => tracing::warn!(shard, "node {sickness}: giving up leaderships"),
-                None => tracing::info!(shard, "network and disk are fast enough to lead again"),
+                None => tracing::info!(shard, "node is fit to lead again"),
+            }
+        }
+        let error = self.shard.clock_error_seconds().filter(|_| self.id == ShardId(0));
+        if std::mem::replace(&mut warned.is_clock_wrong, error.is_some()) != error.is_some() {
+            match error {
+                Some(seconds) => tracing::error!(
+                    seconds,
+                    "the clock differs from those of most nodes: giving up leaderships"
+                ),
+                None => tracing::info!("the clock no longer differs from those of most nodes"),
             }
         }
         let waits = self.shard.facts().learner_waits;
@@ -400,6 +412,7 @@ struct Warned {
     /// Whether the shard is short of CPU.
     is_slow: bool,
     is_sick: bool,
+    is_clock_wrong: bool,
     /// How often groups have begun to throttle appends for a learner.
     learner_waits: u64,
 }

@@ -5,7 +5,7 @@
 //! * completions, by the operations that the shard has started;
 //! * other nodes' messages, by number and bytes;
 //! * connection changes, by one for each node;
-//! * operators' targets and eviction orders, by the latest of each.
+//! * operators' targets, eviction orders and the state of the archive, by the latest of each.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -85,6 +85,8 @@ struct State {
     targets: Option<OperatorTargets>,
     /// The latest eviction order.
     eviction: Option<EvictionOrder>,
+    /// Whether the node's access to the archive fails, if that has changed.
+    is_archive_failing: Option<bool>,
     /// Messages from other nodes, in order of arrival.
     peers: VecDeque<(MemberId, PeerMessage)>,
     peer_bytes: usize,
@@ -200,6 +202,14 @@ impl Inbox {
         }
     }
 
+    pub(crate) fn set_archive_failing(&self, is_failing: bool) {
+        let state = &mut *self.0.borrow_mut();
+        if state.stage == Stage::Open {
+            state.is_archive_failing = Some(is_failing);
+            state.wake();
+        }
+    }
+
     /// Adds a completion of the disk.
     pub(crate) fn completion(&self, completion: Completion) {
         let state = &mut *self.0.borrow_mut();
@@ -250,6 +260,11 @@ impl Inbox {
             && let Some(order) = state.eviction.take()
         {
             turn.push(Input::Evict(order));
+        }
+        if turn.len() < INPUTS_PER_TURN
+            && let Some(is_failing) = state.is_archive_failing.take()
+        {
+            turn.push(Input::ArchiveFailing(is_failing));
         }
         let peers_end = turn.len() + (INPUTS_PER_TURN - turn.len()) / 2;
         while turn.len() < peers_end
@@ -370,6 +385,7 @@ impl State {
             && self.links.is_empty()
             && self.targets.is_none()
             && self.eviction.is_none()
+            && self.is_archive_failing.is_none()
             && self.peers.is_empty()
             && self.arrivals.is_empty()
             && self.credit_order.is_empty()

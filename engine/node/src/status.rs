@@ -4,6 +4,7 @@
 pub(crate) mod majority;
 pub(crate) mod meters;
 pub(crate) mod node_status;
+pub(crate) mod process;
 pub(crate) mod resources;
 pub(crate) mod session_refusals;
 pub(crate) mod start_progress;

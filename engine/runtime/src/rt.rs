@@ -18,7 +18,7 @@ use glommio::{
 
 pub use crate::run_queue::Priority;
 pub use crate::sockets::{
-    TcpListener, TcpStream, listen_blocking, send_to_many, sends_in_batches, try_bind,
+    SendQueue, TcpListener, TcpStream, listen_blocking, send_to_many, sends_in_batches, try_bind,
 };
 
 use crate::io_path::{self, IoPath};

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice, Write};
 use std::net::{self, Shutdown, SocketAddr};
 use std::num::NonZeroU32;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -14,7 +14,7 @@ use rustix::io::Errno;
 use rustix::net::sockopt::{set_socket_reuseaddr, set_socket_reuseport};
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, accept_with, bind, connect,
-    listen, recv, send, socket_with,
+    getpeername, listen, recv, send, socket_with,
 };
 use socket2::SockRef;
 
@@ -221,6 +221,30 @@ impl TcpStream {
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
         self.stream.set_nodelay(nodelay)
     }
+
+    /// What the kernel has accepted and not yet delivered; `None` once the connection has ended.
+    pub fn send_queue(&self) -> Option<SendQueue> {
+        let count = |request| {
+            let mut bytes: libc::c_int = 0;
+            #[expect(unsafe_code, reason = "no safe interface has these requests")]
+            // SAFETY: The descriptor is open, and both requests write one `int` to the pointer.
+            let status = unsafe { libc::ioctl(self.as_fd().as_raw_fd(), request, &raw mut bytes) };
+            usize::try_from(bytes).ok().filter(|_| status == 0)
+        };
+        // The counts keep their values after a reset.
+        getpeername(self).ok()?;
+        let bytes = count(libc::TIOCOUTQ)?;
+        let unsent = count(libc::SIOCOUTQNSD)?;
+        Some(SendQueue { bytes, in_flight: bytes.saturating_sub(unsent) })
+    }
+}
+
+/// Bytes that the other side has not acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SendQueue {
+    pub bytes: usize,
+    /// Those of them that are sent.
+    pub in_flight: usize,
 }
 
 impl AsFd for TcpStream {

@@ -1,6 +1,8 @@
 //! What a shard knows of the cluster from its configuration: this node, the nodes that held each
 //! group when the cluster was founded, and the nodes that should hold it now.
 
+pub(crate) mod admission;
+pub mod clocks;
 pub(crate) mod connectivity;
 pub mod lost_groups;
 pub mod membership;
@@ -10,10 +12,12 @@ pub mod peer;
 pub(crate) mod pulse_pace;
 pub(crate) mod quarantine;
 pub mod replacement;
+pub(crate) mod restarts;
 pub mod route;
 pub mod sickness;
 pub(crate) mod stall_detector;
 pub mod timing;
+pub(crate) mod transferee;
 pub mod vitals;
 
 use std::sync::Arc;

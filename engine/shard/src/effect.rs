@@ -1,5 +1,6 @@
-//! The interface of a shard: causes come in as [`Input`], consequences leave as [`Effect`]. Nothing
-//! else crosses it, so the same shard runs under io_uring and under a simulator.
+//! The inputs and effects of a shard: causes come in as [`Input`], and all IO leaves as [`Effect`].
+//! So the same shard runs under io_uring and under a simulator. A driver also calls the shard's
+//! other methods, for its status, its counters and the time of its next turn.
 
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
@@ -10,9 +11,9 @@ use model::api::Event;
 pub use model::archived::EraseStep;
 use model::archived::Point;
 use model::doubling::HashRange;
-use model::ending::NumberedLife;
+use model::ending::{Holder, NumberedLife};
 pub use model::exchange::{FromShard, TailId, Ticket, ToShard};
-use model::ids::{ArchiveId, Placement, Seq, SessionId};
+use model::ids::{ArchiveId, Duration, Placement, Seq, SessionId};
 use model::packed::Pack;
 use raft::NodeId;
 
@@ -77,6 +78,8 @@ pub enum Input {
     Targets(OperatorTargets),
     /// The node's data directory exceeds its bound.
     Evict(EvictionOrder),
+    /// Whether this node's own access to the archive fails. Sent when that changes.
+    ArchiveFailing(bool),
     /// The shard's share of the free bytes on the disk. Sent while it has chunks to repack.
     FreeSpace(u64),
     /// Another node waits for the [verification](crate::cluster::replacement::Requests) with this
@@ -85,6 +88,23 @@ pub enum Input {
     /// Time has passed. Sent every few milliseconds while anything is in flight, less often when
     /// idle.
     Tick,
+}
+
+/// A deletion or redaction that has taken longer than promised.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OverdueErasure {
+    pub age: Duration,
+    pub stage: ErasureStage,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ErasureStage {
+    /// An expired session is not deleted yet.
+    Expired,
+    /// Events that forks share are not copied yet.
+    Copying,
+    /// The receipt is pending. Only the group's leader knows what may still hold the text.
+    Erasing(Vec<Holder>),
 }
 
 /// Asks a shard to evict archived events from the disk.
@@ -142,8 +162,8 @@ pub enum DiskOp {
         number: SegmentNumber,
         /// A file that is no longer needed and can be renamed, which saves making a new one.
         recycle: Option<SegmentNumber>,
-        /// Whether the log's only segment has ended. No checkpoint can release that one, so the new
-        /// one may get its space as the first does.
+        /// Whether the last segment has ended, and no checkpoint can release one: the log has no
+        /// other, or the checkpoint has found no room. The new one may get its space as the first.
         has_ended: bool,
     },
     /// Grows or shrinks the reserve to `bytes`, as far as the disk has room; answered by

@@ -6,9 +6,8 @@
 //! ```text
 //! gather   wait for an input or the next tick, then take what has arrived
 //! step     shard.step(input, now) for each input: changes state, has no effects
-//! settle   shard.settle(now, &mut effects) once: drains every group, seals one log batch for all
-//! of
-//!          them, resolves replies, advances tails
+//! settle   shard.settle(now, &mut effects) once: drains every group, seals one log batch
+//!          for all of them, resolves replies, advances tails
 //! perform  effects become calls on Disk and Clients
 //! ```
 //!

@@ -16,16 +16,16 @@ mod turn;
 use std::collections::BTreeSet;
 
 use model::error::{Code, Refusal};
-use model::ids::{ArchiveId, GroupId, Now, Placement, SessionId, ShardId};
+use model::ids::{ArchiveId, Duration, GroupId, Instant, Now, Placement, SessionId, ShardId};
 use model::limits::{
-    AWAITED_TOKENS_MIN, ERASE_PASSES, ERASE_WITHIN_MICROS, EXPIRED_KEPT_MICROS, IN_USE_SECONDS,
-    LOG_KEPT_BYTES_PER_SHARD, MERGE_PAUSE_MICROS, SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT,
-    URGENT_BACKLOG_BYTES,
+    ERASE_PASSES, ERASE_WITHIN_DEFAULT, EXPIRED_RETENTION, IN_USE_PERIOD, LOG_KEPT_BYTES_PER_SHARD,
+    MERGE_PAUSE, SEGMENT_BYTES, SEGMENTS_PER_CHECKPOINT, URGENT_BACKLOG_BYTES,
 };
 use raft::{NodeId, Role};
 
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
+pub(crate) use crate::base::slot_set::GroupSlot;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::stall_detector::StallDetector;
 use crate::cluster::{Cluster, tag};
@@ -37,13 +37,14 @@ use crate::files::file_set::FileSet;
 use crate::files::file_set::locks::Lock;
 use crate::readers::tails::Tails;
 use crate::shard::clients::Waiting;
+use crate::shard::clients::deadlines::DeferredExpiries;
 use crate::shard::clients::proposals::Proposals;
 use crate::shard::clients::requests::Queries;
 use crate::shard::disk::log_reads::LogReads;
 use crate::shard::disk::log_writes::LogWrites;
 use crate::shard::disk::recycling::Recycling;
 use crate::shard::groups::active_groups::ActiveGroups;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::{Group, Groups};
 use crate::shard::groups::splitting::Splitting;
 use crate::shard::jobs::{Next, Notice};
 use crate::shard::peers::event_server::EventServer;
@@ -64,8 +65,8 @@ const EXPORT_NUMBER_BITS: u32 = 20;
 
 /// Ticks that the shard catches up on after a pause. More would only cause needless elections.
 const TICKS_AT_ONCE: u64 = 2;
-/// Monotonic microseconds between checks of who should lead and who should be a member.
-const ORDER_MICROS: u64 = 1_000_000;
+/// The time between checks of who should lead and who should be a member.
+const ORDER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Settings of a shard, fixed when it is opened.
 #[derive(Debug, Clone)]
@@ -88,22 +89,20 @@ pub struct Options {
     pub segment_bytes: u64,
     /// Bytes of applied entries kept in memory for followers that are behind.
     pub log_kept_bytes: usize,
-    /// Tokens that must await their quorum before a leader holds further ones; at least 1.
-    pub awaited_tokens_min: usize,
     /// Bytes of waiting records from which the log's next write precedes applying the previous one.
     pub urgent_backlog_bytes: usize,
     /// Newest events of each session that eviction leaves on disk, however many bytes they take.
     pub kept_events: u64,
-    /// Microseconds after its last event for which a session keeps its newest events on disk.
-    pub in_use_micros: u64,
-    /// Monotonic microseconds between two passes that erase deleted sessions.
-    pub erase_pause_micros: u64,
-    /// Monotonic microseconds for which an expired session is kept.
-    pub expired_kept_micros: u64,
-    /// Monotonic microseconds within which the scrub reads each block; `None` for no scrub.
-    pub scrub_interval_micros: Option<u64>,
-    /// Monotonic microseconds between two searches for small chunks; `None` for no merges.
-    pub merge_pause_micros: Option<u64>,
+    /// How long after its last event a session keeps its newest events on disk.
+    pub in_use_period: Duration,
+    /// The time between two passes that erase deleted sessions.
+    pub erase_pause: Duration,
+    /// How long an expired session is kept.
+    pub expired_retention: Duration,
+    /// The time within which the scrub reads each block; `None` for no scrub.
+    pub scrub_interval: Option<Duration>,
+    /// The time between two searches for small chunks; `None` for no merges.
+    pub merge_pause: Option<Duration>,
     pub has_archive: bool,
     /// Earlier archives for which deletions do not wait.
     pub lost_archives: Vec<ArchiveId>,
@@ -135,14 +134,13 @@ impl Options {
             session_cache_bytes: None,
             segment_bytes: SEGMENT_BYTES,
             log_kept_bytes: LOG_KEPT_BYTES_PER_SHARD,
-            awaited_tokens_min: AWAITED_TOKENS_MIN,
             urgent_backlog_bytes: URGENT_BACKLOG_BYTES,
             kept_events: 0,
-            in_use_micros: IN_USE_SECONDS * 1_000_000,
-            erase_pause_micros: ERASE_WITHIN_MICROS / ERASE_PASSES,
-            expired_kept_micros: EXPIRED_KEPT_MICROS,
-            scrub_interval_micros: None,
-            merge_pause_micros: Some(MERGE_PAUSE_MICROS),
+            in_use_period: IN_USE_PERIOD,
+            erase_pause: ERASE_WITHIN_DEFAULT / ERASE_PASSES,
+            expired_retention: EXPIRED_RETENTION,
+            scrub_interval: None,
+            merge_pause: Some(MERGE_PAUSE),
             has_archive: false,
             lost_archives: Vec::new(),
             cluster,
@@ -165,15 +163,15 @@ impl Options {
     }
 
     /// The place of a group among those.
-    pub(crate) fn slot_of(&self, group: GroupId) -> usize {
+    pub(crate) fn slot_of(&self, group: GroupId) -> GroupSlot {
         let (founding, shards) = (self.placement.groups(), self.placement.shards());
         let founding_here = (founding - self.shard.0).div_ceil(shards);
         assert_eq!(self.placement.shard(group), self.shard, "routed here");
-        (group.0 / founding * founding_here + group.0 % founding / shards) as usize
+        GroupSlot((group.0 / founding * founding_here + group.0 % founding / shards) as usize)
     }
 
     /// The slot of the group that holds a session.
-    pub(crate) fn home(&self, machine: &Machine, session: &str) -> usize {
+    pub(crate) fn home(&self, machine: &Machine, session: &str) -> GroupSlot {
         self.slot_of(machine.splits.home(session))
     }
 
@@ -187,9 +185,7 @@ impl Options {
 #[derive(Debug)]
 pub struct Shard {
     pub(crate) options: Options,
-    /// By slot, in ascending order. With each doubling come groups that may not exist on this node
-    /// yet.
-    pub(crate) groups: Vec<Group>,
+    pub(crate) groups: Groups,
     active_groups: ActiveGroups,
     splitting: Splitting,
     /// Bytes of the entries that were applied since the last check of `log_kept_bytes`.
@@ -199,6 +195,7 @@ pub struct Shard {
     // What clients ask for.
     proposals: Proposals,
     waiting: Waiting,
+    deferred_expiries: DeferredExpiries,
     queries: Queries,
     tails: Tails,
 
@@ -233,6 +230,7 @@ impl Shard {
         files: FileSet,
         splitting: Splitting,
     ) -> Shard {
+        let groups = Groups::new(groups);
         let newest = wal.durable_batch();
         #[cfg(feature = "sabotage")]
         let newest = match options.sabotage {
@@ -246,6 +244,7 @@ impl Shard {
             machine,
             proposals: Proposals::default(),
             waiting: Waiting::default(),
+            deferred_expiries: DeferredExpiries::default(),
             queries: Queries::new(options.life),
             tails: Tails::default(),
             wal,
@@ -293,12 +292,13 @@ impl Shard {
             Input::Disk(completion) => self.completed(completion, now),
             Input::Peer { from, message } => self.peer(from, message, now),
             Input::Link { node, protocol } => self.link(node, protocol, now),
-            Input::Targets(targets) => self.intent(targets),
+            Input::Targets(targets) => self.intent(targets, now),
             Input::Evict(order) => {
                 self.files.space.note_above_bound(now);
                 self.turn.notices.push_back(Notice::Evict(order));
             }
-            Input::FreeSpace(bytes) => self.files.space.free_bytes = Some(bytes),
+            Input::ArchiveFailing(is_failing) => self.health.is_archive_failing = is_failing,
+            Input::FreeSpace(bytes) => self.files.space.set_free_bytes(bytes),
             Input::Verify(number) => {
                 self.exports.note_replacement(now);
                 self.turn.notices.push_back(Notice::Verify(number));
@@ -313,7 +313,6 @@ impl Shard {
     pub fn settle(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.machine.clock = now.monotonic;
         self.resume_loads(now);
-        self.advance_token_rounds(now);
         self.ask_rounds(now);
         self.drain_groups(now);
         self.continue_lists(now);
@@ -454,7 +453,7 @@ impl Shard {
         let own = self.options.cluster.own;
         let mut failing = self.active_groups.failing().map(|slot| &self.groups[slot]);
         let found = failing.find_map(|group| Some((group.id, group.lack(own)?)));
-        let unwritable = self.groups.first().filter(|_| self.log_writes.lacks_room);
+        let unwritable = self.groups.iter().next().filter(|_| self.log_writes.lacks_room);
         found.or_else(|| Some((unwritable?.id, Lack::Room)))
     }
 
@@ -491,7 +490,7 @@ impl Shard {
     /// memory.
     pub fn group_bytes(&self) -> usize {
         let kept = self.groups.iter().map(|group| group.kept_bytes);
-        size_of_val(self.groups.as_slice()) + kept.sum::<usize>()
+        self.groups.len() * size_of::<Group>() + kept.sum::<usize>()
     }
 
     /// The members of each of the shard's groups.
@@ -572,11 +571,11 @@ impl Shard {
         self.turn.notices.push_back(Notice::ChunksNeeded);
     }
 
-    pub(crate) fn slot_of(&self, group: GroupId) -> usize {
+    pub(crate) fn slot_of(&self, group: GroupId) -> GroupSlot {
         self.options.slot_of(group)
     }
 
-    pub(crate) fn home(&self, session: &str) -> usize {
+    pub(crate) fn home(&self, session: &str) -> GroupSlot {
         self.options.home(&self.machine, session)
     }
 
@@ -602,13 +601,13 @@ impl Shard {
         }
         self.neighbours.is_slow = self.stalls.is_slow();
         let timing = self.options.cluster.timing;
-        if self.neighbours.tick_at == 0 {
-            self.neighbours.tick_at = now.monotonic + timing.tick_micros;
+        if self.neighbours.tick_at == Instant::ZERO {
+            self.neighbours.tick_at = now.monotonic + timing.tick;
         }
-        let late = now.monotonic.saturating_sub(self.neighbours.tick_at);
+        let late = now.monotonic.since(self.neighbours.tick_at);
         if self.neighbours.tick_at <= now.monotonic {
-            let missed = 1 + late / timing.tick_micros;
-            self.neighbours.tick_at += missed * timing.tick_micros;
+            let missed = 1 + late / timing.tick;
+            self.neighbours.tick_at = self.neighbours.tick_at + timing.tick * missed;
             for _ in 0..missed.min(TICKS_AT_ONCE) {
                 self.tick_groups();
             }
@@ -620,13 +619,13 @@ impl Shard {
         }
         let stalled = self.drop_leaderships_if_stalled(now);
         if self.neighbours.pulse_at <= now.monotonic && !stalled {
-            self.neighbours.pulse_at = now.monotonic + timing.pulse_micros;
+            self.neighbours.pulse_at = now.monotonic + timing.pulse_interval;
             self.check_health(now);
             self.send_pulses(now);
             self.check_links(now);
         }
         if self.neighbours.order_at <= now.monotonic {
-            self.neighbours.order_at = now.monotonic + ORDER_MICROS;
+            self.neighbours.order_at = now.monotonic + ORDER_INTERVAL;
             self.neighbours.looks += 1;
             self.look_at_quiet();
             self.ask_for_newer_terms(self.neighbours.looks);
@@ -636,6 +635,7 @@ impl Shard {
             self.forget_neighbours(now);
             self.spread_leaders(now);
             self.order_members();
+            self.resume_expiries(now);
         }
         self.look_at_times(now);
         self.tick_jobs(now);

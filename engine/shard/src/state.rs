@@ -1,6 +1,6 @@
 //! The replicated state: sessions, and what each command does to them. `machine` is the entry.
 
-mod append;
+pub(crate) mod append;
 pub(crate) mod archived;
 pub(crate) mod capture;
 pub(crate) mod context;

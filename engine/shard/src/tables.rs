@@ -253,10 +253,6 @@ impl Tables {
     pub(crate) fn may_have_list(&self, hash: u64) -> bool {
         self.files.iter().any(|table| table.may_have(keys::Section::ById as u8, Some(hash)))
     }
-
-    pub(crate) fn have_section(&self, section: keys::Section) -> bool {
-        self.files.iter().any(|table| table.may_have(section as u8, None))
-    }
 }
 
 /// A key as one table has it.

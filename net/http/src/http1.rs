@@ -1,5 +1,8 @@
 //! HTTP/1.1 for one connection. hyper implements the protocol. This module drives it, applies the
 //! connection's deadlines, and passes it over while a body has the socket ([`crate::lending`]).
+//!
+//! hyper accepts chunked encoding together with a length, repeated equal lengths, and bare line
+//! feeds. RFC 9112 allows a refusal, but each such request has an unambiguous end.
 
 mod probe;
 

@@ -25,6 +25,7 @@ use model::limits::{
     HEAD_BYTES_MAX, HEADERS_MAX, HTTP2_COOKIES_MAX, HTTP2_RESETS_MAX, HTTP2_RESETS_SECONDS,
     HTTP2_SEND_BYTES, HTTP2_STREAM_WINDOW_BYTES, HTTP2_STREAMS_MAX,
 };
+use runtime::rt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::connection::{Connection, Ended, Handler};
@@ -43,6 +44,10 @@ const ROUND_BYTES: usize = 128 * 1024;
 /// The window of a connection. Waiting streams cannot fill it. Their own windows bound the memory,
 /// since each counts as a connection.
 const WINDOW_BYTES: u32 = 1 << 30;
+/// How long a stop waits for a client that acknowledges nothing.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The kernel does not announce that it has sent everything.
+const SEND_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Serves HTTP/2 until the client disconnects or is idle, or the server stops.
 pub(crate) async fn serve(
@@ -62,7 +67,9 @@ pub(crate) async fn serve(
     let (batch, waker) = Batch::new(poll_fn(|cx| Poll::Ready(cx.waker().clone())).await);
     let (mut is_told, mut is_refused, mut idle_since) = (false, false, None);
     let mut inboxes = Inboxes::default();
-    poll_fn(|cx| {
+    // A client that has vanished never acknowledges the stop's own frames, so they do not count.
+    let mut has_all_responses = false;
+    let ended = poll_fn(|cx| {
         link.watch(cx.waker());
         if ROUND_BYTES <= round_bytes.get() {
             round_bytes.set(0);
@@ -80,6 +87,7 @@ pub(crate) async fn serve(
             return Poll::Ready(ended);
         }
         if connection.must_end() && !std::mem::replace(&mut is_told, true) {
+            has_all_responses = !protocol.has_streams() && socket.undelivered().is_none();
             protocol.graceful_shutdown();
         }
         if resets.are_many() && !std::mem::replace(&mut is_refused, true) {
@@ -90,9 +98,10 @@ pub(crate) async fn serve(
             match protocol.poll_accept(&mut Context::from_waker(&waker)) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
                     // `h2` drops the request too once it has read the end of the connection.
-                    if link.follows_pause(runtime::rt::poll_began()) && socket.has_hung_up() {
+                    if link.follows_pause(rt::poll_began()) && socket.has_hung_up() {
                         return Poll::Ready(Ended::Done(Bytes::new()));
                     }
+                    has_all_responses = false;
                     let request = request.map(|stream| inboxes.add(stream));
                     stream::begin(handler, connection, (&resets, &open, &batch), request, respond);
                 }
@@ -116,7 +125,42 @@ pub(crate) async fn serve(
         }
         Poll::Pending
     })
-    .await
+    .await;
+
+    let is_stop = connection.server.draining() && matches!(ended, Ended::Done(_) | Ended::Unused);
+    if is_stop && !has_all_responses && socket.undelivered().is_some() {
+        let open_protocol = matches!(ended, Ended::Unused).then_some(&mut protocol);
+        return send_rest(open_protocol, socket).await;
+    }
+    ended
+}
+
+/// Waits until the client has the last responses, within the time limit of the stop. A stream ends
+/// when its last frame is buffered. And the kernel drops its own buffer when a closed socket
+/// receives a frame, such as the window update of a reading client.
+async fn send_rest(
+    mut protocol: Option<&mut Protocol<Transport, Bytes>>,
+    socket: &Socket,
+) -> Ended {
+    let (mut last_bytes, mut alive_at) = (0, Instant::now());
+    while let Some(queue) = socket.undelivered() {
+        // A slow reader can keep its window closed for many seconds, but acknowledges all it gets.
+        if queue.in_flight == 0 || queue.bytes != last_bytes {
+            last_bytes = queue.bytes;
+            alive_at = Instant::now();
+        } else if alive_at.elapsed() >= STALL_TIMEOUT {
+            return Ended::Broken;
+        }
+
+        // One poll in each interval, since the transport wakes its task again after a full round.
+        if let Some(open) = &mut protocol
+            && poll_fn(|cx| Poll::Ready(open.poll_closed(cx).is_ready())).await
+        {
+            protocol = None;
+        }
+        rt::sleep(SEND_POLL_INTERVAL).await;
+    }
+    Ended::Done(Bytes::new())
 }
 
 /// Exchanges the first messages of the protocol.

@@ -2,6 +2,8 @@
 //! Names may nest with brackets: `a[b]=1` is `{"a":{"b":"1"}}`, `a[]=1` is `{"a":["1"]}`. Every
 //! value is a string.
 
+pub mod spelling;
+
 use std::borrow::Cow;
 use std::fmt::Display;
 
@@ -13,6 +15,17 @@ use serde_json::{Map, Value};
 use crate::problem::{Excerpt, Problem};
 
 pub type Params = Map<String, Value>;
+
+/// Parameters by name.
+pub trait Lookup {
+    fn lookup(&self, name: &str) -> Option<&Value>;
+}
+
+impl Lookup for Params {
+    fn lookup(&self, name: &str) -> Option<&Value> {
+        self.get(name)
+    }
+}
 
 /// Decodes a query string or an urlencoded body.
 ///
@@ -36,13 +49,13 @@ pub fn decode(text: &str) -> Result<Params, Problem> {
 /// # Errors
 /// `code` for any other value.
 pub fn parsed<'a, T>(
-    params: &'a Params,
+    params: &'a dyn Lookup,
     name: &str,
     code: Code,
     rule: impl Display,
     parse: impl FnOnce(&'a str) -> Option<T>,
 ) -> Result<Option<T>, Problem> {
-    let Some(value) = params.get(name) else { return Ok(None) };
+    let Some(value) = params.lookup(name) else { return Ok(None) };
     let wrong = || Problem::field(code, name, Some(&value.to_string()), &rule.to_string());
     value.as_str().and_then(parse).map(Some).ok_or_else(wrong)
 }
@@ -69,6 +82,7 @@ pub(crate) fn too_many() -> Problem {
 pub(crate) fn insert(params: &mut Params, name: &str, value: String) -> Result<(), Problem> {
     let nested = name.find('[').filter(|at| 0 < *at && name.ends_with(']'));
     let Some(at) = nested else {
+        spelling::check(name);
         params.insert(name.to_owned(), Value::String(value));
         return Ok(());
     };

@@ -18,7 +18,7 @@ use std::task::{Context, Poll, ready};
 
 use futures_lite::AsyncWrite;
 use hyper::rt::Write;
-use runtime::rt::send_to_many;
+use runtime::rt::{SendQueue, send_to_many};
 
 use crate::link::{Link, Overdue};
 use crate::socket::wire::Wire;
@@ -98,6 +98,14 @@ impl Socket {
     /// The same even if unread bytes precede the end. This takes a system call.
     pub(crate) fn has_hung_up(&self) -> bool {
         self.0.wire.borrow().has_hung_up()
+    }
+
+    /// What waits in the write buffer or in the kernel; `None` if nothing does, or the connection
+    /// has ended. This takes system calls.
+    pub(crate) fn undelivered(&self) -> Option<SendQueue> {
+        let mut queue = self.0.wire.borrow().stream().send_queue()?;
+        queue.bytes += self.0.gathered.borrow().len();
+        (queue.bytes > 0).then_some(queue)
     }
 
     /// Reads the bytes that are available, at most `most` and at most what the scratch buffer

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::header::{CACHE_CONTROL, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{ACCEPT, CACHE_CONTROL, HeaderMap, HeaderName, HeaderValue, UPGRADE};
 use model::error::Code;
 use model::limits::TAIL_WRITE_SECONDS;
 
@@ -29,6 +29,10 @@ pub fn is_wanted_by(head: &[u8]) -> bool {
     let header = |line: &[u8]| {
         let colon = line.iter().position(|byte| *byte == b':')?;
         let name = HeaderName::from_bytes(&line[..colon]).ok()?;
+        // A map panics when it cannot grow, and a head has room for enough names.
+        if name != ACCEPT && name != UPGRADE {
+            return None;
+        }
         Some((name, HeaderValue::from_bytes(line[colon + 1..].trim_ascii()).ok()?))
     };
     head.starts_with(b"GET ")

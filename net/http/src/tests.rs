@@ -9,6 +9,7 @@ mod metric;
 mod params;
 mod reply;
 mod socket;
+mod sse;
 mod tenant_labels;
 mod trace;
 mod ws;

@@ -56,7 +56,7 @@ impl Archiving {
     /// Starts the tasks for the calling core, and serves their requests until the server stops.
     pub(crate) async fn run(self, gateway: Gateway, operator: Operator, auth: Auth) {
         let Archiving { archiver, backlog, schedule, budget, reconciling } = self;
-        rt::spawn_local(backlog.clone().count(gateway.clone()));
+        rt::spawn_local(backlog.clone().count(gateway.clone(), schedule.patience()));
         let (calls, mut received) = mpsc::channel::<Call<Gateway>>(ARCHIVE_CALLS_PER_CORE);
         let number = gateway.core();
         let shards = gateway.placement().shards();
@@ -184,5 +184,13 @@ impl Node for Core<'_> {
     async fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool) {
         let order = EvictionOrder { archive, bytes, has_tails };
         self.on_core(async move |gateway| gateway.evict(order)).await;
+    }
+
+    fn trusts_clock(&self) -> bool {
+        self.stopper.status().trusts_clock()
+    }
+
+    async fn set_archive_failing(&self, is_failing: bool) {
+        self.on_core(async move |gateway| gateway.set_archive_failing(is_failing)).await;
     }
 }

@@ -52,6 +52,7 @@ impl Backlog {
             holder: serde_json::json!(status.holder),
             unrestored: status.unrestored,
             error: status.error,
+            erase_error: status.erase_error,
             advice: status.advice,
             lasts: SystemClock.now() - status.since,
             takes_whole_objects: status.conditional == Some(false),
@@ -70,7 +71,7 @@ impl Backlog {
     }
 
     /// Counts for the calling core, until the server stops.
-    pub(crate) async fn count(self, gateway: Gateway) {
+    pub(crate) async fn count(self, gateway: Gateway, patience: Duration) {
         let board = self.archiver.board();
         while !gateway.stopping() {
             let archive = board.wait_for(|| board.status().id).await;
@@ -84,7 +85,7 @@ impl Backlog {
                 Ownership::Rejected { .. } | Ownership::RejectedCopy { .. }
             );
             let waiting = (0 < page.sessions && !is_rejected).then_some(page.events);
-            board.progress().count(gateway.core(), waiting, SystemClock.now());
+            board.progress().count(gateway.core(), waiting, patience, SystemClock.now());
             rt::sleep(COUNT).await;
         }
     }

@@ -1,30 +1,32 @@
-//! Measures how much of the data directory is shared with backups.
+//! Measures the space that backups hold on the data directory's disk.
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{io, thread};
 
+use net::BackupBytes;
 use node::storage::backup;
 
 const POLL: Duration = Duration::from_secs(5);
 
-/// Returns the shared bytes. A thread updates them until the last handle is dropped.
+/// Returns the measurement. A thread updates it until the last handle is dropped.
 ///
 /// # Errors
 /// If the thread cannot be started.
-pub(crate) fn start(data_dir: &Path) -> io::Result<Arc<AtomicU64>> {
-    let shared_bytes = Arc::new(AtomicU64::new(0));
-    let handle = Arc::downgrade(&shared_bytes);
+pub(crate) fn start(data_dir: &Path) -> io::Result<Arc<BackupBytes>> {
+    let bytes = Arc::new(BackupBytes::default());
+    let handle = Arc::downgrade(&bytes);
     let data_dir = data_dir.to_owned();
 
     let measure = move || {
-        while let Some(shared_bytes) = handle.upgrade() {
-            shared_bytes.store(backup::shared_bytes(&data_dir), Ordering::Relaxed);
+        while let Some(bytes) = handle.upgrade() {
+            bytes.shared.store(backup::shared_bytes(&data_dir), Ordering::Relaxed);
+            bytes.exclusive.store(backup::exclusive_bytes(&data_dir), Ordering::Relaxed);
             thread::sleep(POLL);
         }
     };
     thread::Builder::new().name("backup-watch".to_owned()).spawn(measure)?;
-    Ok(shared_bytes)
+    Ok(bytes)
 }

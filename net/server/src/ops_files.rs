@@ -15,14 +15,22 @@ pub const TOKEN_FILE: &str = "ops-token";
 pub const ADDRESS_FILE: &str = "ops-address";
 pub const CERTIFICATE_FILE: &str = "ops-certificate";
 
-/// Creates a token for this start of the server and writes it to the data directory.
+/// Creates a token for this start of the server and writes it to the data directory. If a full disk
+/// keeps the previous token in the file, that one stays valid.
 ///
 /// # Errors
 /// If no random numbers are available, or the token cannot be written.
 pub(crate) fn write_token(data_dir: &Path) -> Result<Secret, Failure> {
     let token = secret::generate()?;
     leave(data_dir, TOKEN_FILE, &token)?;
-    Ok(Secret::new(token.into_bytes()))
+
+    // On a file system that copies on write, even overwriting needs space.
+    let stored = fs::read_to_string(data_dir.join(TOKEN_FILE)).unwrap_or_default();
+    let stored = stored.trim_end();
+    let is_token =
+        stored.len() == token.len() && stored.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let valid = if is_token { stored } else { &token };
+    Ok(Secret::new(valid.as_bytes().to_vec()))
 }
 
 /// Writes the server's address to the data directory, and whether it uses TLS.
@@ -69,7 +77,7 @@ fn leave(data_dir: &Path, name: &str, line: &str) -> Result<(), Failure> {
     // The server must still serve reads and deletions.
     if let Err(error) = overwrite(&place, line) {
         let file = place.display();
-        tracing::warn!(%file, %error, "the disk is full: `starcite ops` needs another restart");
+        tracing::warn!(%file, %error, "the disk is full: this file may be out of date until a restart");
     }
     Ok(())
 }

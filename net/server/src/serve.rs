@@ -188,7 +188,7 @@ fn serve(
             session_store_bytes: config.session_store_bytes,
             fills_disk: archiving.is_some() && config.archive.disk_max_bytes.is_none(),
         })
-        .with_backup_shared_bytes(backup_watch::start(data_dir.path()).map_err(Failure::failed)?)
+        .with_backup_bytes(backup_watch::start(data_dir.path()).map_err(Failure::failed)?)
         .with_notices(Cause::ArchiveStalled, stall_notices.unwrap_or_default())
         .with_notices(Cause::CertificateExpires, notices)
         .with_notices(Cause::DataReplaced, replacement_notices(&data_dir))

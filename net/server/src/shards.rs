@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use model::config::{Adapter, ServeConfig};
 use model::error::Fatal;
-use model::ids::ShardId;
+use model::ids::{self, ShardId};
 use model::intent::Intent;
 use model::limits::ERASE_PASSES;
 use net::{Links, Notices};
@@ -14,7 +14,7 @@ use node::storage::data_dir::provenance::Provenance;
 use node::storage::open::{self, OpenError};
 use node::{CoreThreads, DataDir, StartProgress};
 use shard::cluster::Cluster;
-use shard::cluster::replacement::{self, Decision, PAUSE_MICROS, Rounds};
+use shard::cluster::replacement::{self, Decision, Rounds};
 use shard::shard::{Options, Shard};
 
 use crate::cluster::Membership;
@@ -88,7 +88,7 @@ impl Opener<'_> {
         let mut reason = "none has responded yet".to_owned();
         loop {
             report(&reason);
-            thread::sleep(Duration::from_micros(PAUSE_MICROS));
+            thread::sleep(Duration::from_micros(replacement::PAUSE.as_micros()));
             // Wrong bytes only change if an operator puts files back, and those may be older.
             let (is_read_error, began) = (error.fatal == Fatal::Machine, Instant::now());
             if is_read_error && retry_at <= began {
@@ -129,8 +129,8 @@ impl Opener<'_> {
             Options {
                 session_bytes_max: config.session_store_bytes / u64::from(shards),
                 kept_events: config.archive.kept_events,
-                erase_pause_micros: micros(config.erase_within) / ERASE_PASSES,
-                scrub_interval_micros: config.scrub_interval.map(micros),
+                erase_pause: shard_duration(config.erase_within) / ERASE_PASSES,
+                scrub_interval: config.scrub_interval.map(shard_duration),
                 lost_archives: config.archive.lost.clone(),
                 has_archive: config.archive.adapter != Adapter::None,
                 ..Options::new(
@@ -161,8 +161,8 @@ pub(crate) fn replacement_notices(data_dir: &DataDir) -> Notices {
     notices
 }
 
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+fn shard_duration(duration: Duration) -> ids::Duration {
+    ids::Duration::from_micros(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX))
 }
 
 fn open_shard(

@@ -1,6 +1,7 @@
 //! Requests to shards on behalf of a client: within the client's rights, and with a deadline.
 
 mod delegated;
+mod read_params;
 mod reader;
 
 use std::future::poll_fn;
@@ -20,7 +21,8 @@ use crate::auth::Caller;
 use crate::auth::callers::Reason;
 use crate::meters::tenants::TenantMeters;
 use crate::shared::Shared;
-pub use delegated::{Outcome, ReadKind};
+pub use delegated::{DECLINED, Outcome, ReadKind};
+pub use read_params::ReadParams;
 pub use reader::Reader;
 
 /// A client's request as its handler sees it: where it came in, and on whose behalf it acts.

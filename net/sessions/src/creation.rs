@@ -10,12 +10,13 @@ use http::{Problem, body};
 use model::api::{self, SessionRow};
 use model::call::{self, IntoCall};
 use model::command::{Create, Principal};
-use model::error::{CarriedOut, Code};
+use model::error::{CarriedOut, Code, Refusal};
 use model::fork::{ABANDONED, WHILE_COPYING};
 use model::history::{Import, ImportWith, ImportedSession, OptionalFields};
 use model::ids::{Micros, Seq, SessionId};
 use model::life::Life;
 use model::limits::{BODY_BYTES_MAX, PAGE_LIMIT_MAX, RECORD_BYTES_MAX};
+use node::Gateway;
 use runtime::rt;
 
 use crate::client::{Client, Reader};
@@ -49,9 +50,13 @@ struct Copy<'a> {
 }
 
 /// The row of a session that is created now, visible and without title and metadata.
-pub fn plain_session(creator: Principal) -> ImportedSession {
+///
+/// # Errors
+/// `RaftUnavailable` if this node's clock is wrong.
+pub fn plain_session(gateway: &Gateway, creator: Principal) -> Result<ImportedSession, Refusal> {
+    system::require_clock(gateway)?;
     let now = system::now().0;
-    ImportedSession {
+    Ok(ImportedSession {
         title: None,
         metadata: "{}".into(),
         creator,
@@ -60,7 +65,7 @@ pub fn plain_session(creator: Principal) -> ImportedSession {
         version: 1,
         hidden: false,
         context: None,
-    }
+    })
 }
 
 /// Creates a session with its first events.

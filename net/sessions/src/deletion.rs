@@ -112,6 +112,8 @@ async fn forks_to_delete(
     let Some(origin) = life(client, session, created_at).await? else { return Ok(Vec::new()) };
     let mut found = keeping_forks::find(&client.shared.gateway, origin.clone()).await?;
     if reach == Reach::Connected {
+        // This node's clock says which forks have expired, and so which connect no others.
+        crate::system::require_clock(&client.shared.gateway)?;
         found.retain_connected(origin);
     }
     check_rights(client, &found.forks, found.has_more, "deleted")?;

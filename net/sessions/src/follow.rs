@@ -219,7 +219,7 @@ impl<S: Source> Follower<S> {
             self.is_complete = true;
         }
         self.received = events.last().map_or(self.received, |last| last.seq);
-        if self.is_replay && self.view.parses_replays() {
+        if self.is_replay && self.view.parses(&events) {
             self.replay = Some(Box::new(Replay::new(events)));
             return self.poll_replay(cx);
         }

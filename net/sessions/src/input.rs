@@ -15,9 +15,24 @@ use crate::json::{JsonFields, error};
 #[derive(Debug, Default)]
 pub struct Input {
     body: Bytes,
-    query: Option<Vec<u8>>,
+    query: Option<Box<Query>>,
     /// Whether a form field overrides the method with `PATCH`.
     says_patch: bool,
+}
+
+/// A query string in both forms.
+#[derive(Debug)]
+struct Query {
+    params: Params,
+    json: Vec<u8>,
+}
+
+impl Query {
+    fn decode(text: &str) -> Result<Box<Query>, Problem> {
+        let params = params::decode(text)?;
+        let json = serde_json::to_vec(&params).expect("parameters are plain data");
+        Ok(Box::new(Query { params, json }))
+    }
 }
 
 impl Input {
@@ -44,7 +59,7 @@ impl Input {
         }
         let query = match request.uri().query() {
             None | Some("") => None,
-            Some(query) => Some(Value::from(params::decode(query)?).to_string().into_bytes()),
+            Some(query) => Some(Query::decode(query)?),
         };
         let bodies = &connection.server.bodies;
         let read = body::read(request.into_body(), &connection.link, bodies, BODY_BYTES_MAX).await;
@@ -80,7 +95,7 @@ impl Input {
     pub fn fill<'a>(&'a self, members: &mut JsonFields<'a>) -> Result<(), Problem> {
         members.parse_over(&self.body)?;
         if let Some(query) = &self.query {
-            *members = members.over(JsonFields::parse(query)?);
+            *members = members.over(JsonFields::parse(&query.json)?);
         }
         Ok(())
     }
@@ -121,9 +136,8 @@ impl Input {
     }
 
     /// The parameters of the query string alone; `None` if there is none.
-    pub fn query(&self) -> Option<Params> {
-        let query = self.query.as_ref()?;
-        Some(serde_json::from_slice(query).expect("it was written from parameters"))
+    pub fn query(&self) -> Option<&Params> {
+        self.query.as_ref().map(|query| &query.params)
     }
 
     /// Whether a form asks for its `POST` to be treated as a `PATCH`.

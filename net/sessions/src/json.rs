@@ -2,7 +2,8 @@
 //! was sent.
 //!
 //! A body is parsed once, in place, and no tree of values is built. If a name occurs twice, the
-//! last value counts. Unknown fields are skipped.
+//! last value counts. Unknown fields are skipped, with a warning if a request's field looks
+//! misspelled.
 
 pub mod error;
 mod fields;
@@ -12,8 +13,8 @@ pub use fields::Fields;
 
 use std::borrow::Cow;
 
-use http::Problem;
 use http::body::unmarked;
+use http::{Problem, spelling};
 use memchr::{memchr, memchr2_iter};
 use model::error::Code;
 use model::json::lossy_text;
@@ -101,23 +102,25 @@ impl<'a> JsonFields<'a> {
 
     /// The same in place, which spares copies of all fields. The body's fields replace those here.
     pub(crate) fn parse_over(&mut self, body: &'a [u8]) -> Result<(), Problem> {
-        parse_with(body, |scanner| self.fill(scanner)).map(drop)
+        parse_with(body, |scanner| self.fill::<true>(scanner)).map(drop)
     }
 
     /// The fields of an object that this program has written or checked. `None` for any other text.
     pub fn read(text: &'a (impl AsRef<[u8]> + ?Sized)) -> Option<JsonFields<'a>> {
         let text = simdutf8::basic::from_utf8(text.as_ref()).ok()?;
         let mut fields = JsonFields::default();
-        scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill(scanner))?;
+        scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill::<false>(scanner))?;
         Some(fields)
     }
 
-    /// Takes the fields of the object that comes next.
-    fn fill(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
+    /// Takes the fields of the object that comes next. `IS_REQUEST` says that the API defines all
+    /// its names.
+    fn fill<const IS_REQUEST: bool>(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
         scanner.object(|name, value| {
             match self.slot(&name[1..name.len() - 1]) {
                 Some(slot) => *slot = Some(value),
                 None if has_escape(name) => self.set_escaped(name, value),
+                None if IS_REQUEST => check_spelling(name),
                 None => {}
             }
             Some(())
@@ -165,6 +168,13 @@ impl<'a> JsonFields<'a> {
     }
 }
 
+/// Not inlined, so that the loop over correct names stays as short as without it.
+#[cold]
+#[inline(never)]
+fn check_spelling(quoted_name: &str) {
+    spelling::check(quoted_name.trim_matches('"'));
+}
+
 /// Reads a list of at most `most` objects.
 fn read_objects<'a>(
     scanner: &mut Scanner<'a>,
@@ -176,7 +186,7 @@ fn read_objects<'a>(
             return None;
         }
         objects.push(JsonFields::default());
-        objects.last_mut()?.fill(scanner)
+        objects.last_mut()?.fill::<true>(scanner)
     })
 }
 
@@ -284,6 +294,16 @@ pub fn object(text: &str) -> Result<Option<JsonFields<'_>>, Code> {
         return Ok(None);
     }
     JsonFields::read(text).map(Some).ok_or(Code::InvalidJson)
+}
+
+/// [`object`] for a part of a request whose names the API defines.
+///
+/// # Errors
+/// The same.
+pub fn nested(text: &str) -> Result<Option<JsonFields<'_>>, Code> {
+    let mut fields = JsonFields::default();
+    let scanned = scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill::<true>(scanner));
+    is_object(text).then(|| scanned.map(|()| fields).ok_or(Code::InvalidJson)).transpose()
 }
 
 pub fn is_object(text: &str) -> bool {

@@ -16,7 +16,7 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use http::params::parsed;
+use http::params::{Lookup, parsed};
 use http::{Params, Problem};
 use model::api::{List, ListOrder, RecentPlace, SessionRow, Visibility};
 use model::canonical::canonicalize;
@@ -34,7 +34,7 @@ use model::limits::{
 use crate::events_page::{PageQuery, Place};
 use crate::identity::Identity;
 use crate::json::{
-    JsonFields, digits, given, integer, integer_from, is_empty, is_object, object, string,
+    JsonFields, digits, given, integer, integer_from, is_empty, is_object, nested, string,
 };
 use crate::view::View;
 
@@ -114,7 +114,7 @@ fn title(refusal: Code, json: &str) -> Result<Box<str>, Problem> {
 /// Who is said to have made a session: the named principal if it is a whole one, else the caller.
 fn creator(member: Option<&str>, identity: &Identity) -> Result<Principal, Problem> {
     let named = match member {
-        Some(json) => object(json)?.unwrap_or_default(),
+        Some(json) => nested(json)?.unwrap_or_default(),
         None => JsonFields::default(),
     };
     let part = |member: Option<&str>| -> Result<Option<Box<str>>, Code> {
@@ -293,11 +293,11 @@ fn word<'a>(
 ///
 /// # Errors
 /// `InvalidCursor`, `InvalidLimit` or `InvalidParameter`.
-pub fn events(params: &Params) -> Result<PageQuery, Problem> {
+pub fn events(params: &dyn Lookup) -> Result<PageQuery, Problem> {
     one_place(params, &["cursor", "before", "last"])?;
     let code = Code::InvalidParameter;
     let limit = number(params, "limit", Code::InvalidLimit, 1..=PAGE_LIMIT_MAX)?;
-    let view = View::read(|name| params.get(name))?;
+    let view = View::read(params)?;
     let last = number(params, "last", code, 1..=PAGE_LIMIT_MAX)?;
     let place = match number(params, "before", code, 1..=SEQ_MAX)? {
         Some(before) => Place::Before(Seq(before)),
@@ -311,10 +311,10 @@ pub fn events(params: &Params) -> Result<PageQuery, Problem> {
 }
 
 /// Refuses a request that names more than one place to begin at, of those that its route knows.
-fn one_place(params: &Params, places: &[&str]) -> Result<(), Problem> {
+fn one_place(params: &dyn Lookup, places: &[&str]) -> Result<(), Problem> {
     let named: Vec<String> = places
         .iter()
-        .filter(|name| params.contains_key(**name))
+        .filter(|name| params.lookup(name).is_some())
         .map(|name| format!("`{name}`"))
         .collect();
     if named.len() < 2 {
@@ -346,7 +346,7 @@ pub fn start(params: &Params) -> Result<Start, Problem> {
 ///
 /// # Errors
 /// `InvalidParameter`.
-pub fn created_at(params: &Params) -> Result<Option<Micros>, Problem> {
+pub fn created_at(params: &dyn Lookup) -> Result<Option<Micros>, Problem> {
     parsed(params, "created_at", Code::InvalidParameter, "the `created_at` of a session", time)
 }
 
@@ -354,7 +354,7 @@ pub fn created_at(params: &Params) -> Result<Option<Micros>, Problem> {
 ///
 /// # Errors
 /// `InvalidCursor`.
-pub(crate) fn cursor(params: &Params) -> Result<Seq, Problem> {
+pub(crate) fn cursor(params: &dyn Lookup) -> Result<Seq, Problem> {
     Ok(Seq(number(params, "cursor", Code::InvalidCursor, 0..=SEQ_MAX)?.unwrap_or(0)))
 }
 
@@ -368,7 +368,7 @@ pub fn batch_size(params: &Params) -> Result<u32, Problem> {
 
 /// A parameter that is an integer within a range.
 fn number<T: TryFrom<i64> + PartialOrd + Display>(
-    params: &Params,
+    params: &dyn Lookup,
     name: &str,
     code: Code,
     range: RangeInclusive<T>,

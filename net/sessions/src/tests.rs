@@ -6,6 +6,8 @@ mod fragment;
 mod json_error;
 mod json_scan;
 mod render;
+mod replay;
 mod scan;
 mod session;
+mod stored_events;
 mod view;

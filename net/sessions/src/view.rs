@@ -2,6 +2,7 @@
 //! that differ in one text, or their payloads alone.
 
 mod join;
+mod layout;
 mod run_event;
 mod scan;
 
@@ -13,15 +14,16 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
-use http::{Params, Problem};
-use join::{Join, offset};
+use http::Problem;
+use http::params::Lookup;
+use join::Join;
+use layout::Layout;
 use model::api::Event;
 use model::error::Code;
 use model::ids::Seq;
 use model::json::surrogates::begins_with_low;
 use model::json::{lossy_text, string_end};
 use model::run::RunId;
-use serde_json::Value;
 
 use crate::json::{JsonFields, payload_of};
 
@@ -56,13 +58,13 @@ enum TypeFilter {
 }
 
 impl View {
-    /// Reads `types`, `join`, `join_ignore` and `view`.
+    /// Reads the view's parameters.
     ///
     /// # Errors
     /// `InvalidParameter`.
-    pub fn read<'a>(param: impl Fn(&str) -> Option<&'a Value>) -> Result<View, Problem> {
+    pub fn read(params: &dyn Lookup) -> Result<View, Problem> {
         let names = |name: &str, separator: char, rule: &str| -> Result<Vec<Box<str>>, Problem> {
-            let Some(value) = param(name) else { return Ok(Vec::new()) };
+            let Some(value) = params.lookup(name) else { return Ok(Vec::new()) };
             let names = value.as_str().map(|text| text.split(separator).map(Into::into));
             let names: Vec<Box<str>> = names.into_iter().flatten().collect();
             let is_good =
@@ -99,7 +101,7 @@ impl View {
             return Err(Problem::field(Code::InvalidParameter, "join", None, rule));
         }
         let join = (!join.is_empty()).then(|| Join::new(join, &ignored));
-        let is_payload = match param("view") {
+        let is_payload = match params.lookup("view") {
             None => false,
             Some(value) if value.as_str() == Some("payload") => true,
             Some(value) => {
@@ -115,20 +117,21 @@ impl View {
         Ok(View { types: types.collect(), join, is_payload, runs: None })
     }
 
-    /// The parameters that [`View::read`] looks at.
-    pub fn params<'a>(param: impl Fn(&str) -> Option<&'a Value>) -> Params {
-        let given = |name: &str| Some((name.to_owned(), param(name)?.clone()));
-        ["types", "join", "join_ignore", "view"].into_iter().filter_map(given).collect()
-    }
-
     /// The payloads of runs.
     pub fn of_runs(self, runs: Runs) -> View {
         View { is_payload: true, runs: Some(runs), ..self }
     }
 
+    /// Whether some events may be hidden. Readers skip every filter unless this says so, so a new
+    /// field does not compile until it is named here.
+    fn has_filter(&self) -> bool {
+        let View { types, runs, join: _, is_payload: _ } = self;
+        !types.is_empty() || runs.is_some()
+    }
+
     /// Whether every event is shown by itself.
     pub(crate) fn is_of_all(&self) -> bool {
-        self.types.is_empty() && self.join.is_none() && self.runs.is_none()
+        !self.has_filter() && self.join.is_none()
     }
 
     /// Whether nothing is changed.
@@ -204,7 +207,7 @@ impl View {
             return (events, 0);
         }
         let all = json_bytes(&events);
-        if !self.types.is_empty() || self.runs.is_some() {
+        if self.has_filter() {
             events.retain(|event| self.shows(event));
         }
         let shown: Vec<Event> = events.into_iter().map(|event| self.written(event)).collect();
@@ -212,9 +215,12 @@ impl View {
         (shown, hidden)
     }
 
-    /// Whether stored events need a [`Replay`].
-    pub(crate) fn parses_replays(&self) -> bool {
-        self.join.is_some() || self.needs_outlines()
+    /// Whether these stored events need a [`Replay`].
+    pub(crate) fn parses(&self, events: &[Event]) -> bool {
+        let is_known = |event: &Event| {
+            event.known_payload().is_some() && (self.runs.is_none() || event.known_run().is_some())
+        };
+        self.join.is_some() || (self.needs_outlines() && !events.iter().all(is_known))
     }
 }
 
@@ -308,7 +314,7 @@ struct Joint {
     /// Whether the joined text begins with the second half of a surrogate pair.
     begins_with_low: bool,
     /// Type, actor and producer.
-    writer: String,
+    writer: Vec<u8>,
     /// The bytes from the end of the text up to the value of the member that follows the writer.
     /// `None` if the event lacks that member.
     bytes_after: Option<usize>,
@@ -373,7 +379,6 @@ impl<'a> Selection<'a> {
     /// `None` for an event that is not wanted.
     fn seen(&self, mut event: Event, end: End) -> Option<Shown> {
         event.expand();
-        let (first, bytes) = (event.seq, event.json.len());
         if self.view.needs_outlines() {
             event.find_outline();
         }
@@ -398,25 +403,25 @@ impl<'a> Selection<'a> {
             }
             self.view.join.as_ref().and_then(|join| Joint::of(join, text, &fields))
         };
-        Some(Shown { last: event, first, joint, texts: VecDeque::new(), bytes })
+        Some(Shown::new(event, joint))
     }
 }
 
 impl Joint {
     fn of(join: &Join, event: &str, fields: &JsonFields<'_>) -> Option<Joint> {
-        let payload = fields.payload?;
-        let (start, text) = (offset(event, payload), join.text_in(payload)?);
-        // No JSON text has a NUL, so different writers have different bytes.
-        let writer = [fields.kind, fields.actor, fields.producer_id].map(Option::unwrap_or_default);
-        let next = fields.producer_seq.or(fields.tenant_id).map(|next| offset(event, next));
-        let members = [fields.kind, fields.payload, fields.actor, fields.producer_id];
-        let follows = |next: &usize| members.iter().flatten().all(|it| offset(event, it) < *next);
+        Joint::at(Layout::of(join, event, fields)?, event.as_bytes())
+    }
+
+    /// `None` if the text is not UTF-8.
+    fn at(layout: Layout, event: &[u8]) -> Option<Joint> {
+        let Layout { payload, text, writer, next } = layout;
         Some(Joint {
-            bytes_after: next.filter(follows).map(|next| next - start - text.end),
-            begins_with_low: begins_with_low(&payload[text.clone()]),
-            payload: start..start + payload.len(),
-            text: start + text.start..start + text.end,
-            writer: writer.join("\0"),
+            bytes_after: next.map(|next| next.start - text.end),
+            begins_with_low: begins_with_low(std::str::from_utf8(&event[text.clone()]).ok()?),
+            payload,
+            text,
+            // No JSON text has a NUL, so different writers have different bytes.
+            writer: writer.map(|member| &event[member]).join(&0),
             rest: OnceCell::new(),
         })
     }
@@ -456,6 +461,12 @@ impl Joint {
 }
 
 impl Shown {
+    fn new(event: Event, joint: Option<Joint>) -> Shown {
+        let first = event.seq;
+        let bytes = event.json.len();
+        Shown { last: event, first, joint, texts: VecDeque::new(), bytes }
+    }
+
     /// Whether another one behind this one continues it.
     fn joins(&self, behind: &Shown, join: Option<&Join>) -> bool {
         let (Some(own), Some(other), Some(join)) = (&self.joint, &behind.joint, join) else {

@@ -91,10 +91,11 @@ impl MessageLog<'_> {
         Ok(())
     }
 
-    /// The messages with these seqs, in ascending order.
+    /// The messages with these seqs, in the same order. Only an imported window has seqs that do
+    /// not ascend.
     pub(super) async fn at(&self, places: &[u64]) -> Result<Vec<Event>, Problem> {
         let mut events = Vec::with_capacity(places.len());
-        for run in places.chunk_by(|one, next| next - one <= GAP_MAX) {
+        for run in places.chunk_by(|one, next| next > one && next - one <= GAP_MAX) {
             let (mut at, last) = (run[0] - 1, run[run.len() - 1]);
             while at < last {
                 let (page, _) = self.page(at, last).await?;

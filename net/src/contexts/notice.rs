@@ -111,10 +111,12 @@ impl ClientView {
     fn added(&mut self, added: &Stored<'_>) -> Vec<String> {
         let Stored { seq, payload, inserted_at, .. } = added;
         let Payload { role, parts, version, window_tokens, needs_compaction, .. } = payload;
-        let version = &if added.is_redacted { (self.read + 1).max(*version) } else { *version };
-        let is_missed = self.version + 1 < *version;
+        // An imported message may have any version.
+        let next = self.read.saturating_add(1);
+        let version = &if added.is_redacted { next.max(*version) } else { *version };
+        let is_missed = *version > self.version.saturating_add(1);
         let missed = is_missed.then(|| compacted(version - 1, self.replaced(seq - 1)));
-        if 0 < self.read && self.read + 1 < *version {
+        if self.read > 0 && *version > next {
             self.oldest = None;
         }
         self.read = *version;

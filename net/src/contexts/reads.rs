@@ -15,12 +15,14 @@ use super::{live, window};
 
 /// A read whose outcome is the response's body.
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct MessagesRequest {
     pub(super) kind: Kind,
     pub(super) wanted: Wanted,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) enum Wanted {
     /// The newest messages, except the last `offset`.
     Newest {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bstr::ByteSlice;
 use model::config::Estimator;
 use runtime::rt;
+use sessions::events_page::Pacer;
 use tiktoken_rs::CoreBPE;
 
 /// How often a core checks whether an encoding's tables are loaded.
@@ -52,7 +53,9 @@ impl Counter {
     /// The tokens of a message's parts. Nothing else in a message counts.
     pub(crate) async fn count(self, parts: &[Part<'_>]) -> u64 {
         let mut tokens = 0;
+        let mut pacer = Pacer::default();
         for part in parts {
+            pacer.count(part.whole.len()).await;
             tokens += match (self.0, &part.text) {
                 (Estimator::Bytes4, text) => text.as_ref().map_or(0, |text| text.len() as u64 / 4),
                 (_, Some(text)) if part.is_text => self.of_text(text).await.max(1),

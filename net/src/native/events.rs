@@ -5,13 +5,14 @@ use std::pin::{Pin, pin};
 use std::task::{Poll, ready};
 
 use bytes::Bytes;
-use http::{Handled, Params, Problem, Request, reply};
+use http::{Handled, Problem, Request, reply};
 use hyper::StatusCode;
 use model::call::{self, Call, Receipts};
 use model::command::view::With;
 use model::ids::{Micros, SessionId};
 use sessions::append::{ask, count, count_all};
-use sessions::client::{Outcome, ReadKind, Reader};
+use sessions::client::{Outcome, ReadKind, ReadParams, Reader};
+use sessions::events_page::PageQuery;
 use sessions::json::JsonFields;
 use sessions::meters::Operation;
 use sessions::{Client, Input, event, input, life, render};
@@ -91,19 +92,17 @@ fn receipt(client: &Client<'_>, reply: &Receipts, payloads: &Payloads) -> Bytes 
 }
 
 pub(super) async fn page(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
-    let mut params = input::query(request)?;
-    // The token must not leave this node.
-    params.remove("access_token");
-    let page = read_page(&Reader::new(client, session), &params).await?;
+    let (query, params) = ReadParams::record(&input::query(request)?, sessions::session::events)?;
+    let page = read_page(&Reader::new(client, session), query, &params).await?;
     Ok(life::named(reply::json(StatusCode::OK, page.body), page.summary))
 }
 
-/// The body of the page that a client's parameters name, and the life that it belongs to.
+/// The body of a page, and the life that it belongs to. `query` was parsed from `params`.
 pub(crate) async fn read_page(
     reader: &Reader<'_>,
-    params: &Params,
+    query: PageQuery,
+    params: &ReadParams,
 ) -> Result<Outcome<Micros>, Problem> {
-    let query = sessions::session::events(params)?;
     let steps = async {
         let (page, life) = query.read(reader).await?;
         Ok(Outcome { body: render::events(&page), ..Outcome::of(life.created_at) })

@@ -12,7 +12,7 @@ use model::history::{ImportedSession, OptionalFields};
 use model::ids::{Seq, SessionId};
 use model::intent::is_private;
 use sessions::creation::{SessionBeginning, begin, plain_session};
-use sessions::json::{JsonFields, given, integer_from, object, string};
+use sessions::json::{JsonFields, given, integer_from, nested, string};
 use sessions::{Client, Scope};
 
 /// What a request says about the beginning of a fork.
@@ -33,7 +33,7 @@ impl Beginning {
         let Some(json) = given(members.fork) else { return Ok(None) };
         let wrong = |name, json, rule| Problem::field(Code::InvalidParameter, name, json, rule);
         let rule = "an object with the `session` and the last `seq` that the fork has of it";
-        let fork = object(json)?.ok_or_else(|| wrong("fork", Some(json), rule))?;
+        let fork = nested(json)?.ok_or_else(|| wrong("fork", Some(json), rule))?;
         let session = given(fork.session);
         let named = session.map(string).transpose()?.flatten().and_then(SessionId::new);
         let named = named.filter(|session| !is_private(session.as_str()));
@@ -83,7 +83,8 @@ pub(super) async fn fork(
         }
     }
     let Create { title, metadata, creator, .. } = create;
-    let made = ImportedSession { title, metadata, ..plain_session(creator) };
+    let made =
+        ImportedSession { title, metadata, ..plain_session(&client.shared.gateway, creator)? };
     let extras = OptionalFields { expiry, forked_from: Some(origin), ..OptionalFields::default() };
     let beginning = SessionBeginning { from: Some((source, seq)), more: Vec::new(), extras };
     begin(client, &create.session, made, beginning).await

@@ -29,6 +29,8 @@ const AT_ONCE_WHEN_BUSY: usize = 4;
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// Events of a session that are looked at.
 const LOOKED_AT: u32 = 16;
+/// How long the read of a session's last two events may wait, before its newest one is read alone.
+const PAIR_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The newest event of each session, as far as there is one among its last ones that is not about a
 /// run. Ends early once the events fill an answer: the sessions behind are on the next page. Those
@@ -71,23 +73,40 @@ pub(crate) async fn read_one(reader: &Reader<'_>, created_at: Micros) -> Result<
 
 async fn steps(reader: &Reader<'_>, created_at: Micros) -> Result<Outcome, Problem> {
     let life = Life { session: reader.session().clone(), created_at };
-    let mut pause = RETRY_PAUSE;
-    // Mostly the last event is shown, or the one before the end of a run.
-    for limit in [1, 2, LOOKED_AT] {
-        let page = loop {
-            match events_page::newest(reader, &life, None, limit).await {
-                Err(problem) if problem.code() == Code::EventStoreBackpressure => {
-                    rt::sleep(pause).await;
-                    pause *= 2;
-                }
-                page => break page?,
-            }
-        };
-        let is_shown = |event: &&_| RunEvent::by_server(event).is_none() && !is_notice(event);
-        if let Some(event) = page.events.iter().rev().find(is_shown) {
-            // A copy does not keep the whole page in memory.
-            return Ok(Outcome::of_body(Bytes::copy_from_slice(&event.json)));
+    // A chat usually ends with the end of a run, and the event before that is shown.
+    let limits: &[u32] = match rt::timeout(PAIR_TIMEOUT, find_shown(reader, &life, 2)).await {
+        Some(Ok(Some(event))) => return Ok(Outcome::of_body(event)),
+        Some(Ok(None)) => &[LOOKED_AT],
+        // The older event may be evicted, and the newest one must not depend on the archive.
+        Some(Err(_)) | None => &[1, LOOKED_AT],
+    };
+
+    for limit in limits {
+        if let Some(event) = find_shown(reader, &life, *limit).await? {
+            return Ok(Outcome::of_body(event));
         }
     }
     Ok(Outcome::of(()))
+}
+
+/// The newest event that a list shows, among a session's last `limit` events.
+async fn find_shown(
+    reader: &Reader<'_>,
+    life: &Life,
+    limit: u32,
+) -> Result<Option<Bytes>, Problem> {
+    let mut pause = RETRY_PAUSE;
+    let page = loop {
+        match events_page::newest(reader, life, None, limit).await {
+            Err(problem) if problem.code() == Code::EventStoreBackpressure => {
+                rt::sleep(pause).await;
+                pause *= 2;
+            }
+            page => break page?,
+        }
+    };
+
+    let is_shown = |event: &&_| RunEvent::by_server(event).is_none() && !is_notice(event);
+    // A copy does not keep the whole page in memory.
+    Ok(page.events.iter().rev().find(is_shown).map(|event| Bytes::copy_from_slice(&event.json)))
 }

@@ -24,7 +24,7 @@ use model::run::{Line, Lines, LinesReply, RunId, RunRecord};
 use node::Tail;
 use runtime::rt;
 use serde_json::Value;
-use sessions::client::Reader;
+use sessions::client::{ReadParams, Reader};
 use sessions::event::{StreamProducer, StreamWriter};
 use sessions::json::{self, JsonFields, string};
 use sessions::render::Numbered;
@@ -328,7 +328,7 @@ impl Upload<'_> {
             return Ok(None);
         }
         let (start, created_at) = (Start::After(row.last_seq), Some(row.created_at));
-        let request = TailRequest { start, created_at, view: Params::new() };
+        let request = TailRequest { start, created_at, view: ReadParams::default() };
         let opened = Box::pin(request.open(&Reader::new(self.client, row.id))).await?;
         Ok(Some(opened.tail.ok_or(Code::SessionClosed)?))
     }

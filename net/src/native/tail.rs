@@ -1,9 +1,9 @@
 //! Opens a tail. Every refusal is sent as JSON, before the protocol changes.
 
 use http::ws::{Allowance, Handshake};
-use http::{Handled, Params, Request, reply, sse};
+use http::{Handled, Problem, Request, reply, sse};
 use model::ids::{Seq, SessionId};
-use sessions::client::{Outcome, Reader};
+use sessions::client::{Outcome, ReadParams, Reader};
 use sessions::session::tail::{Opened, TailRequest};
 use sessions::{Client, View, input, session};
 
@@ -15,12 +15,15 @@ pub(super) async fn open(client: &Client<'_>, session: SessionId, request: &Requ
     if sse::is_wanted(request.headers()) {
         return stream(client, session, request).await;
     }
-    let handshake = Handshake::read(request)?;
+    let handshake = Handshake::read(request).map_err(|problem| {
+        let advice = "open a WebSocket, or send `accept: text/event-stream` for server-sent events";
+        Problem::because(problem.code(), advice)
+    })?;
     let params = input::query(request)?;
     let start = session::start(&params)?;
     let batch_size = session::batch_size(&params)?;
     let created_at = session::created_at(&params)?;
-    let request = TailRequest { start, created_at, view: Params::new() };
+    let request = TailRequest { start, created_at, view: ReadParams::default() };
     let Outcome { summary: Opened { cursor, .. }, tail, .. } =
         request.open(&Reader::new(client, session)).await?;
     if tail.is_some() {
@@ -38,10 +41,10 @@ async fn stream(client: &Client<'_>, session: SessionId, request: &Request) -> H
         params.insert("cursor".to_owned(), last.into());
         params.remove("last");
     }
-    let view = View::read(|name| params.get(name))?;
+    let (view, view_params) = ReadParams::record(&params, View::read)?;
     let start = session::start(&params)?;
     let created_at = session::created_at(&params)?;
-    let request = TailRequest { start, created_at, view: View::params(|name| params.get(name)) };
+    let request = TailRequest { start, created_at, view: view_params };
     let reader = Reader::new(client, session);
     let opened = request.open(&reader).await?;
     let Opened { created_at, cursor, .. } = opened.summary;

@@ -4,10 +4,12 @@ use bytes::Bytes;
 use http::{Handled, Request, reply};
 use hyper::StatusCode;
 use sessions::audit::Actor;
+use sessions::system::require_clock;
 use sessions::{Client, Input, audit};
 
 pub(super) async fn issue(client: &Client<'_>, request: Request) -> Handled {
     let input = Input::read(client.connection, request).await?;
+    require_clock(&client.shared.gateway)?;
     let issued = client.shared.gate.issue(&client.caller, input.body());
     audit::token_issued(Actor::of(client), &issued);
     Ok(reply::json(StatusCode::OK, Bytes::from(issued?.to_string())))

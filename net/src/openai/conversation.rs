@@ -237,6 +237,7 @@ impl ListParams<'_> {
 
 /// A read of a conversation's items. Its outcome is the response's body.
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) enum ItemsRequest {
     List { limit: u16, order: Order, after: Option<String> },
     One { id: String },

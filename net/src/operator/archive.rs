@@ -9,7 +9,11 @@ use std::time::Duration;
 use model::archived::Ownership;
 use model::health::Cause;
 use model::ids::{ArchiveId, SessionId};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::overview::response::{ArchiveRow, NodeRow};
 
 /// The most refused sessions that are listed by id; the others are counted.
 const NAMED_MAX: usize = 10;
@@ -33,6 +37,8 @@ pub struct ArchiveState {
     pub unrestored: Vec<SessionId>,
     /// Why it cannot be used; `None` if it can.
     pub error: Option<String>,
+    /// Why the last step of an erasure in it has failed.
+    pub erase_error: Option<String>,
     /// What operators should change, although it works.
     pub advice: Option<String>,
     /// How long the error has lasted.
@@ -54,44 +60,78 @@ pub struct ArchiveBacklog {
     pub events: u64,
 }
 
+/// An [`ArchiveState`] in a node's report. Fields are sorted by name, and only ever added.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ArchiveReport {
+    pub advice: Option<String>,
+    pub cluster: Option<String>,
+    pub error: Option<String>,
+    pub holder: Option<Box<RawValue>>,
+    pub id: Option<String>,
+    pub is_rejected_copy: bool,
+    pub lasts_seconds: u64,
+    pub layout: Option<String>,
+    pub owner: Option<String>,
+    pub ownership: ArchiveOwnership,
+    pub pending_events: Option<u64>,
+    pub pending_sessions: Option<u64>,
+    pub place: String,
+    /// The first of the `refused_sessions`.
+    pub refused: Vec<String>,
+    pub refused_sessions: usize,
+    pub takes_whole_objects: bool,
+    pub trusted: Option<String>,
+    pub unrestored: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ArchiveOwnership {
+    Owner,
+    Claiming,
+    Rejected,
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
 impl ArchiveState {
     pub(super) fn owns(&self, archive: ArchiveId) -> bool {
         self.id == Some(archive) && self.ownership == Ownership::Owner
     }
 
-    /// The JSON for other nodes and for operators.
-    pub(super) fn to_json(&self) -> Value {
-        let refused: Vec<&str> =
-            self.refused.iter().take(NAMED_MAX).map(SessionId::as_str).collect();
+    pub(super) fn report(self) -> ArchiveReport {
         let (ownership, owner) = match self.ownership {
-            Ownership::Unknown => ("unknown", None),
-            Ownership::Owner => ("owner", Some(self.cluster)),
-            Ownership::Claiming { owner } => ("claiming", Some(owner)),
+            Ownership::Unknown => (ArchiveOwnership::Unknown, None),
+            Ownership::Owner => (ArchiveOwnership::Owner, Some(self.cluster)),
+            Ownership::Claiming { owner } => (ArchiveOwnership::Claiming, Some(owner)),
             Ownership::Rejected { owner } | Ownership::RejectedCopy { owner } => {
-                ("rejected", Some(owner))
+                (ArchiveOwnership::Rejected, Some(owner))
             }
         };
         let hex = |cluster: u64| format!("{cluster:016x}");
-        json!({
-            "place": self.place,
-            "layout": self.layout,
-            "ownership": ownership,
-            "is_rejected_copy": matches!(self.ownership, Ownership::RejectedCopy { .. }),
-            "holder": self.holder,
-            "unrestored": self.unrestored.iter().map(SessionId::as_str).collect::<Vec<_>>(),
-            "owner": owner.map(hex),
-            "cluster": hex(self.cluster),
-            "id": self.id.map(|id| id.to_string()),
-            "trusted": self.trusted.map(|id| id.to_string()),
-            "error": self.error,
-            "advice": self.advice,
-            "lasts_seconds": self.lasts.as_secs(),
-            "takes_whole_objects": self.takes_whole_objects,
-            "pending_sessions": self.pending.map(|pending| pending.sessions),
-            "pending_events": self.pending.map(|pending| pending.events),
-            "refused_sessions": self.refused.len(),
-            "refused": refused,
-        })
+        let name = |session: &SessionId| session.as_str().to_owned();
+        ArchiveReport {
+            place: self.place,
+            layout: self.layout.map(str::to_owned),
+            ownership,
+            is_rejected_copy: matches!(self.ownership, Ownership::RejectedCopy { .. }),
+            holder: to_raw_value(&self.holder).ok(),
+            unrestored: self.unrestored.iter().map(name).collect(),
+            owner: owner.map(hex),
+            cluster: Some(hex(self.cluster)),
+            id: self.id.map(|id| id.to_string()),
+            trusted: self.trusted.map(|id| id.to_string()),
+            error: self.error,
+            advice: self.advice,
+            lasts_seconds: self.lasts.as_secs(),
+            takes_whole_objects: self.takes_whole_objects,
+            pending_sessions: self.pending.map(|pending| pending.sessions),
+            pending_events: self.pending.map(|pending| pending.events),
+            refused_sessions: self.refused.len(),
+            refused: self.refused.iter().take(NAMED_MAX).map(name).collect(),
+        }
     }
 }
 
@@ -117,26 +157,36 @@ impl fmt::Debug for ArchiveWatch {
 }
 
 /// Warnings about one node's archive; each text follows the node's name.
-pub(super) fn troubles(archive: &Value) -> Vec<(Cause, String)> {
+pub(super) fn troubles(archive: &ArchiveReport) -> Vec<(Cause, String)> {
+    // A new field does not compile until someone has decided whether it shows a problem.
+    #[rustfmt::skip]
+    let ArchiveReport {
+        error, pending_events, refused, refused_sessions,
+        // `ownership_problem` and `disagreement` read these.
+        cluster: _, id: _, is_rejected_copy: _, owner: _, ownership: _, place: _, unrestored: _,
+        // These show no problem.
+        advice: _, holder: _, lasts_seconds: _, layout: _, pending_sessions: _,
+        takes_whole_objects: _, trusted: _,
+    } = archive;
+
     let mut troubles = Vec::new();
-    if let Some(error) = archive["error"].as_str() {
-        let waiting = match archive["pending_events"].as_u64() {
+    if let Some(error) = error {
+        let waiting = match pending_events {
             Some(events) => format!("{events} events wait"),
             None => "new events wait".to_owned(),
         };
         troubles.push((Cause::ArchiveDown, format!("cannot use its archive, {waiting}: {error}")));
     }
-    let refused = archive["refused_sessions"].as_u64().unwrap_or(0);
-    if 0 < refused {
-        let named: Vec<&str> =
-            archive["refused"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        let sessions =
-            if refused == 1 { "a session".to_owned() } else { format!("{refused} sessions") };
-        let more = if (named.len() as u64) < refused { ", ..." } else { "" };
+    if *refused_sessions > 0 {
+        let sessions = match refused_sessions {
+            1 => "a session".to_owned(),
+            count => format!("{count} sessions"),
+        };
+        let more = if refused.len() < *refused_sessions { ", ..." } else { "" };
         let text = format!(
             "does not archive {sessions} of which the archive holds other events: {}{more}; \
              `starcite archive verify` names the objects",
-            named.join(", ")
+            refused.join(", ")
         );
         troubles.push((Cause::ArchiveConflict, text));
     }
@@ -144,28 +194,26 @@ pub(super) fn troubles(archive: &Value) -> Vec<(Cause, String)> {
 }
 
 /// Why a node does not own its archive, or which sessions only the archive has.
-pub(super) fn ownership_problem(archive: &Value) -> Option<(Cause, String)> {
-    if archive["ownership"] != "rejected" {
-        let named: Vec<&str> =
-            archive["unrestored"].as_array()?.iter().filter_map(Value::as_str).collect();
+pub(super) fn ownership_problem(archive: &ArchiveReport) -> Option<(Cause, String)> {
+    if archive.ownership != ArchiveOwnership::Rejected {
         let text = format!(
             "has an archive with sessions that this cluster has not restored, such as {}; check \
              that the right data directory is mounted, then run `starcite archive restore --all` \
              or `starcite archive discard`",
-            named.join(", ")
+            archive.unrestored.join(", ")
         );
-        return (!named.is_empty()).then_some((Cause::ArchiveNotRestored, text));
+        return (!archive.unrestored.is_empty()).then_some((Cause::ArchiveNotRestored, text));
     }
-    let why = if archive["is_rejected_copy"] == true {
+    let why = if archive.is_rejected_copy {
         "its data directory is a copy, and another server owns the archive; if this copy replaces \
          that server for good, run `starcite archive take-over`"
             .to_owned()
-    } else if archive["owner"] == archive["cluster"] {
+    } else if archive.owner == archive.cluster {
         "a server on a copy of its data directory owns the archive; stop that server and restart \
          this node"
             .to_owned()
     } else {
-        let owner = archive["owner"].as_str().unwrap_or_default();
+        let owner = archive.owner.as_deref().unwrap_or_default();
         format!(
             "cluster {owner} owns the archive; stop that cluster and restart this node, or \
              configure another archive"
@@ -177,55 +225,41 @@ pub(super) fn ownership_problem(archive: &Value) -> Option<(Cause, String)> {
 
 /// A warning if nodes use different archives. Nodes of older versions do not report theirs, and a
 /// node that has not reached its archive does not know its id.
-pub(super) fn disagreement(nodes: &[Value]) -> Option<String> {
+pub(super) fn disagreement(nodes: &[NodeRow]) -> Option<String> {
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
-    for node in nodes.iter().filter(|node| node["data"] == Value::Bool(true)) {
-        let Some(archive) = node["report"].get("archive") else { continue };
-        let known = match (archive, archive["id"].as_str()) {
-            (Value::Null, _) => "none".to_owned(),
-            (_, Some(id)) => format!("{} ({id})", archive["place"].as_str().unwrap_or_default()),
-            (_, None) => continue,
+    for node in nodes.iter().filter(|node| node.data) {
+        let known = match &node.report().archive {
+            Some(None) => "none".to_owned(),
+            Some(Some(ArchiveReport { place, id: Some(id), .. })) => format!("{place} ({id})"),
+            Some(Some(_)) | None => continue,
         };
-        seen.entry(known).or_insert_with(|| node["node"].as_str().unwrap_or_default());
+        seen.entry(known).or_insert(&node.node);
     }
     let each: Vec<String> =
         seen.iter().map(|(archive, node)| format!("{node} has {archive}")).collect();
     (1 < each.len()).then(|| format!("nodes have different archives: {}", each.join("; ")))
 }
 
-/// All archives that nodes use, each with its layout, its advice, another cluster that owns it,
-/// and the backlog of all nodes together, which is `null` while one of them has not counted its
-/// own.
-pub(super) fn archives(nodes: &[Value]) -> Vec<Value> {
-    let mut archives: BTreeMap<&str, Option<ArchiveBacklog>> = BTreeMap::new();
-    let mut advice: BTreeMap<&str, &str> = BTreeMap::new();
-    let mut layouts: BTreeMap<&str, &str> = BTreeMap::new();
-    let mut not_owned: BTreeMap<&str, &Value> = BTreeMap::new();
-    for archive in nodes.iter().map(|node| &node["report"]["archive"]) {
-        let Some(place) = archive["place"].as_str() else { continue };
-        layouts.extend(archive["layout"].as_str().map(|name| (place, name)));
-        if matches!(archive["ownership"].as_str(), Some("claiming" | "rejected")) {
-            not_owned.insert(place, archive);
-        }
-        advice.extend(archive["advice"].as_str().map(|text| (place, text)));
-        let sum = archives.entry(place).or_insert_with(|| Some(ArchiveBacklog::default()));
-        let counted = archive["pending_sessions"].as_u64().zip(archive["pending_events"].as_u64());
-        *sum = sum.zip(counted).map(|(sum, (sessions, events))| ArchiveBacklog {
-            sessions: sum.sessions + sessions,
-            events: sum.events + events,
+/// All archives that nodes use.
+pub(super) fn archives(nodes: &[NodeRow]) -> Vec<ArchiveRow> {
+    let mut rows: BTreeMap<&str, ArchiveRow> = BTreeMap::new();
+    let add = |sum: Option<u64>, count: Option<u64>| Some(sum? + count?);
+    for archive in nodes.iter().filter_map(|node| node.report().archive()) {
+        let row = rows.entry(&archive.place).or_insert_with(|| ArchiveRow {
+            place: archive.place.clone(),
+            pending_events: Some(0),
+            pending_sessions: Some(0),
+            ..ArchiveRow::default()
         });
+        row.layout = archive.layout.clone().or(row.layout.take());
+        row.advice = archive.advice.clone().or(row.advice.take());
+        row.pending_events = add(row.pending_events, archive.pending_events);
+        row.pending_sessions = add(row.pending_sessions, archive.pending_sessions);
+        if matches!(archive.ownership, ArchiveOwnership::Claiming | ArchiveOwnership::Rejected) {
+            row.other_owner = archive.owner.clone();
+            row.is_own_cluster = archive.owner == archive.cluster;
+            row.is_claiming = archive.ownership == ArchiveOwnership::Claiming;
+        }
     }
-    let write = |(place, backlog): (&str, Option<ArchiveBacklog>)| {
-        json!({
-            "place": place,
-            "layout": layouts.get(place),
-            "other_owner": not_owned.get(place).map(|archive| &archive["owner"]),
-            "is_own_cluster": not_owned.get(place).is_some_and(|it| it["owner"] == it["cluster"]),
-            "is_claiming": not_owned.get(place).is_some_and(|it| it["ownership"] == "claiming"),
-            "advice": advice.get(place),
-            "pending_sessions": backlog.map(|backlog| backlog.sessions),
-            "pending_events": backlog.map(|backlog| backlog.events),
-        })
-    };
-    archives.into_iter().map(write).collect()
+    rows.into_values().collect()
 }

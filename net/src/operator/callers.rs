@@ -7,6 +7,7 @@ use model::cluster::PROTOCOL_7;
 use model::error::Code;
 use model::ids::Micros;
 use model::intent::{CallerAction, CallerName, CallerOrder, OperatorCommand, Restrictions};
+use model::json::Json;
 use model::limits::{
     ANSWER_SECONDS, BODY_BYTES_MAX, REVOCATIONS_MAX, SUSPENDED_NAME_BYTES_MAX, SUSPENSIONS_MAX,
 };
@@ -15,7 +16,7 @@ use runtime::rt;
 use serde_json::{Value, json};
 use sessions::audit::{self, Action, Actor, Entry};
 use sessions::auth::BackendTokens;
-use sessions::system::now;
+use sessions::system::{now, require_clock};
 
 use super::commands::say;
 use super::{Operator, OpsClient};
@@ -41,7 +42,7 @@ pub(super) async fn change(
 ) -> Result<Value, Problem> {
     let action =
         if action == Action::OpsResume { CallerAction::Resume } else { CallerAction::Suspend };
-    audited(ops, new_order(ops, action, name(params)?)).await?;
+    audited(ops, new_order(ops, action, name(params)?)?).await?;
     Ok(json!({"suspended": ops.shared.gate.callers.node.suspensions()}))
 }
 
@@ -54,7 +55,7 @@ pub(super) async fn revoke(ops: OpsClient<'_>, params: &Params) -> Result<Value,
         BackendTokens::name(text(key))
             .map_err(|rule| Problem::because(Code::InvalidParameter, format!("`{key}` {rule}")))
     });
-    let mut order = new_order(ops, CallerAction::Revoke, CallerName::service(&tenant?, &name?));
+    let mut order = new_order(ops, CallerAction::Revoke, CallerName::service(&tenant?, &name?))?;
     if params.contains_key("before") {
         // Nothing undoes a revocation, so one in the future would block the name.
         let before = text("before").parse::<Micros>().ok().filter(|before| *before <= order.at);
@@ -73,9 +74,8 @@ pub(super) async fn revoke(ops: OpsClient<'_>, params: &Params) -> Result<Value,
 pub(super) async fn import(ops: OpsClient<'_>, request: Request) -> Result<Value, Problem> {
     let Connection { server, link, .. } = ops.connection;
     let body = body::read(request.into_body(), link, &server.bodies, BODY_BYTES_MAX).await?;
-    let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let cause = "the body must be the `restrictions` of an export";
-    let imported = Restrictions::from_json(&body);
+    let imported = Json::parse(&body).ok().and_then(Restrictions::from_json);
     let imported = imported.ok_or_else(|| Problem::because(Code::InvalidParameter, cause))?;
     if !imported.is_empty() && !ops.shared.gateway.stopper().status().is_up_to_date() {
         return Err(Code::RaftUnavailable.into());
@@ -122,10 +122,15 @@ impl Operator {
 }
 
 /// An order that is later than the one it replaces, whatever the nodes' clocks say.
-fn new_order(ops: OpsClient<'_>, action: CallerAction, name: CallerName) -> CallerOrder {
+fn new_order(
+    ops: OpsClient<'_>,
+    action: CallerAction,
+    name: CallerName,
+) -> Result<CallerOrder, Problem> {
+    require_clock(&ops.shared.gateway)?;
     let latest =
         ops.shared.gate.callers.node.restrictions().latest(action, &name).unwrap_or_default();
-    CallerOrder { action, name, at: now().max(Micros(latest.0 + 1)) }
+    Ok(CallerOrder { action, name, at: now().max(Micros(latest.0 + 1)) })
 }
 
 async fn audited(ops: OpsClient<'_>, order: CallerOrder) -> Result<(), Problem> {

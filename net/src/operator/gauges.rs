@@ -10,11 +10,14 @@ use metrics::gauge;
 use model::cluster::{NameTag, NodeName};
 use model::health::Cause;
 use model::metric::Metric;
-use node::Gateway;
+use node::{Gateway, NodeLiveness};
 use runtime::rt;
-use serde_json::{Value, json};
 
 use super::Operator;
+use super::archive::ArchiveReport;
+use super::overview::groups::GroupCounts;
+use super::overview::node_report::{NodeReport, ReceivedReport};
+use super::overview::response::NodeRow;
 use super::overview::{own_report, state};
 use super::problems::find;
 
@@ -23,50 +26,58 @@ const COMPARISON_PAUSE: Duration = Duration::from_secs(5);
 
 /// The archive and the signing key of one other node, as the only fields of its report.
 #[derive(Debug, Clone, Default)]
-pub(super) struct OtherArchive(Arc<Mutex<Option<(NameTag, Value)>>>);
+pub(super) struct OtherArchive(Arc<Mutex<Option<(NameTag, NodeReport)>>>);
 
 impl OtherArchive {
-    fn lock(&self) -> MutexGuard<'_, Option<(NameTag, Value)>> {
+    fn lock(&self) -> MutexGuard<'_, Option<(NameTag, NodeReport)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Updates the gauges for a scrape.
 pub(crate) fn measure(operator: &Operator, gateway: &Gateway) {
+    node::update_process_metrics();
+
     let stopper = gateway.stopper();
     let status = stopper.status();
     let own = own_report(operator, status, stopper.readiness());
-    for (metric, field) in [
-        (Metric::SessionStorePercent, "session_store_percent"),
-        (Metric::DiskUsedBytes, "disk_used_bytes"),
-        (Metric::DiskFreeBytes, "disk_free_bytes"),
-    ] {
-        gauge!(metric.name()).set(own[field].as_f64().unwrap_or(0.0));
-    }
+    gauge!(Metric::SessionStorePercent.name()).set(own.session_store_percent as f64);
+    gauge!(Metric::DiskUsedBytes.name()).set(own.disk_used_bytes as f64);
+    gauge!(Metric::DiskFreeBytes.name()).set(own.disk_free_bytes as f64);
+
     let other = operator.other_archive.lock().clone();
     let (write, other_modes) = (operator.write(status), operator.other_modes());
     let elsewhere = status.elsewhere();
     let node = |name: &NodeName| {
         let report = match &other {
-            _ if name.tag() == status.own() => &own,
-            Some((tag, report)) if *tag == name.tag() => report,
-            Some(_) | None => &Value::Null,
+            _ if name.tag() == status.own() => Some(own.clone().into()),
+            Some((tag, report)) if *tag == name.tag() => Some(report.clone().into()),
+            Some(_) | None => None,
         };
-        json!({
-            "state": state(status, &elsewhere, name.tag(), report),
-            "data": write.contains(name),
-            "other_auth_mode": other_modes.contains(name),
-            "report": report,
-        })
+        NodeRow {
+            state: state(status, &elsewhere, name.tag(), report.as_ref()).to_owned(),
+            data: write.contains(name),
+            other_auth_mode: other_modes.contains(name),
+            report,
+            ..NodeRow::default()
+        }
     };
     let known = operator.known(status);
-    let nodes: Vec<Value> =
+    let nodes: Vec<NodeRow> =
         known.iter().filter(|name| !operator.is_gone(status, name)).map(node).collect();
     let groups: Vec<_> = status.shards().flatten().flat_map(|shard| shard.groups).collect();
     let leaderless = groups.iter().filter(|(_, leader, is_held)| *is_held && leader.is_none());
-    let problems = find(&nodes, (leaderless.count(), groups.len()));
+    // A follower that has no room for a snapshot ignores its leader's messages, and then forgets
+    // that leader. Nodes with room report the groups that really have none.
+    let is_ready = |name: &NodeName| {
+        matches!(status.liveness(name.tag()), NodeLiveness::Alive { ready: true, .. })
+    };
+    let defers = own.no_space && write.iter().any(is_ready);
+    let leaderless = if defers { 0 } else { leaderless.count() };
+
+    let problems = find(&nodes, GroupCounts { all: groups.len(), leaderless, full: 0 });
     for cause in Cause::ALL {
-        let is_there = problems.iter().any(|(found, _)| found == cause);
+        let is_there = problems.iter().any(|problem| problem.cause == *cause);
         gauge!(Metric::Problem.name(), "cause" => cause.name()).set(u8::from(is_there));
     }
 }
@@ -92,11 +103,10 @@ pub(crate) async fn follow_other_archive(gateway: Gateway, operator: Operator) {
 }
 
 /// A node's report with nothing but the identities of its archive and its signing key.
-async fn archive_of(gateway: &Gateway, node: NameTag) -> Option<Value> {
-    let report: Value = serde_json::from_slice(&gateway.report_of(node).await?).ok()?;
-    let archive = match report.get("archive")? {
-        Value::Null => Value::Null,
-        archive => json!({"place": archive["place"], "id": archive["id"]}),
-    };
-    Some(json!({"archive": archive, "signing_key": report["signing_key"]}))
+async fn archive_of(gateway: &Gateway, node: NameTag) -> Option<NodeReport> {
+    let report = ReceivedReport::parse(&gateway.report_of(node).await?).fields;
+    let identity =
+        |ArchiveReport { place, id, .. }| ArchiveReport { place, id, ..Default::default() };
+    let archive = Some(report.archive?.map(identity));
+    Some(NodeReport { archive, signing_key: report.signing_key, ..NodeReport::default() })
 }

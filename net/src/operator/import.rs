@@ -11,7 +11,9 @@ use model::api::{Event, EventsPage};
 use model::call;
 use model::command::{ArchivedCommand, decode, owned};
 use model::error::{Code, Refusal};
-use model::history::{Import, ImportWith, Restore, RestoreStep, RunEvent, is_same_event};
+use model::history::{
+    Import, ImportWith, NUMBER_MAX, OptionalFields, Restore, RestoreStep, RunEvent, is_same_event,
+};
 use model::ids::{Micros, Seq, SessionId};
 use model::limits::PAGE_LIMIT_MAX;
 use node::Gateway;
@@ -57,10 +59,34 @@ fn parse(body: &[u8]) -> Result<ImportRequest, Refusal> {
         _ => return Err(invalid("the command imports nothing".to_owned())),
     };
     let checked = match &request {
-        ImportRequest::Earlier(with) => with.part.check(),
-        ImportRequest::Restore(restore) => restore.check(),
+        ImportRequest::Earlier(with) => {
+            with.part.check().and_then(|()| check_ranges(&with.part, &with.extras))
+        }
+        ImportRequest::Restore(restore) => restore.check().and_then(|()| {
+            restore.part().map_or(Ok(()), |restored| check_ranges(&restored.part, &restored.extras))
+        }),
     };
     checked.map(|()| request).map_err(invalid)
+}
+
+/// Checks that a part leaves room to count on, and that its session can be read from a disk again.
+/// [`Import::check`] cannot do that, since it also decides which entries of a log are valid.
+fn check_ranges(part: &Import, extras: &OptionalFields) -> Result<(), String> {
+    let made = part.made.iter().flat_map(|made| [made.created_at, made.updated_at]);
+    if made.chain([part.last_at]).any(|time| time >= NUMBER_MAX) {
+        return Err("its times are too late".to_owned());
+    }
+
+    let Some(fork) = extras.stream.as_ref().and_then(|stream| stream.fork.as_ref()) else {
+        return Ok(());
+    };
+    if fork.seq.0 >= NUMBER_MAX {
+        return Err("its fork begins too late".to_owned());
+    }
+    if fork.ancestors.iter().any(|id| id.as_str().is_empty()) {
+        return Err("its origin has no id".to_owned());
+    }
+    Ok(())
 }
 
 /// What became of a part.

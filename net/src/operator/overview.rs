@@ -1,9 +1,13 @@
 //! The overview of the cluster: each node with its state and problems, and a summary for operators.
 
 pub(super) mod cores;
+pub(crate) mod groups;
+pub(super) mod node_report;
+mod overdue_erasure;
+pub(super) mod response;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,28 +16,42 @@ use model::api::GroupRow;
 use model::cluster::{DataNode, MemberId, NameTag, NodeName};
 use model::health::Cause;
 use node::storage::data_dir::provenance::Provenance;
-use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, StartStep};
-use serde_json::{Value, json};
+use node::{Gateway, NodeLiveness, NodeStatus, Readiness, Resources, ShardStatus, StartStep};
+use serde_json::value::to_raw_value;
 
 use super::archive::archives;
 use super::members::{Share, address, shares};
-use super::problems::{find, judge};
+use super::problems::{Problem, find, judge};
 use super::session_store::SessionStore;
-use super::start::start;
 use super::{Operator, name_of};
+use groups::{GroupCounts, NodesByTag, deletions_pending};
+use node_report::{NodeReport, ReceivedReport, StartReport};
+use response::{CauseRow, NodeRow, Overview};
 
 /// For this long after a start, another node's report may arrive before its first pulse.
 const FIRST_PULSES: Duration = Duration::from_secs(1);
+const RAFT_SYNC: &str = "raft_sync";
+const WRONG_CLOCK: &str = "wrong_clock";
+
+/// The latest measurement of the disk space that backups hold.
+#[derive(Debug, Default)]
+pub struct BackupBytes {
+    /// Files of the node that backups have linked.
+    pub shared: AtomicU64,
+    /// What only the backups in the data directory keep.
+    pub exclusive: AtomicU64,
+}
 
 /// Why a node accepts no requests, as readiness checks name it; `None` if it does.
 pub(crate) fn reason(readiness: Readiness) -> Option<&'static str> {
     match readiness {
         Readiness::Ready => None,
         Readiness::Draining => Some("draining"),
-        Readiness::Divided | Readiness::Starting { .. } => Some("raft_sync"),
+        Readiness::Divided | Readiness::Starting { .. } => Some(RAFT_SYNC),
         Readiness::Unconnected => Some("router_sync"),
         Readiness::Unaware => Some("observer_sync"),
         Readiness::Keyless => Some("issuer_keys"),
+        Readiness::WrongClock => Some(WRONG_CLOCK),
     }
 }
 
@@ -44,71 +62,92 @@ pub(crate) fn report(gateway: &Gateway, operator: Operator, history: History) {
     let placement = gateway.placement();
     let cores_for_groups = cores.min(placement.shards().min(placement.groups()) as usize);
     stopper.status().set_reporter(move |status, readiness| {
-        let mut report = own_report(&operator, status, readiness);
-        report["minutes"] = history.minutes();
-        report["ten_seconds"] = history.steps();
-        report["core_loads"] = operator.core_threads.loads(status, cores);
-        report["cores_for_groups"] = json!(cores_for_groups);
-        report["uptime_ms"] = json!(status.uptime().as_millis());
-        Bytes::from(report.to_string())
+        let report = NodeReport {
+            minutes: to_raw_value(&history.minutes()).ok(),
+            ten_seconds: to_raw_value(&history.steps()).ok(),
+            core_loads: operator.core_threads.loads(status, cores),
+            cores_for_groups: Some(cores_for_groups),
+            ..own_report(&operator, status, readiness)
+        };
+        Bytes::from(serde_json::to_vec(&report).expect("a report has only text as keys"))
     });
 }
 
-/// A node's report. Nodes of other versions read it, so fields are only ever added.
-pub(super) fn own_report(operator: &Operator, status: &NodeStatus, readiness: Readiness) -> Value {
+/// A node's report, without its history and the loads of its cores.
+pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readiness) -> NodeReport {
     let resources = Resources::look(&operator.config.data_dir);
     let shards: Vec<_> = status.shards().flatten().collect();
+    let sum = |gauge: fn(&ShardStatus) -> u64| shards.iter().map(gauge).sum::<u64>();
+    let first = |text: fn(&ShardStatus) -> Option<String>| shards.iter().find_map(text);
     let session_store = SessionStore::of(status, operator.bounds.session_store_bytes);
     let mut notices: Vec<(Cause, String)> = session_store.notice().into_iter().collect();
     for (cause, texts) in &operator.notices {
         notices.extend(texts.get().into_iter().map(|text| (*cause, text)));
     }
+    let advice = operator.notices.iter().filter_map(|(_, notices)| notices.advice);
     let known = operator.known(status);
     let broken_links = shards.first().into_iter().flat_map(|shard| &shard.broken_links);
     let avoided: BTreeSet<_> = shards.iter().flat_map(|shard| &shard.avoided_nodes).collect();
-    let avoided: Vec<String> = avoided.into_iter().map(|node| name_of(&known, *node)).collect();
-    let sickness = shards.iter().find_map(|shard| shard.sickness).map(|it| it.to_string());
-    json!({
-        "version": env!("CARGO_PKG_VERSION"),
-        "uptime_seconds": status.uptime().as_secs(),
-        "reason": reason(readiness),
-        "divided": status.is_divided() && !status.elsewhere().is_empty(),
-        "start": start(StartStep::of_shards(&shards)),
-        "started_on": started_on(status.provenance()),
-        "groups_not_ready": shards.iter().map(|shard| shard.gauges.groups_not_ready).sum::<u64>(),
-        "broken_links": broken_links.map(|node| name_of(&known, *node)).collect::<Vec<String>>(),
-        "no_space": shards.iter().any(|shard| shard.gauges.no_space),
-        "slow": shards.iter().any(|shard| shard.gauges.slow),
-        "sickness": sickness,
-        "avoided_nodes": avoided,
-        "deletions_pending": shards.iter().map(|shard| shard.gauges.deletions_pending).sum::<u64>(),
-        "erasure_obstacle": shards.iter().find_map(|shard| shard.erasure_obstacle.as_deref()),
-        "snapshot_failure": shards.iter().find_map(|shard| shard.snapshot_failure.as_deref()),
-        "damaged_table": shards.iter().find_map(|shard| Some(shard.damaged_table?.to_string())),
-        "unhealable_group": shards.iter().find_map(|shard| Some(shard.unhealable_group?.0)),
-        "damaged_chunk": shards.iter().find_map(|shard| shard.damaged_chunk.as_deref()),
-        "unrepaired_session":
-            shards.iter().find_map(|it| Some(it.unrepaired_session.as_ref()?.as_str())),
-        "chunks_to_repack": shards.iter().map(|shard| shard.gauges.chunks_to_repack).sum::<u64>(),
-        "chunks_repacked": shards.iter().map(|shard| shard.gauges.chunks_repacked).sum::<u64>(),
-        "repacking_awaits_upgrade": false,
-        "sessions": shards.iter().map(|shard| shard.gauges.sessions).sum::<u64>(),
-        "tails": shards.iter().map(|shard| shard.gauges.tails).sum::<u64>(),
-        "disk_free_bytes": resources.disk_free_bytes,
-        "disk_used_bytes": resources.disk_used_bytes,
-        "disk_is_filled_by_design": operator.bounds.fills_disk,
-        "session_store_percent": session_store.percent,
-        "disk_bytes": resources.disk_bytes,
-        "backup_shared_bytes": operator.backup_shared_bytes.load(Ordering::Relaxed),
-        "memory_bytes": resources.memory_bytes,
-        "archive": operator.archive(),
-        "signing_key": operator.signing_key,
-        "io": runtime::io_path::summary(),
-        "cores": runtime::pinning::current().to_string(),
-        "notices": notices.iter().map(|(_, text)| text.as_str()).collect::<Vec<&str>>(),
-        "notice_causes": notices.iter().map(|(cause, _)| cause.name()).collect::<Vec<&str>>(),
-        "advice": operator.notices.iter().filter_map(|(_, it)| it.advice).collect::<Vec<&str>>(),
-    })
+    let restarting: BTreeSet<_> = shards.iter().flat_map(|shard| &shard.restarting_nodes).collect();
+    let clocks = shards.first().into_iter().flat_map(|shard| &shard.differing_clocks);
+    let deletions = shards.iter().flat_map(|shard| &shard.deletions_by_group);
+
+    NodeReport {
+        version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        uptime_seconds: Some(status.uptime().as_secs()),
+        uptime_ms: status.uptime().as_millis(),
+        reason: Some(reason(own).map(str::to_owned)),
+        divided: status.is_divided() && !status.elsewhere().is_empty(),
+        start: StartStep::of_shards(&shards)
+            .map(|step| StartReport { percent: step.percent, step: step.name.to_owned() }),
+        started_on: started_on(status.provenance()).map(str::to_owned),
+        groups_hosted: sum(|shard| shard.gauges.groups_hosted).try_into().unwrap_or(u32::MAX),
+        groups_not_ready: sum(|shard| shard.gauges.groups_not_ready),
+        broken_links: broken_links.map(|node| name_of(&known, *node)).collect(),
+        no_space: shards.iter().any(|shard| shard.gauges.no_space),
+        slow: shards.iter().any(|shard| shard.gauges.slow),
+        sickness: first(|shard| Some(shard.sickness?.to_string())),
+        avoided_nodes: avoided.into_iter().map(|node| name_of(&known, *node)).collect(),
+        restarting_nodes: restarting.into_iter().map(|node| name_of(&known, *node)).collect(),
+        clock_error_seconds: status.clock_error_seconds(),
+        differing_clocks: clocks.map(|node| name_of(&known, *node)).collect(),
+        deletions_pending: sum(|shard| shard.gauges.deletions_pending),
+        deletions_by_group: Some(deletions.map(|(group, count)| (group.0, *count)).collect()),
+        erasure_obstacle: first(|shard| shard.erasure_obstacle.clone())
+            .or_else(|| overdue_erasure::describe(operator, &shards, &known)),
+        stalled_changes: operator.stalled_changes.lock().clone(),
+        snapshot_failure: first(|shard| shard.snapshot_failure.clone()),
+        damaged_table: first(|shard| Some(shard.damaged_table?.to_string())),
+        unhealable_group: shards.iter().find_map(|shard| Some(shard.unhealable_group?.0)),
+        damaged_chunk: first(|shard| shard.damaged_chunk.clone()),
+        unrepaired_session: first(|shard| Some(shard.unrepaired_session.as_ref()?.as_str().into())),
+        chunks_to_repack: sum(|shard| shard.gauges.chunks_to_repack),
+        chunks_repacked: sum(|shard| shard.gauges.chunks_repacked),
+        repacking_awaits_upgrade: false,
+        sessions: sum(|shard| shard.gauges.sessions),
+        tails: sum(|shard| shard.gauges.tails),
+        disk_free_bytes: resources.disk_free_bytes,
+        disk_used_bytes: resources.disk_used_bytes,
+        disk_is_filled_by_design: operator.bounds.fills_disk,
+        session_store_percent: session_store.percent,
+        disk_bytes: resources.disk_bytes,
+        disk_free_inodes: resources.disk_free_inodes,
+        disk_is_full: Some(shards.iter().any(|shard| shard.is_full)),
+        backup_shared_bytes: operator.backup_bytes.shared.load(Ordering::Relaxed),
+        backup_exclusive_bytes: operator.backup_bytes.exclusive.load(Ordering::Relaxed),
+        memory_bytes: resources.memory_bytes,
+        archive: Some(operator.archive()),
+        signing_key: operator.signing_key.clone(),
+        io: Some(runtime::io_path::summary()),
+        cores: Some(runtime::pinning::current().to_string()),
+        notice_causes: notices.iter().map(|(cause, _)| cause.name().to_owned()).collect(),
+        notices: notices.into_iter().map(|(_, text)| text).collect(),
+        advice: advice.map(str::to_owned).collect(),
+        minutes: None,
+        ten_seconds: None,
+        core_loads: Vec::new(),
+        cores_for_groups: None,
+    }
 }
 
 /// Which copy of its data directory a node started on and has yet to bring up to date; `None` for
@@ -123,18 +162,13 @@ fn started_on(provenance: Provenance) -> Option<&'static str> {
 
 /// Whether a node reports that it accepts requests. Nodes of older versions do not report this.
 pub(crate) fn says_ready(report: &[u8]) -> bool {
-    let report: Value = serde_json::from_slice(report).unwrap_or_default();
-    report.get("reason") == Some(&Value::Null)
+    ReceivedReport::parse(report).fields.reason == Some(None)
 }
 
-pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
+/// The overview in JSON.
+pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Bytes {
     let rows = gateway.groups(gateway.doublings().complete).await;
-    let reports: BTreeMap<NameTag, Value> = gateway
-        .reports()
-        .await
-        .into_iter()
-        .map(|(node, text)| (node, serde_json::from_slice(&text).unwrap_or_default()))
-        .collect();
+    let reports: BTreeMap<NameTag, Bytes> = gateway.reports().await.into_iter().collect();
     let stopper = gateway.stopper();
     let status = stopper.status();
     let (cluster, intent) = (&operator.config.cluster, status.intent());
@@ -146,48 +180,56 @@ pub(crate) async fn overview(operator: &Operator, gateway: &Gateway) -> Value {
     let node = |name: &NodeName| {
         let tag = name.tag();
         let Share { votes, leads, .. } = shares.get(&tag).copied().unwrap_or_default();
-        let report = reports.get(&tag).cloned().unwrap_or_default();
+        let report = reports.get(&tag).map(|json| ReceivedReport::parse(json));
         // Pulses are small, so they pass a link that drops the packets of a report.
         let says_unready = matches!(status.liveness(tag), NodeLiveness::Alive { ready: false, .. });
-        let state = match state(status, &elsewhere, tag, &report) {
-            "ready" if report.is_null() && says_unready => "starting",
+        let state = match state(status, &elsewhere, tag, report.as_ref()) {
+            "ready" if report.is_none() && says_unready => "starting",
             state => state,
         };
-        json!({
-            "node": name.as_str(),
-            "address": address(cluster, &intent, name),
-            "zone": intent.zone(name),
-            "state": state,
-            "data": write.contains(name),
-            "groups": votes,
-            "leads": leads,
-            "lag_entries": lags.get(&tag).copied().unwrap_or(0),
-            "other_auth_mode": other_modes.contains(name),
-            "report": report,
-        })
+        // Only a leader reports a group's voters. Without one, the node's own count must do.
+        let hosted = report.as_ref().map_or(0, |report| report.fields.groups_hosted);
+        let groups = if rows.contains(&None) { votes.max(hosted) } else { votes };
+        NodeRow {
+            node: name.to_string(),
+            address: address(cluster, &intent, name),
+            zone: intent.zone(name).map(str::to_owned),
+            state: state.to_owned(),
+            data: write.contains(name),
+            groups,
+            leads,
+            lag_entries: lags.get(&tag).copied().unwrap_or(0),
+            other_auth_mode: other_modes.contains(name),
+            report,
+        }
     };
     let listed = known.iter().filter(|name| operator.is_listed(status, name, &shares));
-    let nodes: Vec<Value> = listed.map(node).collect();
-    let leaderless = rows.iter().filter(|row| row.is_none()).count();
-    let (verdict, problems) = judge(&nodes, (leaderless, rows.len()));
-    let causes = find(&nodes, (leaderless, rows.len())).into_iter().map(|(cause, text)| {
-        json!({"problem": text, "cause": cause.name(), "verdict": cause.verdict().name()})
-    });
+    let nodes: Vec<NodeRow> = listed.clone().map(node).collect();
+    let by_tag: NodesByTag<'_> = listed.map(NodeName::tag).zip(&nodes).collect();
+
+    let groups = GroupCounts::of(&rows, &by_tag);
+    let (verdict, problems) = judge(&nodes, groups);
+    let cause = |Problem { cause, verdict, text }| CauseRow {
+        cause: cause.name().to_owned(),
+        problem: text,
+        verdict: verdict.name().to_owned(),
+    };
     let leader = |row: &Option<GroupRow>| row.as_ref().map(|row| name_of(&known, row.leader.tag()));
-    json!({
-        "node": cluster.own.as_str(),
-        "verdict": verdict.name(),
-        "problems": problems,
-        "causes": causes.collect::<Value>(),
-        "nodes": nodes,
-        "archives": archives(&nodes),
-        "deletions_pending": deletions_pending(&nodes, cluster.factor),
-        "leaders": rows.iter().map(leader).collect::<Vec<Option<String>>>(),
-        "groups_moving": moving,
-        "groups_doubling": intent.doublings().is_running(),
-        "groups_without_leader": leaderless,
-        "groups_lost_with_a_zone": lost_with_a_zone(&rows, &data),
-    })
+    let overview = Overview {
+        node: cluster.own.to_string(),
+        verdict: verdict.name().to_owned(),
+        problems,
+        causes: find(&nodes, groups).into_iter().map(cause).collect(),
+        archives: archives(&nodes),
+        deletions_pending: deletions_pending(&rows, &by_tag, cluster.factor),
+        leaders: rows.iter().map(leader).collect(),
+        groups_moving: moving,
+        groups_doubling: intent.doublings().is_running(),
+        groups_without_leader: groups.leaderless,
+        groups_lost_with_a_zone: lost_with_a_zone(&rows, &data),
+        nodes,
+    };
+    Bytes::from(serde_json::to_vec(&overview).expect("an overview has only text as keys"))
 }
 
 /// A node's state as this node sees it. `elsewhere` has the nodes of other clusters.
@@ -195,27 +237,36 @@ pub(super) fn state(
     status: &NodeStatus,
     elsewhere: &[NameTag],
     node: NameTag,
-    report: &Value,
+    report: Option<&ReceivedReport>,
 ) -> &'static str {
     let liveness = match status.liveness(node) {
         _ if node == status.own() => None,
         _ if elsewhere.contains(&node) => Some("elsewhere"),
-        liveness => absence(liveness, report, status.uptime()),
+        liveness => absence(liveness, report.is_some(), status.uptime()),
     };
     let draining = status.is_draining(node).then_some("draining");
-    let starting = report["reason"].as_str().map(|_| "starting");
-    liveness.or(draining).or(starting).unwrap_or("ready")
+    liveness.or(draining).or(report.and_then(|report| hindrance(&report.fields))).unwrap_or("ready")
+}
+
+/// The state of a live node that cannot serve as it should.
+pub(crate) fn hindrance(report: &NodeReport) -> Option<&'static str> {
+    // A full node falls behind, and its readiness cannot tell that from a start.
+    let lags_at_most = report.reason().is_none_or(|reason| reason == RAFT_SYNC);
+    if report.is_full() && lags_at_most && report.start.is_none() && !report.divided {
+        return Some("full");
+    }
+    report.reason().map(|reason| if reason == WRONG_CLOCK { WRONG_CLOCK } else { "starting" })
 }
 
 /// The state of a node that sends no pulses. `uptime` is that of the observer.
 pub(crate) fn absence(
     liveness: NodeLiveness,
-    report: &Value,
+    has_reported: bool,
     uptime: Duration,
 ) -> Option<&'static str> {
     match liveness {
         NodeLiveness::Alive { .. } => None,
-        NodeLiveness::Suspect if !report.is_null() && uptime < FIRST_PULSES => None,
+        NodeLiveness::Suspect if has_reported && uptime < FIRST_PULSES => None,
         NodeLiveness::Suspect => Some("suspect"),
         NodeLiveness::Lost => Some("lost"),
     }
@@ -229,14 +280,6 @@ fn lost_with_a_zone(rows: &[Option<GroupRow>], data: &[DataNode]) -> usize {
         zones().any(|zone| row.voters.len() <= 2 * zones().filter(|other| *other == zone).count())
     };
     rows.iter().flatten().filter(needs_one).count()
-}
-
-/// How many deleted sessions some node or archive may still have something of. Each is counted by
-/// all members of its group.
-fn deletions_pending(nodes: &[Value], factor: u32) -> u64 {
-    let counts = nodes.iter().filter_map(|node| node["report"]["deletions_pending"].as_u64());
-    let holders = u64::from(factor).min(nodes.len() as u64).max(1);
-    counts.sum::<u64>().div_ceil(holders)
 }
 
 /// For each node, how many entries of its groups' logs it has not acknowledged yet.

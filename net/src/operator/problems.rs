@@ -1,64 +1,86 @@
 //! Finds the problems of a cluster in the states and reports of its nodes. Each problem has a
-//! [`Cause`], which decides its verdict and has an alert rule.
+//! [`Cause`], which has an alert rule and decides its best verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::config::AUTH_MODE;
 use model::health::{Cause, Verdict};
-use model::limits::USE_WARNING_PERCENT;
-use serde_json::Value;
+use model::limits::{CLOCK_ERROR_MAX, USE_WARNING_PERCENT};
 
 use super::archive::{disagreement, ownership_problem, troubles};
+use super::overview::groups::GroupCounts;
+use super::overview::node_report::NodeReport;
+use super::overview::response::NodeRow;
 use super::session_store::remedy;
 
 /// With less free space than this percentage, a disk makes the cluster degraded.
 const DISK_FREE_PERCENT_MIN: u64 = 10;
+/// With fewer free inodes, they may be what a full disk lacks. A failed write frees its own.
+const INODES_MIN: u64 = 16;
+const MEBIBYTE: u64 = 1024 * 1024;
 
-/// The health of the cluster and the texts for operators, worst first. `groups` is the number of
-/// groups without a leader, and of all groups.
-pub(crate) fn judge(nodes: &[Value], groups: (usize, usize)) -> (Verdict, Vec<String>) {
-    let found = find(nodes, groups).into_iter().map(|(cause, text)| (cause.verdict(), text));
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) cause: Cause,
+    pub(super) verdict: Verdict,
+    pub(super) text: String,
+}
+
+/// The health of the cluster and the texts for operators, worst first.
+pub(crate) fn judge(nodes: &[NodeRow], groups: GroupCounts) -> (Verdict, Vec<String>) {
+    let found = find(nodes, groups).into_iter().map(|problem| (problem.verdict, problem.text));
     let mut problems: Vec<(Verdict, String)> = found.collect();
     for node in nodes {
-        // Only nodes of other versions send notices without a cause that this version knows.
-        let foreign = notices(&node["report"]).filter(|(cause, _)| cause.is_none());
-        problems
-            .extend(foreign.map(|(_, text)| (Verdict::Degraded, format!("{} {text}", name(node)))));
+        let named = |text| (Verdict::Degraded, format!("{} {text}", node.node));
+        problems.extend(of_other_version(node).map(named));
     }
     problems.extend(advice(nodes).map(|text| (Verdict::Healthy, text)));
+    problems.extend(differing_clocks(nodes).map(|text| (Verdict::Healthy, text)));
     problems.sort_by_key(|(verdict, _)| std::cmp::Reverse(*verdict));
     let verdict = problems.first().map_or(Verdict::Healthy, |(verdict, _)| *verdict);
     (verdict, problems.into_iter().map(|(_, text)| text).collect())
 }
 
 /// The problems with their causes.
-pub(super) fn find(nodes: &[Value], (leaderless, all): (usize, usize)) -> Vec<(Cause, String)> {
+pub(super) fn find(nodes: &[NodeRow], groups: GroupCounts) -> Vec<Problem> {
+    let GroupCounts { all, leaderless, full } = groups;
     let mut problems = Vec::new();
-    if 0 < leaderless {
+    if leaderless > 0 {
         let text =
             format!("{leaderless} of {all} groups have no leader: their sessions take no appends");
         problems.push((Cause::NoLeader, text));
     }
     problems.extend(broken_links(nodes).map(|text| (Cause::NodeDown, text)));
     problems.extend(avoided_nodes(nodes).map(|text| (Cause::NodeSlow, text)));
+    problems.extend(restarting_nodes(nodes).map(|text| (Cause::NodeSlow, text)));
     for node in nodes {
         let named = |(cause, text): (Cause, String)| match cause.verdict() {
-            Verdict::Healthy => (cause, format!("warning on {}: it {text}", name(node))),
-            Verdict::Degraded | Verdict::Unavailable => (cause, format!("{} {text}", name(node))),
+            Verdict::Healthy => (cause, format!("warning on {}: it {text}", node.node)),
+            Verdict::Degraded | Verdict::Unavailable => (cause, format!("{} {text}", node.node)),
         };
         problems.extend(of_node(node).into_iter().map(named));
     }
     problems.extend(disagreement(nodes).map(|text| (Cause::ArchivesDiffer, text)));
     problems.extend(different_keys(nodes).map(|text| (Cause::SigningKeysDiffer, text)));
-    problems
+
+    let full_groups = (full > 0).then(|| Problem {
+        cause: Cause::DiskFull,
+        verdict: Verdict::Unavailable,
+        text: format!(
+            "{full} of {all} groups have no majority with disk space: their sessions take no \
+             appends"
+        ),
+    });
+    let rated = |(cause, text): (Cause, String)| Problem { cause, verdict: cause.verdict(), text };
+    full_groups.into_iter().chain(problems.into_iter().map(rated)).collect()
 }
 
 /// Groups the nodes by their signing keys, if there are several. Nodes of 0.4.0 report none.
-fn different_keys(nodes: &[Value]) -> Option<String> {
+fn different_keys(nodes: &[NodeRow]) -> Option<String> {
     let mut by_key: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in nodes {
-        if let Some(key) = node["report"]["signing_key"].as_str() {
-            by_key.entry(key).or_default().push(name(node));
+        if let Some(key) = &node.report().signing_key {
+            by_key.entry(key).or_default().push(&node.node);
         }
     }
     let mut groups: Vec<String> = by_key.values().map(|names| names.join(", ")).collect();
@@ -73,12 +95,11 @@ fn different_keys(nodes: &[Value]) -> Option<String> {
 }
 
 /// Each broken link once, whether one of its ends reports it or both.
-fn broken_links(nodes: &[Value]) -> impl Iterator<Item = String> {
+fn broken_links(nodes: &[NodeRow]) -> impl Iterator<Item = String> {
     let mut links = BTreeSet::new();
     for node in nodes {
-        let others = node["report"]["broken_links"].as_array().into_iter().flatten();
-        let ends = |other| (name(node).min(other), name(node).max(other));
-        links.extend(others.filter_map(Value::as_str).map(ends));
+        let ends = |other| ((&node.node).min(other), (&node.node).max(other));
+        links.extend(node.report().broken_links.iter().map(ends));
     }
     links.into_iter().map(|(one, other)| {
         format!("the link between {one} and {other} is broken: check the network and the peer port")
@@ -86,12 +107,12 @@ fn broken_links(nodes: &[Value]) -> impl Iterator<Item = String> {
 }
 
 /// The nodes from which others withhold leaderships, unless they report the cause themselves.
-fn avoided_nodes(nodes: &[Value]) -> impl Iterator<Item = String> {
-    let lists = nodes.iter().filter_map(|node| node["report"]["avoided_nodes"].as_array());
-    let mut avoided: BTreeSet<&str> = lists.flatten().filter_map(Value::as_str).collect();
+fn avoided_nodes(nodes: &[NodeRow]) -> impl Iterator<Item = String> {
+    let mut avoided: BTreeSet<&String> =
+        nodes.iter().flat_map(|node| &node.report().avoided_nodes).collect();
     for node in nodes {
-        if node["report"]["sickness"].is_string() || node["report"]["slow"] == true {
-            avoided.remove(name(node));
+        if node.report().sickness.is_some() || node.report().slow {
+            avoided.remove(&node.node);
         }
     }
     avoided.into_iter().map(|node| {
@@ -99,27 +120,70 @@ fn avoided_nodes(nodes: &[Value]) -> impl Iterator<Item = String> {
     })
 }
 
+fn restarting_nodes(nodes: &[NodeRow]) -> impl Iterator<Item = String> {
+    let restarting: BTreeSet<&String> =
+        nodes.iter().flat_map(|node| &node.report().restarting_nodes).collect();
+    restarting.into_iter().map(|node| {
+        format!("{node} keeps restarting or reconnecting, and gets no leaderships: check its log")
+    })
+}
+
+/// A warning about clocks that differ, unless one of them is known to be wrong.
+fn differing_clocks(nodes: &[NodeRow]) -> Option<String> {
+    let wrong = nodes.iter().filter(|node| node.report().clock_error_seconds.is_some());
+    let wrong: BTreeSet<&String> = wrong.map(|node| &node.node).collect();
+    let mut names: BTreeSet<&str> = BTreeSet::new();
+    for node in nodes.iter().filter(|node| !wrong.contains(&node.node)) {
+        for other in node.report().differing_clocks.iter().filter(|it| !wrong.contains(it)) {
+            names.extend([node.node.as_str(), other]);
+        }
+    }
+    let seconds = CLOCK_ERROR_MAX.as_millis() / 1_000;
+    (!names.is_empty()).then(|| {
+        let names = Vec::from_iter(names).join(", ");
+        format!("warning on {names}: their clocks differ by over {seconds} s; synchronize them")
+    })
+}
+
 /// The problems of one node. Each text follows the node's name.
-fn of_node(node: &Value) -> Vec<(Cause, String)> {
-    let report = &node["report"];
+fn of_node(node: &NodeRow) -> Vec<(Cause, String)> {
+    let report = node.report();
+    // A new field does not compile until someone has decided whether it shows a problem.
+    #[rustfmt::skip]
+    let NodeReport {
+        clock_error_seconds, divided, erasure_obstacle, session_store_percent, sickness, slow,
+        snapshot_failure, started_on,
+        // Other functions of this file read these.
+        advice: _, archive: _, avoided_nodes: _, backup_exclusive_bytes: _, backup_shared_bytes: _,
+        broken_links: _, damaged_chunk: _, damaged_table: _, disk_bytes: _, disk_free_bytes: _,
+        disk_free_inodes: _, disk_is_filled_by_design: _, disk_is_full: _, disk_used_bytes: _,
+        groups_not_ready: _, no_space: _, notice_causes: _, notices: _, reason: _, signing_key: _,
+        stalled_changes: _, start: _, unhealable_group: _, unrepaired_session: _,
+        differing_clocks: _, restarting_nodes: _,
+        // These show no problem.
+        chunks_repacked: _, chunks_to_repack: _, core_loads: _, cores: _, cores_for_groups: _,
+        deletions_by_group: _, deletions_pending: _, groups_hosted: _, io: _, memory_bytes: _,
+        minutes: _, repacking_awaits_upgrade: _, sessions: _, tails: _, ten_seconds: _,
+        uptime_ms: _, uptime_seconds: _, version: _,
+    } = report;
+
     let mut problems: Vec<(Cause, String)> = Vec::new();
     let mut add = |cause, text: &str| problems.push((cause, text.to_owned()));
-    let is_divided = report["divided"] == true;
-    if is_divided {
+    if *divided {
         add(
             Cause::Divided,
             "takes no writes: most of the nodes that should hold data belong to other clusters; \
              docs/operating/cluster.md says how to make one of them",
         );
     }
-    match node["state"].as_str().unwrap_or_default() {
+    match node.state.as_str() {
         "lost" => add(Cause::NodeDown, "has given no sign of life for two minutes"),
         "suspect" => add(Cause::NodeDown, "gives no sign of life"),
         "elsewhere" => add(Cause::NodeElsewhere, "belongs to another cluster"),
-        "starting" if !is_divided => add(Cause::NotReady, &not_ready(report)),
+        "starting" if !divided => add(Cause::NotReady, &not_ready(node)),
         _ => {}
     }
-    match report["started_on"].as_str() {
+    match started_on.as_deref() {
         Some("backup") => add(
             Cause::StartedOnCopy,
             "started on a backup: it does not vote until the other nodes have brought it up to \
@@ -132,41 +196,49 @@ fn of_node(node: &Value) -> Vec<(Cause, String)> {
         ),
         None => {}
     }
-    if node["other_auth_mode"] == true {
+    if node.other_auth_mode {
         let text = format!("has another {}: no requests go to it or come from it", AUTH_MODE.name);
         add(Cause::OtherAuthMode, &text);
     }
-    if report["slow"] == true {
+    if *slow {
         add(Cause::ShortOfCpu, "is short of CPU and leaves leading to others");
     }
-    if let Some(sickness) = report["sickness"].as_str() {
+    if let Some(sickness) = sickness {
         add(Cause::NodeSlow, &format!("{sickness} and leaves leading to others"));
     }
-    if let Some(failure) = report["snapshot_failure"].as_str() {
+    if let Some(error) = clock_error_seconds {
+        let side = if 0 < *error { "ahead of" } else { "behind" };
+        let text = format!(
+            "has a clock that is {} s {side} those of most nodes: it is not ready, and stores \
+             no time until you correct it",
+            error.unsigned_abs()
+        );
+        add(Cause::ClockWrong, &text);
+    }
+    if let Some(failure) = snapshot_failure {
         add(Cause::NotReady, &format!("cannot install a snapshot of {failure}"));
     }
-    if let Some(obstacle) = report["erasure_obstacle"].as_str() {
+    if let Some(obstacle) = erasure_obstacle {
         add(Cause::ErasureBlocked, &format!("cannot erase deleted sessions: {obstacle}"));
     }
     problems.extend(damage(report).map(|text| (Cause::DamagedTable, text)));
-    problems.extend(ownership_problem(&report["archive"]));
+    problems.extend(report.archive().and_then(ownership_problem));
     problems.extend(disk(report));
-    problems.extend(troubles(&report["archive"]));
+    problems.extend(report.archive().into_iter().flat_map(troubles));
     problems.extend(notices(report).filter_map(|(cause, text)| Some((cause?, text.to_owned()))));
     let is_full = problems.iter().any(|(cause, _)| *cause == Cause::SessionStoreFull);
-    if let Some(percent @ USE_WARNING_PERCENT..) = report["session_store_percent"].as_u64()
-        && !is_full
-    {
-        let text = format!("uses {percent} % of its memory for sessions; {}", remedy());
+    if *session_store_percent >= USE_WARNING_PERCENT && !is_full {
+        let text =
+            format!("uses {session_store_percent} % of its memory for sessions; {}", remedy());
         problems.push((Cause::SessionStoreFilling, text));
     }
     problems
 }
 
 /// The damage in a node's files, each with its way out.
-fn damage(report: &Value) -> impl Iterator<Item = String> {
-    let table = report["damaged_table"].as_str().map(|damage| {
-        let outlook = match report["unhealable_group"].as_u64() {
+fn damage(report: &NodeReport) -> impl Iterator<Item = String> {
+    let table = report.damaged_table.as_ref().map(|damage| {
+        let outlook = match report.unhealable_group {
             Some(group) => format!(
                 "no running node has group {group} intact: start the missing nodes, or else keep \
                  the files of all nodes and combine their exports"
@@ -177,13 +249,13 @@ fn damage(report: &Value) -> impl Iterator<Item = String> {
         };
         format!("has a damaged table, which can make sessions unreadable: {damage}; {outlook}")
     });
-    let chunk = report["damaged_chunk"].as_str().map(|path| {
+    let chunk = report.damaged_chunk.as_ref().map(|path| {
         format!(
             "may not start again until it has rewritten the damaged {path}: keep it running; it \
              needs free space, and a copy of each damaged block"
         )
     });
-    let block = report["unrepaired_session"].as_str().map(|session| {
+    let block = report.unrepaired_session.as_ref().map(|session| {
         format!(
             "has damaged events of the session {session:?}, and finds no intact copy: bring back \
              a node, archive or backup that has them, or delete the session"
@@ -194,66 +266,86 @@ fn damage(report: &Value) -> impl Iterator<Item = String> {
     })
 }
 
-fn not_ready(report: &Value) -> String {
-    if report.is_null() {
+fn not_ready(node: &NodeRow) -> String {
+    if node.report.is_none() {
         return "is not ready, and sends no report: check its load, the network and the MTU"
             .to_owned();
     }
-    let reason = report["reason"].as_str().unwrap_or_default();
-    let behind = report["groups_not_ready"].as_u64().filter(|groups| 0 < *groups);
+    let report = node.report();
+    let reason = report.reason().unwrap_or_default();
+    let behind = Some(report.groups_not_ready).filter(|groups| *groups > 0);
     let behind = behind.map(|groups| format!(", {groups} groups are not caught up there"));
-    let percent = report["start"]["percent"].as_u64();
+    let percent = report.start.as_ref().map(|start| start.percent);
     let start = percent.map(|percent| format!("; {percent} % of its log is applied again"));
     format!("is not ready: {reason}{}{}", behind.unwrap_or_default(), start.unwrap_or_default())
 }
 
-fn disk(report: &Value) -> Option<(Cause, String)> {
-    let bytes = |key: &str| report[key].as_u64().unwrap_or(0);
-    let (free, used, all) =
-        (bytes("disk_free_bytes"), bytes("disk_used_bytes"), bytes("disk_bytes"));
-    if report["no_space"] == true {
-        let text = "finds no room on its disk and refuses what needs some";
-        return Some((Cause::DiskFull, text.to_owned()));
+fn disk(report: &NodeReport) -> Option<(Cause, String)> {
+    let NodeReport { disk_free_bytes: free, disk_used_bytes: used, disk_bytes: all, .. } = *report;
+    let backups = backups(report);
+    if report.no_space {
+        let inodes = report.disk_free_inodes.filter(|inodes| *inodes < INODES_MIN);
+        let inodes = inodes.map(|count| format!(" and {count} inodes")).unwrap_or_default();
+        let state = if report.is_full() { "is full" } else { "lacks the space to copy a group" };
+        let text = format!("{state}: its disk has {} MiB{inodes} free{backups}", free / MEBIBYTE);
+        return Some((Cause::DiskFull, text));
     }
     if free < all / 100 * DISK_FREE_PERCENT_MIN {
-        return Some((Cause::DiskLow, format!("has {} % of its disk left", free * 100 / all)));
+        let left = free * 100 / all;
+        return Some((Cause::DiskLow, format!("has {left} % of its disk left{backups}")));
     }
-    if free < bytes("backup_shared_bytes") {
+    if free < report.backup_shared_bytes {
         let text = "shares more data with backups than its disk has free, and can fill the disk \
                     by replacing those files; move the backups elsewhere or enlarge the disk";
         return Some((Cause::DiskFilling, text.to_owned()));
     }
     // As `df` computes it: blocks that are reserved for others count neither as used nor as free.
     let percent = (used * 100).checked_div(used + free)?;
-    let is_expected =
-        report["disk_is_filled_by_design"] == true && report["archive"]["error"].is_null();
+    let is_expected = report.disk_is_filled_by_design
+        && report.archive().is_none_or(|archive| archive.error.is_none());
     (USE_WARNING_PERCENT <= percent && !is_expected).then(|| {
         let left = 100 - percent;
-        (Cause::DiskFilling, format!("has {left} % of its disk left; free space or enlarge it"))
+        let text = format!("has {left} % of its disk left; free space or enlarge it{backups}");
+        (Cause::DiskFilling, text)
     })
+}
+
+/// What backups take of a disk, as the end of a problem's text. The node can measure only those in
+/// its data directory.
+fn backups(report: &NodeReport) -> String {
+    match report.backup_exclusive_bytes / MEBIBYTE {
+        0 if report.backup_shared_bytes > 0 => {
+            "; backups on that disk keep the files that the node has replaced".to_owned()
+        }
+        0 => String::new(),
+        mebibytes => format!("; moving its `backups` to another disk would free {mebibytes} MiB"),
+    }
 }
 
 /// The notices of a report, each with its cause if this version knows it.
-fn notices(report: &Value) -> impl Iterator<Item = (Option<Cause>, &str)> {
-    let texts = report["notices"].as_array().into_iter().flatten().enumerate();
-    texts.filter_map(|(place, text)| {
-        let name = &report["notice_causes"][place];
-        Some((Cause::ALL.iter().copied().find(|cause| name == cause.name()), text.as_str()?))
+fn notices(report: &NodeReport) -> impl Iterator<Item = (Option<Cause>, &str)> {
+    report.notices.iter().enumerate().map(|(index, text)| {
+        let name = report.notice_causes.get(index).map(String::as_str);
+        (Cause::ALL.iter().copied().find(|cause| name == Some(cause.name())), text.as_str())
     })
 }
 
-/// The warnings about settings, each once, with the nodes that have it.
-fn advice(nodes: &[Value]) -> impl Iterator<Item = String> {
+/// What a node of another version reports, and this one cannot judge.
+fn of_other_version(node: &NodeRow) -> impl Iterator<Item = String> {
+    let unreadable = node.report.iter().flat_map(|report| &report.unreadable);
+    let foreign = notices(node.report()).filter(|(cause, _)| cause.is_none());
+    unreadable
+        .map(|key| format!("sends a report in which this version cannot read {key}"))
+        .chain(foreign.map(|(_, text)| text.to_owned()))
+}
+
+/// The warnings without a cause, each once, with the nodes that have it.
+fn advice(nodes: &[NodeRow]) -> impl Iterator<Item = String> {
     let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in nodes {
-        let texts = node["report"]["advice"].as_array().into_iter().flatten();
-        for text in texts.filter_map(Value::as_str) {
-            names.entry(text).or_default().push(name(node));
+        for text in node.report().advice.iter().chain(&node.report().stalled_changes) {
+            names.entry(text).or_default().push(&node.node);
         }
     }
     names.into_iter().map(|(text, names)| format!("warning on {}: {text}", names.join(", ")))
-}
-
-fn name(node: &Value) -> &str {
-    node["node"].as_str().unwrap_or_default()
 }

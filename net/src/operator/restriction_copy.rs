@@ -14,10 +14,10 @@ use model::error::{Code, Refusal};
 use model::history::{Import, ImportWith, ImportedSession};
 use model::ids::{Seq, SessionId};
 use model::intent::{Restrictions, restriction_copies};
+use model::json::Json;
 use model::limits::BODY_BYTES_MAX;
 use node::Gateway;
 use runtime::rt;
-use serde_json::Value;
 use sessions::auth::callers::Callers;
 use sessions::creation::{empty_part, plain_session};
 
@@ -71,7 +71,7 @@ async fn store(
     let session = unused_id(archive)
         .await
         .map_err(|why| Refusal::because(Code::ArchiveReadUnavailable, why))?;
-    let plain = plain_session(Principal::service());
+    let plain = plain_session(gateway, Principal::service())?;
     let made =
         Some(Box::new(ImportedSession { metadata: encode(current)?, hidden: true, ..plain }));
     let part = Import { made, is_last: true, ..empty_part(&session, Seq(0)) };
@@ -84,8 +84,8 @@ async fn update(
     row: &SessionRow,
     current: &Restrictions,
 ) -> Result<(), Refusal> {
-    let metadata: Value = serde_json::from_str(&row.metadata).unwrap_or_default();
-    let stored = Restrictions::from_json(&metadata).unwrap_or_default();
+    let metadata = Json::parse(&*row.metadata).unwrap_or_default();
+    let stored = Restrictions::from_json(metadata).unwrap_or_default();
     let mut merged = stored.clone();
     merged.merge(current.orders());
     if merged == stored {

@@ -191,7 +191,10 @@ async fn handle(ops: OpsClient<'_>, route: &Route<Operation>, request: Request) 
         Operation::AnySession => return one_session(shared, route.session()?).await,
         Operation::AnyEvents => return events(connection, route.session()?, &request).await,
         Operation::AnySessions => return sessions(shared, &request).await,
-        Operation::Overview => operator::overview(operator, &shared.gateway).await,
+        Operation::Overview => {
+            let overview = operator::overview(operator, &shared.gateway).await;
+            return Ok(closing(reply::json(StatusCode::OK, overview)));
+        }
         Operation::Callers => callers::list(ops, &input::query(&request)?)?,
         Operation::Feeds => subscriptions::list_all(shared).await?,
         Operation::Suspend | Operation::Resume => {
@@ -218,7 +221,7 @@ async fn handle(ops: OpsClient<'_>, route: &Route<Operation>, request: Request) 
     };
     let reply = reply::json(StatusCode::OK, Bytes::from(answer.to_string()));
     match route.operation {
-        Operation::Overview | Operation::Callers | Operation::Feeds => Ok(closing(reply)),
+        Operation::Callers | Operation::Feeds => Ok(closing(reply)),
         _ => Ok(reply),
     }
 }
@@ -254,6 +257,7 @@ async fn sessions(shared: &Shared, request: &Request) -> Handled {
 fn backend_token(shared: &Shared, params: &Params) -> Result<Value, Problem> {
     let disabled = || Problem::because(Code::InvalidIssueRequest, BackendTokens::DISABLED);
     let tokens = shared.gate.backend_tokens().ok_or_else(disabled)?;
+    sessions::system::require_clock(&shared.gateway)?;
     let param = |name: &str| params.get(name).and_then(Value::as_str).unwrap_or_default();
     let [tenant, name, scopes] = ["tenant", "name", "scopes"].map(param);
     let ttl_seconds = param("ttl_seconds").parse().unwrap_or(0);

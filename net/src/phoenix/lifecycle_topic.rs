@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use http::Link;
 use model::error::Code;
 use model::limits::CHANNEL_JOIN_SECONDS;
-use serde_json::Value;
 use sessions::changes::{Audience, Heard, Listener};
 use sessions::{Caller, Scope, Shared};
 
+use crate::phoenix::message::join_members;
 use crate::phoenix::{Payload, TopicOutput};
 
 /// The subscription of one client.
@@ -34,9 +34,9 @@ impl LifecycleTopic {
         caller: &Caller,
         payload: &str,
     ) -> Result<LifecycleTopic, &'static str> {
-        let payload: Value = serde_json::from_str(payload).unwrap_or_default();
-        let with_activity = match payload.get("activity") {
-            None | Some(Value::Null) => false,
+        let payload = join_members(payload);
+        let with_activity = match payload.get("activity").filter(|value| !value.is_null()) {
+            None => false,
             Some(value) => value.as_bool().ok_or(Code::InvalidParameter.name())?,
         };
         let listener = if with_activity {

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
+use http::spelling;
+use model::json::{Json, JsonObject, quoted};
 use serde::Deserialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
 use sessions::json::string;
 
@@ -114,7 +115,7 @@ impl Format {
         topic: &str,
         event: &str,
     ) -> Envelope {
-        let topic = Value::from(topic);
+        let topic = quoted(topic);
         match self {
             Format::Arrays => Envelope {
                 before: format!("[{join_ref},{reference},{topic},\"{event}\","),
@@ -142,4 +143,11 @@ impl Format {
         before.push_str(after);
         before
     }
+}
+
+/// The members of a join's payload. A payload that is not an object has none.
+pub(crate) fn join_members(payload: &str) -> JsonObject<'_> {
+    let members = Json::parse(payload).ok().and_then(Json::as_object).unwrap_or_default();
+    members.keys().for_each(|name| spelling::check(name));
+    members
 }

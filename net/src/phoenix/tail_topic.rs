@@ -11,9 +11,10 @@ use http::Link;
 use model::api::{Event, TailEnd};
 use model::error::{Code, Refusal};
 use model::ids::{Micros, Seq, SessionId};
+use model::json::Json;
 use model::limits::{CHANNEL_JOIN_SECONDS, TAIL_BATCH_MAX};
 use serde_json::Value;
-use sessions::client::{Outcome, Reader};
+use sessions::client::{Outcome, ReadParams, Reader};
 use sessions::follow::{Backlog, Deadlines, Ending, Follower, Next};
 use sessions::session::Start;
 use sessions::session::tail::{Opened, TailRequest};
@@ -21,6 +22,7 @@ use sessions::{Caller, Shared, View, render};
 
 use crate::phoenix::event::Batch;
 use crate::phoenix::inbox::Inbox;
+use crate::phoenix::message::join_members;
 use crate::phoenix::{Payload, TopicOutput};
 
 /// Between two messages that tell a client how far the topic is, where it shows nothing of what
@@ -35,7 +37,7 @@ pub(super) struct Params {
     pub(super) start: Start,
     pub(super) batch_size: usize,
     pub(super) view: View,
-    view_params: http::Params,
+    view_params: ReadParams,
     pub(super) created_at: Option<Micros>,
 }
 
@@ -45,8 +47,9 @@ impl Params {
     /// # Errors
     /// `InvalidCursor`, `InvalidTailBatchSize` or `InvalidParameter`.
     pub(super) fn read(payload: &str) -> Result<Params, Code> {
-        let payload: Value = serde_json::from_str(payload).unwrap_or_default();
-        let integer = |name: &str, default| payload.get(name).map_or(Some(default), Value::as_u64);
+        let payload = join_members(payload);
+        let integer =
+            |name: &str, default| payload.get(name).copied().map_or(Some(default), Json::as_u64);
         let cursor = integer("cursor", 0).ok_or(Code::InvalidCursor)?;
         let batch_size = integer("batch_size", 1)
             .filter(|size| (1..=u64::from(TAIL_BATCH_MAX)).contains(size))
@@ -61,12 +64,15 @@ impl Params {
                 Start::Last(last.ok_or(Code::InvalidParameter)?)
             }
         };
-        let given = |name: &str| payload.get(name).filter(|_| name != "view");
-        let view = View::read(given).map_err(|problem| problem.code())?;
-        let time = |time: &Value| time.as_str()?.parse().ok();
+        // Every parameter of a view is a text, so it refuses `null` as it would any other value.
+        let texts = payload.iter().filter(|(name, _)| *name != "view");
+        let texts = texts.map(|(name, value)| (name.to_string(), Value::from(value.as_str())));
+        let (view, view_params) =
+            ReadParams::record(&texts.collect(), View::read).map_err(|problem| problem.code())?;
+        let time = |time: &Json<'_>| time.as_str()?.parse().ok();
         let created_at = payload.get("created_at").filter(|time| !time.is_null());
         let created_at = created_at.map(|it| time(it).ok_or(Code::InvalidParameter)).transpose()?;
-        Ok(Params { start, batch_size, view, view_params: View::params(given), created_at })
+        Ok(Params { start, batch_size, view, view_params, created_at })
     }
 }
 
@@ -82,7 +88,7 @@ pub(super) struct SessionTopic {
     batch_size: usize,
     /// What of the events is shown.
     view: View,
-    view_params: http::Params,
+    view_params: ReadParams,
     /// The last event that was looked at, and where the topic goes on.
     cursor: Seq,
     /// The last one that the client knows, and when it was sent.
@@ -335,7 +341,7 @@ fn open(
     caller: &Rc<Caller>,
     (session, created_at): (&SessionId, Option<Micros>),
     start: Start,
-    view: &http::Params,
+    view: &ReadParams,
 ) -> TopicState {
     let (gateway, caller) = (shared.gateway.clone(), Rc::clone(caller));
     let (session, view) = (session.clone(), view.clone());

@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use http::{Params, Problem};
+use http::Problem;
 use model::error::Code;
 use node::{Delegated, Gateway};
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use sessions::client::{ReadKind, Reader};
+use sessions::client::{DECLINED, ReadKind, ReadParams, Reader};
 use sessions::session::tail::TailRequest;
 
 use crate::contexts::reads::{MessagesRequest, open_stream};
@@ -16,9 +16,6 @@ use crate::native::{events, last_events};
 use crate::openai::ItemIndexes;
 use crate::openai::conversation::ItemsRequest;
 use crate::streams::read::steps::StreamRequest;
-
-/// The other node may run a later version. It then takes the steps itself.
-const UNKNOWN: Code = Code::EventStoreBackpressure;
 
 pub(crate) fn serve(gateway: &Gateway, indexes: Rc<ItemIndexes>) {
     gateway.serve_reads_with(move |gateway, read, confirmation| {
@@ -39,9 +36,9 @@ async fn route(
     let json = json.get();
     Ok(match kind {
         ReadKind::Events => {
-            let params: Params = parse(json)?;
-            sessions::session::events(&params).map_err(|_| UNKNOWN)?;
-            events::read_page(reader, &params).await?.encode()
+            let params: ReadParams = parse(json)?;
+            let query = params.replay(sessions::session::events)?;
+            events::read_page(reader, query, &params).await?.encode()
         }
         ReadKind::LastEvent => last_events::read_one(reader, parse(json)?).await?.encode(),
         ReadKind::Tail => parse::<TailRequest>(json)?.open(reader).await?.encode(),
@@ -54,5 +51,5 @@ async fn route(
 }
 
 fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, Code> {
-    serde_json::from_str(json).map_err(|_| UNKNOWN)
+    serde_json::from_str(json).map_err(|_| DECLINED)
 }

@@ -141,7 +141,8 @@ impl Stream<'_> {
             OptionalFields { closed, expiry, stream: Some(stream), ..OptionalFields::default() };
         let from = source.as_ref().map(|source| (source.row.life(), source.fork.seq));
         let contents = SessionBeginning { from, more: messages, extras };
-        let session = plain_session(self.client.caller.identity.principal.clone());
+        let creator = self.client.caller.identity.principal.clone();
+        let session = plain_session(&self.client.shared.gateway, creator)?;
         let row = match begin(self.client, &self.session, session, contents).await {
             // Another request was quicker.
             Err(problem) if problem.code() == Code::SessionExists => {

@@ -13,7 +13,6 @@ use model::limits::{JSON_DEPTH_MAX, STREAM_MESSAGES_MAX};
 use model::redaction::is_redacted;
 use model::run::RUN_TYPES;
 use model::stream::JSON;
-use serde_json::Value;
 use sessions::Identity;
 use sessions::deletion::redaction::is_notice;
 use sessions::json::scan::{Scanner, scan};
@@ -114,7 +113,7 @@ pub(crate) fn of_bytes(kind: Kind, bytes: &[u8]) -> Box<str> {
     let (name, text) = match std::str::from_utf8(bytes) {
         // Control characters take six bytes each.
         Ok(text) if kind == Kind::Text && escapes(bytes) <= bytes.len() / 8 => {
-            ("text", Value::from(text).to_string())
+            ("text", model::json::quoted(text))
         }
         _ => ("base64", format!("\"{}\"", STANDARD.encode(bytes))),
     };

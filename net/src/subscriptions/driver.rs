@@ -146,7 +146,7 @@ impl Driver {
                 // What cannot be listed now is listed a second later.
                 let _ = self.list(&mut led).await;
                 self.report();
-                self.report_backlog();
+                self.report_backlog(was_open);
                 listed_at = Instant::now();
             }
             let all: Vec<Rc<Driven>> = self.driven.borrow().values().cloned().collect();
@@ -274,11 +274,13 @@ impl Driver {
             .set(notice.into_iter().chain(suspended).chain(revoked).collect());
     }
 
-    fn report_backlog(&self) {
+    fn report_backlog(&self, is_watching: bool) {
         let (mut backlog, now) = (Backlog::default(), now().0);
         for (id, driven) in &*self.driven.borrow() {
-            if let Some(feed) = &driven.record.borrow().subscription.feed {
-                backlog.add(id, feed, now);
+            if let Some(feed) = &driven.record.borrow().subscription.feed
+                && let Some(tracker) = driven.tracker()
+            {
+                backlog.add(id, feed, tracker.measure_wait_seconds(is_watching, now), now);
             }
         }
         gauge!(Metric::FeedLag.name()).set(Duration::from_secs(backlog.lag_seconds_max));

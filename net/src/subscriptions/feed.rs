@@ -36,8 +36,8 @@ pub(super) mod tracker;
 use std::fmt;
 use std::str::FromStr;
 
+use http::Params;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use sessions::View;
 
 use self::deliveries::Deliveries;
@@ -169,9 +169,11 @@ impl Update {
 impl FeedSettings {
     /// Selects the events that the feed reads.
     fn view(&self) -> View {
-        let types = (!self.types.is_empty()).then(|| Value::from(self.types.join(",")));
-        let view = View::read(|name| types.as_ref().filter(|_| name == "types"));
-        view.expect("the types were checked when the feed was created")
+        let mut params = Params::new();
+        if !self.types.is_empty() {
+            params.insert("types".to_owned(), self.types.join(",").into());
+        }
+        View::read(&params).expect("the types were checked when the feed was created")
     }
 }
 

@@ -16,11 +16,12 @@ use model::error::Code;
 use model::history::{ImportedSession, OptionalFields};
 use model::ids::SessionId;
 use model::intent::is_private;
+use model::json::{Json, JsonObject};
 use model::limits::{
     BODY_BYTES_SMALL, LIST_LIMIT_MAX, SUBSCRIPTION_TEXT_BYTES_MAX, SUBSCRIPTIONS_MAX,
 };
 use model::stream::{JSON, StreamSettings};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use sessions::audit::{Action, Actor, Entry};
 use sessions::auth::callers::{Credential, Pool, Reason};
 use sessions::creation::{SessionBeginning, begin, plain_session};
@@ -29,7 +30,7 @@ use sessions::{Client, Scope, audit};
 
 use super::feed::{Cursor, Feed};
 use super::refusal::{Refusal, invalid_offset};
-use super::settings::{self, invalid, object};
+use super::settings::{self, given, invalid, object};
 use super::signing::{self, Signer};
 use super::state::{
     self, Authorization, Delivery, Effect, Event, Link, SETTLED_MICROS, Settings, Subscription,
@@ -76,7 +77,7 @@ impl<'a> Control<'a> {
     ) -> Result<Reply, Refusal> {
         client.caller.may(Scope::Create, None)?;
         self.seen(client, id).await?;
-        let paths = settings::streams(&self.body(request).await?)?;
+        let paths = settings::streams(&object(&self.body(request).await?)?)?;
         let paths = paths.ok_or_else(|| invalid("`streams` must be a list of paths"))?;
         // Messages that are pending because the pattern matches stay pending.
         let subscription = self.store.read(id).await?.subscription;
@@ -100,12 +101,11 @@ impl<'a> Control<'a> {
         Ok(reply::nothing())
     }
 
-    async fn body(&self, request: Request) -> Result<Map<String, Value>, Refusal> {
+    async fn body(&self, request: Request) -> Result<Bytes, Refusal> {
         body::is_plain(request.headers())?;
         let (link, bodies) = (&self.connection.link, &self.connection.server.bodies);
         // A thousand paths of the usual length fit.
-        let read = body::read(request.into_body(), link, bodies, 16 * BODY_BYTES_SMALL).await?;
-        object(&read)
+        Ok(body::read(request.into_body(), link, bodies, 16 * BODY_BYTES_SMALL).await?)
     }
 
     /// The public key, for receivers of webhooks.
@@ -137,7 +137,7 @@ impl<'a> Control<'a> {
         client.caller.may(Scope::Create, None)?;
         client.caller.may(Scope::Read, None)?;
         let tenant = client.caller.may_subscribe()?;
-        let settings = Settings::read(&self.body(request).await?)?;
+        let settings = Settings::read(&object(&self.body(request).await?)?)?;
         match &settings.delivery {
             Delivery::Webhook(url) => {
                 let guard = &self.state.webhooks.guard;
@@ -238,7 +238,8 @@ impl<'a> Control<'a> {
         metadata: Box<str>,
     ) -> Result<(), Problem> {
         let creator = client.caller.identity.principal.clone();
-        let made = ImportedSession { metadata, hidden: true, ..plain_session(creator) };
+        let plain = plain_session(&self.store.gateway, creator)?;
+        let made = ImportedSession { metadata, hidden: true, ..plain };
         let stream = Some(StreamSettings { content_type: JSON.into(), fork: None });
         let extras = OptionalFields { stream, ..OptionalFields::default() };
         let beginning = SessionBeginning { from: None, more: Vec::new(), extras };
@@ -289,7 +290,11 @@ impl<'a> Control<'a> {
         let paths = subscription.settings.streams.clone();
         let tails = self.store.tails(&subscription, &paths).await?;
         let found = BTreeMap::new();
-        subscription.apply(&Event::Link { paths, found }, &tails, &store::moment()?)?;
+        subscription.apply(
+            &Event::Link { paths, found },
+            &tails,
+            &store::moment(&self.store.gateway)?,
+        )?;
         Ok(subscription)
     }
 
@@ -318,7 +323,8 @@ impl<'a> Control<'a> {
         client.caller.may(Scope::Append, None)?;
         let seen = self.seen(client, id).await?;
         let body = self.body(request).await?;
-        let worker = body.get("worker").and_then(Value::as_str);
+        let body = object(&body)?;
+        let worker = given(&body, "worker").and_then(Json::as_str);
         let worker = worker.filter(|name| (1..=SUBSCRIPTION_TEXT_BYTES_MAX).contains(&name.len()));
         let worker = worker.ok_or_else(|| invalid("`worker` must be a name"))?.into();
         let holder = &client.caller.credential();
@@ -371,8 +377,9 @@ impl<'a> Control<'a> {
         request: Request,
     ) -> Result<Reply, Refusal> {
         let body = self.body(request).await?;
-        let named = (body.get("wake_id").and_then(Value::as_str), body.get("generation"));
-        let (Some(wake_id), Some(generation)) = (named.0, named.1.and_then(Value::as_u64)) else {
+        let body = object(&body)?;
+        let named = (given(&body, "wake_id").and_then(Json::as_str), given(&body, "generation"));
+        let (Some(wake_id), Some(generation)) = (named.0, named.1.and_then(Json::as_u64)) else {
             return Err(invalid("it needs `wake_id` and `generation`"));
         };
         let wake = WakeName { id: wake_id.into(), generation };
@@ -385,7 +392,8 @@ impl<'a> Control<'a> {
             self.store.apply(id, &Event::Release { wake }).await?;
             return Ok(reply::nothing());
         }
-        let (acks, done) = (acks(&body)?, body.get("done") == Some(&Value::Bool(true)));
+        let (acks, done) =
+            (acks(&body)?, given(&body, "done").and_then(Json::as_bool) == Some(true));
         let event = match through(&body)? {
             Some(through) => Event::Progress { wake, through, done },
             None => Event::Acknowledge { wake, acks, done },
@@ -465,22 +473,23 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// The last change of a feed's batch that a worker acknowledges, if it names one.
-fn through(body: &Map<String, Value>) -> Result<Option<Cursor>, Refusal> {
-    let Some(value) = settings::given(body, "through") else { return Ok(None) };
+fn through(body: &JsonObject<'_>) -> Result<Option<Cursor>, Refusal> {
+    let Some(value) = given(body, "through") else { return Ok(None) };
     let cursor = value.as_str().and_then(|text| text.parse().ok());
     cursor.map(Some).ok_or_else(|| invalid("`through` must be the `cursor` of a change"))
 }
 
 /// The messages that a worker acknowledges: streams, each with the last one.
-fn acks(body: &Map<String, Value>) -> Result<Vec<(Box<str>, Position)>, Refusal> {
+fn acks(body: &JsonObject<'_>) -> Result<Vec<(Box<str>, Position)>, Refusal> {
     let wrong = || invalid("`acks` must be a list of objects with `stream` and `offset`");
-    let Some(list) = settings::given(body, "acks") else { return Ok(Vec::new()) };
+    let Some(list) = given(body, "acks") else { return Ok(Vec::new()) };
     let list = list.as_array().ok_or_else(wrong)?;
-    let ack = |ack: &Value| {
-        let path = ack["stream"].as_str().or(ack["path"].as_str()).ok_or_else(wrong)?;
-        let text = ack["offset"].as_str().ok_or_else(wrong)?;
-        match parse(text) {
-            Ok(Offset::After(position)) => Ok((settings::path(path)?, position)),
+    let ack = |ack: &Json<'_>| {
+        let path =
+            ack.member("stream").as_str().or(ack.member("path").as_str()).ok_or_else(wrong)?;
+        let text = ack.member("offset").as_str().ok_or_else(wrong)?;
+        match parse(&text) {
+            Ok(Offset::After(position)) => Ok((settings::path(&path)?, position)),
             _ => Err(invalid_offset(format!("{text:?} is no offset of a message"))),
         }
     };

@@ -1,13 +1,14 @@
 //! Reads what clients say about a subscription.
 
+use http::spelling;
 use model::ids::SessionId;
 use model::intent::is_private;
+use model::json::{Json, JsonObject};
 use model::limits::{
     FEED_LEASE_MS_DEFAULT, FEED_TYPES_MAX, SUBSCRIPTION_LEASE_MS_DEFAULT,
     SUBSCRIPTION_LEASE_MS_MAX, SUBSCRIPTION_LEASE_MS_MIN, SUBSCRIPTION_PATH_BYTES_MAX,
     SUBSCRIPTION_STREAMS_MAX, SUBSCRIPTION_TEXT_BYTES_MAX,
 };
-use serde_json::{Map, Value};
 
 use super::feed::{FeedSettings, Start};
 use super::refusal::Refusal;
@@ -20,12 +21,14 @@ const PATTERN_SEGMENTS_MAX: usize = 32;
 ///
 /// # Errors
 /// If it is something else.
-pub(super) fn object(body: &[u8]) -> Result<Map<String, Value>, Refusal> {
+pub(super) fn object(body: &[u8]) -> Result<JsonObject<'_>, Refusal> {
     if body.is_empty() {
-        return Ok(Map::new());
+        return Ok(JsonObject::new());
     }
-    serde_json::from_slice(body)
-        .map_err(|error| invalid(format!("the body is no JSON object: {error}")))
+    let members = Json::parse_strict(body)
+        .map_err(|error| invalid(format!("the body is no JSON object: {error}")))?;
+    members.keys().for_each(|name| spelling::check(name));
+    Ok(members)
 }
 
 pub(super) fn invalid(why: impl Into<String>) -> Refusal {
@@ -50,14 +53,14 @@ pub(super) fn path(text: &str) -> Result<Box<str>, Refusal> {
 ///
 /// # Errors
 /// If it is no list of paths, or too long.
-pub(super) fn streams(body: &Map<String, Value>) -> Result<Option<Vec<Box<str>>>, Refusal> {
+pub(super) fn streams(body: &JsonObject<'_>) -> Result<Option<Vec<Box<str>>>, Refusal> {
     let Some(list) = given(body, "streams") else { return Ok(None) };
     let wrong = || invalid("`streams` must be a list of paths");
     let list = list.as_array().ok_or_else(wrong)?;
     if SUBSCRIPTION_STREAMS_MAX < list.len() {
         return Err(super::too_many_streams());
     }
-    let path = |value: &Value| self::path(value.as_str().ok_or_else(wrong)?);
+    let path = |value: &Json<'_>| self::path(&value.as_str().ok_or_else(wrong)?);
     let mut paths = list.iter().map(path).collect::<Result<Vec<Box<str>>, Refusal>>()?;
     paths.sort_unstable();
     paths.dedup();
@@ -65,11 +68,11 @@ pub(super) fn streams(body: &Map<String, Value>) -> Result<Option<Vec<Box<str>>>
 }
 
 /// A text that is not empty; `None` if there is none.
-fn text(body: &Map<String, Value>, name: &str) -> Result<Option<Box<str>>, Refusal> {
-    match body.get(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::String(text)) if text.len() <= SUBSCRIPTION_TEXT_BYTES_MAX => {
-            Ok((!text.is_empty()).then(|| text.as_str().into()))
+fn text(body: &JsonObject<'_>, name: &str) -> Result<Option<Box<str>>, Refusal> {
+    match given(body, name).map(Json::as_str) {
+        None => Ok(None),
+        Some(Some(text)) if text.len() <= SUBSCRIPTION_TEXT_BYTES_MAX => {
+            Ok((!text.is_empty()).then(|| text.into()))
         }
         Some(_) => {
             let most = SUBSCRIPTION_TEXT_BYTES_MAX;
@@ -83,7 +86,7 @@ impl Settings {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(super) fn read(body: &Map<String, Value>) -> Result<Settings, Refusal> {
+    pub(super) fn read(body: &JsonObject<'_>) -> Result<Settings, Refusal> {
         let pattern = text(body, "pattern")?;
         let pattern = pattern.map(|pattern| Box::<str>::from(pattern.trim_matches('/')));
         if pattern.as_ref().is_some_and(|it| PATTERN_SEGMENTS_MAX < it.split('/').count()) {
@@ -99,11 +102,11 @@ impl Settings {
         if pattern.is_none() && streams.is_empty() {
             return Err(invalid("it needs `pattern` or `streams`"));
         }
-        let delivery = match body.get("type").and_then(Value::as_str) {
+        let delivery = match given(body, "type").and_then(Json::as_str).as_deref() {
             Some("feed") if given(body, "webhook").is_none() => Delivery::Poll,
             Some("webhook" | "feed") => {
-                let webhook = body.get("webhook").and_then(Value::as_object);
-                let url = webhook.map(|webhook| text(webhook, "url")).transpose()?.flatten();
+                let webhook = given(body, "webhook").and_then(Json::as_object);
+                let url = webhook.map(|webhook| text(&webhook, "url")).transpose()?.flatten();
                 Delivery::Webhook(url.ok_or_else(|| invalid("a webhook needs `webhook.url`"))?)
             }
             Some("pull-wake") => {
@@ -113,9 +116,9 @@ impl Settings {
             }
             _ => return Err(invalid("`type` must be `webhook`, `pull-wake` or `feed`")),
         };
-        let lease_ms = match body.get("lease_ttl_ms") {
-            None | Some(Value::Null) if delivery == Delivery::Poll => FEED_LEASE_MS_DEFAULT,
-            None | Some(Value::Null) => SUBSCRIPTION_LEASE_MS_DEFAULT,
+        let lease_ms = match given(body, "lease_ttl_ms") {
+            None if delivery == Delivery::Poll => FEED_LEASE_MS_DEFAULT,
+            None => SUBSCRIPTION_LEASE_MS_DEFAULT,
             Some(number) => {
                 let range = SUBSCRIPTION_LEASE_MS_MIN..=SUBSCRIPTION_LEASE_MS_MAX;
                 let number = number.as_u64().filter(|number| range.contains(number));
@@ -133,41 +136,42 @@ impl Settings {
 
 impl FeedSettings {
     /// `None` for another type of subscription.
-    fn read(body: &Map<String, Value>) -> Result<Option<FeedSettings>, Refusal> {
+    fn read(body: &JsonObject<'_>) -> Result<Option<FeedSettings>, Refusal> {
         const OWN: [&str; 3] = ["start", "types", "inherited"];
         const COMMON: [&str; 5] = ["type", "pattern", "webhook", "lease_ttl_ms", "description"];
         // The other types have always ignored fields that they do not know.
-        if body.get("type").and_then(Value::as_str) != Some("feed") {
+        if !given(body, "type").is_some_and(|kind| kind.is_str("feed")) {
             return Ok(None);
         }
-        let mut names = body.keys().map(String::as_str).filter(|name| given(body, name).is_some());
+        let mut names = body.keys().map(|name| &**name).filter(|name| given(body, name).is_some());
         // A misspelled filter would deliver everything.
         if let Some(name) = names.find(|name| !OWN.contains(name) && !COMMON.contains(name)) {
             return Err(invalid(format!("`{name:.100}` is no setting of a feed")));
         }
-        let start = match given(body, "start").map(Value::as_str) {
-            None | Some(Some("beginning")) => Start::Beginning,
-            Some(Some("now")) => Start::Now,
+        let start = match given(body, "start") {
+            None => Start::Beginning,
+            Some(start) if start.is_str("beginning") => Start::Beginning,
+            Some(start) if start.is_str("now") => Start::Now,
             Some(_) => return Err(invalid("`start` must be `beginning` or `now`")),
         };
-        let inherited = given(body, "inherited").map_or(Some(false), Value::as_bool);
+        let inherited = given(body, "inherited").map_or(Some(false), Json::as_bool);
         let inherited = inherited.ok_or_else(|| invalid("`inherited` must be true or false"))?;
         let types = given(body, "types").map(types).transpose()?.unwrap_or_default();
         Ok(Some(FeedSettings { start, types, inherited }))
     }
 }
 
-pub(super) fn given<'a>(body: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
-    body.get(name).filter(|value| !value.is_null())
+pub(super) fn given<'a>(body: &JsonObject<'a>, name: &str) -> Option<Json<'a>> {
+    body.get(name).copied().filter(|value| !value.is_null())
 }
 
 /// The list `types`: sorted, each once.
-fn types(list: &Value) -> Result<Vec<Box<str>>, Refusal> {
+fn types(list: Json<'_>) -> Result<Vec<Box<str>>, Refusal> {
     let list = list.as_array().filter(|list| (1..=FEED_TYPES_MAX).contains(&list.len()));
     let list = list
         .ok_or_else(|| invalid(format!("`types` must be a list of 1 to {FEED_TYPES_MAX} types")))?;
     let most = SUBSCRIPTION_TEXT_BYTES_MAX;
-    let read = |(place, name): (usize, &Value)| {
+    let read = |(place, name): (usize, &Json<'_>)| {
         let name = name.as_str().filter(|it| (1..=most).contains(&it.len()) && !it.contains(','));
         let why =
             || format!("`types[{place}]` must be a text of 1 to {most} bytes without a comma");

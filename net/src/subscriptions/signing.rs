@@ -8,6 +8,7 @@ use http::Problem;
 use model::error::Code;
 use model::ids::SessionId;
 use model::intent::SUBSCRIPTION_STATE;
+use model::json::Json;
 use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
@@ -54,8 +55,9 @@ impl Signer {
         else {
             return Ok(None);
         };
-        let metadata: Value = serde_json::from_str(&row.metadata).unwrap_or_default();
-        let seed = metadata[SEED].as_str().and_then(|seed| URL_SAFE_NO_PAD.decode(seed).ok());
+        let metadata = Json::parse(&*row.metadata).unwrap_or_default();
+        let seed =
+            metadata.member(SEED).as_str().and_then(|seed| URL_SAFE_NO_PAD.decode(&*seed).ok());
         let signer = seed.and_then(|seed| Signer::new(&seed));
         signer.map(Some).ok_or_else(|| {
             tracing::error!("the key for webhooks cannot be read");
@@ -117,8 +119,8 @@ impl Signer {
             return None;
         }
         let Some(holder) = holder else { return Some((wake, None)) };
-        let holder = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(holder).ok()?).ok()?;
-        Some((wake, Credential::from_json(&holder)))
+        let holder = URL_SAFE_NO_PAD.decode(holder).ok()?;
+        Some((wake, Credential::from_json(Json::parse(&holder).ok()?)))
     }
 
     fn mac(&self, subscription: &str, wake: &WakeName, holder: Option<&str>) -> blake3::Hash {

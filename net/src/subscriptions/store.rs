@@ -237,7 +237,8 @@ impl Store {
         creator: Principal,
         metadata: Box<str>,
     ) -> Result<(), Problem> {
-        let hidden = ImportedSession { metadata, hidden: true, ..plain_session(creator) };
+        let plain = plain_session(&self.gateway, creator)?;
+        let hidden = ImportedSession { metadata, hidden: true, ..plain };
         let made = Some(Box::new(hidden));
         let part = Import { made, is_last: true, ..empty_part(session, Seq(0)) };
         self.ask(ImportWith::from(part).of_life(None)).await.map(drop)
@@ -268,7 +269,7 @@ impl Store {
             if event.life().is_some_and(|life| life != record.created_at) {
                 return Err(Problem::from(Code::SessionNotFound).into());
             }
-            let moment = moment()?;
+            let moment = moment(&self.gateway)?;
             let needed = record.subscription.needs(event, moment.now);
             let tails = self.tails(&record.subscription, &needed).await?;
             let mut next = record.subscription.clone();
@@ -443,8 +444,10 @@ fn is_seen(subscription: &Subscription, row: &SessionRow) -> bool {
 /// The present time, and random bytes.
 ///
 /// # Errors
-/// `InternalError` if the system has no random bytes.
-pub(super) fn moment() -> Result<Moment, Problem> {
+/// `RaftUnavailable` if this node's clock is wrong; `InternalError` if the system has no random
+/// bytes.
+pub(super) fn moment(gateway: &Gateway) -> Result<Moment, Problem> {
+    system::require_clock(gateway)?;
     let random: [u8; 19] = system::random()?;
     let wake_id = format!("w_{}", URL_SAFE_NO_PAD.encode(&random[1..])).into();
     Ok(Moment { now: now().0, wake_id, random: random[0] })

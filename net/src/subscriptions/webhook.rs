@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use futures_lite::future::block_on;
 use model::config::{WEBHOOK_ALLOW, WebhookAllow};
+use model::json::Json;
 use model::limits::WEBHOOK_ANSWER_BYTES_MAX;
 use runtime::channel;
-use serde_json::Value;
 use tls::https;
 use ureq::Agent;
 use ureq::config::Config;
@@ -224,8 +224,8 @@ impl WebhookClient {
         }
         // An answer that is not read says nothing: the worker reports later.
         let body = answer.body_mut().with_config().limit(WEBHOOK_ANSWER_BYTES_MAX).read_to_vec();
-        let said: Value = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
-        Ok(said["done"] == Value::Bool(true))
+        let body = body.unwrap_or_default();
+        Ok(Json::parse(&body).unwrap_or_default().member("done").as_bool() == Some(true))
     }
 }
 

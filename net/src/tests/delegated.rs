@@ -2,8 +2,10 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sessions::client::ReadKind;
+use sessions::View;
+use sessions::client::{DECLINED, ReadKind, ReadParams};
 use sessions::follow::Until;
+use sessions::session::events;
 use sessions::session::tail::{Opened, TailRequest};
 use sessions::view::Runs;
 
@@ -49,4 +51,34 @@ fn requests_and_summaries_keep_their_forms() {
         r#"{"kind":"Context","wanted":{"After":{"after":1,"to":2,"limit":3}}}"#,
         r#"{"kind":"Context","wanted":{"Window":{"expected":1,"budget":2}}}"#,
     ]);
+}
+
+#[test]
+fn a_node_forwards_exactly_the_parameters_that_it_has_read() {
+    let query = "cursor=1&types=a&join=text&view=payload&access_token=t&other[a]=b";
+    let (_, params) = ReadParams::record(&http::params::decode(query).unwrap(), events).unwrap();
+    let forwarded = r#"{"cursor":"1","join":"text","types":"a","view":"payload"}"#;
+    assert_eq!(serde_json::to_string(&params).unwrap(), forwarded);
+    assert!(params.replay(events).is_ok());
+}
+
+#[test]
+fn a_replica_declines_names_that_it_does_not_know() {
+    let params = |json: &str| serde_json::from_str::<ReadParams>(json);
+    for json in [r#"{"types":"a","actors":"b"}"#, r#"{"view":"later"}"#] {
+        assert_eq!(params(json).unwrap().replay(events).unwrap_err().code(), DECLINED);
+        assert_eq!(params(json).unwrap().replay(View::read).unwrap_err().code(), DECLINED);
+    }
+    // A router of 0.6.0 forwards all of a client's parameters.
+    assert!(params(r#"{"a":{"$serde_json::private::RawValue":"1"}}"#).is_err());
+
+    fn is_declined<T: DeserializeOwned>(json: &str) -> bool {
+        serde_json::from_str::<T>(json).is_err_and(|error| error.to_string().contains("`later`"))
+    }
+    assert!(is_declined::<TailRequest>(r#"{"later":1}"#));
+    assert!(is_declined::<RunRequest>(r#"{"later":1}"#));
+    assert!(is_declined::<StreamRequest>(r#"{"later":1}"#));
+    assert!(is_declined::<ItemsRequest>(r#"{"One":{"later":1}}"#));
+    assert!(is_declined::<MessagesRequest>(r#"{"later":1}"#));
+    assert!(is_declined::<MessagesRequest>(r#"{"wanted":{"Last":{"later":1}}}"#));
 }

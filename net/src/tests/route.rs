@@ -173,7 +173,8 @@ fn everything_else_is_not_there() {
     ];
     for (method, path) in cases {
         let method = method.parse::<Method>().unwrap();
-        assert_eq!(router::find(&method, path), Err(Code::NotFound.into()), "{method} {path}");
+        let found = router::find(&method, path).map_err(|problem| problem.code());
+        assert_eq!(found, Err(Code::NotFound), "{method} {path}");
     }
 }
 

@@ -8,6 +8,7 @@ mod contexts;
 mod descriptions;
 mod durable_streams;
 mod event_stream;
+mod extremes;
 mod hostile;
 mod http2;
 mod lifecycle;

@@ -6,6 +6,7 @@ mod divided;
 mod dns;
 mod doubling;
 mod fate;
+mod ill_node;
 mod members;
 mod nodes;
 mod ops;

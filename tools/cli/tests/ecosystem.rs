@@ -10,4 +10,5 @@ mod manual;
 mod official_client;
 mod openapi;
 mod protocol_page;
+mod readme;
 mod tutorial;

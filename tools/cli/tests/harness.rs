@@ -30,3 +30,6 @@ use std::time::Duration;
 
 /// The timeout of a start, a stop or a response.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+/// The shortest timer of a server that a test must beat. It outlasts a pause of 1.5 s on a busy
+/// machine, even if the server rounds it to whole seconds.
+pub(crate) const SHORT_TIMER: Duration = Duration::from_secs(4);

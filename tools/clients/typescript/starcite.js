@@ -141,6 +141,31 @@ function kindOf(value) {
   return isNamed ? String(value) : Object.prototype.toString.call(value).slice(8, -1)
 }
 
+// src/core/signals.js
+// Aborts, also where signals have neither `reason` nor `throwIfAborted`, as in React Native.
+
+/** React Native has no `DOMException`. @param {string} message @returns {Error} */
+function abortError(message) {
+  if (typeof DOMException === "function") return new DOMException(message, "AbortError")
+  return Object.assign(new Error(message), { name: "AbortError" })
+}
+
+/** Aborts with a reason, which the signal keeps. @param {AbortController} controller @param {unknown} reason */
+function abortWith(controller, reason) {
+  if (!("reason" in controller.signal)) Object.assign(controller.signal, { reason })
+  controller.abort(reason)
+}
+
+/** @param {AbortSignal} signal one that has aborted @returns {unknown} */
+function reasonOf(signal) {
+  return "reason" in Object(signal) ? signal.reason : abortError("The operation was aborted")
+}
+
+/** @param {AbortSignal | undefined} signal */
+function throwIfAborted(signal) {
+  if (signal?.aborted) throw reasonOf(signal)
+}
+
 // src/core/waiting.js
 // Waits that a signal cancels.
 
@@ -166,7 +191,7 @@ function onAbort(signal, cancel) {
 const unless = (signal, promise) => {
   if (!signal) return promise
   return new Promise((resolve, reject) => {
-    const forget = onAbort(signal, () => reject(signal.reason))
+    const forget = onAbort(signal, () => reject(reasonOf(signal)))
     promise.then(
       value => (forget(), resolve(value)),
       error => (forget(), reject(error)),
@@ -201,7 +226,7 @@ class Closing {
 
   close() {
     this.#error ??= new StarciteError("client_closed", "The client is closed", "close()")
-    for (const controller of this.#controllers) controller.abort(this.#error)
+    for (const controller of this.#controllers) abortWith(controller, this.#error)
     this.#controllers.clear()
   }
 
@@ -215,10 +240,10 @@ class Closing {
    */
   link(own) {
     const controller = new AbortController()
-    if (this.#error) controller.abort(this.#error)
+    if (this.#error) abortWith(controller, this.#error)
     else this.#controllers.add(controller)
 
-    const forget = onAbort(own, () => controller.abort(own?.reason))
+    const forget = onAbort(own, () => own && abortWith(controller, reasonOf(own)))
     const unlink = () => {
       forget()
       this.#controllers.delete(controller)
@@ -505,7 +530,7 @@ class Tokens {
       })
       return { token: await unless(signal, Promise.race([call, timeout])), drop }
     } catch (cause) {
-      signal?.throwIfAborted()
+      throwIfAborted(signal)
       drop?.()
       throw new StarciteError("no_token", `There is no token: ${cause}`, "token()", { cause })
     } finally {
@@ -644,6 +669,12 @@ class Connection {
   /** @internal */
   get streaming() {
     return this.#nodes.streaming
+  }
+
+  /** Whether requests go without TLS, and so from a browser over HTTP/1.1. @internal */
+  get isPlainHttp() {
+    const scheme = /^\s*(https?:)/i.exec(this.#nodes.current.url)?.[1]
+    return (scheme ?? globalThis.location?.protocol)?.toLowerCase() === "http:"
   }
 
   get #nodes() {
@@ -787,7 +818,7 @@ class Connection {
    * @param {unknown} error @param {Tries} tries @param {AbortSignal} [signal]
    */
   async #recover(error, tries, signal) {
-    signal?.throwIfAborted()
+    throwIfAborted(signal)
     if (!(error instanceof StarciteError)) throw error
     const lacksToken = error.code === "no_token"
     if (lacksToken && !this.#tokens.canRenew) throw error
@@ -830,7 +861,7 @@ class Connection {
     path,
     { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own },
   ) {
-    signal?.throwIfAborted()
+    throwIfAborted(signal)
     const { url } = node
     const { compression, fetch = globalThis.fetch } = this.#options
     const { silenceMs = this.#options.silenceMs, needsResponse, isInAnswer } = own
@@ -864,7 +895,7 @@ class Connection {
     const quietMs = () =>
       accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs
     const watchdog = this.#hasWatchdogs ? new Watchdog(this.#nodes, node, cut, quietMs) : undefined
-    signal?.throwIfAborted()
+    throwIfAborted(signal)
     // This also ends a stream that nobody reads at the moment.
     const forget = onAbort(needsResponse ? undefined : signal, () => cut.abort())
     try {
@@ -901,7 +932,7 @@ class Connection {
       }
       if (response.ok) return
     } catch (/** @type {any} */ cause) {
-      signal?.throwIfAborted()
+      throwIfAborted(signal)
       if (cause instanceof StarciteError) throw cause
       // Only a page or the application's own `fetch` can complete a relative URL.
       const isRelative = !/^\s*https?:/i.test(url) && !globalThis.location && !this.#options.fetch
@@ -1090,7 +1121,7 @@ class Lease {
     this.#keepRenewing(over.signal).catch(() => {})
     try {
       for (const change of this.#batch.changes) {
-        signal?.throwIfAborted()
+        throwIfAborted(signal)
         this.#connection.closing.throwIfClosed()
         // A worker that blocks the event loop also blocks the renewals in the background.
         const isDue = Math.min(this.#ackDueAt, this.#heldUntil) <= performance.now()
@@ -1136,8 +1167,13 @@ class Lease {
 
   /** Hands the rest of the batch to the next worker. */
   async #release() {
-    const signal = AbortSignal.timeout(FEED_RELEASE_MS)
-    for (const action of ["ack", "release"]) await this.#report(action, false, signal)
+    const timeout = new AbortController()
+    const timer = setTimeout(() => timeout.abort(), FEED_RELEASE_MS)
+    try {
+      for (const action of ["ack", "release"]) await this.#report(action, false, timeout.signal)
+    } finally {
+      clearTimeout(timer)
+    }
   }
 
   /** @param {string} action @param {boolean} done @param {AbortSignal} [signal] */
@@ -1574,10 +1610,15 @@ export class Run extends Writer {
     watch().catch(error => this.#noteClose(error))
   }
 
+  /** Vue wraps no object with a tag of its own in a proxy, which could not read private members. @internal */
+  get [Symbol.toStringTag]() {
+    return "Run"
+  }
+
   /** A closed client cannot renew the run, which then times out. @param {any} error */
   #noteClose(error) {
     if (error?.code !== "client_closed") return
-    this.#lost.abort(error)
+    abortWith(this.#lost, error)
     this.#over.abort()
   }
 
@@ -1589,11 +1630,11 @@ export class Run extends Writer {
       })
       if (!stop || this.isStopped) return
       this.isStopped = true
-      this.#lost.abort(new DOMException("A reader has stopped the run", "AbortError"))
+      abortWith(this.#lost, abortError("A reader has stopped the run"))
     } catch (error) {
       this.#noteClose(error)
       const isAway = error instanceof StarciteError && (error.isUnknown || isPassing(error))
-      if (!isAway && !this.#over.signal.aborted) this.#lost.abort(error)
+      if (!isAway && !this.#over.signal.aborted) abortWith(this.#lost, error)
     }
   }
 
@@ -1879,6 +1920,11 @@ export class Session extends Writer {
     this.#client = client
   }
 
+  /** Vue wraps no object with a tag of its own in a proxy, which could not read private members. @internal */
+  get [Symbol.toStringTag]() {
+    return "Session"
+  }
+
   /** The client that this handle came from. */
   get client() {
     return this.#client
@@ -2083,7 +2129,7 @@ export class Session extends Writer {
     if (readsFirst) {
       const { events, next_cursor, last_seq, created_at } = await this.events(options)
       for (const event of events) {
-        signal?.throwIfAborted()
+        throwIfAborted(signal)
         this._connection.closing.throwIfClosed()
         yield noted(event)
       }
@@ -2319,6 +2365,11 @@ export class Starcite {
   constructor(url = "", options = {}) {
     const urls = (Array.isArray(url) ? checkUrls(url) : [url]).map(one => one.replace(/\/+$/, ""))
     this.#connection = new Connection([...new Set(urls)], options)
+  }
+
+  /** Vue wraps no object with a tag of its own in a proxy, which could not read private members. @internal */
+  get [Symbol.toStringTag]() {
+    return "Starcite"
   }
 
   /** Aborts when the client is closed. @returns {AbortSignal} */

@@ -92,6 +92,7 @@ kinds! {
     NotHealed "a damaged file is not healed",
     DiscardedTooEarly "a node discarded files that its cluster needs",
     StaysFull "deletions do not free a full disk",
+    HarmedByMinority "work that finishes beside a dead node does not finish beside an ill one",
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -95,6 +95,8 @@ struct Inner {
     /// Requests whose keys were refused.
     refusals: usize,
     denied_method: Option<&'static str>,
+    /// See [`MemoryStore::delay_writes`].
+    write_delay: Duration,
     client_ports: HashSet<u16>,
     hold: Hold,
     /// Requests that wait for their release.
@@ -110,6 +112,8 @@ enum Hold {
     Writes(String, fn(&[u8]) -> bool),
     /// The requests with this in their target.
     Targets(String),
+    /// The reads among them.
+    Reads(String),
     All,
 }
 
@@ -124,6 +128,7 @@ impl Hold {
                     && signature.contains(&format!("Credential={key_id}/"))
             }
             Hold::Targets(with) => request.target.contains(with),
+            Hold::Reads(with) => request.method == "GET" && request.target.contains(with),
             Hold::All => true,
         }
     }
@@ -212,6 +217,11 @@ impl MemoryStore {
         self.inner().denied_method = method;
     }
 
+    /// Makes each write of a session's objects in the layout `v1` take this long.
+    pub fn delay_writes(&self, delay: Duration) {
+        self.inner().write_delay = delay;
+    }
+
     /// The content of an object.
     pub fn body(&self, path: &str) -> Option<Vec<u8>> {
         self.inner().objects.get(path).map(|(body, _)| body.clone())
@@ -225,6 +235,11 @@ impl MemoryStore {
     /// Delays the requests with this in their target in the same way.
     pub fn hold_targets(&self, with: &str) {
         self.inner().hold = Hold::Targets(with.to_owned());
+    }
+
+    /// Delays the reads with this in their target in the same way.
+    pub fn hold_reads(&self, with: &str) {
+        self.inner().hold = Hold::Reads(with.to_owned());
     }
 
     /// Delays all requests in the same way.
@@ -297,6 +312,10 @@ impl MemoryStore {
             let error = format!("<Error><Code>{code}</Code><Message>{token}</Message></Error>");
             Response::new(status, error)
         };
+        if request.method == "PUT" && request.target.contains("/v1/") {
+            let delay = self.inner().write_delay;
+            std::thread::sleep(delay);
+        }
         let mut inner = self.inner();
         if inner.hold.applies_to(request) {
             inner.held += 1;

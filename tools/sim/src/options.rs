@@ -12,6 +12,7 @@ use shard::timing::Timing;
 use crate::base::acts::Act;
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::{MILLI, SECOND};
+use crate::faults::ailment::{AILMENTS, Illness, ROLES};
 use crate::faults::nemesis::Nemesis;
 use crate::faults::scenario::Scenario;
 use crate::faults::triggered_faults::{Strike, Trigger};
@@ -125,6 +126,8 @@ pub(crate) struct Options {
     pub(crate) rollback: bool,
     /// Whether several nodes are damaged at once after the audits.
     pub(crate) spreads_damage: bool,
+    /// What one node suffers for good after the audits.
+    pub(crate) illness: Option<Illness>,
     /// The deliberate bug in every node, if any.
     #[cfg(feature = "sabotage")]
     pub(crate) sabotage: Option<shard::Sabotage>,
@@ -277,6 +280,7 @@ impl Options {
             spare_pulses: Timing::DEFAULT.spare_pulses,
             rollback: false,
             spreads_damage: false,
+            illness: None,
             #[cfg(feature = "sabotage")]
             sabotage: None,
         }
@@ -320,6 +324,18 @@ impl Options {
             "cache" if value.parse::<u64>().is_ok() => self.cache = value.parse().ok(),
             "files" if value == "old" => self.begin_with_old_files(),
             "damage" if matches!(value, "on" | "none") => self.spreads_damage = value == "on",
+            "ailment" if value == "none" => self.illness = None,
+            "ailment" if value == "on" => self.change_illness(|_| {}),
+            "ailment" => {
+                let found = AILMENTS.iter().find(|it| it.1 == value);
+                let ailment = found.ok_or(format!("{text}: no such ailment"))?.0;
+                self.change_illness(|illness| illness.ailment = ailment);
+            }
+            "role" => {
+                let found = ROLES.iter().find(|it| it.1 == value);
+                let role = found.ok_or(format!("{text}: no such role"))?.0;
+                self.change_illness(|illness| illness.role = role);
+            }
             "upgrade" => self.upgrade = Some(number()?.min(1_000)),
             "theme" => {
                 let found = Theme::ALL.iter().find(|theme| theme.name() == value);

@@ -57,6 +57,9 @@ fn options_for(sabotage: Sabotage) -> &'static str {
         Sabotage::SkipLastUnarchived => "extras=none archive=on",
         Sabotage::KeepDeletedObjects => "extras=none archive=on deletions=on",
         Sabotage::ResendBeforeTermEnds => "extras=none resends=on",
+        Sabotage::AwaitLaggingFollower => {
+            "extras=none load=light seconds=2 faults=none ailment=full role=voter"
+        }
         Sabotage::Raft(Rule::CountStaleReceipt) => "theme=trickle",
         Sabotage::Raft(Rule::VoteForShorterLog) | Sabotage::AnswerReplaced => "theme=churn",
         Sabotage::Raft(Rule::VoteInDoubt) => "theme=doubt",

@@ -1,6 +1,7 @@
 //! Tests of the simulator itself.
 
 mod admin;
+mod ailments;
 mod archive;
 mod disk;
 mod enumerate;

@@ -1,23 +1,19 @@
 //! The simulated world: nodes, network, disks, clocks and clients. It handles one event at a time.
 
 mod archiving;
+mod audits;
 mod client_traffic;
-mod cut_audit;
 mod deletions;
 mod doubling;
 mod drill;
-mod erasure_audit;
 pub(crate) mod event;
-mod full_disk_audit;
 mod health;
+mod infection;
 mod links;
-mod list_audit;
 mod operations;
 mod orders;
 mod processes;
 mod replacement;
-mod restore_audit;
-mod rollback_audit;
 pub(crate) mod run;
 mod script_traffic;
 pub(crate) mod stage;
@@ -33,7 +29,7 @@ use model::api::{Reply, TailMessage};
 use model::cluster::{NameTag, replicas};
 use model::ids::{GroupId, Now, Placement, ShardId};
 use model::limits::INPUTS_PER_TURN;
-use raft::{Membership, NodeId};
+use raft::{Body, Entry, Membership, NodeId};
 use shard::effect::{
     Clients, Completion, Disk as DiskBorder, DiskOp, Effect, FromShard, Input, Peers, TailId,
     Ticket, perform,
@@ -118,6 +114,8 @@ pub(crate) struct World {
     pub(crate) archive_store: ArchiveStore,
     pub(crate) drill: Option<drill::Drill>,
     pub(crate) stage: Option<Box<Stage>>,
+    /// The bytes of entries that each node was sent.
+    entry_bytes: Vec<u64>,
     /// The nodes by their names, ascending.
     places: Vec<(NameTag, usize)>,
     effects: Vec<Effect>,
@@ -217,6 +215,7 @@ impl World {
             ),
             drill: None,
             stage: None,
+            entry_bytes: vec![0; count],
             places,
             effects: Vec::new(),
             sinks: Sinks::default(),
@@ -254,7 +253,6 @@ impl World {
         }
         match event {
             Event::Turn { node, shard, life } => self.turn(node, shard, life),
-            Event::TurnDue { node, shard } => self.plan_turn(node, shard, 0),
             Event::Tick { node, shard, life } => self.tick(node, shard, life),
             Event::Deliver { from, life, sender, to, message } => {
                 if self.nodes[from].life != life {
@@ -266,6 +264,7 @@ impl World {
             Event::Link { to, node, up } => self.link(to, node, up),
             Event::Disk { node, shard, life, op } => self.disk(node, shard, life, op),
             Event::Start { node } => self.start(node),
+            Event::Crash { node, period } => self.crash(node, period),
             Event::Replace { node } => self.request_replacement(node),
             Event::LandLate { node } => {
                 for disk in &mut self.nodes[node].disks {
@@ -393,7 +392,6 @@ impl World {
         let mut effects = std::mem::take(&mut self.effects);
         let running = self.nodes[node].running(shard).expect("it lives");
         running.turn_planned = false;
-        let was_due_at = running.shard.turn_due_at();
         for _ in 0..INPUTS_PER_TURN {
             let Some(input) = running.inbox.pop_front() else { break };
             if matches!(input, Input::Tick) {
@@ -409,12 +407,6 @@ impl World {
         running.turns += 1;
         running.free_at = at + 5 + self.turns.below(60);
         let goes_on = running.shard.has_work() || !running.inbox.is_empty();
-        if let Some(due_at) = running.shard.turn_due_at().filter(|it| Some(*it) != was_due_at) {
-            // The conversion between the clocks rounds down.
-            let wait = self.nodes[node].clock.lasts(due_at - now.monotonic + 1) + 1;
-            self.queue.plan(at + wait, Event::TurnDue { node, shard });
-            self.counters.reach(Reached::TokenHeld);
-        }
         let mut sinks = std::mem::take(&mut self.sinks);
         let Sinks { ops, replies, tails, messages } = &mut sinks;
         perform(&mut effects, &mut Ops(ops), &mut Answers(replies, tails), &mut Wires(messages));
@@ -516,7 +508,14 @@ impl World {
         };
         let Some(place) = self.place_of(shard::cluster::tag(to)) else { return };
         self.spring(node, place, &message);
-        let times = self.network.send((node, place), lane, now, &mut self.counters);
+        if let PeerMessage::Raft { message, .. } = &message
+            && let Body::Append { entries, .. } = &message.body
+        {
+            self.entry_bytes[place] += entries.iter().map(Entry::bytes).sum::<usize>() as u64;
+        }
+        let departure = self.network.departure((node, place), lane, || message.bytes(), now);
+        let Some(departure) = departure else { return };
+        let times = self.network.send((node, place), lane, departure, &mut self.counters);
         if let Some(stage) = &mut self.stage {
             stage.meter.count(&message, self.nodes[place].is_up());
             // In a scene a pulse waits for the receiver's next turn, a tick at most, as if the

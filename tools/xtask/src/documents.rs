@@ -4,7 +4,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use model::config::{Kind, Notice, SETTINGS, Variable, WITHOUT_EFFECT, WithoutEffect, other_names};
+use model::config::{
+    CA_FILE, Kind, Notice, SETTINGS, TOKEN, URL, Variable, WITHOUT_EFFECT, WithoutEffect,
+    other_names,
+};
 use model::error::{CarriedOut, Code, Fatal};
 use model::metric::{self, Metric};
 
@@ -14,6 +17,9 @@ use crate::{monitoring, package};
 pub(crate) const NOTE: &str =
     "<!-- Written by `cargo xtask docs` from the tables of `engine/model`. -->";
 
+/// These have no effect on a server, but configure its clients.
+const CLIENT_VARIABLES: [Variable; 3] = [URL, TOKEN, CA_FILE];
+
 /// Every generated document: its path and its text.
 pub(crate) fn all() -> Vec<(&'static str, String)> {
     vec![
@@ -22,6 +28,8 @@ pub(crate) fn all() -> Vec<(&'static str, String)> {
         ("docs/reference/metrics.md", metrics()),
         ("tools/package/starcite.env", package::environment()),
         ("tools/package/alerts.yaml", monitoring::rules()),
+        // Helm reads no file outside the chart.
+        ("tools/package/helm/starcite/files/alerts.yaml", monitoring::rules()),
         ("tools/package/grafana.json", monitoring::dashboard()),
     ]
 }
@@ -52,7 +60,9 @@ fn config() -> String {
          Numbers are positive integers. Sizes are integers with a unit in powers of 1024, in upper or \
          lower case (`B`, `K`, `KB`, `KiB`, `M`, ... `T`); **without a unit they are megabytes**. \
          Boolean values are `1`, `true`, `yes`, `on` or `0`, `false`, `no`, `off`.\n\n\
-         A variable under \"other names\" is read where the first one is not set.\n\n",
+         A variable under \"other names\" is read where the first one is not set.\n\n\
+         [`--env-file` and `--check`](../operating/server.md#check-the-settings) read the settings from a \
+         file, and check them without starting a server.\n\n",
         Fatal::Configuration.status()
     );
     table(&mut text, ["variable", "other names", "flag", "value", "when not set", "meaning"]);
@@ -70,6 +80,16 @@ fn config() -> String {
             ],
         );
     }
+
+    text.push_str(
+        "\n## Variables of clients\n\n\
+         The [commands](commands.md) that connect to a server read these variables. A server ignores them.\n\n",
+    );
+    table(&mut text, ["variable", "meaning"]);
+    for variable in &CLIENT_VARIABLES {
+        row(&mut text, [name(variable), meaning(variable)]);
+    }
+
     text.push_str(
         "\n## Accepted without effect\n\n\
          These variables exist in other implementations. Their format is checked, and the log names each one that is set, \
@@ -78,6 +98,9 @@ fn config() -> String {
     );
     table(&mut text, ["variable", "value", "level", "why it has no effect"]);
     for WithoutEffect { variable, notice } in WITHOUT_EFFECT {
+        if CLIENT_VARIABLES.iter().any(|client| client.name == variable.name) {
+            continue;
+        }
         let level = match notice {
             Notice::Warn => "`warn`",
             Notice::Debug => "`debug`",

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
-use crate::{cargo, documents, tidy, tree};
+use crate::{cargo, documents, tidy, times, tree};
 
 #[derive(Debug)]
 pub(crate) struct Stage {
@@ -62,26 +61,16 @@ pub(crate) const FIX: &[Stage] = &[
 /// # Errors
 /// The failed stage; later ones do not run.
 pub(crate) fn run(root: &Path, stages: &[Stage]) -> Result<(), String> {
-    let mut times: Vec<(&str, Duration)> = Vec::new();
+    let mut timings = Vec::new();
     for stage in stages {
         println!("== {}", stage.name);
-        let start = Instant::now();
-        let result = stage.run(root);
-        times.push((stage.name, start.elapsed()));
-        if let Err(reason) = result {
-            print_times(&times);
-            return Err(format!("stage `{}` failed: {reason}", stage.name));
-        }
+        times::measure(&mut timings, stage.name, || stage.run(root))
+            .map_err(|reason| format!("stage `{}` failed: {reason}", stage.name))?;
     }
-    print_times(&times);
-    println!("xtask: all {} stages passed", times.len());
-    Ok(())
-}
 
-fn print_times(times: &[(&str, Duration)]) {
-    for (name, time) in times {
-        println!("{name:>10} {:7.1} s", time.as_secs_f64());
-    }
+    times::print("times", &timings);
+    println!("xtask: all {} stages passed", timings.len());
+    Ok(())
 }
 
 impl Stage {

@@ -2,13 +2,14 @@
 //! `cargo xtask fix` and `cargo xtask docs` change files.
 //!
 //! In reading order: [`tier`] runs the tests through cargo and [`nextest`], [`selection`] chooses
-//! them, [`released`] builds the last release, and [`sabotage`] searches for deliberate bugs.
+//! them, [`released`] builds the last release, [`sabotage`] searches for deliberate bugs, and
+//! [`times`] shows where the time goes.
 //!
 //! [`gate`] has the other stages, [`cargo`] runs cargo, [`tidy`] checks the code rules, [`source`]
 //! separates code from strings and comments, [`manifest`] reads the dependencies between crates,
 //! [`tree`] reads the files, [`documents`] generates documents from tables, [`drill`] runs long
-//! drills, [`soak`] tries fresh seeds, [`package`] builds the packages, and [`release`] has the
-//! other steps of a release.
+//! drills, [`soak`] tries fresh seeds, [`performance`] measures the manual's figures, [`package`]
+//! builds the packages, and [`release`] has the other steps of a release.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,
@@ -24,6 +25,7 @@ mod manifest;
 mod monitoring;
 mod nextest;
 mod package;
+mod performance;
 mod profile_guided;
 mod release;
 mod released;
@@ -33,6 +35,7 @@ mod soak;
 mod source;
 mod tidy;
 mod tier;
+mod times;
 mod tree;
 
 #[cfg(test)]
@@ -60,6 +63,8 @@ cargo xtask drill       long tests with real processes and faults; --kills 200 -
                         --cuts 40, --old BINARY of an older version, and names of drills may follow
 cargo xtask soak        the simulator with fresh seeds and random features, for --minutes N; also
                         takes --jobs N, and --seed N for the first seed
+cargo xtask performance measures this machine for 40 minutes, and rewrites the performance page's
+                        tables, or those that are named; `profile` measures the packages' gain
 cargo xtask package     builds the tar archive and the Debian package; `tar` for the archive only,
                         `--plain` before it for a server without profile-guided optimization
 cargo xtask release     the steps of a release, after `package`: `build clients chart image checksums`,
@@ -88,6 +93,7 @@ fn run(root: &Path, words: &[&str]) -> Result<(), String> {
         ["docs"] => gate::run(root, gate::DOCS),
         ["drill", rest @ ..] => drill::run(root, rest),
         ["soak", rest @ ..] => soak::run(root, rest),
+        ["performance", rest @ ..] => performance::run(root, rest),
         ["package", rest @ ..] => package::run(root, rest),
         ["release", rest @ ..] => release::run(root, rest),
         ["fix"] => gate::run(root, gate::FIX),

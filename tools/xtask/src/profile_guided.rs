@@ -9,7 +9,8 @@ use crate::cargo::{cargo_with, target};
 use crate::package::{build_harness, call};
 
 /// The loads for the profile. The compiler treats code that none of them runs as cold. Each must
-/// stop its servers in order, because a killed server writes no counts.
+/// stop its servers in order, because a killed server writes no counts. A load fails the build if
+/// the server crashes, responds wrongly or loses an event. A slow server only makes it take longer.
 const LOADS: [&str; 13] = [
     "product --users 10 --seconds 20",
     "product --users 5 --seconds 10 --answers 50 --visits 25 --nodes 3",

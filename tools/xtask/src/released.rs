@@ -8,10 +8,13 @@ use std::process::{self, Command};
 
 use crate::cargo::{self, succeeds};
 
-/// The commit of 0.5.0, whose nodes serve together with today's.
-pub(crate) const COMMIT: &str = "73c59fae";
+/// The commit of 0.6.0, whose nodes serve together with today's.
+pub(crate) const COMMIT: &str = "333319a2";
 /// The changes to the release's test profile.
-const OVERRIDES: [&str; 2] = [
+const OVERRIDES: [&str; 4] = [
+    // As in today's profile, so that both builds share their dependencies.
+    r#"--config=profile.dev.lto="off""#,
+    r#"--config=profile.dev.package."*".codegen-units=1"#,
     // Optimizing these takes longer than it saves in a few drills.
     "--config=profile.dev.package.starcite-model.opt-level=0",
     "--config=profile.dev.package.starcite-shard.opt-level=0",

@@ -1,10 +1,13 @@
 mod bounds;
 mod dependencies;
 mod drill;
+mod features;
 mod installation;
 mod manifest;
 mod monitoring;
+mod nextest;
 mod package;
+mod performance;
 mod release;
 mod soak;
 mod source;

@@ -1,6 +1,7 @@
 //! Code rules that neither the compiler nor clippy checks. A finding names file, line and rule.
 
 mod cited_tests;
+mod json_values;
 mod links;
 mod markdown;
 mod order;
@@ -35,6 +36,8 @@ const TOP: [&str; 11] = [
 const UNSAFE_ALLOWED: &str = "engine/runtime/src/";
 /// The module of the background jobs.
 const JOBS: &str = "engine/shard/src/shard/jobs";
+/// The crates without IO.
+const PURE: [&str; 3] = ["raft", "model", "shard"];
 /// Who may know whom, always downward. A new edge is a change of the design.
 const EDGES: &[(&str, &[&str])] = &[
     ("archive", &["objects", "tls", "model", "services"]),
@@ -53,6 +56,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("server", &["archive", "net", "tls", "node", "runtime", "shard", "model"]),
     ("histories", &[]),
     ("services", &[]),
+    ("features", &[]),
+    ("pure-features", &[]),
     (
         "cli",
         &[
@@ -173,6 +178,7 @@ fn rust_file(file: &File, findings: &mut Findings) {
         literals(file, &source, findings);
     }
     forbids_unsafe(file, &source, findings);
+    json_values::check(file, &source, findings);
     order::check_imports(file, &source, findings);
     width::check_comments(file, &source, findings);
 }
@@ -244,7 +250,10 @@ fn edges(files: &[File], findings: &mut Findings) {
         };
         for dependency in &manifest.dependencies {
             let ours = members.iter().any(|(_, other)| other.name == *dependency);
-            if ours && !allowed.contains(&dependency.as_str()) {
+            let is_pure = PURE.contains(&manifest.name.as_str());
+            let has_no_code =
+                dependency == "pure-features" || (dependency == "features" && !is_pure);
+            if ours && !has_no_code && !allowed.contains(&dependency.as_str()) {
                 let rule = format!("`{}` must not depend on `{dependency}`", manifest.name);
                 findings.add(file, 0, rule);
             }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::thread;
 
 use crate::released::{self, Profile};
-use crate::{cargo, drill, gate, nextest, sabotage, selection, tree};
+use crate::{cargo, drill, gate, nextest, sabotage, selection, times, tree};
 
 /// The default seed of drills and property tests. It is fixed, so that only a change of the code
 /// changes a result.
@@ -14,6 +14,8 @@ const SEED: u64 = 1;
 const SEED_VARIABLES: [&str; 3] = ["IT_SEED", "DRILL_SEED", "PROPTEST_RNG_SEED"];
 
 const NEEDS_RELEASE: &str = "needs the last release";
+/// How many tests `full` lists with their times.
+const SLOWEST_TESTS: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tier {
@@ -90,7 +92,9 @@ impl<'a> Plan<'a> {
     }
 
     fn test_ignored(&self, root: &Path) -> Result<(), String> {
-        let mut command = nextest::command(root, self.may_install)?;
+        let mut stages = Vec::new();
+        let mut command =
+            times::measure(&mut stages, "build", || nextest::command(root, self.may_install))?;
         let mut all = selection::list(root, &["test", "--tests"])?;
         if self.has_sabotage {
             all.push(sabotage::NAME.to_owned());
@@ -104,7 +108,8 @@ impl<'a> Plan<'a> {
         let is_run = |function: &&str| tests.iter().any(|test| test.ends_with(function));
         let mut old = self.old.clone();
         if old.is_none() && selection::ignored_for(&files, NEEDS_RELEASE).iter().any(is_run) {
-            old = released::build(root, Profile::Debug)?;
+            let build = || released::build(root, Profile::Debug);
+            old = times::measure(&mut stages, "build of the last release", build)?;
         }
         command.envs(old.iter().map(|old| ("DRILL_OLD_BINARY", old)));
         if self.names.is_empty() {
@@ -114,14 +119,42 @@ impl<'a> Plan<'a> {
         }
 
         // Tests wait much of their time, so the further builds run beside them.
+        let mut side_stages = Vec::new();
         let results = thread::scope(|scope| {
-            let tests = scope.spawn(|| if tests.is_empty() { Ok(()) } else { self.start(command) });
-            let searches = if searches.is_empty() { Ok(()) } else { sabotage::search(root) };
-            let documentation = if self.names.is_empty() { document(root) } else { Ok(()) };
-            [tests.join().expect("the thread only runs a command"), searches, documentation]
+            let run_tests = || {
+                let result = times::measure(&mut stages, "tests", || self.start(command));
+                result.map_err(|error| [nextest::panics(root), vec![error]].concat().join("\n\n"))
+            };
+            let tests = (!tests.is_empty()).then(|| scope.spawn(run_tests));
+
+            let mut results = Vec::new();
+            if !searches.is_empty() {
+                let name = "search for deliberate bugs, beside the tests";
+                results.push(times::measure(&mut side_stages, name, || sabotage::search(root)));
+            }
+            if self.names.is_empty() {
+                let name = "documentation, beside the tests";
+                results.push(times::measure(&mut side_stages, name, || document(root)));
+            }
+            if let Some(tests) = tests {
+                results.insert(0, tests.join().expect("the thread only runs a command"));
+            }
+            results
         });
         let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
-        if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+        // The output of a failed run ends with the failure, and so has no times.
+        if !failures.is_empty() {
+            return Err(failures.join("\n"));
+        }
+
+        if !tests.is_empty() {
+            let mut slowest = nextest::timings(root)?;
+            slowest.truncate(SLOWEST_TESTS);
+            times::print("the slowest tests", &slowest);
+        }
+        stages.append(&mut side_stages);
+        times::print("the stages of `full`", &stages);
+        Ok(())
     }
 
     fn start(&self, mut command: Command) -> Result<(), String> {

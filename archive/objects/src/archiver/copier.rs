@@ -139,7 +139,7 @@ impl Copier {
         progress.forget_unlisted(scope(node), &round);
         progress.set_events_left(thread(node), self.is_cut.get(), node.now());
         if is_put && !self.is_cut.get() {
-            progress.complete_round(scope(node), node.now());
+            progress.complete_round(scope(node), began);
         }
     }
 
@@ -216,7 +216,7 @@ impl Copier {
             if !sizes.is_empty() {
                 count_write(&tenant, &sizes, pack.map(|_| sizes.len()), now - asked);
             }
-            end_turn(node, &frame.life, error.as_ref());
+            end_turn(node, &frame.life, sizes.len(), error.as_ref());
             if let Some(pack) = pack {
                 marks.push(mark(&frame.life, frame.name.end, false));
                 let bytes = sizes.iter().sum();
@@ -337,7 +337,7 @@ impl Copier {
             }
             // Events that a pack has are archived, whatever happens to the object.
             if packed < last {
-                end_turn(node, &life, put.as_ref().err());
+                end_turn(node, &life, sizes.len(), put.as_ref().err());
             }
             let Ok(Some(end)) = put else { break };
             base = end;
@@ -361,7 +361,7 @@ impl Copier {
     async fn adopt_orphans(&self, node: &impl Node) -> bool {
         let now = node.now();
         // Further threads would only repeat the work on the same packs.
-        if thread(node) != 0 || now < self.adopt_at.get() {
+        if thread(node) != 0 || now < self.adopt_at.get() || !node.trusts_clock() {
             return false;
         }
         let age = u64::try_from(self.pace.orphan_age().as_micros()).unwrap_or(u64::MAX);
@@ -436,11 +436,13 @@ fn scope(node: &impl Node) -> Scope {
 }
 
 /// Records the result of a write with a session's news.
-fn end_turn(node: &impl Node, life: &NumberedLife, error: Option<&ArchiveError>) {
-    match error {
-        Some(error) => fail_turn(node, life, error),
-        None => node.board().progress().pass_turn(scope(node), life, node.now()),
+fn end_turn(node: &impl Node, life: &NumberedLife, events: usize, error: Option<&ArchiveError>) {
+    if let Some(error) = error {
+        return fail_turn(node, life, error);
     }
+    let mut progress = node.board().progress();
+    progress.pass_turn(scope(node), life, node.now());
+    progress.add_archived(scope(node), events as u64);
 }
 
 fn mark(life: &NumberedLife, point: Point, is_stored: bool) -> PackedMark {

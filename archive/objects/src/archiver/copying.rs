@@ -51,6 +51,7 @@ pub(crate) async fn copy(
     let from = archived_seq.max(elsewhere);
     let (mut done, mut exact) = (from, false);
     let mut obstacle = None;
+    let mut declined = 0;
     while done < row.last_seq && done.0 < from.0 + ARCHIVE_EVENTS_PER_SCAN {
         // An object is written as a whole. Starting at its first event costs one request.
         let first = if exact { done.next() } else { object_start(done.next()) };
@@ -78,6 +79,8 @@ pub(crate) async fn copy(
         match node.writer().write_events(&life, &row, &lines).await {
             Ok((id, last)) if id == archive && done < last => done = last,
             written => {
+                // A store without conditional writes declines the events of an incomplete object.
+                declined = if written.is_ok() { row.last_seq.0 - done.0 } else { 0 };
                 obstacle = written.err();
                 break;
             }
@@ -95,6 +98,7 @@ pub(crate) async fn copy(
         Some(error) => fail(&error),
         None => node.board().progress().pass_turn(Scope::Core(node.core()), &life, node.now()),
     }
+    node.board().progress().add_archived(Scope::Core(node.core()), done.0 - from.0 + declined);
     if from < done {
         return Some(done);
     }

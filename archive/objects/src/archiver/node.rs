@@ -51,6 +51,12 @@ pub trait Node: Clock {
     /// Has this core's shards free their share of `bytes`. See [`Status::has_tails`].
     async fn evict(&self, archive: ArchiveId, bytes: u64, has_tails: bool);
 
+    /// Tells this core's shards whether the node's own access to the archive fails.
+    async fn set_archive_failing(&self, is_failing: bool);
+
+    /// Whether this node's wall clock may decide that something in the archive is old.
+    fn trusts_clock(&self) -> bool;
+
     /// The simulator puts its checks around the worker here.
     fn writer(&self) -> &impl Writer {
         self.worker()

@@ -1,7 +1,8 @@
 //! Judges the archive by the events that wait for it. Errors cannot do that: a request may hang,
 //! and the next request that succeeds ends the error of another one.
 //!
-//! * A core stalls if its backlog has neither had a whole round, nor got writes without growing.
+//! * A core stalls if it has not begun and completed a round within the patience. It is excused if
+//!   its writes kept the backlog from growing over that time, or took as many events as waited.
 //! * A session stalls if all its turns fail, whatever happens to the others.
 //! * In the layout `packed`, events that are too large for a pack wait for the loop that writes
 //!   sessions' own objects. They stall if a step of that loop does not end, whatever packs do.
@@ -24,8 +25,8 @@ use crate::error::ArchiveError;
 /// An archive that throttles all writes for this long counts as unavailable. Some stores allow five
 /// writes of one object in five minutes.
 pub(super) const THROTTLED_MAX: Duration = Duration::from_secs(10 * 60);
-/// A backlog is compared with its size this long ago, since it grows between any two writes.
-const TREND: Duration = Duration::from_secs(10);
+/// The counts of the backlog show the effect of a write within this time.
+const RECENT: Duration = Duration::from_secs(10);
 /// The patience includes an upload of this length. A longer one extends it.
 const UPLOAD_COVERED: Duration = Duration::from_secs(30);
 
@@ -74,14 +75,26 @@ pub struct Progress {
     error: Option<(String, Duration)>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Core {
     /// The last time at which its backlog was in order.
     sound_at: Duration,
     /// The last time at which a session passed its turn.
     passed_at: Option<Duration>,
-    /// The times and the events of its counts, back to the last one before the [`TREND`].
-    counts: VecDeque<(Duration, u64)>,
+    /// The events that it has archived so far, or left to wait by design. The cores of a packed
+    /// round share their events.
+    archived: u64,
+    /// Its counts, back to the last one before the patience.
+    counts: VecDeque<Count>,
+    /// Whether the last count has excused it from a whole round.
+    is_keeping_up: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Count {
+    at: Duration,
+    waiting: u64,
+    archived: u64,
 }
 
 #[derive(Debug)]
@@ -113,27 +126,33 @@ impl Scope {
 
 impl Progress {
     /// Takes a core's periodic count of its unarchived events; `None` if no session waits.
-    pub fn count(&mut self, core: usize, events: Option<u64>, now: Duration) {
-        let new = || Core { sound_at: now, passed_at: None, counts: VecDeque::new() };
-        let known = self.cores.entry(core).or_insert_with(new);
-        known.counts.push_back((now, events.unwrap_or(0)));
-        while known.counts.get(1).is_some_and(|(at, _)| *at + TREND <= now) {
-            known.counts.pop_front();
+    pub fn count(&mut self, core: usize, events: Option<u64>, patience: Duration, now: Duration) {
+        let core =
+            self.cores.entry(core).or_insert_with(|| Core { sound_at: now, ..Core::default() });
+        let count = Count { at: now, waiting: events.unwrap_or(0), archived: core.archived };
+        core.counts.push_back(count);
+        while core.counts.get(1).is_some_and(|count| count.at + patience <= now) {
+            core.counts.pop_front();
+        }
+        if events.is_none() {
+            core.sound_at = now;
         }
 
-        let (_, earlier) = known.counts[0];
-        match (events, known.passed_at) {
-            (None, _) => known.sound_at = now,
-            (Some(events), Some(passed_at)) if events <= earlier => {
-                known.sound_at = known.sound_at.max(passed_at);
-            }
-            (Some(_), _) => {}
+        // A backlog that has arrived at once is compared with its full size.
+        let earlier = core.counts.iter().find(|count| count.at > core.sound_at).unwrap_or(&count);
+        let has_grown = count.waiting > earlier.waiting;
+        // A busy session never lets a round of packs complete, although its events wait briefly.
+        let has_turned_over = count.archived - earlier.archived >= earlier.waiting;
+        let takes_writes = core.passed_at.is_some_and(|at| now < at + patience);
+        core.is_keeping_up = takes_writes && (!has_grown || has_turned_over);
+        if core.is_keeping_up {
+            core.sound_at = core.sound_at.max(now.saturating_sub(patience));
         }
     }
 
     /// The longest wait beyond `patience`. A failing session comes first, since it has an error.
     pub fn stall(&self, patience: Duration, now: Duration) -> Option<Stall> {
-        let is_recent = |at: Duration| now < at + TREND;
+        let is_recent = |at: Duration| now < at + RECENT;
         let takes_writes = self.cores.values().any(|core| core.passed_at.is_some_and(is_recent));
 
         let stalled = self.failing.iter().filter(|(_, it)| it.is_stalled(patience, now));
@@ -160,7 +179,8 @@ impl Progress {
         let extensions = self.running.values().map(|running| running.extension);
         let extension = extensions.chain(ended.map(|(extension, _)| extension)).max();
         let patience = patience + extension.unwrap_or_default();
-        let sound_at = self.cores.values().map(|core| core.sound_at).min()?;
+        let behind = self.cores.values().filter(|core| !core.is_keeping_up);
+        let sound_at = behind.map(|core| core.sound_at).min()?;
         let error = self.error.as_ref().filter(|(_, at)| sound_at <= *at);
         (sound_at + patience <= now).then(|| Stall {
             waited: now - sound_at,
@@ -175,6 +195,12 @@ impl Progress {
         self.failing.remove(life);
         for core in self.cores_of(scope) {
             core.passed_at = Some(now);
+        }
+    }
+
+    pub(crate) fn add_archived(&mut self, scope: Scope, events: u64) {
+        for core in self.cores_of(scope) {
+            core.archived += events;
         }
     }
 
@@ -211,10 +237,11 @@ impl Progress {
         self.failing.retain(|life, it| !scope.covers(it.core) || round.has_seen(life.session()));
     }
 
-    /// Each session has had its turn, and none has more events than a turn copies.
-    pub(crate) fn complete_round(&mut self, scope: Scope, now: Duration) {
+    /// Each session has had its turn, and none has more events than a turn copies. Events that
+    /// have arrived since the round began may still wait.
+    pub(crate) fn complete_round(&mut self, scope: Scope, began_at: Duration) {
         for core in self.cores_of(scope) {
-            core.sound_at = now;
+            core.sound_at = core.sound_at.max(began_at);
         }
     }
 

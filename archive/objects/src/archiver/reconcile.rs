@@ -141,7 +141,8 @@ pub async fn run(host: &impl Host, start: Start) {
 impl<H: Host> Reconciler<'_, H> {
     /// Passes the findings on to the shards, the disk and the operator.
     async fn enforce(&self) {
-        let mut held = Some(self.findings.borrow().hold());
+        // The findings may have changed before this task first runs, and the shards have not.
+        let mut held = Some(if self.start.memory.is_copy { Hold::All } else { Hold::NONE });
         let mut logged = Vec::new();
         loop {
             let has_caught_up = self.host.has_caught_up().await;

@@ -13,6 +13,7 @@ use model::limits::{
 use model::metric::Metric;
 use tokio::sync::Notify;
 
+use super::access::Access;
 use super::progress::{Progress, THROTTLED_MAX};
 use crate::ownership::{Claim, Holder, NodeDirectory, Ownership};
 use crate::store::{Identity, Layout};
@@ -48,6 +49,8 @@ pub struct Status {
     pub refuses_writes: bool,
     /// Whether it concerns more than writes.
     pub refuses_reads: bool,
+    /// Why the last step of an erasure has failed. Other writes that succeed do not clear it.
+    pub erase_error: Option<String>,
     /// Advice to the operator about a working archive.
     pub advice: Option<String>,
     /// When the status last changed, by [`Clock::now`](super::Clock::now).
@@ -110,6 +113,7 @@ pub struct StatusBoard {
     pub(crate) directory: NodeDirectory,
     inner: Mutex<Inner>,
     progress: Mutex<Progress>,
+    access: Mutex<Access>,
     /// Unlike a `watch`, it wakes in a fixed order, which the simulator needs.
     changed: Notify,
 }
@@ -127,6 +131,8 @@ struct Inner {
     conflicts: BTreeSet<NumberedLife>,
     /// Sessions whose stored events are missing, or differ from those that were written.
     differing: BTreeSet<NumberedLife>,
+    /// Unreadable sessions with a deletion mark, whose groups have yet to confirm the deletion.
+    probably_deleted: BTreeSet<NumberedLife>,
     /// Sessions that the archive cannot store.
     rejected: BTreeSet<NumberedLife>,
     has_new_difference: bool,
@@ -156,6 +162,10 @@ pub(crate) enum ArchiveOperation {
 }
 
 impl ArchiveOperation {
+    pub(super) fn is_needed_to_write(self) -> bool {
+        matches!(self, Self::Identify | Self::Owner | Self::Write)
+    }
+
     fn is_change(self) -> bool {
         matches!(self, Self::Write | Self::Cleanup | Self::Adopt)
     }
@@ -170,7 +180,13 @@ impl StatusBoard {
     ) -> StatusBoard {
         let status = Status { kind, place, cluster, holder: directory.holder, ..Status::default() };
         let inner = Mutex::new(Inner { status, ..Inner::default() });
-        StatusBoard { directory, inner, progress: Mutex::default(), changed: Notify::new() }
+        StatusBoard {
+            directory,
+            inner,
+            progress: Mutex::default(),
+            access: Mutex::default(),
+            changed: Notify::new(),
+        }
     }
 
     /// Waits until `find` returns a value. It runs again after each failure or conflict, and after
@@ -207,6 +223,10 @@ impl StatusBoard {
 
     pub fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().expect("a panic would have ended the process")
+    }
+
+    pub(crate) fn access(&self) -> MutexGuard<'_, Access> {
+        self.access.lock().expect("a panic would have ended the process")
     }
 
     /// Whether the last attempt of an operation has failed.
@@ -251,6 +271,7 @@ impl StatusBoard {
 
     /// An operation failed, for another reason than a conflicting event.
     pub(crate) fn fails(&self, operation: ArchiveOperation, error: &str, now: Duration) {
+        self.access().on_failure(operation, now);
         if operation != ArchiveOperation::Read {
             self.progress().note_error(error.to_owned(), now);
         }
@@ -342,6 +363,10 @@ impl StatusBoard {
             tracing::warn!(archive = inner.status.place, "{advice}");
         }
         inner.status.advice = advice;
+    }
+
+    pub(crate) fn set_erase_error(&self, error: Option<String>) {
+        self.inner().status.erase_error = error;
     }
 
     pub(crate) fn set_unrestored(&self, sessions: Vec<SessionId>) {
@@ -453,6 +478,22 @@ impl StatusBoard {
         if self.inner().loss_accepted_at <= life.life.created_at {
             self.differs(life);
         }
+    }
+
+    /// The same for a session that the archive marks as deleted.
+    pub(crate) fn add_probably_deleted(&self, life: &NumberedLife) {
+        let mut inner = self.change();
+        if inner.probably_deleted.len() < ARCHIVE_CONFLICTS_SHOWN_MAX {
+            inner.probably_deleted.insert(life.clone());
+        }
+    }
+
+    pub(crate) fn has_probably_deleted(&self) -> bool {
+        !self.inner().probably_deleted.is_empty()
+    }
+
+    pub(crate) fn take_probably_deleted(&self) -> BTreeSet<NumberedLife> {
+        std::mem::take(&mut self.inner().probably_deleted)
     }
 
     /// Whether another session has come to differ since the last call.

@@ -22,6 +22,8 @@ pub use super::copier::Pace;
 
 /// Covers the claim of an archive after a reboot, and the retries of a write.
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
+/// The time between two checks of whether the node's access to the archive fails.
+const ACCESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
 pub struct Schedule {
@@ -42,7 +44,11 @@ impl Schedule {
 /// Runs the tasks for one core, and never returns. Those of a thread, or of the whole node, use its
 /// first core.
 pub async fn run(node: &impl Node, schedule: Schedule) {
-    let mut tasks = vec![rounds::run(node, schedule).boxed_local(), evict(node).boxed_local()];
+    let mut tasks = vec![
+        rounds::run(node, schedule).boxed_local(),
+        evict(node).boxed_local(),
+        report_access(node).boxed_local(),
+    ];
     if node.core() < node.worker().threads().count() {
         tasks.push(packing::run(node, schedule.pace).boxed_local());
     }
@@ -64,6 +70,19 @@ async fn evict(node: &impl Node) {
         let is_usable = !status.refuses_reads && status.is_owner() && status.is_trusted();
         if let Some(archive) = status.id.filter(|_| 0 < bytes && is_usable) {
             node.evict(archive, bytes, status.has_tails()).await;
+        }
+    }
+}
+
+/// Tells the core's shards when the node's access to the archive begins or ceases to fail.
+async fn report_access(node: &impl Node) {
+    let mut was_failing = false;
+    loop {
+        node.sleep(ACCESS_CHECK_INTERVAL).await;
+        let is_failing = node.board().access().is_failing(node.now());
+        if is_failing != was_failing {
+            node.set_archive_failing(is_failing).await;
+            was_failing = is_failing;
         }
     }
 }

@@ -1,5 +1,9 @@
 //! Divides a node's archiving among threads. They share one worker, whose locks order each
 //! session's operations. So the division spreads the load, and any thread may handle any session.
+//!
+//! A node therefore has one claim of the archive, one pool of connections, and one list of recent
+//! deletions and redactions. The simulator runs on one thread, so only tests of real servers cover
+//! the races between these threads.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

@@ -2,13 +2,14 @@
 
 mod checks;
 mod erasing;
+mod probing;
 mod reading;
 mod writing;
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::join4;
 use model::api::Event;
 use model::archived::Point;
 use model::config::ReadCacheSettings;
@@ -126,7 +127,8 @@ impl<S: Backend, C: Clock> Worker<S, C> {
 
     /// Does the periodic work, and never returns.
     pub async fn maintain(&self) {
-        join3(self.watch(), self.repeat_failed_reads(), self.clean_cache()).await;
+        let probe = self.probe_while_in_doubt();
+        join4(self.watch(), self.repeat_failed_reads(), self.clean_cache(), probe).await;
     }
 
     pub fn threads(&self) -> Threads {
@@ -157,7 +159,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             events.into_iter().map(|event| Line::of_event(event.seq, event.json)).collect();
         let compare = async |_| comparing::first_to_keep(&*self.store, life, stored, &lines).await;
         if let Some(seq) = self.attempt_read((life, stored), lines[0].seq, compare).await? {
-            self.board.is_unreadable(life);
+            self.report_unreadable(life).await;
             return Err(ArchiveError::Conflict(seq));
         }
         // The disk copies will be deleted for good, so the events must be in this archive.
@@ -244,6 +246,15 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         self.attempts(operation, fenced).await?
     }
 
+    /// A deletion may have erased the events meanwhile, before this node has applied it. The mark
+    /// alone does not prove that, since the cluster may have gone back in time.
+    async fn report_unreadable(&self, life: &NumberedLife) {
+        match Box::pin(self.store.is_deleted(life)).await {
+            Ok(true) => self.board.add_probably_deleted(life),
+            Ok(false) | Err(_) => self.board.is_unreadable(life),
+        }
+    }
+
     fn report_conflict(&self, life: &NumberedLife, error: Option<&ArchiveError>) {
         match error {
             None => self.board.conflicts(life, false),
@@ -258,6 +269,17 @@ impl<S: Backend, C: Clock> Worker<S, C> {
         &self,
         operation: ArchiveOperation,
         work: impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
+    ) -> ArchiveResult<T> {
+        self.board.access().on_start(operation, self.clock.now());
+        let result = self.retry(operation, &work).await;
+        self.board.access().on_end(operation);
+        result
+    }
+
+    async fn retry<T>(
+        &self,
+        operation: ArchiveOperation,
+        work: &impl AsyncFn(ArchiveId) -> ArchiveResult<T>,
     ) -> ArchiveResult<T> {
         // Without retries while the archive is unavailable, so that the queue does not block.
         let tries = if self.board.is_down(operation) { 1 } else { TRIES };

@@ -5,13 +5,18 @@ use bytes::Bytes;
 use model::canonical::fingerprint;
 use model::history::ImportedDedupe;
 use model::ids::{Micros, Seq};
+use model::json::surrogates::find_unpaired;
+use model::json::{Json, JsonObject};
 use model::redaction::{is_redacted, redact};
 use model::run::without_client_mark;
 use serde::Deserialize;
+use serde_json::Number;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 
 use crate::formats::timestamp;
+
+/// Deeper levels of two events are equal only if their texts are.
+const COMPARED_DEPTH_MAX: usize = 128;
 
 /// An event as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -190,16 +195,18 @@ pub fn is_same(one: &[u8], other: &[u8]) -> bool {
         return true;
     }
     let has_redacted = is_redacted(one) || is_redacted(other);
-    let members = |json: &[u8]| {
-        let redacted = has_redacted.then(|| redact(own_seq(json).unwrap_or(Seq(0)), json));
-        serde_json::from_slice::<Map<String, Value>>(redacted.as_deref().unwrap_or(json)).ok()
-    };
-    members(one).zip(members(other)).is_some_and(|(one, other)| same_members(one, other))
+    let redacted =
+        |json: &[u8]| has_redacted.then(|| redact(own_seq(json).unwrap_or(Seq(0)), json));
+    let (one_redacted, other_redacted) = (redacted(one), redacted(other));
+    let members = |json| Json::parse(json).ok()?.as_object();
+    let one = members(one_redacted.as_deref().unwrap_or(one));
+    let other = members(other_redacted.as_deref().unwrap_or(other));
+    one.zip(other).is_some_and(|(one, other)| is_same_event(one, other))
 }
 
-fn same_members(mut one: Map<String, Value>, mut other: Map<String, Value>) -> bool {
-    let mut time = |name| (string(one.remove(name)), string(other.remove(name)));
-    let (at, other_at) = time("inserted_at");
+fn is_same_event<'a>(mut one: JsonObject<'a>, mut other: JsonObject<'a>) -> bool {
+    let [at, other_at] = [&mut one, &mut other]
+        .map(|members| members.remove("inserted_at").and_then(Json::as_str).unwrap_or_default());
     if !timestamp::is_same(&at, &other_at) {
         return false;
     }
@@ -213,12 +220,34 @@ fn same_members(mut one: Map<String, Value>, mut other: Map<String, Value>) -> b
             !value.is_null() && value.as_object().is_none_or(|object| !object.is_empty())
         });
     }
-    one == other
+    has_same_members(&one, &other, COMPARED_DEPTH_MAX)
 }
 
-fn string(value: Option<Value>) -> String {
-    match value {
-        Some(Value::String(text)) => text,
-        Some(_) | None => String::new(),
+fn has_same_members(one: &JsonObject<'_>, other: &JsonObject<'_>, depth_left: usize) -> bool {
+    one.keys().eq(other.keys())
+        && one.values().zip(other.values()).all(|(a, b)| is_same_value(*a, *b, depth_left))
+}
+
+/// Whether two texts differ only in white space, escapes, the order of members, and spellings of a
+/// number that a parser does not keep.
+fn is_same_value(one: Json<'_>, other: Json<'_>, depth_left: usize) -> bool {
+    if one.text() == other.text() {
+        return true;
+    }
+    // Decoded names would not tell two unpaired surrogates apart.
+    if find_unpaired(one.text()).or(find_unpaired(other.text())).is_some() {
+        return one.to_string() == other.to_string();
+    }
+    let Some(depth_left) = depth_left.checked_sub(1) else { return false };
+    if let Some((one, other)) = one.as_object().zip(other.as_object()) {
+        return has_same_members(&one, &other, depth_left);
+    }
+    if let Some((one, other)) = one.as_array().zip(other.as_array()) {
+        return one.len() == other.len()
+            && one.into_iter().zip(other).all(|(a, b)| is_same_value(a, b, depth_left));
+    }
+    match [one, other].map(|json| json.text().parse::<Number>()) {
+        [Ok(one), Ok(other)] => one == other,
+        _ => one.to_string() == other.to_string(),
     }
 }

@@ -1,6 +1,9 @@
 //! Packs that their writer has not removed: it was restarted or removed, or its cluster was lost.
 //! Any node covers them from the archive alone, so it does not matter whether its cluster has their
 //! sessions.
+//!
+//! If a part does not follow its session's objects, the node first looks for the missing events in
+//! the other packs.
 
 use std::collections::BTreeMap;
 

@@ -239,7 +239,7 @@ fn line_start(session: &str) -> String {
     if REPEATED_ID_BYTES_MAX < session.len() {
         return "{".to_owned();
     }
-    format!("{{\"session\":{},", serde_json::Value::from(session))
+    format!("{{\"session\":{},", model::json::quoted(session))
 }
 
 /// The bytes of earlier events that an object with `new` events may repeat. All objects stay, so

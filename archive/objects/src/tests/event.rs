@@ -56,6 +56,32 @@ fn equal_events_in_other_formats() {
 }
 
 #[test]
+fn payloads_are_compared_by_their_meaning() {
+    let event = |payload: &str| OWN.replace("1.0", payload).into_bytes();
+    let nested = |depth: usize, gap: &str| "[".repeat(depth) + gap + &"]".repeat(depth);
+    for (one, other) in [
+        (r#"{"a":1,"b":"/"}"#, r#"{ "b":"\/", "a":2, "a":1 }"#),
+        ("1E2", "1e2"),
+        (r#"["\ud83d"]"#, r#"[ "\uD83D"]"#),
+        (r#"{"$serde_json::private::Number":"x"}"#, r#"{"$serde_json::private::Number": "x"}"#),
+        (&nested(100, ""), &nested(100, " ")),
+    ] {
+        assert!(is_same(&event(one), &event(other)), "{one} is {other}");
+    }
+    for (one, other) in [
+        ("1", "1.0"),
+        ("1", r#""1""#),
+        ("[1]", "[1,1]"),
+        (r#"{"\ud800":1}"#, r#"{"\ud801":1}"#),
+        (r#"{"a":null}"#, "{}"),
+        ("1", r#"{"$serde_json::private::RawValue":"1"}"#),
+        (&nested(1_000, "1"), &nested(1_000, "2")),
+    ] {
+        assert!(!is_same(&event(one), &event(other)), "{one} is not {other}");
+    }
+}
+
+#[test]
 fn a_time_counts_with_its_offset() {
     let at = |time: &str| OWN.replace("2026-01-01T00:00:00.123456Z", time);
     let own = Members::read(OWN.as_bytes()).unwrap().at().unwrap();

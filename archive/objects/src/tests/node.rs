@@ -12,6 +12,7 @@ use model::ids::{ArchiveId, Micros};
 use model::life::Life;
 use model::request::Request;
 
+use super::holds::Told;
 use super::memory::{Memory, MemoryWorker, lines};
 use crate::Objects;
 use crate::archiver::{Clock, Node};
@@ -30,6 +31,7 @@ pub(super) struct TestNode {
     pub(super) reads: RefCell<Vec<(u64, u64)>>,
     /// Later events are unavailable.
     pub(super) last_seq: u64,
+    pub(super) told: Told,
 }
 
 impl TestNode {
@@ -42,6 +44,7 @@ impl TestNode {
             was_asked: Cell::default(),
             reads: RefCell::default(),
             last_seq: u64::MAX,
+            told: Told::default(),
         }
     }
 }
@@ -127,4 +130,10 @@ impl Node for TestNode {
     }
 
     async fn evict(&self, _: ArchiveId, _: u64, _: bool) {}
+
+    async fn set_archive_failing(&self, _: bool) {}
+
+    fn trusts_clock(&self) -> bool {
+        true
+    }
 }

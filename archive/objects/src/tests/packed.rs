@@ -232,6 +232,12 @@ impl archiver::Node for Node {
         0
     }
 
+    async fn set_archive_failing(&self, _: bool) {}
+
+    fn trusts_clock(&self) -> bool {
+        true
+    }
+
     async fn evict(&self, _: ArchiveId, _: u64, _: bool) {}
 }
 

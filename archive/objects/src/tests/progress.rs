@@ -29,7 +29,7 @@ fn stalls(step: impl Fn(&mut Progress, Duration) -> Option<u64>) -> Vec<(u64, St
     let judge = |second| {
         let now = Duration::from_secs(second);
         let events = step(&mut progress, now);
-        progress.count(0, events, now);
+        progress.count(0, events, PATIENCE, now);
         Some((second, progress.stall(PATIENCE, now)?))
     };
     (0..=1_200).step_by(2).filter_map(judge).collect()
@@ -75,8 +75,50 @@ fn a_backlog_stalls_only_while_it_grows() {
         progress.pass_turn(NODE, &life("busy"), now);
         Some(10_000 - now.as_secs().abs_diff(100))
     });
-    assert_eq!(span(&found), Some((40, 104)));
+    assert_eq!(span(&found), Some((40, 118)));
     assert!(found.iter().all(|(_, stall)| stall.takes_writes));
+}
+
+/// A wave of events arrives every 16 seconds, and the archive takes 80 in that time.
+fn waves(events: u64) -> Vec<(u64, Stall)> {
+    stalls(|progress, now| {
+        progress.pass_turn(CORE, &life("busy"), now);
+        progress.add_archived(CORE, 10);
+        Some(events * (now.as_secs() / 16 + 1) - 5 * now.as_secs())
+    })
+}
+
+#[test]
+fn a_backlog_that_grows_in_waves_stalls_although_it_shrinks_between_them() {
+    let found = waves(400);
+    assert_eq!(span(&found), Some((40, 1_200)));
+    assert_eq!(found.last().unwrap().1.waited, Duration::from_secs(1_200));
+}
+
+#[test]
+fn a_long_round_does_not_end_the_wait_of_events_that_arrived_during_it() {
+    let found = stalls(|progress, now| {
+        progress.pass_turn(CORE, &life("busy"), now);
+        if now.as_secs() > 0 && now.as_secs().is_multiple_of(60) {
+            progress.complete_round(CORE, now - Duration::from_secs(60));
+        }
+        Some(now.as_secs() + 1)
+    });
+    assert_eq!(span(&found), Some((40, 1_200)));
+}
+
+#[test]
+fn waves_that_the_archive_takes_in_time_need_no_whole_round() {
+    assert_eq!(waves(80), []);
+}
+
+#[test]
+fn a_large_backlog_that_arrives_at_once_and_shrinks_is_no_stall() {
+    let found = stalls(|progress, now| {
+        progress.pass_turn(CORE, &life("busy"), now);
+        (now.as_secs() > 100).then(|| 1_000_000 - now.as_secs())
+    });
+    assert_eq!(found, []);
 }
 
 #[test]

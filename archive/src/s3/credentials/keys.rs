@@ -1,9 +1,10 @@
 //! One set of keys, and the formats in which services send it.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use model::json::Json;
 use rusoto_credential::StaticProvider;
-use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -55,8 +56,10 @@ impl Keys {
     /// # Errors
     /// What the response lacks.
     pub(super) fn from_json(text: &str) -> Result<Keys, String> {
-        let json: Value = serde_json::from_str(text).map_err(|_| "is not JSON")?;
-        let field = |name: &str| json[name].as_str();
+        let members = Json::parse(text).map_err(|_| "is not JSON")?.as_object().unwrap_or_default();
+        let texts: BTreeMap<_, _> =
+            members.into_iter().filter_map(|(name, json)| Some((name, json.as_str()?))).collect();
+        let field = |name: &str| texts.get(name).map(|text| &**text);
         Keys::from_fields(["AccessKeyId", "SecretAccessKey", "Token"], field)?
             .expiring(field("Expiration"))
     }

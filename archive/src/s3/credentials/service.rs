@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, Response};
 use model::config::ServiceUrl;
-use serde_json::Value;
+use model::json::Json;
 
 use crate::retry::{self, Retries, User};
 use crate::s3::response::{WORDS_MAX, element, redact};
@@ -116,10 +116,10 @@ fn error_of(text: &str) -> (Option<String>, Option<String>) {
         return (field("Code"), field("Message"));
     }
     if text.starts_with('{') {
-        let json: Value = serde_json::from_str(text).unwrap_or_default();
-        let field = |names: [&str; 2]| names.iter().find_map(|name| json[*name].as_str());
+        let json = Json::parse(text).unwrap_or_default();
+        let field = |names: [&str; 2]| names.iter().find_map(|name| json.member(name).as_str());
         let (code, message) = (field(["Code", "code"]), field(["Message", "message"]));
-        return (code.map(str::to_owned), message.map(str::to_owned));
+        return (code.map(String::from), message.map(String::from));
     }
     (None, text.lines().next().map(str::to_owned))
 }

@@ -17,13 +17,14 @@ use crate::report::{Figure, Report, Unit};
 use crate::request::{Target, payload};
 use crate::scenario::disk::{bandwidth, per_second};
 use crate::scenario::product::store::Failure;
+use crate::scenario::stored::{Stored, flush};
 use crate::scenario::{
     add_compared, binaries, cpu_per_request, errors, in_turns, judge, mebibytes, rounds, seconds,
     target,
 };
 use crate::scratch::Scratch;
 use crate::server::{Binary, Server};
-use crate::workload::{Appends, create_sessions};
+use crate::workload::{Appends, create_sessions, exhaust};
 
 pub(crate) const WRITE: &str = "write";
 pub(crate) const REPLAY: &str = "replay";
@@ -80,6 +81,27 @@ pub(crate) fn measure(
             measured.rotate_left(options.peer.into());
             let case = format!("{}, {} x {} B", background.name, options.batch, payload.len());
             add_compared(&mut report, &case, measured, &[WRITE, WRITE_CPU, REPLAY, REPLAY_CPU]);
+
+            let Some(megabytes) = options.equal_replays else { continue };
+            let round = Round { options, common, payload, report: &mut report };
+            let batch_bytes = u64::from(options.batch) * payload.len() as u64;
+            let batches = (u64::from(megabytes.get()) * 1_000_000).div_ceil(batch_bytes);
+            let mut measured = in_turns(run, contenders.iter(), |(name, starcite)| {
+                let replays = match starcite {
+                    Some((binary, producer)) => {
+                        round.replays_of_starcite(binary, *producer, batches)
+                    }
+                    None => round.replays_of_valkey(batches),
+                };
+                Ok((name.as_str(), replays.map_err(|why| format!("{name}: {why}"))?))
+            })?;
+            measured.rotate_left(options.peer.into());
+            for (index, source) in ["from memory", "after a flush"].into_iter().enumerate() {
+                let figures = measured.iter().map(|(name, all)| (*name, all[index].to_vec()));
+                let case =
+                    format!("{}, {megabytes} MB of {} B {source}", background.name, payload.len());
+                add_compared(&mut report, &case, figures.collect(), &[REPLAY, REPLAY_CPU]);
+            }
         }
 
         let [writes, reads] = bandwidth(&common.dir, seconds(options.seconds)? / 8)?;
@@ -126,6 +148,45 @@ impl Round<'_> {
         Ok(figures)
     }
 
+    /// Stores so many batches, and replays them before and after a flush.
+    fn replays_of_starcite(
+        &self,
+        binary: &Binary,
+        producer: Producer,
+        batches: u64,
+    ) -> Result<[[Figure; 3]; 2], Failure> {
+        let clients = self.options.clients.into();
+        let stored = Stored::start(&binary.path, &self.common.dir, clients)?;
+        let Stored { server, target, .. } = &stored;
+        let batch = self.options.batch as usize;
+        let appends =
+            Appends::new(target, clients, 0..clients, clients, self.payload, batch, producer);
+        exhaust(target, clients, appends.limited(batches))?;
+
+        let events = batches * u64::from(self.options.batch);
+        let replay = || self.replay(&server.process, events, |client| tail(target, client));
+        let from_memory = replay()?;
+        if stored.chunk_bytes()? > 0 {
+            return Err("the server has flushed by itself: choose fewer megabytes".into());
+        }
+        flush(target)?;
+        Ok([from_memory, replay()?])
+    }
+
+    /// Valkey has only its memory, so both replays read that.
+    fn replays_of_valkey(&self, batches: u64) -> Result<[[Figure; 3]; 2], Failure> {
+        let server = PeerServer::start(Peer::Valkey, &self.common.dir)?;
+        let target = target(server.address.into(), None, 0);
+        let clients = self.options.clients.into();
+        let entries = Entries::new(&target.prefix, 0..clients, self.payload, 1);
+        exhaust(&target, clients, entries.pipelined(self.options.batch as usize).limited(batches))?;
+
+        let events = batches * u64::from(self.options.batch);
+        let count = RANGE_BYTES.div_ceil(self.payload.len());
+        let replay = || self.replay(&server.process, events, |it| ranges(&target, it, count));
+        Ok([replay()?, replay()?])
+    }
+
     /// Also returns the number of acknowledged events, including those of the warm-up.
     fn write(
         &mut self,
@@ -167,7 +228,7 @@ impl Round<'_> {
         acknowledged: u64,
         read: impl Fn(usize) -> Result<u64, Failure> + Sync,
     ) -> Result<[Figure; 3], Failure> {
-        let before = server.cpu()?;
+        let before = server.cpu_of_threads()?;
         let began = Instant::now();
         let events = thread::scope(|scope| {
             let read = &read;
@@ -183,7 +244,7 @@ impl Round<'_> {
         }
         Ok([
             self.rate(REPLAY, events, time),
-            cpu_per_request(REPLAY_CPU, server.cpu()?.saturating_sub(before), events),
+            cpu_per_request(REPLAY_CPU, server.cpu_of_threads()?.saturating_sub(before), events),
             Figure::count("replayed events", events),
         ])
     }

@@ -1,8 +1,9 @@
-//! The `cluster-appends` scenario: appends without a producer on three nodes, in a closed loop.
+//! The `cluster-appends` scenario: appends on three nodes, in a closed loop.
 //!
 //! Starcite's clients have a session each, and are spread over the nodes, which forward to the
 //! leaders. Those of NATS have a subject each in one stream, and connect to its leader.
 
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -58,11 +59,16 @@ pub(crate) fn run(options: &ClusterAppends, common: &Common) -> Result<Report, S
         let _hogs = Hogs::start(background.hogs);
         for clients in &options.clients {
             allow_connections(clients.get())?;
-            let measured = in_turns(run, clusters.iter(), |(name, cluster)| {
-                Ok((name.as_str(), cluster.round(options, clients.get() as usize, &mut report)?))
-            })?;
-            let case = format!("{}, {clients} clients", background.name);
-            add_compared(&mut report, &case, measured, &["appends", "p50", "p99", SERVER_CPU]);
+            for producer in options.producer.iter().copied() {
+                let measured = in_turns(run, clusters.iter(), |(name, cluster)| {
+                    let figures =
+                        cluster.round(options, clients.get() as usize, producer, &mut report)?;
+                    Ok((name.as_str(), figures))
+                })?;
+                let suffix = producer.suffix(&[Producer::Without, Producer::With]);
+                let case = format!("{}, {clients} clients{suffix}", background.name);
+                add_compared(&mut report, &case, measured, &["appends", "p50", "p99", SERVER_CPU]);
+            }
         }
         Ok(())
     })?;
@@ -99,6 +105,7 @@ impl Cluster {
         &self,
         options: &ClusterAppends,
         clients: usize,
+        producer: Producer,
         report: &mut Report,
     ) -> Result<Vec<Figure>, String> {
         let payload = payload(PAYLOAD_BYTES)?;
@@ -114,14 +121,17 @@ impl Cluster {
                 let target = target(nodes[0], None, 0);
                 create_sessions(&target, clients)?;
                 let all = 0..clients;
-                let appends =
-                    Appends::new(&target, clients, all, clients, &payload, 1, Producer::Without);
+                let appends = Appends::new(&target, clients, all, clients, &payload, 1, producer);
                 let workloads = vec![(clients, appends.spread_over(nodes))];
                 load::run(&plan(target.address), workloads, edge).map(|it| it.0)
             }
             Cluster::Nats { addresses, .. } => {
-                let workloads = vec![(clients, Publishers::new(clients, &payload))];
-                load::run(&plan(nats::leader(addresses)?.into()), workloads, edge).map(|it| it.0)
+                let target = target(nats::leader(addresses)?.into(), None, 0);
+                let publishers = match producer {
+                    Producer::Without => Publishers::new(clients, &payload),
+                    Producer::With => Publishers::with_ids(clients, &payload, &target.prefix),
+                };
+                load::run(&plan(target.address), vec![(clients, publishers)], edge).map(|it| it.0)
             }
         };
         let outcome = outcome.map_err(|failure| failure.to_string())?;
@@ -147,16 +157,38 @@ impl Cluster {
 }
 
 /// The clients of NATS, each with its message.
-pub(crate) struct Publishers(Vec<(Vec<u8>, Prose)>);
+pub(crate) struct Publishers {
+    messages: Vec<(Vec<u8>, Prose)>,
+    /// The number in the latest message's id, if messages have ids.
+    number: Option<u64>,
+    /// Bytes of a message after its id.
+    after_id_bytes: usize,
+}
 
 impl Publishers {
+    const NUMBER_DIGITS: usize = 12;
+
     pub(crate) fn new(clients: usize, payload: &str) -> Publishers {
-        let publisher = |client| {
-            let message =
-                format!("PUB s0.{client} ack.{client} {}\r\n{payload}\r\n", payload.len());
-            (message.into_bytes(), Prose::of_writer(client))
-        };
-        Publishers((0..clients).map(publisher).collect())
+        let message =
+            |client| format!("PUB s0.{client} ack.{client} {}\r\n{payload}\r\n", payload.len());
+        Publishers::of((0..clients).map(message))
+    }
+
+    /// The stream deduplicates these messages. No other round may have the same prefix.
+    pub(crate) fn with_ids(clients: usize, payload: &str, prefix: &str) -> Publishers {
+        let number = "0".repeat(Publishers::NUMBER_DIGITS);
+        let head = format!("NATS/1.0\r\nNats-Msg-Id: {prefix}-{number}\r\n\r\n");
+        let sizes = format!("{} {}", head.len(), head.len() + payload.len());
+        let message =
+            |client| format!("HPUB s0.{client} ack.{client} {sizes}\r\n{head}{payload}\r\n");
+
+        let after_id_bytes = "\r\n\r\n".len() + payload.len() + "\r\n".len();
+        Publishers { number: Some(0), after_id_bytes, ..Publishers::of((0..clients).map(message)) }
+    }
+
+    fn of(messages: impl Iterator<Item = String>) -> Publishers {
+        let messages = messages.map(String::into_bytes).zip((0..).map(Prose::of_writer));
+        Publishers { messages: messages.collect(), number: None, after_id_bytes: 0 }
     }
 }
 
@@ -167,15 +199,22 @@ impl Workload for Publishers {
         } else {
             request.clear();
         }
-        let (message, prose) = &mut self.0[client];
+        let (message, prose) = &mut self.messages[client];
         prose.renew(message);
+        if let Some(number) = &mut self.number {
+            *number += 1;
+            let width = Publishers::NUMBER_DIGITS;
+            let start = message.len() - self.after_id_bytes - width;
+            write!(&mut message[start..], "{number:0width$}").expect("the message has room");
+        }
         request.extend_from_slice(message);
         true
     }
 
     fn answered(&mut self, _client: usize, _status: u16, body: &[u8]) -> Verdict {
-        // An error has the seq 0.
-        if Some(0) < seq_of(body) { Verdict::Done } else { Verdict::Wrong }
+        // An error has the seq 0. The stream does not store a duplicate.
+        let is_stored = seq_of(body) > Some(0) && memmem::find(body, b"duplicate").is_none();
+        if is_stored { Verdict::Done } else { Verdict::Wrong }
     }
 
     /// The server's greeting and its pings can surround an acknowledgement.

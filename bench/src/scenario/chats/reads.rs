@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use model::limits::GROUPS_DEFAULT;
 
-use self::chat::{Chat, Read, Style};
-use self::postgres::Postgres;
+use self::chat::{Chat, Read, SHOWN, Style};
+use self::postgres::{Output, Postgres};
 use self::starcite::Starcite;
 use crate::hog::Hogs;
 use crate::options::{ChatReads, Common};
@@ -22,6 +22,15 @@ use crate::scenario::{in_turns, quotient, rounds, seconds};
 
 const CONNECTIONS: usize = 8;
 const CHATS_PER_USER: usize = 50;
+
+/// Starcite without and with gzip, and PostgreSQL with each [`Output`].
+#[derive(Debug, Clone, Copy)]
+enum Side {
+    Plain,
+    Rows,
+    Json,
+    Gzip,
+}
 
 /// Runs the scenario. Looks for PostgreSQL in the directories of `path`.
 ///
@@ -52,7 +61,9 @@ fn measure(options: &ChatReads, common: &Common, path: &OsStr) -> Result<Report>
     let long = chats(1, 1, Style::UseChat, many);
     let joined = chats(2, 4, Style::Tokens, few);
     let long_joined = chats(3, 1, Style::Tokens, many);
-    let all = [&short[..], &usual, &long, &joined, &long_joined].concat();
+    let with_runs = chats(4, SHOWN, Style::UseChat, 1);
+    let streamed = chats(5, 1, Style::StreamedTokens, few);
+    let all = [&short[..], &usual, &long, &joined, &long_joined, &with_runs, &streamed].concat();
 
     let postgres = Postgres::filled(common, path, &all)?;
     let [single, grouped, cluster] = thread::scope(|scope| {
@@ -66,29 +77,33 @@ fn measure(options: &ChatReads, common: &Common, path: &OsStr) -> Result<Report>
     let [single, grouped, cluster] = [single?, grouped?, cluster?];
 
     let sidebars = &short[..users];
-    let cases: [(&str, _, _, &[Chat]); 9] = [
+    let cases: [(&str, _, _, &[Chat]); 11] = [
         (&format!("last 20 messages of {few} turns"), &single, Read::Opening, &usual),
         (&format!("last 20 messages of {many} turns"), &single, Read::Opening, &long),
         (&format!("history of {many} turns"), &single, Read::History, &long),
         ("last 20 messages, joined from tokens", &single, Read::Opening, &joined),
+        ("last 20 messages, joined from streamed tokens", &single, Read::Opening, &streamed),
         ("history, joined from tokens", &single, Read::History, &long_joined),
         ("sidebar", &single, Read::Sidebar, sidebars),
         ("sidebar with last_event", &single, Read::Previews, sidebars),
+        ("sidebar with last_event, after runs", &single, Read::Previews, &with_runs[..1]),
         (&format!("sidebar with {groups} groups"), &grouped, Read::Sidebar, sidebars),
         ("sidebar on three nodes", &cluster, Read::Sidebar, sidebars),
     ];
     rounds(common, |run, background| {
         let _hogs = Hogs::start(background.hogs);
         for (name, starcite, read, chats) in cases {
-            let codings = [Some("identity"), None, Some("gzip")];
-            let micros = in_turns(run, codings.into_iter(), |coding| {
-                let micros = match coding {
-                    Some(coding) => starcite.measure(read, chats, coding, time),
-                    None => postgres.measure(read, chats, time),
+            let sides = [Side::Plain, Side::Rows, Side::Json, Side::Gzip];
+            let micros = in_turns(run, sides.into_iter(), |side| {
+                let micros = match side {
+                    Side::Plain => starcite.measure(read, chats, "identity", time),
+                    Side::Rows => postgres.measure(read, chats, Output::Rows, time),
+                    Side::Json => postgres.measure(read, chats, Output::Json, time),
+                    Side::Gzip => starcite.measure(read, chats, "gzip", time),
                 };
                 micros.map_err(|failure| format!("{name}: {}", explain(&failure)))
             })?;
-            let figures = figures(micros[0], micros[1], micros[2]);
+            let figures = figures(micros[0], micros[1], micros[2], micros[3]);
             report.add(&format!("{}, {name}", background.name), figures);
         }
         Ok(())
@@ -97,18 +112,17 @@ fn measure(options: &ChatReads, common: &Common, path: &OsStr) -> Result<Report>
     Ok(report)
 }
 
-fn figures(plain: f64, postgres: f64, compressed: f64) -> Vec<Figure> {
-    let mut figures = vec![Figure::new("PostgreSQL cpu/read", Unit::Micros, postgres)];
-    for (name, micros) in [("Starcite", plain), ("with gzip", compressed)] {
-        figures.push(Figure::new(format!("{name} cpu/read"), Unit::Micros, micros));
-        if 0.0 < postgres {
-            figures.push(Figure::new(
-                format!("{name} / PostgreSQL"),
-                Unit::Ratio,
-                micros / postgres,
-            ));
+/// PostgreSQL does not compress, so gzip has no ratio.
+fn figures(plain: f64, rows: f64, json: f64, compressed: f64) -> Vec<Figure> {
+    let cpu = |name: &str, micros| Figure::new(format!("{name} cpu/read"), Unit::Micros, micros);
+    let mut figures = vec![cpu("Starcite", plain)];
+    for (name, micros) in [("PostgreSQL", rows), ("PostgreSQL with JSON", json)] {
+        figures.push(cpu(name, micros));
+        if micros > 0.0 {
+            figures.push(Figure::new(format!("Starcite / {name}"), Unit::Ratio, plain / micros));
         }
     }
+    figures.push(cpu("with gzip", compressed));
     figures
 }
 

@@ -99,7 +99,7 @@ impl Cluster {
     pub(super) fn work(&self) -> Result<f64, String> {
         let work = |node: &Server| match self.counts_instructions {
             true => callgrind::instructions(&node.process, self.scratch.path()),
-            false => node.process.cpu().map(|time| time.as_secs_f64() * 1e6),
+            false => node.process.cpu_of_threads().map(|time| time.as_secs_f64() * 1e6),
         };
         self.nodes.iter().map(work).sum()
     }

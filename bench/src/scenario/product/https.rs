@@ -1,6 +1,6 @@
 //! An HTTP/1.1 connection with or without TLS, whose bodies are written and read piece by piece.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
 use flate2::read::GzDecoder;
@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::scenario::product::store::Result;
+use crate::scenario::product::store::{Failure, Result};
 use crate::server::credentials::HOST;
 
 pub(super) struct Connection(BufReader<Box<dyn Socket>>);
@@ -44,7 +44,8 @@ impl Connection {
             None => while self.chunk(&mut body).await? {},
         }
         if head.contains("content-encoding: gzip") {
-            return Ok((status, io::read_to_string(GzDecoder::new(&body[..]))?));
+            let text = io::read_to_string(GzDecoder::new(&body[..]));
+            return Ok((status, text.map_err(|error| format!("a response is no gzip: {error}"))?));
         }
         Ok((status, String::from_utf8(body)?))
     }
@@ -76,8 +77,17 @@ impl Connection {
     async fn line(&mut self) -> Result<String> {
         let mut line = String::new();
         match self.0.read_line(&mut line).await? {
-            0 => Err("the server closed the connection".into()),
+            0 => {
+                Err(io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection")
+                    .into())
+            }
             _ => Ok(line),
         }
     }
+}
+
+/// Whether the server has closed a connection. One that has crashed refuses the next.
+pub(super) fn is_closed(failure: &Failure) -> bool {
+    let kinds = [ErrorKind::BrokenPipe, ErrorKind::ConnectionReset, ErrorKind::UnexpectedEof];
+    failure.downcast_ref::<io::Error>().is_some_and(|error| kinds.contains(&error.kind()))
 }

@@ -192,10 +192,15 @@ impl Store for Client {
 
     async fn follow(&self, chat: Chat, _question: u64, _tokens: u32) -> Result<impl Reader> {
         let rows = self.query(STREAM, &[&chat.to_string()]).await?;
+        let key: String = rows.first().ok_or("the chat does not exist")?.try_get("stream")?;
+        let mut valkey = self.idle.take(Valkey::open(self.valkey)).await?;
+        // `XREAD BLOCK` has no response before the first token, so this stands for its round trip.
+        valkey.send(&[&["XLEN", &key]]).await?;
+        valkey.receive().await?;
         Ok(StreamReader {
-            key: rows.first().ok_or("the chat does not exist")?.try_get("stream")?,
+            key,
             cursor: "0".to_owned(),
-            valkey: Some(self.idle.take(Valkey::open(self.valkey)).await?),
+            valkey: Some(valkey),
             idle: &self.idle,
             strings: VecDeque::new(),
         })

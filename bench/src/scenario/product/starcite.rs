@@ -211,7 +211,8 @@ impl Store for Client {
     }
 
     async fn begin(&self, chat: Chat, _question: u64) -> Result<Run> {
-        let start = json!({"idempotency_key": self.random_id(), "ttl_seconds": 30});
+        // On a busy machine, a shorter lease would end a run whose tokens are only late.
+        let start = json!({"idempotency_key": self.random_id(), "ttl_seconds": 3600});
         let number = number(&self.post(chat, &format!("/{chat}/runs"), start).await?, "run")?;
         let (producer, events) = (self.random_id(), String::new());
         Ok(Run { chat, number, producer, acknowledged: 0, sent: 0, upload: None, events })
@@ -258,7 +259,7 @@ impl Client {
         let Some(mut upload) = run.upload.take() else { return Ok(()) };
         let _ = upload.send("0\r\n\r\n").await;
         let receipt = match upload.response().await {
-            Err(_) | Ok((429 | 503, _)) => {
+            Err(_) | Ok((408 | 429 | 503, _)) => {
                 self.web.await_retry().await;
                 parse(
                     self.web

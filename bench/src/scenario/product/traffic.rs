@@ -8,8 +8,8 @@ use std::{fs, thread};
 use futures_util::future::try_join;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::timeout;
 
+use crate::client::patience::{SILENCE_MAX, while_progressing};
 use crate::cpu;
 use crate::options::{Form, Product};
 use crate::process::Process;
@@ -33,8 +33,6 @@ const FILL_WRITERS: usize = 32;
 const OPENED_MESSAGES: usize = 20;
 const TURNS_PER_CREATION: usize = 4;
 const TURNS_PER_DELETION: usize = 20;
-/// The longest delay of a visit or a turn. It also bounds how many are in progress.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Traffic<S> {
     pub(super) store: S,
@@ -47,6 +45,8 @@ pub(super) struct Traffic<S> {
     slow_tokens: RefCell<SlowTokens>,
     /// The number of texts so far, which seeds the next one.
     texts: Cell<usize>,
+    /// The number of results that the store has returned. A round's schedule bounds it.
+    progress: Cell<u64>,
     failures: Cell<u64>,
     first_failure: OnceCell<String>,
 }
@@ -108,11 +108,12 @@ impl<S: Store> Traffic<S> {
             timeline: RefCell::new(Timeline::new(schedule.measured())),
             slow_tokens: RefCell::default(),
             texts: Cell::new(0),
+            progress: Cell::new(0),
             failures: Cell::new(0),
             first_failure: OnceCell::new(),
         };
         let chats = stream::iter(0..users * SIDEBAR_CHATS).map(Ok);
-        let fill = |chat| within(TIMEOUT, traffic.fill_chat(chat % users, options.tokens));
+        let fill = |chat| traffic.patiently(traffic.fill_chat(chat % users, options.tokens));
         let filled = traffic.runtime.block_on(chats.try_for_each_concurrent(FILL_WRITERS, fill));
         filled.map_err(|failure| format!("the fill has failed: {}", explain(&failure)))?;
         Ok(traffic)
@@ -130,10 +131,10 @@ impl<S: Store> Traffic<S> {
             servers.iter().map(|it| Ok(it.1.cpu_with_children()?)).chain([own]).collect()
         };
         let turns = self.arrivals(self.schedule.turns(self.rounds), |turn, clock| {
-            within(TIMEOUT + TOKEN_GAP * turn.tokens, self.turn(turn, clock))
+            self.patiently(self.turn(turn, clock))
         });
         let visits = self.arrivals(self.schedule.visits(self.rounds), |visit, clock| {
-            within(TIMEOUT, self.visit(visit.chat, clock))
+            self.patiently(self.visit(visit.chat, clock))
         });
         let [before, after] = thread::scope(|scope| {
             let meter = scope.spawn(|| [measured.start, measured.end].map(cpu_at));
@@ -254,6 +255,7 @@ impl<S: Store> Traffic<S> {
             let question = self.ask(chat).await?;
             let answer = self.compose(chat, tokens as usize);
             self.store.import(chat, question, &answer).await?;
+            self.progress.update(|count| count + 1);
             self.ledger.borrow_mut().acknowledge(chat, Instant::now());
         }
         self.ledger.borrow_mut().set(chat, State::Idle { began, ended: Instant::now() });
@@ -292,14 +294,19 @@ impl<S: Store> Traffic<S> {
     }
 
     fn record(&self, operation: Operation, planned: Duration, due: Instant) {
+        if !matches!(operation, Operation::Lag) {
+            self.progress.update(|count| count + 1);
+        }
+
         let latency = due.elapsed();
         self.timeline.borrow_mut().record(operation, planned, latency);
         if matches!(operation, Operation::Token) && self.schedule.measured().contains(&planned) {
             self.slow_tokens.borrow_mut().record(latency);
         }
     }
-}
 
-async fn within(time: Duration, work: impl Future<Output = Result<()>>) -> Result<()> {
-    timeout(time, work).await.map_err(|_| format!("it did not end within {time:?}"))?
+    async fn patiently(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
+        let result = while_progressing(&self.progress, SILENCE_MAX, work).await;
+        result.ok_or_else(|| format!("the store has returned nothing for {SILENCE_MAX:?}"))?
+    }
 }

@@ -12,16 +12,17 @@ use tokio_rustls::TlsConnector;
 
 use crate::options::Product;
 use crate::report::Figure;
-use crate::scenario::product::https::Connection;
+use crate::scenario::product::https::{Connection, is_closed};
 use crate::scenario::product::pool::Pool;
 use crate::scenario::product::store::{Reader, Result, principal};
 use crate::server::credentials::{Credentials, HOST};
 
 pub(super) const JSON: &str = "content-type: application/json";
-const RETRIES_MAX: u32 = 100;
+/// With their pauses, the retries take a minute, which outlasts elections on a busy machine.
+const RETRIES_MAX: u32 = 600;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) struct Web {
+pub(crate) struct Web {
     pub(super) retries: Cell<u64>,
     opened: Cell<u64>,
     nodes: Vec<(SocketAddr, Pool<Connection>)>,
@@ -44,7 +45,7 @@ pub(super) struct EventStream<'a> {
 
 impl Web {
     /// With credentials, requests have TLS and access tokens, and browsers ask for gzip.
-    pub(super) fn new(
+    pub(crate) fn new(
         nodes: impl IntoIterator<Item = SocketAddr>,
         credentials: Option<&Credentials>,
         options: &Product,
@@ -72,7 +73,7 @@ impl Web {
     }
 
     /// Sends a browser's request for a page or a list.
-    pub(super) async fn browse(&self, user: usize, line: &str) -> Result<(u16, String)> {
+    pub(crate) async fn browse(&self, user: usize, line: &str) -> Result<(u16, String)> {
         let codings = if self.tls.is_some() { "gzip, deflate" } else { "identity" };
         self.exchange(user, line, &format!("accept-encoding: {codings}"), "").await
     }
@@ -89,11 +90,15 @@ impl Web {
         let request = self.head(user, line, &headers) + body;
         let mut retries = 0;
         loop {
-            let mut connection = self.connection(user).await?;
-            connection.send(&request).await?;
-            let response = connection.response().await?;
+            let attempt = async || {
+                let mut connection = self.connection(user).await?;
+                connection.send(&request).await?;
+                let response = connection.response().await?;
+                Ok((connection, response))
+            };
+            let (connection, response) = self.retry_if_closed(attempt).await?;
             match response.0 {
-                429 | 503 if retries < RETRIES_MAX => retries += 1,
+                408 | 429 | 503 if retries < RETRIES_MAX => retries += 1,
                 200..300 | 404 => {
                     self.keep(user, connection);
                     return Ok(response);
@@ -129,6 +134,18 @@ impl Web {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 
+    /// On a busy machine, a handshake or a request can miss the server's deadline. Every request of
+    /// the scenario is safe to repeat.
+    async fn retry_if_closed<T>(&self, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+        for _ in 0..RETRIES_MAX {
+            match attempt().await {
+                Err(failure) if is_closed(&failure) => self.await_retry().await,
+                result => return result,
+            }
+        }
+        attempt().await
+    }
+
     pub(super) fn head(&self, user: usize, line: &str, headers: &str) -> String {
         let authorization = &self.authorizations[user];
         format!("{line} HTTP/1.1\r\nhost: {HOST}\r\n{authorization}{headers}\r\n\r\n")
@@ -137,14 +154,14 @@ impl Web {
     /// A connection to a user's node.
     pub(super) async fn connection(&self, user: usize) -> Result<Connection> {
         let (address, pool) = &self.nodes[user % self.nodes.len()];
-        let open = async {
+        let open = async || {
             self.opened.set(self.opened.get() + 1);
             match &self.tls {
                 Some(tls) => Connection::open(*address, tls).await,
                 None => Connection::open_plain(*address).await,
             }
         };
-        pool.take(open).await
+        pool.take(self.retry_if_closed(open)).await
     }
 
     pub(super) fn keep(&self, user: usize, connection: Connection) {
@@ -166,12 +183,17 @@ impl EventStream<'_> {
         }
 
         loop {
-            let mut connection = self.web.connection(self.neighbor()).await?;
-            connection.send(&self.web.head(self.user, &self.line, &headers)).await?;
-            match connection.head().await? {
+            let attempt = async || {
+                let mut connection = self.web.connection(self.neighbor()).await?;
+                connection.send(&self.web.head(self.user, &self.line, &headers)).await?;
+                let head = connection.head().await?;
+                Ok((connection, head))
+            };
+            let (connection, head) = self.web.retry_if_closed(attempt).await?;
+            match head {
                 // An unavailable node can respond with an empty stream.
                 (200, head) if head.contains("\ncontent-length:") => self.web.await_retry().await,
-                (429 | 503, _) => self.web.await_retry().await,
+                (408 | 429 | 503, _) => self.web.await_retry().await,
                 (200, _) => return Ok(Some(connection)),
                 (204, _) => return Ok(None),
                 (status, _) => return Err(format!("{}: {status}", self.line).into()),

@@ -4,6 +4,7 @@ import { ClientProvider } from "@/components/client-provider.tsx"
 import { Notices } from "@/components/notices.tsx"
 import { Shell } from "@/components/shell.tsx"
 import { TabSync } from "@/components/tab-sync.tsx"
+import { TransportProvider } from "@/components/transport-provider.tsx"
 import { url } from "@/lib/starcite.ts"
 import { currentUser, signOut } from "@/lib/user.ts"
 import "./styles.css"
@@ -20,11 +21,13 @@ export default async function Layout({ children }: { children: ReactNode }) {
         {user ? (
           // The key discards the client and all state when the user changes.
           <ClientProvider key={user} url={url} user={user}>
-            <Notices>
-              <Shell user={user} signOut={signOut}>
-                {children}
-              </Shell>
-            </Notices>
+            <TransportProvider>
+              <Notices>
+                <Shell user={user} signOut={signOut}>
+                  {children}
+                </Shell>
+              </Notices>
+            </TransportProvider>
           </ClientProvider>
         ) : (
           children

@@ -1,6 +1,6 @@
 import Link from "next/link"
 import { usePathname, useRouter } from "next/navigation"
-import { useState } from "react"
+import { useEffect, useState } from "react"
 import { remove, rename } from "@/lib/actions.ts"
 import { Editor } from "./editor.tsx"
 import { IconButton } from "./icon.tsx"
@@ -13,6 +13,14 @@ export function ChatLink({ id, title }: { id: string; title: string }) {
   const router = useRouter()
   const notify = useNotice()
   const [isRenaming, setRenaming] = useState(false)
+  // The server names the tab when it renders a chat. A new or renamed chat gets its title here.
+  useEffect(() => {
+    if (!isCurrent) return
+    document.title = title
+    return () => {
+      if (document.title === title) document.title = "Starcite Chat"
+    }
+  }, [isCurrent, title])
 
   function saveTitle(text: string) {
     rename(id, text).catch(() => notify("The chat could not be renamed."))

@@ -1,6 +1,7 @@
 "use client"
 import { createContext, use, useState, type ReactNode } from "react"
 import { Starcite } from "starcite"
+import { forceReload } from "./reload.ts"
 
 const Context = createContext<Starcite | null>(null)
 
@@ -19,7 +20,7 @@ export function ClientProvider({ url, user, children }: Props) {
 async function fetchToken(user: string) {
   const response = await fetch("/api/token", { method: "POST", body: user })
   // The sign-in has ended. A reload leaves nothing of it in the page.
-  if (response.status === 401) location.reload()
+  if (response.status === 401) forceReload()
   if (!response.ok) throw new Error(`/api/token responded with ${response.status}`)
   return response.text()
 }

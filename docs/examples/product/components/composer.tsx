@@ -1,6 +1,7 @@
 import { convertFileListToFileUIParts, type FileUIPart } from "ai"
 import { useRef, useState, type SubmitEvent } from "react"
 import { submitOnEnter } from "./editor.tsx"
+import { COMPOSER_ID } from "./focus.ts"
 import { IconButton } from "./icon.tsx"
 import { useNotice } from "./notices.tsx"
 
@@ -40,6 +41,7 @@ export function Composer({ onSend, onStop }: Props) {
       <input ref={picker} type="file" multiple hidden onChange={event => attach(event.target)} />
       <IconButton icon="attach" label="Attach files" onClick={() => picker.current?.click()} />
       <textarea
+        id={COMPOSER_ID}
         name="text"
         aria-label="Message"
         placeholder="Send a message"

@@ -23,8 +23,14 @@ export function Editor({ label, text, maxLength, onSave, onClose }: Props) {
     if (edited) onSave(edited)
     onClose()
   }
+  function closeOnEscape(event: KeyboardEvent) {
+    if (event.key !== "Escape") return
+    // The drawer around a title stays open.
+    event.preventDefault()
+    onClose()
+  }
   return (
-    <form className="editor" onSubmit={save} onKeyDown={({ key }) => key === "Escape" && onClose()}>
+    <form className="editor" onSubmit={save} onKeyDown={closeOnEscape}>
       <textarea
         name="edited"
         aria-label={label}

@@ -2,6 +2,8 @@ import type { UseChatHelpers } from "@ai-sdk/react"
 import type { UIMessage } from "ai"
 import type { MessageDetails } from "starcite/ai"
 import { like } from "@/lib/actions.ts"
+import { textOf } from "@/lib/text.ts"
+import { CopyButton } from "./copy-button.tsx"
 import { IconButton } from "./icon.tsx"
 import { useNotice } from "./notices.tsx"
 
@@ -16,6 +18,8 @@ export function MessageActions({ chat, message, status, onEdit }: Props) {
   const notify = useNotice()
   const regenerate = () => chat.regenerate({ messageId: message.id })
   const retry = <button onClick={regenerate}>Retry</button>
+  const copy = textOf(message) && <CopyButton text={textOf(message)} />
+  const remove = () => chat.setMessages(shown => shown.filter(({ id }) => id !== message.id))
 
   if (status === "streaming") return null
   if (status === "sending") return <small>Sending</small>
@@ -24,6 +28,8 @@ export function MessageActions({ chat, message, status, onEdit }: Props) {
       <>
         <small>Not sent</small>
         {retry}
+        {copy}
+        <IconButton icon="close" label="Discard" onClick={remove} />
       </>
     )
   if (message.role === "user") {
@@ -31,6 +37,7 @@ export function MessageActions({ chat, message, status, onEdit }: Props) {
       chat.messages.at(-1)?.id === message.id && ["ready", "error"].includes(chat.status)
     return (
       <>
+        {copy}
         <IconButton icon="edit" label="Edit" onClick={onEdit} />
         {isUnanswered && retry}
       </>
@@ -42,6 +49,7 @@ export function MessageActions({ chat, message, status, onEdit }: Props) {
     like(chat.id, message.id, !isLiked).catch(() => notify("The feedback was not stored."))
   return (
     <>
+      {copy}
       <IconButton icon="repeat" label="Regenerate" onClick={regenerate} />
       <IconButton icon="heart" label="Like" aria-pressed={isLiked} onClick={toggleLike} />
       {status === "stopped" && <small>Stopped</small>}

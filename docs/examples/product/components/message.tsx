@@ -7,6 +7,8 @@ import { Attachment } from "./attachment.tsx"
 import { Editor } from "./editor.tsx"
 import { IconButton } from "./icon.tsx"
 import { MessageActions } from "./message-actions.tsx"
+import { Reasoning } from "./reasoning.tsx"
+import { Sources } from "./sources.tsx"
 import { Text } from "./text.tsx"
 import { ToolCall } from "./tool-call.tsx"
 import { Versions } from "./versions.tsx"
@@ -36,12 +38,18 @@ export function Message({ chat, transport, message, details }: Props) {
     )
   }
   return (
-    <article className={message.role} data-status={details?.status}>
+    <article
+      className={message.role}
+      data-status={details?.status}
+      aria-label={message.role === "user" ? "Your message" : "Answer"}
+    >
       {message.parts.map((part, index) => {
         if (part.type === "text") return <Text key={index} role={message.role} text={part.text} />
+        if (part.type === "reasoning") return <Reasoning key={index} part={part} />
         if (part.type === "file") return <Attachment key={index} part={part} />
         return isToolUIPart(part) && <ToolCall key={index} chat={chat} part={part} />
       })}
+      <Sources message={message} />
       <footer>
         <Versions transport={transport} messageId={message.id} version={details?.version} />
         <MessageActions
@@ -57,7 +65,7 @@ export function Message({ chat, transport, message, details }: Props) {
 
 export function QueuedMessage({ message, onRemove }: { message: UIMessage; onRemove: () => void }) {
   return (
-    <article className="user" data-status="queued">
+    <article className="user" data-status="queued" aria-label="Your queued message">
       <Text role="user" text={textOf(message)} />
       <footer>
         <small>Queued</small>

@@ -1,7 +1,8 @@
 "use client"
 import Link from "next/link"
-import { useState, type MouseEvent, type ReactNode } from "react"
+import { useEffect, useRef, useState, type MouseEvent, type ReactNode } from "react"
 import { useClient } from "./client-provider.tsx"
+import { focusComposer, useFocusFallback } from "./focus.ts"
 import { Icon, IconButton } from "./icon.tsx"
 import { Sidebar } from "./sidebar.tsx"
 
@@ -11,12 +12,30 @@ type Props = { user: string; signOut: () => Promise<void>; children: ReactNode }
 export function Shell({ user, signOut, children }: Props) {
   const starcite = useClient()
   const [isOpen, setOpen] = useState(false)
+  const menu = useRef<HTMLButtonElement>(null)
+  useFocusFallback()
+  useEffect(() => {
+    if (!isOpen) return
+    function closeOnEscape({ key, defaultPrevented }: KeyboardEvent) {
+      if (key !== "Escape" || defaultPrevented) return
+      setOpen(false)
+      menu.current?.focus()
+    }
+    addEventListener("keydown", closeOnEscape)
+    return () => removeEventListener("keydown", closeOnEscape)
+  }, [isOpen])
+
+  function skipToComposer() {
+    setOpen(false)
+    focusComposer()
+  }
   function closeAfterLink({ target }: MouseEvent) {
     if (target instanceof Element && target.closest("a")) setOpen(false)
   }
   return (
     <div className="shell" data-open={isOpen}>
       <IconButton
+        ref={menu}
         className="menu"
         icon="menu"
         label="Chats"
@@ -34,6 +53,9 @@ export function Shell({ user, signOut, children }: Props) {
           <Icon name="plus" />
           New chat
         </Link>
+        <button className="skip" onClick={skipToComposer}>
+          Skip to the message field
+        </button>
         <Sidebar />
         <form className="account" onSubmit={() => starcite.close()} action={signOut}>
           <span>{user}</span>

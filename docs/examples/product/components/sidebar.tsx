@@ -1,61 +1,78 @@
-import { useEffect, useState } from "react"
+import { useEffect, useState, useSyncExternalStore } from "react"
 import type { SessionRecord, Starcite } from "starcite"
 import { ChatLink } from "./chat-link.tsx"
 import { useClient } from "./client-provider.tsx"
 
-const CHATS_MAX = 50
+const PAGE_CHATS = 50
 
-async function listChats(starcite: Starcite, signal: AbortSignal) {
+type List = { chats: SessionRecord[]; hasMore: boolean }
+
+async function listChats(starcite: Starcite, count: number, signal: AbortSignal): Promise<List> {
   const chats: SessionRecord[] = []
-  for await (const chat of starcite.list({ order: "recent", limit: CHATS_MAX, signal })) {
-    if (chats.push(chat) === CHATS_MAX) break
+  for await (const chat of starcite.list({ order: "recent", limit: PAGE_CHATS + 1, signal })) {
+    if (chats.length === count) return { chats, hasMore: true }
+    chats.push(chat)
   }
-  return chats
+  return { chats, hasMore: false }
 }
 
-async function watchChats(
-  starcite: Starcite,
-  show: (chats: SessionRecord[]) => void,
-  signal: AbortSignal,
-) {
-  let chats: SessionRecord[] = []
+async function* watchChats(starcite: Starcite, count: number, signal: AbortSignal) {
+  let list: List = { chats: [], hasMore: false }
   for await (const { kind, session_id } of starcite.changes({ signal })) {
-    const known = chats.find(({ id }) => id === session_id)
-    const others = chats.filter(chat => chat !== known)
+    const known = list.chats.find(({ id }) => id === session_id)
+    const others = list.chats.filter(chat => chat !== known)
     // A live answer reports activity every second, which needs no request.
-    if (kind === "session.activity" && known) chats = [known, ...others]
-    else if (kind === "session.deleted") chats = others
+    if (kind === "session.activity" && known) list = { ...list, chats: [known, ...others] }
+    else if (kind === "session.deleted") list = { ...list, chats: others }
     // This includes `open`, the first change of each connection.
-    else chats = await listChats(starcite, signal)
-    show(chats)
+    else list = await listChats(starcite, count, signal)
+    yield list
   }
+}
+
+function onVisibilityChange(listener: () => void) {
+  document.addEventListener("visibilitychange", listener)
+  return () => document.removeEventListener("visibilitychange", listener)
 }
 
 export function Sidebar() {
   const starcite = useClient()
-  const [chats, setChats] = useState<SessionRecord[]>()
-  const [failure, setFailure] = useState("")
+  const [list, setList] = useState<List>()
+  const [count, setCount] = useState(PAGE_CHATS)
+  const [hasFailed, setFailed] = useState(false)
+  const isHidden = useSyncExternalStore(
+    onVisibilityChange,
+    () => document.hidden,
+    () => false,
+  )
   useEffect(() => {
-    if (failure) return
+    // A hidden tab leaves its connection to the other tabs, and catches up when it is shown.
+    if (hasFailed || isHidden) return
     const watching = new AbortController()
-    watchChats(starcite, setChats, watching.signal).catch(error => {
-      if (error.code === "client_closed") setChats(undefined)
-      else if (!watching.signal.aborted) setFailure(error.message)
+    async function watch() {
+      for await (const next of watchChats(starcite, count, watching.signal)) setList(next)
+    }
+    watch().catch(error => {
+      if (watching.signal.aborted) return
+      if (error.code === "client_closed") return setList(undefined)
+      console.error(error)
+      setFailed(true)
     })
     return () => watching.abort()
-  }, [starcite, failure])
+  }, [starcite, count, hasFailed, isHidden])
 
   return (
     <nav aria-label="Chats">
-      {failure && (
+      {hasFailed && (
         <div role="alert">
-          {failure} <button onClick={() => setFailure("")}>Reconnect</button>
+          Your chats cannot be loaded. <button onClick={() => setFailed(false)}>Reconnect</button>
         </div>
       )}
-      {chats?.length === 0 && <p>Your chats will appear here.</p>}
-      {chats?.map(({ id, title }) => (
+      {list?.chats.length === 0 && !list.hasMore && <p>Your chats will appear here.</p>}
+      {list?.chats.map(({ id, title }) => (
         <ChatLink key={id} id={id} title={title ?? "Untitled"} />
       ))}
+      {list?.hasMore && <button onClick={() => setCount(count + PAGE_CHATS)}>More chats</button>}
     </nav>
   )
 }

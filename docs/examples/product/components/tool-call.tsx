@@ -40,9 +40,21 @@ function Progress({ chat, part }: Props) {
     )
   }
   if (part.state === "output-available") {
+    const { output } = part
     return (
-      <span>{typeof part.output === "string" ? part.output : JSON.stringify(part.output)}</span>
+      <details>
+        <summary>Result</summary>
+        <pre>{typeof output === "string" ? output : JSON.stringify(output, null, 2)}</pre>
+      </details>
     )
   }
-  return <span>{part.errorText ?? (part.state === "output-denied" ? "Denied" : "Running")}</span>
+  if (part.state === "output-error") {
+    return (
+      <details>
+        <summary>Not completed</summary>
+        <pre>{part.errorText}</pre>
+      </details>
+    )
+  }
+  return <span>{part.approval?.approved === false ? "Denied" : "Running"}</span>
 }

@@ -1,4 +1,5 @@
 import type { MessageDetails, StarciteChatTransport } from "starcite/ai"
+import { explain } from "./explain.ts"
 import { IconButton } from "./icon.tsx"
 import { useNotice } from "./notices.tsx"
 
@@ -17,7 +18,7 @@ export function Versions({ transport, messageId, version }: Props) {
     const next = versions[versions.findIndex(({ isCurrent }) => isCurrent) + step]
     if (next) await transport.switchVersion(messageId, next.id)
   }
-  const move = (step: number) => switchBy(step).catch(error => notify(error.message))
+  const move = (step: number) => switchBy(step).catch(error => notify(explain(error)))
   return (
     <>
       <IconButton

@@ -1,4 +1,4 @@
-import { convertToModelMessages, isStepCount, streamText } from "ai"
+import { convertToModelMessages, isStepCount, streamText, toUIMessageStream } from "ai"
 import { respond } from "starcite/ai"
 import { model } from "./model.ts"
 import { asUser } from "./starcite.ts"
@@ -11,16 +11,18 @@ export function answer(request: Request, user: string, { waitUntil, timeoutMs }:
   return respond(
     asUser(user),
     request,
-    async ({ messages, abortSignal, session }) => {
+    async ({ messages, abortSignal, addUsage, session }) => {
       await ensureTitle(session, messages)
-      return streamText({
+      const { stream } = streamText({
         model,
         messages: await convertToModelMessages(messages),
         abortSignal: withTimeout(abortSignal, timeoutMs),
         tools,
         toolApproval: { book: "user-approval" },
         stopWhen: isStepCount(5),
+        onStepEnd: step => addUsage(step.usage),
       })
+      return toUIMessageStream({ stream, sendSources: true })
     },
     { waitUntil },
   )

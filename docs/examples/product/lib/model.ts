@@ -23,6 +23,13 @@ const MARKDOWN = `### Three days in Oslo
 const forecast = await weather({ city: "Oslo" })
 \`\`\``
 
+const RESEARCH: Chunk[] = [
+  { type: "reasoning-start", id: "0" },
+  { type: "reasoning-delta", id: "0", delta: "A weekend fits into a table." },
+  { type: "reasoning-end", id: "0" },
+  { type: "source", sourceType: "url", id: "0", url: "https://example.com/oslo", title: "Oslo" },
+]
+
 function reply(parts: Chunk[], unified: "stop" | "tool-calls") {
   const chunks: Chunk[] = [
     ...parts,
@@ -31,9 +38,10 @@ function reply(parts: Chunk[], unified: "stop" | "tool-calls") {
   return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }) }
 }
 
-function say(text: string) {
+function say(text: string, before: Chunk[] = []) {
   const deltas = text.split(/(?= )/).map((delta): Chunk => ({ type: "text-delta", id: "1", delta }))
-  return reply([{ type: "text-start", id: "1" }, ...deltas, { type: "text-end", id: "1" }], "stop")
+  const parts: Chunk[] = [{ type: "text-start", id: "1" }, ...deltas, { type: "text-end", id: "1" }]
+  return reply([...before, ...parts], "stop")
 }
 
 export const model: MockLanguageModelV4 = new MockLanguageModelV4({
@@ -53,7 +61,7 @@ export const model: MockLanguageModelV4 = new MockLanguageModelV4({
       }
       return reply([{ type: "tool-call", ...call }], "tool-calls")
     }
-    if (text.includes("Markdown")) return say(MARKDOWN)
+    if (text.includes("Markdown")) return say(MARKDOWN, RESEARCH)
     return say(`Answer ${model.doStreamCalls.length} to: ${text}`)
   },
 })

@@ -20,7 +20,7 @@ pub struct Event {
     outline: Option<Outline>,
 }
 
-/// What a shard knew about a live event when it applied it. Readers then need not parse it.
+/// What a shard knew about an event when it applied or unpacked it. Readers then need not parse it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Outline {
     kind: Range<u16>,
@@ -49,6 +49,12 @@ impl Outline {
     #[inline]
     pub(crate) fn of_short_event(self, json_bytes: usize) -> Option<Outline> {
         Some(Outline { json_bytes: json_bytes.try_into().ok()?, ..self })
+    }
+
+    /// The length of a short event's JSON.
+    #[inline]
+    pub(crate) fn json_bytes(&self) -> usize {
+        self.json_bytes as usize
     }
 }
 

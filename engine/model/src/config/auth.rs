@@ -20,7 +20,7 @@ const PUBLISHED_SECRETS: [&str; 1] = ["integration-tests-integration-tests"];
 const SALT_DEFAULT: &str = "principal-token-v1";
 const TTL_SECONDS_DEFAULT: u64 = 600;
 const TTL_SECONDS_MAX_DEFAULT: u64 = 900;
-/// A day: these tokens cannot be revoked.
+/// A day: one of these tokens can be revoked only together with its backend.
 const TTL_SECONDS_MAX: u64 = 86_400;
 
 /// How clients are authenticated.

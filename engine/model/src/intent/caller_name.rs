@@ -5,6 +5,7 @@ use std::fmt;
 use serde_json::{Value, json};
 
 use crate::command::Principal;
+use crate::json::Json;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallerName {
@@ -29,8 +30,8 @@ impl CallerName {
         json!({"tenant_id": self.tenant_id, "principal": self.principal})
     }
 
-    pub fn from_json(value: &Value) -> Option<CallerName> {
-        let text = |name| value[name].as_str().map(Box::from);
+    pub fn from_json(object: Json<'_>) -> Option<CallerName> {
+        let text = |name| object.member(name).as_str().map(Box::from);
         Some(CallerName { tenant_id: text("tenant_id")?, principal: text("principal") })
     }
 }

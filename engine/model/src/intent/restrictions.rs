@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::CallerName;
 use crate::ids::Micros;
+use crate::json::Json;
 use crate::limits::SUSPENSIONS_MAX;
 
 /// The orders about callers that are in force.
@@ -113,7 +114,7 @@ impl Restrictions {
     }
 
     /// Reads the lists of an object; `None` if one is invalid. An absent list is empty.
-    pub fn from_json(object: &Value) -> Option<Restrictions> {
+    pub fn from_json(object: Json<'_>) -> Option<Restrictions> {
         let (object, mut restrictions) = (object.as_object()?, Restrictions::default());
         for (name, action) in LISTS {
             let Some(list) = object.get(name) else { continue };
@@ -144,7 +145,7 @@ impl CallerOrder {
         object
     }
 
-    pub fn from_json(action: CallerAction, object: &Value) -> Option<CallerOrder> {
+    pub fn from_json(action: CallerAction, object: Json<'_>) -> Option<CallerOrder> {
         let at = match object.get("at") {
             None if action != CallerAction::Revoke => Micros(0),
             at => at?.as_str()?.parse().ok()?,

@@ -1,5 +1,6 @@
 //! Blocks: consecutive events of one session, as memory, chunks and other nodes hold them.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -7,8 +8,9 @@ use bytes::Bytes;
 use super::Damage;
 use super::pack::{Decompressor, Pack};
 use super::reader::Piece;
+use super::short_rows::ShortRows;
 use super::stamps::Stamps;
-use crate::api::Event;
+use crate::api::{Event, Outline};
 use crate::ids::Seq;
 
 /// A reader of less than this fraction of a pack first finds the lanes that it needs.
@@ -27,6 +29,14 @@ pub enum Block {
         /// The events of the pack that belong to the block.
         seqs: RangeInclusive<Seq>,
     },
+}
+
+/// How a reader gets the events of a pack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rendering {
+    Json,
+    /// [Short](Event::json), unless only parsing can find the payload.
+    Short,
 }
 
 impl Block {
@@ -111,23 +121,24 @@ impl Block {
     /// # Panics
     /// If a pack from a file or from another node was not [checked](Block::checked).
     pub fn events(&self, range: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
-        self.try_events(range, room).expect("the pack was checked")
+        self.render(range, room, Rendering::Json).expect("the pack was checked")
     }
 
-    /// The same from a pack that was not checked.
+    /// The same from a pack that was not checked. Short events take the room of their JSON.
     ///
     /// # Errors
     /// The pack is malformed.
-    pub fn try_events(
+    pub fn render(
         &self,
         range: RangeInclusive<Seq>,
         room: usize,
+        rendering: Rendering,
     ) -> Result<Vec<Event>, Damage> {
         let seqs = self.first().max(*range.start())..=self.last().min(*range.end());
         match self {
             _ if seqs.is_empty() => Ok(Vec::new()),
             Block::Plain(events) => Ok(fitting(events, seqs, room)),
-            Block::Packed { pack, first, .. } => render(pack, *first, seqs, room),
+            Block::Packed { pack, first, .. } => render(pack, *first, seqs, room, rendering),
         }
     }
 }
@@ -148,6 +159,7 @@ fn render(
     first: Seq,
     seqs: RangeInclusive<Seq>,
     room: usize,
+    rendering: Rendering,
 ) -> Result<Vec<Event>, Damage> {
     let count = usize::try_from(seqs.end().0 - seqs.start().0 + 1).expect("a pack is bounded");
     let usual = pack.text_bytes() / pack.events() + Stamps::BYTES_MAX;
@@ -162,16 +174,25 @@ fn render(
     }
     let open = pack.open_lanes(decompressor, |lane, _| lanes >> lane & 1 == 1, |_, _| true)?;
     let mut pieces = open.pieces(first, seqs);
+    let is_short = rendering == Rendering::Short;
+    let mut short_lanes = BTreeMap::new();
     'pieces: while let Some(piece) = pieces.next().transpose()? {
         match piece {
             Piece::Loose(loose) => {
-                if !out.add(|json| loose.write(&mut stamps, json)) {
+                let short = |out: &mut _| if is_short { loose.write_short(out) } else { None };
+                if !out.add(short, |json| loose.write(&mut stamps, json)) {
                     break;
                 }
             }
             Piece::Rows(mut rows) => {
+                let mut lane = None;
+                if is_short {
+                    let entry = short_lanes.entry(rows.lane());
+                    lane = entry.or_insert_with(|| ShortRows::of(rows.form())).as_ref();
+                }
                 while rows.advance()? {
-                    if !out.add(|json| rows.write(&mut stamps, json)) {
+                    let short = |out: &mut _| lane?.write(&rows, out);
+                    if !out.add(short, |json| rows.write(&mut stamps, json)) {
                         break 'pieces;
                     }
                 }
@@ -183,13 +204,14 @@ fn render(
     Ok(out.events)
 }
 
-/// Events as JSON. Neighbours share a buffer.
+/// Events as JSON, or short. Neighbours share a buffer.
 struct Rendered {
     events: Vec<Event>,
     /// The seq of the buffer's first event.
     next: Seq,
     buffer: Vec<u8>,
-    ends: Vec<usize>,
+    /// Where each event of the buffer ends, and its outline if it is short.
+    ends: Vec<(usize, Option<Outline>)>,
     buffer_bytes: usize,
     usual_bytes: usize,
     room: usize,
@@ -212,28 +234,38 @@ impl Rendered {
         }
     }
 
-    /// Adds the event that `write` appends, unless it exceeds the room and is not the first.
+    /// Adds the event that `write_short` appends, or else `write_json`, unless it exceeds the room
+    /// and is not the first.
     #[inline]
-    fn add(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> bool {
+    fn add(
+        &mut self,
+        write_short: impl FnOnce(&mut Vec<u8>) -> Option<Outline>,
+        write_json: impl FnOnce(&mut Vec<u8>),
+    ) -> bool {
         if self.buffer.capacity() - self.buffer.len() < self.usual_bytes {
             self.end_buffer();
             self.buffer.reserve_exact(self.buffer_bytes.max(self.usual_bytes));
         }
         let start = self.buffer.len();
-        write(&mut self.buffer);
-        let bytes = self.buffer.len() - start;
+        let outline = write_short(&mut self.buffer);
+        if outline.is_none() {
+            self.buffer.truncate(start);
+            write_json(&mut self.buffer);
+        }
+
+        let bytes = outline.as_ref().map_or(self.buffer.len() - start, Outline::json_bytes);
         let fits = bytes <= self.room || (self.events.is_empty() && self.ends.is_empty());
         if fits {
             self.room = self.room.saturating_sub(bytes);
-            self.ends.push(self.buffer.len());
+            self.ends.push((self.buffer.len(), outline));
         }
         fits
     }
 
     fn end_buffer(&mut self) {
         let (json, mut start) = (Bytes::from(std::mem::take(&mut self.buffer)), 0);
-        for end in self.ends.drain(..) {
-            self.events.push(Event::new(self.next, json.slice(start..end)));
+        for (end, outline) in self.ends.drain(..) {
+            self.events.push(Event::outlined(self.next, json.slice(start..end), outline));
             (start, self.next) = (end, self.next.next());
         }
     }

@@ -17,12 +17,12 @@ use crate::api::Outline;
 use crate::run::RunId;
 
 /// The parts, by their bits. The most frequent ones fit into one byte of `present`.
-const TYPE: usize = 0;
-const PAYLOAD: usize = 1;
-const PRODUCER_ID: usize = 2;
-const PRODUCER_SEQ: usize = 3;
-const KEY: usize = 4;
-const RUN: usize = 5;
+pub(super) const TYPE: usize = 0;
+pub(super) const PAYLOAD: usize = 1;
+pub(super) const PRODUCER_ID: usize = 2;
+pub(super) const PRODUCER_SEQ: usize = 3;
+pub(super) const KEY: usize = 4;
+pub(super) const RUN: usize = 5;
 /// The whole fragment. No other part is present with it.
 const WHOLE: usize = 6;
 const TENANT: usize = 7;
@@ -174,6 +174,20 @@ impl<'a> Split<'a> {
         bytes.0
     }
 
+    /// Which parts the fragment has that was split, and where each one lies in it. The flag tells
+    /// whether the fragment repeats the part elsewhere.
+    pub(super) fn places(
+        self,
+        fragment: &[u8],
+    ) -> (u16, impl Iterator<Item = (Range<usize>, bool)>) {
+        let Split { present, parts } = self;
+        let place = move |part: usize| {
+            let start = parts[part].as_ptr().addr() - fragment.as_ptr().addr();
+            (start..start + parts[part].len(), REPEATED & 1 << part != 0)
+        };
+        (present, numbers(present).map(place))
+    }
+
     /// Reads a short form in place, which spares copies of all parts.
     #[inline(always)]
     fn read(&mut self, input: &mut Input<'a>) -> Option<()> {
@@ -280,17 +294,6 @@ impl Sink for Length {
     fn put(&mut self, text: &[u8]) {
         self.0 = self.0.wrapping_add(text.len());
     }
-}
-
-/// Which parts a fragment has, and where each one lies in it. The flag tells whether the fragment
-/// repeats the part elsewhere.
-pub(super) fn places(fragment: &[u8]) -> (u16, impl Iterator<Item = (Range<usize>, bool)>) {
-    let Split { present, parts } = Split::of_text(fragment);
-    let place = move |part: usize| {
-        let start = parts[part].as_ptr().addr() - fragment.as_ptr().addr();
-        (start..start + parts[part].len(), REPEATED & 1 << part != 0)
-    };
-    (present, numbers(present).map(place))
 }
 
 /// The type with which a fragment begins, if it has no escape. No event has a second type.

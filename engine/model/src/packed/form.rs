@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::envelope::{BEFORE_TYPE, Shortened, places};
+use super::envelope::{BEFORE_TYPE, Shortened, Split};
 use super::varint::Input;
 use crate::json::string_end;
 
@@ -99,6 +99,12 @@ impl Form {
         *rest == self.sample[copied..range.end]
     }
 
+    /// The numbers of the holes that lie within a range of the sample.
+    pub(super) fn holes_within(&self, range: &Range<usize>) -> Range<usize> {
+        let first = self.holes.partition_point(|hole| hole.start < range.start);
+        first..first + self.holes[first..].partition_point(|hole| hole.end <= range.end)
+    }
+
     pub(super) fn is_text(&self, hole: &Range<usize>) -> bool {
         self.sample[..hole.start].ends_with(b"\"")
     }
@@ -121,13 +127,12 @@ impl SampleParts {
     /// `None` if a hole lies outside the parts, or in a part that the sample repeats.
     pub(super) fn of(form: &Form) -> Option<SampleParts> {
         let narrow = |it: Range<usize>| Some(it.start.try_into().ok()?..it.end.try_into().ok()?);
-        let (present, places) = places(&form.sample);
+        let (present, places) = Split::of_text(&form.sample).places(&form.sample);
         let mut covered = 0;
         let part = |(range, is_repeated): (Range<usize>, bool)| {
-            let first = form.holes.partition_point(|hole| hole.start < range.start);
-            let count = form.holes[first..].partition_point(|hole| hole.end <= range.end);
-            covered += if is_repeated { 0 } else { count };
-            Some([narrow(range)?, narrow(first..first + count)?])
+            let holes = form.holes_within(&range);
+            covered += if is_repeated { 0 } else { holes.len() };
+            Some([narrow(range)?, narrow(holes)?])
         };
         let parts = places.map(part).collect::<Option<_>>()?;
         (covered == form.holes.len()).then_some(SampleParts { present, parts })

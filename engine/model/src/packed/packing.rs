@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
-use super::block::{Block, fitting};
+use super::block::{Block, Rendering, fitting};
 use super::fragment::FragmentRef;
 use super::packer::Packer;
 use super::stamps::Stamps;
@@ -177,13 +177,19 @@ impl Packing {
         }
     }
 
-    /// The first events of a range, from one block; see [`Block::events`].
+    /// The first events of a range, from one block; see [`Block::render`].
     ///
     /// # Panics
     /// If the range's first event is not here.
-    pub fn events(&self, seqs: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
+    pub fn events(
+        &self,
+        seqs: RangeInclusive<Seq>,
+        room: usize,
+        rendering: Rendering,
+    ) -> Vec<Event> {
         let Some(mut events) = self.live_events(seqs.clone(), room) else {
-            return self.block_of(*seqs.start()).events(seqs, room);
+            let block = self.block_of(*seqs.start());
+            return block.render(seqs, room, rendering).expect("the pack was written here");
         };
         events.iter_mut().for_each(Event::expand);
         events

@@ -14,14 +14,15 @@ use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
-use super::envelope::{BEFORE_TYPE, Shortened, numbers};
+use super::envelope::{BEFORE_TYPE, Shortened, Sink, numbers};
 use super::form::{Changes, Form, HOLES_MAX, counter};
 use super::fragment::FragmentRef;
 use super::pack::{Decompressor, Pack};
 use super::packer::{FRAGMENT, LANES_MAX, ROWS, TEXT};
 use super::stamps::Stamps;
-use super::varint::Input;
+use super::varint::{Input, put_number};
 use super::{Damage, MALFORMED};
+use crate::api::Outline;
 use crate::ids::{Micros, Seq};
 
 /// A pack whose head and wanted lanes are decompressed.
@@ -252,6 +253,18 @@ impl Loose<'_> {
             Body::Fragment(short, at) => stamps.write(out, (self.seq, at), |out| short.write(out)),
         }
     }
+
+    /// Appends it as a [short event](Stamps::short_event). `None` if it needs its JSON.
+    pub(super) fn write_short(&self, out: &mut Vec<u8>) -> Option<Outline> {
+        let Body::Fragment(short, at) = self.body else { return None };
+        let split = short.split();
+        split.stored_outline(0)?;
+        let outline = split.short_outline()?.of_short_event(self.json_bytes())?;
+
+        split.write_short(out);
+        out.extend_from_slice(&at.0.to_le_bytes());
+        Some(outline)
+    }
 }
 
 /// Consecutive events of one lane, in which the same holes change. It begins before the first row.
@@ -267,6 +280,10 @@ pub struct Rows<'a> {
 impl<'a> Rows<'a> {
     pub fn lane(&self) -> usize {
         self.lane
+    }
+
+    pub(super) fn form(&self) -> &'a Form {
+        self.cursor.form
     }
 
     /// A bit for each hole that may differ between these rows.
@@ -377,6 +394,25 @@ impl<'a> Rows<'a> {
         Seq(self.left.start - 1)
     }
 
+    /// Where the present row's JSON has a range of the form's sample. The range keeps the holes at
+    /// its edges. `None` if it cuts a hole.
+    pub fn moved(&self, range: &Range<usize>) -> Option<Range<usize>> {
+        let fragment = Stamps::bytes_before(self.seq());
+        let mut moved = fragment + range.start..fragment + range.end;
+
+        for (hole, value) in self.cursor.form.holes.iter().zip(&self.cursor.values) {
+            if hole.start < range.start && hole.end <= range.start {
+                moved.start = moved.start + value.len() - hole.len();
+            } else if hole.start >= range.end && hole.end > range.end {
+                break;
+            } else if hole.start < range.start || hole.end > range.end {
+                return None;
+            }
+            moved.end = moved.end + value.len() - hole.len();
+        }
+        Some(moved)
+    }
+
     /// Appends the present row's value of a hole.
     #[inline]
     pub fn write_value(&self, hole: usize, out: &mut Vec<u8>) {
@@ -392,6 +428,34 @@ impl<'a> Rows<'a> {
     #[inline]
     pub fn write(&self, stamps: &mut Stamps, out: &mut Vec<u8>) {
         stamps.write(out, (self.seq(), Micros(self.cursor.time)), |out| self.cursor.write(out));
+    }
+
+    pub(super) fn time(&self) -> Micros {
+        Micros(self.cursor.time)
+    }
+
+    /// Appends a range of the sample with the present values of its holes, after the length that it
+    /// then has. Returns that length.
+    #[inline]
+    pub(super) fn write_part(
+        &self,
+        range: Range<usize>,
+        holes: Range<usize>,
+        out: &mut Vec<u8>,
+    ) -> usize {
+        let Cursor { form, values, .. } = &self.cursor;
+        let holes = || form.holes[holes.clone()].iter().zip(&values[holes.clone()]);
+        let bytes = holes().fold(range.len(), |sum, (hole, value)| sum + value.len() - hole.len());
+        put_number(out, bytes as u64);
+
+        let mut copied = range.start;
+        for (hole, value) in holes() {
+            out.put(&form.sample[copied..hole.start]);
+            value.write(out);
+            copied = hole.end;
+        }
+        out.put(&form.sample[copied..range.end]);
+        bytes
     }
 }
 

@@ -1,7 +1,5 @@
 //! The seq and the time that the server writes around a fragment.
 
-use std::io::Write;
-
 use bytes::Bytes;
 
 use super::envelope::{Shortened, Split, leading_type};
@@ -37,6 +35,12 @@ impl Stamps {
     #[inline]
     pub(super) fn bytes(seq: Seq) -> usize {
         FIXED_BYTES + seq.0.checked_ilog10().unwrap_or(0) as usize + 1
+    }
+
+    /// Those of these bytes that precede the fragment.
+    #[inline]
+    pub(super) fn bytes_before(seq: Seq) -> usize {
+        Stamps::bytes(seq) - BEFORE_TIME.len() - TIME_BYTES - END.len()
     }
 
     /// The type of an event as JSON; `None` if only parsing can tell.
@@ -141,7 +145,7 @@ impl Stamps {
     fn time(&mut self, at: Micros) -> &[u8; TIME_BYTES] {
         let micros = at.0.min(MICROS_MAX);
         if self.second.replace(micros / SECOND) != Some(micros / SECOND) {
-            write!(&mut self.text[..], "{at}").expect("every time has the same length");
+            self.text = at.text();
         }
         let mut rest = micros % SECOND;
         for digit in self.text[SECOND_BYTES..TIME_BYTES - 1].iter_mut().rev() {

@@ -245,7 +245,11 @@ fn no_later_order_weakens_a_revocation() {
 #[test]
 fn copies_of_restrictions_merge_in_any_order() {
     let released = serde_json::json!({"suspended": [CallerName::service("acme", "a").to_json()]});
-    let mut orders = Vec::from_iter(Restrictions::from_json(&released).unwrap().orders());
+    let mut orders = Vec::from_iter(
+        Restrictions::from_json(crate::json::Json::parse(&released.to_string()).unwrap())
+            .unwrap()
+            .orders(),
+    );
     assert_eq!(orders, [order(Suspend, "a", 0)]);
     let newest = [order(Suspend, "b", 4), order(Resume, "a", 1), order(Revoke, "b", 3)];
     orders.extend([order(Resume, "b", 2), order(Revoke, "b", 1)]);

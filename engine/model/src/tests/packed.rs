@@ -378,14 +378,16 @@ fn the_layouts_do_not_change() {
     expect!["ac87123c0d96b12a"].assert_eq(&digest.finalize().to_hex()[..16]);
 }
 
+/// English words in the order of real sentences, enough for twelve passages of 4,000 bytes. The
+/// sizes that the tests expect depend on this text.
+const PROSE: &str = include_str!("packed/prose.txt");
+
 /// An answer in English whose tokens each have a time of their own. Returns the bytes of a token in
 /// memory and in a chunk.
 fn bytes_of_a_token(tokens: usize, payload: fn(&str, &str) -> String) -> (usize, usize) {
     /// A block's frame and its entry in the directory, with a session id of 36 bytes.
     const FRAMING_BYTES: usize = 72 + 64;
-    let prose = include_str!("../../../../docs/internals/architecture.md");
-    let words =
-        prose.split_whitespace().filter(|word| word.bytes().all(|it| it.is_ascii_alphabetic()));
+    let words = PROSE.split_whitespace();
     let (mut packing, mut at) = (Packing::new(Seq(1)), NOON);
     for (seq, word) in (1_u64..).zip(words.take(tokens)) {
         let random = blake3::hash(&seq.to_le_bytes());
@@ -435,14 +437,7 @@ fn a_command_adds_few_bytes_to_its_payloads() {
 
 /// Fragments with consecutive passages of English.
 fn passages(bytes: usize) -> Vec<String> {
-    let pages = [
-        include_str!("../../../../docs/internals/architecture.md"),
-        include_str!("../../../../docs/internals/invariants.md"),
-        include_str!("../../../../docs/reference/protocol.md"),
-        include_str!("../../../../docs/operating/disasters.md"),
-    ];
-    let words = pages.iter().flat_map(|page| page.split(|it: char| !it.is_ascii_alphabetic()));
-    let prose = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
+    let prose = PROSE.split_whitespace().collect::<Vec<_>>().join(" ");
     let passage = |(seq, text)| {
         let payload = format!(r#"{{"text":"{}"}}"#, String::from_utf8_lossy(text));
         fragment("output", &payload, ("worker", seq), "someone")

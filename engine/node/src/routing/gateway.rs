@@ -13,14 +13,14 @@ use model::call::IntoCall;
 use model::cluster::{MemberId, NameTag, NodeName, PEER_PROTOCOLS};
 use model::doubling::{Doublings, HashRange};
 use model::error::{Code, Refusal};
-use model::ids::{GroupId, Placement, Seq, ShardId};
+use model::ids::{self, GroupId, Placement, Seq, ShardId};
 use model::limits::{ANSWER_SECONDS, FORWARD_SECONDS, TAIL_CREDIT_BYTES};
 use model::request::{Query, Request, RetrySafety, What};
 use runtime::rt;
 use shard::cluster::tag;
 use shard::effect::{TailId, Ticket, ToShard};
 use shard::peer::PeerMessage;
-use shard::route::{Route, Step, StepOutcome, TIMEOUT_WITHOUT_QUORUM_MICROS};
+use shard::route::{Route, Step, StepOutcome, TIMEOUT_WITHOUT_QUORUM};
 
 use crate::routing::append_outcome::has_outcome;
 use crate::routing::confirmation::{Confirmation, Process};
@@ -170,8 +170,8 @@ impl Gateway {
                     }
                     Some(node) => self.call_until_replaced(group, node, attempt()).await,
                 },
-                Step::Wait(micros) => {
-                    rt::sleep(Duration::from_micros(micros)).await;
+                Step::Wait(pause) => {
+                    rt::sleep(Duration::from_micros(pause.as_micros())).await;
                     Err(StepOutcome::Waited)
                 }
                 Step::End(code) => return Refusal::from(code).into(),
@@ -215,7 +215,7 @@ impl Gateway {
             is_retry |= matches!(outcome, StepOutcome::Unknown | StepOutcome::Replaced(_));
             is_first_step = false;
             route.note_quorum(self.0.reaches_quorum(group));
-            step = route.next(outcome, micros_since(began));
+            step = route.next(outcome, ids::Instant::ZERO + time_since(began));
         }
     }
 
@@ -232,7 +232,7 @@ impl Gateway {
     /// Whether a node may only seem to run an older version because it has not connected yet.
     /// Connections take a moment after a start.
     fn awaits_news(&self, began: Instant, protocol: u16) -> bool {
-        micros_since(began) < TIMEOUT_WITHOUT_QUORUM_MICROS && !self.0.heard.any_lacks(protocol)
+        time_since(began) < TIMEOUT_WITHOUT_QUORUM && !self.0.heard.any_lacks(protocol)
     }
 
     /// Sends a request to this node's own shards.
@@ -328,7 +328,8 @@ impl Gateway {
     fn route(&self, group: GroupId, safety: RetrySafety) -> (Instant, Route) {
         let cluster = &self.0.cluster;
         let leader = self.0.leaders.of(group);
-        let route = Route::new(tag(cluster.own), self.0.replicas(group), leader, safety, 0);
+        let replicas = self.0.replicas(group);
+        let route = Route::new(tag(cluster.own), replicas, leader, safety, ids::Instant::ZERO);
         (Instant::now(), route)
     }
 
@@ -368,9 +369,9 @@ impl Gateway {
                     };
                     node.and_then(|node| self.tail_there(node, what))
                 }
-                Step::Wait(micros) => {
-                    rt::sleep(Duration::from_micros(micros)).await;
-                    step = route.next(StepOutcome::Waited, micros_since(began));
+                Step::Wait(pause) => {
+                    rt::sleep(Duration::from_micros(pause.as_micros())).await;
+                    step = route.next(StepOutcome::Waited, ids::Instant::ZERO + time_since(began));
                     continue;
                 }
                 Step::End(code) => return Err(code.into()),
@@ -407,7 +408,7 @@ impl Gateway {
                 },
             };
             route.note_quorum(self.0.reaches_quorum(group));
-            step = route.next(outcome, micros_since(began));
+            step = route.next(outcome, ids::Instant::ZERO + time_since(began));
         }
     }
 
@@ -651,8 +652,9 @@ pub(crate) fn timeout_for(request: &Request) -> Duration {
     if has_other_way { FORWARD } else { ANSWER }
 }
 
-pub(crate) fn micros_since(began: Instant) -> u64 {
-    u64::try_from(began.elapsed().as_micros()).expect("five hundred thousand years")
+pub(crate) fn time_since(began: Instant) -> ids::Duration {
+    let micros = u64::try_from(began.elapsed().as_micros());
+    ids::Duration::from_micros(micros.expect("five hundred thousand years"))
 }
 
 fn cursor_of(what: &Follow) -> Seq {

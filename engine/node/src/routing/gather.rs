@@ -185,4 +185,10 @@ impl Gateway {
         let order = EvictionOrder { bytes, ..order };
         hub.own_shards().for_each(|shard| hub.inbox(shard).evict(order));
     }
+
+    /// Tells the shards of this core whether the node's own access to the archive fails.
+    pub fn set_archive_failing(&self, is_failing: bool) {
+        let hub = self.hub();
+        hub.own_shards().for_each(|shard| hub.inbox(shard).set_archive_failing(is_failing));
+    }
 }

@@ -18,7 +18,7 @@ use crate::routing::gateway::Gateway;
 /// How long a node may be silent before the gateway checks whether it still leads, and the interval
 /// between two checks of one group.
 const SILENCE: Duration = Duration::from_millis(FORWARD_SILENCE_MS);
-const _: () = assert!(FORWARD_SILENCE_MS * 1_000 < Timing::DEFAULT.election_micros());
+const _: () = assert!(FORWARD_SILENCE_MS < Timing::DEFAULT.election_timeout().as_millis());
 /// After that silence, the interval between two looks at what this node knows.
 const CHECK_PAUSE: Duration = Duration::from_millis(FORWARD_SILENCE_MS / 4);
 /// Timeout for a node's answer whether it leads.

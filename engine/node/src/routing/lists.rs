@@ -16,10 +16,10 @@ use model::error::{Code, Refusal};
 use model::limits::FORWARD_SILENCE_MS;
 use model::request::Query;
 use runtime::rt;
-use shard::route::{TIMEOUT_WITH_QUORUM_MICROS, TIMEOUT_WITHOUT_QUORUM_MICROS};
+use shard::route::{TIMEOUT_WITH_QUORUM, TIMEOUT_WITHOUT_QUORUM};
 
 use self::parts::Parts;
-use crate::routing::gateway::{Gateway, micros_since};
+use crate::routing::gateway::{Gateway, time_since};
 
 /// The pause before the nodes are asked again, if all have responded and a group is missing.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -102,9 +102,9 @@ impl Gateway {
     }
 
     fn is_late(&self, parts: &Parts, began: Instant) -> bool {
-        let waited = micros_since(began);
-        TIMEOUT_WITH_QUORUM_MICROS <= waited
-            || (TIMEOUT_WITHOUT_QUORUM_MICROS <= waited
+        let waited = time_since(began);
+        TIMEOUT_WITH_QUORUM <= waited
+            || (TIMEOUT_WITHOUT_QUORUM <= waited
                 && parts.missing().any(|group| !self.hub().reaches_quorum(group)))
     }
 }

@@ -11,18 +11,20 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use metrics::gauge;
 use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS};
-use model::ids::{GroupId, Placement, Seq, SessionId, ShardId};
+use model::ids::{self, GroupId, Placement, Seq, SessionId, ShardId};
 use model::intent::Intent;
 use model::metric::Metric;
 use shard::NodeId;
+use shard::cluster::clocks::ClockRange;
 use shard::cluster::lost_groups::LostGroups;
 use shard::cluster::replacement::{Consent, Requests, Responder};
 use shard::cluster::sickness::Sickness;
 use shard::cluster::{Cluster, tag};
-use shard::effect::{ChunkBytes, Gauges, Lack};
+use shard::effect::{ChunkBytes, Gauges, Lack, OverdueErasure};
 use shard::neighbours::NeighbourStatus;
 use shard::operator_targets::OperatorTargets;
 
+use crate::driver::Clock;
 use crate::status::majority::{Affiliation, Affiliations, HEARING, Majority};
 use crate::storage::data_dir::provenance::Provenance;
 
@@ -52,6 +54,8 @@ pub enum Readiness {
     Unaware,
     /// The node must verify clients' tokens, and has never received the issuer's keys.
     Keyless,
+    /// The wall clocks of most data nodes agree with each other, but not with this node's.
+    WrongClock,
 }
 
 /// The facts that determine readiness.
@@ -72,13 +76,15 @@ pub(crate) struct Grounds {
     pub(crate) aware: bool,
     /// Whether there have been keys to verify clients' tokens, if tokens must be verified.
     pub(crate) keyed: bool,
+    pub(crate) has_wrong_clock: bool,
 }
 
 impl Readiness {
     /// The order of the checks is part of the public API.
     pub(crate) fn of(grounds: Grounds) -> Readiness {
-        let Grounds { draining, divided, router, groups_not_ready, hears_ready, aware, keyed } =
-            grounds;
+        let Grounds {
+            draining, divided, router, groups_not_ready, hears_ready, aware, keyed, ..
+        } = grounds;
         match () {
             () if draining => Readiness::Draining,
             () if divided => Readiness::Divided,
@@ -86,6 +92,7 @@ impl Readiness {
             () if !router && 0 < groups_not_ready => Readiness::Starting { groups_not_ready },
             () if !aware => Readiness::Unaware,
             () if !keyed => Readiness::Keyless,
+            () if grounds.has_wrong_clock => Readiness::WrongClock,
             () => Readiness::Ready,
         }
     }
@@ -95,6 +102,10 @@ impl Readiness {
 #[derive(Debug, Clone, Default)]
 pub struct ShardStatus {
     pub gauges: Gauges,
+    /// Whether a full disk keeps it from taking appends.
+    pub is_full: bool,
+    /// The pending deletions and redactions of each group that has some.
+    pub deletions_by_group: BTreeMap<GroupId, usize>,
     /// A group that the node cannot serve as it should, and the reason.
     pub failing: Option<(GroupId, Lack)>,
     /// A group without a replica here, whose leader is out of this node's reach.
@@ -105,11 +116,17 @@ pub struct ShardStatus {
     pub sickness: Option<Sickness>,
     /// The nodes that have repeatedly failed to take over groups or to keep them.
     pub avoided_nodes: Vec<NameTag>,
+    /// The nodes that keep exiting soon after their start.
+    pub restarting_nodes: Vec<NameTag>,
+    /// By how much a wrong clock is ahead, or behind if negative.
+    pub clock_error_seconds: Option<i64>,
+    pub differing_clocks: Vec<NameTag>,
     /// The groups in which this node has a part, each with the leader as far as this node knows,
     /// and whether this node has a replica.
     pub groups: Vec<(GroupId, Option<NodeId>, bool)>,
     /// What keeps the shard from completing deletions until an operator acts.
     pub erasure_obstacle: Option<String>,
+    pub overdue_erasure: Option<OverdueErasure>,
     /// A group whose snapshots keep failing, with the cause.
     pub snapshot_failure: Option<String>,
     /// The last damage that the shard has found in a table.
@@ -160,6 +177,8 @@ pub struct NodeStatus {
     reporter: OnceLock<Reporter>,
     shards: Vec<Mutex<Option<ShardStatus>>>,
     neighbours: Mutex<Neighbours>,
+    /// The times that this node may store, and the clock that they refer to.
+    clock: Mutex<Option<(Clock, ClockRange)>>,
     wanted: Mutex<Wanted>,
     /// The last operators' command that was accepted by this node.
     said: AtomicU64,
@@ -242,6 +261,7 @@ impl NodeStatus {
             reporter: OnceLock::new(),
             shards: (0..placement.shards()).map(|_| Mutex::default()).collect(),
             neighbours: Mutex::default(),
+            clock: Mutex::default(),
             wanted: Mutex::new(wanted),
             said: AtomicU64::new(0),
             protocol,
@@ -331,16 +351,17 @@ impl NodeStatus {
                 || self.shards().flatten().any(|it| it.is_damaged),
             verified,
         };
-        lock(&self.replacements).respond(&responder, (requester, process), self.uptime_micros())
+        lock(&self.replacements).respond(&responder, (requester, process), self.monotonic_now())
     }
 
     /// The verification of this node's files for which another node waits.
     pub(crate) fn verification(&self) -> Option<u64> {
-        lock(&self.replacements).verification(self.uptime_micros())
+        lock(&self.replacements).verification(self.monotonic_now())
     }
 
-    fn uptime_micros(&self) -> u64 {
-        u64::try_from(self.uptime().as_micros()).expect("five hundred thousand years")
+    fn monotonic_now(&self) -> ids::Instant {
+        let micros = u64::try_from(self.uptime().as_micros());
+        ids::Instant::from_micros(micros.expect("five hundred thousand years"))
     }
 
     /// Whether groups without a replica here keep this node from being ready.
@@ -367,6 +388,7 @@ impl NodeStatus {
             hears_ready: !is_cut_off && others.into_iter().any(is_ready),
             aware: self.alone || lock(&self.wanted).complete,
             keyed: self.keyed.get().is_none_or(|keyed| keyed.load(Ordering::Acquire)),
+            has_wrong_clock: self.clock_error_seconds().is_some(),
         }
     }
 
@@ -457,6 +479,20 @@ impl NodeStatus {
         }
         drop(affiliations);
         self.look_at_majority();
+    }
+
+    pub(crate) fn report_clock(&self, clock: Clock, range: ClockRange) {
+        *lock(&self.clock) = Some((clock, range));
+    }
+
+    /// Whether this node may store its present time. A step of its clock shows at once.
+    pub fn trusts_clock(&self) -> bool {
+        lock(&self.clock).is_none_or(|(clock, range)| range.contains(clock.now(Instant::now())))
+    }
+
+    /// By how much this node's clock is ahead, or behind if negative, if it is wrong.
+    pub fn clock_error_seconds(&self) -> Option<i64> {
+        lock(&self.shards[0]).as_ref()?.clock_error_seconds
     }
 
     /// How this node sees another one.

@@ -35,7 +35,7 @@ use crate::storage::offline::{Checked, OfflineDir};
 use crate::storage::open::{OpenError, corrupt, failed, list, read_only};
 use crate::storage::{archive_memory, log_end, settings_file};
 use space::Space;
-pub use space::{Shortage, shared_bytes};
+pub use space::{Shortage, exclusive_bytes, shared_bytes};
 
 /// How often the copy of a shard is tried. A try fails if the server removes a segment or a chunk
 /// before it is copied.

@@ -323,7 +323,8 @@ fn nothing_is_there(path: &Path) -> Result<(), OpenError> {
     for entry in entries {
         let entry = entry.map_err(|error| refused("read", path, &error))?;
         let name = entry.file_name();
-        let known = [LOCK, MANIFEST_TEMPORARY, LOST_AND_FOUND, ORIGIN, ORIGIN_TEMPORARY, BACKUP];
+        let known =
+            [LOCK, MANIFEST_TEMPORARY, LOST_AND_FOUND, ORIGIN, ORIGIN_TEMPORARY, BACKUP, BACKUPS];
         let is_log_end = name.to_string_lossy().starts_with(layout::LOG_END);
         if is_log_end || known.iter().any(|known| name == *known) {
             continue;

@@ -70,7 +70,7 @@ struct State {
     next: RefCell<Option<NextBatch>>,
     /// The batch in flight.
     batch: Cell<Option<Place>>,
-    /// The segment whose space is not allocated yet, if there is one.
+    /// The newest segment whose space is not allocated yet, if there is one.
     sparse: Cell<Option<SegmentNumber>>,
     end_file: Option<Arc<File>>,
     /// The end of the log to store after the batch, if that begins a segment.
@@ -237,8 +237,9 @@ impl ShardDisk {
         let (now, offset) = (Instant::now(), place.offset);
         self.0.meters.submitted(now);
         self.0.batch.set(Some(place));
-        // With `dsync`, a write that finds no room could not be told from a failed sync.
-        let is_sparse = self.0.sparse.get() == Some(place.segment);
+        // With `dsync`, a write that finds no room could not be told from a failed sync. A refused
+        // batch may be retried in a sparse segment after the next one was made.
+        let is_sparse = Some(place.segment) <= self.0.sparse.get();
         if !self.0.may_block {
             self.0.log.set_strategy(if is_sparse { SyncStrategy::Link } else { self.0.strategy });
             return self.submit_to_log(&file, offset, buffer);

@@ -63,7 +63,7 @@ fn said(words: &[(&str, &str)]) -> Intent {
 
 #[test]
 fn reasons_come_in_the_contracts_order() {
-    for bits in 0_u32..128 {
+    for bits in 0_u32..256 {
         let bit = |place: u32| bits >> place & 1 == 1;
         let grounds = Grounds {
             draining: bit(0),
@@ -73,6 +73,7 @@ fn reasons_come_in_the_contracts_order() {
             hears_ready: bit(3),
             aware: bit(4),
             keyed: bit(6),
+            has_wrong_clock: bit(7),
         };
         let expected = match (bit(0), bit(1), bit(2), bit(3), bit(4)) {
             (true, _, _, _, _) => Readiness::Draining,
@@ -81,6 +82,7 @@ fn reasons_come_in_the_contracts_order() {
             (_, true, _, false, _) => Readiness::Unconnected,
             (_, _, _, _, false) => Readiness::Unaware,
             (_, _, _, _, true) if !bit(6) => Readiness::Keyless,
+            (_, _, _, _, true) if bit(7) => Readiness::WrongClock,
             (_, _, _, _, true) => Readiness::Ready,
         };
         assert_eq!(Readiness::of(grounds), expected, "{grounds:?}");

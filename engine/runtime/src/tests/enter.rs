@@ -1,7 +1,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use model::limits::LOG_STALL_MS;
+use model::limits::LOG_STALL_TIMEOUT;
 use rustix::io::Errno;
 
 use crate::enter::enter;
@@ -29,7 +29,7 @@ fn one_that_stays_counts_before_the_log_stalls() {
     let (outcome, tries) = outcome(usize::MAX, &[Errno::BUSY]);
     assert_eq!(outcome.unwrap_err().raw_os_error(), Some(Errno::BUSY.raw_os_error()));
     assert!(1 < tries, "it was tried again");
-    assert!(began.elapsed() < Duration::from_millis(2 * LOG_STALL_MS));
+    assert!(began.elapsed() < Duration::from_millis(2 * LOG_STALL_TIMEOUT.as_millis()));
 }
 
 #[test]

@@ -5,8 +5,11 @@
 pub(crate) fn allocated(bytes: usize) -> usize {
     /// Larger blocks get their own pages, of which only the used ones are resident.
     const STEP_MAX: usize = 4096;
-    let step = (bytes.next_power_of_two() / 8).clamp(16, STEP_MAX);
-    if bytes <= 8 { bytes.next_multiple_of(8) } else { bytes.next_multiple_of(step) }
+    match bytes {
+        0..=8 => bytes.next_multiple_of(8),
+        9..=128 => bytes.next_multiple_of(16),
+        _ => bytes.next_multiple_of((bytes.next_power_of_two() / 8).min(STEP_MAX)),
+    }
 }
 
 /// Bytes of a vector of this length that has grown by [`reserve_one`].

@@ -6,6 +6,9 @@
 
 /// Bytes in front of a frame's content.
 pub(crate) const FRAME_HEAD_BYTES: usize = 8;
+/// No stored term, index, seq, count or offset is higher, so adding to one cannot overflow. It is
+/// twice the highest number that an import accepts.
+pub(crate) const COUNTER_MAX: u64 = u64::MAX / 2;
 
 pub(crate) trait Put {
     fn put(&mut self, bytes: &[u8]);
@@ -62,6 +65,11 @@ impl<'a> Take<'a> {
 
     pub fn u64(&mut self) -> Option<u64> {
         self.array().map(u64::from_le_bytes)
+    }
+
+    /// Takes a `u64`; `None` also above [`COUNTER_MAX`].
+    pub(crate) fn counter(&mut self) -> Option<u64> {
+        self.u64().filter(|number| *number <= COUNTER_MAX)
     }
 
     pub(crate) fn digest(&mut self) -> Option<[u8; 16]> {

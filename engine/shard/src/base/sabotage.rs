@@ -53,11 +53,13 @@ pub enum Sabotage {
     KeepDeletedObjects,
     /// A forwarded command is resent if the log lacks it, although its term is not over.
     ResendBeforeTermEnds,
+    /// A pass of erasure waits for every follower that answers, however long it stays behind.
+    AwaitLaggingFollower,
 }
 
 impl Sabotage {
     /// All invariants of the shard itself.
-    pub const OWN: [Sabotage; 23] = [
+    pub const OWN: [Sabotage; 24] = [
         Sabotage::SayBeforeDurable,
         Sabotage::BelieveBeforeDurable,
         Sabotage::AnswerReplaced,
@@ -81,6 +83,7 @@ impl Sabotage {
         Sabotage::SkipLastUnarchived,
         Sabotage::KeepDeletedObjects,
         Sabotage::ResendBeforeTermEnds,
+        Sabotage::AwaitLaggingFollower,
     ];
 
     /// All that can be detected in a whole cluster. `CutBehindSnapshot` is tested in `raft` alone.

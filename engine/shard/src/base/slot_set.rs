@@ -1,19 +1,42 @@
 //! A set of slots of groups or sessions. A shard updates several such sets for each append, so they
 //! are bitmaps.
 
+use std::marker::PhantomData;
+
 const WORD_BITS: usize = u64::BITS as usize;
+
+/// The index of a group among those of its shard.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(transparent)]
+pub(crate) struct GroupSlot(pub(crate) usize);
+
+impl From<usize> for GroupSlot {
+    #[inline]
+    fn from(index: usize) -> GroupSlot {
+        GroupSlot(index)
+    }
+}
+
+impl From<GroupSlot> for usize {
+    #[inline]
+    fn from(slot: GroupSlot) -> usize {
+        slot.0
+    }
+}
 
 /// Grows with the highest slot in it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SlotSet {
+pub(crate) struct SlotSet<S = usize> {
     words: Vec<u64>,
     len: usize,
+    slot: PhantomData<S>,
 }
 
-impl SlotSet {
+impl<S: From<usize> + Into<usize>> SlotSet<S> {
     /// Adds a slot if it belongs to the set, and removes it otherwise.
     #[inline]
-    pub(crate) fn put(&mut self, slot: usize, belongs: bool) {
+    pub(crate) fn put(&mut self, slot: S, belongs: bool) {
+        let slot: usize = slot.into();
         let (place, bit) = (slot / WORD_BITS, 1 << (slot % WORD_BITS));
         if self.words.len() <= place {
             self.grow(place + 1);
@@ -29,7 +52,8 @@ impl SlotSet {
         self.words.resize(words, 0);
     }
 
-    pub(crate) fn contains(&self, slot: usize) -> bool {
+    pub(crate) fn contains(&self, slot: S) -> bool {
+        let slot: usize = slot.into();
         self.words.get(slot / WORD_BITS).is_some_and(|word| word & 1 << (slot % WORD_BITS) != 0)
     }
 
@@ -38,7 +62,7 @@ impl SlotSet {
     }
 
     /// The slots, ascending.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = S> {
         let (mut words, mut first, mut bits) = (self.words.iter(), 0, 0_u64);
         (0..self.len).map(move |_| {
             while bits == 0 {
@@ -47,12 +71,12 @@ impl SlotSet {
             }
             let slot = first - WORD_BITS + bits.trailing_zeros() as usize;
             bits &= bits - 1;
-            slot
+            S::from(slot)
         })
     }
 
     /// The slots, ascending, for a caller that changes the set while it visits them.
-    pub(crate) fn to_vec(&self) -> Vec<usize> {
+    pub(crate) fn to_vec(&self) -> Vec<S> {
         self.iter().collect()
     }
 }

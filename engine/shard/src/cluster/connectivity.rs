@@ -8,20 +8,21 @@
 use std::collections::BTreeMap;
 
 use model::cluster::NameTag;
+use model::ids::{Duration, Instant};
 use raft::NodeId;
 
 use crate::cluster::tag;
 
 /// How long a node must have been alive before it gets leaderships, and before reports omit it.
-pub(crate) const SETTLED_MICROS: u64 = 2_000_000;
+pub(crate) const SETTLING_TIME: Duration = Duration::from_secs(2);
 /// Reports omit a node as soon as a shorter silence ends: a few pulses were lost or late.
-const LASTING_SILENCE_MICROS: u64 = 1_000_000;
+const LASTING_SILENCE: Duration = Duration::from_secs(1);
 /// The interval between two equal reports.
-const REPORT_MICROS: u64 = 500_000;
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a report counts. It outlasts the loss of the next one.
-pub(crate) const REPORT_VALID_MICROS: u64 = 3 * REPORT_MICROS;
+pub(crate) const REPORT_TTL: Duration = REPORT_INTERVAL.saturating_mul(3);
 /// How much later than this node another one may report a death, if both get every pulse.
-const REPORT_LAG_MICROS: u64 = 1_000_000;
+const REPORT_LAG: Duration = Duration::from_secs(1);
 
 /// How many members of a group a node does not hear, and how many data nodes. Less is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +31,6 @@ pub(crate) struct Missed {
     data_nodes: usize,
 }
 
-/// Times are monotonic microseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Connectivity {
     /// The data nodes that are silent here, or have not settled since a lasting silence.
@@ -38,30 +38,30 @@ pub(crate) struct Connectivity {
     /// The valid reports of other nodes.
     reports: BTreeMap<NodeId, Report>,
     /// How much later than this node another one may report a death.
-    lag: u64,
+    lag: Duration,
     /// This node's last report, and when it is repeated.
     reported: Vec<NameTag>,
-    report_at: u64,
+    report_at: Instant,
 }
 
 #[derive(Debug)]
 struct Silence {
-    since: u64,
-    ended: Option<u64>,
+    since: Instant,
+    ended: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Report {
     unheard: Vec<NameTag>,
-    received: u64,
+    received: Instant,
 }
 
 impl Connectivity {
     /// Records which of the other data nodes are heard now. A node that gets only some pulses
     /// notices a death up to `pulse_lag` later.
-    pub(crate) fn observe(&mut self, nodes: &[(NameTag, bool)], pulse_lag: u64, now: u64) {
-        self.lag = REPORT_LAG_MICROS + pulse_lag;
-        self.reports.retain(|_, report| now < report.received + REPORT_VALID_MICROS);
+    pub(crate) fn observe(&mut self, nodes: &[(NameTag, bool)], pulse_lag: Duration, now: Instant) {
+        self.lag = REPORT_LAG + pulse_lag;
+        self.reports.retain(|_, report| now < report.received + REPORT_TTL);
         for &(name, is_heard) in nodes {
             if !is_heard && !self.is_silent(name) {
                 self.silences.insert(name, Silence { since: now, ended: None });
@@ -70,14 +70,14 @@ impl Connectivity {
             }
         }
         self.silences.retain(|name, silence| {
-            let is_unsettled = |ended: u64| {
-                silence.since + LASTING_SILENCE_MICROS <= ended && now < ended + SETTLED_MICROS
+            let is_unsettled = |ended: Instant| {
+                silence.since + LASTING_SILENCE <= ended && now < ended + SETTLING_TIME
             };
             silence.ended.is_none_or(is_unsettled) && nodes.iter().any(|(node, _)| node == name)
         });
     }
 
-    pub(crate) fn receive(&mut self, from: NodeId, unheard: Vec<NameTag>, now: u64) {
+    pub(crate) fn receive(&mut self, from: NodeId, unheard: Vec<NameTag>, now: Instant) {
         self.reports.insert(from, Report { unheard, received: now });
     }
 
@@ -85,14 +85,14 @@ impl Connectivity {
     pub(crate) fn take_reports(
         &mut self,
         linked: &[NodeId],
-        now: u64,
+        now: Instant,
     ) -> Vec<(NodeId, Vec<NameTag>)> {
         let is_news = !self.silences.keys().eq(&self.reported);
         if !is_news && now < self.report_at {
             return Vec::new();
         }
         self.reported = self.silences.keys().copied().collect();
-        self.report_at = now + REPORT_MICROS;
+        self.report_at = now + REPORT_INTERVAL;
         let is_for_all = is_news || !self.reported.is_empty();
         let misses = |node| self.reports.get(node).is_some_and(|it| !it.unheard.is_empty());
         let receivers = linked.iter().filter(|node| is_for_all || misses(*node));

@@ -22,8 +22,7 @@ pub enum PeerMessage {
     },
     /// A pulse, for [some shards](Pulse::receivers) of the receiver.
     Pulse(Pulse),
-    /// The sender's wall-clock time, for every shard of the receiver. Sent as long as sessions
-    /// expire.
+    /// The sender's wall-clock time, for every shard of the receiver.
     Clock(Micros),
     /// Nothing is left on the sender of sessions that were deleted up to an entry.
     Erased {

@@ -7,19 +7,19 @@
 use std::collections::BTreeMap;
 
 use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_6, replicas};
-use model::ids::GroupId;
+use model::ids::{Duration, GroupId, Instant};
 
 use crate::cluster::peer::NeighbourStatus;
 use crate::cluster::{Cluster, tag};
 
 /// The pause before each round of requests.
-pub const PAUSE_MICROS: u64 = 2_000_000;
+pub const PAUSE: Duration = Duration::from_secs(2);
 /// Successful rounds in a row. A node stays ready for some seconds after a group loses its quorum.
 const ROUNDS: u32 = 3;
 /// Rounds in a row in which two nodes hear another process. One that has ended falls silent sooner.
 const HEARD_ROUNDS: u32 = 8;
-/// Microseconds after its last request for which a node counts as waiting.
-const WAITING_MICROS: u64 = 30 * PAUSE_MICROS;
+/// How long after its last request a node counts as waiting.
+const REQUEST_TTL: Duration = PAUSE.saturating_mul(30);
 /// With fewer replicas, no majority remains without one of them.
 const FACTOR_MIN: u32 = 3;
 
@@ -51,16 +51,16 @@ pub struct Requests {
 struct Request {
     process: u64,
     verification: u64,
-    expires_at: u64,
+    expires_at: Instant,
 }
 
 impl Requests {
-    /// Responds to a process of a node, at a monotonic time in microseconds.
+    /// Responds to a process of a node.
     pub fn respond(
         &mut self,
         responder: &Responder<'_>,
         (requester, process): (NameTag, u64),
-        now: u64,
+        now: Instant,
     ) -> Consent {
         let consent = responder.consent(requester);
         if matches!(consent, Consent::HoldsNoData | Consent::HearsRequester) {
@@ -70,7 +70,7 @@ impl Requests {
         let known = self.waiting.get(&requester).filter(|request| request.process == process);
         let verification = known.map_or(self.newest + 1, |request| request.verification);
         self.newest = self.newest.max(verification);
-        let expires_at = now + WAITING_MICROS;
+        let expires_at = now + REQUEST_TTL;
         self.waiting.insert(requester, Request { process, verification, expires_at });
         match consent {
             Consent::Given { .. } if responder.verified < verification => Consent::Verifying,
@@ -79,7 +79,7 @@ impl Requests {
     }
 
     /// The verification that the shards should have, if a node waits.
-    pub fn verification(&self, now: u64) -> Option<u64> {
+    pub fn verification(&self, now: Instant) -> Option<u64> {
         self.waiting.values().any(|request| now < request.expires_at).then_some(self.newest)
     }
 }

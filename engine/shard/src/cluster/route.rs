@@ -10,29 +10,31 @@
 use model::api::Reply;
 use model::cluster::{MemberId, NameTag};
 use model::error::{Code, Refusal};
+use model::ids::{Duration, Instant};
 use model::limits::ANSWER_SECONDS;
 use model::request::RetrySafety;
 
 use crate::cluster::timing::Timing;
 
-/// Monotonic microseconds to look for a leader while too few nodes are connected to elect one.
-pub const TIMEOUT_WITHOUT_QUORUM_MICROS: u64 = 2_000_000;
+/// How long to look for a leader while too few nodes are connected to elect one.
+pub const TIMEOUT_WITHOUT_QUORUM: Duration = Duration::from_secs(2);
 /// The same while enough nodes are connected: they are only busy, and the client still waits. The
 /// refusal reaches the client shortly before its timeout.
-pub const TIMEOUT_WITH_QUORUM_MICROS: u64 = ANSWER_SECONDS * 1_000_000 - 500_000;
-const _: () = assert!(TIMEOUT_WITHOUT_QUORUM_MICROS < TIMEOUT_WITH_QUORUM_MICROS);
+pub const TIMEOUT_WITH_QUORUM: Duration =
+    Duration::from_secs(ANSWER_SECONDS).saturating_sub(Duration::from_millis(500));
+const _: () = assert!(TIMEOUT_WITHOUT_QUORUM.as_micros() < TIMEOUT_WITH_QUORUM.as_micros());
 // Once enough nodes are up to elect a leader, a pulse shows it, and a candidate stands within two
 // election timeouts.
 const _: () = assert!(
-    Timing::DEFAULT.pulse_micros + 2 * Timing::DEFAULT.election_micros()
-        < TIMEOUT_WITHOUT_QUORUM_MICROS
+    Timing::DEFAULT.pulse_interval.as_micros() + 2 * Timing::DEFAULT.election_timeout().as_micros()
+        < TIMEOUT_WITHOUT_QUORUM.as_micros()
 );
-/// Monotonic microseconds of the first pause: after a leadership transfer, the new leader needs a
-/// few writes of its log before it leads.
-const PAUSE_MICROS_MIN: u64 = 2_000;
+/// The first pause: after a leadership transfer, the new leader needs a few writes of its log
+/// before it leads.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
 /// The longest pause: an election takes longer than a transfer. Each pause is twice as long as the
 /// one before.
-const PAUSE_MICROS_MAX: u64 = 16_000;
+const PAUSE_MAX: Duration = Duration::from_millis(16);
 /// A request that has waited for long pauses for this fraction of that time: retries of many
 /// waiting requests would slow the nodes down that they wait for.
 const PAUSE_SHARE: u64 = 32;
@@ -47,8 +49,8 @@ pub enum Step {
     /// Ask a node that should not hold the group, but may still hold it. The number selects one of
     /// them, in order. If there is no such node, the outcome is [`StepOutcome::Unreached`].
     Anyone(usize),
-    /// Wait for so many microseconds, then report [`StepOutcome::Waited`].
-    Wait(u64),
+    /// Wait so long, then report [`StepOutcome::Waited`].
+    Wait(Duration),
     /// Stop, and answer the client with this code.
     End(Code),
 }
@@ -76,9 +78,9 @@ pub struct Route {
     safety: RetrySafety,
     /// Whether a node that did not answer may have carried the request out.
     may_be_done: bool,
-    began: u64,
-    /// Monotonic microseconds to look for a leader.
-    timeout: u64,
+    began: Instant,
+    /// How long to look for a leader.
+    timeout: Duration,
     /// Nodes that were asked since the last pause.
     asked: Vec<NameTag>,
     /// The node that was last named as the leader.
@@ -86,9 +88,9 @@ pub struct Route {
     /// How many nodes were asked that should not hold the group, and whether one was since the last
     /// pause.
     strayed: (usize, bool),
-    /// Monotonic microseconds of the next pause.
-    /// Invariant: `PAUSE_MICROS_MIN` doubled some times, and never more than `PAUSE_MICROS_MAX`.
-    pause: u64,
+    /// The next pause.
+    /// Invariant: `PAUSE_MIN` doubled some times, and never more than `PAUSE_MAX`.
+    pause: Duration,
 }
 
 impl Route {
@@ -98,7 +100,7 @@ impl Route {
         replicas: Vec<NameTag>,
         leader: Option<NameTag>,
         safety: RetrySafety,
-        now: u64,
+        now: Instant,
     ) -> Route {
         let (asked, strayed) = (Vec::new(), (0, false));
         Route {
@@ -107,11 +109,11 @@ impl Route {
             safety,
             may_be_done: false,
             began: now,
-            timeout: TIMEOUT_WITHOUT_QUORUM_MICROS,
+            timeout: TIMEOUT_WITHOUT_QUORUM,
             asked,
             leader,
             strayed,
-            pause: PAUSE_MICROS_MIN,
+            pause: PAUSE_MIN,
         }
     }
 
@@ -135,13 +137,12 @@ impl Route {
     /// Sets whether enough nodes are connected to elect a leader. If so, the request waits as long
     /// as its client.
     pub fn note_quorum(&mut self, is_connected: bool) {
-        self.timeout =
-            if is_connected { TIMEOUT_WITH_QUORUM_MICROS } else { TIMEOUT_WITHOUT_QUORUM_MICROS };
+        self.timeout = if is_connected { TIMEOUT_WITH_QUORUM } else { TIMEOUT_WITHOUT_QUORUM };
     }
 
     /// What to do after a step that brought no answer.
-    pub fn next(&mut self, outcome: StepOutcome, now: u64) -> Step {
-        let waited = now.saturating_sub(self.began);
+    pub fn next(&mut self, outcome: StepOutcome, now: Instant) -> Step {
+        let waited = now.since(self.began);
         let unanswered = matches!(outcome, StepOutcome::Unknown | StepOutcome::Replaced(_));
         self.may_be_done |= unanswered && self.safety != RetrySafety::ReadOnly;
         // A newly named leader is asked, however late it is.
@@ -193,11 +194,11 @@ impl Route {
         }
     }
 
-    fn pause(&mut self, waited: u64) -> Step {
-        let micros = self.pause;
-        assert!((PAUSE_MICROS_MIN..=PAUSE_MICROS_MAX).contains(&micros), "pauses are bounded");
-        self.pause = PAUSE_MICROS_MAX.min(2 * micros);
-        Step::Wait(micros.max(waited / PAUSE_SHARE))
+    fn pause(&mut self, waited: Duration) -> Step {
+        let pause = self.pause;
+        assert!((PAUSE_MIN..=PAUSE_MAX).contains(&pause), "pauses are bounded");
+        self.pause = PAUSE_MAX.min(pause * 2);
+        Step::Wait(pause.max(waited / PAUSE_SHARE))
     }
 
     fn untried(&self) -> Option<NameTag> {

@@ -1,8 +1,12 @@
 //! Detects a shard that stalls again and again, since its core gets too little CPU. Such a shard
 //! answers late for all groups that it leads, yet sends enough heartbeats that no other node takes
 //! over.
+//!
+//! A leader that is only slightly short of CPU keeps its groups. One that is short of CPU transfers
+//! them and later regains them, even if the other nodes are almost as loaded.
 
-use model::limits::{PACE_WINDOW_MS, STILL_MS};
+use model::ids::{Duration, Instant};
+use model::limits::{STALL_GAP_MIN, STALL_WINDOW};
 
 use crate::cluster::quarantine::Quarantine;
 
@@ -10,13 +14,13 @@ use crate::cluster::quarantine::Quarantine;
 /// nodes, the others stall by then too, and have reported it.
 const STARVED_WINDOWS: u32 = 3;
 
-/// Measures the gaps between a shard's ticks. Times are monotonic microseconds.
+/// Measures the gaps between a shard's ticks.
 #[derive(Debug, Default)]
 pub(crate) struct StallDetector {
-    last: u64,
+    last: Instant,
     /// When the window began, how long the shard has stalled in it, and how often.
-    began: u64,
-    still: u64,
+    began: Instant,
+    still: Duration,
     times: u32,
     /// Consecutive windows with stalls, up to the last one.
     stumbled: u32,
@@ -27,22 +31,22 @@ pub(crate) struct StallDetector {
 
 impl StallDetector {
     /// Records a tick. Returns whether the shard becomes starved with it.
-    pub(crate) fn tick(&mut self, now: u64) -> bool {
-        let gap = now.saturating_sub(std::mem::replace(&mut self.last, now));
-        if STILL_MS * 1_000 <= gap {
-            self.still += gap;
+    pub(crate) fn tick(&mut self, now: Instant) -> bool {
+        let gap = now.since(std::mem::replace(&mut self.last, now));
+        if STALL_GAP_MIN <= gap {
+            self.still = self.still + gap;
             self.times += 1;
         }
         if self.quarantine.end_if_due(now) {
             self.starved = false;
         }
-        let lasts = now.saturating_sub(self.began);
-        if lasts < PACE_WINDOW_MS * 1_000 {
+        let lasts = now.since(self.began);
+        if lasts < STALL_WINDOW {
             return false;
         }
         // A single stall does not count.
         let stumbles = lasts / 2 <= self.still && 1 < self.times;
-        (self.began, self.still, self.times) = (now, 0, 0);
+        (self.began, self.still, self.times) = (now, Duration::ZERO, 0);
         if !stumbles {
             self.stumbled = 0;
             return false;

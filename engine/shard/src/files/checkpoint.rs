@@ -229,13 +229,14 @@ fn put_stored(out: &mut Vec<u8>, stored: &StoredIn, format: u16) {
 
 fn take_stored(take: &mut Take<'_>, format: u16) -> Option<StoredIn> {
     let take_table = |take: &mut Take<'_>| {
-        let (number, pages, index) = (take.u64()?, take.u32()?, take.u64()?..take.u64()?);
-        Some(TableMark { number, pages, index, filtered: take.u64()?, sections: take.u16()? })
+        let (number, pages, index) = (take.u64()?, take.u32()?, take.u64()?..take.counter()?);
+        let mark = TableMark { number, pages, index, filtered: take.u64()?, sections: take.u16()? };
+        mark.is_possible().then_some(mark)
     };
-    let take_archive = |take: &mut Take<'_>| Some((ArchiveId(take.u64()?), take.u64()?));
+    let take_archive = |take: &mut Take<'_>| Some((ArchiveId(take.u64()?), take.counter()?));
     let mut stored = StoredIn {
         tables: (0..take.u32()?).map(|_| take_table(take)).collect::<Option<_>>()?,
-        sessions: take.u64()?,
+        sessions: take.counter()?,
         archives: (0..take.u32()?).map(|_| take_archive(take)).collect::<Option<_>>()?,
         awaited: take_optional(take)?.map(ArchiveId),
         superseded: Vec::new(),
@@ -295,7 +296,7 @@ impl<'a> Reader<'a> {
         if whose != (Some(identity.log_id), Some(identity.shard.0)) {
             return Err("checkpoint belongs to another shard or data directory".to_owned());
         }
-        let head = take_head(&mut take, format).ok_or("checkpoint head is cut short")?;
+        let head = take_head(&mut take, format).ok_or("checkpoint head is malformed")?;
         Ok((head, Reader { frames, read: 0, deletions: Vec::new(), unerased: Vec::new() }))
     }
 
@@ -327,9 +328,12 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
     let number = take.u64()?;
     let floor = LogFloor {
         segment: crate::effect::SegmentNumber(take.u64()?),
-        batch: crate::effect::BatchNumber(take.u64()?),
+        batch: crate::effect::BatchNumber(take.counter()?),
         chain: take.u64()?,
     };
+    if !floor.is_possible() {
+        return None;
+    }
     let groups = (0..take.u32()?).map(|_| take_mark(take, format)).collect::<Option<_>>()?;
     let newest_chunk = take_optional(take)?;
     let chunks = (0..take.u32()?).map(|_| take.u64()).collect::<Option<_>>()?;
@@ -345,8 +349,9 @@ fn take_head(take: &mut Take<'_>, format: u16) -> Option<Head> {
 }
 
 fn take_mark(take: &mut Take<'_>, format: u16) -> Option<GroupMark> {
-    let (group, term, index) = (GroupId(take.u32()?), Term(take.u64()?), Index(take.u64()?));
-    let (current_term, vote) = (Term(take.u64()?), take_optional(take)?.map(NodeId));
+    let (group, term, index) =
+        (GroupId(take.u32()?), Term(take.counter()?), Index(take.counter()?));
+    let (current_term, vote) = (Term(take.counter()?), take_optional(take)?.map(NodeId));
     let membership = Arc::new(take_membership(take)?);
     let flags = if FORMAT_LATER <= format { take.u16()? } else { 0 };
     let known = if FORMAT_SPLIT <= format { 0b1111 } else { 0b11 };

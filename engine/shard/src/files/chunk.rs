@@ -195,7 +195,15 @@ pub fn read_directory(bytes: &[u8], trailer: Trailer, chunk: u64) -> Result<Vec<
     while !frames.0.is_empty() {
         take_entries(frames.frame().ok_or(damaged)?, chunk, &mut entries).ok_or(damaged)?;
     }
-    if entries.len() as u64 == trailer.entries { Ok(entries) } else { Err(damaged) }
+    // An erasure overwrites the bytes that an entry names.
+    let is_block = |Entry { extent, .. }: &Entry| {
+        extent.offset.saturating_add(extent.bytes.into()) <= trailer.offset
+    };
+    if entries.len() as u64 == trailer.entries && entries.iter().all(is_block) {
+        Ok(entries)
+    } else {
+        Err(damaged)
+    }
 }
 
 /// Adds the entries in one frame of a directory. `None` if the frame is invalid.
@@ -204,7 +212,7 @@ pub(crate) fn take_entries(frame: &[u8], chunk: u64, entries: &mut Vec<Entry>) -
     while !take.0.is_empty() {
         let (session, first, count) = (take.str()?.into(), Seq(take.u64()?), take.u32()?);
         let extent = Extent { first, chunk, offset: take.u64()?, bytes: take.u32()? };
-        entries.push(Entry { session, count, extent });
+        entries.push(extent.is_possible().then_some(Entry { session, count, extent })?);
     }
     Some(())
 }

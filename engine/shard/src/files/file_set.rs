@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
-use model::ids::{GroupId, Now, SessionId};
+use model::ids::{GroupId, Instant, Now, SessionId};
 use model::limits::CHECKPOINT_BYTES_PER_TURN;
 use model::packed::Pack;
 use raft::Index;
@@ -46,6 +46,8 @@ pub(crate) struct Barrier(u64);
 
 #[derive(Debug)]
 pub(crate) struct FileSet {
+    /// When the disk last completed an operation.
+    pub(crate) completed_at: Instant,
     identity: LogIdentity,
     segment_bytes: u64,
     /// The format of new chunks. With plain ones, the shard writes the files of 0.2.0. Tests of
@@ -79,6 +81,8 @@ pub(crate) struct FileSet {
     /// durable: until then, a late batch of the previous run may reach the disk and refer to them.
     unnamed: Vec<FileName>,
     pub(crate) space: Space,
+    /// When the next attempt to convert the checkpoint to tables may begin.
+    pub(crate) convert_at: Instant,
     pub(crate) locks: Locks,
     pub(crate) damage: KnownDamage,
     ops: Vec<DiskOp>,
@@ -156,6 +160,7 @@ impl FileSet {
         let checkpoint = checkpoint.unwrap_or(0);
         let newest = chunks.numbers().fold(newest.max(checkpoint), u64::max);
         FileSet {
+            completed_at: Instant::ZERO,
             identity,
             segment_bytes,
             chunk_format: Format::Packed,
@@ -175,6 +180,7 @@ impl FileSet {
             erasing: None,
             unnamed,
             space: Space::new(segment_bytes),
+            convert_at: Instant::ZERO,
             locks: Locks::default(),
             damage: KnownDamage::default(),
             ops: Vec::new(),
@@ -191,8 +197,8 @@ impl FileSet {
         let needed = machine.session_bytes + self.segment_bytes;
         machine.residency.is_converted
             || (self.chunk_format == Format::Packed
-                && self.space.convert_at <= now.monotonic
-                && self.space.checkpoint_retry_at.is_none()
+                && self.convert_at <= now.monotonic
+                && !self.space.lacks_checkpoint_room()
                 && self.space.has_free(needed))
     }
 
@@ -249,7 +255,7 @@ impl FileSet {
         if open.is_discarded && !open.writer.is_in_flight() {
             if open.writer.is_on_disk() {
                 // Its room must return to the reserve before another shard takes it.
-                self.space.reserve.note_write();
+                self.space.reserve_mut().note_write();
                 self.remove(file);
             }
             self.open.remove(&file);
@@ -449,7 +455,7 @@ impl FileSet {
 
     /// Notes that a file is durable under its name, or has found no room.
     pub(crate) fn ended(&mut self, file: FileName, state: FileState) {
-        self.space.reserve.note_write();
+        self.space.reserve_mut().note_write();
         self.writer(file).ended(state);
         self.remove_if_discarded(file);
     }

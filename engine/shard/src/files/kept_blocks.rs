@@ -3,6 +3,9 @@
 //! A block counts only while its session names the extent that it came from. A repair, a redaction
 //! and compaction all write new extents, so the cache returns what a read of the disk would return.
 //! The scrub and the other jobs bypass it.
+//!
+//! The cache keeps the blocks of pages that filter, join or read from a session's end. Other
+//! readers keep a block only until they have passed it. Each erasure empties the cache.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -10,7 +13,7 @@ use std::ops::RangeInclusive;
 use model::api::Event;
 use model::ids::Seq;
 use model::limits::{BLOCKS_KEPT_PER_SHARD, READ_SLICE_BYTES, READ_SLICE_EVENTS};
-use model::packed::Block;
+use model::packed::{Block, Rendering};
 
 use crate::state::forks::Source;
 use crate::state::session::{Extent, Session};
@@ -62,15 +65,15 @@ impl KeptBlocks {
         &mut self,
         source: Source<'_>,
         next: Seq,
-        room: usize,
+        (room, rendering): (usize, Rendering),
         retention: Retention,
     ) -> Option<Vec<Event>> {
         if source.session.hot_first() <= next {
             let (seqs, room) = slice(next..=source.last, room);
-            return Some(source.session.hot_events(seqs, room));
+            return Some(source.session.hot_events(seqs, room, rendering));
         }
         let first = self.find(source.session, next, retention)?.block.first();
-        self.events((source.session.born, first), next..=source.last, room)
+        self.events((source.session.born, first), next..=source.last, room, rendering)
     }
 
     /// The same from a block that was read and checked. A block of JSON needs no slices.
@@ -79,14 +82,14 @@ impl KeptBlocks {
         session: &Session,
         block: &Block,
         seqs: RangeInclusive<Seq>,
-        room: usize,
+        (room, rendering): (usize, Rendering),
         retention: Retention,
     ) -> Vec<Event> {
         let Some(entry) = self.insert(session, block, retention) else {
-            return block.events(seqs, room);
+            return block.render(seqs, room, rendering).expect("the pack was checked");
         };
         let key = (session.born, entry.block.first());
-        self.events(key, seqs, room).expect("the pack was checked")
+        self.events(key, seqs, room, rendering).expect("the pack was checked")
     }
 
     /// Sets the bytes beyond which only the [`BLOCKS_KEPT_PER_SHARD`] most recent blocks stay.
@@ -111,10 +114,16 @@ impl KeptBlocks {
     }
 
     /// `None` for a malformed block. A read from the disk then reports it, and starts the repair.
-    fn events(&mut self, key: Key, seqs: RangeInclusive<Seq>, room: usize) -> Option<Vec<Event>> {
+    fn events(
+        &mut self,
+        key: Key,
+        seqs: RangeInclusive<Seq>,
+        room: usize,
+        rendering: Rendering,
+    ) -> Option<Vec<Event>> {
         let Entry { block, retention, .. } = &self.entries[&key];
         let (seqs, room) = slice(seqs, room);
-        let Ok(events) = block.try_events(seqs, room) else {
+        let Ok(events) = block.render(seqs, room, rendering) else {
             self.remove(key);
             return None;
         };

@@ -1,5 +1,9 @@
 //! Merges adjacent tables into one. A damaged or erased value is copied as it is, once two reads
 //! agree on it. A single bad read would otherwise destroy the only copy.
+//!
+//! A key without a value alternates between set and removed, so a merge drops its versions in
+//! pairs. A record's tombstone stays until a merge includes the oldest table. Merges take only the
+//! tables after a damaged one.
 
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -2,6 +2,9 @@
 //! each idle chat would take hours on a disk that limits its operations, and would delay the log.
 //!
 //! If a region lacks an intact block, the block is read again by itself. That read reports damage.
+//!
+//! A group's blocks are adjacent in each chunk. The sender reads single blocks where the groups are
+//! mixed, as in the chunks of early releases, or if the group has blocks in very many chunks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

@@ -154,7 +154,8 @@ impl Rebuild {
     /// Returns the number of inputs, and the tables that replace them.
     pub(crate) fn finish(self, residency: &mut Residency) -> (usize, Vec<Arc<Table>>) {
         let Rebuild { stated, counted, .. } = self;
-        residency.unloaded -= stated.sessions - counted.sessions;
+        let superseded = stated.sessions.checked_sub(counted.sessions);
+        residency.unloaded -= superseded.expect("the checkpoint counts each stored session");
         for (archive, count) in &mut residency.archives {
             let of = |counts: &Counts| counts.archives.get(archive).copied().unwrap_or(0);
             *count -= of(&stated) - of(&counted);

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use model::api::{Activity, SessionChange, TailMessage};
-use model::ids::{Seq, SessionId};
+use model::ids::{Duration, Instant, Seq, SessionId};
 use model::intent::is_reserved;
 
 use crate::readers::tails::Tails;
@@ -14,8 +14,8 @@ use crate::state::machine::Machine;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
 
-/// Monotonic microseconds between two reports of a session.
-const PAUSE_MICROS: u64 = 1_000_000;
+/// The time between two reports of a session.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// Sessions that were reported within the last second.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct RecentReports {
     /// The newest event that was reported of each.
     reported: BTreeMap<Slot, Seq>,
     /// The same sessions with the time of the report, the oldest first.
-    order: VecDeque<(u64, Slot)>,
+    order: VecDeque<(Instant, Slot)>,
 }
 
 impl RecentReports {
@@ -34,15 +34,15 @@ impl RecentReports {
 
 impl Tails {
     /// Reports a session with new events, unless that was done within the last second.
-    pub(crate) fn report_activity(&mut self, slot: Slot, monotonic: u64, machine: &Machine) {
+    pub(crate) fn report_activity(&mut self, slot: Slot, monotonic: Instant, machine: &Machine) {
         if !self.reports.reported.contains_key(&slot) {
             self.report(slot, monotonic, machine);
         }
     }
 
     /// Reports sessions that had more events since their last report, once that is a second old.
-    pub(crate) fn report_again(&mut self, monotonic: u64, machine: &Machine) {
-        let is_over = |(at, _): &mut (u64, Slot)| PAUSE_MICROS <= monotonic.saturating_sub(*at);
+    pub(crate) fn report_again(&mut self, monotonic: Instant, machine: &Machine) {
+        let is_over = |(at, _): &mut (Instant, Slot)| PAUSE <= monotonic.since(*at);
         while let Some((_, slot)) = self.reports.order.pop_front_if(is_over) {
             let Some(reported) = self.reports.reported.remove(&slot) else { continue };
             if reported < machine.sessions.get(slot).last_seq && !machine.sessions.is_gone(slot) {
@@ -70,7 +70,7 @@ impl Tails {
         self.reports.reported.remove(&slot);
     }
 
-    fn report(&mut self, slot: Slot, monotonic: u64, machine: &Machine) {
+    fn report(&mut self, slot: Slot, monotonic: Instant, machine: &Machine) {
         let (id, session) = (machine.sessions.id(slot), machine.sessions.get(slot));
         let watch = Subject::Activity(session.group);
         if session.kind().is_some() || is_reserved(id.as_str()) || !self.is_open(&watch) {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use model::api::{List, ListOrder, Reply, SessionRow, Visibility};
 use model::doubling::RangeSet;
 use model::error::{Code, Refusal};
-use model::ids::{GroupId, Micros, SessionId};
+use model::ids::{GroupId, Instant, Micros, SessionId};
 use model::intent::{FEED_STATE, INTENT_SESSION};
 use model::json::has_members;
 use model::limits::{
@@ -103,8 +103,7 @@ struct Scan {
     /// The page of the last candidate whose record could not be read.
     damage: Option<TableDamage>,
     pace: Pace,
-    /// In monotonic microseconds.
-    paused_until: Option<u64>,
+    paused_until: Option<Instant>,
 }
 
 /// A session's place in a list. The time is zero in a list by id.
@@ -191,7 +190,7 @@ impl Lists {
     }
 
     /// Lets the lists continue whose pauses are over.
-    fn end_pauses(&mut self, now: u64) {
+    fn end_pauses(&mut self, now: Instant) {
         let is_over = |scan: &mut Scan| scan.paused_until.take_if(|at| *at <= now).is_some();
         self.scans.extend(self.waiting.extract_if(.., is_over));
     }

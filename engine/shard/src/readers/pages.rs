@@ -1,12 +1,15 @@
 //! Pages of events. A page takes more than one turn if it is long, or partly on disk.
+//!
+//! A long page is unpacked in slices, and the waiting pages take turns. If too many wait, further
+//! ones do not pause.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use model::api::{Event, EventsPage, Reply};
 use model::error::{Code, Refusal};
-use model::ids::{Seq, SessionId};
+use model::ids::{Duration, Instant, Seq, SessionId};
 use model::limits::{PAGE_BYTES_MAX, PAGES_PER_SHARD, READ_SLICE_BYTES};
-use model::packed::Block;
+use model::packed::{Block, Rendering};
 use model::redaction::Ranges;
 
 use crate::effect::Ticket;
@@ -24,7 +27,7 @@ const AT_ONCE_EVENTS: u64 = 32;
 pub(crate) const MASKED_PER_SLICE: usize = 16;
 /// A turn gets a further slice for each such time that the previous turn took. The archiver would
 /// otherwise fall behind on a busy shard.
-const MICROS_PER_SLICE: u64 = 500;
+const WAIT_PER_SLICE: Duration = Duration::from_micros(500);
 
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
@@ -32,7 +35,7 @@ pub(crate) struct Pages {
     /// Those that wait for their next slice.
     paused: VecDeque<Ticket>,
     /// The time of the previous turn, if it left pages paused.
-    resumed_at: Option<u64>,
+    resumed_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -68,8 +71,8 @@ impl Pages {
     /// Continues the pages that have paused longest, and returns the replies of complete ones.
     pub(crate) fn resume(&mut self, machine: &Machine, reads: &mut Reads) -> Vec<(Ticket, Reply)> {
         let mut replies = Vec::new();
-        let waited = self.resumed_at.map_or(0, |at| machine.clock.saturating_sub(at));
-        for _ in 0..(1 + waited / MICROS_PER_SLICE).min(self.paused.len() as u64) {
+        let extra_slices = self.resumed_at.map_or(0, |at| machine.clock.since(at) / WAIT_PER_SLICE);
+        for _ in 0..(1 + extra_slices).min(self.paused.len() as u64) {
             let ticket = self.paused.pop_front().expect("it was counted");
             let mut page = self.pages.remove(&ticket).expect("a paused page waits");
             page.pause_at = page.bytes + PAUSE_BYTES;
@@ -134,7 +137,7 @@ impl Pages {
                     source.session,
                     &block,
                     seqs,
-                    page.room(),
+                    (page.room(), Rendering::Json),
                     page.retention,
                 ));
             }
@@ -164,7 +167,8 @@ impl Pages {
                 return Some(Reply::NotLeader { leader: None });
             };
             source.last = source.last.min(page.end());
-            if let Some(events) = reads.kept.at_hand(source, next, page.room(), page.retention) {
+            let wanted = (page.room(), Rendering::Json);
+            if let Some(events) = reads.kept.at_hand(source, next, wanted, page.retention) {
                 page.take(events);
                 continue;
             }

@@ -1,18 +1,21 @@
 //! Tails: each has a cursor and a window. Replay and live are one operation: whenever the session
 //! has an event after the cursor and the window has room, the next events are sent, from memory or
 //! from a sealed block. A slow reader holds at most one block, and gets the other events later.
+//!
+//! Live events reach a tail in the turn that applies their batch. A replay comes in slices, and
+//! waits until its connection has written the previous one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::{Event, TailEnd, TailMessage, TailOpen};
 use model::cluster::MemberId;
 use model::error::Code;
-use model::ids::{GroupId, Seq};
+use model::ids::{Duration, GroupId, Instant, Seq};
 use model::limits::{
     QUEUE_SLOTS_KEPT, READ_SLICE_EVENTS, TAIL_CREDIT_BYTES, TAIL_STALL_SECONDS, TAIL_WINDOW_BYTES,
     TAILS_PER_SHARD,
 };
-use model::packed::Block;
+use model::packed::{Block, Rendering};
 
 use crate::base::slot_set::SlotSet;
 use crate::effect::TailId;
@@ -41,8 +44,8 @@ struct Tail {
     fetching: Option<u64>,
     /// The block of JSON that the cursor is in. The block cache takes only packs.
     plain: Option<Box<Block>>,
-    /// Since when its window is full while events wait, in monotonic microseconds.
-    stalled_since: Option<u64>,
+    /// Since when its window is full while events wait.
+    stalled_since: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -205,7 +208,7 @@ impl Tails {
     }
 
     /// Sends what every tail has room for.
-    pub(crate) fn pump(&mut self, monotonic: u64, machine: &mut Machine, reads: &mut Reads) {
+    pub(crate) fn pump(&mut self, monotonic: Instant, machine: &mut Machine, reads: &mut Reads) {
         let watches_activity = self.watches_activity();
         self.report_again(monotonic, machine);
         while let Some(id) = self.paused.pop() {
@@ -242,7 +245,7 @@ impl Tails {
     fn pump_one(
         &mut self,
         id: TailId,
-        monotonic: u64,
+        monotonic: Instant,
         machine: &Machine,
         reads: &mut Reads,
     ) -> Option<TailEnd> {
@@ -269,9 +272,10 @@ impl Tails {
                 }
                 let source =
                     Source { last: source.last.min(tail.slice_end(session, slice)), ..source };
+                let wanted = (tail.room(), tail.rendering());
                 let events = match &tail.plain {
                     Some(block) => block.events(next..=source.last, tail.room()),
-                    None => reads.kept.at_hand(source, next, tail.room(), UntilPassed)?,
+                    None => reads.kept.at_hand(source, next, wanted, UntilPassed)?,
                 };
                 let masks = session.redacted().overlaps(next, source.last);
                 slice = if masks { 0 } else { slice - events.len() };
@@ -327,8 +331,8 @@ impl Tails {
                 let session = machine.sessions.get(tail.slot);
                 let next = tail.cursor.next();
                 let seqs = next..=source.last.min(tail.slice_end(session, READ_SLICE_EVENTS));
-                let events =
-                    reads.kept.take(source.session, &block, seqs, tail.room(), UntilPassed);
+                let wanted = (tail.room(), tail.rendering());
+                let events = reads.kept.take(source.session, &block, seqs, wanted, UntilPassed);
                 if matches!(block, Block::Plain(_)) {
                     // A parent's later events are not its fork's.
                     tail.plain = block.within(next..=source.last).map(Box::new);
@@ -348,11 +352,11 @@ impl Tails {
     }
 
     /// Closes tails whose connection has not written anything for too long.
-    pub(crate) fn close_stalled(&mut self, monotonic: u64, machine: &mut Machine) {
-        let timeout = TAIL_STALL_SECONDS * 1_000_000;
+    pub(crate) fn close_stalled(&mut self, monotonic: Instant, machine: &mut Machine) {
+        let timeout = Duration::from_secs(TAIL_STALL_SECONDS);
         let is_over = |id: &&TailId| {
             let since = self.tails.get(*id).and_then(|tail| tail.stalled_since);
-            since.is_some_and(|since| timeout <= monotonic.saturating_sub(since))
+            since.is_some_and(|since| timeout <= monotonic.since(since))
         };
         let over: Vec<TailId> = self.stalled.iter().filter(is_over).copied().collect();
         for id in over {
@@ -382,6 +386,11 @@ impl Tail {
         let redacted = session.redacted().within(self.cursor.next(), last);
         let mut seqs = redacted.iter().flat_map(|(from, to)| from.0..=to.0);
         seqs.nth(MASKED_PER_SLICE - 1).map_or(last, Seq)
+    }
+
+    /// A replay of payloads needs no envelopes.
+    fn rendering(&self) -> Rendering {
+        if self.wants_payloads && !self.caught_up { Rendering::Short } else { Rendering::Json }
     }
 
     /// Bytes that the window has left.

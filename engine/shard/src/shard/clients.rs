@@ -3,7 +3,7 @@
 mod attempts;
 mod contexts;
 mod damaged_records;
-mod deadlines;
+pub(super) mod deadlines;
 mod growth;
 mod held;
 mod id_reuse;
@@ -15,7 +15,6 @@ mod receipts;
 mod reconciling;
 pub(crate) mod requests;
 mod summarizing;
-mod token_rounds;
 
 /// Requests that wait before they can be handled.
 #[derive(Debug, Default)]
@@ -23,5 +22,4 @@ pub(crate) struct Waiting {
     id_reuse: id_reuse::IdReuse,
     held: held::Held,
     parked: parked::Parked,
-    tokens: token_rounds::TokenRounds,
 }

@@ -27,7 +27,7 @@ pub(super) mod unloading;
 use std::ops::{BitOr, BitOrAssign, ControlFlow};
 
 use model::aligned::AlignedBuffer;
-use model::ids::{GroupId, Seq};
+use model::ids::{Duration, GroupId, Instant, Seq};
 use model::packed::Block;
 use raft::NodeId;
 
@@ -35,12 +35,13 @@ use crate::cluster::peer::SnapshotStep;
 use crate::effect::{Compared, EraseError, Erased, EvictionOrder, FileName, ReadId};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
+use crate::shard::GroupSlot;
 use crate::state::session::Extent;
 use crate::state::sessions::Slot;
 
-/// Monotonic microseconds after which receipts are checked when one of them has changed. Further
-/// changes share that check.
-pub(super) const SOON_MICROS: u64 = 50_000;
+/// The time after which receipts are checked when one of them has changed. Further changes share
+/// that check.
+pub(super) const RECEIPT_DELAY: Duration = Duration::from_millis(50);
 /// Bytes that each record counts towards a slice.
 pub(super) const RECORD_COST_BYTES: usize = 1024;
 
@@ -53,13 +54,13 @@ pub(crate) enum Next {
     /// In the next turn, whenever that comes: it waits for a change in its parts.
     #[default]
     Idle,
-    /// Not before this monotonic time, unless it gets a tick or a notice.
-    At(u64),
+    /// Not before this time, unless it gets a tick or a notice.
+    At(Instant),
 }
 
 impl Next {
     /// Only a tick or a notice can give the job work.
-    pub(crate) const ASLEEP: Next = Next::At(u64::MAX);
+    pub(crate) const ASLEEP: Next = Next::At(Instant::NEVER);
 
     pub(crate) fn again_if(can_continue: bool) -> Next {
         if can_continue { Next::Again } else { Next::Idle }
@@ -103,20 +104,20 @@ pub(crate) enum Notice {
     /// A message for the receiver of a snapshot or of events.
     Snapshot {
         from: NodeId,
-        slot: usize,
+        slot: GroupSlot,
         step: Box<SnapshotStep>,
     },
     /// A request of a follower with a full disk, or the response.
     EarlyChange {
         from: NodeId,
-        slot: usize,
+        slot: GroupSlot,
         step: Box<SnapshotStep>,
     },
     LinkLost(NodeId),
     /// Some sessions of the group have gone to another one, or have left the node.
     GroupChanged(GroupId),
-    /// A receipt may be able to advance from this monotonic time on.
-    ReceiptsDue(u64),
+    /// A receipt may be able to advance from this time on.
+    ReceiptsDue(Instant),
     Evict(EvictionOrder),
     /// See [`Input::Verify`](crate::effect::Input::Verify).
     Verify(u64),

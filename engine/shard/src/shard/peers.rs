@@ -1,5 +1,6 @@
 //! A shard and other nodes: pulses, and the snapshots and events that they request.
 
+mod clocks;
 pub(crate) mod event_server;
 mod full_members;
 pub(crate) mod health;

@@ -13,7 +13,7 @@ mod tables;
 
 use std::ops::ControlFlow;
 
-use model::ids::Now;
+use model::ids::{Instant, Now};
 use model::limits::{CHECKPOINT_BYTES_PER_TURN, SLICE_BYTES_MIN};
 
 use crate::shard::jobs::{self, Next, Offered, RECORD_COST_BYTES};
@@ -43,15 +43,15 @@ pub(crate) struct Jobs {
 #[derive(Debug, Default)]
 struct Scheduled<J> {
     job: J,
-    /// The monotonic time before which the job is not polled.
-    due_at: u64,
+    /// The time before which the job is not polled.
+    due_at: Instant,
 }
 
 impl Jobs {
     pub(crate) fn new(options: &Options) -> Jobs {
-        let interval = options.scrub_interval_micros;
+        let interval = options.scrub_interval;
         let job = jobs::scrub::Scrub::new(interval, options.placement, options.life);
-        Jobs { scrub: Scheduled { job, due_at: 0 }, ..Jobs::default() }
+        Jobs { scrub: Scheduled { job, due_at: Instant::ZERO }, ..Jobs::default() }
     }
 }
 
@@ -71,7 +71,7 @@ macro_rules! poll {
 /// Has a job check its deadlines, and makes it due.
 macro_rules! tick {
     ($shard:ident, $job:ident, $now:ident) => {
-        $shard.jobs.$job.due_at = 0;
+        $shard.jobs.$job.due_at = Instant::ZERO;
         let next = $shard.$job($now, |job, parts| job.tick(parts, $now));
         $shard.turn.next |= next;
     };
@@ -80,7 +80,7 @@ macro_rules! tick {
 /// Offers a notice to a job, and makes the job due.
 macro_rules! offer {
     ($shard:ident, $job:ident, $notice:ident, $now:ident) => {{
-        $shard.jobs.$job.due_at = 0;
+        $shard.jobs.$job.due_at = Instant::ZERO;
         $shard.$job($now, |job, parts| job.receive(parts, $notice, $now))
     }};
 }

@@ -253,7 +253,13 @@ impl StoredSessions {
         let Machine { forks, sessions, .. } = &self.machine;
         let begun = forks.leaving.iter().filter(|slot| self.is_wanted(sessions.get(**slot).group));
         let begun = begun.filter_map(|slot| self.machine.ended(sessions.id(*slot), None));
-        all.map(|(key, record)| deletion(key, record)).chain(begun)
+        // The record of a deletion stays when `import --deleted` brings its session back.
+        let is_back = |deletion: &Deletion| {
+            let session = sessions.find(deletion.session.as_str()).map(|slot| sessions.get(slot));
+            session
+                .is_some_and(|it| it.role() == Role::Shown && it.created_at == deletion.created_at)
+        };
+        all.map(|(key, record)| deletion(key, record)).filter(move |it| !is_back(it)).chain(begun)
     }
 }
 

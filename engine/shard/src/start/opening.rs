@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::command::Decoder;
+use model::command::{self, Decoder};
+use model::creation::Start;
 use model::doubling::HashRange;
 use model::ids::GroupId;
 use model::limits::OPENED_LOG_SHARE;
@@ -24,7 +25,8 @@ use crate::files::file_set::{FileSet, Found};
 use crate::shard::groups::group::Group;
 use crate::shard::groups::replica::Replica;
 use crate::shard::groups::splitting::{ParkedLog, Splitting};
-use crate::shard::{Options, Shard};
+use crate::shard::{GroupSlot, Options, Shard};
+use crate::state::encoding::is_metadata;
 use crate::state::ending::Doubts;
 use crate::state::ending::leftovers::{Leftover, Leftovers};
 use crate::state::machine::Machine;
@@ -263,7 +265,7 @@ impl Opening {
         if payload.is_empty() {
             return Ok(Content::NoOp);
         }
-        Decoder::check(payload)?;
+        check_command(payload)?;
         let bytes = u32::try_from(payload.len()).expect("a record has less than 4 GiB");
         self.command_bytes += u64::from(bytes);
         if self.options.hot_bytes_max / OPENED_LOG_SHARE < self.command_bytes {
@@ -433,7 +435,7 @@ impl Opening {
             let mut entries = log.history(exists, false);
             if !exists && !entries.is_empty() {
                 let entries = std::mem::take(&mut entries);
-                splitting.park(groups.len(), ParkedLog { entries, commit: log.commit });
+                splitting.park(GroupSlot(groups.len()), ParkedLog { entries, commit: log.commit });
             }
             if let Some(file) = log.snapshot {
                 snapshots.insert(file, (id, log.floor.index));
@@ -480,6 +482,23 @@ fn open_group(
     group.has_later_commands = log.has_later_commands;
     group.numbers_lives = log.numbers_lives;
     group
+}
+
+/// Checks a command's encoding, and the texts that the state machine uses without a check.
+fn check_command(payload: &[u8]) -> Result<(), String> {
+    // Only appends are packed, and `decode` refuses those.
+    let Ok(command) = command::decode(payload) else { return Decoder::check(payload) };
+
+    if command.makes_session() && command.session().is_empty() {
+        return Err("log holds a session without an id".to_owned());
+    }
+    let is_valid = match (command.creation().map(|new| new.start), command.patch()) {
+        (Some(Start::Empty(create)), _) => is_metadata(&create.metadata),
+        (Some(Start::Part(part, _)), _) => part.made.is_none_or(|made| is_metadata(&made.metadata)),
+        (None, Some(view)) => view.patch.metadata.as_deref().is_none_or(is_metadata),
+        (None, None) => true,
+    };
+    if is_valid { Ok(()) } else { Err("log holds metadata that is not a JSON object".to_owned()) }
 }
 
 /// Decodes the members in an entry's payload.

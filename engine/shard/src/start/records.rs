@@ -25,6 +25,8 @@ use crate::tables::table::{Table, TableMark};
 use crate::tables::{Loss, PageSource, TableDamage, Tables, Unread};
 use crate::wal::LogIdentity;
 
+const WRONG_TABLE: &str = "the table is truncated, or is of another shard or node";
+
 /// A page with its place in its table.
 type LastPage = Option<(usize, Arc<Page>)>;
 
@@ -139,6 +141,10 @@ fn read_table<F: Files>(
     on_damage: OnDamage,
 ) -> Result<Table, F::Error> {
     let file = FileName::Table(mark.number);
+    // A read allocates its whole length first.
+    if files.length(file)? < mark.index.end {
+        return Err(files.damaged(file, WRONG_TABLE));
+    }
     let index = with_retries(|| files.read(file, mark.index.clone())).unwrap_or_default();
     if let Some(table) = Table::open(&index, identity, mark.clone()) {
         return Ok(table);
@@ -147,7 +153,7 @@ fn read_table<F: Files>(
     files.read(file, 0..0)?;
     let length = mark.index.end.next_multiple_of(BLOCK_BYTES as u64);
     if files.length(file)? != length || Table::is_foreign(&index, identity) {
-        return Err(files.damaged(file, "the table is truncated, or is of another shard or node"));
+        return Err(files.damaged(file, WRONG_TABLE));
     }
     let table = with_retries(|| {
         let mut window = FileWindow::new(files, file)?.up_to(mark.index.start);

@@ -10,7 +10,7 @@ mod codec;
 mod replay;
 mod window;
 
-use model::context::{Compact, Config, Kind, Message, Put, Record, WindowView};
+use model::context::{Compact, Config, Kind, Message, Policy, Put, Record, WindowView};
 use model::error::{Code, Refusal};
 use model::history::{ContextState, ImportedContext};
 use model::ids::{Micros, SessionId};
@@ -181,6 +181,14 @@ impl Context {
             trigger: config.trigger,
             compacted: self.window.compacted,
             entries: self.window.view(),
+        }
+    }
+
+    /// Bytes of the window that its policy may search at each append.
+    pub(crate) fn searched_bytes(&self) -> usize {
+        match self.config.as_ref().map(|config| &config.policy) {
+            Some(Policy::SkipParts(_)) => self.window.held_bytes().try_into().unwrap_or(usize::MAX),
+            Some(Policy::LastN(_) | Policy::Manual) | None => 0,
         }
     }
 

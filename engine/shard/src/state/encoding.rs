@@ -2,6 +2,7 @@
 
 use model::command::Principal;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
+use model::json::Json;
 use model::limits::SESSION_FRAME_BYTES_MAX;
 use raft::{EntryId, Index, Term};
 
@@ -181,17 +182,17 @@ fn take_session(take: &mut Take<'_>) -> Option<Loaded> {
     let titled = take_flag(take)?;
     let title = take.str()?;
     session.title = titled.then(|| title.into());
-    session.metadata = take.str()?.into();
+    session.metadata = take.str().filter(|text| text.is_empty() || is_metadata(text))?.into();
     if take_flag(take)? {
         session.creator = Some(Box::new(take_principal(take)?));
     }
     session.created_at = Micros(take.u64()?);
     session.updated_at = Micros(take.u64()?);
     session.last_at = Micros(take.u64()?);
-    session.version = take.u64()?;
+    session.version = take.counter()?;
     session.hidden = take_flag(take)?;
-    session.last_seq = Seq(take.u64()?);
-    session.archived_seq = Seq(take.u64()?);
+    session.last_seq = Seq(take.counter()?);
+    session.archived_seq = Seq(take.counter()?);
     take_dedupe_table(take, &mut session.producers)?;
     take_dedupe_table(take, &mut session.keys)?;
     take_extents(take, &mut session)?;
@@ -199,10 +200,15 @@ fn take_session(take: &mut Take<'_>) -> Option<Loaded> {
     Some((id, session))
 }
 
+/// Lists and patches scan metadata without checking it.
+pub(crate) fn is_metadata(text: &str) -> bool {
+    Json::parse(text).is_ok_and(Json::is_object)
+}
+
 fn take_deletion(take: &mut Take<'_>) -> Option<Frame> {
     let key = (GroupId(take.u32()?), SessionId::new(take.str()?)?, take.u64()?);
     let mut record = Record {
-        index: Index(take.u64()?),
+        index: Index(take.counter()?),
         creator: if take_flag(take)? { Some(Box::new(take_principal(take)?)) } else { None },
         created_at: Micros(take.u64()?),
         deleted_at: Micros(take.u64()?),
@@ -217,7 +223,7 @@ fn take_deletion(take: &mut Take<'_>) -> Option<Frame> {
 
 pub(crate) fn take_lineage(take: &mut Take<'_>) -> Option<Lineage> {
     (0..take.u16()?)
-        .map(|_| Some(EntryId { term: Term(take.u64()?), index: Index(take.u64()?) }))
+        .map(|_| Some(EntryId { term: Term(take.counter()?), index: Index(take.counter()?) }))
         .collect()
 }
 
@@ -266,12 +272,13 @@ pub(crate) fn put_extents(out: &mut Vec<u8>, extents: &[Extent]) {
 /// Appends the decoded extents to those of a session.
 pub(crate) fn take_extents(take: &mut Take<'_>, session: &mut Session) -> Option<()> {
     for _ in 0..take.u32()? {
-        session.push_extent(Extent {
+        let extent = Extent {
             first: Seq(take.u64()?),
             chunk: take.u64()?,
             offset: take.u64()?,
             bytes: take.u32()?,
-        });
+        };
+        session.push_extent(extent.is_possible().then_some(extent)?);
     }
     Some(())
 }

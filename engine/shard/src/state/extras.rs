@@ -8,7 +8,7 @@
 use model::archived::{PackedProgress, Point};
 use model::expiry::Expiry;
 use model::fork::ForkOrigin;
-use model::ids::{ArchiveId, Micros, Seq, SessionId};
+use model::ids::{ArchiveId, Instant, Micros, Seq, SessionId};
 use model::run::{RunId, RunStatus};
 use model::stream::{StreamFork, StreamSettings, Turn};
 
@@ -270,7 +270,7 @@ fn take_run(take: &mut Take<'_>) -> Option<Run> {
         },
         producers: DedupeTable::default(),
         batches: DedupeTable::default(),
-        seen_at: 0,
+        seen_at: Instant::ZERO,
     };
     take_dedupe_table(take, &mut run.producers)?;
     take_dedupe_table(take, &mut run.batches)?;
@@ -296,7 +296,8 @@ fn take_expiry(take: &mut Take<'_>) -> Option<ExpiryState> {
         _ => return None,
     };
     let set_at = Micros(take.u64()?);
-    Some(ExpiryState { rule, set_at, marked_at: take_optional(take)?.map(Micros), seen_at: 0 })
+    let marked_at = take_optional(take)?.map(Micros);
+    Some(ExpiryState { rule, set_at, marked_at, seen_at: Instant::ZERO })
 }
 
 /// Decodes sections to the end; `None` if one is damaged or from a later version.

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use model::api::Event;
 use model::ids::{Micros, Seq};
 use model::limits::TAIL_FETCH_EVENTS;
-use model::packed::{Block, FragmentRef, Packing, Stamps};
+use model::packed::{Block, FragmentRef, Packing, Rendering, Stamps};
 
 use crate::state::session::Session;
 
@@ -104,9 +104,14 @@ impl Session {
     }
 
     /// The first of some events in memory: as many as fit the room, at least one.
-    pub(crate) fn hot_events(&self, seqs: RangeInclusive<Seq>, room: usize) -> Vec<Event> {
+    pub(crate) fn hot_events(
+        &self,
+        seqs: RangeInclusive<Seq>,
+        room: usize,
+        rendering: Rendering,
+    ) -> Vec<Event> {
         let hot = self.hot.as_ref().expect("the events are in memory");
-        hot.events.events(at_once(seqs), room)
+        hot.events.events(at_once(seqs), room, rendering)
     }
 
     /// The same if the first event was applied in this turn. The events may be short.

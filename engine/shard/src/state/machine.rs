@@ -8,7 +8,7 @@ use model::command::{ArchivedCommand, Decoded, owned};
 use model::context::{ContextReply, Kind, NumberedChange};
 use model::ending::Deletion;
 use model::error::{Code, Refusal};
-use model::ids::{GroupId, Micros, Placement, SessionId};
+use model::ids::{GroupId, Instant, Micros, Placement, SessionId};
 use model::limits::shares::{Holder, Ledger};
 use model::run::{LinesReply, RunReply};
 use model::stream::StreamReply;
@@ -71,13 +71,12 @@ pub(crate) struct Machine {
     life: u64,
     /// The entry with the present command.
     pub(crate) entry: Index,
-    /// The present time in monotonic microseconds. No outcome of a command depends on it.
-    pub(crate) clock: u64,
-    /// When sessions must be looked at whose runs may be silent, or that have expired: in monotonic
-    /// microseconds.
-    pub(crate) times: Timetable,
-    /// When sessions expire, in wall-clock microseconds.
-    pub(crate) expiries: Timetable,
+    /// The present time. No outcome of a command depends on it.
+    pub(crate) clock: Instant,
+    /// When sessions must be looked at whose runs may be silent, or that have expired.
+    pub(crate) times: Timetable<Instant>,
+    /// When sessions expire.
+    pub(crate) expiries: Timetable<Micros>,
 }
 
 /// The place of a command in the log of its group.

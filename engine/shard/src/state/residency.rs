@@ -4,6 +4,10 @@
 //! fork's bases. A record is *dirty* until a durable checkpoint has its changes, and
 //! only a clean one can be unloaded. Code that looks an id up must [load](loading) it first, so
 //! residency never changes what a command does.
+//!
+//! Reads, lists, appends, runs and the archiver's marks load a session with its bases. Other
+//! commands load its *family*, the whole tree of forks. Requests for one id keep their order
+//! meanwhile, and a committed entry stalls only its own group.
 
 pub(crate) mod changes;
 mod expired;

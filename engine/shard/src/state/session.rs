@@ -16,17 +16,22 @@ use model::fork::ForkOrigin;
 use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId};
 use model::limits::shares::Holder;
 use model::limits::{
-    IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION, REMEMBERED_BYTES_PER_SESSION,
+    IDEMPOTENCY_KEYS_PER_SESSION, PRODUCERS_PER_SESSION, RECORD_BYTES_MAX,
+    REMEMBERED_BYTES_PER_SESSION,
 };
 use model::packed::FragmentRef;
 use model::redaction::ANY_CONTENT;
 use model::run::RunId;
 
 use crate::base::allocation::{allocated_for, reserve_one};
+use crate::base::codec::COUNTER_MAX;
 use crate::effect::TailId;
 use crate::state::context::Context;
 use crate::state::extras::Extras;
 use crate::state::hot::Hot;
+
+/// No block is longer, so a damaged length causes no larger read.
+pub(crate) const BLOCK_FRAME_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX;
 
 /// A session of this shard.
 #[derive(Debug)]
@@ -115,6 +120,13 @@ impl Extent {
     /// The archive, if only that holds the events.
     pub fn archive(&self) -> Option<ArchiveId> {
         (self.chunk == 0).then_some(ArchiveId(self.offset))
+    }
+
+    /// Whether a reader can compute the end of the block, and allocate its length.
+    pub(crate) fn is_possible(&self) -> bool {
+        (1..=COUNTER_MAX).contains(&self.first.0)
+            && self.bytes as usize <= BLOCK_FRAME_BYTES_MAX
+            && (self.archive().is_some() || self.offset <= COUNTER_MAX)
     }
 
     /// In a snapshot's list of archived ranges, marks where events that the nodes hold begin. No

@@ -3,26 +3,29 @@
 //! it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use crate::state::sessions::Slot;
 
 #[derive(Debug, Default)]
-pub(crate) struct Timetable {
-    times: BTreeMap<Slot, u64>,
-    order: BTreeSet<(u64, Slot)>,
+pub(crate) struct Timetable<T> {
+    times: BTreeMap<Slot, T>,
+    order: BTreeSet<(T, Slot)>,
 }
 
-impl Timetable {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.times.is_empty()
-    }
-
-    pub(crate) fn get(&self, slot: Slot) -> Option<u64> {
+impl<T: Copy + Ord> Timetable<T> {
+    pub(crate) fn get(&self, slot: Slot) -> Option<T> {
         self.times.get(&slot).copied()
     }
 
+    /// The sessions from one on, or all of them, in the order of their slots.
+    pub(crate) fn slots_from(&self, first: Option<Slot>) -> impl Iterator<Item = Slot> {
+        let start = first.map_or(Bound::Unbounded, Bound::Included);
+        self.times.range((start, Bound::Unbounded)).map(|(slot, _)| *slot)
+    }
+
     /// Sets a session's time.
-    pub(crate) fn set(&mut self, slot: Slot, at: u64) {
+    pub(crate) fn set(&mut self, slot: Slot, at: T) {
         self.remove(slot);
         self.times.insert(slot, at);
         self.order.insert((at, slot));
@@ -35,7 +38,7 @@ impl Timetable {
     }
 
     /// Takes the session with the earliest time, if that is over.
-    pub(crate) fn take_due(&mut self, now: u64) -> Option<Slot> {
+    pub(crate) fn take_due(&mut self, now: T) -> Option<Slot> {
         let (at, slot) = *self.order.first()?;
         if now < at {
             return None;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::{UnarchivedPage, UnarchivedRow};
 use model::error::{Code, Refusal};
-use model::ids::{ArchiveId, GroupId, Micros, Placement, Seq, SessionId};
+use model::ids::{ArchiveId, Duration, GroupId, Instant, Micros, Placement, Seq, SessionId};
 use model::intent::INTENT_SESSION;
 use model::limits::{ARCHIVE_OBJECT_EVENTS, RECORD_BYTES_MAX};
 
@@ -63,11 +63,11 @@ struct FirstLook {
     walk: Option<Walk>,
     /// Whether it only searches the tables again. Memory has a complete backlog of its sessions.
     is_repeated: bool,
-    /// In monotonic microseconds, when it takes a step although memory has enough sessions for the
-    /// archiver. Those may all wait for something else.
-    step_at: u64,
+    /// When it takes a step although memory has enough sessions for the archiver. Those may all
+    /// wait for something else.
+    step_at: Instant,
     /// When it tries damaged records again.
-    retry_at: u64,
+    retry_at: Instant,
     /// Sessions that the tables name although the archive has them.
     stale: usize,
 }
@@ -92,8 +92,7 @@ struct Mark {
     slot: Slot,
     /// The number of the archiver's last request.
     look: u64,
-    /// In monotonic microseconds.
-    at: u64,
+    at: Instant,
 }
 
 /// The progress of a changed row. The group's leader writes it to the archive, and then has a mark
@@ -110,16 +109,16 @@ enum RowProgress {
 
 /// Sessions that the first scan visits in one turn.
 const SESSIONS_PER_TURN: usize = 512;
-/// Monotonic microseconds between two steps of a scan that waits.
-const SCAN_PAUSE_MICROS: u64 = 2_000_000;
+/// The time between two steps of a scan that waits.
+const SCAN_PAUSE: Duration = Duration::from_secs(2);
 /// Requests for which a member that does not lead remembers a row that was marked.
 const LOOKS_AFTER_MARK: u64 = 3;
 /// The least time for which it remembers the row: an archiver with a backlog requests page after
 /// page.
-const MICROS_AFTER_MARK: u64 = 60 * 1_000_000;
-/// Microseconds for which a changed row may have waited for the archive when the node stopped,
-/// without an event that shows it.
-const UNWRITTEN_MICROS: u64 = 600 * 1_000_000;
+const MARK_RETENTION: Duration = Duration::from_secs(60);
+/// How long a changed row may have waited for the archive when the node stopped, without an event
+/// that shows it.
+const UNWRITTEN_MAX: Duration = Duration::from_secs(10 * 60);
 
 impl Machine {
     pub(crate) fn note_events(&mut self, id: &str, slot: Slot) {
@@ -408,8 +407,8 @@ impl FirstLook {
     }
 
     /// Returns whether the scan is complete.
-    fn end_step(&mut self, archiving: &mut Archiving, placement: Placement, now: u64) -> bool {
-        self.step_at = now + SCAN_PAUSE_MICROS;
+    fn end_step(&mut self, archiving: &mut Archiving, placement: Placement, now: Instant) -> bool {
+        self.step_at = now + SCAN_PAUSE;
         if self.is_walking() && archiving.uncounted.is_some() {
             archiving.uncounted =
                 self.walk.as_ref().and_then(Walk::next_key).map(|key| key[1..].into());
@@ -418,7 +417,7 @@ impl FirstLook {
             && self.are_times_known
         {
             // A snapshot may replace the damaged records, or the disk may recover.
-            (self.walk, self.retry_at) = (walk.retry(placement), now + SCAN_PAUSE_MICROS);
+            (self.walk, self.retry_at) = (walk.retry(placement), now + SCAN_PAUSE);
         }
         let is_through = self.cursor.is_none() && self.walk.is_none();
         let is_complete = is_through && std::mem::replace(&mut self.are_times_known, true);
@@ -439,8 +438,8 @@ impl FirstLook {
             return;
         }
         // Rows have waited as long as events, for example while the archive was unavailable.
-        let since = self.oldest_waiting.unwrap_or(self.newest).0.saturating_sub(UNWRITTEN_MICROS);
-        if archiving.may_lack_row(session, Micros(since)) {
+        let since = self.oldest_waiting.unwrap_or(self.newest).saturating_sub(UNWRITTEN_MAX);
+        if archiving.may_lack_row(session, since) {
             // The change counts as waiting, also if the session has expired since.
             archiving.backlog(session.group).set_row(slot, Some(RowProgress::Changed));
             archiving.note_row(slot, session);
@@ -589,17 +588,17 @@ impl Archiving {
         session.last_seq.0 - session.copied_to(self.archive).0
     }
 
-    fn remember_mark(&mut self, slot: Slot, group: GroupId, at: u64) {
+    fn remember_mark(&mut self, slot: Slot, group: GroupId, at: Instant) {
         let look = self.looks;
         self.backlog(group).set_row(slot, Some(RowProgress::Marked(look)));
         self.marked.push_back(Mark { group, slot, look, at });
     }
 
     /// Removes rows that the leaders of their groups have surely written.
-    fn forget_written(&mut self, led: impl Fn(GroupId) -> bool, now: u64) {
+    fn forget_written(&mut self, led: impl Fn(GroupId) -> bool, now: Instant) {
         while let Some(Mark { group, slot, look, at }) = self.marked.front().copied()
             && look + LOOKS_AFTER_MARK < self.looks
-            && at + MICROS_AFTER_MARK <= now
+            && at + MARK_RETENTION <= now
         {
             self.marked.pop_front();
             // The row may have changed since, or been given to the archiver.

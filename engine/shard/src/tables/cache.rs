@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use model::ids::{Duration, Instant};
 use model::limits::READS_IN_FLIGHT_MAX;
 
 use super::page::Page;
@@ -17,8 +18,8 @@ const FIRST_READ: u64 = 1 << 62;
 const KEPT_TURNS: u64 = 16;
 /// Bytes by which pages may exceed the cache's size while a slow read is in flight.
 const EXCESS_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Monotonic microseconds after which a damaged page is read again.
-const RETRY_MICROS: u64 = 2_000_000;
+/// The time after which a damaged page is read again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A read may fail although the disk has the right bytes.
 pub(crate) const READ_ATTEMPTS: u8 = 3;
@@ -51,7 +52,7 @@ pub(crate) struct PageCache {
     failures: BTreeMap<PageId, (u8, Cause)>,
     /// The last page that could not be read at all.
     failed: Option<PageId>,
-    retry_at: u64,
+    retry_at: Instant,
     /// Whether operations that have waited should retry.
     has_news: bool,
     /// The last turn in which they did.
@@ -174,9 +175,9 @@ impl PageCache {
     }
 
     /// Whether an operation that has waited may get further now.
-    pub(crate) fn take_news(&mut self, now: u64) -> bool {
+    pub(crate) fn take_news(&mut self, now: Instant) -> bool {
         if self.failures.is_empty() || self.retry_at <= now {
-            self.retry_at = now + RETRY_MICROS;
+            self.retry_at = now + RETRY_INTERVAL;
             self.has_news |= !std::mem::take(&mut self.failures).is_empty();
         }
         if self.has_news {

@@ -192,13 +192,21 @@ fn head_bytes(key: &[u8]) -> usize {
     }
 }
 
+/// Whether stored bytes have a known section, its whole head, and an id. The other functions here
+/// rely on that.
+pub(super) fn is_valid(key: &[u8]) -> bool {
+    let [section, _, _, _, _, _, ..] = key else { return false };
+    (Section::Records as u8..=Section::Recent as u8).contains(section)
+        && key.get(head_bytes(key)..).is_some_and(|id| !id.is_empty() && str::from_utf8(id).is_ok())
+}
+
 /// The id with which a key ends.
 pub(crate) fn id_of(key: &[u8]) -> SessionId {
-    SessionId::new(id_text_of(key)).expect("the key's page has a checksum")
+    SessionId::new(id_text_of(key)).expect("the key's page has checked it")
 }
 
 pub(crate) fn id_text_of(key: &[u8]) -> &str {
-    std::str::from_utf8(&key[head_bytes(key)..]).expect("the key's page has a checksum")
+    std::str::from_utf8(&key[head_bytes(key)..]).expect("the key's page has checked it")
 }
 
 /// The hash under which every table's filter has a record, or the forks of a base.

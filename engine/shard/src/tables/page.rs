@@ -9,6 +9,7 @@
 
 use std::ops::Range;
 
+use super::keys::is_valid;
 use crate::base::codec::{FRAME_HEAD_BYTES, Take};
 
 #[derive(Debug)]
@@ -43,14 +44,24 @@ impl Page {
             return None;
         }
         let (mut places, mut end) = (Vec::new(), keys_end);
+        let mut previous: &[u8] = &[];
         while !keys.0.is_empty() {
-            let length = keys.bytes()?.len();
+            let key = keys.bytes().filter(|key| is_valid(key) && *key > previous)?;
+            previous = key;
+            let length = key.len();
             let key = keys_end - keys.0.len() - length..keys_end - keys.0.len();
             let value = keys.u32()?.checked_sub(1).map(|length| end..end + length as usize);
             end = value.as_ref().map_or(end, |value| value.end);
             places.push(Place { key, value });
         }
         (end == bytes.len()).then(|| Page { bytes: bytes.into(), offset, places })
+    }
+
+    /// Whether it has keys, and all are at least `start` and less than `end`.
+    pub(super) fn is_between(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        let key = |place: &Place| &self.bytes[place.key.clone()];
+        self.places.first().is_some_and(|first| key(first) >= start)
+            && self.places.last().zip(end).is_none_or(|(last, end)| key(last) < end)
     }
 
     /// The length of the page whose frame of keys begins the bytes.

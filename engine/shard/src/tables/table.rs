@@ -41,6 +41,12 @@ pub struct TableMark {
 }
 
 impl TableMark {
+    /// Whether the index has a length, and the pages have space for the filtered keys. Both numbers
+    /// size allocations.
+    pub(crate) fn is_possible(&self) -> bool {
+        self.index.start <= self.index.end && self.filtered <= self.index.start
+    }
+
     /// Whether the filter has all lists' keys of the table.
     pub(crate) fn filters_lists(&self) -> bool {
         let lists = 1 << Section::ById as u8 | 1 << Section::Recent as u8;
@@ -171,7 +177,8 @@ impl Table {
         let part = self.part(place..place + 1);
         let within = |at: u64| usize::try_from(at - offset).ok();
         let bytes = bytes.get(within(part.start)?..within(part.end)?)?;
-        Page::decode(bytes, (self.mark.number, place), part.start)
+        let page = Page::decode(bytes, (self.mark.number, place), part.start)?;
+        page.is_between(self.separator(place)?, self.separator(place + 1)).then_some(page)
     }
 
     /// The place of a damaged page.

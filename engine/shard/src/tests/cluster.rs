@@ -2,8 +2,10 @@
 //! comes back far behind, one that comes back with nothing.
 
 mod absence;
+mod admission;
 mod attempts;
 mod cleanup;
+mod clocks;
 mod doubling;
 mod early_changes;
 mod erasure;
@@ -19,7 +21,8 @@ mod route;
 mod scrub;
 mod sickness;
 mod snapshots;
-mod token_rounds;
+mod transferee;
+mod unfit;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,12 +32,12 @@ use histories::dice::noise;
 use model::api::{Appended, Reply, TailMessage, TailOpen};
 use model::cluster::{MemberId, NameTag, PEER_PROTOCOLS};
 use model::command::Command;
-use model::ids::{Micros, Now, Placement, Seq, ShardId};
+use model::ids::{Duration, Instant, Micros, Now, Placement, Seq, ShardId};
 use model::request::{Query, Request};
 use raft::{Body, NodeId, Role};
 
 use super::world::{
-    FakeClients, FakeDisk, SCRUB_INTERVAL_MICROS, SEGMENT_BYTES, append, create, id, open,
+    FakeClients, FakeDisk, SCRUB_INTERVAL, SEGMENT_BYTES, append, create, id, open,
 };
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::PeerMessage;
@@ -75,13 +78,15 @@ pub(super) struct Net {
     /// Microseconds for which messages from and to these nodes travel.
     delays: BTreeMap<NodeId, u64>,
     /// Those messages, by the time of their arrival.
-    delayed: BTreeMap<u64, Vec<(NodeId, NodeId, PeerMessage)>>,
+    delayed: BTreeMap<Instant, Vec<(NodeId, NodeId, PeerMessage)>>,
     /// The node whose links lose each message with entries.
     pub(super) without_entries: Option<NodeId>,
     /// Messages between nodes that arrive when the test wants.
     pub(super) holds: fn(&PeerMessage) -> bool,
     pub(super) held: Vec<(NodeId, NodeId, PeerMessage)>,
     now: Now,
+    /// The seconds by which the wall clocks of some nodes are ahead.
+    clock_errors: BTreeMap<NodeId, i64>,
     next: u64,
     /// The protocol that the cluster has recorded. All targets carry it.
     pub(super) protocol: u16,
@@ -108,7 +113,7 @@ pub(super) fn options(own: NodeId, groups: u32, hot_bytes_max: u64) -> Options {
     Options {
         segment_bytes: SEGMENT_BYTES,
         log_kept_bytes: 32 * 1024,
-        scrub_interval_micros: Some(SCRUB_INTERVAL_MICROS),
+        scrub_interval: Some(SCRUB_INTERVAL),
         ..Options::new(Placement::new(groups, 1), ShardId(0), own.0, 1, hot_bytes_max, cluster)
     }
 }
@@ -120,7 +125,8 @@ fn has_entries(message: &PeerMessage) -> bool {
 
 impl Net {
     pub(super) fn new(groups: u32, hot_bytes_max: u64) -> Net {
-        let now = Now { monotonic: 1_000_000, wall: Micros(1_700_000_000_000_000) };
+        let now =
+            Now { monotonic: Instant::from_micros(1_000_000), wall: Micros(1_700_000_000_000_000) };
         let nodes = BTreeMap::new();
         let (wire, held) = (VecDeque::new(), Vec::new());
         let cut = BTreeSet::new();
@@ -136,6 +142,7 @@ impl Net {
             holds: |_| false,
             held,
             now,
+            clock_errors: BTreeMap::new(),
             next: 1,
             most_new_sessions: 0,
             protocol: PEER_PROTOCOLS.1,
@@ -184,10 +191,15 @@ impl Net {
         if let Input::Targets(targets) = &mut input {
             targets.protocol = self.protocol;
         }
-        let now = self.now;
+        let now = self.now_at(node);
         if let Some(shard) = &mut self.nodes.get_mut(&node).unwrap().shard {
             shard.step(input, now);
         }
+    }
+
+    fn now_at(&self, node: NodeId) -> Now {
+        let error = self.clock_errors.get(&node).map_or(0, |seconds| seconds * 1_000_000);
+        Now { wall: Micros(self.now.wall.0.strict_add_signed(error)), ..self.now }
     }
 
     /// Turns and deliveries until nothing moves.
@@ -196,11 +208,12 @@ impl Net {
             assert!(round < 200_000, "a cluster comes to rest");
             let mut quiet = true;
             for own in self.alive().collect::<Vec<_>>() {
+                let now = self.now_at(own);
                 let machine = self.nodes.get_mut(&own).unwrap();
                 let shard = machine.shard.as_mut().unwrap();
                 let mut effects: Vec<Effect> = Vec::new();
                 let before = shard.machine.sessions.len();
-                shard.settle(self.now, &mut effects);
+                shard.settle(now, &mut effects);
                 let new_sessions = shard.machine.sessions.len().saturating_sub(before);
                 self.most_new_sessions = self.most_new_sessions.max(new_sessions);
                 self.resident_peak = self.resident_peak.max(shard.machine.sessions.len() as u64);
@@ -209,7 +222,7 @@ impl Net {
                 perform(&mut effects, &mut machine.disk, &mut machine.clients, &mut outbox);
                 for done in machine.disk.take_done() {
                     quiet = false;
-                    shard.step(Input::Disk(done), self.now);
+                    shard.step(Input::Disk(done), now);
                 }
                 assert!(
                     outbox.0.iter().all(|(to, _)| *to != own),
@@ -218,9 +231,11 @@ impl Net {
                 let messages = outbox.0.into_iter().map(|(to, message)| (own, to, message));
                 for sent in messages {
                     match self.delays.get(&own).max(self.delays.get(&sent.1)) {
-                        Some(delay) => {
-                            self.delayed.entry(self.now.monotonic + delay).or_default().push(sent)
-                        }
+                        Some(delay) => self
+                            .delayed
+                            .entry(self.now.monotonic + Duration::from_micros(*delay))
+                            .or_default()
+                            .push(sent),
                         None => self.wire.push_back(sent),
                     }
                 }
@@ -257,7 +272,7 @@ impl Net {
     /// Time passes everywhere but at some nodes, which stand still.
     pub(super) fn pass_without(&mut self, still: &[NodeId], millis: u64) {
         for _ in 0..millis / 10 {
-            self.now.monotonic += 10_000;
+            self.now.monotonic = self.now.monotonic + Duration::from_micros(10_000);
             self.now.wall.0 += 10_000;
             let moving = self.alive().filter(|own| !still.contains(own));
             for own in moving.collect::<Vec<_>>() {
@@ -295,7 +310,7 @@ impl Net {
         let lacks = |group: &&crate::shard::groups::group::Group| {
             let leader = leaders.get(&group.id.0)?;
             let shard = self.nodes[leader].shard.as_ref().unwrap();
-            let members = shard.memberships().nth(shard.slot_of(group.id)).unwrap();
+            let members = shard.memberships().nth(shard.slot_of(group.id).0).unwrap();
             let counts = members.voters.contains(&node)
                 && (!members.is_joint() || members.outgoing.contains(&node));
             (!counts).then(|| format!("{node} is ready, but of {:?}: {members:?}", group.id))

@@ -10,7 +10,7 @@ use model::api::{BlocksPage, Event, EventsPage, Place, Reply, TailMessage};
 use model::ending::Close;
 use model::error::Code;
 use model::fence::Fence;
-use model::ids::Seq;
+use model::ids::{Duration, Seq};
 use model::limits::REDACTED_RANGES_MAX;
 use model::redaction::{NOTICE_MARK, Ranges, Receipt, Redact, redact};
 use model::request::{Query, Request};
@@ -63,7 +63,7 @@ fn on_disk(disk: &FakeDisk, seqs: &[u64]) -> Vec<u64> {
 /// The session `s`, with most of its events in chunks and the newest ones in memory.
 fn with_chat() -> (World, Vec<Event>) {
     let mut world = World::new(1, 64 * 1024);
-    world.options.erase_pause_micros = SECOND;
+    world.options.erase_pause = Duration::from_secs(1);
     let mut world = world.restart();
     world.create("s");
     for seq in 1..=EVENTS {
@@ -99,7 +99,7 @@ impl World {
     /// Lets passes run until the receipt is complete. Returns whether it is.
     fn erases_text(&mut self, name: &str) -> bool {
         (0..12).any(|_| {
-            self.pass(self.options.erase_pause_micros);
+            self.pass(self.options.erase_pause.as_micros());
             self.receipt(Query::Redactions(id(name))).unwrap().erased_at.is_some()
         })
     }

@@ -6,7 +6,7 @@ use model::command::{Command, Create, Patch, Principal, SetHidden, TitleChange};
 use model::context::{Action, Change, Kind, Put};
 use model::ids::GroupId;
 use model::intent;
-use model::limits::{STALE_TAIL_MS, WATCH_WINDOW_BYTES};
+use model::limits::{STALE_TAIL_TIMEOUT, WATCH_WINDOW_BYTES};
 use raft::NodeId;
 
 use super::cluster::{Net, founders};
@@ -172,7 +172,7 @@ fn a_group_without_a_leader_is_watched_and_nothing_is_missed() {
     net.watch(first);
     net.kill(second);
     net.kill(third);
-    net.pass(STALE_TAIL_MS + 3_000);
+    net.pass(STALE_TAIL_TIMEOUT.as_millis() + 3_000);
     net.give(
         first,
         Input::Client(ToShard::Open {
@@ -198,6 +198,6 @@ fn a_watch_ends_if_its_node_gets_heartbeats_but_no_entries() {
     net.watch(behind);
     net.without_entries = Some(behind);
     net.call(&create("s"));
-    net.pass(STALE_TAIL_MS + 1_500);
+    net.pass(STALE_TAIL_TIMEOUT.as_millis() + 1_500);
     assert_eq!(net.changes(behind), ["opened", &format!("{:?}", TailEnd::Lost)]);
 }

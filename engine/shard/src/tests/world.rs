@@ -10,7 +10,7 @@ use model::api::{Appended, Event, Reply, TailMessage, TailOpen};
 use model::command::{Append, Command, Create, Dedupe, Principal, Producer};
 use model::ending::NumberedLife;
 use model::error::Code;
-use model::ids::{GroupId, Micros, Now, Placement, Seq, SessionId, ShardId};
+use model::ids::{Duration, GroupId, Instant, Micros, Now, Placement, Seq, SessionId, ShardId};
 use model::packed::Pack;
 use model::request::Request;
 use raft::NodeId;
@@ -32,7 +32,7 @@ pub(super) const OLD_FILES: u16 = 0;
 
 pub(super) const SEGMENT_BYTES: u64 = 64 * 1024;
 /// A server's default.
-pub(super) const SCRUB_INTERVAL_MICROS: u64 = 7 * 24 * 3_600 * 1_000_000;
+pub(super) const SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// Requests that wait for the archiver. It refuses more.
 const ARCHIVER_QUEUE: usize = 300;
 
@@ -365,7 +365,7 @@ pub(super) fn options(groups: u32, hot_bytes_max: u64) -> Options {
     Options {
         segment_bytes: SEGMENT_BYTES,
         log_kept_bytes: 1 << 20,
-        scrub_interval_micros: Some(SCRUB_INTERVAL_MICROS),
+        scrub_interval: Some(SCRUB_INTERVAL),
         ..Options::new(Placement::new(groups, 1), ShardId(0), 7, 1, hot_bytes_max, cluster)
     }
 }
@@ -386,7 +386,8 @@ impl World {
     }
 
     fn with(shard: Shard, disk: FakeDisk, options: Options) -> World {
-        let now = Now { monotonic: 1_000_000, wall: Micros(1_700_000_000_000_000) };
+        let now =
+            Now { monotonic: Instant::from_micros(1_000_000), wall: Micros(1_700_000_000_000_000) };
         let clients = FakeClients::default();
         World { shard, disk, clients, now, options, hot_bytes_peak: 0, next: 1 }
     }
@@ -471,7 +472,7 @@ impl World {
     }
 
     pub(super) fn pass(&mut self, micros: u64) {
-        self.now.monotonic += micros;
+        self.now.monotonic = self.now.monotonic + Duration::from_micros(micros);
         self.now.wall.0 += micros;
         self.shard.step(Input::Tick, self.now);
         self.run();

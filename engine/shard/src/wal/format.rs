@@ -38,6 +38,7 @@ use model::aligned::AlignedBuffer;
 use model::ids::{GroupId, ShardId};
 use model::limits::BLOCK_BYTES;
 
+use crate::base::codec::COUNTER_MAX;
 use crate::effect::{BatchNumber, SegmentNumber};
 
 /// The first bytes of every batch.
@@ -87,6 +88,11 @@ impl LogFloor {
     /// Where the first segment of a log starts.
     pub fn first() -> LogFloor {
         LogFloor { segment: SegmentNumber(1), batch: BatchNumber(1), chain: 0 }
+    }
+
+    /// Both numbers count from 1, and a [`LogPlace`] has 32 bits for the segment.
+    pub(crate) fn is_possible(&self) -> bool {
+        (1..u64::from(u32::MAX)).contains(&self.segment.0) && self.batch.0 >= 1
     }
 }
 
@@ -453,6 +459,9 @@ impl<'a> Records<'a> {
             return None;
         }
         let (term, index) = (u64_at(head, 16), u64_at(head, 24));
+        if term > COUNTER_MAX || index > COUNTER_MAX {
+            return None;
+        }
         let payload = &record[RECORD_HEAD_BYTES..];
         let kind = match u16_at(head, 8) {
             KIND_ENTRY => RecordKind::Entry { term, index, payload },
@@ -534,6 +543,8 @@ pub(crate) const fn record_bytes(payload_bytes: usize) -> usize {
 pub(super) struct Builder {
     buffer: AlignedBuffer,
     records: u32,
+    /// Cloned for each record, because a new hasher detects the CPU's features again.
+    hasher: crc32fast::Hasher,
 }
 
 /// The header fields that are known only when a batch is sealed.
@@ -552,7 +563,7 @@ impl Builder {
     pub(super) fn new(mut buffer: AlignedBuffer) -> Builder {
         buffer.clear();
         buffer.extend_from_slice(&[0; HEADER_BYTES]);
-        Builder { buffer, records: 0 }
+        Builder { buffer, records: 0, hasher: crc32fast::Hasher::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -611,8 +622,9 @@ impl Builder {
         self.buffer.extend_from_slice(&head);
         self.buffer.extend_from_slice(payload);
         let record = &mut self.buffer.as_mut_slice()[start..];
-        let crc = crc32fast::hash(&record[RECORD_CRC_FROM..]);
-        record[4..8].copy_from_slice(&crc.to_le_bytes());
+        let mut hasher = self.hasher.clone();
+        hasher.update(&record[RECORD_CRC_FROM..]);
+        record[4..8].copy_from_slice(&hasher.finalize().to_le_bytes());
         self.buffer.pad_to(RECORD_ALIGN);
         self.records = self.records.checked_add(1).expect("a batch is bounded by its segment");
     }

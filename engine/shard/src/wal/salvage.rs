@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use model::limits::BLOCK_BYTES;
 
+use crate::base::codec::COUNTER_MAX;
 use crate::effect::SegmentNumber;
 use crate::wal::format::{
     Batch, Damage, HEADER_BYTES, Header, LogFloor, LogIdentity, RECORD_ALIGN, Record, first_record,
@@ -93,6 +94,7 @@ impl Salvage<'_> {
             let image = self.bytes(*segment, 0..self.segment_bytes);
             let mut own = inspect::headers(&image, 0)
                 .filter(|(offset, it)| it.check_place(self.identity, *segment, *offset).is_ok())
+                .filter(|(offset, header)| self.is_possible(*offset, header))
                 .peekable();
             // A start reuses the number of a batch that the previous process left unfinished.
             if let Some((offset, first)) = own.peek() {
@@ -102,6 +104,12 @@ impl Salvage<'_> {
             all.extend(own);
         }
         all
+    }
+
+    /// Whether a writer can have sealed a header at this offset.
+    fn is_possible(&self, offset: usize, header: &Header) -> bool {
+        let end = offset + HEADER_BYTES + header.body_bytes as usize;
+        end <= self.segment_bytes && header.batch.0 <= COUNTER_MAX
     }
 
     /// Whether nothing suggests a further batch.

@@ -105,8 +105,9 @@ impl Wal {
     /// The disk operation that prepares the next spare segment in time, if one is needed. After a
     /// failure it is returned again, so the caller decides when to retry. `frees` means that
     /// accepted records will allow old segments to be released once they are durable: a full log
-    /// accepts those all the same, and the only bound is the disk's.
-    pub fn segments_wanted(&mut self, frees: bool) -> Option<DiskOp> {
+    /// accepts those all the same, and the only bound is the disk's. `is_pinned` means that
+    /// no segment will be released soon, because the checkpoint has found no room.
+    pub fn segments_wanted(&mut self, frees: bool, is_pinned: bool) -> Option<DiskOp> {
         let segments = &mut self.segments;
         if segments.spare != Spare::Missing || !(frees || segments.may_prepare()) {
             return None;
@@ -115,7 +116,7 @@ impl Wal {
         let recycle = segments.recyclable.pop_front();
         let next_bytes = self.batches.front().map_or(0, |batch| batch.builder.bytes());
         let fits = segments.fits(next_bytes.next_multiple_of(BLOCK_BYTES));
-        let has_ended = recycle.is_none() && segments.used.len() == 1 && !fits;
+        let has_ended = recycle.is_none() && (segments.used.len() == 1 || is_pinned) && !fits;
         Some(DiskOp::SegmentPrepare { number: segments.spare_number, recycle, has_ended })
     }
 

@@ -47,7 +47,9 @@ impl Buckets {
 
 impl HistogramFn for Buckets {
     fn record(&self, value: f64) {
-        let count = &self.counts[self.edges.partition_point(|edge| *edge < value)];
+        // Most samples belong to the first buckets, so a scan is quicker than a binary search.
+        let bucket = self.edges.iter().take_while(|edge| **edge < value).count();
+        let count = &self.counts[bucket];
         count.store(count.load(Relaxed) + 1, Relaxed);
         self.sum_bits.store((self.sum() + value).to_bits(), Relaxed);
     }

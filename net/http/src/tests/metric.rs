@@ -10,7 +10,8 @@ fn names_are_unique_and_well_formed() {
     for metric in Metric::ALL {
         let name = metric.name();
         assert!(names.insert(name), "{name} occurs twice");
-        assert!(["starcite_", "fastpaca_"].iter().any(|start| name.starts_with(start)), "{name}");
+        let prefixes = ["starcite_", "fastpaca_", "process_"];
+        assert!(prefixes.iter().any(|start| name.starts_with(start)), "{name}");
         let is_well_formed = |word: &str| {
             word.bytes()
                 .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')

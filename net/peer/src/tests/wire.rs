@@ -4,7 +4,7 @@ use bytes::Bytes;
 use expect_test::expect;
 use model::api::Event;
 use model::cluster::{MemberId, NameTag};
-use model::ids::{ArchiveId, GroupId, Micros, Seq, SessionId, ShardId};
+use model::ids::{ArchiveId, Duration, GroupId, Instant, Micros, Seq, SessionId, ShardId};
 use model::packed::{Block, Packing, Stamps};
 use proptest::prelude::*;
 use raft::{
@@ -65,7 +65,12 @@ pub(super) fn samples() -> Vec<PeerMessage> {
     let slow = Pulse { shard, shards: 2, intent: 99, ready, draining, rounds: 13, vitals: None };
     samples.push(PeerMessage::Pulse(slow));
     for echo in [None, Some(1 << 41)] {
-        let vitals = Some(Vitals { sent_at: 1 << 40, echo, round_trip: 400, sync: 90 });
+        let vitals = Some(Vitals {
+            sent_at: Instant::from_micros(1 << 40),
+            echo: echo.map(Instant::from_micros),
+            round_trip: Duration::from_micros(400),
+            sync: Duration::from_micros(90),
+        });
         samples.push(PeerMessage::Pulse(Pulse { vitals, ..slow }));
     }
     samples.extend(samples_of_links());

@@ -13,12 +13,12 @@ use model::cluster::{NodeName, PROTOCOL_7};
 use model::config::{Adapter, LOST_ARCHIVES, ServeConfig};
 use model::health::Cause;
 use model::ids::{ArchiveId, Micros, ShardId};
+use model::json::Json;
 use model::reconcile::{Order, Reconcile};
 use net::Reconciliation;
 use node::storage::archive_memory;
 use node::storage::data_dir::provenance::Provenance;
 use node::{DataDir, NodeStatus, ShardStatus};
-use serde_json::Value;
 use shard::effect::Lack;
 use shard::shard::Shard;
 
@@ -128,14 +128,16 @@ fn unconfigured(archive: ArchiveId) -> (Cause, String) {
 }
 
 fn peer(report: &[u8]) -> Peer {
-    let report: Value = serde_json::from_slice(report).unwrap_or_default();
-    let id = |text: &Value| u64::from_str_radix(text.as_str()?, 16).ok().map(ArchiveId);
+    let report = Json::parse(report).unwrap_or_default();
+    let id = |text: Json<'_>| u64::from_str_radix(&text.as_str()?, 16).ok().map(ArchiveId);
     match report.get("archive") {
         None => Peer::default(),
-        Some(Value::Null) => Peer { place: PeerArchive::Unconfigured, trusted: None },
+        Some(archive) if archive.is_null() => {
+            Peer { place: PeerArchive::Unconfigured, trusted: None }
+        }
         Some(archive) => Peer {
-            place: id(&archive["id"]).map_or(PeerArchive::Unknown, PeerArchive::Found),
-            trusted: id(&archive["trusted"]),
+            place: id(archive.member("id")).map_or(PeerArchive::Unknown, PeerArchive::Found),
+            trusted: id(archive.member("trusted")),
         },
     }
 }

@@ -8,7 +8,7 @@ use model::command::Principal;
 use model::config::JwtSettings;
 use model::ids::SessionId;
 use model::intent::is_private;
-use serde_json::{Map, Value};
+use model::json::{Json, JsonObject};
 
 /// The last second of the last year with four digits; a token that expires later is treated as
 /// expiring then.
@@ -32,28 +32,25 @@ pub(super) struct Claims {
 /// What is wrong with a token, in words for the developer who issued it.
 pub(super) type Flaw = Cow<'static, str>;
 
-/// All claims of one token.
-type All = Map<String, Value>;
-
 impl Claims {
     /// Reads the claims of a token and checks that it is valid now.
     ///
     /// # Errors
     /// Names the first claim that is missing or invalid.
     pub(super) fn read(json: &[u8], settings: &JwtSettings, now: u64) -> Result<Claims, Flaw> {
-        let all: All =
-            serde_json::from_slice(json).map_err(|_| "The token's claims are no object")?;
+        let all = Json::parse_strict(json).map_err(|_| "The token's claims are no object")?;
         let JwtSettings { claims: names, leeway_seconds: leeway, .. } = settings;
         issuer(&all, &settings.issuer)?;
         audience(&all, &names.audience, &settings.audience)?;
-        let expires_at = all.get("exp").and_then(seconds).ok_or("The token must end: exp")?;
+        let expires_at =
+            all.get("exp").copied().and_then(seconds).ok_or("The token must end: exp")?;
         if expires_at.saturating_add(*leeway) < now {
             return Err("The token has expired".into());
         }
         for (name, flaw) in
             [("nbf", "The token is not valid yet"), ("iat", "The token was issued in the future")]
         {
-            match all.get(name).map(Value::as_f64) {
+            match all.get(name).map(|time| time.as_f64()) {
                 None => {}
                 // An `f64` is exact here for a hundred million years.
                 Some(Some(time)) if time <= now.saturating_add(*leeway) as f64 => {}
@@ -71,23 +68,23 @@ impl Claims {
 
 /// The claim at a path: a name, or names separated by dots. Names may contain dots themselves, as
 /// those that are URLs do.
-fn at<'a>(claims: &'a All, path: &str) -> Option<&'a Value> {
-    claims.get(path).or_else(|| {
+fn at<'a>(claims: &JsonObject<'a>, path: &str) -> Option<Json<'a>> {
+    claims.get(path).copied().or_else(|| {
         path.match_indices('.').find_map(|(dot, _)| {
             let inner = claims.get(&path[..dot])?.as_object()?;
-            at(inner, &path[dot + 1..])
+            at(&inner, &path[dot + 1..])
         })
     })
 }
 
 /// The text at a path; `None` if it is empty.
-fn text<'a>(claims: &'a All, path: &str) -> Option<&'a str> {
-    at(claims, path).and_then(Value::as_str).filter(|text| !text.is_empty())
+fn text<'a>(claims: &JsonObject<'a>, path: &str) -> Option<Cow<'a, str>> {
+    at(claims, path).and_then(Json::as_str).filter(|text| !text.is_empty())
 }
 
 /// A claim as refusals show it.
-fn shown(claim: Option<&Value>) -> String {
-    let text = claim.map_or_else(|| "missing".to_owned(), Value::to_string);
+fn shown(claim: Option<Json<'_>>) -> String {
+    let text = claim.map_or_else(|| "missing".to_owned(), |claim| claim.to_string());
     match text.char_indices().nth(SHOWN_MAX) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text,
@@ -95,14 +92,14 @@ fn shown(claim: Option<&Value>) -> String {
 }
 
 /// A time in whole seconds: Python's `time.time()` has a fraction.
-fn seconds(time: &Value) -> Option<u64> {
+fn seconds(time: Json<'_>) -> Option<u64> {
     let fraction = |time| Duration::try_from_secs_f64(time).ok().map(|time| time.as_secs());
     time.as_u64().or_else(|| time.as_f64().and_then(fraction))
 }
 
-fn issuer(all: &All, wanted: &str) -> Result<(), Flaw> {
-    let issuer = all.get("iss");
-    let name = issuer.and_then(Value::as_str).unwrap_or_default();
+fn issuer(all: &JsonObject<'_>, wanted: &str) -> Result<(), Flaw> {
+    let issuer = all.get("iss").copied();
+    let name = issuer.and_then(Json::as_str).unwrap_or_default();
     if name == wanted {
         return Ok(());
     }
@@ -113,14 +110,10 @@ fn issuer(all: &All, wanted: &str) -> Result<(), Flaw> {
         .into())
 }
 
-fn audience(all: &All, name: &str, wanted: &str) -> Result<(), Flaw> {
+fn audience(all: &JsonObject<'_>, name: &str, wanted: &str) -> Result<(), Flaw> {
     let audience = at(all, name);
-    let is_meant = |audience: &Value| audience.as_str() == Some(wanted);
-    let is_ours = match audience {
-        Some(Value::Array(all)) => all.iter().any(is_meant),
-        Some(one) => is_meant(one),
-        None => false,
-    };
+    let audiences = audience.map(|audience| audience.as_array().unwrap_or_else(|| vec![audience]));
+    let is_ours = audiences.into_iter().flatten().any(|audience| audience.is_str(wanted));
     if is_ours {
         return Ok(());
     }
@@ -129,7 +122,7 @@ fn audience(all: &All, name: &str, wanted: &str) -> Result<(), Flaw> {
         .into())
 }
 
-fn principal(all: &All, names: &ClaimSettings) -> Result<Principal, Flaw> {
+fn principal(all: &JsonObject<'_>, names: &ClaimSettings) -> Result<Principal, Flaw> {
     let tenant_id = match &names.tenant {
         TenantSource::Always(tenant) => tenant.clone(),
         TenantSource::Claim(name) => {
@@ -142,10 +135,10 @@ fn principal(all: &All, names: &ClaimSettings) -> Result<Principal, Flaw> {
         let id = sub.ok_or("The token must name who acts in sub")?;
         return Ok(Principal { tenant_id, id: id.into(), kind: kind.into() });
     }
-    let (kind, id) = sub
-        .and_then(|sub| sub.split_once(':'))
-        .filter(|(_, id)| !id.is_empty())
-        .ok_or("The token's sub must be TYPE:ID, or STARCITE_AUTH_JWT_PRINCIPAL say what it is")?;
+    let (kind, id) =
+        sub.as_deref().and_then(|sub| sub.split_once(':')).filter(|(_, id)| !id.is_empty()).ok_or(
+            "The token's sub must be TYPE:ID, or STARCITE_AUTH_JWT_PRINCIPAL say what it is",
+        )?;
     let kind = match kind {
         "user" | "agent" => kind,
         "service" | "svc" | "org" => "service",
@@ -158,10 +151,10 @@ fn principal(all: &All, names: &ClaimSettings) -> Result<Principal, Flaw> {
     Ok(Principal { tenant_id, id: id.into(), kind: kind.into() })
 }
 
-fn session(all: &All, name: Option<&str>) -> Result<Option<SessionId>, Flaw> {
+fn session(all: &JsonObject<'_>, name: Option<&str>) -> Result<Option<SessionId>, Flaw> {
     let Some(name) = name else { return Ok(None) };
-    match at(all, name) {
-        None | Some(Value::Null) => Ok(None),
+    match at(all, name).filter(|id| !id.is_null()) {
+        None => Ok(None),
         Some(id) => {
             // An id that clients may not use must not be created through a token either.
             let id = id.as_str().filter(|id| !is_private(id)).and_then(SessionId::new);
@@ -176,7 +169,7 @@ fn session(all: &All, name: Option<&str>) -> Result<Option<SessionId>, Flaw> {
 }
 
 /// The scopes that a token grants. Unknown scopes are ignored: they are meant for other services.
-fn scopes(all: &All, source: &ScopeSource) -> Result<Vec<Scope>, Flaw> {
+fn scopes(all: &JsonObject<'_>, source: &ScopeSource) -> Result<Vec<Scope>, Flaw> {
     let (claims, map) = match source {
         ScopeSource::Always(scopes) => return Ok(scopes.clone()),
         ScopeSource::Claims { claims, map } => (claims, map),
@@ -185,42 +178,38 @@ fn scopes(all: &All, source: &ScopeSource) -> Result<Vec<Scope>, Flaw> {
         None => usual_names(all)?,
         Some(claims) => named_in(all, claims)?,
     };
+    let has = |wanted: &str| names.iter().any(|name| name == wanted);
     let allows = |scope: &Scope| match map {
-        None => names.contains(&scope.name()),
-        Some(map) => {
-            map.iter().any(|(name, scopes)| scopes.contains(scope) && names.contains(&&**name))
-        }
+        None => has(scope.name()),
+        Some(map) => map.iter().any(|(name, scopes)| scopes.contains(scope) && has(name)),
     };
     Ok(Scope::ALL.into_iter().filter(allows).collect())
 }
 
 /// The texts in `scope` and `scopes` together.
-fn usual_names(all: &All) -> Result<Vec<&str>, Flaw> {
+fn usual_names(all: &JsonObject<'_>) -> Result<Vec<String>, Flaw> {
     const FLAW: Flaw = Flaw::Borrowed("The token needs a scope: texts in scope or scopes");
-    let mut names: Vec<&str> = Vec::new();
-    match all.get("scope") {
-        None | Some(Value::Null) => {}
-        Some(scope) => names.extend(scope.as_str().ok_or(FLAW)?.split_whitespace()),
+    let given = |name: &str| all.get(name).filter(|claim| !claim.is_null());
+    let mut names = Vec::new();
+    if let Some(scope) = given("scope") {
+        names.extend(scope.as_str().ok_or(FLAW)?.split_whitespace().map(String::from));
     }
-    match all.get("scopes") {
-        None | Some(Value::Null) => {}
-        Some(scopes) => {
-            for scope in scopes.as_array().ok_or(FLAW)? {
-                names.push(scope.as_str().filter(|scope| !scope.is_empty()).ok_or(FLAW)?);
-            }
+    if let Some(scopes) = given("scopes") {
+        for scope in scopes.as_array().ok_or(FLAW)? {
+            names.push(scope.as_str().filter(|scope| !scope.is_empty()).ok_or(FLAW)?.into());
         }
     }
     if names.is_empty() { Err(FLAW) } else { Ok(names) }
 }
 
 /// The texts in claims that hold a list, or one text separated by spaces.
-fn named_in<'a>(all: &'a All, claims: &[Box<str>]) -> Result<Vec<&'a str>, Flaw> {
-    let mut names: Vec<&str> = Vec::new();
-    for claim in claims {
-        match at(all, claim) {
-            Some(Value::String(text)) => names.extend(text.split_whitespace()),
-            Some(Value::Array(list)) => names.extend(list.iter().filter_map(Value::as_str)),
-            _ => {}
+fn named_in(all: &JsonObject<'_>, claims: &[Box<str>]) -> Result<Vec<String>, Flaw> {
+    let mut names = Vec::new();
+    for claim in claims.iter().filter_map(|claim| at(all, claim)) {
+        if let Some(text) = claim.as_str() {
+            names.extend(text.split_whitespace().map(String::from));
+        } else if let Some(list) = claim.as_array() {
+            names.extend(list.into_iter().filter_map(Json::as_str).map(String::from));
         }
     }
     if names.is_empty() {

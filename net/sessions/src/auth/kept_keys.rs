@@ -13,8 +13,9 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use model::json::Json;
 use model::limits::JWKS_BYTES_MAX;
-use serde_json::{Value, json};
+use serde_json::json;
 
 const FILE: &str = "issuer-keys";
 const FILE_TEMPORARY: &str = "issuer-keys.tmp";
@@ -86,8 +87,10 @@ fn decode(bytes: &[u8]) -> Option<(String, Kept)> {
     let lines =
         sealed.strip_prefix(TITLE.as_bytes()).filter(|_| checksum == expected.as_bytes())?;
     let end = lines.iter().position(|byte| *byte == b'\n')?;
-    let about: Value = serde_json::from_slice(&lines[..end]).ok()?;
-    let kept =
-        Kept { document: lines[end + 1..].to_vec(), fetched_at: about["fetched_at"].as_u64()? };
-    Some((about["url"].as_str()?.to_owned(), kept))
+    let about = Json::parse(&lines[..end]).ok()?;
+    let kept = Kept {
+        document: lines[end + 1..].to_vec(),
+        fetched_at: about.member("fetched_at").as_u64()?,
+    };
+    Some((about.member("url").as_str()?.into_owned(), kept))
 }

@@ -4,13 +4,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use model::json::{Json, JsonObject};
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
     RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256,
     RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents,
     UnparsedPublicKey, VerificationAlgorithm,
 };
-use serde_json::{Map, Value};
 
 /// The smallest and the largest RSA key that `ring` supports.
 const RSA_BITS_MIN: usize = 2_048;
@@ -116,22 +116,24 @@ impl Key {
     ///
     /// # Errors
     /// Why the key cannot be used; the text follows the key's name.
-    fn read(key: &Map<String, Value>) -> Result<Key, String> {
-        let text = |name: &str| match key.get(name) {
-            None | Some(Value::Null) => Ok(None),
-            Some(Value::String(text)) => Ok(Some(text.as_str()).filter(|text| !text.is_empty())),
-            Some(other) => Err(format!("has {other} in {name}, not a text")),
+    fn read(key: &JsonObject<'_>) -> Result<Key, String> {
+        let text = |name: &str| match key.get(name).filter(|value| !value.is_null()) {
+            None => Ok(None),
+            Some(value) => match value.as_str() {
+                Some(text) => Ok(Some(text).filter(|text| !text.is_empty())),
+                None => Err(format!("has {value} in {name}, not a text")),
+            },
         };
-        if let Some(purpose) = text("use")?.filter(|purpose| *purpose != "sig") {
+        if let Some(purpose) = text("use")?.filter(|purpose| purpose != "sig") {
             return Err(format!("has use {purpose:?}, not \"sig\""));
         }
-        if let Some(Value::Array(operations)) = key.get("key_ops")
-            && !operations.iter().any(|operation| operation == "verify")
+        if let Some(operations) = key.get("key_ops").and_then(|list| list.as_array())
+            && !operations.iter().any(|operation| operation.is_str("verify"))
         {
             return Err("has key_ops without \"verify\"".to_owned());
         }
         let (kty, crv) = (text("kty")?.unwrap_or_default(), text("crv")?.unwrap_or_default());
-        let family = match (kty, crv) {
+        let family = match (&*kty, &*crv) {
             ("RSA", _) => Family::Rsa,
             ("EC", "P-256") => Family::P256,
             ("EC", "P-384") => Family::P384,
@@ -141,13 +143,14 @@ impl Key {
         let only = match text("alg")? {
             None => None,
             Some(name) => {
-                let algorithm = Algorithm::named(name).filter(|known| known.family == family);
+                let algorithm = Algorithm::named(&name).filter(|known| known.family == family);
                 Some(algorithm.ok_or_else(|| format!("has alg {name:?}, which is not taken"))?.name)
             }
         };
         let bytes = |name: &str| {
             // Some libraries add padding, which JWKs must not have.
-            let digits = text(name)?.unwrap_or_default().trim_end_matches('=');
+            let digits = text(name)?.unwrap_or_default();
+            let digits = digits.trim_end_matches('=');
             let bytes = URL_SAFE_NO_PAD.decode(digits).ok().filter(|bytes| !bytes.is_empty());
             bytes.ok_or_else(|| format!("has no number in URL-safe base64 in {name}"))
         };
@@ -202,17 +205,20 @@ fn point(x: &[u8], y: &[u8], size: usize) -> Result<Numbers, String> {
 /// # Errors
 /// If the document is not a key set.
 pub(super) fn parse(document: &[u8]) -> Result<(Vec<Key>, Vec<String>), String> {
-    let set: Map<String, Value> = serde_json::from_slice(document)
+    let set = Json::parse_strict(document)
         .map_err(|error| format!("the answer is no JSON object: {error}"))?;
-    let all = set.get("keys").and_then(Value::as_array);
+    let all = set.get("keys").and_then(|keys| keys.as_array());
     let all = all.ok_or("the answer is no JSON Web Key Set: it has no list `keys`")?;
     let (mut keys, mut others) = (Vec::new(), Vec::new());
-    for (place, key) in all.iter().enumerate() {
-        let read = key.as_object().ok_or_else(|| "is no object".to_owned()).and_then(Key::read);
+    for (place, key) in all.into_iter().enumerate() {
+        let read = key
+            .as_object()
+            .ok_or_else(|| "is no object".to_owned())
+            .and_then(|key| Key::read(&key));
         match read {
             Ok(key) => keys.push(key),
             Err(why) => {
-                let name = key.get("kid").and_then(Value::as_str);
+                let name = key.member("kid").as_str();
                 let name = name.map_or_else(String::new, |kid| format!(" ({kid})"));
                 others.push(format!("key {place}{name} {why}"));
             }

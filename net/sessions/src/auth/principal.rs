@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use http::Problem;
+use http::{Problem, spelling};
 use model::claims::Scope;
 use model::command::Principal;
 use model::config::{AuthMode, TokenSettings};
@@ -12,9 +12,10 @@ use model::error::Code;
 use model::fence::{Creators, Fence};
 use model::ids::{Micros, SessionId};
 use model::intent::{CallerName, is_private};
+use model::json::{Json, JsonObject};
 use model::limits::{PRINCIPAL_TOKEN_BYTES_MAX, PRINCIPAL_TOKEN_LIST_MAX};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::Caller;
 use super::callers::Credential;
@@ -133,18 +134,20 @@ impl Signer {
 
     /// Reads a request for a token.
     fn grant(&self, body: &[u8], now: u64) -> Result<Grant, Problem> {
-        let body: Map<String, Value> = serde_json::from_slice(body)
+        let body = Json::parse_strict(body)
             .map_err(|_| Problem::because(Code::InvalidJson, "it must be a JSON object"))?;
-        let principal = body.get("principal").and_then(Value::as_object);
+        let principal = body.get("principal").and_then(|principal| principal.as_object());
         let principal = principal.ok_or_else(|| invalid("`principal` must be an object"))?;
+        body.keys().chain(principal.keys()).for_each(|name| spelling::check(name));
         let text = |name: &str| {
-            let text = principal.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+            let text =
+                principal.get(name).and_then(|text| text.as_str()).filter(|text| !text.is_empty());
             text.ok_or_else(|| {
                 invalid(format_args!("`principal.{name}` must be a text that is not empty"))
             })
         };
         let (tenant_id, sub, kind) = (text("tenant_id")?, text("id")?, text("type")?);
-        if !["user", "agent"].contains(&kind) {
+        if !["user", "agent"].contains(&&*kind) {
             return Err(invalid("`principal.type` must be user or agent"));
         }
         let scopes =
@@ -157,8 +160,8 @@ impl Signer {
             return Err(invalid("an agent needs exactly one of `session_ids`"));
         }
         let (usual, most) = (self.settings.ttl_seconds, self.settings.ttl_seconds_max);
-        let ttl = match body.get("ttl_seconds") {
-            None | Some(Value::Null) => usual,
+        let ttl = match body.get("ttl_seconds").filter(|ttl| !ttl.is_null()) {
+            None => usual,
             Some(ttl) => ttl.as_u64().filter(|ttl| (1..=most).contains(ttl)).ok_or_else(|| {
                 invalid(format_args!("`ttl_seconds` must be a whole number from 1 to {most}"))
             })?,
@@ -180,16 +183,15 @@ impl Signer {
 
 /// A list of at least `least` non-empty texts; `None` if the field is absent.
 fn texts(
-    body: &Map<String, Value>,
+    body: &JsonObject<'_>,
     name: &str,
     least: usize,
 ) -> Result<Option<Vec<Box<str>>>, Problem> {
-    let list = match body.get(name) {
-        None | Some(Value::Null) => return Ok(None),
-        Some(list) => list.as_array(),
-    };
-    let text = |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(Box::<str>::from);
-    let list = list.filter(|list| (least..=PRINCIPAL_TOKEN_LIST_MAX).contains(&list.len()));
+    let Some(list) = body.get(name).filter(|list| !list.is_null()) else { return Ok(None) };
+    let text =
+        |value: &Json<'_>| value.as_str().filter(|text| !text.is_empty()).map(Box::<str>::from);
+    let list =
+        list.as_array().filter(|list| (least..=PRINCIPAL_TOKEN_LIST_MAX).contains(&list.len()));
     let texts = list.and_then(|list| list.iter().map(text).collect::<Option<Vec<Box<str>>>>());
     texts.map(Some).ok_or_else(|| {
         let most = PRINCIPAL_TOKEN_LIST_MAX;

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Excerpt;
-use serde_json::{Map, Value};
+use model::json::Json;
 
 use super::claims::Flaw;
 use super::key::{ALGORITHMS, Algorithm};
@@ -31,9 +31,10 @@ impl<'a> Jwt<'a> {
         let (signed, signature) = token.rsplit_once('.').ok_or(NONE)?;
         let (header, claims) = signed.split_once('.').ok_or(NONE)?;
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| NONE);
-        let header: Map<String, Value> =
-            serde_json::from_slice(&decode(header)?).map_err(|_| NONE)?;
-        let name = header.get("alg").and_then(Value::as_str).unwrap_or_default();
+        let header = decode(header)?;
+        let header = Json::parse_strict(&header).map_err(|_| NONE)?;
+        let text = |name: &str| header.get(name).and_then(|value| value.as_str());
+        let name = &*text("alg").unwrap_or_default();
         let algorithm = Algorithm::named(name).ok_or_else(|| {
             let taken = ALGORITHMS.each_ref().map(|algorithm| algorithm.name).join(", ");
             format!("The token is signed with {:?}; taken are {taken}", Excerpt(name).to_string())
@@ -41,7 +42,7 @@ impl<'a> Jwt<'a> {
         if header.contains_key("crit") {
             return Err("The token's header demands what is not understood here".into());
         }
-        let kid = header.get("kid").and_then(Value::as_str).filter(|kid| !kid.is_empty());
+        let kid = text("kid").filter(|kid| !kid.is_empty());
         let kid = kid.ok_or("The token's header must name its key in kid")?.into();
         let (claims, signature) = (decode(claims)?, decode(signature)?);
         Ok(Jwt { kid, algorithm, signed: signed.as_bytes(), signature, claims })

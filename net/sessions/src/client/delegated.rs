@@ -4,9 +4,14 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use model::api::{Event, ReadResult, SessionRow};
+use model::error::Code;
 use node::{Delegated, Tail};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+/// A replica's response to a read that it does not understand. The client's node may run a later
+/// version, and then takes the steps itself.
+pub const DECLINED: Code = Code::EventStoreBackpressure;
 
 /// The reads that a node can delegate. These names, and the JSON of each read's request and
 /// summary, are part of the peer protocol. A read whose meaning changes needs a new name.

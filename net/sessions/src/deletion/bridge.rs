@@ -37,7 +37,7 @@ pub(super) async fn build(client: &Client<'_>, fork: &SessionRow) -> Result<(), 
     if !keeping_forks::may_exist(gateway, fork.life()).await {
         return Ok(());
     }
-    let made = ImportedSession { hidden: true, ..plain_session(fork.creator.clone()) };
+    let made = ImportedSession { hidden: true, ..plain_session(gateway, fork.creator.clone())? };
     let forked_from = Some(ForkOrigin { seq: Seq(0), ..origin.clone() });
     let extras = OptionalFields { forked_from, ..OptionalFields::default() };
     let beginning = SessionBeginning { from: None, more: Vec::new(), extras };

@@ -1,7 +1,5 @@
 //! Deletes a session whose record a single node cannot read. Only its archive can say whose it is.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use http::Problem;
 use model::call;
 use model::command::Principal;
@@ -12,6 +10,7 @@ use node::Gateway;
 
 use crate::audit::{self, Action, Actor, Entry};
 use crate::client::Client;
+use crate::system;
 
 /// Whether a single node cannot read a session's record. A remedy takes the record's place then.
 ///
@@ -50,9 +49,9 @@ pub(super) async fn mark_deleted(
     if !creator.map_or(client.caller.reaches_all(), |creator| client.caller.reaches(creator)) {
         return Ok(false);
     }
+    system::require_clock(gateway)?;
     let known = known.unwrap_or_else(|| {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let created_at = Micros(u64::try_from(now.as_micros()).unwrap_or(0));
+        let created_at = system::now();
         KnownSession { created_at, generation: 0, creator: Principal::service(), last_seq: Seq(0) }
     });
     let change = Entry::new(Action::SessionDelete, Some(session.as_str())).begin(Actor::of(client));

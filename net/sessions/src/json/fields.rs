@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use http::Problem;
 use http::body::unmarked;
+use http::{Problem, spelling};
 use model::error::Code;
 use serde_json::Value;
 
@@ -30,6 +30,11 @@ impl<'a> Fields<'a> {
     /// `InvalidJson` if it is not valid.
     pub fn of(text: &'a str) -> Result<Option<Fields<'a>>, Code> {
         if is_object(text) { all(text).map(Fields).map(Some) } else { Ok(None) }
+    }
+
+    /// Warns of misspelled names. [`Fields::parse`] does that by itself.
+    pub fn check_spelling(&self) {
+        self.0.iter().for_each(|(name, _)| spelling::check(name));
     }
 
     pub fn is_empty(&self) -> bool {

@@ -2,23 +2,23 @@
 
 use std::pin::pin;
 
-use http::{Params, Problem};
+use http::Problem;
 use model::ids::{Micros, Seq};
 use model::life::Life;
 use serde::{Deserialize, Serialize};
 
 use super::Start;
-use crate::client::{Outcome, ReadKind, Reader};
+use crate::client::{Outcome, ReadKind, ReadParams, Reader};
 use crate::events_page::{PageRequest, backlog};
 use crate::life;
 use crate::view::View;
 
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct TailRequest {
     pub start: Start,
     pub created_at: Option<Micros>,
-    /// See [`View::params`].
-    pub view: Params,
+    pub view: ReadParams,
 }
 
 /// Where a reader begins. The outcome has the backlog's events, and a tail unless the session is
@@ -45,7 +45,7 @@ impl TailRequest {
     }
 
     async fn steps(&self, reader: &Reader<'_>) -> Result<Outcome<Opened>, Problem> {
-        let view = View::read(|name| self.view.get(name))?;
+        let view = self.view.replay(View::read)?;
         let life = life::find(reader, self.created_at).await?;
         let cursor = match self.start {
             Start::After(cursor) => cursor,

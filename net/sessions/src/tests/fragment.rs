@@ -76,7 +76,7 @@ fn check(fields: &JsonFields<'_>, identity: &Identity, run: Option<RunId>) -> Ev
     assert_eq!(RunEvent::by_server(&short), RunEvent::by_server(&stored));
     let views = ["", "view=payload", "types=t", "types=run.*&view=payload"].map(|query| {
         let params = params::decode(query).unwrap();
-        View::read(|name| params.get(name)).unwrap()
+        View::read(&params).unwrap()
     });
     let runs = [Runs::All, Runs::One(RunId(7)), Runs::One(RunId(9))];
     for view in views.into_iter().chain(runs.map(|runs| View::default().of_runs(runs))) {

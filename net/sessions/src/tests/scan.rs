@@ -5,11 +5,13 @@ use http::params;
 use model::api::Event;
 use model::ids::{Micros, Seq};
 use model::packed::{Block, Packing, Stamps};
+use model::run::RunId;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::view::{End, Scan, Selection, View, Wanted};
+use super::stored_events;
+use crate::view::{End, Runs, Scan, Selection, View, Wanted};
 
 const QUERIES: [&str; 6] = [
     "types=message",
@@ -70,7 +72,7 @@ proptest! {
         wanted in prop_oneof![1..6_usize, Just(10_000)],
     ) {
         let params = params::decode(query).unwrap();
-        let view = View::read(|name| params.get(name)).ok().unwrap();
+        let view = View::read(&params).ok().unwrap();
         let events = events(&bursts);
         let seqs = Seq(1 + skipped)..=Seq((events.len() as u64).saturating_sub(skipped));
         let packs = events.chunks(block_events).map(|some| Block::Plain(some.to_vec()));
@@ -94,10 +96,36 @@ proptest! {
     }
 }
 
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(128))]
+
+    #[test]
+    fn lanes_of_any_layout_are_joined_like_parsed_events(
+        blocks in stored_events::blocks(),
+        query in select(&["join=text", "join=text&types=delta", "join=text&view=payload"][..]),
+        runs in select(&[None, None, Some(Runs::All), Some(Runs::One(RunId(8)))][..]),
+    ) {
+        let mut view = View::read(&params::decode(query).unwrap()).ok().unwrap();
+        if let Some(runs) = runs {
+            view = view.of_runs(runs);
+        }
+
+        for end in [End::Front, End::Back] {
+            let mut scan = scan(&view, end, usize::MAX);
+            let mut parsed = Selection::new(&view);
+            for block in end.in_order(blocks.clone()) {
+                end.in_order(block.to_events()).into_iter().for_each(|it| parsed.push(it, end));
+                block_on(scan.add(block)).unwrap();
+            }
+            prop_assert_eq!(scan.selection.into_events(), parsed.into_events());
+        }
+    }
+}
+
 #[test]
 fn rows_are_not_joined_across_a_member_whose_sample_has_an_escape() {
     let params = params::decode("join=text").unwrap();
-    let view = View::read(|name| params.get(name)).ok().unwrap();
+    let view = View::read(&params).ok().unwrap();
     let event = |(seq, id): (u64, &str)| {
         let fragment = format!(r#""type":"d","payload":{{"id":"{id}","text":"a"}}"#);
         Stamps::default().event((Seq(seq), Micros(seq)), fragment.as_str().into())
@@ -123,7 +151,7 @@ fn a_scan_pauses_within_a_block_in_proportion_to_its_work() {
         let bursts = [tokens, ("message", 0, 30, 0, plain, vec!["c"])];
         let blocks = Packing::repack([&Block::Plain(events(&bursts))]);
         let params = params::decode(query).unwrap();
-        let view = View::read(|name| params.get(name)).ok().unwrap();
+        let view = View::read(&params).ok().unwrap();
         let pauses = std::cell::Cell::new(0_u32);
         let wanted = Wanted { events: usize::MAX, bytes: usize::MAX };
         let mut scan = Scan::new(&view, End::Front, wanted, async || pauses.set(pauses.get() + 1));

@@ -10,7 +10,7 @@ use crate::view::{End, Replay, Selection, View};
 
 fn read(query: &str) -> Result<View, Code> {
     let params = params::decode(query).unwrap();
-    View::read(|name| params.get(name)).map_err(|problem| problem.code())
+    View::read(&params).map_err(|problem| problem.code())
 }
 
 /// Events from seq 1 on, with these fields after `seq`.

@@ -2,7 +2,7 @@
 //!
 //! The view judges lanes and loose events by the types in their envelopes, and never builds the
 //! hidden ones. Rows that differ only in the joined text and in ignored members are joined from
-//! their values, without their JSON.
+//! their values, without their JSON. A lane's sample is parsed once for all its rows.
 
 use std::ops::Range;
 
@@ -14,7 +14,8 @@ use model::limits::{BLOCK_BYTES, PACK_TEXT_BYTES_MAX, PAGE_BYTES_MAX, PAGE_LIMIT
 use model::packed::{Block, Damage, Decompressor, Form, Piece, Rows, Stamps};
 
 use super::join::{Join, offset};
-use super::{End, JOINED_BYTES_MAX, Joint, Selection, View};
+use super::layout::Layout;
+use super::{End, JOINED_BYTES_MAX, Joint, Selection, Shown, View};
 use crate::json::JsonFields;
 
 /// Rows that are built together, where they cannot all be joined.
@@ -66,8 +67,12 @@ pub(crate) struct Scan<'a, P> {
 enum Lane {
     /// Each event is judged by itself.
     Judged,
+    /// All events are shown, and none has the text that is joined.
+    Unjoined,
     Joined {
         text: Text,
+        /// That of the sample; `None` if a hole decides whether an event is shown.
+        layout: Option<Layout>,
         /// A bit for each hole whose changes do not keep rows from being joined.
         harmless: u16,
     },
@@ -80,6 +85,14 @@ enum Text {
     Fixed(Vec<u8>),
 }
 
+/// An event, with what its lane knows about it.
+#[derive(Debug)]
+enum Candidate {
+    /// The view has yet to judge it.
+    Unknown(Event),
+    Shown(Event, Option<Joint>),
+}
+
 /// Consecutive rows, joined.
 #[derive(Debug)]
 struct Stretch {
@@ -87,7 +100,7 @@ struct Stretch {
     /// The texts of all rows but the last.
     texts: Vec<u8>,
     begins_with_low: bool,
-    last: Event,
+    last: Candidate,
     /// No event has more bytes.
     longest: usize,
 }
@@ -153,7 +166,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         let farthest = self.end.of(block.first(), block.last());
         let (pack, first, seqs) = match block {
             Block::Plain(events) => {
-                self.add_events(events).await;
+                self.add_events(events, Candidate::Unknown).await;
                 return Ok(());
             }
             Block::Packed { pack, first, seqs } => (pack, first, seqs),
@@ -164,7 +177,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         let mut lanes = Vec::new();
         let wants = |number: usize, form: &Form| {
             let Some(lane) = Lane::of(view, form) else { return false };
-            if matches!(lane, Lane::Joined { .. }) {
+            if !matches!(lane, Lane::Judged) {
                 lanes.resize_with(number, || Lane::Judged);
                 lanes.push(lane);
                 self.work += form.holes().len().max(1) * parse_work(form.sample());
@@ -196,7 +209,7 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
                     let mut json = Vec::with_capacity(loose.json_bytes());
                     loose.write(&mut self.stamps, &mut json);
                     self.work += BUILD_WORK;
-                    self.add_event(Event::new(loose.seq, json.into())).await;
+                    self.add_event(Candidate::Unknown(Event::new(loose.seq, json.into()))).await;
                 }
                 Piece::Loose(hidden) => {
                     if self.spend(hidden.json_bytes()) {
@@ -222,26 +235,28 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         Ok(())
     }
 
-    async fn add_events(&mut self, events: Vec<Event>) {
+    async fn add_events<T>(&mut self, events: Vec<T>, candidate: impl Fn(T) -> Candidate) {
         for event in self.end.in_order(events) {
             if self.is_over() {
                 return;
             }
-            self.add_event(event).await;
+            self.add_event(candidate(event)).await;
         }
     }
 
-    async fn add_event(&mut self, event: Event) {
-        let bytes = event.json.len();
+    async fn add_event(&mut self, candidate: Candidate) {
+        let event = candidate.event();
         let work = match self.selection.view {
             View { join: Some(_), .. } => parse_work(&event.json),
             view if view.needs_outlines() => OUTLINE_WORK,
             _ => STEP_WORK,
         };
         self.pace(work).await;
-        if self.spend(bytes) {
+        if self.spend(event.json.len()) {
             self.reached = Some(event.seq);
-            self.selection.push(event, self.end);
+            if let Some(new) = self.selection.judged(candidate, self.end) {
+                self.selection.add(new, self.end);
+            }
         }
     }
 
@@ -271,20 +286,21 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
         lane: Option<&Lane>,
         rows: &Rows<'p>,
     ) -> Result<Option<(Stretch, Rows<'p>)>, Damage> {
-        let Some(Lane::Joined { text, harmless }) = lane else { return Ok(None) };
+        let Some(lane @ Lane::Joined { text, harmless, .. }) = lane else { return Ok(None) };
         if rows.changing() & !harmless != 0 || rows.count_left() < 2 {
             return Ok(None);
         }
         self.work += BUILD_WORK;
         let mut rows = rows.clone();
-        Ok(Stretch::of(&mut rows, text, &mut self.stamps)?.map(|stretch| (stretch, rows)))
+        Ok(Stretch::of(&mut rows, lane, text, &mut self.stamps)?.map(|stretch| (stretch, rows)))
     }
 
     /// Returns whether the stretch fits into the page and into one joined event.
     async fn add_stretch(&mut self, stretch: Stretch) -> bool {
-        self.pace(parse_work(&stretch.last.json)).await;
-        let farthest = self.end.of(stretch.first, stretch.last.seq);
-        let bytes = self.bytes + stretch.texts.len() + stretch.last.json.len();
+        let last = stretch.last.event();
+        self.pace(parse_work(&last.json)).await;
+        let farthest = self.end.of(stretch.first, last.seq);
+        let bytes = self.bytes + stretch.texts.len() + last.json.len();
         if PAGE_BYTES_MAX < bytes || !self.selection.push_stretch(stretch, self.end) {
             return false;
         }
@@ -307,9 +323,9 @@ impl<'a, P: AsyncFn()> Scan<'a, P> {
             if PACK_TEXT_BYTES_MAX < bytes {
                 return Err("packed events would unpack beyond their bound");
             }
-            events.push(event(&rows, &mut self.stamps));
+            events.push(Candidate::of_row(lane, &rows, &mut self.stamps));
         }
-        self.add_events(events).await;
+        self.add_events(events, |candidate| candidate).await;
         Ok(())
     }
 
@@ -331,10 +347,29 @@ fn pass_work(rows: &Rows<'_>) -> usize {
     rows.count_left() * stored.max(1) * ROW_WORK
 }
 
-fn event(rows: &Rows<'_>, stamps: &mut Stamps) -> Event {
-    let mut json = Vec::with_capacity(rows.json_bytes());
-    rows.write(stamps, &mut json);
-    Event::new(rows.seq(), json.into())
+impl Candidate {
+    fn of_row(lane: Option<&Lane>, rows: &Rows<'_>, stamps: &mut Stamps) -> Candidate {
+        let mut json = Vec::with_capacity(rows.json_bytes());
+        rows.write(stamps, &mut json);
+        let event = Event::new(rows.seq(), json.into());
+
+        match lane {
+            Some(Lane::Unjoined) => Candidate::Shown(event, None),
+            Some(Lane::Joined { layout: Some(layout), .. }) => {
+                let layout = layout.moved(|range| rows.moved(range));
+                match layout.and_then(|layout| Joint::at(layout, &event.json)) {
+                    Some(joint) => Candidate::Shown(event, Some(joint)),
+                    None => Candidate::Unknown(event),
+                }
+            }
+            Some(Lane::Judged | Lane::Joined { .. }) | None => Candidate::Unknown(event),
+        }
+    }
+
+    fn event(&self) -> &Event {
+        let (Candidate::Unknown(event) | Candidate::Shown(event, _)) = self;
+        event
+    }
 }
 
 impl Lane {
@@ -355,30 +390,35 @@ impl Lane {
         };
         let metadata = fields.metadata.filter(|_| view.runs.is_some());
         let decides = |hole: &Range<usize>| is_in(hole, fields.kind) || is_in(hole, metadata);
-        if !holes().any(|hole| decides(&hole)) && !view.wants(&fields) {
+        let is_decided = !holes().any(|hole| decides(&hole));
+        if is_decided && !view.wants(&fields) {
             return None;
         }
         let Some(join) = &view.join else { return judged };
-        let Some(joint) = Joint::of(join, &event, &fields) else { return judged };
+        let Some(layout) = Layout::of(join, &event, &fields) else {
+            return if is_decided { Some(Lane::Unjoined) } else { judged };
+        };
         let is_harmless = |hole: &Range<usize>| match is_in(hole, fields.payload) {
-            true => *hole == joint.text || is_ignored(join, &event, &joint, hole),
+            true => *hole == layout.text || is_ignored(join, &event, &layout, hole),
             false => {
                 !decides(hole) && !is_in(hole, fields.actor) && !is_in(hole, fields.producer_id)
             }
         };
         let harmless =
             holes().rev().fold(0, |bits, hole| bits << 1 | u16::from(is_harmless(&hole)));
-        let text = match holes().position(|hole| hole == joint.text) {
+        let text = match holes().position(|hole| hole == layout.text) {
             Some(hole) => Text::Hole(hole),
-            None => Text::Fixed(event[joint.text].into()),
+            None => Text::Fixed(event[layout.text.clone()].into()),
         };
-        Some(Lane::Joined { text, harmless })
+        // The sample lacks the event's first brace.
+        let layout = layout.moved(|range| Some(range.start - 1..range.end - 1));
+        Some(Lane::Joined { text, layout: layout.filter(|_| is_decided), harmless })
     }
 }
 
 /// Whether another value in a hole of the payload leaves its rest equal.
-fn is_ignored(join: &Join, event: &str, joint: &Joint, hole: &Range<usize>) -> bool {
-    let Range { start, end } = joint.payload;
+fn is_ignored(join: &Join, event: &str, layout: &Layout, hole: &Range<usize>) -> bool {
+    let Range { start, end } = layout.payload;
     let parts = (event.get(start..hole.start), event.get(hole.end..end));
     let (Some(before), Some(after)) = parts else { return false };
     // Neither is the sample's value, which may be another spelling of one of them, such as `1.0`.
@@ -390,6 +430,7 @@ impl Stretch {
     /// Joins at least two rows. `None` if they must be added in smaller parts.
     fn of(
         rows: &mut Rows<'_>,
+        lane: &Lane,
         text: &Text,
         stamps: &mut Stamps,
     ) -> Result<Option<Stretch>, Damage> {
@@ -424,19 +465,32 @@ impl Stretch {
         rows.advance()?;
         let inner_bytes = rows.fragment_bytes() + widest * rows.changing().count_ones() as usize;
         let longest = first_bytes.max(inner_bytes) + Stamps::BYTES_MAX;
-        Ok(Some(Stretch { first, texts, begins_with_low, last: event(rows, stamps), longest }))
+        let last = Candidate::of_row(Some(lane), rows, stamps);
+        Ok(Some(Stretch { first, texts, begins_with_low, last, longest }))
     }
 }
 
 impl Selection<'_> {
+    /// `None` for an event that is not wanted.
+    fn judged(&self, candidate: Candidate, end: End) -> Option<Shown> {
+        match candidate {
+            Candidate::Unknown(event) => self.seen(event, end),
+            Candidate::Shown(mut event, joint) => {
+                if self.view.needs_outlines() {
+                    event.find_outline();
+                }
+                Some(Shown::new(event, joint))
+            }
+        }
+    }
+
     /// Adds joined rows, unless the bound of a joined event could fall between two of them.
     fn push_stretch(&mut self, stretch: Stretch, end: End) -> bool {
         let Stretch { first, texts, begins_with_low, last, longest } = stretch;
-        let Some(mut new) = self.seen(last, end) else { return false };
+        let Some(mut new) = self.judged(last, end) else { return false };
         let Some(joint) = &mut new.joint else { return false };
-        let has_same_writer = |it: &&super::Shown| {
-            it.joint.as_ref().is_some_and(|other| other.writer == joint.writer)
-        };
+        let has_same_writer =
+            |it: &&Shown| it.joint.as_ref().is_some_and(|other| other.writer == joint.writer);
         let neighbour = end.of(self.shown.front(), self.shown.back()).filter(has_same_writer);
         if JOINED_BYTES_MAX < neighbour.map_or(0, |it| it.bytes) + texts.len() + longest {
             return false;

@@ -104,3 +104,18 @@ fn other_parts_are_shown() {
     }
     assert_eq!(Calls::default().next(&message(3, "user", &[], "{}")), Shown::All);
 }
+
+#[test]
+fn parts_of_a_tool_without_ids_have_those_of_its_metadata() {
+    let metadata = r#"{"tool_call_id":"c2","tool_call_id":"c1"}"#;
+    let of_tool = |parts: &[&str]| message(7, "tool", parts, metadata);
+
+    for call in [r#"{"type":"tool_call"}"#, r#"{"type":"tool_call","id":"c1"}"#] {
+        let mut calls = Calls::default();
+        assert_eq!(calls.next(&of_tool(&[TEXT, call, TEXT])), Shown::Some(of_tool(&[call, TEXT])));
+        assert_eq!(calls.next(&of_tool(&[TEXT])), Shown::All);
+    }
+
+    let other = r#"{"type":"tool_call","id":"c2"}"#;
+    assert_eq!(Calls::default().next(&of_tool(&[other, TEXT])), Shown::Some(of_tool(&[other])));
+}

@@ -7,9 +7,9 @@
 //! `tool-approval-response` are results. A result refers to its call as `tool_call_id`,
 //! `toolCallId`, `tool_use_id`, `call_id` or similar.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use sessions::json::Fields;
+use sessions::json::{Fields, string};
 
 use crate::contexts::fields::elements;
 
@@ -42,7 +42,7 @@ struct Mention {
     is_call: bool,
     is_result: bool,
     /// The ids of calls.
-    ids: Vec<String>,
+    ids: HashSet<String>,
 }
 
 impl Calls {
@@ -61,24 +61,33 @@ impl Calls {
         // If ids are missing as well, only the preceding message in the log could show whether this
         // was a call.
         let is_cut_off = !self.has_begun && fields.get("seq").is_some_and(|seq| seq != "1");
-        let shown: Vec<&str> = parts
-            .iter()
-            .copied()
-            .filter(|part| {
-                let mut mention = Mention::of(part);
-                if is_by_tool && mention.ids.is_empty() {
-                    mention.ids.clone_from(&beside.ids);
-                }
-                if mention.is_result {
-                    return self.knows(&mention.ids);
-                }
-                if is_by_tool && !mention.is_call {
-                    return self.knows(&mention.ids) || mention.ids.is_empty() && !is_cut_off;
-                }
-                self.note(mention);
-                true
-            })
-            .collect();
+
+        // A tool's parts without ids have those of its metadata. There may be many of both, so
+        // these ids are neither copied nor looked up for each part.
+        let mut shared = if is_by_tool { beside.ids.clone() } else { HashSet::new() };
+        let has_shared = !shared.is_empty();
+        let mut knows_shared = self.knows(&shared);
+        let is_shown = |part: &&str| {
+            let mut mention = Mention::of(part);
+            let uses_shared = has_shared && mention.ids.is_empty();
+            if uses_shared && !mention.is_call {
+                return knows_shared;
+            }
+            if mention.is_result {
+                return self.knows(&mention.ids);
+            }
+            if is_by_tool && !mention.is_call {
+                return self.knows(&mention.ids) || mention.ids.is_empty() && !is_cut_off;
+            }
+
+            knows_shared |= uses_shared || mention.ids.iter().any(|id| shared.contains(id));
+            if uses_shared {
+                mention.ids = std::mem::take(&mut shared);
+            }
+            self.note(mention);
+            true
+        };
+        let shown: Vec<&str> = parts.iter().copied().filter(is_shown).collect();
         self.note(beside);
         if shown.is_empty() && !parts.is_empty() {
             return Shown::Nothing;
@@ -98,7 +107,7 @@ impl Calls {
     }
 
     /// Whether a result's call was shown. A result without an id matches any call.
-    fn knows(&self, ids: &[String]) -> bool {
+    fn knows(&self, ids: &HashSet<String>) -> bool {
         if ids.is_empty() { self.is_any } else { ids.iter().any(|id| self.ids.contains(id)) }
     }
 }
@@ -125,8 +134,9 @@ impl Mention {
             if !is_of_tools(&name) || mention.is_result {
                 continue;
             }
+            let names_result = is_answer(&name);
             for fields in inner.into_iter().filter_map(|inner| Fields::of(inner).ok().flatten()) {
-                mention.is_result = is_answer(&name) && !mention.is_call;
+                mention.is_result = names_result && !mention.is_call;
                 mention.is_call = !mention.is_result;
                 mention.add_ids(&fields);
             }
@@ -136,18 +146,18 @@ impl Mention {
 
     /// Adds the ids of calls in an object. If the object is a call, its own `id` is one.
     fn add_ids(&mut self, fields: &Fields<'_>) {
-        for (name, _) in fields.each() {
+        let names_id = |name: &str| {
             let words = words(name);
             let names_call =
                 words.iter().any(|word| matches!(&**word, "call" | "use" | "approval"));
             let is_id = words.last().is_some_and(|word| word == "id");
-            if is_id
-                && (names_call || words.len() == 1 && self.is_call)
-                && let Ok(Some(id)) = fields.text(name)
-            {
-                self.ids.push(id.into_owned());
-            }
-        }
+            is_id && (names_call || words.len() == 1 && self.is_call)
+        };
+
+        // If a name occurs twice, the last field counts.
+        let named: HashMap<&str, &str> = fields.each().filter(|(name, _)| names_id(name)).collect();
+        let ids = named.into_values().filter_map(|value| string(value).ok().flatten());
+        self.ids.extend(ids.map(String::from));
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::pin::pin;
 
-use http::{Handled, Params, Problem, Request, reply, sse};
+use http::{Handled, Problem, Request, reply, sse};
 use model::call::{self, IntoCall};
 use model::error::Code;
 use model::ids::{Micros, Seq, SessionId};
+use model::json::quoted;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use sessions::client::{Outcome, ReadKind, Reader};
+use sessions::client::{Outcome, ReadKind, ReadParams, Reader};
 use sessions::follow::Until;
 use sessions::session::Start;
 use sessions::session::tail::{Opened, open_after};
@@ -20,11 +20,12 @@ use super::wrong;
 use crate::native::event_stream::EventStream;
 
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct RunRequest {
-    view: Params,
+    view: ReadParams,
     last_id: Option<String>,
     created_at: Option<Micros>,
-    since: Option<Value>,
+    since: Option<String>,
 }
 
 /// The summary is `None` if the stream would show nothing.
@@ -33,14 +34,17 @@ type RunOutcome = Outcome<Option<(Opened, Runs, Until)>>;
 /// Follows the payloads of the active run, from its first one on. Where no run is active, and none
 /// is asked for that has ended, the answer is empty: browsers then do not come back.
 pub(crate) async fn open(client: &Client<'_>, session: SessionId, request: &Request) -> Handled {
-    let params = input::query(request)?;
-    let given = |name: &str| params.get(name).filter(|_| name != "view");
-    let view = View::read(given)?;
+    let mut params = input::query(request)?;
+    params.remove("view");
+    let (view, view_params) = ReadParams::record(&params, View::read)?;
     let request = RunRequest {
-        view: View::params(given),
+        view: view_params,
         last_id: sse::last_event_id(request.headers(), &params)?,
         created_at: session::created_at(&params)?,
-        since: params.get("since").cloned(),
+        // A nested value goes on as its JSON text, which is no seq either.
+        since: params
+            .get("since")
+            .map(|it| it.as_str().map_or_else(|| it.to_string(), String::from)),
     };
     let reader = Reader::new(client, session);
     let outcome = request.open(&reader).await?;
@@ -58,6 +62,7 @@ impl RunRequest {
     }
 
     async fn steps(&self, reader: &Reader<'_>) -> Result<RunOutcome, Problem> {
+        let view = self.view.replay(View::read)?;
         let query = call::session(reader.session().clone()).of_life(self.created_at);
         let row = match reader.ask(query).await {
             Err(problem) if problem.code() == Code::SessionNotFound => {
@@ -69,7 +74,7 @@ impl RunRequest {
         let Some(Span { cursor, runs, until }) = self.span(&search).await? else {
             return Ok(Outcome::of(None));
         };
-        let view = View::read(|name| self.view.get(name))?.of_runs(runs);
+        let view = view.of_runs(runs);
         if let Until::Seq(last) = until
             && !search.shows_any(&view, cursor, last).await?
         {
@@ -85,8 +90,8 @@ impl RunRequest {
         let seq = |text: &str| text.parse().ok().map(Seq).ok_or(Code::InvalidCursor);
         match (&self.since, self.last_id.as_deref().map(seq).transpose()?) {
             (Some(since), last_id) => {
-                let Some(Ok(since)) = since.as_str().map(seq) else {
-                    return Err(wrong("since", &since.to_string(), "the seq of an event, or 0"));
+                let Ok(since) = seq(since) else {
+                    return Err(wrong("since", &quoted(since), "the seq of an event, or 0"));
                 };
                 // A browser that comes back repeats its request, and names its last event.
                 search.since(since, last_id.unwrap_or(Seq(0))).await

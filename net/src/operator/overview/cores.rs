@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use node::{NodeStatus, ShardStatus};
-use serde_json::{Value, json};
+
+use super::node_report::CoreLoad;
 
 /// The directory in `/proc` of each core's thread. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -21,19 +22,19 @@ impl CoreThreads {
     }
 
     /// A row for each core. A reader derives the use of the CPU from two reports.
-    pub(super) fn loads(&self, status: &NodeStatus, cores: usize) -> Value {
+    pub(super) fn loads(&self, status: &NodeStatus, cores: usize) -> Vec<CoreLoad> {
         let threads = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let shards: Vec<_> = status.shards().collect();
         let row = |core: usize| {
             let own = || shards.iter().skip(core).step_by(cores).flatten();
             let sum = |gauge: fn(&ShardStatus) -> u64| own().map(gauge).sum::<u64>();
-            json!({
-                "cpu_ms": threads.get(&core).and_then(|thread| cpu_ms(thread)),
-                "leads": sum(|shard| shard.gauges.groups_led),
-                "sessions": sum(|shard| shard.gauges.sessions),
-                "tails": sum(|shard| shard.gauges.tails),
-                "slow": own().any(|shard| shard.gauges.slow),
-            })
+            CoreLoad {
+                cpu_ms: threads.get(&core).and_then(|thread| cpu_ms(thread)),
+                leads: sum(|shard| shard.gauges.groups_led),
+                sessions: sum(|shard| shard.gauges.sessions),
+                slow: own().any(|shard| shard.gauges.slow),
+                tails: sum(|shard| shard.gauges.tails),
+            }
         };
         (0..cores).map(row).collect()
     }

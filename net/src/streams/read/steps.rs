@@ -19,6 +19,7 @@ use crate::streams::offset::{Offset, Offsets};
 use crate::streams::{Found, content_type};
 
 #[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct StreamRequest {
     pub(super) offset: Offset,
     pub(super) live: Live,
@@ -41,7 +42,7 @@ impl StreamRequest {
 
     async fn steps(&self, reader: &Reader<'_>) -> Result<Outcome<Summary>, Problem> {
         let query = call::session(reader.session().clone());
-        let Found::Stream(row) = Found::of(reader.ask(query).await)? else {
+        let Found::Stream(row) = Found::of(reader.gateway, reader.ask(query).await)? else {
             return Ok(Outcome::of(Summary::default()));
         };
         let from = match self.offset {

@@ -13,7 +13,14 @@ pub(in crate::subscriptions) struct Backlog {
 }
 
 impl Backlog {
-    pub(in crate::subscriptions) fn add(&mut self, id: &str, feed: &Feed, now: u64) {
+    /// `wait_seconds` is the age of the oldest change that no batch has yet.
+    pub(in crate::subscriptions) fn add(
+        &mut self,
+        id: &str,
+        feed: &Feed,
+        wait_seconds: u64,
+        now: u64,
+    ) {
         let (lag, count) = (feed.deliveries.lag_seconds(now), feed.deliveries.count);
         self.lag_seconds_max = self.lag_seconds_max.max(lag);
         let text = || {
@@ -26,6 +33,8 @@ impl Backlog {
             self.stuck.push(text());
         } else if FEED_LAG_WARNING_SECONDS <= lag {
             self.lagging.push(text());
+        } else if wait_seconds >= FEED_LAG_WARNING_SECONDS {
+            self.lagging.push(format!("{id:?} is {wait_seconds} s behind in forming batches"));
         }
     }
 

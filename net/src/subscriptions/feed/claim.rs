@@ -8,10 +8,11 @@ use http::{Problem, Reply, reply};
 use hyper::StatusCode;
 use model::api::{TailMessage, Watch};
 use model::ids::SessionId;
+use model::json::JsonObject;
 use model::limits::FEED_WAIT_MS_MAX;
 use node::{Gateway, Tail};
 use runtime::rt;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use sessions::auth::callers::Credential;
 use sessions::system::now;
 
@@ -48,10 +49,11 @@ impl Control<'_> {
         seen: &Record,
         holder: &Credential,
         worker: Box<str>,
-        body: &Map<String, Value>,
+        body: &JsonObject<'_>,
     ) -> Result<Reply, Refusal> {
         let wait_ms = body.get("wait_ms").filter(|wait| !wait.is_null());
-        let wait_ms = wait_ms.map_or(Some(0), Value::as_u64).filter(|ms| *ms <= FEED_WAIT_MS_MAX);
+        let wait_ms =
+            wait_ms.map_or(Some(0), |wait| wait.as_u64()).filter(|ms| *ms <= FEED_WAIT_MS_MAX);
         let wait_ms = wait_ms.ok_or_else(|| {
             invalid(format!("`wait_ms` must be a whole number from 0 to {FEED_WAIT_MS_MAX}"))
         })?;

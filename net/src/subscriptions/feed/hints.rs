@@ -30,6 +30,8 @@ pub(super) struct Hints {
     stepped_at: u64,
     /// See [`Bookmark::complete_at`].
     complete_at: u64,
+    /// When the feed was last seen without hints, while it heard of all changes.
+    idle_at: Option<u64>,
     postponed: BTreeSet<Rc<str>>,
     postponed_until: Option<Instant>,
     /// Lives that were created and may have no position yet.
@@ -184,6 +186,18 @@ impl Hints {
         if !self.passes.has_recent_pass() && self.restart_at.is_none() && !self.has_dropped {
             self.complete_at = self.queued.values().copied().fold(now_micros, u64::min);
         }
+    }
+
+    /// The age of the oldest change that no batch has yet. Without a watch, any change may wait
+    /// unseen. The hints of a quiet feed have old times, so this must be called every second.
+    pub(super) fn measure_wait_seconds(&mut self, is_watching: bool, now_micros: u64) -> u64 {
+        if is_watching && self.queued.is_empty() {
+            self.idle_at = Some(now_micros);
+        }
+        let idle_at = *self.idle_at.get_or_insert(now_micros);
+        let oldest = self.queued.values().copied().fold(now_micros, u64::min);
+        let since = if is_watching { oldest.max(idle_at) } else { idle_at };
+        now_micros.saturating_sub(since) / 1_000_000
     }
 
     pub(super) fn bookmark(&self) -> Bookmark {

@@ -230,12 +230,38 @@ fn a_feed_without_a_worker_lags_after_five_minutes() {
     feed.offer(&batch(0));
     let notices = |seconds: u64| {
         let mut backlog = Backlog::default();
-        backlog.add("f", &feed, seconds * 1_000_000);
+        backlog.add("f", &feed, 0, seconds * 1_000_000);
         assert_eq!((backlog.lag_seconds_max, backlog.stuck.len()), (seconds, 0));
         backlog.lag_notices()
     };
     assert!(notices(299).is_empty());
     assert!(notices(300)[0].starts_with(r#"has a lagging feed: "f" is 300 s behind"#));
+}
+
+#[test]
+fn a_feed_without_a_batch_lags_while_its_changes_wait() {
+    let mut hints = Hints::default();
+    let wait = |hints: &mut Hints, is_watching, second: u64| {
+        hints.measure_wait_seconds(is_watching, second * 1_000_000)
+    };
+    assert_eq!(wait(&mut hints, true, 1_000), 0);
+    hints.add("a");
+    assert_eq!(wait(&mut hints, true, 1_001), 1, "the quiet time before a change does not count");
+    assert_eq!(wait(&mut hints, true, 1_300), 300);
+
+    hints.end_step(1_290_000_000);
+    hints.add("b");
+    hints.take(1, usize::MAX);
+    assert_eq!(wait(&mut hints, true, 1_300), 10, "a busy feed is as old as its oldest hint");
+    hints.take(1, usize::MAX);
+    assert_eq!(wait(&mut hints, true, 1_301), 0);
+    assert_eq!(wait(&mut hints, false, 1_601), 300, "it hears of no change");
+
+    let mut backlog = Backlog::default();
+    backlog.add("young", &Feed::default(), 299, 0);
+    backlog.add("f", &Feed::default(), 300, 0);
+    let notice = r#"has a lagging feed: "f" is 300 s behind in forming batches"#;
+    assert_eq!(backlog.lag_notices(), [notice]);
 }
 
 #[test]

@@ -70,6 +70,11 @@ impl Tracker {
         self.hints.borrow().is_comparing()
     }
 
+    /// See [`Hints::measure_wait_seconds`].
+    pub(crate) fn measure_wait_seconds(&self, is_watching: bool, now_micros: u64) -> u64 {
+        self.hints.borrow_mut().measure_wait_seconds(is_watching, now_micros)
+    }
+
     pub(crate) fn body_bytes_max(&self) -> usize {
         let shrunk = self.shrunk.get().filter(|(_, at)| at.elapsed() < SHRUNK_FOR);
         shrunk.map_or(FEED_BATCH_BYTES, |(bytes, _)| bytes)

@@ -1,9 +1,9 @@
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 
 fn read(body: &Value) -> Result<Settings, Refusal> {
-    Settings::read(body.as_object().expect("an object"))
+    Settings::read(&super::object(body.to_string().as_bytes())?)
 }
 
 #[test]

@@ -8,9 +8,10 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use clap::Args;
 use model::error::{Code, Fatal};
 use model::fence::Creators;
+use model::json::{Json, merge};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::json;
 
 use crate::base::failure::Failure;
 use crate::base::progress::Progress;
@@ -138,9 +139,9 @@ impl Delete {
     /// Names the sessions that still have text of a deleted one. No list leads to a fork whose
     /// parent was deleted earlier, and it may belong to another person.
     fn name_keepers(&self, client: &Client, target: &Target) -> Result<(), Failure> {
-        let receipt = client.get(&self.server.v1(&["deletions", &target.id])?)?.json();
-        let keepers = receipt["kept_by"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let keepers = keepers.collect::<Vec<&str>>().join(", ");
+        let receipt = client.get(&self.server.v1(&["deletions", &target.id])?)?;
+        let keepers = receipt.json().member("kept_by").as_array().unwrap_or_default();
+        let keepers = keepers.into_iter().filter_map(Json::as_str).collect::<Vec<_>>().join(", ");
         if !keepers.is_empty() {
             output::note(&format!("text of {} is kept by: {keepers}", target.id));
         }
@@ -158,11 +159,11 @@ impl Delete {
             return Ok(None);
         }
         let reply = reply.success()?;
-        let mut deleted: Value = serde_json::from_str(&reply).unwrap_or_default();
-        if let (Value::Object(members), Some(created_at)) = (&mut deleted, &target.created_at) {
-            members.insert("created_at".to_owned(), created_at.as_str().into());
-        }
-        Ok(Some(deleted.to_string()))
+        let deleted = Json::parse(&reply).unwrap_or_default();
+        Ok(Some(match target.created_at.as_ref().filter(|_| deleted.is_object()) {
+            Some(at) => merge(&deleted.to_string(), &json!({"created_at": at}).to_string(), &[]),
+            None => deleted.to_string(),
+        }))
     }
 }
 

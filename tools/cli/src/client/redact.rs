@@ -2,6 +2,7 @@
 
 use clap::{Args, value_parser};
 use model::error::Code;
+use model::json::{Json, merge};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -87,13 +88,14 @@ impl Redact {
         };
         let range = Range { from, to: self.to.unwrap_or(from) };
         let reply = self.redact(&client, id, &format!("forks={}", self.forks), range)?;
-        let mut receipt = reply.json();
-        reply.success()?;
+        let reply = reply.success()?;
+        let receipt = Json::parse(&reply).unwrap_or_default();
+        let mut line = receipt.to_string();
         if self.forks && receipt.is_object() {
-            receipt["in_forks"] = json!(range);
+            line = merge(&line, &json!({"in_forks": range}).to_string(), &[]);
         }
-        output::line(&receipt.to_string())?;
-        let kept_by = &receipt["kept_by"];
+        output::line(&line)?;
+        let kept_by = receipt.member("kept_by");
         if !kept_by.is_null() {
             output::note(&format!("redacted text of {id} is kept by: {kept_by}"));
         }
@@ -140,7 +142,8 @@ impl Redact {
     /// about each range.
     fn last_seq(&self, client: &Client, id: &str) -> Result<u64, Failure> {
         for api in ["sessions", "contexts", "conversations"] {
-            if let Some(seq) = client.get(&self.server.v1(&[api, id])?)?.json()["last_seq"].as_u64()
+            if let Some(seq) =
+                client.get(&self.server.v1(&[api, id])?)?.json().member("last_seq").as_u64()
             {
                 return Ok(seq);
             }

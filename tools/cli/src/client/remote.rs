@@ -13,12 +13,12 @@ use clap::Args;
 use model::config::{TOKEN, URL};
 use model::error::{Code, Fatal};
 use model::ids::Micros;
+use model::json::Json;
 use model::json::too_deep;
 use model::limits::JSON_DEPTH_MAX;
 use net::ClientTls;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
 use ureq::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use ureq::http::uri::Authority;
@@ -160,12 +160,12 @@ impl ServerReply {
 
     /// Whether the server asks the worker of a run to stop.
     pub(crate) fn says_stop(&self) -> bool {
-        self.json()["stop"] == true
+        self.json().member("stop").as_bool() == Some(true)
     }
 
     /// Whether the server refused the request with this error code.
     pub(crate) fn is(&self, code: Code) -> bool {
-        self.json()["error"] == code.name()
+        self.json().member("error").is_str(code.name())
     }
 
     /// Whether a retry may succeed a little later, or at another server. A proxy responds with 408
@@ -178,14 +178,14 @@ impl ServerReply {
     }
 
     /// The body; `null` if it is not JSON.
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_str(&self.text).unwrap_or_default()
+    pub(crate) fn json(&self) -> Json<'_> {
+        Json::parse(&self.text).unwrap_or_default()
     }
 
     pub(crate) fn refusal(&self) -> String {
         let body = self.json();
-        let text = |name| body.get(name).and_then(Value::as_str);
-        let code = text("error").unwrap_or("no reason given");
+        let text = |name| body.member(name).as_str();
+        let code = text("error").unwrap_or("no reason given".into());
         let message = text("message").map(|message| format!(": {message}")).unwrap_or_default();
         let advice = match (self.status, authorization()) {
             (401, Ok(None)) => format!("; set {} to a token, as from `starcite token`", TOKEN.name),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use model::error::Code;
+use model::json::Json;
 use model::limits::{RUN_TTL_SECONDS_DEFAULT, RUN_TTL_SECONDS_MAX};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -118,8 +119,7 @@ impl Run {
             let text = "another run is active in the session; --takeover ends it";
             return Err(Failure::failed(text));
         }
-        let begun: Value = serde_json::from_str(&reply.success()?).unwrap_or_default();
-        let run = begun["run"].as_u64();
+        let run = Json::parse(&reply.success()?).unwrap_or_default().member("run").as_u64();
         run.ok_or_else(|| Failure::failed("the server did not name the run"))
     }
 

@@ -107,11 +107,15 @@ fn copy(from: &Path, to: &Path, series: Option<&Series>) -> Result<Checked, Fail
     outcome.map_err(|error| match error {
         CopyError::Failed(error) => error.into(),
         CopyError::NoSpace(Shortage { needed_bytes, free_bytes, spare_bytes }) => {
+            // A copy that begins with links has needed nothing yet.
+            let needs = match needed_bytes {
+                0 => String::new(),
+                bytes => format!("it needs at least {}, ", size(bytes)),
+            };
             Failure::failed(format!(
-                "no room for a copy in {}: it needs at least {}, and the disk has {} free, of \
-                 which {} must stay free; free some space or choose another directory",
+                "no room for a copy in {}: {needs}the disk has {} free, and {} must stay free; \
+                 free some space or choose another directory",
                 to.display(),
-                size(needed_bytes),
                 size(free_bytes),
                 size(spare_bytes),
             ))

@@ -68,7 +68,9 @@ impl Export {
         };
         // The export of one chat may go to its user, who must not learn of other callers.
         let restrictions = is_all.then(|| restrictions::collect(&dir, archive.as_ref()));
-        let restrictions = restrictions.filter(|it| !it.is_empty()).map(|it| it.to_json());
+        let restrictions = restrictions
+            .filter(|it| !it.is_empty())
+            .map(|it| serde_json::value::to_raw_value(&it.to_json()).expect("it is plain data"));
         out.line(&Line::Export(Begin { format: FORMAT, restrictions }))?;
         losses.read(&dir, |losses, shard, sessions| {
             let mut is_wanted = |id: &str| !is_private(id) && (is_all || missing.remove(id));

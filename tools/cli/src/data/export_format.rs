@@ -30,7 +30,6 @@ use model::json;
 use model::run::RunId;
 use model::stream::{StreamFork, StreamSettings};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 pub(crate) use archived::ArchivedSession;
@@ -64,7 +63,7 @@ pub(crate) struct Export {
     pub(crate) format: u32,
     /// Suspensions and revocations. Older versions ignore them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) restrictions: Option<Value>,
+    pub(crate) restrictions: Option<Box<RawValue>>,
 }
 
 /// The totals of an export.

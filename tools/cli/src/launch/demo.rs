@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use model::json::Json;
 use serde_json::{Value, json};
 
 use crate::base::failure::Failure;
@@ -62,17 +63,17 @@ impl Agent {
         let changes = self.client.follow(&url)?;
         // What was written before is answered too.
         let waiting = self.get(&["sessions"], "?metadata.app=chat&limit=100")?;
-        for session in waiting["sessions"].as_array().into_iter().flatten() {
+        for session in parsed(&waiting).member("sessions").as_array().unwrap_or_default() {
             self.look_at(session);
         }
         for line in BufReader::new(changes).lines() {
             let Ok(line) = line else { break };
             let Some(change) = line.strip_prefix("data:") else { continue };
-            let change: Value = serde_json::from_str(change).unwrap_or_default();
-            if change["kind"] == "session.activity" {
-                let id = change["session_id"].as_str().unwrap_or_default();
-                if let Ok(session) = self.get(&["sessions", id], "") {
-                    self.look_at(&session);
+            let change = parsed(change);
+            if change.member("kind").is_str("session.activity") {
+                let id = change.member("session_id").as_str().unwrap_or_default();
+                if let Ok(session) = self.get(&["sessions", &id], "") {
+                    self.look_at(parsed(&session));
                 }
             }
         }
@@ -80,16 +81,14 @@ impl Agent {
     }
 
     /// Answers a session of the demo in a thread of its own, unless one does already.
-    fn look_at(self: &Arc<Agent>, session: &Value) {
-        let Some(id) = session["id"].as_str().filter(|_| session["metadata"]["app"] == "chat")
-        else {
-            return;
-        };
+    fn look_at(self: &Arc<Agent>, session: Json<'_>) {
+        let is_chat = session.member("metadata").member("app").is_str("chat");
+        let Some(id) = session.member("id").as_str().filter(|_| is_chat) else { return };
         let busy = || self.busy.lock().unwrap_or_else(PoisonError::into_inner);
-        if !busy().insert(id.to_owned()) {
+        if !busy().insert(id.to_string()) {
             return;
         }
-        let (agent, id) = (Arc::clone(self), id.to_owned());
+        let (agent, id) = (Arc::clone(self), id.into_owned());
         thread::spawn(move || {
             // A message may have come while the one before was being answered.
             while matches!(agent.answer(&id), Ok(true)) {}
@@ -101,19 +100,21 @@ impl Agent {
     fn answer(&self, id: &str) -> Result<bool, Failure> {
         let types = "?types=message,run.started,run.ended&last=20";
         let newest = self.get(&["sessions", id, "events"], types)?;
-        let newest = newest["events"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let is = |event: &Value, kind: &str| event["type"] == kind;
+        let newest = parsed(&newest).member("events").as_array().unwrap_or_default();
+        let is = |event: &Json<'_>, kind: &str| event.member("type").is_str(kind);
         // A client's own events of these types say nothing about runs.
-        let is_servers = |event: &&Value| {
-            let metadata = &event["metadata"];
-            !metadata["starcite_run"].is_null() && metadata["starcite_client"].is_null()
+        let is_servers = |event: &&Json<'_>| {
+            let metadata = event.member("metadata");
+            !metadata.member("starcite_run").is_null()
+                && metadata.member("starcite_client").is_null()
         };
         let Some(question) = newest.iter().rposition(|event| is(event, "message")) else {
             return Ok(false);
         };
         // A run that began after the question answers it, unless it was lost.
-        let since: Vec<&Value> = newest[question + 1..].iter().filter(is_servers).collect();
-        let is_lost = since.last().is_some_and(|last| last["payload"]["status"] == "lost");
+        let since: Vec<&Json<'_>> = newest[question + 1..].iter().filter(is_servers).collect();
+        let is_lost =
+            since.last().is_some_and(|last| last.member("payload").member("status").is_str("lost"));
         if since.iter().any(|event| is(event, "run.started")) && !is_lost {
             return Ok(false);
         }
@@ -121,10 +122,12 @@ impl Agent {
             &["sessions", id, "runs"],
             &json!({"worker": "demo", "ttl_seconds": TTL_SECONDS}),
         )?;
-        let run = begun["run"].as_u64().ok_or_else(|| Failure::failed("no run"))?;
+        let run = parsed(&begun).member("run").as_u64().ok_or_else(|| Failure::failed("no run"))?;
         // Another question may have come before the run began.
         let page = self.get(&["sessions", id, "events"], "?types=message&last=1")?;
-        let text = text(page["events"][0]["payload"]["text"].as_str().unwrap_or_default());
+        let messages = parsed(&page).member("events").as_array().unwrap_or_default();
+        let payload = messages.first().map(|event| event.member("payload")).unwrap_or_default();
+        let text = text(&payload.member("text").as_str().unwrap_or_default());
         let stops = self.write(id, run, &text)?;
         let status = if stops { "stopped" } else { "done" };
         self.post(&["sessions", id, "runs", &run.to_string(), "end"], &json!({"status": status}))?;
@@ -162,15 +165,19 @@ impl Agent {
         })
     }
 
-    fn get(&self, path: &[&str], query: &str) -> Result<Value, Failure> {
+    fn get(&self, path: &[&str], query: &str) -> Result<String, Failure> {
         let url = format!("{}{query}", self.server.v1(path)?);
-        Ok(serde_json::from_str(&self.client.get(&url)?.success()?).unwrap_or_default())
+        self.client.get(&url)?.success()
     }
 
-    fn post(&self, path: &[&str], body: &Value) -> Result<Value, Failure> {
-        let reply = self.client.post(&self.server.v1(path)?, &body.to_string())?;
-        Ok(serde_json::from_str(&reply.success()?).unwrap_or_default())
+    fn post(&self, path: &[&str], body: &Value) -> Result<String, Failure> {
+        self.client.post(&self.server.v1(path)?, &body.to_string())?.success()
     }
+}
+
+/// `null` if the text is not JSON.
+fn parsed(text: &str) -> Json<'_> {
+    Json::parse(text).unwrap_or_default()
 }
 
 /// What the program says.

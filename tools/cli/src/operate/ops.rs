@@ -7,6 +7,7 @@ mod elixir;
 mod expression;
 mod listing;
 mod quorum;
+pub(crate) mod responses;
 pub(crate) mod transfer;
 
 use std::path::PathBuf;
@@ -18,7 +19,7 @@ use model::error::Fatal;
 use crate::base::failure::Failure;
 use crate::base::{duration, output};
 use crate::settings;
-pub(crate) use console::{Console, ConsoleError, Imported, items};
+pub(crate) use console::{Console, ConsoleError, Imported, items, note_wait};
 #[cfg(test)]
 pub(crate) use elixir::inspect;
 #[cfg(test)]

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use clap::Args;
 use model::error::Fatal;
+use model::health::Verdict;
 use model::limits::{GROUPS_MAX, GROUPS_PER_CORE};
-use serde_json::Value;
+use net::{ArchiveRow, NodeReport, NodeRow, Overview};
 use server::terminal::size;
 
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::text::escaped;
-use crate::operate::ops::{LocalServer, items};
+use crate::operate::ops::LocalServer;
 
 /// The refresh interval of `--watch`.
 const POLL: Duration = Duration::from_secs(1);
@@ -35,19 +36,19 @@ impl Status {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let console = self.server.console()?;
         loop {
-            let overview = console.overview().map_err(Failure::from);
+            let overview = console.overview_with_json().map_err(Failure::from);
             if self.watch && !self.json {
                 output::clear()?;
             }
             match &overview {
-                Ok(overview) if self.json => output::line(&overview.to_string())?,
-                Ok(overview) => output::line(&text(overview))?,
+                Ok((_, json)) if self.json => output::line(json)?,
+                Ok((overview, _)) => output::line(&text(overview))?,
                 // A restarting server will answer again soon.
                 Err(failure) if self.watch => output::escaped_line(&failure.to_string())?,
                 Err(_) => {}
             }
             if !self.watch {
-                let healthy = overview?["verdict"].as_str() == Some("healthy");
+                let healthy = overview?.0.verdict == Verdict::Healthy.name();
                 return if healthy { Ok(()) } else { Err(Failure::reported(Fatal::Failed)) };
             }
             thread::sleep(POLL);
@@ -56,50 +57,45 @@ impl Status {
 }
 
 /// The table, followed by the verdict and its reasons.
-pub(crate) fn text(overview: &Value) -> String {
+pub(crate) fn text(overview: &Overview) -> String {
     let heads =
         ["NODE", "STATE", "GROUPS", "LEADS", "LAG", "DISK FREE", "MEMORY", "VERSION", "UPTIME"];
     let mut rows: Vec<Vec<String>> = vec![heads.map(str::to_owned).to_vec()];
-    let nodes = items(&overview["nodes"]);
+    let Overview { nodes, verdict, .. } = overview;
     rows.extend(nodes.iter().map(row));
     let mut lines = vec![output::table(rows, usize::MAX)];
-    let groups = overview["leaders"].as_array().map_or(0, Vec::len);
-    // The server counts a group as moving while no leader reports its members.
-    let count_of = |field: &str| overview[field].as_u64().unwrap_or(0);
-    let moving = count_of("groups_moving").saturating_sub(count_of("groups_without_leader"));
-    let verdict = overview["verdict"].as_str().unwrap_or("unknown");
+    let groups = overview.leaders.len();
+    let moving = overview.groups_moving.saturating_sub(overview.groups_without_leader);
     let on_the_move = if 0 < moving { format!(", {moving} on the move") } else { String::new() };
     let count = nodes.len();
     let many = if count == 1 { "" } else { "s" };
     lines.push(format!("\n{verdict}: {count} node{many}, {groups} groups{on_the_move}"));
-    let problems = items(&overview["problems"]).iter().filter_map(Value::as_str);
-    lines.extend(problems.map(|problem| format!("- {}", escaped(problem))));
-    lines.extend(described(nodes, "io"));
-    lines.extend(described(nodes, "cores"));
-    lines.extend(items(&overview["archives"]).iter().map(archive));
+    lines.extend(overview.problems.iter().map(|problem| format!("- {}", escaped(problem))));
+    lines.extend(described(nodes, "io", |report| report.io.as_deref()));
+    lines.extend(described(nodes, "cores", |report| report.cores.as_deref()));
+    lines.extend(overview.archives.iter().map(archive));
     lines.extend(nodes.iter().filter_map(repacking));
     lines.extend(nodes.iter().filter_map(shared_with_backups));
-    if overview["groups_doubling"] == true {
+    if overview.groups_doubling {
         lines.push("the groups are being doubled".to_owned());
-    } else if verdict == "healthy" && moving == 0 {
+    } else if verdict == Verdict::Healthy.name() && moving == 0 {
         lines.extend(doubling_advice(nodes, groups));
     }
-    if let Some(left) = overview["deletions_pending"].as_u64().filter(|left| 0 < *left) {
+    if let left @ 1.. = overview.deletions_pending {
         lines.push(format!("deleted sessions that are not erased everywhere yet: {left}"));
     }
-    if let Some(groups) = overview["groups_lost_with_a_zone"].as_u64().filter(|groups| 0 < *groups)
-    {
+    if let groups @ 1.. = overview.groups_lost_with_a_zone {
         lines.push(format!("groups that would have no majority if one zone failed: {groups}"));
     }
     lines.join("\n")
 }
 
 /// A field of the nodes' reports: one line if they agree, else one for each text, with its nodes.
-fn described(nodes: &[Value], field: &str) -> Vec<String> {
+fn described(nodes: &[NodeRow], field: &str, read: fn(&NodeReport) -> Option<&str>) -> Vec<String> {
     let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in nodes {
-        if let (Some(text), Some(name)) = (node["report"][field].as_str(), node["node"].as_str()) {
-            names.entry(text).or_default().push(name);
+        if let Some(text) = read(node.report()) {
+            names.entry(text).or_default().push(&node.node);
         }
     }
     let line = |(text, names): (&str, Vec<&str>)| {
@@ -114,14 +110,12 @@ fn described(nodes: &[Value], field: &str) -> Vec<String> {
 }
 
 /// Advises a doubling if cores lead no group because the cluster has too few.
-fn doubling_advice(nodes: &[Value], groups: usize) -> Option<String> {
+fn doubling_advice(nodes: &[NodeRow], groups: usize) -> Option<String> {
     let (mut cores, mut idle) = (0, 0);
-    for node in nodes.iter().filter(|node| node["data"] == true && node["state"] == "ready") {
-        let report = &node["report"];
-        let usable = usize::try_from(report["cores_for_groups"].as_u64()?).ok()?;
-        let loads = report["core_loads"].as_array()?.iter().take(usable);
+    for node in nodes.iter().filter(|node| node.data && node.state == "ready") {
+        let usable = node.report().cores_for_groups?;
         cores += usable;
-        idle += loads.filter(|load| load["leads"] == 0).count();
+        idle += node.report().core_loads.iter().take(usable).filter(|load| load.leads == 0).count();
     }
     // With enough groups, a core is idle for another reason, such as its node's restart.
     let are_few = groups < cores * GROUPS_PER_CORE as usize;
@@ -132,69 +126,61 @@ fn doubling_advice(nodes: &[Value], groups: usize) -> Option<String> {
 }
 
 /// How far a node has rewritten the chunks of earlier releases; `None` if it has none left.
-fn repacking(node: &Value) -> Option<String> {
-    let (name, report) = (escaped(node["node"].as_str()?), &node["report"]);
-    let left = report["chunks_to_repack"].as_u64().filter(|left| 0 < *left)?;
-    let progress = if report["repacking_awaits_upgrade"] == true {
-        "repacking waits until all nodes are upgraded".to_owned()
-    } else {
-        format!("{} repacked since its start", report["chunks_repacked"].as_u64().unwrap_or(0))
-    };
-    Some(format!("old chunks on {name}: {left} left, {progress}"))
+fn repacking(node: &NodeRow) -> Option<String> {
+    let NodeReport { chunks_to_repack: left, chunks_repacked: done, .. } = *node.report();
+    let name = escaped(&node.node);
+    (left > 0)
+        .then(|| format!("old chunks on {name}: {left} left, {done} repacked since its start"))
 }
 
 /// How much of a node's data its backups have linked; `None` if nothing.
-fn shared_with_backups(node: &Value) -> Option<String> {
-    let name = escaped(node["node"].as_str()?);
-    let bytes = node["report"]["backup_shared_bytes"].as_u64().filter(|bytes| 0 < *bytes)?;
+fn shared_with_backups(node: &NodeRow) -> Option<String> {
+    let bytes = Some(node.report().backup_shared_bytes).filter(|bytes| *bytes > 0)?;
+    let name = escaped(&node.node);
     Some(format!("shared with backups on {name}: {}; keep as much free", size(bytes)))
 }
 
 /// The archive, how many events are not archived yet, and whether another cluster owns it.
-fn archive(archive: &Value) -> String {
-    let place = archive["place"].as_str().unwrap_or_default();
-    let lag = match (archive["pending_events"].as_u64(), archive["pending_sessions"].as_u64()) {
+fn archive(archive: &ArchiveRow) -> String {
+    let lag = match (archive.pending_events, archive.pending_sessions) {
         (Some(0), _) => "all events are archived".to_owned(),
         (Some(events), Some(sessions)) => {
             format!("{events} events of {sessions} sessions are not archived yet")
         }
         _ => "the number of unarchived events is unknown".to_owned(),
     };
-    let advice = archive["advice"].as_str().map(|advice| format!("\n  {}", escaped(advice)));
-    let layout = archive["layout"].as_str().map(|name| format!("; layout {name}"));
-    let owner = archive["other_owner"].as_str().map(|owner| {
-        let claim = if archive["is_claiming"] == true { "is waiting" } else { "was rejected" };
-        if archive["is_own_cluster"] == true {
+    let advice = archive.advice.as_ref().map(|advice| format!("\n  {}", escaped(advice)));
+    let layout = archive.layout.as_ref().map(|name| format!("; layout {name}"));
+    let owner = archive.other_owner.as_ref().map(|owner| {
+        let claim = if archive.is_claiming { "is waiting" } else { "was rejected" };
+        if archive.is_own_cluster {
             return format!("\n  another server has run as one of these nodes; the claim {claim}");
         }
         format!("\n  cluster {owner} owns the archive; this cluster's claim {claim}")
     });
     let [layout, owner, advice] = [layout, owner, advice].map(Option::unwrap_or_default);
-    format!("archive: {place}; {lag}{layout}{owner}{advice}")
+    format!("archive: {}; {lag}{layout}{owner}{advice}", archive.place)
 }
 
-fn row(node: &Value) -> Vec<String> {
-    let report = &node["report"];
-    let word = |value: &Value| escaped(value.as_str().unwrap_or("-")).into_owned();
-    let known = |key: &str| report[key].as_u64().filter(|number| 0 < *number);
-    let state = match report["reason"].as_str() {
-        Some(reason) if node["state"] == "starting" => format!("starting ({reason})"),
-        _ => word(&node["state"]),
+fn row(node: &NodeRow) -> Vec<String> {
+    let report = node.report();
+    let word = |text: &str| escaped(text).into_owned();
+    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let state = match report.reason() {
+        Some(reason) if node.state == "starting" => format!("starting ({reason})"),
+        _ => word(&node.state),
     };
-    let disk = known("disk_bytes").map(|disk| {
-        let free = report["disk_free_bytes"].as_u64().unwrap_or(0);
-        format!("{} ({} %)", size(free), free.saturating_mul(100) / disk)
-    });
+    let free_percent = report.disk_free_bytes.saturating_mul(100).checked_div(report.disk_bytes);
     vec![
-        word(&node["node"]),
+        word(&node.node),
         state,
-        if node["data"] == true { node["groups"].to_string() } else { "router".to_owned() },
-        node["leads"].to_string(),
-        node["lag_entries"].to_string(),
-        disk.unwrap_or_else(|| "-".to_owned()),
-        known("memory_bytes").map_or_else(|| "-".to_owned(), size),
-        word(&report["version"]),
-        report["uptime_seconds"].as_u64().map_or_else(|| "-".to_owned(), time),
+        if node.data { node.groups.to_string() } else { "router".to_owned() },
+        node.leads.to_string(),
+        node.lag_entries.to_string(),
+        or_dash(free_percent.map(|free| format!("{} ({free} %)", size(report.disk_free_bytes)))),
+        or_dash((report.memory_bytes > 0).then(|| size(report.memory_bytes))),
+        or_dash(report.version.as_deref().map(word)),
+        or_dash(report.uptime_seconds.map(time)),
     ]
 }
 

@@ -94,6 +94,12 @@ fn missing_rights() {
 }
 
 #[test]
+fn a_full_disk_is_no_matter_of_rights() {
+    let full = no_write(std::path::Path::new("/data"), &std::io::ErrorKind::StorageFull.into());
+    check(&full, Is::Bad, "the disk of /data is full");
+}
+
+#[test]
 fn file_systems() {
     check(&file_system_type(0xef53), Is::Good, "ext4");
     check(&file_system_type(0x5846_5342), Is::Good, "xfs");

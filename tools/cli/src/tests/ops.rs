@@ -1,7 +1,9 @@
 //! Expressions of runbooks, and values in the format of their console.
 
+use net::{NodeReport, NodeRow, Overview};
 use serde_json::json;
 
+use crate::operate::ops::responses::Group;
 use crate::operate::ops::{Call, inspect, members_text, parse, transfer};
 
 fn text(text: &str) -> String {
@@ -111,32 +113,40 @@ fn members_are_lines() {
         "group=3 preferred=a leader=-",
         "settled=false groups_moving=2 groups_without_leader=1",
     ];
-    assert_eq!(members_text(&answer), lines.join("\n"));
+    assert_eq!(members_text(&serde_json::from_value(answer).unwrap()), lines.join("\n"));
 }
 
 #[test]
 fn a_transfer_that_times_out_names_its_obstacle() {
-    let cases = [
-        ("/group/leader", json!(null), "the group has no leader"),
-        ("/group/preferred", json!("c"), "a later order"),
-        ("/group/voters", json!(["a", "c"]), "b no longer holds"),
-        ("/nodes/0/state", json!("suspect"), "b is unreachable"),
-        ("/nodes/0/state", json!("draining"), "b is drained or stopping"),
-        ("/nodes/0/report", json!({"reason": "draining"}), "b is drained or stopping"),
-        ("/nodes/0/report", json!({"reason": "raft_sync", "no_space": true}), "disk of b is full"),
-        ("/nodes/0/report", json!({"damaged_table": "page 3"}), "damaged table (page 3)"),
-        ("/nodes/0/report", json!({"reason": "raft_sync"}), "b is not ready (raft_sync)"),
-        ("/nodes/0/report", json!({"slow": true}), "b is too short of CPU"),
-        ("/nodes/0/lag_entries", json!(90_000), "b is 90000 entries behind"),
-        ("/nodes/0/lag_entries", json!(1), "has not taken over from a"),
+    type Change = fn(&mut Group, &mut NodeRow, &mut NodeReport);
+    let cases: [(Change, &str); 12] = [
+        (|group, _, _| group.leader = None, "the group has no leader"),
+        (|group, _, _| group.preferred = Some(text("c")), "a later order"),
+        (|group, _, _| group.voters = vec![text("a"), text("c")], "b no longer holds"),
+        (|_, node, _| node.state = text("suspect"), "b is unreachable"),
+        (|_, node, _| node.state = text("draining"), "b is drained or stopping"),
+        (|_, _, report| report.reason = Some(Some(text("draining"))), "b is drained or stopping"),
+        (|_, _, report| report.no_space = true, "disk of b is full"),
+        (|_, _, report| report.damaged_table = Some(text("page 3")), "damaged table (page 3)"),
+        (|_, _, report| report.reason = Some(Some(text("raft_sync"))), "not ready (raft_sync)"),
+        (|_, _, report| report.slow = true, "b is too short of CPU"),
+        (|_, node, _| node.lag_entries = 90_000, "b is 90000 entries behind"),
+        (|_, node, _| node.lag_entries = 1, "has not taken over from a"),
     ];
-    for (field, value, expected) in cases {
-        let mut state = json!({
-            "group": {"leader": "a", "preferred": "b", "voters": ["a", "b", "c"]},
-            "nodes": [{"node": "b", "state": "ready", "lag_entries": 0, "report": {}}],
-        });
-        *state.pointer_mut(field).unwrap() = value;
-        let obstacle = transfer::obstacle("b", &state["group"], &state);
-        assert!(obstacle.contains(expected), "{field}: {obstacle}");
+    for (change, expected) in cases {
+        let mut group = Group {
+            leader: Some(text("a")),
+            preferred: Some(text("b")),
+            replicas: Vec::new(),
+            voters: ["a", "b", "c"].map(text).into(),
+        };
+        let mut node = NodeRow { node: text("b"), state: text("ready"), ..NodeRow::default() };
+        let mut report = NodeReport::default();
+        change(&mut group, &mut node, &mut report);
+        node.report = Some(report.into());
+
+        let overview = Overview { nodes: vec![node], ..Overview::default() };
+        let obstacle = transfer::obstacle("b", &group, &overview);
+        assert!(obstacle.contains(expected), "{expected}: {obstacle}");
     }
 }

@@ -3,6 +3,7 @@
 use std::{env, fs};
 
 use clap::{Arg, Command};
+use model::config::SETTINGS;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md");
 const UPDATE: &str = "UPDATE_EXPECT=1 cargo test -p starcite-cli --bin starcite reference";
@@ -62,7 +63,14 @@ fn describe(command: &Command, parent: &Command, parent_path: &str, blocks: &mut
         parent.get_arguments().any(|it| it.is_global_set() && it.get_id() == argument.get_id())
     };
     let own = command.get_arguments().filter(|it| !it.is_hide_set() && !is_inherited(it));
-    let rows: Vec<[String; 2]> = own.filter(|it| it.get_long() != Some("help")).map(row).collect();
+    let mut own: Vec<&Arg> = own.filter(|argument| argument.get_long() != Some("help")).collect();
+    if path == "starcite serve" {
+        own.retain(|argument| !is_setting(argument));
+        blocks.push(
+            "[Configuration](config.md) lists the flags of the server's settings.".to_owned(),
+        );
+    }
+    let rows: Vec<[String; 2]> = own.into_iter().map(row).collect();
     if !rows.is_empty() {
         blocks.push(table("Argument", rows));
     }
@@ -72,6 +80,10 @@ fn describe(command: &Command, parent: &Command, parent_path: &str, blocks: &mut
     for subcommand in subcommands(command) {
         describe(subcommand, command, &path, blocks);
     }
+}
+
+fn is_setting(argument: &Arg) -> bool {
+    SETTINGS.iter().any(|variable| argument.get_long() == Some(variable.flag))
 }
 
 fn row(argument: &Arg) -> [String; 2] {

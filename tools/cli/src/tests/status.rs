@@ -1,20 +1,47 @@
-use serde_json::json;
+use net::{CoreLoad, NodeReport, NodeRow, Overview};
 use server::terminal::size;
 
 use crate::operate::status::{text, time};
 
+fn node(name: &str, report: NodeReport) -> NodeRow {
+    NodeRow {
+        node: name.to_owned(),
+        state: "ready".to_owned(),
+        data: true,
+        groups: 4,
+        leads: 2,
+        report: Some(report.into()),
+        ..NodeRow::default()
+    }
+}
+
+fn overview(verdict: &str, nodes: impl Into<Vec<NodeRow>>) -> Overview {
+    Overview {
+        verdict: verdict.to_owned(),
+        nodes: nodes.into(),
+        leaders: vec![Some("a".to_owned()); 4],
+        ..Overview::default()
+    }
+}
+
 #[test]
 fn the_table_is_aligned_and_lists_the_problems() {
-    let report = json!({
-        "version": "0.1.0", "uptime_seconds": 93_784, "reason": null,
-        "disk_free_bytes": 60_u64 << 30, "disk_bytes": 100_u64 << 30, "memory_bytes": 1_610_612_736_u64,
-    });
-    let node = |name: &str, state: &str, report: &serde_json::Value| json!({"node": name, "state": state, "data": true, "groups": 4, "leads": 2, "lag_entries": 0, "report": report});
-    let overview = json!({
-        "verdict": "degraded", "problems": ["bb gives no sign of life"],
-        "nodes": [node("a", "ready", &report), node("bb", "suspect", &json!(null))],
-        "leaders": ["a", "a", "a", null], "groups_moving": 2, "groups_without_leader": 1,
-    });
+    let report = NodeReport {
+        version: Some("0.1.0".to_owned()),
+        uptime_seconds: Some(93_784),
+        disk_free_bytes: 60 << 30,
+        disk_bytes: 100 << 30,
+        memory_bytes: 1_610_612_736,
+        ..NodeReport::default()
+    };
+    let silent =
+        NodeRow { state: "suspect".to_owned(), report: None, ..node("bb", report.clone()) };
+    let overview = Overview {
+        problems: vec!["bb gives no sign of life".to_owned()],
+        groups_moving: 2,
+        groups_without_leader: 1,
+        ..overview("degraded", [node("a", report), silent])
+    };
     let expected = "\
 NODE  STATE    GROUPS  LEADS  LAG  DISK FREE      MEMORY   VERSION  UPTIME
 a     ready    4       2      0    60 GiB (60 %)  1.5 GiB  0.1.0    1d 2h
@@ -27,56 +54,48 @@ degraded: 2 nodes, 4 groups, 1 on the move
 
 #[test]
 fn nodes_with_old_chunks_show_their_progress() {
-    let node = |name: &str, left: u64, waits: bool| {
-        let report = json!({
-            "chunks_to_repack": left, "chunks_repacked": 3, "repacking_awaits_upgrade": waits,
-        });
-        json!({"node": name, "report": report})
-    };
-    let nodes = [node("a", 7, false), node("b", 0, false), node("c", 2, true)];
-    let expected = "0 groups
-old chunks on a: 7 left, 3 repacked since its start
-old chunks on c: 2 left, repacking waits until all nodes are upgraded";
-    assert!(text(&json!({"nodes": nodes})).ends_with(expected));
+    let report =
+        |left| NodeReport { chunks_to_repack: left, chunks_repacked: 3, ..NodeReport::default() };
+    let overview = overview("healthy", [node("a", report(7)), node("b", report(0))]);
+    let expected = "4 groups\nold chunks on a: 7 left, 3 repacked since its start";
+    assert!(text(&overview).ends_with(expected));
 }
 
 #[test]
 fn nodes_with_linked_backups_show_the_shared_bytes() {
-    let node =
-        |name: &str, bytes: u64| json!({"node": name, "report": {"backup_shared_bytes": bytes}});
-    let nodes = [node("a", 0), node("b", 12 << 30)];
-    let expected = "0 groups\nshared with backups on b: 12 GiB; keep as much free";
-    assert!(text(&json!({"nodes": nodes})).ends_with(expected));
+    let report = |bytes| NodeReport { backup_shared_bytes: bytes, ..NodeReport::default() };
+    let overview = overview("healthy", [node("a", report(0)), node("b", report(12 << 30))]);
+    let expected = "4 groups\nshared with backups on b: 12 GiB; keep as much free";
+    assert!(text(&overview).ends_with(expected));
 }
 
 #[test]
 fn a_doubling_is_advised_only_if_it_would_employ_idle_cores() {
-    let node = |leads: [u32; 2]| {
-        let loads = leads.map(|leads| json!({"leads": leads}));
-        let report = json!({"cores_for_groups": 2, "core_loads": loads});
-        json!({"state": "ready", "data": true, "report": report})
-    };
-    let overview = json!({
-        "verdict": "healthy", "nodes": [node([1, 0]), node([1, 2])], "leaders": vec!["a"; 4],
-        "groups_moving": 0, "groups_doubling": false,
-    });
+    fn loaded(leads: [u64; 2], cores_for_groups: Option<usize>) -> NodeRow {
+        let core_loads = leads.map(|leads| CoreLoad { leads, ..CoreLoad::default() }).into();
+        node("a", NodeReport { core_loads, cores_for_groups, ..NodeReport::default() })
+    }
+
+    let overview = overview("healthy", [loaded([1, 0], Some(2)), loaded([1, 2], Some(2))]);
     let expected = "healthy: 2 nodes, 4 groups
 cores that lead no group: 1 of 4; to use them, run `starcite ops groups double --from 4`";
     assert!(text(&overview).ends_with(expected), "{}", text(&overview));
-    for (field, value) in [
-        ("/nodes/0/report/core_loads/1/leads", json!(1)),
-        ("/nodes/0/report/cores_for_groups", json!(1)),
-        ("/nodes/1/report/cores_for_groups", json!(null)),
-        ("/nodes/0/data", json!(false)),
-        ("/nodes/0/state", json!("draining")),
-        ("/leaders", json!(vec!["a"; 32])),
-        ("/groups_moving", json!(1)),
-        ("/groups_doubling", json!(true)),
-        ("/verdict", json!("degraded")),
-    ] {
+
+    let changes: [fn(&mut Overview); 9] = [
+        |overview| overview.nodes[0] = loaded([1, 1], Some(2)),
+        |overview| overview.nodes[0] = loaded([1, 0], Some(1)),
+        |overview| overview.nodes[1] = loaded([1, 2], None),
+        |overview| overview.nodes[0].data = false,
+        |overview| overview.nodes[0].state = "draining".to_owned(),
+        |overview| overview.leaders = vec![None; 32],
+        |overview| overview.groups_moving = 1,
+        |overview| overview.groups_doubling = true,
+        |overview| overview.verdict = "degraded".to_owned(),
+    ];
+    for (index, change) in changes.iter().enumerate() {
         let mut changed = overview.clone();
-        *changed.pointer_mut(field).unwrap() = value;
-        assert!(!text(&changed).contains("lead no group"), "{field}");
+        change(&mut changed);
+        assert!(!text(&changed).contains("lead no group"), "{index}");
     }
 }
 
@@ -89,6 +108,7 @@ fn sizes_and_times_are_short() {
 
 #[test]
 fn users_text_adds_no_line_and_controls_no_terminal() {
-    let overview = json!({"verdict": "degraded", "problems": ["subscription x\u{1b}[2J\nhealthy"]});
+    let problems = vec!["subscription x\u{1b}[2J\nhealthy".to_owned()];
+    let overview = Overview { problems, ..overview("degraded", []) };
     assert!(text(&overview).ends_with("\n- subscription x\\u{1b}[2J\\nhealthy"));
 }

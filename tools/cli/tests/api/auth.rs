@@ -9,7 +9,7 @@ mod modes;
 mod table;
 mod tenants;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use base64::Engine;
@@ -17,14 +17,15 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde_json::{Value, json};
 
+use crate::harness::SHORT_TIMER;
 use crate::harness::http::{Connection, Request, Response};
 use crate::harness::issuer::{Issuer, Serve, now};
 use crate::harness::operator::run;
 use crate::harness::phoenix::Phoenix;
-use crate::harness::server::{Server, raise_priority};
+use crate::harness::server::Server;
 use crate::harness::session::Api;
 use crate::harness::tokens::{event, start, with};
-use crate::harness::wait::until;
+use crate::harness::wait::{once_within, until};
 
 #[test]
 fn b25_a_request_brings_one_token_in_one_place() {
@@ -151,10 +152,10 @@ fn only_the_issuers_signature_counts() {
 
 #[test]
 fn b27_keys_are_exchanged_and_a_broken_set_refuses_everyone() {
-    raise_priority();
     let issuer = Issuer::start();
+    let expiry = SHORT_TIMER.as_millis().to_string();
     let times =
-        [("STARCITE_AUTH_JWKS_REFRESH_MS", "300"), ("STARCITE_AUTH_JWKS_HARD_EXPIRY_MS", "3000")];
+        [("STARCITE_AUTH_JWKS_REFRESH_MS", "300"), ("STARCITE_AUTH_JWKS_HARD_EXPIRY_MS", &expiry)];
     let server = start(&issuer, &times);
     let api = server.api();
     let token = |key: usize| {
@@ -179,9 +180,8 @@ fn b27_keys_are_exchanged_and_a_broken_set_refuses_everyone() {
         issuer.serve(serve.clone());
         assert_eq!(status(&new), 200, "{serve:?}: old keys serve on");
         until("the keys are too old", || status(&new) == 503);
-        let began = Instant::now();
-        assert_eq!(status(&new), 503);
-        assert!(began.elapsed() < Duration::from_secs(6), "{serve:?}");
+        let what = format!("{serve:?}: the refusal is prompt");
+        once_within(Duration::from_secs(6), &what, || assert_eq!(status(&new), 503));
         issuer.serve(Serve::Document(issuer.document(&[1])));
         until("the keys are there again", || status(&new) == 200);
     }
@@ -300,7 +300,7 @@ fn check_permissions(issuer: &Issuer, nodes: &[Api]) {
     };
     for n in 0..nodes.len() {
         for (needed, request) in requests("mine") {
-            let ask = |token: &str| node(n).call(&with(token, request.clone()));
+            let ask = |token: &str| node(n).call_retrying(&with(token, request.clone()));
             for (scope, token) in [("read", &reads), ("append", &appends), ("create", &creates)] {
                 let answer = ask(token);
                 if scope == needed {
@@ -314,11 +314,11 @@ fn check_permissions(issuer: &Issuer, nodes: &[Api]) {
             assert!(ask(&service).status < 300, "{request:?}");
         }
         for (_, request) in requests("nowhere") {
-            node(n).call(&with(&all, request)).refused(404, "session_not_found");
+            node(n).call_retrying(&with(&all, request)).refused(404, "session_not_found");
         }
         let listed = |token: &str, query: &str| -> Vec<String> {
             let request = with(token, Request::get(&format!("/v1/sessions?archived=all&{query}")));
-            let list = node(n).call(&request).expect(200);
+            let list = node(n).call_retrying(&request).expect(200);
             let rows = list["sessions"].as_array().expect("a list").clone();
             rows.iter().map(|row| row["id"].as_str().expect("an id").to_owned()).collect()
         };
@@ -333,7 +333,8 @@ fn check_permissions(issuer: &Issuer, nodes: &[Api]) {
         assert!(listed(&locked, "").is_empty());
     }
 
-    let page = node(1).call(&with(&all, Request::get("/v1/sessions/mine/events"))).expect(200);
+    let page =
+        node(1).call_retrying(&with(&all, Request::get("/v1/sessions/mine/events"))).expect(200);
     let stored = &page["events"][0];
     assert_eq!((&stored["actor"], &stored["tenant_id"]), (&json!("service:api"), &json!("acme")));
     assert_eq!(

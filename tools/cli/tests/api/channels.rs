@@ -10,9 +10,10 @@ use serde_json::{Value, json};
 use crate::harness::http::Request;
 use crate::harness::issuer::Issuer;
 use crate::harness::phoenix::Phoenix;
-use crate::harness::server::{Server, raise_priority};
+use crate::harness::server::Server;
 use crate::harness::session::{loose, numbered};
 use crate::harness::tokens::{event, start, with};
+use crate::harness::wait::once_within;
 
 fn ok() -> Value {
     json!({"status": "ok", "response": {}})
@@ -212,7 +213,6 @@ fn a_client_may_say_its_text_in_binary_frames() {
 
 #[test]
 fn a_token_may_come_as_a_protocol_and_own_events_come_after_their_reply() {
-    raise_priority();
     let issuer = Issuer::start();
     let server = start(&issuer, &[]);
     let (api, token) = (server.api(), issuer.token("acme", &json!({"sub": "user:u1"})));
@@ -244,12 +244,16 @@ fn a_token_may_come_as_a_protocol_and_own_events_come_after_their_reply() {
         assert_eq!(seqs(&socket.events("1", "tail:s")), [n]);
         assert!(Duration::from_millis(10) <= began.elapsed(), "{:?}", began.elapsed());
     }
-    // Both wait at the same time.
-    let began = append(&json!({"events": (6..=1005).map(event).collect::<Vec<Value>>()}));
-    for n in 6..=1005 {
-        assert_eq!(seqs(&socket.events("1", "tail:s")), [n]);
-    }
-    assert!(began.elapsed() < Duration::from_secs(9), "{:?}", began.elapsed());
+    // A thousand delays in series would take ten seconds.
+    let mut last = 5;
+    once_within(Duration::from_secs(9), "the events of a batch wait at the same time", || {
+        let batch = last + 1..=last + 1_000;
+        last = *batch.end();
+        append(&json!({"events": batch.clone().map(event).collect::<Vec<Value>>()}));
+        for n in batch {
+            assert_eq!(seqs(&socket.events("1", "tail:s")), [n]);
+        }
+    });
 }
 
 #[test]

@@ -72,9 +72,9 @@ fn compressing_a_page_delays_no_other_client() {
         let mut reader = Connection::open(server.address()).expect("the server listens");
         reader.send(&page.bytes()).expect("the request is taken");
         let mut there = vec![0; 1 << 20];
-        reader.stream().peek(&mut there).expect("the answer begins");
+        reader.peek(&mut there).expect("the answer begins");
         api.get("/health/live").expect(200);
-        let count = reader.stream().peek(&mut there).expect("it is still there");
+        let count = reader.peek(&mut there).expect("it is still there");
         let is_whole = there[..count].ends_with(b"\r\n0\r\n\r\n");
         let text = unpacked(&reader.receive("GET").expect("the answer ends"));
         assert!(7_000_000 < text.len());

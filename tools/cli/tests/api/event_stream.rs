@@ -1,8 +1,12 @@
 //! Server-sent events, read as `curl -N` and a browser's `EventSource` do.
 
+use std::collections::BTreeMap;
+
 use rustix::process::Signal;
 use serde_json::json;
+use serde_json::value::RawValue;
 
+use crate::harness::deletion::AT_ONCE;
 use crate::harness::http::{Connection, Request};
 use crate::harness::issuer::Issuer;
 use crate::harness::server::Server;
@@ -116,4 +120,68 @@ fn large_live_batches_pass_a_view_whole() {
             .expect(201);
         seqs.filter(is_shown).for_each(|seq| assert_eq!(stream.event(), (seq, json!({"n": seq}))));
     }
+}
+
+/// The ids and the exact data of a stream's first events.
+fn replay(server: &Server, target: &str, count: usize) -> Vec<(u64, String)> {
+    let mut stream = Stream::open(server, target, &[]);
+    let mut events = Vec::new();
+    let mut id = 0;
+    while events.len() < count {
+        let line = stream.line().expect("an event is due");
+        if let Some(seq) = line.strip_prefix("id: ") {
+            id = seq.parse().expect("an id is a seq");
+        } else if let Some(data) = line.strip_prefix("data: ") {
+            events.push((id, data.to_owned()));
+        }
+    }
+    events
+}
+
+#[test]
+fn a_replay_of_payloads_has_the_bytes_of_the_whole_events() {
+    let server = Server::start_with(&[AT_ONCE, ("STARCITE_SHARDS", "1")]);
+    let api = server.api();
+    let append = |id: &str, batch: usize| {
+        let event = |n: usize| {
+            let text = [" a", "", r#"\"}"#, r"\ud83d", r"\ude00"][n % 5];
+            let space = if batch == 1 { "\r\n" } else { "" };
+            let actor = if batch == 2 { n % 3 } else { 0 };
+            format!(
+                r#"{{"type":"t","payload":{{"n":{n},{space}"text":"{text}"}},"actor":"a{actor}","producer_id":"p{batch}","producer_seq":{n}}}"#
+            )
+        };
+        let events: Vec<String> = (1..=400).map(event).collect();
+        let body = format!(r#"{{"events":[{}]}}"#, events.join(","));
+        api.call(&Request::post(&format!("/v1/sessions/{id}/append")).json_text(body)).expect(201);
+    };
+    let check = |id: &str, count: usize| {
+        let target = format!("/v1/sessions/{id}/tail?cursor=0");
+        let payload = |(seq, event): (u64, String)| {
+            let members: BTreeMap<String, Box<RawValue>> = serde_json::from_str(&event).unwrap();
+            (seq, members["payload"].get().to_owned())
+        };
+        let expected: Vec<_> = replay(&server, &target, count).into_iter().map(payload).collect();
+        assert!(expected.iter().map(|(seq, _)| *seq).eq(1..=count as u64));
+        assert_eq!(replay(&server, &format!("{target}&view=payload"), count), expected);
+        expected
+    };
+
+    // Both sessions exceed a tail's window. The fork begins within a pack of its source.
+    let source = api.session("source");
+    (0..4).for_each(|batch| append(&source, batch));
+    let body = json!({"fork": {"session": source, "seq": 1_333}});
+    let fork = api.post("/v1/sessions", &body).expect(201)["id"].as_str().unwrap().to_owned();
+    append(&fork, 4);
+    let original = check(&source, 1_600);
+    check(&fork, 1_733);
+
+    api.flush();
+    assert_eq!(check(&source, 1_600), original);
+    assert_eq!(check(&fork, 1_733)[..1_333], original[..1_333]);
+
+    api.redact(&source, 1_400, 1_420);
+    api.redact(&fork, 150, 160);
+    assert_ne!(check(&source, 1_600)[1_409], original[1_409]);
+    assert_ne!(check(&fork, 1_733)[154], original[154]);
 }

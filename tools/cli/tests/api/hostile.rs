@@ -3,4 +3,6 @@
 mod http;
 mod json;
 mod load;
+mod odd;
+mod private_names;
 mod ws;

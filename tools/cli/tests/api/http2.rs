@@ -2,6 +2,7 @@
 //! HTTP/1.1 allows.
 
 mod plain;
+mod stop;
 mod unread_bodies;
 
 use std::future::Future;
@@ -24,12 +25,12 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
-use crate::harness::TIMEOUT;
 use crate::harness::authority::Authority;
 use crate::harness::browser::Browser;
 use crate::harness::issuer::Issuer;
-use crate::harness::server::{Server, free_port, raise_priority, starcite};
+use crate::harness::server::{Server, free_port, starcite};
 use crate::harness::wait::until;
+use crate::harness::{SHORT_TIMER, TIMEOUT};
 
 /// Streams that a client may have open on one connection.
 const STREAMS_MAX: usize = 256;
@@ -552,7 +553,7 @@ fn a_stream_that_takes_nothing_is_reset() {
         for n in 1.. {
             client.append("s", n).await;
             assert_eq!(tail.next().await, Some(n as u64), "other streams go on");
-            if secured.metric("starcite_connections_timed_out_total{reason=\"write\"}") == 1.0 {
+            if secured.metric("starcite_connections_timed_out_total{reason=\"write\"}") >= 1.0 {
                 break;
             }
             sleep(Duration::from_millis(500)).await;
@@ -569,17 +570,20 @@ fn a_stream_that_takes_nothing_is_reset() {
 
 #[test]
 fn a_connection_without_streams_is_closed() {
-    raise_priority();
-    let secured = Secured::start(&[("STARCITE_IDLE_TIMEOUT_MS", "1000")]);
+    let secured =
+        Secured::start(&[("STARCITE_IDLE_TIMEOUT_MS", &SHORT_TIMER.as_millis().to_string())]);
     run(async {
         let client = Client::open(&secured).await;
         client.session("s").await;
         let tail = client.follow("s").await;
-        sleep(Duration::from_secs(3)).await;
+        sleep(SHORT_TIMER + Duration::from_secs(2)).await;
         client.append("s", 1).await;
         drop(tail);
         client.ended().await.expect("the connection ends without an error");
-        assert_eq!(secured.metric("starcite_connections_timed_out_total{reason=\"idle\"}"), 1.0);
+    });
+    // Other connections may time out too.
+    until("the timeout is counted", || {
+        secured.metric("starcite_connections_timed_out_total{reason=\"idle\"}") >= 1.0
     });
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::harness::SHORT_TIMER;
 use crate::harness::cluster::Cluster;
 use crate::harness::http::Request;
 use crate::harness::issuer::{Issuer, now};
@@ -169,7 +170,7 @@ fn b15_services_hear_of_their_tenant_alone() {
         }
         assert!(socket.is_quiet());
     }
-    let mut socket = connect(&token("acme", json!({"exp": now() + 2})));
+    let mut socket = connect(&token("acme", json!({"exp": now() + SHORT_TIMER.as_secs()})));
     assert_eq!(socket.join("1", "lifecycle", &json!({})), ok());
     let expired = json!(["1", null, "lifecycle", "token_expired", {"reason": "token_expired"}]);
     assert_eq!(socket.hear(), expired);

@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::harness::SHORT_TIMER;
 use crate::harness::http::{Connection, Request, Response};
 use crate::harness::issuer::Issuer;
-use crate::harness::server::{Server, raise_priority};
+use crate::harness::server::Server;
 use crate::harness::session::{Api, loose, unique};
 use crate::harness::tokens::{start, with};
 use crate::harness::wait::until;
@@ -276,18 +277,18 @@ fn a_wrong_event_ends_the_stream_and_names_its_place() {
 
 #[test]
 fn a_worker_that_waits_for_its_model_learns_that_it_must_stop() {
-    raise_priority();
     let server = Server::shared();
     let api = server.api();
     let id = api.session("piped-run");
     let runs = format!("/v1/sessions/{id}/runs");
-    let begin = || api.post(&runs, &json!({"ttl_seconds": 2})).expect(201)["run"].clone();
+    let options = json!({"ttl_seconds": SHORT_TIMER.as_secs()});
+    let begin = || api.post(&runs, &options).expect(201)["run"].clone();
     let run = begin();
     let mut pipe = Pipe::open(&server, &target(&id, &format!("?run={run}")), EVENTS);
     pipe.send("data: {\"type\":\"token\",\"text\":\"a\"}\n\n");
     // Comments keep the run alive.
     let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(4) {
+    while begun.elapsed() < SHORT_TIMER + Duration::from_secs(2) {
         pipe.send(": thinking\n\n");
         std::thread::sleep(Duration::from_millis(500));
     }

@@ -8,4 +8,5 @@ mod numbers;
 mod patch;
 mod removal;
 mod sessions;
+mod spelling;
 mod together;

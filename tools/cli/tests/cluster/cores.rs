@@ -62,7 +62,7 @@ fn check_crossings(mut cluster: Cluster) {
     }
     let cluster = cluster.started();
     let staying = deliver(&cluster, false);
-    assert!(EVENTS <= staying[SESSIONS - 1] || cores() == 1, "crossings are counted");
+    assert!(staying[SESSIONS - 1] >= EVENTS, "crossings are counted, which needs two CPUs");
     assert!(staying[SESSIONS * 3 / 4] <= 4 * EVENTS);
     assert!(deliver(&cluster, true)[SESSIONS / 2] < EVENTS);
     assert_eq!(crossings(&cluster, "raft"), 0);

@@ -70,7 +70,8 @@ fn a_node_joins_and_another_leaves_under_load() {
 fn join(cluster: &Cluster, new_node: usize, name: &str, entry: &str) {
     let server = &cluster.nodes[1];
     refuses(server, &["ops", "members", "add", "a@"], "invalid_member");
-    refuses(server, &["ops", "members", "add", "a@127.0.0.1:1"], "member_exists");
+    let elsewhere = format!("a@{}", server.address());
+    refuses(server, &["ops", "members", "add", &elsewhere], "member_exists");
     refuses(server, &["ops", "members", "add", name], "invalid_member");
     for _ in 0..2 {
         let added = format!("node {name} added to the data nodes");

@@ -1,7 +1,10 @@
 //! The operator's view while nodes crash: the table, its exit status, and the page in a browser.
 
 mod alerts;
+mod alerts_over_time;
 mod dashboard;
+mod full_disk;
+mod process;
 mod promtool;
 
 use std::fs;
@@ -18,6 +21,7 @@ use crate::harness::browser::Browser;
 use crate::harness::cluster::Cluster;
 use crate::harness::directory::Directory;
 use crate::harness::disk::SmallDisk;
+use crate::harness::http::Request;
 use crate::harness::operator::{left, run};
 use crate::harness::server::{Server, free_port, serve, starcite};
 use crate::harness::wait::until;
@@ -27,10 +31,12 @@ fn overview(server: &Server) -> Value {
     serde_json::from_str(&text).expect("it prints JSON")
 }
 
-/// The reported problems, except for the disk usage of this machine.
+/// The reported problems, except for the disk usage and the load of this machine.
 fn problems(overview: &Value) -> Vec<&str> {
     let all = overview["problems"].as_array().map(Vec::as_slice).unwrap_or_default();
-    all.iter().filter_map(Value::as_str).filter(|text| !text.contains("of its disk left")).collect()
+    let is_of_machine =
+        |text: &str| text.contains("of its disk left") || text.contains("short of CPU");
+    all.iter().filter_map(Value::as_str).filter(|text| !is_of_machine(text)).collect()
 }
 
 #[test]
@@ -49,6 +55,7 @@ fn the_table_is_right_while_nodes_die() {
         assert!(Some(0) < node["report"]["memory_bytes"].as_u64(), "{node}");
         assert!(Some(0) < node["report"]["disk_bytes"].as_u64(), "{node}");
     }
+    let sessions = cluster.sessions(12);
     cluster.kill(2);
     until("a death is seen and got over", || {
         let seen = overview(&cluster.nodes[0]);
@@ -56,9 +63,18 @@ fn the_table_is_right_while_nodes_die() {
     });
     let (status, text) = run(&cluster.nodes[0], &["status"]);
     assert!(status == 1 && text.contains("c gives no sign of life"), "{text}");
+    // The dead node still has these sessions.
+    for session in &sessions {
+        let request = Request::new("DELETE", &format!("/v1/sessions/{session}"));
+        until("it is deleted", || {
+            [200, 404].contains(&cluster.nodes[0].api().call(&request).status)
+        });
+    }
+    until("each is counted", || overview(&cluster.nodes[0])["deletions_pending"] == sessions.len());
     cluster.kill(1);
     until("a lost quorum is seen", || overview(&cluster.nodes[0])["verdict"] == "unavailable");
     assert!(run(&cluster.nodes[0], &["status"]).1.contains("have no leader"));
+    assert_eq!(overview(&cluster.nodes[0])["nodes"][0]["groups"], 16);
 }
 
 /// Enters a token in the page.
@@ -94,12 +110,12 @@ fn page_and_table_are_right_while_a_disk_fills_and_nodes_die() {
 
     disk.fill(4 * 1024 * 1024);
     // With a full disk it reports that as soon as it needs space.
-    let full = format!("{} || {}", says("problems", "c has "), says("problems", "c finds no room"));
+    let full = format!("{} || {}", says("problems", "c has "), says("problems", "c is full"));
     browser.await_true(&full);
     browser.await_true(&says("verdict", "degraded"));
     browser.picture("2-disk-full");
     let (status, text) = run(&cluster.nodes[0], &["status"]);
-    let is_named = ["c has ", "c finds no room"].iter().any(|w| text.contains(w));
+    let is_named = ["c has ", "c is full"].iter().any(|w| text.contains(w));
     assert!(status == 1 && is_named, "{text}");
     disk.relieve();
     browser.await_true(&format!("!({full})"));

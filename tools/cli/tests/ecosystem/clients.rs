@@ -34,10 +34,9 @@ fn check(folder: &Path, words: &[&str], packages: Option<&Path>) {
         // Most of mypy's time goes to the frameworks, which do not change between runs.
         command.env("MYPY_CACHE_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("mypy"));
     }
-    let output = command.output().expect("there are Node and Python");
-    let said = String::from_utf8_lossy(&output.stdout);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{words:?}\n{said}\n{errors}");
+    // The output is not collected, so that a test that is killed still shows how far it came.
+    let status = command.status().expect("there are Node and Python");
+    assert!(status.success(), "{words:?} has ended with {status}");
 }
 
 /// Runs a script of the JavaScript client's package.

@@ -1,14 +1,17 @@
 //! The files of `tools/package` that run a server in a container or behind a proxy.
 //!
 //! In reading order: `image` stands in for a container engine, `release` renders the Helm chart,
-//! `kubernetes` runs its pods, and `load` sends requests to them. The other modules are tests.
+//! `kubernetes` runs its pods, `load` sends requests to them, and `operator` enters the manual's
+//! commands. The other modules are tests.
 
 mod chart;
 mod compose;
 mod containers;
+mod disasters;
 mod image;
 mod kubernetes;
 mod load;
+mod operator;
 mod pods;
 mod proxies;
 mod release;
@@ -73,6 +76,11 @@ fn documents(file: &Path) -> Vec<Value> {
 fn list(value: &Value) -> &[Value] {
     assert!(value.is_array() || value.is_null(), "{value} is no list");
     value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The strings of a list that may be absent.
+fn words(value: &Value) -> Vec<&str> {
+    list(value).iter().map(text).collect()
 }
 
 #[track_caller]

@@ -4,6 +4,8 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use crate::harness::http::socket::retry_interrupted;
+
 /// The timeout for a response.
 const ANSWER: Duration = Duration::from_secs(2);
 /// The timeout for a connection.
@@ -136,7 +138,7 @@ impl Connection {
         }
         self.stream.set_read_timeout(Some(left))?;
         let mut buffer = [0; 16 * 1024];
-        match self.stream.read(&mut buffer)? {
+        match retry_interrupted(|| self.stream.read(&mut buffer))? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             count => {
                 self.pending.extend_from_slice(&buffer[..count]);

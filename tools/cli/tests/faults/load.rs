@@ -372,7 +372,10 @@ fn take(socket: &mut WebSocket<TcpStream>, record: &Record, stream: &mut Stream)
         Ok(Message::Close(_)) => false,
         Ok(_) => true,
         Err(Error::Io(error)) => {
-            matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
+            matches!(
+                error.kind(),
+                io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut | io::ErrorKind::Interrupted
+            )
         }
         Err(_) => false,
     }

@@ -88,6 +88,7 @@ pub(crate) fn evicted(environment: &[(&str, &str)]) -> (Server, String, Vec<Valu
     until("events leave the disk", || {
         2_000_000.0 < metric(&api, "starcite_archive_evicted_bytes_total")
     });
+    server.await_durable_eviction(&id);
     (server, id, events)
 }
 

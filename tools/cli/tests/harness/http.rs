@@ -1,5 +1,7 @@
 //! A small HTTP/1.1 client that can also send invalid requests.
 
+pub(crate) mod socket;
+
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::harness::TIMEOUT;
+use crate::harness::http::socket::retry_interrupted;
 
 /// The fixed texts of the contract's error catalogue.
 const MESSAGES: [(&str, &str); 13] = [
@@ -280,13 +283,18 @@ impl Connection {
 
     fn more(&mut self) -> io::Result<()> {
         let mut buffer = [0; 64 * 1024];
-        match self.stream.read(&mut buffer)? {
+        match retry_interrupted(|| self.stream.read(&mut buffer))? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             count => {
                 self.pending.extend_from_slice(&buffer[..count]);
                 Ok(())
             }
         }
+    }
+
+    /// Waits for bytes, and copies those that have arrived without consuming them.
+    pub(crate) fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        retry_interrupted(|| self.stream.peek(buffer))
     }
 
     /// Reads until the server closes; a reset counts as closed.

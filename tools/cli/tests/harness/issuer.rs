@@ -170,7 +170,12 @@ impl Issuer {
 
     /// A token with this header and these claims.
     pub(crate) fn sign(&self, key: usize, header: &Value, claims: &Value) -> String {
-        let encode = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
+        self.sign_text(key, &header.to_string(), &claims.to_string())
+    }
+
+    /// The same for texts, which need not be JSON.
+    pub(crate) fn sign_text(&self, key: usize, header: &str, claims: &str) -> String {
+        let encode = |text: &str| URL_SAFE_NO_PAD.encode(text);
         let signed = format!("{}.{}", encode(header), encode(claims));
         let mut signature = vec![0; self.keys[key].public().modulus_len()];
         let random = SystemRandom::new();

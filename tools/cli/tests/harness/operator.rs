@@ -17,6 +17,9 @@ pub(crate) fn run(server: &Server, words: &[&str]) -> (i32, String) {
     let output = command.output().expect("the binary can be started");
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8(text).expect("it prints text");
+    // Whether a command has to wait for a starting server depends on the machine's load.
+    let is_wait = |line: &str| line.contains("waiting up to") && line.contains("for the server");
+    let text: String = text.split_inclusive('\n').filter(|line| !is_wait(line)).collect();
     (output.status.code().expect("it ends by itself"), text.trim_end().to_owned())
 }
 

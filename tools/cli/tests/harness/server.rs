@@ -22,6 +22,7 @@ use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
 use crate::harness::server::slots::await_slot;
 use crate::harness::session::Api;
+use crate::harness::wait::until;
 
 /// A port that a server binds later.
 pub(crate) fn free_port() -> u16 {
@@ -35,8 +36,8 @@ pub(crate) fn alone() -> File {
     services::lock("alone")
 }
 
-/// For tests that must act before a short timer expires: prefers this thread to other tests, with
-/// the threads and programs that it starts from now on.
+/// Prefers this thread to other tests, with the threads and programs that it starts from now on.
+/// That starves other tests, so it is only for ignored tests whose deadlines cannot be changed.
 pub(crate) fn raise_priority() {
     /// About nine times the usual share of a core. A larger share would starve other tests.
     const NICENESS: i32 = -10;
@@ -221,6 +222,16 @@ impl Server {
         }
     }
 
+    /// Waits until a checkpoint has the eviction of a session's first event. Before that, a backup
+    /// or a restart still finds the event on the disk.
+    pub(crate) fn await_durable_eviction(&self, id: &str) {
+        until(&format!("a checkpoint has the eviction of {id}"), || {
+            let output = self.command().args(["inspect", "session", id]).output();
+            let output = output.expect("the binary can be started");
+            String::from_utf8_lossy(&output.stdout).contains("events from 1 in archive")
+        });
+    }
+
     pub(crate) fn has_ended(&self) -> bool {
         // Both outputs close when the process ends.
         self.readers.iter().all(JoinHandle::is_finished)
@@ -374,6 +385,11 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
+        // A signal ends a server without a line in its log.
+        if let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) {
+            println!("server at {} has ended with {status}", self.address);
+        }
+
         self.kill();
         let log = self.log();
         if thread::panicking() {

@@ -70,6 +70,20 @@ impl Api {
         .unwrap_or_else(|error| panic!("{error} after {request:?}"))
     }
 
+    /// Sends a request until the response is not 503. A cluster responds with that while a leader
+    /// pauses. The request must be idempotent.
+    #[track_caller]
+    pub(crate) fn call_retrying(&self, request: &Request) -> Response {
+        let mut response = self.call(request);
+        until("the cluster is available", || {
+            if response.status == 503 {
+                response = self.call(request);
+            }
+            response.status != 503
+        });
+        response
+    }
+
     pub(crate) fn get(&self, target: &str) -> Response {
         self.call(&Request::get(target))
     }
@@ -106,7 +120,10 @@ impl Api {
         let mut page = None;
         until("the archive can be read", || {
             let response = self.get(&format!("/v1/sessions/{session}/events?{query}"));
-            if response.status != 503 || !response.text().contains("archive_read_unavailable") {
+            // A store that has just started can also be slow.
+            let is_waiting =
+                ["archive_read_unavailable", "raft_timeout"].map(|it| response.text().contains(it));
+            if response.status != 503 || !is_waiting.contains(&true) {
                 page = Some(response.expect(200));
             }
             page.is_some()

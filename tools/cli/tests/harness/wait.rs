@@ -19,6 +19,17 @@ pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
+/// Repeats an attempt until one takes less than `limit`. A pause delays one attempt, but a fault of
+/// the server delays all of them.
+#[track_caller]
+pub(crate) fn once_within(limit: Duration, what: &str, mut attempt: impl FnMut()) {
+    until(what, || {
+        let start = Instant::now();
+        attempt();
+        start.elapsed() < limit
+    });
+}
+
 /// Checks that a condition keeps holding, where the server has no event to wait for. A slow machine
 /// may hide a fault from this check, but never makes it fail.
 #[track_caller]

@@ -9,6 +9,7 @@ use tungstenite::protocol::WebSocketConfig;
 use tungstenite::{Error, HandshakeError, Message, WebSocket};
 
 use crate::harness::TIMEOUT;
+use crate::harness::http::socket::Socket;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Frame {
@@ -25,7 +26,7 @@ pub(crate) enum Frame {
 
 #[derive(Debug)]
 pub(crate) struct Tail {
-    socket: WebSocket<TcpStream>,
+    socket: WebSocket<Socket>,
 }
 
 impl Tail {
@@ -48,7 +49,7 @@ impl Tail {
         let address = stream.peer_addr()?;
         let uri = format!("ws://{address}{target}");
         let config = WebSocketConfig::default().max_message_size(None).max_frame_size(None);
-        match tungstenite::client::client_with_config(uri, stream, Some(config)) {
+        match tungstenite::client::client_with_config(uri, Socket(stream), Some(config)) {
             Ok((socket, _)) => Ok(Tail { socket }),
             Err(HandshakeError::Failure(Error::Io(error))) => Err(error),
             Err(error) => Err(io::Error::other(error.to_string())),
@@ -128,7 +129,7 @@ impl Tail {
     }
 
     pub(crate) fn set_timeout(&self, timeout: Duration) {
-        self.socket.get_ref().set_read_timeout(Some(timeout)).expect("a timeout can be set");
+        self.socket.get_ref().0.set_read_timeout(Some(timeout)).expect("a timeout can be set");
     }
 
     /// The next message, including pongs.

@@ -317,7 +317,7 @@ fn a_tail_ends_with_its_reader() {
 
 /// A proxy that forwards to one server. Returns its URL, and counts the requests for this host
 /// name.
-fn proxy(name: &'static str, server: SocketAddr) -> (String, Arc<AtomicUsize>) {
+fn proxy(name: String, server: SocketAddr) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let url = format!("http://{}", listener.local_addr().expect("it has an address"));
     let asked = Arc::new(AtomicUsize::new(0));
@@ -352,8 +352,9 @@ fn proxy(name: &'static str, server: SocketAddr) -> (String, Arc<AtomicUsize>) {
 #[test]
 fn every_command_uses_the_proxy_except_for_local_servers() {
     let server = Server::shared();
-    let (proxy, asked) = proxy("starcite.example:4000", server.address());
+    let (proxy, asked) = proxy("starcite.example:4000".to_owned(), server.address());
     let id = server.api().session("proxy");
+    let (unused_proxy, asked_wrongly) = self::proxy(server.address().to_string(), server.address());
     let run = |url: &str, proxy: &str, words: &[&str]| {
         let mut command = starcite();
         command.args(words).args(["--url", url]).env("http_proxy", proxy);
@@ -361,14 +362,14 @@ fn every_command_uses_the_proxy_except_for_local_servers() {
     };
     for (url, proxy, new) in [
         ("http://starcite.example:4000", &*proxy, format!("{id}-1")),
-        // A proxy address where nothing listens.
-        (&*url(&server), "http://127.0.0.1:1", format!("{id}-2")),
+        (&*url(&server), &*unused_proxy, format!("{id}-2")),
     ] {
         run(url, proxy, &["create", &new]);
         run(url, proxy, &["append", &new, "{}"]);
         assert_eq!(run(url, proxy, &["tail", &new, "--limit", "1"]).len(), 1);
     }
     assert_eq!(asked.load(Ordering::Relaxed), 4, "`tail` reads the session first");
+    assert_eq!(asked_wrongly.load(Ordering::Relaxed), 0);
 }
 
 #[test]

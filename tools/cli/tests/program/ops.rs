@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::thread;
 
@@ -12,7 +13,7 @@ use serde_json::json;
 use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
 use crate::harness::operator::run;
-use crate::harness::server::{Server, free_port};
+use crate::harness::server::{Server, free_port, starcite};
 use crate::harness::session::{Api, loose, numbered};
 
 fn metrics(api: &Api) -> String {
@@ -145,4 +146,33 @@ fn the_status_is_requested_again_if_the_token_has_changed() {
     });
     let (_, status) = run(&server, &["status", "--json"]);
     assert!(status.contains("\"verdict\""), "{status}");
+}
+
+#[test]
+fn a_command_that_waits_for_a_stopped_server_says_so_first() {
+    let mut server = Server::start();
+    server.api().session("exported");
+    server.terminate();
+    let file = server.directory().join("export");
+    let export = starcite().arg("export").arg(server.data()).output().unwrap();
+    fs::write(&file, export.stdout).unwrap();
+
+    for words in [
+        &["token", "--tenant", "acme", "--name", "backend"][..],
+        &["ops", "undrain"],
+        &["ops", "wait-ready", "10min"],
+        &["import", file.to_str().unwrap()],
+    ] {
+        let mut command = starcite();
+        command.args(words).env("STARCITE_DATA_DIR", server.data()).stderr(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        let line = BufReader::new(child.stderr.take().unwrap()).lines().next();
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let line = line.expect("it says something").unwrap();
+        assert!(
+            line.contains("waiting up to") && line.contains("no response from"),
+            "{words:?}: {line}"
+        );
+    }
 }

@@ -9,11 +9,13 @@ use crate::harness::operator::{metric, run};
 use crate::harness::server::Server;
 use crate::harness::wait::until;
 
-/// Restricts this thread and its servers to its last two CPUs; `None` if it has only one.
-fn keep_two_cpus() -> Option<[usize; 2]> {
+/// Restricts this thread and its servers to its last two CPUs.
+fn keep_two_cpus() -> [usize; 2] {
     let all = sched_getaffinity(None).unwrap();
     let cpus: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| all.is_set(*cpu)).collect();
-    cpus.last_chunk().copied().inspect(|two| keep(two))
+    let two = cpus.last_chunk().expect("this test needs two CPUs");
+    keep(two);
+    *two
 }
 
 fn keep(cpus: &[usize]) {
@@ -61,7 +63,7 @@ fn check(settings: &[(&str, &str)], cpus: &[usize], text: &str) {
 #[test]
 fn cores_are_pinned_as_configured_and_helpers_are_not() {
     confined::on_own_thread(|| {
-        let Some([first, second]) = keep_two_cpus() else { return };
+        let [first, second] = keep_two_cpus();
         for io in ["auto", "plain"] {
             let settings = [("STARCITE_IO", io), ("STARCITE_CORES", "2")];
             check(&settings, &[first, second], &format!("pinned to CPUs {first}, {second}"));
@@ -104,12 +106,10 @@ fn more_cores_than_cpus_need_pinning_off() {
 #[test]
 fn refused_pinning_stops_only_a_server_that_requires_it() {
     confined::on_own_thread(|| {
-        let has_two = keep_two_cpus().is_some();
+        keep_two_cpus();
         confined::refuse_on_this_thread(&[libc::SYS_sched_setaffinity]);
-        if has_two {
-            let text = "not pinned, because pinning failed: Operation not permitted";
-            check(&[("STARCITE_CORES", "2")], &[], text);
-        }
+        let text = "not pinned, because pinning failed: Operation not permitted";
+        check(&[("STARCITE_CORES", "2")], &[], text);
         let mut server = Server::unstarted();
         server.set_environment(&[("STARCITE_PIN", "on")]);
         assert_eq!(server.run_to_end().code(), Some(69));

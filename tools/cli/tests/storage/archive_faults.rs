@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::test_archive::{Archive, await_degraded, await_no_archive_problem, for_each_layout};
-use crate::harness::archive::{CRAMPED, evicted, fill};
+use crate::harness::archive::{CRAMPED, evicted, fill, marker};
+use crate::harness::disk::chunks;
 use crate::harness::operator::metric;
 use crate::harness::server::{Server, raise_priority};
 use crate::harness::wait::{throughout, until};
@@ -137,6 +138,7 @@ fn copy(
                 left -= passing as u64;
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
     }
@@ -267,9 +269,15 @@ fn an_emptied_archive_gets_all_that_is_on_the_nodes(layout: &str) {
 
 fn without_its_archive_a_node_serves_all_that_it_has(layout: &str) {
     let archive = Archive::local(layout);
-    let (mut server, id, events) = evicted(&archive.settings());
+    let one_shard = [("STARCITE_SHARDS", "1")];
+    let (mut server, id, events) = evicted(&archive.with(&one_shard));
+    // An eviction counts its bytes before it is durable, and need not begin with the first chunk.
+    until("the first event has left the disk", || {
+        let mut files = chunks(&server).into_iter().filter_map(|path| std::fs::read(path).ok());
+        !files.any(|bytes| histories::stored_text::find(&bytes, &marker(1)).is_some())
+    });
     server.kill();
-    server.set_environment(&CRAMPED);
+    server.set_environment(&[&CRAMPED[..], &one_shard].concat());
     server.run();
     let api = server.api();
     let cold = api.get(&format!("/v1/sessions/{id}/events?cursor=0&limit=10"));

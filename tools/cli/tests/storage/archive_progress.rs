@@ -1,7 +1,8 @@
 //! `status` judges an archive by the events that wait for it, and names the sessions that only the
 //! archive has. A stall takes half a minute to show, so each test runs its cases at the same time.
 
-use std::time::Duration;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use serde_json::json;
@@ -117,6 +118,41 @@ fn a_bucket_is_judged_by_its_progress() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn an_archive_that_falls_behind_in_waves_stays_stalled() {
+    const WAVE_INTERVAL: Duration = Duration::from_secs(13);
+    let store = MemoryStore::start(Rules::PLAIN);
+    let server = Archive::bucket(&store, "v1").start(&[]);
+    let api = server.api();
+    store.delay_writes(Duration::from_secs(2));
+
+    thread::scope(|scope| {
+        // A failed assertion drops the sender too.
+        let (_running, stopped) = channel::<()>();
+        let server = &server;
+        scope.spawn(move || {
+            for wave in 0.. {
+                // A slow machine must not lower the rate of arrivals.
+                let began = Instant::now();
+                (0..200).for_each(|chat| create(server, &format!("chat-{wave}-{chat}")));
+                let rest = WAVE_INTERVAL.saturating_sub(began.elapsed());
+                if stopped.recv_timeout(rest) != Err(RecvTimeoutError::Timeout) {
+                    break;
+                }
+            }
+        });
+        until("the stall is noticed", || metric(&api, STALLED) == 1.0);
+        throughout(WAVE_INTERVAL, "the backlog shrinks only between two waves", || {
+            metric(&api, STALLED) == 1.0
+        });
+        await_degraded(server, "events arrive faster than the archive takes them");
+    });
+
+    store.delay_writes(Duration::ZERO);
+    await_no_archive_problem(&server);
+}
+
+#[test]
 #[ignore = "needs PostgreSQL"]
 fn a_database_is_judged_by_its_progress() {
     let set_broken = |is_broken| {
@@ -158,6 +194,33 @@ fn names_the_old_session_until_it_is_restored(archive: &Archive) {
     assert_eq!(server.api().events("old").len(), 1);
     await_no_archive_problem(&server);
     until("later starts need no search", || record.exists());
+}
+
+#[test]
+fn a_session_that_has_expired_needs_no_restore() {
+    let store = MemoryStore::start(Rules::PLAIN);
+    let archive = Archive::bucket(&store, "v1");
+    let mut server = archive.start(&[]);
+    create(&server, "brief");
+    archive.await_records(&server, &["brief"]);
+    let id = ask(&server, "/ops/status")["archive"]["id"].take();
+    let record = server.data().join(format!("archive-searched-{}", id.as_str().unwrap()));
+    until("the first search has ended", || record.exists());
+
+    // The session expires before the archive learns of its expiry.
+    store.deny_method(Some("PUT"));
+    server.api().patch("/v1/sessions/brief", &json!({"ttl_seconds": 1})).expect(200);
+    until("it has expired", || server.api().get("/v1/deletions/brief").status == 200);
+    server.terminate();
+    store.deny_method(None);
+
+    // A directory of 0.5.0 has no record of a search.
+    fs::remove_file(&record).unwrap();
+    server.run();
+    until("the search has ended", || {
+        assert_eq!(metric(&server.api(), NOT_RESTORED), 0.0);
+        record.exists()
+    });
 }
 
 fn sessions_of_a_directory_without_an_owner_are_named(layout: &str) {

@@ -43,6 +43,20 @@ fn write(api: &Api, session: &str, acknowledged: &AtomicU64, stop: &AtomicBool) 
 }
 
 #[test]
+fn a_new_node_starts_beside_the_folder_of_a_failed_backup() {
+    let mut server = Server::unstarted();
+    let backups = server.data().join("backups");
+    let (status, text) = run(&server, &["backup", "--keep", "1", backups.to_str().unwrap()]);
+    assert!(status == 1 && text.contains("no manifest"), "{text}");
+    let copy = backups.join("copied-for-a-restore");
+    fs::write(&copy, "kept").unwrap();
+
+    server.run();
+    server.api().session("new");
+    assert_eq!(fs::read_to_string(copy).unwrap(), "kept");
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_copy_made_under_load_is_complete() {
     // Little memory, so that checkpoints are written and files removed all the time.

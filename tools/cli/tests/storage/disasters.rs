@@ -13,7 +13,7 @@ use crate::harness::disk::flip;
 use crate::harness::http::Request;
 use crate::harness::wait::until;
 use chats::{Chats, DOOMED, History, LEAKY, LONG, LONG_EVENT_BYTES, NEWER, SHORT};
-use page::follow;
+use page::{commands, enter, follow};
 use site::{AFFECTED, NODES, Site};
 
 const ALL: [usize; NODES] = [0, 1, 2];
@@ -48,6 +48,27 @@ fn the_disk_of_a_node() {
     client.check(&chats);
     client.check_producer(&chats[SHORT]);
     assert!(client.has_subscription());
+}
+
+#[test]
+#[ignore = "slow"]
+fn backups_on_a_mount_point_outlast_the_old_data() {
+    let mut site = Site::new();
+    site.client().leak();
+    enter(&mut site, "starcite backup /var/lib/starcite/backups/monday").succeeded();
+
+    enter(&mut site, "systemctl stop starcite").succeeded();
+    enter(&mut site, &commands("On a mount point")).succeeded();
+    enter(&mut site, "systemctl start starcite\nstarcite ops wait-ready 60000").succeeded();
+    enter(&mut site, "starcite export /var/lib/starcite.before | grep leaky").succeeded();
+    enter(&mut site, &commands("After a restore")).succeeded();
+
+    let data = site.node(AFFECTED).data();
+    assert_eq!(fs::read_dir(data.join("lost+found")).unwrap().count(), 0);
+    enter(&mut site, "starcite export /var/lib/starcite/backups/monday | grep leaky").succeeded();
+    // The page's function leaves a client's command alone, so that it gets as far as the server.
+    let tail = format!("starcite tail leaky --url https://{}", site.node(AFFECTED).address());
+    enter(&mut site, &format!("({tail} --no-follow 2>&1 || true) | grep certificate")).succeeded();
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Erasure and its receipts.
 
+mod in_archive;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

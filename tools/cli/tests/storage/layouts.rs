@@ -100,6 +100,7 @@ fn evicted(archive: &Archive, settings: &[(&str, &str)]) -> (Server, Vec<Value>)
         append(&api, "cold", 258, COLD);
     }
     await_evicted(&api, "cold");
+    server.await_durable_eviction("cold");
     let events = read(&api, "cold");
     archive.await_events("cold", &events);
     (server, events)

@@ -244,15 +244,19 @@ fn what_was_deleted_stays_so_when_an_older_export_is_imported() {
     let counts = "imported=0 already_there=1 differing=0 deleted_or_expired=1";
     assert!(said.contains(counts), "{said}");
     server.api().get("/v1/sessions/gone").refused(404, "session_not_found");
+    server.kill();
+    let deletions = run(&["deletions"], server.data(), Vec::new());
+    assert_eq!(deletions.status.code(), Some(0));
+    server.run();
     let input = all.join("\n").into_bytes();
     let output = run(&["import", "--deleted", "--data-dir"], server.data(), input);
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(server.api().events("gone").len(), 3, "it was wanted back");
 
-    // The server remembers the deletion, which can be repeated from that.
+    // A new list spares the session, and the earlier one deletes it again.
     server.kill();
-    let deletions = run(&["deletions"], server.data(), Vec::new());
-    assert_eq!(deletions.status.code(), Some(0));
+    let later = run(&["deletions"], server.data(), Vec::new());
+    assert_eq!((later.status.code(), later.stdout.len()), (Some(0), 0));
     server.run();
     let url = format!("http://{}", server.address());
     let list = server.directory().join("deletions");

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { lastAssistantMessageIsCompleteWithToolCalls as sendAutomaticallyWhen } from "ai"
-import { loadMessages } from "../src/ai/index.js"
 import { Starcite } from "../starcite.js"
 import { eventually } from "./ai/browser.js"
 import { idle, openPage, route, shows, textsOf, words } from "./ai/pages.js"
+import { DELTA, END, START, endsOf, queuedTexts, scripted, storedTexts } from "./ai/scripted.js"
 import { numbers, serve } from "./server.js"
 
 const server = await serve({ after })
@@ -13,33 +13,6 @@ await server.ready()
 const starcite = new Starcite(server.url)
 const QUEUE = { settings: { queue: true } }
 const CUT = { settings: { editOnCut: true } }
-
-/** A chat whose model writes what the test tells it to. */
-async function scripted(context) {
-  const session = await starcite.create()
-  const calls = []
-  function generate({ messages, body }) {
-    const start = out => void calls.push({ out, body, asked: textsOf({ messages }) })
-    return new ReadableStream({ start })
-  }
-  const call = async index => (await eventually(() => index < calls.length), calls[index])
-  async function write(index, ...chunks) {
-    const { out } = await call(index)
-    for (const chunk of chunks) out.enqueue(chunk)
-    return out
-  }
-  const send = route(starcite, generate, { onError() {} })
-  context.after(async () => (await session.stop(), idle(session)))
-  return {
-    session,
-    calls,
-    call,
-    write,
-    send,
-    finish: async (index, text) => (await write(index, ...words(text))).close(),
-    open: (options, fetch = send) => openPage(context, starcite, session.id, fetch, options),
-  }
-}
 
 /** A chat whose model repeats the question in lower case. */
 async function echoing(context, questions, options) {
@@ -54,17 +27,8 @@ async function echoing(context, questions, options) {
   return { session, page, open }
 }
 
-const [START, DELTA, END] = words("a")
-const queuedTexts = page => textsOf({ messages: page.getState().queued })
-const storedTexts = async session => textsOf(await loadMessages(session))
-
-async function endsOf(session) {
-  const { events } = await session.events({ types: ["run.ended"] })
-  return events.map(({ payload }) => payload.status)
-}
-
 test("queued messages wait for their turns, while the answer streams on", async context => {
-  const chat = await scripted(context)
+  const chat = await scripted(context, starcite)
   const page = await chat.open(QUEUE)
   void page.ask("One")
   await chat.write(0, START, DELTA)
@@ -80,7 +44,7 @@ test("queued messages wait for their turns, while the answer streams on", async 
   await shows(page, "streaming", "One", "aa")
   ;(await chat.write(0, END)).close()
   await shows(page, "submitted", "One", "aa", "Two", "")
-  assert.deepEqual([chat.calls[1].body.tone, queuedTexts(page)], ["dry", ["Three"]])
+  assert.deepEqual([(await chat.call(1)).body.tone, queuedTexts(page)], ["dry", ["Three"]])
   await chat.finish(1, "b")
   await chat.finish(2, "c")
   await shows(page, "ready", "One", "aa", "Two", "b", "Three", "c")
@@ -89,7 +53,7 @@ test("queued messages wait for their turns, while the answer streams on", async 
 })
 
 test("a stop ends only the current answer, and a failure loses no message", async context => {
-  const chat = await scripted(context)
+  const chat = await scripted(context, starcite)
   const errors = []
   const page = await chat.open({ ...QUEUE, onError: error => errors.push(error.message) })
   for (const text of ["One", "Two"]) void page.ask(text)
@@ -108,7 +72,7 @@ test("a stop ends only the current answer, and a failure loses no message", asyn
 })
 
 test("the queues of two tabs cut off no answer", async context => {
-  const chat = await scripted(context)
+  const chat = await scripted(context, starcite)
   const tabs = [await chat.open(QUEUE), await chat.open(QUEUE)]
   // Neither tab knows of a run yet, so the route must refuse one of them.
   for (const [index, tab] of tabs.entries()) void tab.ask(`Tab ${index}`)
@@ -123,7 +87,7 @@ test("the queues of two tabs cut off no answer", async context => {
 })
 
 test("the page's tools run once, and their answer continues before the queue", async context => {
-  const chat = await scripted(context)
+  const chat = await scripted(context, starcite)
   const ran = []
   async function onToolCall({ toolCall: { toolCallId } }) {
     await new Promise(resolve => setTimeout(resolve, 10))
@@ -144,7 +108,7 @@ test("the page's tools run once, and their answer continues before the queue", a
 })
 
 test("a full queue leaves the message unsent", async context => {
-  const chat = await scripted(context)
+  const chat = await scripted(context, starcite)
   const page = await chat.open(QUEUE)
   for (const n of numbers(102)) void page.ask(`Question ${n}`)
   await chat.write(0, START, DELTA)
@@ -194,7 +158,7 @@ test("a cut cannot remove a question that the page has not shown", async context
 })
 
 test("every tab can stop a regeneration before its first part", async context => {
-  const chat = await scripted(context)
+  const chat = await scripted(context, starcite)
   const [first, second] = [await chat.open(), await chat.open()]
   void first.ask("One")
   await chat.finish(0, "Old")
@@ -218,7 +182,7 @@ test("every tab can stop a regeneration before its first part", async context =>
 })
 
 test("a sign-out empties the chat, sends nothing more, and stops no model", async context => {
-  const chat = await scripted(context)
+  const chat = await scripted(context, starcite)
   const own = new Starcite(server.url)
   const page = await openPage(context, own, chat.session.id, chat.send, QUEUE)
   for (const text of ["One", "Two"]) void page.ask(text)

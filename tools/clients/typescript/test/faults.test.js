@@ -216,11 +216,16 @@ describe("faults", { concurrency: true }, () => {
     const starcite = new Starcite(fragile.url)
     const chat = await starcite.create()
     const tokens = numbers(300).map(n => `${n} `)
+    // Overlapping restarts would start two servers.
+    let restarts = Promise.resolve()
+    const restart = signal => {
+      restarts = restarts.then(() => fragile.kill(signal)).then(fragile.start)
+    }
     const source = async function* () {
       for (const [n, token] of tokens.entries()) {
         // In the middle of requests, and with more parts to come.
-        if (n === 100) fragile.kill().then(fragile.start)
-        if (n === 200) fragile.kill("SIGTERM").then(fragile.start)
+        if (n === 100) restart("SIGKILL")
+        if (n === 200) restart("SIGTERM")
         await pause(2)
         yield token
       }
@@ -241,6 +246,7 @@ describe("faults", { concurrency: true }, () => {
     }
     await Promise.all(appends)
     const [whole, answer] = await running
+    await restarts
     assert.equal(whole, tokens.join(""))
     assert.deepEqual(texts(await reading), tokens)
     assert.deepEqual(

@@ -6,9 +6,17 @@ import { network, numbers, serve, take } from "./server.js"
 const brief = change =>
   `${change.kind} ${change.session_id} ${change.event?.seq ?? change.session?.title ?? ""}`.trim()
 
+const RELEASE_MS = 2000
+
 /** A worker gives up its release after two seconds, which a busy machine can exceed. */
 function awaitReleases(context) {
-  context.mock.method(AbortSignal, "timeout", () => new AbortController().signal)
+  const { setTimeout } = globalThis
+  let releases = 0
+  context.mock.method(globalThis, "setTimeout", (callback, ms, ...rest) => {
+    if (ms === RELEASE_MS) releases++
+    return setTimeout(callback, ms === RELEASE_MS ? 60_000 : ms, ...rest)
+  })
+  context.after(() => assert(0 < releases, "no release has used the prolonged timer"))
 }
 
 async function start(context, count) {

@@ -124,7 +124,7 @@ export async function network(test, ...ports) {
     ports,
     /** How many of the next answers are lost after the server has given them. */
     lost: 0,
-    /** Whether nothing comes through, while connections stay open. */
+    /** Whether nothing comes through. Connections stay open, and one that has lost bytes stays mute. */
     isStalled: false,
     connections: 0,
     cut() {
@@ -135,9 +135,11 @@ export async function network(test, ...ports) {
     const server = connect(net.ports[net.connections++ % net.ports.length], "127.0.0.1")
     const end = () => [client, server].forEach(socket => (socket.destroy(), links.delete(socket)))
     for (const socket of [client, server]) links.add(socket.on("error", end).on("close", end))
-    client.on("data", bytes => net.isStalled || server.write(bytes))
+    // TCP delivers no bytes after a gap.
+    let isMute = false
+    client.on("data", bytes => (isMute ||= net.isStalled) || server.write(bytes))
     server.on("data", bytes => {
-      if (net.isStalled) return
+      if ((isMute ||= net.isStalled)) return
       if (0 < net.lost) {
         net.lost--
         end()

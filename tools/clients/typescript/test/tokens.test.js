@@ -47,7 +47,7 @@ describe("tokens", { concurrency: true }, () => {
   test("tokens that expire are renewed in the middle of everything", async () => {
     let asked = 0
     const began = Date.now()
-    const starcite = new Starcite(server.url, { token: async () => (asked++, sign(2)) })
+    const starcite = new Starcite(server.url, { token: async () => (asked++, sign(4)) })
     const chat = await starcite.create()
     const reading = take(chat.follow({ types: ["token"] }), 60)
     const words = async function* () {

@@ -13,6 +13,7 @@ image:
 
 # Environment variables of the server. STARCITE_AUTH_MODE is required. With STARCITE_S3_BUCKET or
 # STARCITE_ARCHIVE_DIR, the chart sets STARCITE_ARCHIVE_LAYOUT=packed unless you set a layout here.
+# Write "on" and "off" in quotes, because YAML reads the bare words as true and false.
 settings: {}
 
 # Secret variables, such as SECRET_KEY_BASE or DATABASE_URL. Three nodes require SECRET_KEY_BASE.
@@ -42,6 +43,33 @@ storage:
   size: 20Gi
   # The cluster's default class if empty.
   className: ""
+
+backup:
+  # A PersistentVolumeClaim of yours, which the pods mount at /backups. Three pods need the access
+  # mode ReadWriteMany. Each pod writes to the directory with its name. Empty means no backups.
+  claimName: ""
+  # When each pod runs `starcite backup`, in UTC. With [], the pods only mount the claim.
+  times: ["03:00"]
+  # The number of copies that each pod keeps.
+  keep: 1
+  # Of the container starcite-backup. If it exceeds a memory limit, its restart makes the pod unready.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+
+# Starts the pods with their volumes, but without a server, for offline commands. The cluster is
+# unavailable meanwhile. After each change of this value, delete all pods together.
+maintenance: false
+
+# Objects for the Prometheus Operator.
+monitoring:
+  # Scrapes each pod.
+  podMonitor: false
+  # Loads the shipped alerts. They cover all clusters that a Prometheus scrapes, so it needs them once.
+  prometheusRule: false
+  # The labels by which your Prometheus selects both objects.
+  labels: {}
 
 # Whether pods must (required) or should (preferred) run on different hosts and in different zones.
 spread:

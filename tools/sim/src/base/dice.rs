@@ -39,6 +39,8 @@ pub enum Concern {
     Rival,
     /// Damage on several nodes.
     Damage,
+    /// The ailment that stays after the audits.
+    Illness,
     /// What `features=all` and `features=some` add.
     Features,
     /// The settings of one feature.
@@ -77,6 +79,7 @@ impl From<Concern> for Salt {
             Concern::Scene => (30, 0),
             Concern::Load => (31, 0),
             Concern::Doubler => (33, 0),
+            Concern::Illness => (34, 0),
             #[cfg(test)]
             Concern::Forgery => (9, 0),
         };

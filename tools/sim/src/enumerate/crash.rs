@@ -9,6 +9,7 @@
 
 use std::fmt;
 
+use model::ids::Duration;
 use raft::{Body, NodeId, Role};
 use shard::effect::DiskOp;
 use shard::shard::{Options, Shard};
@@ -264,7 +265,7 @@ impl<'a> Crasher<'a> {
         let ledger = &member.ledger;
         let flying = opened.next == ledger.durable() + 2;
         let mut now = dawn();
-        now.monotonic += LATER;
+        now.monotonic = now.monotonic + Duration::from_micros(LATER);
         let mut puppet = Puppet::with(opened.shard, image, &member.options, now);
         puppet.rest();
         let asks = puppet.said.iter().any(|(_, said)| matches!(said.body, Body::Rejoin { .. }));

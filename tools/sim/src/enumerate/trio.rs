@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::api::{Reply, TailMessage};
 use model::cluster::{MemberId, NameTag, PEER_PROTOCOLS};
-use model::ids::{Micros, Now, Placement, ShardId};
+use model::ids::{Duration, Instant, Micros, Now, Placement, ShardId};
 use model::request::Request;
 use raft::{Body, NodeId, Role};
 use shard::cluster::Cluster;
@@ -123,7 +123,7 @@ pub(crate) struct Trio<W> {
 
 /// The time at which scripts begin.
 pub(crate) fn dawn() -> Now {
-    Now { monotonic: 1_000_000, wall: Micros(1_700_000_000_000_000) }
+    Now { monotonic: Instant::from_micros(1_000_000), wall: Micros(1_700_000_000_000_000) }
 }
 
 /// The member id of a node. `life` counts its disks.
@@ -147,15 +147,14 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
         session_cache_bytes: size.cache_bytes,
         segment_bytes: size.segment_bytes,
         log_kept_bytes: size.log_kept_bytes,
-        awaited_tokens_min: 1,
         urgent_backlog_bytes: 512,
         kept_events: 0,
-        in_use_micros: 0,
+        in_use_period: Duration::ZERO,
         lost_archives: Vec::new(),
-        erase_pause_micros: u64::MAX,
-        scrub_interval_micros: Some(SERVER_SCRUB_INTERVAL),
-        merge_pause_micros: Some(MERGE_PAUSE),
-        expired_kept_micros: u64::MAX,
+        erase_pause: Duration::MAX,
+        scrub_interval: Some(SERVER_SCRUB_INTERVAL),
+        merge_pause: Some(MERGE_PAUSE),
+        expired_retention: Duration::MAX,
         has_archive: false,
         cluster: Cluster {
             own,
@@ -164,11 +163,11 @@ pub(crate) fn options(own: NodeId, size: Size) -> Options {
             write: (1..=3).map(|name| NameTag(name).into()).collect(),
             factor: 3,
             timing: Timing {
-                tick_micros: STEP,
+                tick: Duration::from_micros(STEP),
                 election_ticks: 10,
                 heartbeat_ticks: 2,
                 quiet_ticks: 20,
-                pulse_micros: 5 * STEP,
+                pulse_interval: Duration::from_micros(5 * STEP),
                 ..Timing::DEFAULT
             },
             is_copy: false,
@@ -326,7 +325,7 @@ impl<W: Watch> Trio<W> {
                 }
             }
         }
-        let rests = self.nodes[&own].store.is_quiet(self.now.monotonic);
+        let rests = self.nodes[&own].store.is_quiet(self.now.monotonic.as_micros());
         self.work(own);
         quiet && rests
     }
@@ -354,7 +353,7 @@ impl<W: Watch> Trio<W> {
 
     /// Finishes some operations of a node's disk.
     fn work(&mut self, own: NodeId) {
-        let now = self.now.monotonic;
+        let now = self.now.monotonic.as_micros();
         let store = &self.nodes[&own].store;
         let log = store.log.is_some() && store.log_held <= now && self.dice.permille(600);
         let store = &self.nodes[&own].store;
@@ -384,7 +383,7 @@ impl<W: Watch> Trio<W> {
             Some(Strike::Fatal(landed)) => return self.strike_down(own, landed),
             Some(Strike::PowerCut) => return self.strike_all(),
             Some(Strike::Slow(micros)) => {
-                member.store.log_held = self.now.monotonic + micros;
+                member.store.log_held = self.now.monotonic.as_micros() + micros;
                 return;
             }
             _ => {}
@@ -408,7 +407,7 @@ impl<W: Watch> Trio<W> {
             Some(Strike::PowerCut) => return self.strike_all(),
             Some(Strike::NoSpace) => Done::Completed(member.store.refuse_next()),
             Some(Strike::Slow(micros)) => {
-                member.store.queue_held = self.now.monotonic + micros;
+                member.store.queue_held = self.now.monotonic.as_micros() + micros;
                 return;
             }
             _ => member.store.finish_next(),
@@ -438,7 +437,7 @@ impl<W: Watch> Trio<W> {
     /// Ends a process after a failed operation. It restarts after a while.
     fn strike_down(&mut self, own: NodeId, landed: usize) {
         self.end(own, landed);
-        self.member(own).restart_at = Some(self.now.monotonic + 300_000);
+        self.member(own).restart_at = Some(self.now.monotonic.as_micros() + 300_000);
     }
 
     /// Cuts the power of all nodes. Some sectors of each log write have landed.
@@ -483,9 +482,9 @@ impl<W: Watch> Trio<W> {
     /// Lets time pass.
     pub(crate) fn pass(&mut self, millis: u64) {
         for _ in 0..(millis * 1_000).div_ceil(STEP) {
-            self.now.monotonic += STEP;
+            self.now.monotonic = self.now.monotonic + Duration::from_micros(STEP);
             self.now.wall.0 += STEP;
-            let now = self.now.monotonic;
+            let now = self.now.monotonic.as_micros();
             let due = |member: &Member| member.restart_at.is_some_and(|at| at <= now);
             let due = self.nodes.iter().filter(|(_, member)| due(member));
             for own in due.map(|(own, _)| *own).collect::<Vec<_>>() {

@@ -66,6 +66,8 @@ pub(crate) struct ArchiveStore {
     /// Whether it supports conditional writes. Otherwise it ignores the conditions.
     keeps_conditions: bool,
     pub(crate) is_unavailable: bool,
+    /// The node whose keys it refuses.
+    pub(crate) refused_node: Option<usize>,
     /// Whether all nodes trusted the first store when it was last replaced.
     pub(crate) was_trusted: bool,
     /// Chance per thousand that a request or its answer is lost.
@@ -88,6 +90,7 @@ impl ArchiveStore {
             newest: 0,
             keeps_conditions,
             is_unavailable: false,
+            refused_node: None,
             was_trusted: false,
             losses: 0,
             micros_max: MICROS_MAX,

@@ -1,12 +1,13 @@
 //! A node's clocks. The monotonic one runs a little fast or slow. The wall clock may also jump or
 //! stop.
 
-use model::ids::{Micros, Now};
+use model::ids::{Instant, Micros, Now};
 
 use crate::base::queue::Time;
 
 /// 2026-01-01T00:00:00Z.
 const WALL_START: u64 = 1_767_225_600_000_000;
+const MONOTONIC_START: u64 = 1_000_000;
 const MILLION: i64 = 1_000_000;
 
 #[derive(Debug, Clone)]
@@ -16,10 +17,17 @@ pub(crate) struct Clock {
     /// The monotonic time when the drift last changed, and the true time of that change.
     shown: u64,
     since: Time,
-    /// Difference between the wall clock and the monotonic clock.
+    /// Difference between the wall clock and the clock that it follows.
     wall: u64,
     /// The time that a stopped wall clock shows.
     frozen: Option<u64>,
+    /// Whether the wall clock follows the true time instead of the monotonic clock.
+    is_synchronized: bool,
+}
+
+/// What a correct wall clock shows.
+pub(crate) fn true_wall(time: Time) -> Micros {
+    Micros(WALL_START + MONOTONIC_START + time.0)
 }
 
 impl Clock {
@@ -29,13 +37,15 @@ impl Clock {
     /// If the clock would run backward or more than twice as fast.
     pub(crate) fn new(drift: i64) -> Clock {
         assert!(drift.abs() <= MILLION / 2, "a clock runs forward");
-        Clock { drift, shown: 1_000_000, since: Time(0), wall: WALL_START, frozen: None }
+        let (shown, since) = (MONOTONIC_START, Time(0));
+        Clock { drift, shown, since, wall: WALL_START, frozen: None, is_synchronized: false }
     }
 
     pub(crate) fn now(&self, time: Time) -> Now {
         let monotonic = self.shown + scale(time - self.since, MILLION + self.drift, MILLION);
-        let wall = self.frozen.unwrap_or(self.wall + monotonic);
-        Now { monotonic, wall: Micros(wall) }
+        let followed = if self.is_synchronized { MONOTONIC_START + time.0 } else { monotonic };
+        let wall = self.frozen.unwrap_or(self.wall + followed);
+        Now { monotonic: Instant::from_micros(monotonic), wall: Micros(wall) }
     }
 
     /// The true time in which the node's clock advances by `micros`, rounded up.
@@ -49,6 +59,11 @@ impl Clock {
         self.wall = self.wall.saturating_add_signed(micros);
     }
 
+    /// Sets the wall clock to the true time, and ends its drift.
+    pub(crate) fn synchronize(&mut self) {
+        (self.wall, self.frozen, self.is_synchronized) = (WALL_START, None, true);
+    }
+
     /// Stops the wall clock until its next jump.
     pub(crate) fn freeze(&mut self, time: Time) {
         self.frozen = Some(self.now(time).wall.0);
@@ -57,7 +72,7 @@ impl Clock {
     /// Changes the drift to `drift` microseconds per second.
     pub(crate) fn set_drift(&mut self, time: Time, drift: i64) {
         assert!(drift.abs() <= MILLION / 2, "a clock runs forward");
-        self.shown = self.now(time).monotonic;
+        self.shown = self.now(time).monotonic.as_micros();
         self.since = time;
         self.drift = drift;
     }

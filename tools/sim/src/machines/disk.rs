@@ -9,7 +9,7 @@
 //!               +-- power cut: any subset of its sectors; and what a lying sync had only promised
 //! ```
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use histories::stored_text;
@@ -127,9 +127,9 @@ pub(crate) struct Disk {
     released: u64,
     /// The bytes that the shard may use, if other programs have taken the rest for good.
     pub(crate) capacity: Option<u64>,
-    /// The first segment of the process, and the one that began without its space.
+    /// The first segment of the process, and those that began without their space.
     first_segment: Option<SegmentNumber>,
-    sparse: Option<SegmentNumber>,
+    sparse: BTreeSet<SegmentNumber>,
     pub(crate) health: Health,
     /// Microseconds spent on log writes since the counter was last reset.
     pub(crate) log_micros: u64,
@@ -174,7 +174,7 @@ impl Disk {
             released: 0,
             capacity: None,
             first_segment: None,
-            sparse: None,
+            sparse: BTreeSet::new(),
             health,
             log_micros: 0,
             bad_reads: 0,
@@ -342,7 +342,7 @@ impl Disk {
         let segments = segments.iter().map(|(number, bytes)| {
             // A start has trimmed the earlier ones.
             let is_own = self.first_segment.is_some_and(|first| first <= *number);
-            if is_own && self.sparse != Some(*number) {
+            if is_own && !self.sparse.contains(number) {
                 bytes.len() as u64
             } else {
                 stored_bytes(bytes)
@@ -370,7 +370,7 @@ impl Disk {
     }
 
     fn finish_log(&mut self, write: LogWrite, counters: &mut Counters) -> Finished {
-        let needs_room = self.health.copies_on_write || self.sparse == Some(write.segment);
+        let needs_room = self.health.copies_on_write || self.sparse.contains(&write.segment);
         if needs_room && !self.take_room(write.buffer.as_slice(), 0, counters) {
             counters.reach(Reached::BatchRefused);
             let offset = usize::try_from(write.offset).expect("an offset fits the memory");
@@ -415,22 +415,26 @@ impl Disk {
     fn prepare(
         &mut self,
         number: SegmentNumber,
-        recycle: Option<SegmentNumber>,
+        mut recycle: Option<SegmentNumber>,
         has_ended: bool,
         counters: &mut Counters,
     ) -> Completion {
+        // A sparse file lacks the space for which a segment is recycled.
+        if let Some(number) = recycle.take_if(|old| self.sparse.remove(old)) {
+            self.submit(DiskOp::SegmentRemove { number });
+        }
         let lacks_room = self.health.full
             || self.free_bytes().is_some_and(|free| free < self.segment_bytes as u64);
         if (*self.first_segment.get_or_insert(number) == number || has_ended) && lacks_room {
             counters.reach_times(Reached::EndedLogContinued, has_ended.into());
-            self.sparse = Some(number);
+            self.sparse.insert(number);
         } else if lacks_room && recycle.is_none() {
             return Completion::NoSpace { what: NoSpace::Segment(number) };
         }
         counters.reach_times(Reached::SegmentRecycled, u64::from(recycle.is_some()));
         self.files.prepare(number, recycle, self.segment_bytes);
         self.removed.clear();
-        Completion::SegmentReady { number, is_sparse: self.sparse == Some(number) }
+        Completion::SegmentReady { number, is_sparse: self.sparse.contains(&number) }
     }
 
     fn read(
@@ -472,7 +476,8 @@ impl Disk {
                 _ => {}
             }
         }
-        (self.mishap, self.first_segment, self.sparse) = (None, None, None);
+        (self.mishap, self.first_segment) = (None, None);
+        self.sparse.clear();
         self.files.crash();
         if end == End::PowerCut {
             self.late.clear();

@@ -4,7 +4,7 @@
 
 use crate::base::count::{Counters, Fault};
 use crate::base::dice::Dice;
-use crate::base::queue::Time;
+use crate::base::queue::{SECOND, Time};
 
 /// The behaviour of the network. Chances are per thousand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +50,8 @@ pub(crate) enum Lane {
 }
 
 const LANES: usize = 2;
+/// Microseconds of traffic that wait for a narrow link. Further messages are dropped.
+const BACKLOG_MAX: u64 = 4 * SECOND;
 
 /// One direction between two nodes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -62,6 +64,10 @@ struct Link {
     slowness: u64,
     /// When the newest message of each lane arrives.
     newest: [Time; LANES],
+    /// The bytes that each lane carries in a second, if the link is narrow.
+    bandwidth: Option<u64>,
+    /// When each lane of a narrow link has sent its backlog.
+    busy_until: [Time; LANES],
 }
 
 #[derive(Debug)]
@@ -81,6 +87,24 @@ impl Network {
     fn place(&self, from: usize, to: usize) -> usize {
         assert!(from < self.nodes && to < self.nodes, "nodes of this cluster");
         from * self.nodes + to
+    }
+
+    /// When a message has left its sender; `None` if a narrow link has no room for it.
+    pub(crate) fn departure(
+        &mut self,
+        (from, to): (usize, usize),
+        lane: Lane,
+        bytes: impl FnOnce() -> usize,
+        now: Time,
+    ) -> Option<Time> {
+        let place = self.place(from, to);
+        let link = &mut self.links[place];
+        let Some(bandwidth) = link.bandwidth else { return Some(now) };
+        let busy_until = &mut link.busy_until[lane as usize];
+        (*busy_until <= now + BACKLOG_MAX).then(|| {
+            *busy_until = now.max(*busy_until) + bytes() as u64 * SECOND / bandwidth;
+            *busy_until
+        })
     }
 
     /// Sends a message: returns when it arrives, which may be once, twice or never.
@@ -167,6 +191,11 @@ impl Network {
     pub(crate) fn slow(&mut self, from: usize, to: usize, micros: u64) {
         let place = self.place(from, to);
         self.links[place].slowness = micros;
+    }
+
+    pub(crate) fn narrow(&mut self, from: usize, to: usize, bytes_per_second: u64) {
+        let place = self.place(from, to);
+        self.links[place].bandwidth = Some(bytes_per_second);
     }
 
     /// Ends the faults of all links.

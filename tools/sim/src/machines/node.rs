@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use model::cluster::{MemberId, NameTag};
-use model::ids::{Placement, ShardId};
-use model::limits::MERGE_PAUSE_MICROS;
+use model::ids::{Duration, Instant, Placement, ShardId};
+use model::limits;
 use raft::{Index, NodeId, Term};
 use shard::ListSummary;
 use shard::cluster::Cluster;
@@ -38,11 +38,12 @@ pub(crate) struct Running {
     pub(crate) chunks_merged: u64,
     pub(crate) table_reads: u64,
     pub(crate) table_merges: u64,
+    pub(crate) learner_waits: u64,
     pub(crate) reports_damage: bool,
     /// The summary that it has published last.
     pub(crate) summary: Option<ListSummary>,
-    /// The monotonic time of its last tick.
-    pub(crate) ticked_at: u64,
+    /// The time of its last tick.
+    pub(crate) ticked_at: Instant,
 }
 
 /// A client's call or tail at a node.
@@ -79,9 +80,10 @@ impl Process {
             chunks_merged: 0,
             table_reads: 0,
             table_merges: 0,
+            learner_waits: 0,
             reports_damage: false,
             summary: None,
-            ticked_at: 0,
+            ticked_at: Instant::ZERO,
             shard,
             inbox: VecDeque::new(),
             turn_planned: false,
@@ -208,26 +210,20 @@ impl Frame {
             session_cache_bytes: self.cache,
             segment_bytes: self.segment_bytes,
             log_kept_bytes: self.log_kept_bytes,
-            // A run has few workers, whose tokens would never reach the server's number.
-            awaited_tokens_min: 1,
             // A few of the small records of a run.
             urgent_backlog_bytes: 512,
             kept_events: 0,
             // Short enough that whole sessions leave within a run.
-            in_use_micros: 1_000_000,
+            in_use_period: Duration::from_secs(1),
             lost_archives: Vec::new(),
-            erase_pause_micros: ERASE_PAUSE,
-            expired_kept_micros: EXPIRED_KEPT,
-            scrub_interval_micros: Some(if self.scrubs_often {
+            erase_pause: ERASE_PAUSE,
+            expired_retention: EXPIRED_KEPT,
+            scrub_interval: Some(if self.scrubs_often {
                 SCRUB_INTERVAL
             } else {
                 SERVER_SCRUB_INTERVAL
             }),
-            merge_pause_micros: Some(if self.has_upkeep {
-                MERGE_PAUSE
-            } else {
-                MERGE_PAUSE_MICROS
-            }),
+            merge_pause: Some(if self.has_upkeep { MERGE_PAUSE } else { limits::MERGE_PAUSE }),
             has_archive: self.has_archive,
             cluster: self.cluster.clone(),
             #[cfg(feature = "sabotage")]
@@ -236,15 +232,15 @@ impl Frame {
     }
 }
 
-/// Microseconds for which an expired session is kept.
-const EXPIRED_KEPT: u64 = 5_000_000;
-/// Microseconds between two passes that erase deleted sessions.
-const ERASE_PAUSE: u64 = 500_000;
-/// Microseconds within which the scrub reads each block.
-const SCRUB_INTERVAL: u64 = 2_000_000;
-pub(crate) const SERVER_SCRUB_INTERVAL: u64 = 7 * 24 * 3_600 * 1_000_000;
-/// Microseconds between two surveys for small chunks.
-pub(crate) const MERGE_PAUSE: u64 = 300_000;
+/// How long an expired session is kept.
+pub(crate) const EXPIRED_KEPT: Duration = Duration::from_secs(5);
+/// The time between two passes that erase deleted sessions.
+pub(crate) const ERASE_PAUSE: Duration = Duration::from_millis(500);
+/// The time within which the scrub reads each block.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const SERVER_SCRUB_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// The time between two surveys for small chunks.
+pub(crate) const MERGE_PAUSE: Duration = Duration::from_millis(300);
 /// The protocol with which a shard writes the files of 0.2.0.
 pub(crate) const OLD_FILES: u16 = 0;
 

@@ -55,6 +55,8 @@ pub(crate) enum Word {
     Done(Completion),
     /// The disk holds too much.
     Evict(EvictionOrder),
+    /// Whether the node's own access to the archive fails.
+    ArchiveFailing(bool),
 }
 
 pub(crate) type TaskRequests = Vec<(u64, TaskRequest)>;
@@ -70,6 +72,7 @@ struct Board {
     newest: u64,
     /// The time on the node's clocks, monotonic and wall.
     now: (Duration, Micros),
+    doubts_clock: bool,
     requests: Vec<(u64, TaskRequest)>,
     answers: BTreeMap<u64, TaskReply>,
     wakers: BTreeMap<u64, Waker>,
@@ -77,6 +80,14 @@ struct Board {
 }
 
 impl Desk {
+    pub(crate) fn doubts_clock(&self) -> bool {
+        self.0.borrow().doubts_clock
+    }
+
+    pub(crate) fn set_doubts_clock(&self, doubts: bool) {
+        self.0.borrow_mut().doubts_clock = doubts;
+    }
+
     async fn request(&self, request: TaskRequest) -> TaskReply {
         let number = {
             let mut board = self.0.borrow_mut();
@@ -199,7 +210,7 @@ impl Tasks {
     /// Runs all tasks as far as they can go. Returns their new requests, and their messages to
     /// shards.
     pub(crate) fn go_on(&mut self, now: Now) -> (TaskRequests, Words) {
-        self.desk.0.borrow_mut().now = (Duration::from_micros(now.monotonic), now.wall);
+        self.desk.0.borrow_mut().now = (Duration::from_micros(now.monotonic.as_micros()), now.wall);
         // A task that releases a lock wakes another.
         while self.running.iter().any(|task| task.woken.0.load(Ordering::Relaxed)) {
             self.running.retain_mut(Task::resume);

@@ -25,6 +25,9 @@ Options apply from left to right, to those that the seed has chosen.
   upgrade=N               the oldest peer protocol for N thousandths of the safety phase
   files=old               the files of 0.2.0 until that upgrade
   damage=on|none          damage on several nodes at once, after the audits
+  ailment=on|none|NAME    one node stays ill after the audits: down full stuck-disk slow-disk
+                          slow-network mute deaf broken-link narrow-link restart-loop no-archive
+                          wrong-clock; role=voter|learner|removed says which
   nodes=N clients=N       the size of the cluster, and the number of ordinary clients
   factor=N                the replication factor, which nodes=N sets to N
   load=light              a short run with few requests and dense faults, as most seeds choose

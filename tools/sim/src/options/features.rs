@@ -3,6 +3,7 @@
 use crate::base::acts::Act;
 use crate::base::dice::{Concern, Dice};
 use crate::base::queue::MILLI;
+use crate::faults::ailment::{Ailment, Illness};
 use crate::machines::node::OLD_FILES;
 use crate::options::{Archiving, Options};
 
@@ -58,6 +59,34 @@ impl Options {
             }
         }
         self.spreads_damage = dice.permille(100);
+        if dice.permille(50) {
+            self.change_illness(|_| {});
+        }
+    }
+
+    /// Adds the seed's illness, and a spare node that can replace the ill one.
+    pub(super) fn change_illness(&mut self, change: impl FnOnce(&mut Illness)) {
+        if self.spare_nodes == 0 && self.nodes < NODES_MAX {
+            self.spare_nodes = 1;
+            self.resize(self.nodes + 1);
+        }
+        let illness = self.illness.get_or_insert(Illness::of(self.seed));
+        change(illness);
+        if illness.ailment == Ailment::NoArchive && self.archive.is_none() {
+            self.set_feature("archive", true);
+        }
+        (self.drill, self.rollback, self.spreads_damage) = (false, false, false);
+        self.acts.retain(|act| *act != Act::ArchiveExchange);
+        self.archive.iter_mut().for_each(|archive| archive.keeps_conditions = true);
+    }
+
+    /// Whether the archive or a second node may stay unfit too, which rightly stops some duties.
+    pub(crate) fn has_other_lasting_faults(&self) -> bool {
+        self.drill
+            || self.rollback
+            || self.spreads_damage
+            || self.acts.contains(&Act::ArchiveExchange)
+            || self.archive.as_ref().is_some_and(|archive| !archive.keeps_conditions)
     }
 
     /// The seed's faults stay, and members change too.

@@ -4,10 +4,11 @@
 use histories::verdict::Kind;
 use model::api::TailOpen;
 use model::ids::{GroupId, Seq};
-use model::limits::{STALE_TAIL_MS, TRANSFERS_PER_SECOND};
+use model::limits::{STALE_TAIL_TIMEOUT, TRANSFERS_PER_SECOND};
 use shard::shard::Shard;
 
 use crate::base::queue::{MILLI, SECOND, Time};
+use crate::faults::ailment::Ailment;
 use crate::faults::nemesis::Operation;
 use crate::machines::node::Caller;
 use crate::scene::Failed;
@@ -23,16 +24,14 @@ const ADAPTATION: u64 = 5 * SECOND;
 /// How long an append may wait afterwards. It may still ask a node without CPU for the leader.
 const USUAL_WAIT_MAX: u64 = 150 * MILLI;
 /// How long the adapted cluster is watched. A stale tail ends in this time.
-const ADAPTED: u64 = STALE_TAIL_MS * MILLI + 2 * SECOND;
+const ADAPTED: u64 = STALE_TAIL_TIMEOUT.as_micros() + 2 * SECOND;
 const SAMPLE_GAP: u64 = 100 * MILLI;
 /// The number of groups with a tail at the sick node.
 const TAILS: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sickness {
-    /// Round trips take 0.4 s.
     SlowNetwork,
-    /// Each write takes 0.15 to 0.25 s.
     SlowDisk,
     HungDisk,
     /// The node runs for a tenth of the time.
@@ -56,7 +55,7 @@ impl World {
 
     /// Drains all nodes but a slow one, which must then take their groups.
     fn drain_others(&mut self, slow: usize, sickness: Sickness) -> Result<(), Failed> {
-        self.infect(slow, sickness);
+        self.sicken(slow, sickness);
         self.pass(ADAPTATION + self.handover_time(slow, sickness));
 
         let others: Vec<usize> = (0..self.nodes.len()).filter(|node| *node != slow).collect();
@@ -76,7 +75,7 @@ impl World {
         let tails = self.open_tails(node);
         self.pass(SAMPLE_GAP);
         let before = self.transfers_beside(node);
-        self.infect(node, sickness);
+        self.sicken(node, sickness);
         self.watch_others(node, sickness, false)?;
         self.stage().delivered.clear();
         tails.iter().for_each(|(_, session)| self.probe(*session));
@@ -117,18 +116,11 @@ impl World {
         tails
     }
 
-    fn infect(&mut self, node: usize, sickness: Sickness) {
+    fn sicken(&mut self, node: usize, sickness: Sickness) {
         match sickness {
-            Sickness::SlowNetwork => {
-                for other in (0..self.nodes.len()).filter(|other| *other != node) {
-                    self.network.slow(node, other, 200 * MILLI);
-                    self.network.slow(other, node, 200 * MILLI);
-                }
-            }
-            Sickness::SlowDisk => {
-                self.health(node, |disk| disk.write_micros = (150 * MILLI, 250 * MILLI))
-            }
-            Sickness::HungDisk => self.health(node, |disk| disk.stuck = true),
+            Sickness::SlowNetwork => self.infect(node, Ailment::SlowNetwork),
+            Sickness::SlowDisk => self.infect(node, Ailment::SlowDisk),
+            Sickness::HungDisk => self.infect(node, Ailment::StuckDisk),
             // It is paused before each sample.
             Sickness::SlowCpu => {}
             Sickness::PowerLoss => self.stop_nodes(&[node], Loss::Silent),

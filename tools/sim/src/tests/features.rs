@@ -48,14 +48,6 @@ fn scripts_meet_the_next_life_of_an_id() {
 }
 
 #[test]
-fn tokens_are_held_under_faults() {
-    reaches(
-        "extras=none nodes=3 runs=on doublings=on faults=kill,partition calm=1000 seconds=6",
-        &[Reached::TokenHeld, Reached::GroupsDoubled],
-    );
-}
-
-#[test]
 fn old_chunks_are_repacked_under_faults() {
     reaches(
         "extras=none deletions=on files=old faults=kill,power-cut,disk-full calm=1000 seconds=6",

@@ -46,7 +46,7 @@ fn clocks_drift_and_jump() {
     let mut clock = Clock::new(100_000);
     let start = clock.now(Time(0));
     let later = clock.now(Time(10 * SECOND));
-    assert_eq!(later.monotonic - start.monotonic, 11 * SECOND);
+    assert_eq!(later.monotonic.since(start.monotonic).as_micros(), 11 * SECOND);
     let lasts = clock.lasts(11 * SECOND);
     assert!((10 * SECOND..10 * SECOND + 2).contains(&lasts), "{lasts}");
     clock.jump(-3_600_000_000);
@@ -56,7 +56,7 @@ fn clocks_drift_and_jump() {
     clock.set_drift(Time(10 * SECOND), -100_000);
     assert_eq!(clock.now(Time(10 * SECOND)), jumped);
     let end = clock.now(Time(20 * SECOND));
-    assert_eq!(end.monotonic - jumped.monotonic, 9 * SECOND);
+    assert_eq!(end.monotonic.since(jumped.monotonic).as_micros(), 9 * SECOND);
     clock.freeze(Time(20 * SECOND));
     assert_eq!(clock.now(Time(30 * SECOND)).wall, end.wall);
 }

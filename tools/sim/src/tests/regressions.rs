@@ -131,7 +131,25 @@ fn a_slow_learner_becomes_a_voter_after_several_snapshots() {
 /// The log outran every snapshot of a voter, so it never consented to another node's replacement.
 #[test]
 fn a_damaged_node_is_replaced_although_a_voter_is_slow() {
-    counts_of("27010501583 features=some");
+    // This seed's cluster makes the state likely. Each pace of its faults gives another run.
+    let paces = (200..400).step_by(10);
+    let mut runs = paces.map(|calm| counts_of(&format!("27010501583 features=some calm={calm}")));
+    let states = [Reached::VoterAwaited, Reached::DamagedFilesReplaced];
+    assert!(runs.any(|run| states.iter().all(|it| run.reached(*it) > 0)), "never {states:?}");
+}
+
+/// A learner with a stuck disk kept its snapshot alive, so the leader held erased text for it.
+#[test]
+#[ignore = "slow"]
+fn a_snapshot_for_a_stuck_learner_does_not_stop_erasure() {
+    counts_of("27010500054 features=some ailment=on");
+    counts_of("27010500177 features=some ailment=on");
+}
+
+/// The simulator ordered a node that ran alone to add members, which a server refuses.
+#[test]
+fn a_single_founder_grows_to_three_nodes_before_one_falls_ill() {
+    counts_of("27010600200 features=some ailment=on");
 }
 
 /// The repair of a fork never ended. It needed shared events that the source's objects had lost.
@@ -150,4 +168,11 @@ fn a_delayed_adoption_leaves_no_gap_in_a_session() {
 #[test]
 fn a_lost_vote_does_not_revive_the_previous_leader() {
     counts_of("8612519 features=some");
+}
+
+/// Archive marks made a flush larger than the reserve. The logs then ended, and took no deletion.
+#[test]
+#[ignore = "slow"]
+fn deletions_commit_although_no_checkpoint_fits() {
+    counts_of("771200090");
 }

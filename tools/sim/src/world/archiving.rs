@@ -9,7 +9,7 @@ use histories::history::{Stored, stored};
 use histories::verdict::Kind;
 use model::api::{Reply, Unarchived};
 use model::health::Cause;
-use model::ids::{ArchiveId, Seq};
+use model::ids::{ArchiveId, Seq, SessionId};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
 use model::request::Query;
 use objects::Objects;
@@ -108,7 +108,11 @@ impl World {
         number: u64,
         asked: crate::machines::archive_store::Asked,
     ) {
-        let reply = self.archive_store.take(asked, &mut self.counters);
+        let reply = if self.archive_store.refused_node == Some(node) {
+            Err(ArchiveError::Permanent("the archive refuses the node's keys".to_owned()))
+        } else {
+            self.archive_store.take(asked, &mut self.counters)
+        };
         let at = self.now() + self.archive_store.way();
         self.queue.plan(at, Event::Task { node, life, number, answer: TaskReply::Store(reply) });
     }
@@ -118,12 +122,15 @@ impl World {
         self.update_contest();
         let clocks = self.nodes[node].clock.now(self.now());
         let Some(process) = &mut self.nodes[node].process else { return };
+        let range = process.shards[0].shard.clock_range();
+        process.tasks.desk().set_doubts_clock(!range.contains(clocks));
         let (requests, words) = Tasks::go_on(&mut process.tasks, clocks);
         let (now, life) = (self.now(), self.nodes[node].life);
         for (shard, word) in words {
             let input = match word {
                 Word::Done(completion) => Input::Disk(completion),
                 Word::Evict(order) => Input::Evict(order),
+                Word::ArchiveFailing(is_failing) => Input::ArchiveFailing(is_failing),
             };
             self.input(node, shard, input);
         }
@@ -294,10 +301,14 @@ impl World {
         self.findings.add(Kind::NotCaughtUp, text);
     }
 
-    /// The events that a restore finds of a session, in whichever layout has more.
     pub(super) fn restored(&self, session: usize) -> Result<Vec<Stored>, String> {
+        self.restored_events(&self.ground.names[session])
+    }
+
+    /// The events that a restore finds of a session, in whichever layout has more.
+    pub(super) fn restored_events(&self, id: &SessionId) -> Result<Vec<Stored>, String> {
         let (bucket, catalog) = (self.archive_store.frozen(), Catalog::default());
-        let (id, mut events) = (&self.ground.names[session], Vec::new());
+        let mut events = Vec::new();
         let read = async {
             catalog.refresh(&bucket).await?;
             let marked = Marked::read(&bucket, Some(id)).await?;
@@ -313,17 +324,17 @@ impl World {
             }
             Ok(())
         };
-        at_once(read).map_err(|error| format!("session {session}: {error}"))?;
-        let in_v1 = self.archived(session)?;
+        at_once(read).map_err(|error| format!("session {id}: {error}"))?;
+        let in_v1 = self.archived(id)?;
         Ok(if events.len() < in_v1.len() { in_v1 } else { events })
     }
 
     /// The events of a session in the layout `v1`, from the first one without a gap.
-    fn archived(&self, session: usize) -> Result<Vec<Stored>, String> {
+    fn archived(&self, id: &SessionId) -> Result<Vec<Stored>, String> {
         let mut events: Vec<Stored> = Vec::new();
         loop {
             let start = keys::object_start(Seq(events.len() as u64 + 1));
-            let key = keys::events(&self.ground.names[session], start);
+            let key = keys::events(id, start);
             let Some(body) = self.archive_store.first(&key) else { return Ok(events) };
             let lines = chunk::parse(&key, body).map_err(|error| error.to_string())?;
             for line in lines {

@@ -18,11 +18,6 @@ pub(crate) enum Event {
         shard: u32,
         life: u32,
     },
-    /// A shard has asked for a turn at this time.
-    TurnDue {
-        node: usize,
-        shard: u32,
-    },
     /// A shard's clock ticks.
     Tick {
         node: usize,
@@ -53,6 +48,11 @@ pub(crate) enum Event {
     },
     Start {
         node: usize,
+    },
+    /// A node in a restart loop ends again.
+    Crash {
+        node: usize,
+        period: u64,
     },
     /// A node that cannot open its files asks the others whether it may replace them.
     Replace {
@@ -178,8 +178,8 @@ impl Event {
             Event::Double => (24, 0),
             Event::Upgrade => (25, 0),
             Event::CutAudit { .. } => (26, 0),
+            Event::Crash { node, .. } => (29, *node),
             Event::Replace { node } => (27, *node),
-            Event::TurnDue { node, shard } => (28, node * 8 + *shard as usize),
         };
         (kind << 32) + (who as u64 & 0xffff_ffff)
     }

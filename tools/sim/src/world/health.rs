@@ -41,7 +41,7 @@ impl World {
         over("inputs", inbox as u64, 1 << 20);
     }
 
-    /// Counts what a shard has scrubbed, loaded and merged in its last turn.
+    /// Counts what a shard has scrubbed, loaded, merged and waited for in its last turn.
     pub(crate) fn count_upkeep(&mut self, node: usize, shard: u32) {
         let running = self.nodes[node].running(shard).expect("it has just run");
         let facts = running.shard.facts();
@@ -52,6 +52,12 @@ impl World {
             (Reached::TablesMerged, &mut running.table_merges, facts.table_merges),
         ] {
             self.counters.reach_times(place, count - std::mem::replace(counted, count));
+        }
+
+        let waits = facts.learner_waits
+            - std::mem::replace(&mut running.learner_waits, facts.learner_waits);
+        if waits > 0 && running.shard.memberships().all(|members| members.learners.is_empty()) {
+            self.counters.reach_times(Reached::VoterAwaited, waits);
         }
     }
 

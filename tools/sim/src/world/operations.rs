@@ -345,7 +345,7 @@ impl World {
             let this = &mut self.nodes[node];
             this.paused_until = now;
             this.stalled_until.fill(now);
-            this.clock.jump(0);
+            this.clock.synchronize();
             if this.broken.is_some() {
                 self.change_disk(node, MILLI);
             } else if this.is_up() && this.config < self.config {

@@ -54,6 +54,11 @@ impl World {
         }
     }
 
+    /// A founder that runs alone refuses operators' orders. It needs a new configuration.
+    pub(crate) fn restart_into_cluster(&mut self) {
+        self.end(0, End::Kill, Some(RESTART));
+    }
+
     /// Whether no group would be left to nodes half of which have lost data.
     fn may_be_left(&self) -> bool {
         let damaged: Vec<NameTag> =

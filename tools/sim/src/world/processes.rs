@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use histories::verdict::Kind;
 use model::cluster::PROTOCOL_6;
+use model::ids::Duration;
 use shard::cluster::{Cluster, replacement};
 use shard::recovery::check_owner;
 use shard::timing::Timing;
@@ -31,11 +32,11 @@ impl World {
             write: self.data_nodes(),
             factor: options.factor,
             timing: Timing {
-                tick_micros: TICK,
+                tick: Duration::from_micros(TICK),
                 election_ticks: options.election_ticks,
                 heartbeat_ticks: 2,
                 quiet_ticks: 20,
-                pulse_micros: 100 * MILLI,
+                pulse_interval: Duration::from_micros(100 * MILLI),
                 spare_pulses: options.spare_pulses,
             },
             is_copy: self.nodes[node].is_copy,

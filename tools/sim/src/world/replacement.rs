@@ -1,8 +1,9 @@
 //! A node that cannot open its files replaces them without an operator, once the others consent.
 
 use histories::verdict::Kind;
+use model::ids::Instant;
 use raft::{Index, NodeId};
-use shard::cluster::replacement::{Consent, Decision, PAUSE_MICROS, Responder, Rounds};
+use shard::cluster::replacement::{Consent, Decision, PAUSE, Responder, Rounds};
 use shard::effect::Input;
 use shard::shard::Shard;
 
@@ -16,7 +17,7 @@ impl World {
         self.damage.found_out(node);
         self.nodes[node].unopened =
             Some(Unopened { damage, committed: self.marks(), rounds: Rounds::default() });
-        self.queue.plan(self.now() + PAUSE_MICROS, Event::Replace { node });
+        self.queue.plan(self.now() + PAUSE.as_micros(), Event::Replace { node });
     }
 
     /// One round of requests.
@@ -29,7 +30,7 @@ impl World {
         if decision != Decision::Discard {
             self.counters
                 .reach_times(Reached::ReplacementDelayed, (decision == Decision::Wait).into());
-            self.queue.plan(self.now() + PAUSE_MICROS, Event::Replace { node });
+            self.queue.plan(self.now() + PAUSE.as_micros(), Event::Replace { node });
             return;
         }
         let committed = unopened.committed.clone();
@@ -59,7 +60,7 @@ impl World {
             is_damaged: self.shards_of(node).any(Shard::is_damaged),
             verified: self.shards_of(node).map(Shard::verified).min()?,
         };
-        let (now, requester) = (self.now().0, &self.nodes[requester]);
+        let (now, requester) = (Instant::from_micros(self.now().0), &self.nodes[requester]);
         let process = (requester.tag, u64::from(requester.life));
         let requests = &mut self.nodes[node].process.as_mut()?.replacements;
         let consent = requests.respond(&responder, process, now);

@@ -35,9 +35,9 @@ use crate::world::{HARNESS, World};
 /// an election or two, and for a slow replica to catch up.
 const TIMEOUTS_MAX: u64 = 20;
 /// Microseconds that successive membership changes may take.
-const MEMBERS: u64 = 30 * SECOND;
+pub(super) const MEMBERS: u64 = 30 * SECOND;
 /// Maximum microseconds of a snapshot.
-const SNAPSHOT: u64 = 120 * SECOND;
+pub(super) const SNAPSHOT: u64 = 120 * SECOND;
 /// Maximum microseconds of the final audit's requests.
 const AUDIT: u64 = 20 * SECOND;
 
@@ -140,6 +140,7 @@ pub(crate) fn run(options: Options, trace: bool) -> Report {
         world.audit_spread_damage();
     }
     world.audit_rollback(past);
+    world.audit_ailment();
     world.report(&logs, recovery)
 }
 
@@ -262,7 +263,12 @@ impl World {
         // Founders know no zones, so groups move once the zones are set.
         let moves = 0 < self.options.zones && self.wanted(GroupId(0)).len() < self.write.len();
         let members = if changes == 0 && !moves { 0 } else { MEMBERS };
-        TIMEOUTS_MAX * self.options.election() + 5 * SECOND + members
+        self.election_recovery() + members
+    }
+
+    /// The same if no group changes its members.
+    pub(super) fn election_recovery(&self) -> u64 {
+        TIMEOUTS_MAX * self.options.election() + 5 * SECOND
     }
 
     /// Checks that everything works within some election timeouts after the faults have ended. If
@@ -458,8 +464,15 @@ impl World {
 
     /// The groups with a leader, and the sessions that all shards list, in order.
     pub(super) fn list_all(&mut self) -> (Vec<GroupId>, Vec<SessionId>) {
+        self.list_without(None)
+    }
+
+    pub(super) fn list_without(
+        &mut self,
+        skipped: Option<usize>,
+    ) -> (Vec<GroupId>, Vec<SessionId>) {
         let (mut groups, mut shown) = (Vec::new(), Vec::new());
-        for node in 0..self.nodes.len() {
+        for node in (0..self.nodes.len()).filter(|node| Some(*node) != skipped) {
             for _ in 0..self.nodes[node].shards {
                 let list = List {
                     cursor: None,

@@ -1,5 +1,6 @@
 //! The alert rules: one for each cause of a problem that `status` reports, and some that need the
-//! history of a series.
+//! history of a series. Each rule keeps the labels of its target, by which alerts are routed, so
+//! none aggregates with `by`.
 
 use std::fmt::Write as _;
 
@@ -35,20 +36,7 @@ pub(crate) fn rules() -> String {
 }
 
 fn condition(cause: Cause) -> String {
-    let problem = format!("{}{{cause='{}'}} > 0", Metric::Problem.name(), cause.name());
-    let any = |metric: Metric| format!("sum by (instance) ({}) > 0", metric.name());
-    // With these series, the rules also cover a cluster that is not yet upgraded from 0.2.0.
-    let released = match cause {
-        Cause::NotReady => any(Metric::GroupsNotReady),
-        Cause::DiskFull => any(Metric::NoSpace),
-        Cause::ShortOfCpu => any(Metric::Slow),
-        // The metric is zero if the certificate has no end date.
-        Cause::CertificateExpires => {
-            format!("({} > 0) < time() + 14 * 86400", Metric::TlsCertificateExpiry.name())
-        }
-        _ => return problem,
-    };
-    format!("{released} or on (instance) {problem}")
+    format!("{}{{cause='{}'}} > 0", Metric::Problem.name(), cause.name())
 }
 
 #[rustfmt::skip]
@@ -71,7 +59,9 @@ fn alert(cause: Cause) -> Alert {
         Cause::ShortOfCpu => ("StarciteShortOfCpu", WARNING, "10m",
             "A core gets too little CPU time, so the node transfers leaderships to other nodes."),
         Cause::NodeSlow => ("StarciteNodeSlow", WARNING, "10m",
-            "A node with a slow network or disk gets no leaderships; `starcite status` names it."),
+            "A slow or unfit node gets no leaderships; `starcite status` names it and the cause."),
+        Cause::ClockWrong => ("StarciteClockWrong", WARNING, "1m",
+            "The node's clock differs from those of most nodes, so it is not ready; correct it."),
         Cause::DiskFull => ("StarciteDiskFull", CRITICAL, "1m",
             "The disk lacks space for appends or for a copy of a group; free some space."),
         Cause::DiskLow => ("StarciteDiskLow", CRITICAL, "5m",
@@ -134,35 +124,79 @@ fn alert(cause: Cause) -> Alert {
 /// The alerts that have no cause in `status`, with their conditions.
 #[rustfmt::skip]
 fn others() -> Vec<(Alert, String)> {
-    let grows = |series: &str| format!("sum by (instance) (rate({series}[5m])) > 0");
-    let (sync, audit) = (Metric::LogSync.name(), Metric::AuditLinesDropped.name());
+    let grows = |metric: Metric| format!("{} > 0", node_rate(metric, ""));
+    let build = Metric::BuildInfo.name();
     let anonymous = AuditClass::Unauthenticated.name();
     vec![
         // The second series selects the targets that are nodes, whatever their job is called.
         (("StarciteUnreachable", CRITICAL, "2m",
             "Prometheus cannot scrape the node; check whether its process runs."),
-            format!("up == 0 and on (job, instance) max_over_time({}[7d])", Metric::BuildInfo.name())),
+            format!("up == 0 and on (job, instance) max_over_time({build}[7d])")),
+        // Pods can return as other targets, or as none.
+        (("StarciteClusterDown", CRITICAL, "5m",
+            "No node of the cluster responds to Prometheus; check its pods or processes."),
+            format!("max without (version) (max_over_time({build}[1d])) unless on (job, namespace) {build}")),
+        // Other programs export the first series too.
+        (("StarciteNodeRestarting", CRITICAL, "0m",
+            "The node has restarted four times in half an hour; check its exit status and memory."),
+            format!("changes({}[30m]) > 3 and on (job, instance) max_over_time({build}[30m])",
+                Metric::ProcessStartTime.name())),
+        (("StarciteRequestsFail", CRITICAL, "5m",
+            "Over 5 % of the requests get a status of 5xx; check `starcite status` and the log."),
+            requests_fail()),
+        (("StarciteAppendsSlow", WARNING, "10m",
+            "Over 1 % of the appends take more than half a second; check disk, CPU and network."),
+            format!("{} > 500", node_quantile(0.99, Metric::RequestDuration))),
+        // The kubelet exports this series for the chart's container.
+        (("StarciteBackupFails", WARNING, "30m",
+            "A pod's scheduled backup fails; read the log of its container starcite-backup."),
+            "rate(prober_probe_total{container='starcite-backup',result='failed'}[5m]) > 0".to_owned()),
         (("StarciteArchiveRenewalFails", WARNING, "5m",
             "The node cannot renew its S3 credentials; `starcite status` shows the error."),
             format!("{} > 0", Metric::ArchiveRenewalFailing.name())),
         (("StarciteBackpressure", WARNING, "10m",
             "Requests are refused (backpressure): memory, log or disk is full."),
-            grows(Metric::EventStoreBackpressure.name())),
+            grows(Metric::EventStoreBackpressure)),
         (("StarciteSlowDisk", WARNING, "10m",
             "The median log sync takes more than 5 ms; `starcite doctor` measures the drive."),
-            format!("histogram_quantile(0.5, sum by (instance, le) (rate({sync}_bucket[5m]))) > 0.005")),
+            format!("{} > 0.005", node_quantile(0.5, Metric::LogSync))),
         (("StarciteDamagedBlocks", CRITICAL, "0m",
             "Stored blocks are damaged or can't be read; replace the drive."),
-            grows(Metric::ChunkReadFailures.name())),
+            grows(Metric::ChunkReadFailures)),
         (("StarciteErasureFails", WARNING, "0m",
             "Events of deleted sessions cannot be overwritten; the server's log names the file."),
-            grows(Metric::ErasuresFailed.name())),
+            grows(Metric::ErasuresFailed)),
         (("StarciteConnectionsRefused", WARNING, "5m",
             "Too many connections are open; raise the limit on open files."),
-            grows(Metric::ConnectionsRefused.name())),
+            grows(Metric::ConnectionsRefused)),
         // Any scanner could set off an alert on the lines of unauthenticated requests.
         (("StarciteAuditLinesDropped", WARNING, "0m",
             "Audit lines were dropped; check the log's reader, and look for a flood of refusals."),
-            grows(&format!("{audit}{{class!='{anonymous}'}}"))),
+            format!("{} > 0", node_rate(Metric::AuditLinesDropped, &format!("{{class!='{anonymous}'}}")))),
     ]
+}
+
+/// Failed health checks count as reads. So reads are judged only on a node that passes them: one
+/// that leads groups, unlike a drained one, and is ready.
+fn requests_fail() -> String {
+    let failed_share = |methods: &str| {
+        let failed = node_rate(Metric::EdgeHttp, &format!("{{{methods},status_class='5xx'}}"));
+        let all = node_rate(Metric::EdgeHttp, &format!("{{{methods}}}"));
+        format!("{failed} / {all} > 0.05")
+    };
+    let writes = failed_share("method!~'GET|HEAD|OPTIONS'");
+    let reads = failed_share("method=~'GET|HEAD'");
+    let [led, not_ready] = [Metric::GroupsLed, Metric::GroupsNotReady]
+        .map(|metric| format!("sum without (shard) ({})", metric.name()));
+
+    format!("{writes} or ({reads} and {led} > 0 and {not_ready} == 0)")
+}
+
+/// The rate of a counter for a whole node. `suffix` follows the metric's name.
+fn node_rate(metric: Metric, suffix: &str) -> String {
+    format!("sum without ({}) (rate({}{suffix}[5m]))", metric.labels().join(", "), metric.name())
+}
+
+fn node_quantile(quantile: f64, histogram: Metric) -> String {
+    format!("histogram_quantile({quantile}, {})", node_rate(histogram, "_bucket"))
 }

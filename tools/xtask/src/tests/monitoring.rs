@@ -3,17 +3,26 @@
 use std::fs;
 
 use model::health::Cause;
+use model::metric::Metric;
 
 use crate::monitoring::rules;
 
 #[test]
 fn each_cause_of_a_problem_has_a_rule() {
     for cause in Cause::ALL {
-        assert_eq!(
-            rules().matches(&format!("{{cause='{}'}}", cause.name())).count(),
-            1,
-            "{cause:?}"
-        );
+        let rule = format!("expr: \"{}{{cause='{}'}} > 0\"", Metric::Problem.name(), cause.name());
+        assert_eq!(rules().matches(&rule).count(), 1, "{cause:?}");
+    }
+}
+
+#[test]
+fn no_rule_drops_the_labels_of_its_target() {
+    for expression in rules().lines().filter(|line| line.trim().starts_with("expr:")) {
+        let aggregations = ["sum", "min", "max", "avg", "count", "group"];
+        let words: Vec<&str> = expression.split([' ', '(', '"']).collect();
+        for pair in words.windows(2).filter(|pair| aggregations.contains(&pair[0])) {
+            assert_eq!(pair[1], "without", "{expression}");
+        }
     }
 }
 

@@ -1,4 +1,5 @@
 mod cited_tests;
+mod json_values;
 mod links;
 mod order;
 mod width;
@@ -147,6 +148,12 @@ fn edges_between_crates() {
     let found = tidy::check(&files);
     assert_eq!(found.len(), 1);
     assert!(found[0].to_string().contains("`raft` must not depend on `shard`"));
+
+    let findings_with = |name: &str| {
+        let shard = manifest("shard", &format!("[dev-dependencies]\n{name}.workspace = true"));
+        findings_of(&[manifest(name, ""), shard]).len()
+    };
+    assert_eq!([findings_with("pure-features"), findings_with("features")], [0, 1]);
 }
 
 #[test]

@@ -17,8 +17,15 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn dismiss_ended(node: &impl Node) {
     let board = node.board();
     loop {
-        board.wait_until(|| !board.failing_sessions().is_empty()).await;
+        board
+            .wait_until(|| board.has_probably_deleted() || !board.failing_sessions().is_empty())
+            .await;
         node.sleep(CHECK_INTERVAL).await;
+        for session in board.take_probably_deleted() {
+            if !has_ended(node, &session.life).await {
+                board.is_unreadable(&session);
+            }
+        }
         for session in board.failing_sessions() {
             if has_ended(node, &session.life).await {
                 board.dismiss(&session);

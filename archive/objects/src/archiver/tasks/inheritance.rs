@@ -128,6 +128,11 @@ async fn is_missing(
     if call::found(found).ok()?.is_some_and(|it| it.row.life() == life.life) {
         return Some(false);
     }
+    // The archive may lack the expiry of a session that only awaits its deletion.
+    let deletion = node.request(call::deletion(life.session().clone(), Some(life.life.created_at)));
+    if call::found(deletion.await).ok()?.is_some_and(|receipt| receipt.erased_at.is_none()) {
+        return Some(false);
+    }
     let is_deleted = node.worker().look_up(async |store| store.is_deleted(life).await);
     Some(!is_deleted.await.ok()?)
 }

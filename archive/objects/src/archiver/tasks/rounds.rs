@@ -1,5 +1,7 @@
 //! Copies sessions in the layout `v1` and to PostgreSQL. Each core has its own rounds, for the
 //! sessions that its shards lead.
+//!
+//! A round spreads its writes over half the flush interval, unless many new events wait.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -82,6 +84,7 @@ impl<N: Node> Rounds<'_, N> {
     async fn run_one(&mut self, archive: ArchiveId, linger: Duration, time: Duration) -> bool {
         let (mut round, mut is_behind) = (Round::default(), false);
         let scope = Scope::Core(self.node.core());
+        let began_at = self.node.now();
         loop {
             let limit = ARCHIVE_SESSIONS_PER_SCAN;
             let page = self.node.unarchived(Unarchived { archive, limit }).await;
@@ -99,7 +102,7 @@ impl<N: Node> Rounds<'_, N> {
             }
             if round.is_over() {
                 if !is_behind {
-                    self.node.board().progress().complete_round(scope, self.node.now());
+                    self.node.board().progress().complete_round(scope, began_at);
                 }
                 return is_behind;
             }

@@ -16,6 +16,11 @@ pub(super) async fn run(node: &impl Node, erase_within: Duration) {
     node.sleep(period.min(FIRST_PAUSE)).await;
     loop {
         node.board().wait_until(|| node.status().may_write()).await;
+        // A clock that is ahead would remove deletion marks early.
+        if !node.trusts_clock() {
+            node.sleep(period.min(FIRST_PAUSE)).await;
+            continue;
+        }
         let Ok(next) = node.writer().sweep(node.wall(), after.as_deref()).await else {
             node.sleep(period.min(FIRST_PAUSE)).await;
             continue;

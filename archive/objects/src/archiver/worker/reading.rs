@@ -58,7 +58,7 @@ impl<S: Backend, C: Clock> Worker<S, C> {
             self.check_archive(archive).await?;
             let events = self.read_cached(source, wanted.into_inner(), nearby).await;
             if events.as_ref().is_err_and(ArchiveError::is_of_session) {
-                self.board.is_unreadable(source.0);
+                self.report_unreadable(source.0).await;
             }
             let events = events?;
             // The archive may have been replaced in the meantime.

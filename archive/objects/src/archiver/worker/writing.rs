@@ -44,6 +44,9 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         let inserted = written.as_ref().ok().map(|(_, stored)| stored.inserted);
         count_write(&row.creator.tenant_id, &sizes, inserted, self.clock.now() - start);
         let (archive, stored) = written?;
+        if stored.inserted > 0 {
+            self.board.access().on_stored();
+        }
         // A store without conditional writes declines an incomplete object in every round.
         if first <= stored.last {
             self.board.count_change();
@@ -93,7 +96,11 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
         let put = self.in_bucket(archive, ArchiveOperation::Write, async |bucket| {
             let living = frames.iter().filter(|it| !self.deleted.lock().has(&it.life));
             let masked = living.map(|it| self.masked(it)).collect::<Result<Vec<_>, _>>()?;
-            packs::put(bucket, &masked, now).await
+            let key = packs::put(bucket, &masked, now).await?;
+            if key.is_some() {
+                self.board.access().on_stored();
+            }
+            Ok(key)
         });
         put.await.inspect(|_| self.board.count_change())
     }
@@ -109,6 +116,7 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
             }
             let masked = self.masked(&frame)?;
             folder::put(bucket, &masked).await?;
+            self.board.access().on_stored();
             Ok(Some(masked.name.end))
         });
         put.await.inspect(|_| self.board.count_change())
@@ -158,14 +166,17 @@ impl<S: Backend, C: Clock> Writer for Worker<S, C> {
     }
 
     async fn erase_step(&self, life: &NumberedLife, what: &EraseStep) -> ArchiveResult<()> {
-        match what {
-            EraseStep::Text { redactions, step } => self.redact(life, redactions, *step).await?,
-            _ => self.delete(life, what).await?,
-        }
+        let erased = match what {
+            EraseStep::Text { redactions, step } => self.redact(life, redactions, *step).await,
+            _ => self.delete(life, what).await,
+        };
         if what.archive().is_some() {
-            self.board.count_change();
+            self.board.set_erase_error(erased.as_ref().err().map(ArchiveError::to_string));
+            if erased.is_ok() {
+                self.board.count_change();
+            }
         }
-        Ok(())
+        erased
     }
 }
 

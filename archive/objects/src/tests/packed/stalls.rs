@@ -40,7 +40,7 @@ fn stalls(node: &Node, act: impl Fn(u64)) -> Vec<(u64, Stall)> {
         let events = Some(waiting.sum()).filter(|events| 0 < *events);
         let mut progress = node.board().progress();
         found.extend(progress.stall(PATIENCE, node.now()).map(|stall| (second, stall)));
-        progress.count(0, events, node.now());
+        progress.count(0, events, PATIENCE, node.now());
     }
     found
 }
@@ -119,4 +119,15 @@ fn a_large_object_has_the_time_of_a_slow_upload() {
     });
     assert_eq!(found, []);
     assert_whole(&node);
+}
+
+#[test]
+fn a_session_that_is_always_too_busy_for_packs_is_no_stall() {
+    let node = Node::on(&Memory::default());
+    let found = stalls(&node, |second| {
+        if second < 120 && second.is_multiple_of(5) {
+            append_large(&node, "busy");
+        }
+    });
+    assert_eq!(found, []);
 }

@@ -22,7 +22,9 @@ pub(super) struct Chat {
 pub(super) enum Style {
     Messages,
     Tokens,
-    /// As both.
+    /// As tokens that arrive one by one, each with its own time.
+    StreamedTokens,
+    /// As messages and as tokens.
     UseChat,
 }
 
@@ -66,7 +68,7 @@ impl Chat {
     pub(super) fn events(self, turn: usize) -> Vec<(&'static str, Value)> {
         let question = 2 * turn;
         let answer = question + 1;
-        if self.style == Style::Tokens {
+        if matches!(self.style, Style::Tokens | Style::StreamedTokens) {
             let mut events = vec![("message", json!({"text": self.text(question)}))];
             events.extend(self.tokens(answer).map(|text| ("token", json!({"text": text}))));
             return events;
@@ -117,7 +119,9 @@ impl Chat {
         words(seed).take(match self.style {
             _ if position.is_multiple_of(2) => 25,
             Style::Messages => 60,
-            Style::Tokens | Style::UseChat => 400 + Dice::unsalted(seed).index(200),
+            Style::Tokens | Style::StreamedTokens | Style::UseChat => {
+                400 + Dice::unsalted(seed).index(200)
+            }
         })
     }
 }

@@ -37,6 +37,13 @@ const RECENT: &str = "from chats where user_id = $1 order by updated_at desc";
 const LAST_MESSAGE: &str =
     "select parts from messages where chat_id = chats.id order by position desc limit 1";
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Output {
+    Rows,
+    /// One list, as Starcite returns it.
+    Json,
+}
+
 pub(super) struct Postgres {
     clients: Vec<Client>,
     runtime: Runtime,
@@ -55,12 +62,22 @@ impl Postgres {
     }
 
     /// Checks a read of each chat, and returns the microseconds of CPU for one read.
-    pub(super) fn measure(&self, read: Read, chats: &[Chat], time: Duration) -> Result<f64> {
+    pub(super) fn measure(
+        &self,
+        read: Read,
+        chats: &[Chat],
+        output: Output,
+        time: Duration,
+    ) -> Result<f64> {
         let text = match read {
             Read::Opening => format!("{HISTORY} limit {SHOWN}"),
             Read::History => HISTORY.to_owned(),
             Read::Sidebar => format!("select * {RECENT} limit {SHOWN}"),
             Read::Previews => format!("select *, ({LAST_MESSAGE}) {RECENT} limit {SHOWN}"),
+        };
+        let text = match output {
+            Output::Rows => text,
+            Output::Json => format!("select json_agg(found) from ({text}) as found"),
         };
         let statements = try_join_all(self.clients.iter().map(|client| client.prepare(&text)));
         let statements = self.runtime.block_on(statements)?;
@@ -68,6 +85,9 @@ impl Postgres {
         for chat in chats {
             let rows = self.runtime.block_on(query(&self.clients[0], &statements[0], *chat))?;
             let show = |row: &Row| {
+                if output == Output::Json {
+                    return row.get::<_, Value>(0).to_string();
+                }
                 let parts: Value = row.try_get("parts").unwrap_or_default();
                 format!("{} {parts}\n", row.get::<_, &str>("id"))
             };

@@ -113,13 +113,16 @@ impl Starcite {
                     "producer_seq": seq,
                 })
             };
-            let events: Value = chat.events(turn).into_iter().zip(1..).map(event).collect();
+            let events: Vec<Value> = chat.events(turn).into_iter().zip(1..).map(event).collect();
             if chat.style == Style::Messages {
                 post(&format!("/{id}/append"), json!({"events": events}))?;
             } else {
                 let run =
                     &post(&format!("/{id}/runs"), json!({"idempotency_key": producer}))?["run"];
-                post(&format!("/{id}/append"), json!({"events": events, "run": run}))?;
+                let batch = if chat.style == Style::StreamedTokens { 1 } else { events.len() };
+                for events in events.chunks(batch) {
+                    post(&format!("/{id}/append"), json!({"events": events, "run": run}))?;
+                }
                 post(&format!("/{id}/runs/{run}/end"), json!({"status": "done"}))?;
             }
         }
@@ -132,8 +135,10 @@ impl Starcite {
         let path = match (read, chat.style) {
             (Read::Sidebar, _) => format!("?order=recent&limit={SHOWN}"),
             (Read::Previews, _) => format!("?order=recent&limit={SHOWN}&include=last_event"),
-            (Read::Opening, Style::Tokens) => format!("{joined}&last={}", SHOWN + 1),
-            (Read::History, Style::Tokens) => format!("{joined}&last=1000"),
+            (Read::Opening, Style::Tokens | Style::StreamedTokens) => {
+                format!("{joined}&last={}", SHOWN + 1)
+            }
+            (Read::History, Style::Tokens | Style::StreamedTokens) => format!("{joined}&last=1000"),
             // `loadMessages` of the TypeScript client sends these queries.
             (Read::Opening, _) => format!("{messages}&last=34&max_bytes=131072"),
             (Read::History, _) => format!("{messages}&last=1000&max_bytes=1048576"),

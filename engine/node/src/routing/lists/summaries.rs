@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use model::api::List;
 use model::doubling::RangeSet;
-use model::ids::{Placement, ShardId};
+use model::ids::{self, Placement, ShardId};
 use shard::{ListProbe, ListSummary};
 
 /// Shared by all cores. A shard writes once a tick, and when its groups change.
@@ -49,7 +49,7 @@ impl ListSummaries {
     pub(crate) fn plan(&self, list: &List, at: Instant) -> ListPlan {
         let probe = ListProbe::of(list);
         let elapsed = at.saturating_duration_since(self.clock_start);
-        let now = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
+        let now = ids::Instant::from_micros(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX));
 
         let mut asked = Vec::new();
         let mut skipped = Vec::new();

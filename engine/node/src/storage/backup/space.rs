@@ -1,10 +1,12 @@
 //! The disk space that backups take.
 
+use std::collections::HashSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use crate::status::resources::Resources;
+use crate::storage::data_dir::BACKUPS;
 use crate::storage::layout;
 
 /// A backup leaves this percentage of its file system free, up to `SPARE_BYTES_MAX`. The node or
@@ -67,6 +69,31 @@ impl Space<'_> {
 pub fn shared_bytes(data_dir: &Path) -> u64 {
     let shared = sealed_files(data_dir).filter(|file| 1 < file.nlink());
     shared.map(|file| file.blocks() * STAT_BLOCK_BYTES).sum()
+}
+
+/// Bytes that removing the `backups` of a data directory would free. Reads the metadata of each
+/// file, so it must not run on a core.
+pub fn exclusive_bytes(data_dir: &Path) -> u64 {
+    let device = fs::metadata(data_dir).map(|metadata| metadata.dev()).ok();
+    // A file with several links takes its space once.
+    let mut seen: HashSet<u64> = sealed_files(data_dir).map(|file| file.ino()).collect();
+    let mut directories = vec![data_dir.join(BACKUPS)];
+    let mut bytes = 0;
+
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let Ok(file) = entry.metadata() else { continue };
+            if Some(file.dev()) != device {
+                continue;
+            }
+            if file.is_dir() {
+                directories.push(entry.path());
+            } else if seen.insert(file.ino()) {
+                bytes += file.blocks() * STAT_BLOCK_BYTES;
+            }
+        }
+    }
+    bytes
 }
 
 /// The files that a backup links. Skips those that the server removes meanwhile.

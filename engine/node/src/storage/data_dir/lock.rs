@@ -53,7 +53,10 @@ impl Lock {
                 // Shown to people only, since the other process may be writing it at this moment.
                 let _ = file.take(32).read_to_string(&mut holder);
                 let holder = if holder.is_empty() { "unknown" } else { holder.trim_end() };
-                let message = format!("{} is in use by process {holder}", path.display());
+                let message = format!(
+                    "{} is in use by process {holder}; stop it, or choose another `--data-dir`",
+                    path.display()
+                );
                 Err(OpenError::new(Fatal::DataDirectoryInUse, message))
             }
             Err(error) => Err(refused("lock", &path.join(LOCK), &error.into())),

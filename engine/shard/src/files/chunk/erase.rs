@@ -6,14 +6,13 @@
 use std::ops::Range;
 
 use model::ids::SessionId;
-use model::limits::{BLOCK_BYTES, RECORD_BYTES_MAX};
+use model::limits::BLOCK_BYTES;
 
 use crate::base::codec::{FRAME_HEAD_BYTES, Take};
 use crate::effect::{EraseBlocks, Erased, FileName, SessionFilter};
 use crate::files::chunk::{Damage, TRAILER_BYTES, Trailer, read_directory, read_trailer};
+use crate::state::session::BLOCK_FRAME_BYTES_MAX;
 
-/// No block is longer, so a damaged length causes no larger read.
-const FRAME_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX;
 /// Where a block's frame has the number of its chunk.
 const NUMBER_PLACE: Range<usize> = FRAME_HEAD_BYTES + 4..FRAME_HEAD_BYTES + 12;
 
@@ -50,7 +49,8 @@ pub fn blocks_of<E>(
     let trailer_at = length.saturating_sub(TRAILER_BYTES as u64);
     let trailer = read(trailer_at..length).ok().and_then(|bytes| read_trailer(&bytes).ok());
     let directory = |trailer: Trailer| {
-        let bytes = read(trailer.offset..trailer.offset.saturating_add(trailer.bytes)).ok()?;
+        let end = trailer.offset.checked_add(trailer.bytes).filter(|end| *end <= length)?;
+        let bytes = read(trailer.offset..end).ok()?;
         read_directory(&bytes, trailer, number).ok()
     };
     let Some(entries) = trailer.and_then(directory) else {
@@ -137,7 +137,7 @@ impl<E, R: Fn(Range<u64>) -> Result<Vec<u8>, E>> Scan<R> {
     /// The frame at an offset with its head, if its checksum matches.
     fn frame(&self, start: u64) -> Result<Option<Vec<u8>>, E> {
         let head = (self.read)(start..self.end.min(start + FRAME_HEAD_BYTES as u64))?;
-        let length = Take(&head).frame_length().filter(|length| *length <= FRAME_BYTES_MAX);
+        let length = Take(&head).frame_length().filter(|length| *length <= BLOCK_FRAME_BYTES_MAX);
         let end = length.map(|length| start + (FRAME_HEAD_BYTES + length) as u64);
         let Some(end) = end.filter(|end| *end <= self.end) else { return Ok(None) };
         let frame = (self.read)(start..end)?;

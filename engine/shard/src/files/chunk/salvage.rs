@@ -15,7 +15,8 @@ pub(crate) fn intact_blocks(bytes: &[u8], shard: u32, chunk: u64) -> Vec<(&str, 
         let length = FRAME_HEAD_BYTES + Take(&bytes[offset..]).frame()?.len();
         let (session, first) = (head.str()?, Seq(head.u64()?));
         let bytes = u32::try_from(length).ok()?;
-        Some((session, Extent { first, chunk, offset: offset as u64, bytes }))
+        let extent = Extent { first, chunk, offset: offset as u64, bytes };
+        extent.is_possible().then_some((session, extent))
     };
     let (mut blocks, mut offset) = (Vec::new(), 0);
     while offset < bytes.len() {

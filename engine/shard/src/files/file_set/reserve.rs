@@ -3,12 +3,12 @@
 //! its next flush may write, and some more. While the disk cannot supply that, the shard refuses
 //! clients' writes. Deletions, the archiver's marks and elections continue.
 
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 
 use crate::effect::DiskOp;
 
-/// Monotonic microseconds between two attempts to complete the reserve.
-const RETRY_MICROS: u64 = 500_000;
+/// The time between two attempts to complete the reserve.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The reserve grows in steps of this fraction of a segment, as a divisor.
 const STEP_SHARE: u64 = 16;
 /// A batch and the head of a checkpoint do not shrink with the segments.
@@ -32,7 +32,7 @@ pub(crate) struct Reserve {
     /// Whether a write may have taken from it since that response.
     may_be_used: bool,
     /// When to retry, while the disk has no room for all of it.
-    retry_at: Option<u64>,
+    retry_at: Option<Instant>,
 }
 
 impl Reserve {
@@ -80,7 +80,7 @@ impl Reserve {
 
     /// The request that frees room for a batch of the log, unless a request is in flight.
     pub(crate) fn release(&mut self, batch_bytes: u64, now: Now) -> Option<DiskOp> {
-        self.retry_at = Some(now.monotonic + RETRY_MICROS);
+        self.retry_at = Some(now.monotonic + RETRY_INTERVAL);
         // A file system that copies on write needs room for its own structures too.
         let bytes = self.bytes.saturating_sub(batch_bytes + self.step_bytes / 4);
         self.requested.is_none().then(|| self.request(bytes))
@@ -95,7 +95,7 @@ impl Reserve {
     pub(crate) fn resized(&mut self, bytes: u64, is_for_log: bool, now: Now) {
         let requested = self.requested.take().expect("the disk responds to a request");
         self.bytes = bytes;
-        self.retry_at = (bytes < requested || is_for_log).then_some(now.monotonic + RETRY_MICROS);
+        self.retry_at = (bytes < requested || is_for_log).then_some(now.monotonic + RETRY_INTERVAL);
     }
 
     /// Notes that a file is complete or was abandoned.

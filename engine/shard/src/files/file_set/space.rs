@@ -1,46 +1,46 @@
 //! What a shard knows of the room on its disk.
 
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 
 use super::FileSet;
 use super::locks::Lock;
 use super::reserve::Reserve;
-use crate::effect::{LogWrite, SegmentNumber};
+use crate::effect::{DiskOp, LogWrite, SegmentNumber};
 
-/// Monotonic microseconds between retries when the disk has no room.
-pub(crate) const SPACE_RETRY_MICROS: u64 = 500_000;
-/// Monotonic microseconds for which the node counts as above its bound after an order to evict.
-const ORDER_MICROS: u64 = 60_000_000;
+/// The time between two attempts to write a batch for which the disk has no room.
+const REFUSED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The time between retries when the disk has no room.
+const SPACE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the node counts as above its bound after an order to evict.
+const ORDER_TTL: Duration = Duration::from_secs(60);
 
 /// A batch in flight for which the disk had no room.
 #[derive(Debug)]
-pub(crate) struct RefusedBatch {
+struct RefusedBatch {
     /// `None` while it is being written again.
-    pub(crate) write: Option<LogWrite>,
-    pub(crate) retry_at: u64,
+    write: Option<LogWrite>,
+    retry_at: Instant,
     /// Whether the room that the reserve has released was not enough.
-    pub(crate) is_stuck: bool,
+    is_stuck: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Space {
-    pub(crate) reserve: Reserve,
+    reserve: Reserve,
     /// The shard's share of the free bytes on the disk, once it is known.
-    pub(crate) free_bytes: Option<u64>,
+    free_bytes: Option<u64>,
     /// When to retry after the disk had no room for a segment.
-    pub(crate) segment_retry_at: Option<u64>,
+    segment_retry_at: Option<Instant>,
     /// The newest segment in which each batch takes room, from the reserve if need be.
-    pub(crate) sparse: Option<SegmentNumber>,
-    pub(crate) refused_batch: Option<RefusedBatch>,
+    sparse: Option<SegmentNumber>,
+    refused_batch: Option<RefusedBatch>,
     /// Since when records wait that cannot be submitted to the disk.
-    pub(crate) log_stuck_since: Option<u64>,
+    log_stuck_since: Option<Instant>,
     /// When to retry a checkpoint that has found no room. Set until one is durable.
-    pub(crate) checkpoint_retry_at: Option<u64>,
+    checkpoint_retry_at: Option<Instant>,
     /// Whether a group waits for a snapshot that has found no room.
-    pub(crate) lacks_snapshot_room: bool,
-    /// When the next attempt to convert the checkpoint to tables may begin.
-    pub(crate) convert_at: u64,
-    above_bound_until: u64,
+    lacks_snapshot_room: bool,
+    above_bound_until: Instant,
 }
 
 impl Space {
@@ -76,8 +76,106 @@ impl Space {
         self.free_bytes.is_none_or(|free| bytes <= free)
     }
 
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        self.free_bytes
+    }
+
+    pub(crate) fn reserve(&self) -> &Reserve {
+        &self.reserve
+    }
+
+    pub(crate) fn reserve_mut(&mut self) -> &mut Reserve {
+        &mut self.reserve
+    }
+
+    pub(crate) fn lacks_segment_room(&self) -> bool {
+        self.segment_retry_at.is_some()
+    }
+
+    pub(crate) fn lacks_batch_room(&self) -> bool {
+        self.refused_batch.is_some()
+    }
+
+    pub(crate) fn lacks_checkpoint_room(&self) -> bool {
+        self.checkpoint_retry_at.is_some()
+    }
+
+    pub(crate) fn lacks_snapshot_room(&self) -> bool {
+        self.lacks_snapshot_room
+    }
+
+    pub(crate) fn is_sparse(&self, current: Option<SegmentNumber>) -> bool {
+        self.sparse.is_some_and(|sparse| current <= Some(sparse))
+    }
+
+    pub(crate) fn may_prepare_segment(&self, now: Now) -> bool {
+        self.segment_retry_at.is_none_or(|at| at <= now.monotonic)
+    }
+
+    pub(crate) fn may_begin_checkpoint(&self, now: Now) -> bool {
+        self.checkpoint_retry_at.is_none_or(|at| at <= now.monotonic)
+    }
+
+    pub(crate) fn set_free_bytes(&mut self, bytes: u64) {
+        self.free_bytes = Some(bytes);
+    }
+
+    pub(crate) fn set_lacks_snapshot_room(&mut self, lacks_room: bool) {
+        self.lacks_snapshot_room = lacks_room;
+    }
+
+    /// Returns since when the log is stuck, if it is.
+    pub(crate) fn set_log_stuck(&mut self, is_stuck: bool, now: Now) -> Option<Instant> {
+        self.log_stuck_since = is_stuck.then_some(self.log_stuck_since.unwrap_or(now.monotonic));
+        self.log_stuck_since
+    }
+
+    pub(crate) fn on_segment_ready(&mut self, number: SegmentNumber, is_sparse: bool) {
+        if is_sparse {
+            self.sparse = Some(number);
+        }
+        self.segment_retry_at = None;
+    }
+
+    pub(crate) fn on_segment_refused(&mut self, now: Now) {
+        self.segment_retry_at = Some(now.monotonic + SPACE_RETRY_INTERVAL);
+    }
+
+    /// Keeps the batch for a retry. Returns the request that frees room for it.
+    pub(crate) fn on_batch_refused(&mut self, write: LogWrite, now: Now) -> Option<DiskOp> {
+        // A file system that copies on write refuses batches in any segment.
+        self.sparse = self.sparse.max(Some(write.segment));
+        let is_stuck = self.refused_batch.is_some();
+        let pause = if is_stuck { REFUSED_RETRY_INTERVAL } else { Duration::ZERO };
+        let bytes = write.buffer.len() as u64;
+        let retry_at = now.monotonic + pause;
+        self.refused_batch = Some(RefusedBatch { write: Some(write), retry_at, is_stuck });
+        self.reserve.release(bytes, now)
+    }
+
+    /// Takes the refused batch, if its retry is due.
+    #[inline]
+    pub(crate) fn take_due_batch(&mut self, now: Now) -> Option<LogWrite> {
+        let refused = self.refused_batch.as_mut()?;
+        refused.write.take_if(|_| refused.retry_at <= now.monotonic && !self.reserve.is_resizing())
+    }
+
+    pub(crate) fn on_batch_durable(&mut self) {
+        self.refused_batch = None;
+    }
+
+    pub(crate) fn on_checkpoint_refused(&mut self, now: Now) {
+        self.checkpoint_retry_at = Some(now.monotonic + SPACE_RETRY_INTERVAL);
+    }
+
+    pub(crate) fn on_checkpoint_durable(&mut self) {
+        self.checkpoint_retry_at = None;
+        // A segment that it releases makes room for the next one.
+        self.segment_retry_at = self.segment_retry_at.map(|_| Instant::ZERO);
+    }
+
     pub(crate) fn note_above_bound(&mut self, now: Now) {
-        self.above_bound_until = now.monotonic + ORDER_MICROS;
+        self.above_bound_until = now.monotonic + ORDER_TTL;
     }
 
     /// Whether the node was above its bound a short time ago.

@@ -1,5 +1,8 @@
 //! The part of a flush that writes the dirty records to tables. A record follows its events, so
 //! that it has their extents.
+//!
+//! Each record gets its new keys, and tombstones for its former ones. The flush sorts those keys in
+//! memory, so a table ends when they reach their budget.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use model::api::List;
 use model::doubling::RangeSet;
+use model::ids::Instant;
 
 use crate::state::index::list_keys::ListFilter;
 use crate::state::machine::Machine;
@@ -16,8 +17,7 @@ use crate::tables::unflushed_keys::ChainedFilter;
 #[derive(Debug, Clone)]
 pub struct ListSummary {
     contents: Arc<Contents>,
-    /// In monotonic microseconds.
-    pub(crate) expires_at: u64,
+    pub(crate) expires_at: Instant,
 }
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl ListProbe {
 }
 
 impl ListSummary {
-    pub(crate) fn new(groups: RangeSet, machine: &Machine, expires_at: u64) -> ListSummary {
+    pub(crate) fn new(groups: RangeSet, machine: &Machine, expires_at: Instant) -> ListSummary {
         let contents = Contents {
             group_count: u32::try_from(groups.iter().count()).expect("groups have 32 bits"),
             groups,
@@ -65,8 +65,8 @@ impl ListSummary {
         self.contents.group_count
     }
 
-    /// Whether the shard would surely respond to a list without a row. `now` is its monotonic time.
-    pub fn rules_out(&self, probe: &ListProbe, now: u64) -> bool {
+    /// Whether the shard would surely respond to a list without a row.
+    pub fn rules_out(&self, probe: &ListProbe, now: Instant) -> bool {
         let Contents { groups, tables, unflushed_keys, .. } = &*self.contents;
         let may_have = |hash: &u64| unflushed_keys.may_have(*hash) || tables.may_have_list(*hash);
         let is_unmet = |hashes: &Vec<u64>| !hashes.iter().any(may_have);

@@ -11,8 +11,8 @@ use raft::{Content, Entry, Index};
 
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
-use crate::shard::Shard;
 use crate::shard::groups::group::Group;
+use crate::shard::{GroupSlot, Shard};
 
 impl Group {
     pub(crate) fn leader_term(&self) -> LeaderTerm {
@@ -64,7 +64,7 @@ impl Shard {
     /// `slot`, which may be a child of the attempt's group.
     pub(super) fn find_attempt(
         &self,
-        slot: usize,
+        slot: GroupSlot,
         session: &SessionId,
         attempt: &Attempt,
     ) -> Reply {

@@ -8,6 +8,7 @@ use model::context::{
 };
 use model::error::Refusal;
 use model::ids::SessionId;
+use model::packed::Rendering;
 use model::request::ContextQuery;
 
 use crate::effect::Ticket;
@@ -59,7 +60,8 @@ impl Shard {
         let progress = progress(session);
         let notice = match &change.action {
             ArchivedAction::Append(_) => {
-                let event = session.hot_events(session.last_seq..=session.last_seq, 0).remove(0);
+                let newest = session.last_seq..=session.last_seq;
+                let event = session.hot_events(newest, 0, Rendering::Json).remove(0);
                 let json = std::str::from_utf8(&event.json).expect("an event is JSON");
                 Notice::Added(event.seq, json.into())
             }

@@ -7,7 +7,7 @@ use model::ids::{Now, SessionId};
 use model::reconcile::Remedy;
 
 use crate::files::file_set::Barrier;
-use crate::shard::Shard;
+use crate::shard::{GroupSlot, Shard};
 use crate::state::residency::loading::StoredFork;
 use crate::state::session::Session;
 use crate::tables::Unread;
@@ -17,7 +17,7 @@ use crate::tables::Unread;
 pub(crate) struct Discarding {
     session: SessionId,
     /// The slot of its group.
-    pub(super) slot: usize,
+    pub(super) slot: GroupSlot,
     barrier: Barrier,
 }
 
@@ -32,7 +32,7 @@ fn if_read<T>(outcome: Result<T, Unread>) -> Result<Option<T>, Refusal> {
 
 impl Shard {
     /// Whether a group takes no command for now.
-    pub(crate) fn is_discarding(&self, slot: usize) -> bool {
+    pub(crate) fn is_discarding(&self, slot: GroupSlot) -> bool {
         self.queries.discarding.as_ref().is_some_and(|discarding| discarding.slot == slot)
     }
 

@@ -3,25 +3,30 @@
 
 use model::command::Command;
 use model::expiry::{Expire, ExpiryStep};
-use model::ids::{Micros, Now};
+use model::ids::{Duration, Instant, Micros, Now};
 use model::limits::TIMES_PER_TICK;
 use model::run::{Appends, ChangeRun, RunChange};
 use raft::NodeId;
 
-use crate::cluster::peer::PeerMessage;
-use crate::shard::Shard;
 use crate::shard::groups::group::Group;
 use crate::shard::peers::neighbours::Neighbours;
+use crate::shard::{GroupSlot, Shard};
 use crate::state::sessions::Slot;
 
-/// Monotonic microseconds after which a session is looked at again whose command was proposed, or
-/// must be proposed by another node.
-const AGAIN_MICROS: u64 = 500_000;
-/// The same between two messages about this node's clock.
-const CLOCK_MICROS: u64 = 10_000_000;
-/// Microseconds after its expiry from which on requests do not wait for a session's mark. An append
+/// The time after which a session is looked at again whose command was proposed, or must be
+/// proposed by another node.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The time after its expiry from which on requests do not wait for a session's mark. An append
 /// that was in flight at the expiry has renewed the session by then.
-const OVERDUE_MICROS: u64 = 1_000_000;
+const OVERDUE_AFTER: Duration = Duration::from_secs(1);
+
+/// Expired sessions whose deletion is due, but that this node has left to another leader.
+#[derive(Debug, Default)]
+pub(crate) struct DeferredExpiries {
+    /// The latest `seen_at` among them.
+    seen_until: Option<Instant>,
+    pub(crate) has_won_election: bool,
+}
 
 /// The wall clocks of this node and of the others.
 #[derive(Debug)]
@@ -35,7 +40,7 @@ impl Clocks<'_> {
     /// Whether an expiry is overdue by this node's clock and by those of most members. A leader
     /// that knows too few of them follows its own, as for marks.
     pub(super) fn is_overdue(&self, group: &Group, expires_at: Micros) -> bool {
-        let is_over = |clock: &Micros| expires_at.0 < clock.0.saturating_sub(OVERDUE_MICROS);
+        let is_over = |clock: &Micros| expires_at < clock.saturating_sub(OVERDUE_AFTER);
         if !is_over(&self.now.wall) {
             return false;
         }
@@ -57,14 +62,13 @@ impl Clocks<'_> {
 
 impl Shard {
     pub(crate) fn look_at_times(&mut self, now: Now) {
-        self.send_clock(now);
         for turn in 0..TIMES_PER_TICK {
             let (times, expiries) = (&mut self.machine.times, &mut self.machine.expiries);
             // Each has a share, however many are due.
             let due = if turn % 2 == 0 {
-                times.take_due(now.monotonic).or_else(|| expiries.take_due(now.wall.0))
+                times.take_due(now.monotonic).or_else(|| expiries.take_due(now.wall))
             } else {
-                expiries.take_due(now.wall.0).or_else(|| times.take_due(now.monotonic))
+                expiries.take_due(now.wall).or_else(|| times.take_due(now.monotonic))
             };
             let Some(slot) = due else { return };
             if self.machine.sessions.is_gone(slot) {
@@ -72,13 +76,23 @@ impl Shard {
             }
             // The archive may have the run's later events, or a later expiry.
             if self.is_behind_archive(self.machine.sessions.id(slot)) {
-                self.machine.times.set(slot, now.monotonic + AGAIN_MICROS);
+                self.machine.times.set(slot, now.monotonic + RECHECK_INTERVAL);
                 continue;
             }
             let next = [self.look_at_run(slot, now), self.look_at_expiry(slot, now)];
             if let Some(next) = next.into_iter().flatten().min() {
                 self.machine.times.set(slot, next);
             }
+        }
+    }
+
+    /// Looks at the deferred sessions again after an election. A node that restarts often never
+    /// sees their retention end, so the others must delete them whenever they lead.
+    pub(crate) fn resume_expiries(&mut self, now: Now) {
+        if std::mem::take(&mut self.deferred_expiries.has_won_election)
+            && let Some(seen_until) = self.deferred_expiries.seen_until.take()
+        {
+            self.machine.hurry_expired(seen_until, now.monotonic);
         }
     }
 
@@ -105,44 +119,45 @@ impl Shard {
     }
 
     /// Ends a run whose worker is silent. Returns when to look at it again.
-    fn look_at_run(&mut self, slot: Slot, now: Now) -> Option<u64> {
+    fn look_at_run(&mut self, slot: Slot, now: Now) -> Option<Instant> {
         let session = self.machine.sessions.get(slot);
         let run = session.active_run().filter(|_| !session.has_ended())?;
         let group = self.slot_of(session.group);
         if !self.groups[group].is_serving() {
             // The next leader of the group counts anew.
-            return Some(now.monotonic + run.ttl_micros());
+            return Some(now.monotonic + run.ttl());
         }
         let heard = run.seen_at.max(self.groups[group].led_since);
-        if now.monotonic < heard + run.ttl_micros() {
-            return Some(heard + run.ttl_micros());
+        if now.monotonic < heard + run.ttl() {
+            return Some(heard + run.ttl());
         }
         let session = self.machine.sessions.id(slot).clone();
         let change = RunChange::Lose(run.id, run.renewals);
         let lose = ChangeRun { session, change, by: None, at: 0 };
         self.propose_own(group, Command::ChangeRun(Box::new(lose)), now);
-        Some(now.monotonic + AGAIN_MICROS)
+        Some(now.monotonic + RECHECK_INTERVAL)
     }
 
     /// Marks a session whose time is over, and later deletes it. Returns when to look at it again.
-    fn look_at_expiry(&mut self, slot: Slot, now: Now) -> Option<u64> {
+    fn look_at_expiry(&mut self, slot: Slot, now: Now) -> Option<Instant> {
         let session = self.machine.sessions.get(slot);
         let (expiry, expires_at) = (session.expiry()?, session.expires_at()?);
         let group = self.slot_of(session.group);
         if expiry.marked_at.is_none() && now.wall < expires_at {
-            self.machine.expiries.set(slot, expires_at.0);
+            self.machine.expiries.set(slot, expires_at);
             return None;
         }
-        let since = expiry.seen_at.max(self.groups[group].led_since);
-        let end = since.saturating_add(self.options.expired_kept_micros);
+        let end = expiry.seen_at.saturating_add(self.options.expired_retention);
         if expiry.marked_at.is_some() && now.monotonic < end {
             return Some(end);
         }
         if expiry.marked_at.is_some() && !self.groups[group].node.status().role.leads() {
-            // As a leader, this node would first wait that long. The session can leave memory.
-            return Some(now.monotonic + self.options.expired_kept_micros.max(AGAIN_MICROS));
+            // The session can leave memory until this node wins an election.
+            let deferred = &mut self.deferred_expiries.seen_until;
+            *deferred = Some(expiry.seen_at).max(*deferred);
+            return Some(now.monotonic + self.options.expired_retention.max(RECHECK_INTERVAL));
         }
-        let again = Some(now.monotonic + AGAIN_MICROS);
+        let again = Some(now.monotonic + RECHECK_INTERVAL);
         if !self.groups[group].is_serving() {
             return again;
         }
@@ -172,7 +187,7 @@ impl Shard {
     }
 
     /// Whether a time is over by the clocks of most members; `None` if too few are known.
-    fn is_past(&self, group: usize, time: Micros, now: Now) -> Option<bool> {
+    fn is_past(&self, group: GroupSlot, time: Micros, now: Now) -> Option<bool> {
         let (members, clocks) = self.clocks(now).of(&self.groups[group]);
         let past = clocks.iter().filter(|clock| time <= **clock).count();
         let is_most = |count: usize| members < 2 * count;
@@ -181,15 +196,5 @@ impl Shard {
             (_, true) => Some(false),
             _ => None,
         }
-    }
-
-    /// Tells other nodes the time of this one, as long as sessions here expire.
-    fn send_clock(&mut self, now: Now) {
-        if now.monotonic < self.neighbours.clock_at || !self.machine.has_expiring() {
-            return;
-        }
-        self.neighbours.clock_at = now.monotonic + CLOCK_MICROS;
-        let linked = self.neighbours.linked();
-        self.turn.sends.extend(linked.map(|node| (node, PeerMessage::Clock(now.wall))));
     }
 }

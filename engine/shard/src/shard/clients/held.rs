@@ -5,20 +5,20 @@
 use std::collections::VecDeque;
 
 use model::error::Code;
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 use model::limits::{ANSWER_SECONDS, REQUEST_BYTES_PER_SHARD};
 
-use crate::shard::Shard;
 use crate::shard::groups::group::{Read, Reserved};
 use crate::shard::jobs::Next;
+use crate::shard::{GroupSlot, Shard};
 
-/// Monotonic microseconds for which a request waits.
-const WAIT_MICROS: u64 = ANSWER_SECONDS * 1_000_000 / 2;
+/// How long a request waits.
+const WAIT_MAX: Duration = Duration::from_secs(ANSWER_SECONDS / 2);
 
 /// The requests in the order of their arrival, and until when each waits. They count against the
 /// bounds of proposals.
 #[derive(Debug, Default)]
-pub(crate) struct Held(VecDeque<(u64, Read)>);
+pub(crate) struct Held(VecDeque<(Instant, Read)>);
 
 pub(super) fn reserved(request: &Read) -> Reserved {
     let bytes = match request {
@@ -30,7 +30,7 @@ pub(super) fn reserved(request: &Read) -> Reserved {
 
 impl Shard {
     /// Whether a command must wait. Behind the entry of a split it would not be carried out.
-    pub(crate) fn holds_command(&self, slot: usize, session: &str) -> bool {
+    pub(crate) fn holds_command(&self, slot: GroupSlot, session: &str) -> bool {
         let moves = || {
             let range = self.machine.splits.range(self.groups[slot].id);
             self.options.placement.group_after(session, range.doublings + 1) != range.group
@@ -44,7 +44,7 @@ impl Shard {
             && self.proposals.bytes + reserved.bytes <= REQUEST_BYTES_PER_SHARD
         {
             self.proposals.add(reserved);
-            return self.waiting.held.0.push_back((now.monotonic + WAIT_MICROS, request));
+            return self.waiting.held.0.push_back((now.monotonic + WAIT_MAX, request));
         }
         match request {
             Read::Request(ticket, _) => self.refuse(ticket, Code::EventStoreBackpressure),
@@ -55,7 +55,7 @@ impl Shard {
     /// Carries out the requests that need not wait any more. `has_ended` is set if a split has
     /// ended in this turn.
     pub(crate) fn release_held(&mut self, has_ended: bool, now: Now) {
-        let is_late = |(until, _): &(u64, Read)| *until <= now.monotonic;
+        let is_late = |(until, _): &(Instant, Read)| *until <= now.monotonic;
         if !has_ended && !self.waiting.held.0.front().is_some_and(is_late) {
             return;
         }

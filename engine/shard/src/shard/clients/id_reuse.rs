@@ -9,32 +9,32 @@ use std::collections::BTreeMap;
 
 use model::command::Command;
 use model::expiry::{Expire, ExpiryStep};
-use model::ids::{Now, SessionId};
+use model::ids::{Duration, Instant, Now, SessionId};
 use model::limits::{ANSWER_SECONDS, ID_WAITERS_PER_SHARD};
 use model::request::{Request, What};
 use raft::Index;
 
 use crate::effect::Ticket;
-use crate::shard::Shard;
 use crate::shard::jobs::Next;
+use crate::shard::{GroupSlot, Shard};
 use crate::state::forks::keepers::id_is_not_free;
 use crate::state::sessions::Slot;
 
-/// Monotonic microseconds for which a request waits.
-const WAIT_MICROS: u64 = ANSWER_SECONDS * 1_000_000 / 2;
+/// How long a request waits.
+const WAIT_MAX: Duration = Duration::from_secs(ANSWER_SECONDS / 2);
 
 #[derive(Debug, Default)]
 pub(crate) struct IdReuse {
     /// Sessions whose end this node has proposed and not applied yet: the slot of the group, and
     /// the entry.
-    ending: BTreeMap<SessionId, (usize, Index)>,
+    ending: BTreeMap<SessionId, (GroupSlot, Index)>,
     /// The requests, and until when each waits.
-    waiters: Vec<(u64, Ticket, Request)>,
+    waiters: Vec<(Instant, Ticket, Request)>,
 }
 
 impl Shard {
     /// Notes a command that was just proposed, if it may end its session.
-    pub(crate) fn note_ending(&mut self, group: usize, command: &Command) {
+    pub(crate) fn note_ending(&mut self, group: GroupSlot, command: &Command) {
         if matches!(command, Command::Delete(_) | Command::Expire(_)) {
             let index = self.groups[group].node.status().last;
             self.waiting.id_reuse.ending.insert(command.session().clone(), (group, index));
@@ -56,7 +56,7 @@ impl Shard {
         if self.waiting.id_reuse.waiters.len() == ID_WAITERS_PER_SHARD {
             return self.turn.replies.push((ticket, id_is_not_free().into()));
         }
-        self.waiting.id_reuse.waiters.push((now.monotonic + WAIT_MICROS, ticket, request));
+        self.waiting.id_reuse.waiters.push((now.monotonic + WAIT_MAX, ticket, request));
     }
 
     pub(crate) fn look_at_id_waiters(&mut self, now: Now) {

@@ -5,7 +5,7 @@ use model::error::{Code, Refusal};
 use model::history::{Import, Restore, RestoreStep};
 use model::ids::{Micros, Now, SessionId};
 
-use crate::shard::Shard;
+use crate::shard::{GroupSlot, Shard};
 use crate::state::record::SessionRecord;
 
 /// Generations stay exact in programs that read JSON numbers as doubles.
@@ -16,7 +16,7 @@ impl Shard {
     /// imported over its deletion another generation: the archive's deletion mark must not apply.
     pub(super) fn prepare_import(
         &self,
-        slot: usize,
+        slot: GroupSlot,
         command: Command,
         now: Now,
     ) -> Result<Command, Refusal> {
@@ -55,7 +55,7 @@ impl Shard {
     /// The wanted generation, unless a session that was created at the same time ended with it.
     fn free_generation(
         &self,
-        slot: usize,
+        slot: GroupSlot,
         id: &SessionId,
         created_at: Micros,
         wanted: u64,

@@ -10,8 +10,8 @@ use model::reconcile::Hold;
 use crate::files::file_set::locks::Lock;
 use crate::readers::lists::waste::Remedies;
 use crate::readers::lists::{ListTurn, ListedGroups, Writes};
-use crate::shard::Shard;
 use crate::shard::clients::deadlines::Clocks;
+use crate::shard::{GroupSlot, Shard};
 
 /// The listed groups, and the state in which they were found.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(super) struct Listing {
     groups: Arc<ListedGroups>,
     showing_changes: u64,
     split_changes: u64,
-    campaigns: Vec<usize>,
+    campaigns: Vec<GroupSlot>,
 }
 
 impl Shard {

@@ -8,9 +8,9 @@ use model::error::{Code, Refusal};
 use model::ids::{Now, SessionId};
 use model::limits::REQUEST_BYTES_PER_SHARD;
 
-use crate::shard::Shard;
 use crate::shard::clients::held::reserved;
 use crate::shard::groups::group::Read;
+use crate::shard::{GroupSlot, Shard};
 use crate::state::residency::loading::Reach;
 use crate::tables::Unread;
 
@@ -25,7 +25,7 @@ pub(crate) struct Parked {
 pub(crate) enum Resume {
     Command,
     /// Its heartbeat round in the group of this slot is over.
-    Answer(usize),
+    Answer(GroupSlot),
 }
 
 fn session_of(request: &Read) -> Option<&SessionId> {
@@ -52,7 +52,7 @@ impl Shard {
     }
 
     /// Returns a read if its session is in memory, and parks or refuses it otherwise.
-    pub(crate) fn loaded(&mut self, slot: usize, read: Read) -> Option<Read> {
+    pub(crate) fn loaded(&mut self, slot: GroupSlot, read: Read) -> Option<Read> {
         let reach =
             if let Read::Request(_, request) = &read { Reach::of(request) } else { Reach::Bases };
         let Err(unread) = self.load_requested(session_of(&read), reach) else { return Some(read) };

@@ -13,9 +13,9 @@ use model::request::Attempt;
 use model::run::Appends;
 
 use crate::effect::Ticket;
-use crate::shard::Shard;
 use crate::shard::disk::space::frees_space;
 use crate::shard::groups::group::Reserved;
+use crate::shard::{GroupSlot, Shard};
 use crate::state::machine::UNKNOWN;
 
 /// What these commands take of the shard's bounds.
@@ -58,7 +58,7 @@ impl Shard {
     /// is applied: replicas must agree on what an entry does.
     pub(crate) fn propose(
         &mut self,
-        slot: usize,
+        slot: GroupSlot,
         ticket: Ticket,
         mut command: Command,
         attempt: Option<&Attempt>,
@@ -67,6 +67,10 @@ impl Shard {
         if attempt.is_some_and(|attempt| !self.groups[slot].admits_attempt(attempt)) {
             let leader = self.groups[slot].leader();
             return self.turn.replies.push((ticket, Reply::NotLeader { leader }));
+        }
+        if !self.trusts_clock(now) {
+            // The request waits for the next leader, or for samples that end the doubt.
+            return self.turn.replies.push((ticket, Reply::NotLeader { leader: None }));
         }
         if command.makes_session() {
             command = match self.prepare_import(slot, command, now) {
@@ -120,9 +124,10 @@ impl Shard {
 
     /// Proposes a command of the shard itself, if this node leads the group. No client waits for
     /// it.
-    pub(crate) fn propose_own(&mut self, slot: usize, mut command: Command, now: Now) {
+    pub(crate) fn propose_own(&mut self, slot: GroupSlot, mut command: Command, now: Now) {
         if !self.groups[slot].is_serving()
             || self.is_discarding(slot)
+            || !self.trusts_clock(now)
             || !(self.wal.has_room() || self.may_use_reserve(&command))
         {
             return;
@@ -161,7 +166,7 @@ impl Shard {
 
     /// The time of a command that may create a session. It names the life, so it differs from that
     /// of earlier lives even if the clock stands still or was set back.
-    fn birth(&self, slot: usize, command: &Command, mut at: Micros) -> Micros {
+    fn birth(&self, slot: GroupSlot, command: &Command, mut at: Micros) -> Micros {
         let (group, id, sessions) =
             (self.groups[slot].id, command.session(), &self.machine.sessions);
         let holder = sessions.find(id.as_str()).map(|slot| sessions.get(slot).created_at);
@@ -178,7 +183,7 @@ impl Shard {
     }
 
     /// Whether there is room for a client's command of so many bytes.
-    fn admits(&self, slot: usize, command: &Command, bytes: usize) -> bool {
+    fn admits(&self, slot: GroupSlot, command: &Command, bytes: usize) -> bool {
         // No flush may be able to free memory before such a command has freed the disk.
         let is_urgent = self.files.space.no_space_to_write() && frees_space(command);
         let has_disk_room = self.has_disk_room() && !self.needs_full_member(slot);
@@ -206,7 +211,7 @@ impl Shard {
 
     /// Ends requests whose entries another leader may or may not commit: this node will not learn
     /// their outcome in time. Takes `all` of them, or only those that a client may retry.
-    pub(crate) fn give_up_waiting(&mut self, slot: usize, all: bool) {
+    pub(crate) fn give_up_waiting(&mut self, slot: GroupSlot, all: bool) {
         for resolved in self.groups[slot].give_up_waiting(all) {
             self.proposals.release(resolved.reserved);
             self.turn.replies.push((resolved.ticket, Refusal::from(UNKNOWN).into()));

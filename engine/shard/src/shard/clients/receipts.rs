@@ -1,14 +1,14 @@
 //! What the receipts of deletions and redactions wait for, as the leader of a group knows it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::cluster::MemberId;
 use model::ending::Holder;
-use model::ids::{ArchiveId, SessionId};
+use model::ids::{ArchiveId, GroupId, SessionId};
 use model::redaction::Receipt;
 use raft::{Index, NodeId};
 
-use crate::shard::Shard;
+use crate::shard::{GroupSlot, Shard};
 use crate::state::ending::deletions::Record;
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
@@ -28,15 +28,31 @@ impl Shard {
         deletions.pending_count() + pending_texts.len() - left - texts_left + begun.count()
     }
 
+    /// The pending deletions and redactions of each group that has some and is hosted here.
+    pub fn deletions_by_group(&self) -> BTreeMap<GroupId, usize> {
+        let Machine { deletions, pending_texts, forks, sessions, .. } = &self.machine;
+        let mut counts = deletions.pending_counts.clone();
+        for group in pending_texts.groups() {
+            *counts.entry(group).or_default() += pending_texts.of(group, Index(0)).count();
+        }
+        for slot in &forks.leaving {
+            *counts.entry(sessions.get(*slot).group).or_default() += 1;
+        }
+
+        let own = self.options.cluster.own;
+        counts.retain(|group, _| self.groups[self.slot_of(*group)].is_hosted(own));
+        counts
+    }
+
     /// What holds a session that has ended, and whose erasure has not begun.
-    pub(crate) fn holders_of_ended(&self, slot: usize, id: &SessionId) -> Vec<Holder> {
+    pub(crate) fn holders_of_ended(&self, slot: GroupSlot, id: &SessionId) -> Vec<Holder> {
         let sessions = &self.machine.sessions;
         let archives = sessions.find(id.as_str()).map(|it| sessions.get(it).archives());
         self.holders_of_entry(slot, Index(u64::MAX), &archives.unwrap_or_default(), None)
     }
 
     /// What may still hold a part of a deleted session, as the leader of its group knows it.
-    pub(crate) fn holders(&self, slot: usize, record: &Record) -> Vec<Holder> {
+    pub(crate) fn holders(&self, slot: GroupSlot, record: &Record) -> Vec<Holder> {
         if record.erased_at.is_some() {
             return Vec::new();
         }
@@ -71,9 +87,9 @@ impl Shard {
     }
 
     /// The members and archives that may still hold what an entry has deleted or redacted.
-    fn holders_of_entry(
+    pub(crate) fn holders_of_entry(
         &self,
-        slot: usize,
+        slot: GroupSlot,
         index: Index,
         archives: &[ArchiveId],
         emptied: Option<ArchiveId>,

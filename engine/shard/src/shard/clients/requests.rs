@@ -11,7 +11,7 @@ use model::doubling::HashRange;
 use model::ending::{Delete, Deletion};
 use model::error::{Code, Refusal};
 use model::fence::Fence;
-use model::ids::{ArchiveId, GroupId, Micros, Now, SessionId};
+use model::ids::{ArchiveId, Duration, GroupId, Micros, Now, SessionId};
 use model::intent::is_reserved;
 use model::limits::{ANSWER_SECONDS, BLOCK_CACHE_SHARE};
 use model::reconcile::{Hold, Reconcile};
@@ -25,16 +25,16 @@ use crate::files::kept_blocks::Retention::{UntilDisplaced, UntilPassed};
 use crate::readers::block_pages::BlockPages;
 use crate::readers::lists::Lists;
 use crate::readers::pages::Pages;
-use crate::shard::Shard;
 use crate::shard::clients::damaged_records::Discarding;
 use crate::shard::clients::listing::Listing;
 use crate::shard::clients::parked::Resume;
 use crate::shard::clients::summarizing::Summarizing;
 use crate::shard::groups::group::{Group, Read};
 use crate::shard::groups::replica::{Contents, Replica};
+use crate::shard::{GroupSlot, Shard};
 use crate::state::context::not_found;
 use crate::state::ending::deletion;
-use crate::state::ending::deletions::{KEPT_MICROS, Key, Record};
+use crate::state::ending::deletions::{Key, RECEIPT_RETENTION, Record};
 use crate::state::forks::Role;
 use crate::state::machine::UNKNOWN;
 use crate::state::residency::loading::Reach;
@@ -47,7 +47,7 @@ use crate::tables::Unread;
 #[derive(Debug)]
 pub(crate) struct Queries {
     /// Slots of groups with reads that came in this turn.
-    gathering: Vec<usize>,
+    gathering: Vec<GroupSlot>,
     /// Identifies the next heartbeat round for reads.
     next_round: u64,
     pub(crate) pages: Pages,
@@ -222,10 +222,7 @@ impl Shard {
                 {
                     return self.answer_read(slot, Read::Request(ticket, Box::new(request)), now);
                 }
-                let is_command = !request.is_read();
-                if is_command && self.uses_rounds(slot) {
-                    self.command_in_round(slot, ticket, request, now);
-                } else if is_command {
+                if !request.is_read() {
                     self.command(slot, ticket, request, now);
                 } else if request.is_confirmed {
                     self.read_confirmed(slot, Read::Request(ticket, Box::new(request)), now);
@@ -295,7 +292,7 @@ impl Shard {
     }
 
     /// Opens a watch of sessions that all lie in this group.
-    fn open_watch(&mut self, slot: usize, tail: TailId, watch: Watch) {
+    fn open_watch(&mut self, slot: GroupSlot, tail: TailId, watch: Watch) {
         let (group, splits) = (self.groups[slot].id, &self.machine.splits);
         let is_wider = |range: HashRange| {
             range.doublings < splits.range(group).doublings || splits.has_gap(range)
@@ -310,13 +307,13 @@ impl Shard {
     }
 
     /// The slot of the group that a request is for.
-    pub(crate) fn home_of(&self, request: &Read) -> usize {
+    pub(crate) fn home_of(&self, request: &Read) -> GroupSlot {
         let hash_slot = request.hash_slot(self.options.placement);
         self.slot_of(self.machine.splits.home_of_slot(hash_slot))
     }
 
     /// Handles a request from its beginning, since its session has moved to this group.
-    pub(crate) fn ask_again(&mut self, slot: usize, request: Read, now: Now) {
+    pub(crate) fn ask_again(&mut self, slot: GroupSlot, request: Read, now: Now) {
         match request {
             Read::Request(ticket, request) if !request.is_read() => {
                 self.command(slot, ticket, *request, now)
@@ -327,7 +324,7 @@ impl Shard {
 
     /// Proposes a command if its session is known and within the client's fence. If not, a newer
     /// leader may have changed the session, so the applied state must first be proven new enough.
-    pub(super) fn command(&mut self, slot: usize, ticket: Ticket, request: Request, now: Now) {
+    fn command(&mut self, slot: GroupSlot, ticket: Ticket, request: Request, now: Now) {
         if request.session().is_some_and(|session| self.holds_command(slot, session.as_str())) {
             return self.hold(Read::Request(ticket, Box::new(request)), now);
         }
@@ -413,11 +410,11 @@ impl Shard {
 
     /// Whether a session with the same id was deleted so lately that an earlier attempt may have
     /// been for that one.
-    fn may_hit_another(&self, slot: usize, request: &Request, now: Now) -> bool {
+    fn may_hit_another(&self, slot: GroupSlot, request: &Request, now: Now) -> bool {
         let Some(session) = request.session() else { return false };
         let newest = self.machine.deletion(self.groups[slot].id, session, None);
-        let patience = 2 * ANSWER_SECONDS * 1_000_000;
-        newest.is_some_and(|(_, record)| now.wall.0 < record.deleted_at.0 + patience)
+        let patience = Duration::from_secs(2 * ANSWER_SECONDS);
+        newest.is_some_and(|(_, record)| now.wall < record.deleted_at + patience)
     }
 
     /// The session that a client wants to delete, unless that was created at another time. Tokens
@@ -442,7 +439,7 @@ impl Shard {
     /// The receipt of an earlier deletion, within the client's fence.
     fn receipt(
         &self,
-        slot: usize,
+        slot: GroupSlot,
         (session, created_at): (&SessionId, Option<Micros>),
         fence: Option<&Fence>,
         now: Now,
@@ -456,7 +453,7 @@ impl Shard {
             })
         };
         let is_recent = |(_, record): &(&Key, &Record)| {
-            now.wall.0 < record.erased_at.unwrap_or(now.wall).0.saturating_add(KEPT_MICROS)
+            now.wall < record.erased_at.unwrap_or(now.wall).saturating_add(RECEIPT_RETENTION)
         };
         let Some((key, record)) = found.filter(is_reached).filter(is_recent) else {
             return Refusal::from(Code::SessionNotFound).into();
@@ -467,7 +464,7 @@ impl Shard {
 
     /// Answers a later step of a read at once, unless the group has lost the state or the leader
     /// that it had at the previous step.
-    fn read_confirmed(&mut self, slot: usize, read: Read, now: Now) {
+    fn read_confirmed(&mut self, slot: GroupSlot, read: Read, now: Now) {
         let group = &self.groups[slot];
         let has_state = group.is_hosted(self.options.cluster.own)
             && group.replica == Replica::Running(Contents::Applied)
@@ -480,7 +477,7 @@ impl Shard {
     }
 
     /// Has a read wait for a heartbeat round.
-    fn read(&mut self, slot: usize, read: Read, now: Now) {
+    fn read(&mut self, slot: GroupSlot, read: Read, now: Now) {
         if self.splitting.campaigns_in(slot) {
             return self.hold(read, now);
         }
@@ -537,7 +534,7 @@ impl Shard {
     }
 
     /// Answers a read once the applied state is new enough.
-    pub(crate) fn answer_read(&mut self, slot: usize, read: Read, now: Now) {
+    pub(crate) fn answer_read(&mut self, slot: GroupSlot, read: Read, now: Now) {
         if 0 < self.machine.splits.most() && self.home_of(&read) != slot {
             // The group has split since. The round says nothing about the writes of the other
             // half.

@@ -5,7 +5,7 @@
 //! withdraws the summary until the next tick.
 
 use model::doubling::RangeSet;
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 use model::reconcile::Hold;
 
 #[cfg(feature = "sabotage")]
@@ -18,8 +18,8 @@ pub(super) struct Summarizing {
     summary: Option<ListSummary>,
     /// Whether the driver's copy is outdated, whatever the counts say.
     is_due: bool,
-    /// The monotonic time of a tick that has yet to renew the summary.
-    ticked_at: Option<u64>,
+    /// The time of a tick that has yet to renew the summary.
+    ticked_at: Option<Instant>,
     /// The counts when the driver last asked.
     showing_changes: u64,
     split_changes: u64,
@@ -74,14 +74,14 @@ impl Shard {
         self.queries.summarizing.is_due = true;
     }
 
-    fn renew_summary(&mut self, ticked_at: u64) {
+    fn renew_summary(&mut self, ticked_at: Instant) {
         // A held shard refuses lists, and no count shows when a campaign ends.
         if matches!(self.queries.hold, Hold::All) || self.splitting.campaigns().next().is_some() {
             self.queries.summarizing.summary = None;
             return;
         }
 
-        let expires_at = ticked_at.saturating_add(self.summary_micros());
+        let expires_at = ticked_at.saturating_add(self.summary_ttl());
         let known = &mut self.queries.summarizing;
         if let Some(summary) = &mut known.summary
             && known.checkpoints == self.facts.checkpoints
@@ -96,15 +96,15 @@ impl Shard {
     }
 
     /// How long a summary lasts after a tick.
-    fn summary_micros(&self) -> u64 {
+    fn summary_ttl(&self) -> Duration {
         #[cfg(feature = "sabotage")]
         if self.options.sabotage == Some(Sabotage::TrustSilentShard) {
-            return u64::MAX;
+            return Duration::MAX;
         }
         let cluster = &self.options.cluster;
         // A follower's timeout may begin with a pulse from before the tick. A single node has no
         // rival, and ticks less often.
-        cluster.timing.election_micros() / if cluster.is_alone() { 1 } else { 2 }
+        cluster.timing.election_timeout() / if cluster.is_alone() { 1 } else { 2 }
     }
 
     /// The listed groups as of their last turns, since only those turns count changes.

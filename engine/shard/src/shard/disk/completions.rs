@@ -8,29 +8,23 @@ use crate::effect::{Completion, DamagedBlock, FileName, NoSpace};
 use crate::files::block_reads::{PendingRead, Purpose};
 use crate::files::chunk::Damage;
 use crate::files::file_set::FileSet;
-use crate::files::file_set::space::SPACE_RETRY_MICROS;
 use crate::files::file_writer::FileState;
 use crate::shard::Shard;
 use crate::shard::jobs::{Next, Notice};
 
 impl Shard {
     pub(crate) fn completed(&mut self, completion: Completion, now: Now) {
+        self.files.completed_at = now.monotonic;
         match completion {
             Completion::LogDurable { batch, buffer } => self.batch_durable(batch, buffer, now),
             Completion::LogRefused(write) => self.batch_refused(write, now),
             Completion::Reserved { bytes } => {
-                self.files.space.reserve.resized(
-                    bytes,
-                    self.files.space.refused_batch.is_some(),
-                    now,
-                );
+                let is_for_log = self.files.space.lacks_batch_room();
+                self.files.space.reserve_mut().resized(bytes, is_for_log, now);
             }
             Completion::SegmentReady { number, is_sparse } => {
                 self.wal.segment_ready(number);
-                if is_sparse {
-                    self.files.space.sparse = Some(number);
-                }
-                self.files.space.segment_retry_at = None;
+                self.files.space.on_segment_ready(number, is_sparse);
             }
             Completion::FileWritten { file, buffer } => self.files.written(file, buffer),
             Completion::FilePublished { file } => {
@@ -44,7 +38,7 @@ impl Shard {
                 self.files.ended(file, FileState::NoSpace);
             }
             Completion::NoSpace { what: NoSpace::Segment(number) } => {
-                self.files.space.segment_retry_at = Some(now.monotonic + SPACE_RETRY_MICROS);
+                self.files.space.on_segment_refused(now);
                 self.wal.prepare_failed(number);
                 self.look_at_log(now);
             }

@@ -13,18 +13,18 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
-use model::ids::{GroupId, Now};
+use model::ids::{Duration, GroupId, Instant, Now};
 use model::limits::{APPENDS_WAITING_FOR_LOG_MAX, BLOCK_BYTES, LOG_READ_BYTES};
 use raft::{Body, Content, Entry, Message};
 
 use crate::cluster::peer::PeerMessage;
 use crate::effect::{DiskOp, FileName, ReadId};
-use crate::shard::Shard;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::{Group, Groups};
+use crate::shard::{GroupSlot, Shard};
 use crate::wal::{LogPlace, entry_payload, record_bytes};
 
-/// Monotonic microseconds before a failed read of the log is retried.
-const RETRY_MICROS: u64 = 500_000;
+/// The time before a failed read of the log is retried.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The id of the one read of the log that is in flight at a time. Reads of chunks count from 0.
 const READ: ReadId = ReadId(u64::MAX);
 
@@ -35,15 +35,15 @@ pub(crate) struct LogReads {
     pub(crate) entries: u64,
     pub(crate) unapplied: u64,
     /// Slots of groups that have such entries.
-    groups: BTreeSet<usize>,
+    groups: BTreeSet<GroupSlot>,
     /// Of those, groups whose entries are needed before they are committed.
-    urgent: BTreeSet<usize>,
+    urgent: BTreeSet<GroupSlot>,
     /// Append messages to other nodes, by slot, that lack some of their entries.
-    appends: VecDeque<(usize, Message)>,
+    appends: VecDeque<(GroupSlot, Message)>,
     in_flight: Option<Piece>,
     /// Where the last read ended.
     cursor: u64,
-    retry_at: Option<u64>,
+    retry_at: Option<Instant>,
 }
 
 /// A piece of one segment.
@@ -69,16 +69,16 @@ impl Piece {
 
 impl LogReads {
     /// Finds the groups that have entries on disk.
-    pub(crate) fn of(groups: &[Group]) -> LogReads {
-        let has_stored = |slot: &usize| groups[*slot].node.stored(false).next().is_some();
+    pub(crate) fn of(groups: &Groups) -> LogReads {
+        let has_stored = |slot: &GroupSlot| groups[*slot].node.stored(false).next().is_some();
         let statuses = groups.iter().map(|group| group.node.status());
         let entries = statuses.map(|status| status.last.0 - status.applied.0).sum();
-        let groups = (0..groups.len()).filter(has_stored).collect();
+        let groups = groups.slots().filter(has_stored).collect();
         LogReads { entries, unapplied: entries, groups, ..LogReads::default() }
     }
 
     /// Adds a group that has got its entries after the start.
-    pub(crate) fn add(&mut self, slot: usize, group: &Group) {
+    pub(crate) fn add(&mut self, slot: GroupSlot, group: &Group) {
         if group.node.stored(false).next().is_some() {
             self.groups.insert(slot);
         }
@@ -101,7 +101,7 @@ impl LogReads {
 
     /// Queues an append message until it has all its entries. If the queue is full, it is dropped:
     /// the leader sends it again.
-    pub(crate) fn complete(&mut self, slot: usize, append: Message) {
+    pub(crate) fn complete(&mut self, slot: GroupSlot, append: Message) {
         if self.appends.len() < APPENDS_WAITING_FOR_LOG_MAX {
             self.appends.push_back((slot, append));
         }
@@ -117,7 +117,7 @@ pub(crate) fn entries_of(message: &Message) -> &[Entry] {
 
 impl Shard {
     /// Whether some of a group's entries are only on disk. If so, they are read, committed or not.
-    pub(crate) fn reads_all_of(&mut self, slot: usize) -> bool {
+    pub(crate) fn reads_all_of(&mut self, slot: GroupSlot) -> bool {
         let node = &self.groups[slot].node;
         let has_stored = node.stored(false).next().is_some();
         // Committed entries are read anyway, as memory has room for them.
@@ -131,8 +131,9 @@ impl Shard {
     /// never returns to an older term.
     fn drop_old_appends(&mut self) {
         let groups = &self.groups;
-        let is_current =
-            |(slot, append): &(usize, Message)| groups[*slot].node.hard_state().term == append.term;
+        let is_current = |(slot, append): &(GroupSlot, Message)| {
+            groups[*slot].node.hard_state().term == append.term
+        };
         self.log_reads.appends.retain(is_current);
     }
 
@@ -148,7 +149,7 @@ impl Shard {
         // start. Entries that were read before are applied first.
         let is_full = !self.active_groups.behind.is_empty()
             || (self.options.hot_bytes_max <= self.machine.hot_bytes.held
-                && self.files.space.checkpoint_retry_at.is_none());
+                && !self.files.space.lacks_checkpoint_room());
         let of_groups = reads.groups.iter().filter(|_| !is_full).filter_map(|slot| {
             let committed_only = !reads.urgent.contains(slot);
             self.groups[*slot].node.stored(committed_only).next()
@@ -167,7 +168,7 @@ impl Shard {
         let Some((place, bytes)) = next else {
             // New leaders may have replaced the other entries.
             let groups = &self.groups;
-            let has_stored = |slot: &usize| groups[*slot].node.stored(false).next().is_some();
+            let has_stored = |slot: &GroupSlot| groups[*slot].node.stored(false).next().is_some();
             return self.log_reads.groups.retain(has_stored);
         };
         let piece = self.piece_at(LogPlace::from_number(place), bytes);
@@ -203,7 +204,7 @@ impl Shard {
         };
         // The log was readable when the process started, so the error may be temporary. If not, the
         // next start reports where the log is damaged.
-        self.log_reads.retry_at = (!is_whole).then_some(now.monotonic + RETRY_MICROS);
+        self.log_reads.retry_at = (!is_whole).then_some(now.monotonic + RETRY_INTERVAL);
         let bytes = result.as_ref().map_or(&[][..], AlignedBuffer::as_slice);
         self.complete_appends(piece, bytes);
     }

@@ -3,29 +3,25 @@
 use std::collections::VecDeque;
 
 use model::aligned::AlignedBuffer;
-use model::ids::Now;
-use model::limits::LOG_STALL_MS;
+use model::ids::{Duration, Instant, Now};
+use model::limits::LOG_STALL_TIMEOUT;
 use raft::{Message, Receipt};
 
 use crate::effect::{BatchNumber, DiskOp, LogWrite};
-use crate::files::file_set::space::RefusedBatch;
-use crate::shard::Shard;
+use crate::shard::{GroupSlot, Shard};
 use crate::wal::format::Header;
 
-/// Monotonic microseconds without a write after which a mark proves that the newest batch is
-/// durable.
-const MARK_AFTER_MICROS: u64 = 100_000;
-/// Monotonic microseconds after a write for which the log counts as in use.
-const IN_USE_MICROS: u64 = 1_000_000;
-/// Monotonic microseconds between two attempts to write a batch for which the disk has no room.
-const REFUSED_RETRY_MICROS: u64 = 100_000;
+/// The time without a write after which a mark proves that the newest batch is durable.
+const MARK_AFTER: Duration = Duration::from_millis(100);
+/// How long after a write the log counts as in use.
+const IN_USE_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct LogWrites {
     /// What waits for a batch to become durable, in batch order.
     pub(crate) waiting: VecDeque<AfterBatch>,
     /// When the log last had something to do.
-    pub(crate) active_at: u64,
+    pub(crate) active_at: Instant,
     /// Whether this node has no room for new entries, but other nodes may have.
     pub(crate) lacks_room: bool,
     /// Whether this turn applies nothing, so that the next batch reaches the disk first. The disk
@@ -35,7 +31,7 @@ pub(crate) struct LogWrites {
 
 impl LogWrites {
     pub(crate) fn is_in_use(&self, now: Now) -> bool {
-        now.monotonic < self.active_at + IN_USE_MICROS
+        now.monotonic < self.active_at + IN_USE_PERIOD
     }
 }
 
@@ -44,30 +40,29 @@ impl LogWrites {
 #[derive(Debug)]
 pub(crate) struct AfterBatch {
     pub(crate) batch: BatchNumber,
-    pub(crate) slot: usize,
+    pub(crate) slot: GroupSlot,
     pub(crate) receipt: Receipt,
     pub(crate) messages: Vec<Message>,
 }
 
 impl Shard {
-    /// The monotonic time at which the shard needs a tick, so that a mark proves its newest batch.
+    /// The time at which the shard needs a tick, so that a mark proves its newest batch.
     #[inline]
-    pub fn mark_due_at(&self) -> Option<u64> {
-        self.wal.wants_mark().then(|| self.log_writes.active_at + MARK_AFTER_MICROS)
+    pub fn mark_due_at(&self) -> Option<Instant> {
+        self.wal.wants_mark().then(|| self.log_writes.active_at + MARK_AFTER)
     }
 
     pub(crate) fn write_log(&mut self, now: Now) {
-        if self.files.space.segment_retry_at.is_none_or(|at| at <= now.monotonic) {
-            self.turn.ops.extend(self.wal.segments_wanted(self.recycling.is_rewriting()));
+        if self.files.space.may_prepare_segment(now) {
+            let is_pinned = self.files.space.lacks_checkpoint_room();
+            self.turn
+                .ops
+                .extend(self.wal.segments_wanted(self.recycling.is_rewriting(), is_pinned));
         }
-        if let Some(refused) = &mut self.files.space.refused_batch
-            && refused.retry_at <= now.monotonic
-            && !self.files.space.reserve.is_resizing()
-            && let Some(write) = refused.write.take()
-        {
+        if let Some(write) = self.files.space.take_due_batch(now) {
             self.turn.ops.insert(0, DiskOp::LogWrite(write));
         }
-        let idle = MARK_AFTER_MICROS <= now.monotonic.saturating_sub(self.log_writes.active_at);
+        let idle = MARK_AFTER <= now.monotonic.since(self.log_writes.active_at);
         let write = match self.wal.seal() {
             None if self.recycling.wants_segment(self.wal.current_segment()) => {
                 self.wal.begin_segment()
@@ -90,14 +85,13 @@ impl Shard {
     /// start.
     fn look_at_room(&mut self, now: Now) {
         let is_stuck = self.wal.in_flight().is_none() && self.wal.pending();
-        let since = self.files.space.log_stuck_since.unwrap_or(now.monotonic);
-        self.files.space.log_stuck_since = is_stuck.then_some(since);
-        let is_over = is_stuck && LOG_STALL_MS * 1_000 <= now.monotonic.saturating_sub(since);
+        let stuck_since = self.files.space.set_log_stuck(is_stuck, now);
+        let is_over = stuck_since.is_some_and(|at| now.monotonic.since(at) >= LOG_STALL_TIMEOUT);
         let is_full =
             !self.wal.has_room() || self.options.hot_bytes_max <= self.machine.hot_bytes.held;
-        let is_refused = self.files.space.segment_retry_at.is_some()
-            || self.files.space.reserve.is_short()
-            || (self.files.space.checkpoint_retry_at.is_some() && is_full);
+        let is_refused = self.files.space.lacks_segment_room()
+            || self.files.space.reserve().is_short()
+            || (self.files.space.lacks_checkpoint_room() && is_full);
         let is_lacking = is_over || is_refused || !self.wal.has_begun();
         self.log_writes.lacks_room = !self.options.cluster.is_alone() && is_lacking;
     }
@@ -105,14 +99,8 @@ impl Shard {
     /// Makes room for a batch that the disk has refused. The batch is repeated unchanged, since the
     /// disk may hold any part of it.
     pub(crate) fn batch_refused(&mut self, write: LogWrite, now: Now) {
-        // A file system that copies on write refuses batches in any segment.
-        self.files.space.sparse = self.files.space.sparse.max(Some(write.segment));
-        let is_stuck = self.files.space.refused_batch.is_some();
-        let retry_at = now.monotonic + if is_stuck { REFUSED_RETRY_MICROS } else { 0 };
         self.turn.ops.extend(self.wal.shrink());
-        self.turn.ops.extend(self.files.space.reserve.release(write.buffer.len() as u64, now));
-        self.files.space.refused_batch =
-            Some(RefusedBatch { write: Some(write), retry_at, is_stuck });
+        self.turn.ops.extend(self.files.space.on_batch_refused(write, now));
     }
 
     /// Takes back the buffer of a durable batch, and carries out what has waited for it.
@@ -122,7 +110,7 @@ impl Shard {
         // A shard that is behind must apply in every turn, or a fast disk would outrun it.
         self.log_writes.goes_first = self.active_groups.behind.is_empty()
             && self.options.urgent_backlog_bytes <= self.wal.backlog_bytes();
-        self.files.space.refused_batch = None;
+        self.files.space.on_batch_durable();
         self.recycling.note_durable(batch, &mut self.wal);
         self.log_writes.active_at = now.monotonic;
         self.files.remove_unnamed();

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use model::ids::{GroupId, Now};
+use model::ids::{Duration, GroupId, Instant, Now};
 use model::limits::{SEGMENTS_MAX, SEGMENTS_PER_CHECKPOINT};
 use raft::Node;
 
@@ -14,9 +14,9 @@ use crate::shard::Shard;
 use crate::shard::groups::group::Delay;
 use crate::wal::{RecordKind, Wal};
 
-/// Monotonic microseconds for which unapplied entries may keep an old segment before they are
-/// rewritten. Most are applied within the time of an election.
-const REWRITE_AFTER_MICROS: u64 = 3_000_000;
+/// How long unapplied entries may keep an old segment before they are rewritten. Most are applied
+/// within the time of an election.
+const REWRITE_AFTER: Duration = Duration::from_secs(3);
 /// Entries whose size a full shard adds up at each tick.
 const FEW_ENTRIES_MAX: u64 = 4_096;
 
@@ -30,7 +30,7 @@ pub(crate) struct Recycling {
     /// The segment that the log was in at the last check for `flush_due`.
     looked_at: Option<SegmentNumber>,
     /// Since when entries that are not applied keep the oldest segment from being recycled.
-    pinned_since: Option<u64>,
+    pinned_since: Option<Instant>,
     /// Groups whose entries are being rewritten to the log: the batch that completes it, and the
     /// segment where it began.
     rewriting: Vec<(GroupId, BatchNumber, SegmentNumber)>,
@@ -99,7 +99,7 @@ impl Shard {
         }
         let erasure_waits = self.recycling.waits_for_checkpoint(self.wal.current_segment());
         // Without a spare, this segment is the last one with room for rewritten entries.
-        let is_last = self.files.space.segment_retry_at.is_some() && 1 < self.wal.segments_in_use();
+        let is_last = self.files.space.lacks_segment_room() && 1 < self.wal.segments_in_use();
         if self.wal.segments_in_use() < SEGMENTS_PER_CHECKPOINT && !erasure_waits && !is_last {
             self.recycling.pinned_since = None;
             self.recycling.flush_due = self.flush_frees_space();
@@ -116,7 +116,7 @@ impl Shard {
             return;
         }
         let since = *self.recycling.pinned_since.get_or_insert(now.monotonic);
-        let may_wait = now.monotonic.saturating_sub(since) < REWRITE_AFTER_MICROS
+        let may_wait = now.monotonic.since(since) < REWRITE_AFTER
             && self.wal.segments_in_use() < SEGMENTS_MAX
             && !is_last;
         if !may_wait && (!self.files.space.no_space_to_write() || self.are_few(&pinning)) {
@@ -133,7 +133,7 @@ impl Shard {
         let count = nodes().map(|node| node.status()).map(|it| it.last.0 - it.applied.0);
         count.sum::<u64>() <= FEW_ENTRIES_MAX
             && nodes().flat_map(Node::unapplied).map(|entry| entry.bytes() as u64).sum::<u64>()
-                <= self.files.space.reserve.room_to_rewrite()
+                <= self.files.space.reserve().room_to_rewrite()
     }
 
     /// Whether enough was written since the last rewrite of a group's entries. If they alone make

@@ -26,6 +26,12 @@ impl Shard {
         self.files.space.no_space()
     }
 
+    /// Whether a full disk keeps the shard from taking the appends of all its groups.
+    pub fn is_full(&self) -> bool {
+        self.files.space.no_space_to_write()
+            && (self.log_writes.lacks_room || !self.has_disk_room())
+    }
+
     /// Whether the shard may soon rewrite chunks or tables, and must know the free space for that.
     pub fn needs_free_space(&self) -> bool {
         0 < self.files.chunks.plain()
@@ -36,7 +42,7 @@ impl Shard {
 
     /// Whether the disk has room for a client's write.
     pub(crate) fn has_disk_room(&self) -> bool {
-        self.wal.has_room() && !self.files.space.reserve.is_short()
+        self.wal.has_room() && !self.files.space.reserve().is_short()
     }
 
     /// Whether a command may take the room that is left once clients' writes are refused.
@@ -58,7 +64,7 @@ impl Shard {
     /// Whether the disk lacks room, and a flush would free some.
     pub(crate) fn flush_frees_space(&self) -> bool {
         let applied = |group: GroupId| self.groups[self.slot_of(group)].applied().index.0;
-        let shrinks = self.files.space.reserve.shrinks_after(self.unflushed_bytes());
+        let shrinks = self.files.space.reserve().shrinks_after(self.unflushed_bytes());
         self.files.space.no_space_to_write()
             && ((shrinks && self.files.has_changes) || self.wal.would_release(applied))
     }
@@ -66,17 +72,17 @@ impl Shard {
     /// Keeps the reserve at the size that the next flush needs.
     pub(crate) fn adjust_reserve(&mut self, now: Now) {
         // The room that a refused batch waits for must not return to the reserve.
-        if self.files.space.refused_batch.is_some() {
+        if self.files.space.lacks_batch_room() {
             return;
         }
         let mut unflushed_bytes = self.unflushed_bytes();
-        if 0 < self.files.space.reserve.snapshot_bytes {
+        if 0 < self.files.space.reserve().snapshot_bytes {
             // A running flush would otherwise spend the snapshot's room.
             unflushed_bytes += self.machine.residency.changes.flushing_record_bytes();
         }
-        if self.files.space.reserve.is_short() {
+        if self.files.space.reserve().is_short() {
             self.turn.ops.extend(self.wal.shrink());
         }
-        self.turn.ops.extend(self.files.space.reserve.adjust(unflushed_bytes, now));
+        self.turn.ops.extend(self.files.space.reserve_mut().adjust(unflushed_bytes, now));
     }
 }

@@ -6,78 +6,78 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use model::cluster::NameTag;
-use model::ids::Now;
-use model::limits::{DEPOSED_WAIT_MS, FORWARD_SECONDS};
+use model::ids::{Duration, Instant, Now};
+use model::limits::{DEPOSED_WAIT, FORWARD_SECONDS};
 use model::request::LeaderTerm;
 use raft::{Index, NodeId, Role};
 
 use crate::base::slot_set::SlotSet;
-use crate::cluster::route::TIMEOUT_WITHOUT_QUORUM_MICROS;
+use crate::cluster::route::TIMEOUT_WITHOUT_QUORUM;
 use crate::cluster::tag;
 use crate::effect::Lack;
-use crate::shard::Shard;
 use crate::shard::disk::log_writes::LogWrites;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::{Group, Groups};
+use crate::shard::{GroupSlot, Shard};
 
-/// Monotonic microseconds that reads wait at a follower for entries that it has yet to apply; then
-/// the leader is asked.
-const BEHIND_MICROS: u64 = 500_000;
+/// How long reads wait at a follower for entries that it has yet to apply; then the leader is
+/// asked.
+const BEHIND_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Slots of groups that need work, some even when no input arrives for them.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveGroups {
     /// Groups to process before the turn ends.
-    pub(crate) awake: Vec<usize>,
+    pub(crate) awake: Vec<GroupSlot>,
     /// Groups that have more committed entries than a turn applies, in the order of their turns.
-    pub(crate) behind: VecDeque<usize>,
+    pub(crate) behind: VecDeque<GroupSlot>,
     /// Groups whose next entry waits for pages of tables.
-    pub(crate) loading: Vec<usize>,
+    pub(crate) loading: Vec<GroupSlot>,
     /// Groups in which this node has a part, or should have one.
-    pub(crate) involved: SlotSet,
+    pub(crate) involved: SlotSet<GroupSlot>,
     /// Groups that this node has had entries of, and is no member of.
-    pub(crate) former: SlotSet,
+    pub(crate) former: SlotSet<GroupSlot>,
     /// Groups that count ticks.
-    pub(crate) ticking: SlotSet,
+    pub(crate) ticking: SlotSet<GroupSlot>,
     /// Groups without a leader, and those that have come to this node or left it since the last
     /// check of the hosting.
-    pub(crate) unsteady: SlotSet,
+    pub(crate) unsteady: SlotSet<GroupSlot>,
     /// Groups whose leader, term or commit index may have changed since the driver last asked.
-    leader_changes: SlotSet,
+    leader_changes: SlotSet<GroupSlot>,
     /// Groups that [show every acknowledged write](Group::shows_all).
-    showing_all: SlotSet,
+    showing_all: SlotSet<GroupSlot>,
     /// How often that set has changed.
     pub(crate) showing_changes: u64,
     /// Groups with waiting requests or reads.
-    waiting: SlotSet,
+    waiting: SlotSet<GroupSlot>,
     /// Groups that this node cannot serve as it should: it is not a full member, they cannot
     /// commit, or it is behind. The value is the time from which on the group counts as failing.
-    failing: BTreeMap<usize, u64>,
+    failing: BTreeMap<GroupSlot, Instant>,
     /// The time of the last tick.
-    now: u64,
+    now: Instant,
 }
 
 impl ActiveGroups {
     /// For groups whose state is not known yet.
-    pub(crate) fn new(groups: &[Group], own: NodeId) -> ActiveGroups {
+    pub(crate) fn new(groups: &Groups, own: NodeId) -> ActiveGroups {
         let mut active_groups =
-            ActiveGroups { awake: (0..groups.len()).collect(), ..ActiveGroups::default() };
-        for (slot, group) in groups.iter().enumerate() {
+            ActiveGroups { awake: groups.slots().collect(), ..ActiveGroups::default() };
+        for (slot, group) in groups.slots().zip(groups.iter()) {
             if is_involved(group, own) {
                 active_groups.involved.put(slot, true);
                 active_groups.unsteady.put(slot, true);
-                active_groups.failing.insert(slot, 0);
+                active_groups.failing.insert(slot, Instant::ZERO);
             }
         }
         active_groups
     }
 
     /// Slots of groups that this node cannot serve as it should.
-    pub(crate) fn failing(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn failing(&self) -> impl Iterator<Item = GroupSlot> {
         self.failing.iter().filter(|(_, from)| **from <= self.now).map(|(slot, _)| *slot)
     }
 
     /// Slots of the groups that showed every acknowledged write after their last turns.
-    pub(crate) fn showing_all(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn showing_all(&self) -> impl Iterator<Item = GroupSlot> {
         self.showing_all.iter().filter(|slot| self.involved.contains(*slot))
     }
 
@@ -92,36 +92,36 @@ impl ActiveGroups {
     }
 
     /// Has the group processed before the turn ends.
-    pub(crate) fn wake(&mut self, groups: &mut [Group], slot: usize) {
+    pub(crate) fn wake(&mut self, groups: &mut Groups, slot: GroupSlot) {
         groups[slot].only_appends = false;
         self.wake_for_entries(groups, slot);
     }
 
     /// The same after a proposal or a write, which change only the group's log.
-    pub(crate) fn wake_for_entries(&mut self, groups: &mut [Group], slot: usize) {
+    pub(crate) fn wake_for_entries(&mut self, groups: &mut Groups, slot: GroupSlot) {
         if !std::mem::replace(&mut groups[slot].awake, true) {
             self.awake.push(slot);
         }
     }
 
     /// Which of the sets have a group.
-    fn sets_of(&self, slot: usize) -> ([bool; 4], Option<u64>) {
+    fn sets_of(&self, slot: GroupSlot) -> ([bool; 4], Option<Instant>) {
         let sets = [&self.involved, &self.former, &self.ticking, &self.unsteady];
         (sets.map(|set| set.contains(slot)), self.failing.get(&slot).copied())
     }
 
     /// Records why a group cannot be served. After a change of leader, or with a short lag, a group
     /// does not count as failing yet: requests wait that long for a leader.
-    fn note_lack(&mut self, slot: usize, lack: Option<Lack>) {
+    fn note_lack(&mut self, slot: GroupSlot, lack: Option<Lack>) {
         match lack {
             None => {
                 self.failing.remove(&slot);
             }
             Some(Lack::Leader | Lack::Progress) => {
-                self.failing.entry(slot).or_insert(self.now + TIMEOUT_WITHOUT_QUORUM_MICROS);
+                self.failing.entry(slot).or_insert(self.now + TIMEOUT_WITHOUT_QUORUM);
             }
             Some(Lack::Membership | Lack::Room) => {
-                self.failing.insert(slot, 0);
+                self.failing.insert(slot, Instant::ZERO);
             }
         }
     }
@@ -138,12 +138,12 @@ impl Shard {
         }
     }
 
-    pub(crate) fn wake(&mut self, slot: usize) {
+    pub(crate) fn wake(&mut self, slot: GroupSlot) {
         self.active_groups.wake(&mut self.groups, slot);
     }
 
     /// Updates the sets after a group's turn.
-    pub(crate) fn note_activity(&mut self, slot: usize) {
+    pub(crate) fn note_activity(&mut self, slot: GroupSlot) {
         let (group, own) = (&mut self.groups[slot], self.options.cluster.own);
         if group.node.is_quiet() {
             group.release_memory();
@@ -174,7 +174,7 @@ impl Shard {
     }
 
     /// The same for a group that [only appends](Group::only_appends).
-    pub(crate) fn note_waiting(&mut self, slot: usize) {
+    pub(crate) fn note_waiting(&mut self, slot: GroupSlot) {
         let group = &self.groups[slot];
         self.active_groups.waiting.put(slot, group.has_waiting() || group.has_reads());
         if cfg!(any(test, debug_assertions)) {
@@ -211,21 +211,21 @@ impl Shard {
     /// arrive.
     pub(crate) fn look_at_waiting(&mut self, now: Now) {
         self.active_groups.now = now.monotonic;
-        let timeout = DEPOSED_WAIT_MS * 1_000;
+        let timeout = DEPOSED_WAIT;
         for slot in self.active_groups.waiting.to_vec() {
             let group = &mut self.groups[slot];
             let status = group.node.status();
             let is_led = status.leader.is_some() && group.is_hosted(self.options.cluster.own);
-            let deadline = FORWARD_SECONDS * 1_000_000;
+            let deadline = Duration::from_secs(FORWARD_SECONDS);
             let since = if is_led { deadline } else { timeout };
             let mut late = group.late_reads(now.monotonic.saturating_sub(since));
             // A follower that is behind may stay so for long, while the leader can answer at once.
             if is_led && status.role != Role::Leader {
-                late.extend(group.reads_behind(now.monotonic.saturating_sub(BEHIND_MICROS)));
+                late.extend(group.reads_behind(now.monotonic.saturating_sub(BEHIND_TIMEOUT)));
             }
             let deposed_at = group.deposed_at.unwrap_or(now.monotonic);
             group.deposed_at = group.was_deposed().then_some(deposed_at);
-            let waited = now.monotonic.saturating_sub(deposed_at);
+            let waited = now.monotonic.since(deposed_at);
             let leader = group.leader();
             late.into_iter().for_each(|read| self.redirect(read, leader));
             if since <= waited {

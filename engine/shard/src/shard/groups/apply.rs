@@ -11,9 +11,9 @@ use raft::{Content, Entry};
 
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
-use crate::shard::Shard;
 use crate::shard::groups::group::Group;
-use crate::shard::jobs::{Notice, SOON_MICROS};
+use crate::shard::jobs::{Notice, RECEIPT_DELAY};
+use crate::shard::{GroupSlot, Shard};
 use crate::state::machine::{Applied, Place};
 use crate::state::sessions::Slot;
 use crate::state::splits::SplitOutcome;
@@ -37,7 +37,7 @@ fn command_of<'a>(decoder: &'a mut Decoder, entry: &'a Entry) -> Option<Decoded<
 
 impl Shard {
     /// Applies a group's committed entries within the turn's share.
-    pub(super) fn apply_some(&mut self, slot: usize, room: &mut usize, now: Now) {
+    pub(super) fn apply_some(&mut self, slot: GroupSlot, room: &mut usize, now: Now) {
         let mut last = None;
         let mut decoder = std::mem::take(&mut self.turn.decoder);
         while 0 < *room
@@ -73,7 +73,7 @@ impl Shard {
 
     /// Has a group wait until the sessions of its next entry are read. The reads for the following
     /// entries begin too.
-    fn wait_for_load(&mut self, slot: usize, entry: Entry, decoder: &mut Decoder) {
+    fn wait_for_load(&mut self, slot: GroupSlot, entry: Entry, decoder: &mut Decoder) {
         for later in self.groups[slot].committed().take(ENTRIES_LOADED_AHEAD) {
             if self.pages.is_busy() {
                 break;
@@ -90,7 +90,7 @@ impl Shard {
     /// Applies an entry. Returns the work that took, in bytes of unpacked entries.
     fn apply(
         &mut self,
-        slot: usize,
+        slot: GroupSlot,
         entry: &Entry,
         command: Option<&Decoded<'_>>,
         now: Now,
@@ -114,6 +114,10 @@ impl Shard {
             command.map(|command| self.apply_command(slot, entry, command, was_serving, now));
         let texts = match &outcome {
             Some(Applied::Session(place)) => self.machine.searched_bytes(*place),
+            Some(Applied::Context(place, _)) => {
+                let context = self.machine.sessions.get(*place).context();
+                context.map_or(0, |context| context.searched_bytes() / APPLIED_TEXT_WEIGHT)
+            }
             // It has hashed the id of each session.
             Some(Applied::Split(SplitOutcome::Made(child))) => self.machine.by_group.len(*child),
             _ => 0,
@@ -148,7 +152,7 @@ impl Shard {
     /// restarts do not count it in the metrics again.
     fn apply_command(
         &mut self,
-        slot: usize,
+        slot: GroupSlot,
         entry: &Entry,
         command: &Decoded<'_>,
         counts: bool,
@@ -213,7 +217,7 @@ impl Shard {
     #[inline(never)]
     fn apply_other(
         &mut self,
-        slot: usize,
+        slot: GroupSlot,
         at: Place,
         command: &ArchivedCommand,
         counts: bool,
@@ -276,7 +280,7 @@ impl Shard {
             self.tails.announce(session.group, SessionChange::Updated(session.row(id.as_str())));
         }
         self.tails.wake(slot);
-        self.turn.notices.push_back(Notice::ReceiptsDue(now.monotonic + SOON_MICROS));
+        self.turn.notices.push_back(Notice::ReceiptsDue(now.monotonic + RECEIPT_DELAY));
     }
 
     /// Tells watches of activity that a session was closed or deleted.

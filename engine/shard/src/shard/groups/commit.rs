@@ -10,10 +10,10 @@ use crate::base::sabotage::Sabotage;
 use crate::cluster::membership::{put_membership, snapshot_record};
 use crate::cluster::peer::PeerMessage;
 use crate::effect::BatchNumber;
-use crate::shard::Shard;
 use crate::shard::disk::log_reads::entries_of;
 use crate::shard::disk::log_writes::AfterBatch;
 use crate::shard::groups::group::Delay;
+use crate::shard::{GroupSlot, Shard};
 use crate::wal::RecordKind;
 
 impl Shard {
@@ -82,6 +82,7 @@ impl Shard {
             {
                 self.facts.elections_won += 1;
                 self.groups[slot].led_since = now.monotonic;
+                self.deferred_expiries.has_won_election = true;
             }
             self.note_activity(slot);
             let group = &mut self.groups[slot];
@@ -93,7 +94,7 @@ impl Shard {
     }
 
     /// Carries out a Ready, and leaves it empty.
-    fn act(&mut self, slot: usize, ready: &mut Ready, room: &mut usize, now: Now) {
+    fn act(&mut self, slot: GroupSlot, ready: &mut Ready, room: &mut usize, now: Now) {
         if !ready.messages.is_empty() {
             self.send_all(slot, std::mem::take(&mut ready.messages));
         }
@@ -120,7 +121,7 @@ impl Shard {
     }
 
     /// Takes a Ready's write, and has its receipt and its messages wait for the log.
-    fn write(&mut self, slot: usize, ready: &mut Ready) {
+    fn write(&mut self, slot: GroupSlot, ready: &mut Ready) {
         let Some(receipt) = ready.receipt.take() else {
             let is_empty = ready.hard_state.is_none() && ready.snapshot.is_none();
             assert!(is_empty && ready.entries.is_empty(), "a write has a receipt");
@@ -140,8 +141,11 @@ impl Shard {
         self.log_writes.waiting.push_back(AfterBatch { batch, slot, receipt, messages });
     }
 
-    pub(crate) fn send_all(&mut self, slot: usize, mut messages: Vec<Message>) {
+    pub(crate) fn send_all(&mut self, slot: GroupSlot, mut messages: Vec<Message>) {
         let group = self.groups[slot].id;
+        if !self.neighbours.full.is_empty() {
+            self.pace_entries(slot, &mut messages);
+        }
         if !self.log_reads.is_over() {
             let is_complete = |message: &Message| !entries_of(message).iter().any(Entry::is_stored);
             let (complete, others) = messages.into_iter().partition(is_complete);
@@ -158,7 +162,7 @@ impl Shard {
     /// full before that, the part in it gets a receipt of its own.
     fn persist(
         &mut self,
-        slot: usize,
+        slot: GroupSlot,
         ready: &mut Ready,
         receipt: &raft::Receipt,
     ) -> Option<BatchNumber> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::api::{TailOpen, Watch};
 use model::cluster::{MemberId, NameTag};
-use model::ids::{GroupId, Placement};
+use model::ids::{GroupId, Instant, Placement};
 use model::limits::{APPEND_BYTES_MAX, APPENDS_IN_FLIGHT_MAX};
 use model::request::{Request, RetrySafety};
 use raft::{
@@ -20,9 +20,61 @@ use crate::base::sabotage::Sabotage;
 use crate::cluster::tag;
 use crate::effect::{Lack, TailId, Ticket};
 use crate::files::checkpoint::GroupMark;
-use crate::shard::Options;
 use crate::shard::groups::replica::{Contents, Replica};
+use crate::shard::{GroupSlot, Options};
 use crate::state::splits::Lineage;
+
+/// A shard's groups, in ascending order. With each doubling come groups that may not exist on this
+/// node yet.
+#[derive(Debug)]
+pub(crate) struct Groups(Vec<Group>);
+
+impl Groups {
+    pub(crate) fn new(groups: Vec<Group>) -> Groups {
+        Groups(groups)
+    }
+
+    pub(crate) fn push(&mut self, group: Group) -> GroupSlot {
+        self.0.push(group);
+        GroupSlot(self.0.len() - 1)
+    }
+
+    pub(crate) fn get(&self, slot: GroupSlot) -> Option<&Group> {
+        self.0.get(slot.0)
+    }
+
+    pub(crate) fn slots(&self) -> impl Iterator<Item = GroupSlot> + use<> {
+        (0..self.0.len()).map(GroupSlot)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn iter(&self) -> std::slice::Iter<'_, Group> {
+        self.0.iter()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> std::slice::IterMut<'_, Group> {
+        self.0.iter_mut()
+    }
+}
+
+impl std::ops::Index<GroupSlot> for Groups {
+    type Output = Group;
+
+    #[inline]
+    fn index(&self, slot: GroupSlot) -> &Group {
+        &self.0[slot.0]
+    }
+}
+
+impl std::ops::IndexMut<GroupSlot> for Groups {
+    #[inline]
+    fn index_mut(&mut self, slot: GroupSlot) -> &mut Group {
+        &mut self.0[slot.0]
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Group {
@@ -61,11 +113,11 @@ pub(crate) struct Group {
     pub(crate) only_appends: bool,
     /// The last term in which this node led, once the metric has counted it.
     pub(crate) led: Option<Term>,
-    /// When this node began to lead the group the last time, in monotonic microseconds.
-    pub(crate) led_since: u64,
+    /// When this node began to lead the group the last time.
+    pub(crate) led_since: Instant,
     /// Since when requests wait for entries that this node can no longer commit itself: it lost the
     /// leadership of the term in which it proposed them.
-    pub(crate) deposed_at: Option<u64>,
+    pub(crate) deposed_at: Option<Instant>,
     /// Whether the node was a member at the last check.
     pub(crate) was_hosted: bool,
     /// Whether the known leader's pulses are missing. Its appends may still arrive over a link that
@@ -75,15 +127,15 @@ pub(crate) struct Group {
     pub(crate) followed: Option<NodeId>,
     /// Since when no leader is heard.
     /// Invariant: `None` if one was heard at the last check of the hosting.
-    pub(crate) leaderless_since: Option<u64>,
+    pub(crate) leaderless_since: Option<Instant>,
     /// Since when no leader is known and no operator or placement assigns the group to this node.
     /// Invariant: set only with `leaderless_since`, and not earlier than it.
-    pub(crate) leaderless_and_unwanted_since: Option<u64>,
+    pub(crate) leaderless_and_unwanted_since: Option<Instant>,
     /// Whether no leader has been heard for so long that the group's tails were closed.
     /// Invariant: only with `leaderless_since`.
     pub(crate) leaderless_too_long: bool,
     /// Since when the state here may be behind the leader's, or when that last ended the tails.
-    pub(crate) lagging_since: Option<u64>,
+    pub(crate) lagging_since: Option<Instant>,
     /// Whether this node assumes that it was removed from the group. It may have been disconnected
     /// when that happened, so it cannot know. Invariant: only with `leaderless_and_unwanted_since`.
     pub(crate) presumed_removed: bool,
@@ -151,7 +203,7 @@ impl Read {
 struct Round {
     context: u64,
     /// When the round was started.
-    at: u64,
+    at: Instant,
     /// The index that must be applied first; `None` until the round ends.
     index: Option<Index>,
     reads: Vec<Read>,
@@ -197,7 +249,7 @@ impl Group {
             awake: true,
             only_appends: false,
             led: None,
-            led_since: 0,
+            led_since: Instant::ZERO,
             deposed_at: None,
             was_hosted: false,
             is_leader_silent: false,
@@ -336,7 +388,7 @@ impl Group {
     }
 
     /// Starts a heartbeat round for the reads of this turn.
-    pub(crate) fn ask_round(&mut self, context: u64, is_upgraded: bool, now: u64) {
+    pub(crate) fn ask_round(&mut self, context: u64, is_upgraded: bool, now: Instant) {
         let reads = std::mem::take(&mut self.gathering);
         self.rounds.push_back(Round { context, at: now, index: None, reads });
         if is_upgraded { self.node.read(context) } else { self.node.read_with_round(context) }
@@ -374,7 +426,7 @@ impl Group {
 
     /// Removes reads whose rounds started before `at`: their leader is gone, or the entries that
     /// they wait for do not arrive.
-    pub(crate) fn late_reads(&mut self, at: u64) -> Vec<Read> {
+    pub(crate) fn late_reads(&mut self, at: Instant) -> Vec<Read> {
         let late = self.rounds.iter().take_while(|round| round.at < at).count();
         self.rounds.drain(..late).flat_map(|round| round.reads).collect()
     }
@@ -385,7 +437,7 @@ impl Group {
 
     /// Removes the reads whose rounds were asked for before `at` and have ended: they wait for
     /// entries that are yet to be applied here.
-    pub(crate) fn reads_behind(&mut self, at: u64) -> Vec<Read> {
+    pub(crate) fn reads_behind(&mut self, at: Instant) -> Vec<Read> {
         self.take_reads(|round| round.at < at && round.index.is_some())
     }
 

@@ -14,11 +14,11 @@ use std::cmp::Reverse;
 use model::limits::{LOG_KEPT_CHECKS, LOG_KEPT_SHARE_PARTS};
 use raft::Index;
 
-use crate::shard::Shard;
+use crate::shard::{GroupSlot, Shard};
 
 impl Shard {
     /// Drops old entries of a group that has applied new ones.
-    pub(super) fn keep_some(&mut self, slot: usize) {
+    pub(super) fn keep_some(&mut self, slot: GroupSlot) {
         let is_alone = self.groups[slot].node.membership().members().nth(1).is_none();
         let limit = if is_alone { 0 } else { self.kept_share() };
         if limit < self.groups[slot].kept_bytes {
@@ -39,7 +39,7 @@ impl Shard {
 
     /// Drops entries beyond `limit` bytes, up to the first that a member lacks.
     #[inline]
-    fn drop_unneeded(&mut self, slot: usize, limit: usize) {
+    fn drop_unneeded(&mut self, slot: GroupSlot, limit: usize) {
         let group = &mut self.groups[slot];
         let matched = group.followers_within_log().map(|peer| peer.matched);
         let passed = matched.fold(Index(u64::MAX), Index::min);
@@ -48,7 +48,7 @@ impl Shard {
 
     /// Keeps the entries after a snapshot until it is installed, while the shard has room for them.
     #[cold]
-    fn keep_after_snapshot(&mut self, slot: usize, limit: usize, passed: Index) {
+    fn keep_after_snapshot(&mut self, slot: GroupSlot, limit: usize, passed: Index) {
         // Without room, a group that waits for a learner takes no new commands. Only entries that
         // were in flight come on top.
         let has_room = self.exports.holds(slot) || 0 < self.room_to_keep();
@@ -61,7 +61,7 @@ impl Shard {
         self.unchecked_kept_bytes = 0;
         let involved = &self.active_groups.involved;
         let former = self.active_groups.former.iter().filter(|slot| !involved.contains(*slot));
-        let mut slots: Vec<usize> = involved.iter().chain(former).collect();
+        let mut slots: Vec<GroupSlot> = involved.iter().chain(former).collect();
         slots.retain(|slot| self.exports.passed(*slot).is_none());
         let total: usize = slots.iter().map(|slot| self.groups[*slot].kept_bytes).sum();
         let mut excess = total.saturating_sub(self.options.log_kept_bytes);

@@ -2,7 +2,7 @@
 //! drained, are sick, have a broken link or have damaged records of the group.
 
 use model::cluster::{NameTag, PROTOCOL_6, PROTOCOL_7, replicas};
-use model::ids::{GroupId, Now};
+use model::ids::{Duration, GroupId, Now};
 use model::limits::{LEARNER_LAG_MAX, TRANSFERS_PER_SECOND};
 use raft::{NodeId, PeerState};
 
@@ -10,17 +10,18 @@ use crate::cluster::node_health::Motive;
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::sickness::Sickness;
 use crate::cluster::tag;
+use crate::cluster::transferee::{Candidate, LeaderView, choose_transferee};
 use crate::files::chunk::Format;
-use crate::shard::Shard;
 use crate::shard::groups::group::Group;
+use crate::shard::{GroupSlot, Shard};
 
 /// The most that a slow network or transferee adds to the timeout of a transfer.
-const TRANSFER_DELAY_MICROS_MAX: u64 = 2_000_000;
+const TRANSFER_DELAY_MAX: Duration = Duration::from_secs(2);
 
 impl Shard {
     /// Takes new targets from operators. Groups move, and leaderships are transferred, from the
     /// next tick on.
-    pub(crate) fn intent(&mut self, targets: OperatorTargets) {
+    pub(crate) fn intent(&mut self, targets: OperatorTargets, now: Now) {
         assert!(targets.preferred.is_sorted_by_key(|(group, _)| *group), "found by its number");
         assert!(!targets.write.is_empty(), "some node holds data");
         let (placement, own) = (self.options.placement, self.options.cluster.own);
@@ -32,8 +33,9 @@ impl Shard {
             || targets.doublings.complete != self.targets.doublings.complete;
         self.files.chunk_format =
             if targets.protocol < PROTOCOL_6 { Format::Plain } else { Format::Packed };
+        let begins_drain = targets.drains(tag(own)) && !self.targets.drains(tag(own));
         self.targets = targets;
-        for slot in 0..self.groups.len() {
+        for slot in self.groups.slots() {
             if moves {
                 self.groups[slot].wanted = self.wanted(self.groups[slot].id);
             }
@@ -44,6 +46,11 @@ impl Shard {
                 self.note_activity(slot);
             }
         }
+        // A node that leads nothing stops at once, and the others must not count that as a crash.
+        if begins_drain && self.sickness() != Some(Sickness::StalledDisk) {
+            self.send_pulses(now);
+        }
+        self.neighbours.full.retry_at_once();
         self.neighbours.order_soon();
     }
 
@@ -54,17 +61,19 @@ impl Shard {
         replicas(placed_as, &self.targets.write, self.options.cluster.factor)
     }
 
-    /// Whether this node transfers its leaderships away: it must resign, or its CPU, network or
-    /// disk is slower than those of other nodes.
+    /// Whether this node transfers its leaderships away: it must resign, or its CPU, network, disk
+    /// or archive is worse than those of other nodes.
     pub(crate) fn is_draining(&self) -> bool {
         self.must_resign() || self.is_slow() || self.health.sickness.is_some()
     }
 
     /// Whether this node gives up even the groups that operators want it to lead: they drain it, it
-    /// is about to stop, it has no room to write, or damage affects all its groups.
+    /// is about to stop, it has no room to write, its clock is wrong, or damage affects all its
+    /// groups.
     fn must_resign(&self) -> bool {
         self.targets.drains(tag(self.options.cluster.own))
             || self.log_writes.lacks_room
+            || self.clock_error_seconds().is_some()
             || self.files.damage.lacks_keys
             || self.machine.lacks_pinned()
             // An earlier release would return a damaged group to a node that accepts any.
@@ -84,7 +93,7 @@ impl Shard {
         })
     }
 
-    fn can_send_snapshot(&self, node: NodeId, slot: usize) -> bool {
+    fn can_send_snapshot(&self, node: NodeId, slot: GroupSlot) -> bool {
         self.is_alive(node, slot) && !self.exports.is_requested_by(slot, node)
     }
 
@@ -95,7 +104,7 @@ impl Shard {
     }
 
     /// Notes that a group's leader is transferring its leadership away.
-    pub(crate) fn note_transfer(&mut self, slot: usize, transferee: NodeId, now: Now) {
+    pub(crate) fn note_transfer(&mut self, slot: GroupSlot, transferee: NodeId, now: Now) {
         let group = &self.groups[slot];
         let Some(leader) = group.node.status().leader else { return };
         self.health.record(leader).forget_offer(slot);
@@ -133,7 +142,7 @@ impl Shard {
     /// Whether a node is at worst slow, and would not give a group back. Its pulse does not say why
     /// it accepts no leaderships. But a drain is known to all nodes, a full node is not ready, and
     /// any other grave reason shows in the node's own transfers.
-    fn can_keep(&self, node: NodeId, slot: usize) -> bool {
+    fn can_keep(&self, node: NodeId, slot: GroupSlot) -> bool {
         self.can_send_snapshot(node, slot)
             && self.neighbours.is_ready(node)
             && !self.targets.drains(tag(node))
@@ -149,12 +158,14 @@ impl Shard {
 
     /// Transfers leaderships to the nodes that should have them, a few each second. A node that is
     /// being drained may be about to stop, so it transfers a quarter of them at once. A node behind
-    /// a slow network transfers all, because each one delays the lists of all nodes.
+    /// a slow network transfers all, because each one delays the lists of all nodes. So does a node
+    /// with a wrong clock, whose groups take no commands.
     pub(crate) fn spread_leaders(&mut self, now: Now) {
         let led = self.involved().filter(|group| self.may_transfer(group)).count();
         let is_urgent = self.is_draining() || !self.files.damage.groups.is_empty();
         let share = if is_urgent { led.div_ceil(4) } else { 0 };
-        let mut left = if self.has_slow_network() { led } else { share.max(TRANSFERS_PER_SECOND) };
+        let gives_all = self.has_slow_network() || self.clock_error_seconds().is_some();
+        let mut left = if gives_all { led } else { share.max(TRANSFERS_PER_SECOND) };
         let mut slots = self.active_groups.involved.to_vec();
         // An operator's transfer does not queue behind the balancing. A node's trial uses another
         // group after a failure, in case that group was the cause.
@@ -186,16 +197,16 @@ impl Shard {
     }
 
     /// Returns whether the transfer has begun.
-    fn transfer(&mut self, slot: usize, transferee: NodeId, now: Now) -> bool {
+    fn transfer(&mut self, slot: GroupSlot, transferee: NodeId, now: Now) -> bool {
         assert!(transferee != self.options.cluster.own, "a node does not hand over to itself");
         let timing = self.options.cluster.timing;
         let mut round_trip = self.health.round_trip;
         if !self.can_lead(transferee, self.groups[slot].id) {
-            round_trip = round_trip.max(self.response_micros(transferee));
+            round_trip = round_trip.max(self.response_time(transferee));
         }
         // The last entries take one round trip, and the transferee's campaign takes another.
-        let delay = round_trip.saturating_mul(2).min(TRANSFER_DELAY_MICROS_MAX);
-        let delay_ticks = u32::try_from(delay / timing.tick_micros).expect("the delay is bounded");
+        let delay = round_trip.saturating_mul(2).min(TRANSFER_DELAY_MAX);
+        let delay_ticks = u32::try_from(delay / timing.tick).expect("the delay is bounded");
         let ticks = timing.election_ticks + delay_ticks;
         let has_begun = self.groups[slot].node.transfer_within(transferee, ticks).is_ok();
         if has_begun {
@@ -234,86 +245,40 @@ impl Shard {
                 || connectivity.is_missed(tag(node), own, &members))
     }
 
-    /// The node that should lead a group in place of this one. That is the node that operators
-    /// prefer, even if either node is slow. Otherwise it is the first of those that should
-    /// hold the group, if it can take over and is not being drained. If this node must give up its
-    /// leaderships and none of them can take over, it is any other voter that can. Only then may a
-    /// node with worse links take over. A node that must resign also uses a slow voter, if no other
-    /// is willing. A damaged group heals only under another leader, so as a last resort it goes to
-    /// any intact voter.
-    fn transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
+    /// The node that should lead a group in place of this one.
+    fn transferee(&self, slot: GroupSlot, now: Now) -> Option<NodeId> {
         let group = &self.groups[slot];
-        let (own, preferred) = (self.options.cluster.own, self.targets.preferred(group.id));
-        let is_damaged = self.files.damage.groups.contains(&group.id);
-        let stays = preferred == Some(tag(own)) && !self.must_resign() && !is_damaged;
-        if !self.may_transfer(group) || stays {
-            return None;
-        }
-        let draining = self.is_draining() || is_damaged;
-        // Behind a slow network, all followers of a busy group seem to lag.
-        let lag_max = if self.has_slow_network() { u64::MAX } else { LEARNER_LAG_MAX };
-        let is_able = |id: &&NodeId| {
-            let motive = match () {
-                () if draining => Motive::Urgent,
-                () if preferred == Some(tag(**id)) => Motive::Order,
-                () => Motive::Balance,
-            };
-            **id != own
-                && self.can_send_snapshot(**id, slot)
-                && lags_at_most(&group.node, **id, lag_max)
-                && self.health.accepts(**id, slot, motive, now)
-        };
-        let fit = |id: &&NodeId| {
-            let is_willing = self.can_lead(**id, group.id)
-                && (draining || self.neighbours.is_settled(**id, now.monotonic));
-            let is_ordered = preferred == Some(tag(**id))
-                && !self.targets.drains(tag(**id))
-                && self.neighbours.can_lead_on_order(**id, group.id, self.targets.seq);
-            (is_willing || is_ordered)
-                && is_able(id)
-                && (draining || !self.is_worse_connected(**id, group, now))
-        };
-        // A group is not served while its leader changes, which takes long on a busy node.
-        let balances = draining || !self.stalls.is_slow();
-        let voters = &group.node.membership().voters;
-        let is_reliable = |id: &&NodeId| !self.health.is_failing(**id, now);
-        let is_selective = draining && voters.iter().filter(is_reliable).any(|id| fit(&id));
-        let fit = |id: &&NodeId| fit(id) && (!is_selective || is_reliable(id));
-        for name in preferred.iter().chain(group.wanted.iter().filter(|_| balances)) {
-            if *name == tag(own) && !draining {
-                return None;
-            }
-            let transferee = voters.iter().filter(|id| tag(**id) == *name).find(fit);
-            if transferee.is_some() {
-                return transferee.copied();
-            }
-        }
-        let willing = voters.iter().filter(|_| draining).find(fit);
-        willing
-            .copied()
-            .or_else(|| self.slow_transferee(slot, now))
-            .or_else(|| voters.iter().filter(|_| is_damaged).find(is_able).copied())
-    }
-
-    /// The slow voter that takes a group from a node that must resign. A willing voter that only
-    /// lags, or has just failed, is worth waiting for.
-    fn slow_transferee(&self, slot: usize, now: Now) -> Option<NodeId> {
-        let group = &self.groups[slot];
-        let voters = &group.node.membership().voters;
-        let others = || voters.iter().copied().filter(|id| *id != self.options.cluster.own);
-        if !self.must_resign() || others().any(|id| self.can_lead(id, group.id)) {
+        if !self.may_transfer(group) {
             return None;
         }
 
-        // A slow follower of a busy group always seems to lag.
-        let is_able = |id: &NodeId| {
-            self.can_keep(*id, slot)
-                && lags_at_most(&group.node, *id, u64::MAX)
-                && self.health.accepts(*id, slot, Motive::Urgent, now)
+        let own = self.options.cluster.own;
+        let leader = LeaderView {
+            name: tag(own),
+            preferred: self.targets.preferred(group.id),
+            wanted: &group.wanted,
+            is_draining: self.is_draining(),
+            must_resign: self.must_resign(),
+            is_damaged: self.files.damage.groups.contains(&group.id),
+            is_busy: self.stalls.is_slow(),
+            has_slow_network: self.has_slow_network(),
         };
-        others()
-            .filter(is_able)
-            .min_by_key(|id| (self.health.is_failing(*id, now), self.response_micros(*id)))
+        let others = group.node.membership().voters.iter().filter(|id| **id != own);
+        let voters = others.map(|&id| Candidate {
+            id,
+            is_intact: self.can_send_snapshot(id, slot),
+            can_lead: self.can_lead(id, group.id),
+            can_lead_on_order: !self.targets.drains(tag(id))
+                && self.neighbours.can_lead_on_order(id, group.id, self.targets.seq),
+            can_keep: self.can_keep(id, slot),
+            is_settled: self.neighbours.is_settled(id, now.monotonic),
+            is_worse_connected: self.is_worse_connected(id, group, now),
+            lag: lag(&group.node, id),
+            accepts_transfer: self.health.accepts(id, slot, leader.motive(id), now),
+            is_failing: self.health.is_failing(id, now),
+            response_time: self.response_time(id),
+        });
+        choose_transferee(&leader, voters).ok().map(|(transferee, _)| transferee)
     }
 }
 
@@ -324,15 +289,12 @@ fn member_names(group: &Group) -> Vec<NameTag> {
 /// Whether a follower answers and has nearly all entries of its leader. A transfer waits for the
 /// rest.
 pub(crate) fn is_caught_up(node: &raft::Node, peer: NodeId) -> bool {
-    lags_at_most(node, peer, LEARNER_LAG_MAX)
+    lag(node, peer).is_some_and(|entries| entries <= LEARNER_LAG_MAX)
 }
 
-fn lags_at_most(node: &raft::Node, peer: NodeId, entries: u64) -> bool {
-    let last = node.status().last.0;
-    node.progress().any(|progress| {
-        progress.id == peer
-            && progress.active
-            && progress.state == PeerState::Replicate
-            && last <= progress.matched.0.saturating_add(entries)
-    })
+/// The entries that a follower lacks; `None` unless it responds and replicates.
+fn lag(node: &raft::Node, peer: NodeId) -> Option<u64> {
+    let progress = node.progress().find(|progress| progress.id == peer)?;
+    let replicates = progress.active && progress.state == PeerState::Replicate;
+    replicates.then(|| node.status().last.0.saturating_sub(progress.matched.0))
 }

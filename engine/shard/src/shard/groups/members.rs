@@ -5,21 +5,22 @@
 
 use std::collections::BTreeSet;
 
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 use model::limits::{
-    CHANGES_PER_SECOND, MEMBERSHIP_ASK_SECONDS, PRESUMED_REMOVED_TIMEOUTS, STALE_TAIL_MS,
+    CHANGES_PER_SECOND, MEMBERSHIP_ASK_SECONDS, PRESUMED_REMOVED_TIMEOUTS, STALE_TAIL_TIMEOUT,
 };
 use raft::{ELECTION_TIMEOUTS_MAX, Membership, NodeId};
 
 use crate::cluster::tag;
 use crate::cluster::timing::Timing;
-use crate::shard::Shard;
 use crate::shard::groups::leadership::is_caught_up;
+use crate::shard::{GroupSlot, Shard};
 
 // A member that may still stand for election is not presumed removed, and its tails are not closed.
 const _: () = assert!((ELECTION_TIMEOUTS_MAX as u64) < PRESUMED_REMOVED_TIMEOUTS);
 const _: () = assert!(
-    ELECTION_TIMEOUTS_MAX as u64 * Timing::DEFAULT.election_micros() < STALE_TAIL_MS * 1_000
+    ELECTION_TIMEOUTS_MAX as u64 * Timing::DEFAULT.election_timeout().as_micros()
+        < STALE_TAIL_TIMEOUT.as_micros()
 );
 
 impl Shard {
@@ -56,7 +57,7 @@ impl Shard {
     /// It is presumed removed if it also should not hold the group.
     pub(crate) fn look_at_hosting(&mut self, now: Now) {
         let own = self.options.cluster.own;
-        let timeout = PRESUMED_REMOVED_TIMEOUTS * self.options.cluster.timing.election_micros();
+        let timeout = self.options.cluster.timing.election_timeout() * PRESUMED_REMOVED_TIMEOUTS;
         let (mut without_tails, mut without_watches) = (BTreeSet::new(), Vec::new());
         let mut reads = Vec::new();
         for slot in self.active_groups.unsteady.to_vec() {
@@ -68,8 +69,7 @@ impl Shard {
             let lost = lasts(&mut group.leaderless_and_unwanted_since, !is_led && !is_wanted, now);
             assert!(lost <= leaderless, "who is lost has no leader for at least as long");
             group.presumed_removed = lost.is_some_and(|lost| timeout <= lost);
-            let leaderless_too_long =
-                leaderless.is_some_and(|silent| STALE_TAIL_MS * 1_000 <= silent);
+            let leaderless_too_long = leaderless.is_some_and(|silent| STALE_TAIL_TIMEOUT <= silent);
             if !std::mem::replace(&mut group.leaderless_too_long, leaderless_too_long)
                 && leaderless_too_long
             {
@@ -87,7 +87,7 @@ impl Shard {
         for slot in self.active_groups.failing() {
             let group = &mut self.groups[slot];
             if let Some(since) = &mut group.lagging_since
-                && *since + STALE_TAIL_MS * 1_000 <= now.monotonic
+                && *since + STALE_TAIL_TIMEOUT <= now.monotonic
             {
                 *since = now.monotonic;
                 without_tails.insert(group.id);
@@ -114,7 +114,7 @@ impl Shard {
         let may_be_wrong = self.knows_less();
         for slot in self.active_groups.involved.to_vec() {
             let group = &mut self.groups[slot];
-            let due = slot as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
+            let due = slot.0 as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
             let doubted = may_be_wrong || !group.wanted.contains(&tag(own));
             if due && doubted && group.node.is_quiet() && group.is_hosted(own) {
                 group.node.ask_whether_member();
@@ -129,7 +129,7 @@ impl Shard {
         for slot in self.active_groups.former.to_vec() {
             let group = &self.groups[slot];
             let status = group.node.status();
-            let due = slot as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
+            let due = slot.0 as u64 % MEMBERSHIP_ASK_SECONDS == looks % MEMBERSHIP_ASK_SECONDS;
             // A learner has no vote, so it is outside before it knows that its removal is
             // committed. It may not know that of its addition either.
             if due
@@ -144,7 +144,7 @@ impl Shard {
     /// Asks the nodes that should hold a group in place of this one whether this one is still a
     /// member. All members that it knows may have left or lost their disks. It drops and erases the
     /// group's sessions only after a leader has sent it its removal.
-    fn ask_wanted_nodes(&mut self, slot: usize) {
+    fn ask_wanted_nodes(&mut self, slot: GroupSlot) {
         let group = &mut self.groups[slot];
         if group.wanted.contains(&tag(self.options.cluster.own)) {
             return;
@@ -156,7 +156,7 @@ impl Shard {
     }
 
     /// The next step from a group's present members to those it should have.
-    fn next_members(&self, slot: usize) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
+    fn next_members(&self, slot: GroupSlot) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
         let group = &self.groups[slot];
         let members = group.node.membership();
         if members.is_joint() || self.has_wanted_members(slot, members) {
@@ -191,7 +191,7 @@ impl Shard {
 
     /// Whether a group has the wanted nodes as live voters, and no other member. Nearly all groups
     /// have, and each is checked once a second, so this check allocates nothing.
-    fn has_wanted_members(&self, slot: usize, members: &Membership) -> bool {
+    fn has_wanted_members(&self, slot: GroupSlot, members: &Membership) -> bool {
         let (wanted, own) = (&self.groups[slot].wanted, self.options.cluster.own);
         let is_alive = |id: &NodeId| *id == own || self.is_alive(*id, slot);
         members.learners.is_empty()
@@ -204,7 +204,7 @@ impl Shard {
     /// Otherwise those that have caught up become voters now. Each replaces a voter that should
     /// leave, once the group has as many voters as it should. They need not wait for the others:
     /// the nodes may never all be caught up at the same moment.
-    fn next_voters(&self, slot: usize, members: &Membership, wanted: &[NodeId]) -> Vec<NodeId> {
+    fn next_voters(&self, slot: GroupSlot, members: &Membership, wanted: &[NodeId]) -> Vec<NodeId> {
         let (node, own) = (&self.groups[slot].node, self.options.cluster.own);
         let new = wanted.iter().filter(|id| !members.voters.contains(id)).copied();
         let (ready, late): (Vec<_>, Vec<_>) = new.partition(|id| is_caught_up(node, *id));
@@ -241,7 +241,7 @@ impl Shard {
     /// Whether this node hears a majority of some voters. Without one, a change to these voters
     /// would never complete, and until then the group could not elect a leader: a wanted node that
     /// is not heard may have lost its disk.
-    fn hears_most(&self, slot: usize, voters: &[NodeId]) -> bool {
+    fn hears_most(&self, slot: GroupSlot, voters: &[NodeId]) -> bool {
         let own = self.options.cluster.own;
         let answers = |id: NodeId| {
             let mut all = self.groups[slot].node.progress();
@@ -256,7 +256,7 @@ impl Shard {
     /// The first of these is chosen: a live member, another live one, a learner, another member,
     /// one that is only connected. In place of a wanted node that is not known at all a present
     /// voter stays, a live one if possible. `None` if the group would have fewer voters than now.
-    fn wanted_members(&self, slot: usize, members: &Membership) -> Option<Vec<NodeId>> {
+    fn wanted_members(&self, slot: GroupSlot, members: &Membership) -> Option<Vec<NodeId>> {
         let group = &self.groups[slot];
         let own = self.options.cluster.own;
         let is_alive = |id: &NodeId| *id == own || self.is_alive(*id, slot);
@@ -286,7 +286,7 @@ impl Shard {
 }
 
 /// For how long a condition has held. `since` is when it began, and is updated.
-fn lasts(since: &mut Option<u64>, is_so: bool, now: Now) -> Option<u64> {
+fn lasts(since: &mut Option<Instant>, is_so: bool, now: Now) -> Option<Duration> {
     *since = is_so.then(|| since.unwrap_or(now.monotonic));
-    since.map(|since| now.monotonic.saturating_sub(since))
+    since.map(|since| now.monotonic.since(since))
 }

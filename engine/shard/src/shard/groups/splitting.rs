@@ -21,31 +21,31 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::command::Command;
 use model::doubling::{HashRange, Split};
-use model::ids::{GroupId, Now};
+use model::ids::{GroupId, Instant, Now};
 use model::limits::{EARLY_MESSAGES_PER_GROUP, SPLITS_PER_SHARD};
 use raft::{Body, Entry, EntryId, Index, Life, Message, NodeId, Restored, Role, Snapshot};
 
 use crate::files::file_set::Barrier;
-use crate::shard::Shard;
 use crate::shard::groups::group::{Group, open_node};
 use crate::shard::jobs::{Next, Notice};
+use crate::shard::{GroupSlot, Shard};
 use crate::state::splits::Lineage;
 
 /// Splits that are under way. Groups are named by their slots.
 #[derive(Debug, Default)]
 pub(crate) struct Splitting {
     /// Groups whose split this node has proposed and not applied yet, with the entry.
-    proposed: BTreeMap<usize, Index>,
+    proposed: BTreeMap<GroupSlot, Index>,
     /// New groups in which this node campaigns as the leader of their parents, and until when it
     /// expects to win.
-    campaigns: BTreeMap<usize, u64>,
+    campaigns: BTreeMap<GroupSlot, Instant>,
     /// Messages for groups whose parents are about to split here, the newest of each sender.
-    early: BTreeMap<usize, BTreeMap<NodeId, Message>>,
+    early: BTreeMap<GroupSlot, BTreeMap<NodeId, Message>>,
     /// Entries that the log held at the start for groups that their parents have yet to make again.
-    parked: BTreeMap<usize, ParkedLog>,
+    parked: BTreeMap<GroupSlot, ParkedLog>,
     /// Groups that do not exist here, and whose members this process has asked what it may have
     /// lost.
-    asked: BTreeSet<usize>,
+    asked: BTreeSet<GroupSlot>,
     /// When a group last began here by an entry.
     pub(crate) last_begun: Barrier,
 }
@@ -59,11 +59,11 @@ pub(crate) struct ParkedLog {
 
 impl Splitting {
     /// Keeps entries of a group until it exists again.
-    pub(crate) fn park(&mut self, slot: usize, log: ParkedLog) {
+    pub(crate) fn park(&mut self, slot: GroupSlot, log: ParkedLog) {
         self.parked.insert(slot, log);
     }
 
-    pub(crate) fn is_parked(&self, slot: usize) -> bool {
+    pub(crate) fn is_parked(&self, slot: GroupSlot) -> bool {
         self.parked.contains_key(&slot)
     }
 
@@ -71,17 +71,17 @@ impl Splitting {
         !self.parked.is_empty()
     }
 
-    pub(crate) fn is_proposed(&self, slot: usize) -> bool {
+    pub(crate) fn is_proposed(&self, slot: GroupSlot) -> bool {
         self.proposed.contains_key(&slot)
     }
 
     /// Whether this node led the group's sessions a moment ago, and is about to lead them again.
-    pub(crate) fn campaigns_in(&self, slot: usize) -> bool {
+    pub(crate) fn campaigns_in(&self, slot: GroupSlot) -> bool {
         self.campaigns.contains_key(&slot)
     }
 
     /// The slots of all such groups.
-    pub(crate) fn campaigns(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn campaigns(&self) -> impl Iterator<Item = GroupSlot> {
         self.campaigns.keys().copied()
     }
 
@@ -93,7 +93,7 @@ impl Splitting {
 impl Shard {
     /// Adds the groups that some doublings bring.
     pub(crate) fn grow(&mut self, doublings: u8) {
-        let last = self.groups.last().expect("every shard has a group").id;
+        let last = self.groups.iter().next_back().expect("every shard has a group").id;
         if doublings <= self.options.placement.made_by(last) {
             return;
         }
@@ -101,14 +101,14 @@ impl Shard {
             let mut group = Group::empty(&self.options, id);
             (group.wanted, group.is_expected) = (self.wanted(id), true);
             group.awake = false;
-            self.groups.push(group);
-            self.note_activity(self.groups.len() - 1);
+            let slot = self.groups.push(group);
+            self.note_activity(slot);
         }
     }
 
     /// The slot of a group that another node names; `None` if it is none of this shard. That node
     /// may have learnt of a doubling first.
-    pub(crate) fn slot_of_named(&mut self, group: GroupId) -> Option<usize> {
+    pub(crate) fn slot_of_named(&mut self, group: GroupId) -> Option<GroupSlot> {
         self.options.has(group).then(|| {
             self.grow(self.options.placement.made_by(group));
             self.slot_of(group)
@@ -173,7 +173,7 @@ impl Shard {
     /// proposed the entry.
     pub(crate) fn begin_child(
         &mut self,
-        parent: usize,
+        parent: GroupSlot,
         child: GroupId,
         was_serving: bool,
         now: Now,
@@ -209,7 +209,7 @@ impl Shard {
             group.node.campaign();
         }
         if was_serving || group.node.membership().voters == [self.options.cluster.own] {
-            let until = now.monotonic + self.options.cluster.timing.election_micros();
+            let until = now.monotonic + self.options.cluster.timing.election_timeout();
             self.splitting.campaigns.insert(slot, until);
         }
         self.tails.split_watches(parent, HashRange { group: child, doublings });
@@ -222,7 +222,8 @@ impl Shard {
     }
 
     /// Gives a group the entries that it had before the start.
-    fn unpark(&mut self, slot: usize, start: &Snapshot, ParkedLog { entries, commit }: ParkedLog) {
+    fn unpark(&mut self, slot: GroupSlot, start: &Snapshot, log: ParkedLog) {
+        let ParkedLog { entries, commit } = log;
         self.log_reads.entries += entries.len() as u64;
         self.log_reads.unapplied += entries.len() as u64;
         let group = &mut self.groups[slot];
@@ -246,11 +247,11 @@ impl Shard {
     /// Commits the entries that made the groups whose entries are parked. A group's records prove
     /// that its parent's entry was committed, so no leader is needed for that.
     pub(crate) fn resume_splits(&mut self) {
-        let parked: Vec<usize> = self.splitting.parked.keys().copied().collect();
+        let parked: Vec<GroupSlot> = self.splitting.parked.keys().copied().collect();
         parked.into_iter().for_each(|slot| self.resume_split(slot));
     }
 
-    fn resume_split(&mut self, child: usize) {
+    fn resume_split(&mut self, child: GroupSlot) {
         let Some(first) = self.splitting.parked.get(&child).and_then(|it| it.entries.first())
         else {
             return;
@@ -265,13 +266,13 @@ impl Shard {
     }
 
     /// Whether a group's entries are parked, and its ancestor here has skipped the split.
-    fn is_detached(&self, slot: usize) -> bool {
+    fn is_detached(&self, slot: GroupSlot) -> bool {
         let (splits, group) = (&self.machine.splits, self.groups[slot].id);
         self.splitting.is_parked(slot) && splits.home_of_slot(group.0) != splits.nearest(group.0)
     }
 
     /// Whether a group may take a snapshot that ends at this entry or later.
-    pub(crate) fn accepts_snapshot(&self, slot: usize, last: EntryId) -> bool {
+    pub(crate) fn accepts_snapshot(&self, slot: GroupSlot, last: EntryId) -> bool {
         let parked = self.splitting.parked.get(&slot).and_then(|log| log.entries.last());
         parked.is_none_or(|entry| self.is_detached(slot) && entry.id() <= last)
     }
@@ -289,7 +290,7 @@ impl Shard {
 
     /// Commits the split that a descendant's snapshot has proved. A leader with a gap sends no
     /// snapshot, so it could wait for ever for a quorum that needs one.
-    pub(crate) fn close_gap(&mut self, slot: usize) {
+    pub(crate) fn close_gap(&mut self, slot: GroupSlot) {
         let group = &mut self.groups[slot];
         if let Some(entry) = self.machine.splits.next_split(group.id)
             && group.replica.is_running()
@@ -301,7 +302,7 @@ impl Shard {
 
     /// Has a group that did not exist at the start ask its members what this node may have lost,
     /// before it votes.
-    fn ask_members_once(&mut self, slot: usize, contact: Option<NodeId>) {
+    fn ask_members_once(&mut self, slot: GroupSlot, contact: Option<NodeId>) {
         if self.splitting.asked.insert(slot) {
             let node = &mut self.groups[slot].node;
             node.begin_rejoin(Life(self.options.life), contact);
@@ -312,7 +313,7 @@ impl Shard {
     }
 
     /// Handles a message for a group that does not exist on this node.
-    pub(crate) fn message_before_split(&mut self, slot: usize, message: Message) {
+    pub(crate) fn message_before_split(&mut self, slot: GroupSlot, message: Message) {
         let group = self.groups[slot].id;
         let is_question = matches!(message.body, Body::Rejoin { .. } | Body::RejoinReply { .. });
         if self.splitting.is_parked(slot) {
@@ -360,7 +361,7 @@ impl Shard {
     /// be incomplete.
     pub(crate) fn take_lineage(
         &mut self,
-        slot: usize,
+        slot: GroupSlot,
         lineage: Lineage,
         skips_entries: bool,
         now: Now,

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use model::api::TailEnd;
 use model::command::{ArchivedCommand, Decoded, Decoder};
-use model::ids::{Now, SessionId};
-use model::limits::CLEANUP_SECONDS;
+use model::ids::{Instant, Now, SessionId};
+use model::limits::CLEANUP_INTERVAL;
 use raft::{Content, Entry, EntryId, Index, Life, Restored, Snapshot};
 
 use super::{Next, Notice};
@@ -19,9 +19,9 @@ use crate::base::slot_set::SlotSet;
 use crate::cluster::tag;
 use crate::files::file_set::locks::{Lock, Locks, Token};
 use crate::readers::tails::Tails;
-use crate::shard::Options;
 use crate::shard::disk::log_writes::LogWrites;
-use crate::shard::groups::group::{Group, open_node};
+use crate::shard::groups::group::{Group, Groups, open_node};
+use crate::shard::{GroupSlot, Options};
 use crate::state::machine::Machine;
 use crate::state::residency::holds::{Hold, HoldReason};
 use crate::state::splits::Lineage;
@@ -33,19 +33,19 @@ const SESSIONS_PER_TURN: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Cleanup {
     /// Groups that had left at the last check, with their last applied entries.
-    left: BTreeMap<usize, Index>,
-    check_at: u64,
+    left: BTreeMap<GroupSlot, Index>,
+    check_at: Instant,
     /// Groups whose sessions are being dropped.
-    dropping: Vec<usize>,
+    dropping: Vec<GroupSlot>,
     lock: Option<Token>,
     /// A group whose records are in memory for that, or are being loaded.
-    held: Option<(usize, Index, Hold)>,
+    held: Option<(GroupSlot, Index, Hold)>,
 }
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a mut [Group],
-    pub(crate) former: &'a SlotSet,
+    pub(crate) groups: &'a mut Groups,
+    pub(crate) former: &'a SlotSet<GroupSlot>,
     pub(crate) log_writes: &'a LogWrites,
     pub(crate) machine: &'a mut Machine,
     pub(crate) pages: &'a mut PageCache,
@@ -83,7 +83,7 @@ impl Cleanup {
 
     /// Returns the groups to [drop](Self::begin_drop) now. They had left at the last check too,
     /// since one that comes back sooner needs no snapshot.
-    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Vec<usize> {
+    pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Vec<GroupSlot> {
         // That pass waits for parked entries, which may wait for the drop of their parent.
         let erases_leftovers = parts.machine.residency.holds.get(HoldReason::Erasure).is_some()
             && parts.machine.leftovers.are_in_pass()
@@ -92,7 +92,7 @@ impl Cleanup {
         if now.monotonic < self.check_at || is_locked {
             return Vec::new();
         }
-        let pause = parts.options.erase_pause_micros.min(CLEANUP_SECONDS * 1_000_000);
+        let pause = parts.options.erase_pause.min(CLEANUP_INTERVAL);
         self.check_at = now.monotonic + pause;
         let former = parts.former.to_vec().into_iter();
         let left = former.filter(|slot| has_left(parts, *slot));
@@ -110,7 +110,7 @@ impl Cleanup {
     }
 
     /// Loads the records of one group at a time. Returns whether memory answers for all of them.
-    fn prepare_drop(&mut self, parts: &mut Parts, slot: usize, applied: Index) -> bool {
+    fn prepare_drop(&mut self, parts: &mut Parts, slot: GroupSlot, applied: Index) -> bool {
         if parts.machine.residency.tables.files.is_empty() {
             return true;
         }
@@ -129,7 +129,7 @@ impl Cleanup {
     }
 
     /// Drops the entries of a group that sends no snapshot. Returns the lineage that it must take.
-    pub(crate) fn begin_drop(&mut self, parts: &mut Parts, slot: usize) -> Lineage {
+    pub(crate) fn begin_drop(&mut self, parts: &mut Parts, slot: GroupSlot) -> Lineage {
         parts.locks.set(&mut self.lock, Lock::Dropping, true);
         let lineage = committed_lineage(parts, slot);
         let group = &mut parts.groups[slot];
@@ -168,7 +168,7 @@ fn last_committed(group: &Group) -> EntryId {
 }
 
 /// A group's lineage, with the splits that it waits to apply.
-fn committed_lineage(parts: &Parts, slot: usize) -> Lineage {
+fn committed_lineage(parts: &Parts, slot: GroupSlot) -> Lineage {
     let (group, mut decoder) = (&parts.groups[slot], Decoder::default());
     let mut lineage = parts.machine.splits.lineage(group.id).to_vec();
     for entry in group.committed() {
@@ -184,7 +184,7 @@ fn committed_lineage(parts: &Parts, slot: usize) -> Lineage {
 
 /// Whether this node has state of a group, knows that its removal is committed, and has nothing
 /// more to do in it.
-fn has_left(parts: &Parts, slot: usize) -> bool {
+fn has_left(parts: &Parts, slot: GroupSlot) -> bool {
     let (group, own) = (&parts.groups[slot], parts.options.cluster.own);
     let (applied, status) = (group.applied().index, group.node.status());
     let has_state = || {

@@ -10,6 +10,10 @@
 //! 4. The next checkpoint no longer names the chunks. When it is durable, they are removed.
 //!
 //! A crash before that leaves the old chunks, and perhaps a new one that no checkpoint names.
+//!
+//! Large chunks are never merged, so a session's record grows by one extent for each chunk with its
+//! events. A chunk stays while it has the blocks of a damaged record. Compaction also replaces a
+//! chunk in which an erasure has failed, and repairs its blocks on the way.
 
 mod check;
 mod choice;
@@ -22,8 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
 
 use model::aligned::AlignedBuffer;
-use model::ids::{GroupId, Now};
-use model::limits::{EVICTION_BYTES_MAX, EVICTION_PAUSE_MS, MERGED_CHUNKS_MIN, SMALL_CHUNK_BYTES};
+use model::ids::{Duration, GroupId, Instant, Now};
+use model::limits::{EVICTION_BYTES_MAX, EVICTION_PAUSE, MERGED_CHUNKS_MIN, SMALL_CHUNK_BYTES};
 
 use self::check::Check;
 use self::choice::{Choice, SWEPT_BLOCKS_MAX};
@@ -39,22 +43,22 @@ use crate::files::file_set::FileSet;
 use crate::files::file_set::chunks::ChunkMeta;
 use crate::files::file_set::locks::{Lock, Token};
 use crate::shard::Options;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::Groups;
 use crate::state::machine::Machine;
 use crate::tables::cache::PageCache;
 use crate::wal::Wal;
 
-const PAUSE_MICROS: u64 = EVICTION_PAUSE_MS * 1_000;
+const PAUSE: Duration = EVICTION_PAUSE;
 /// How long a chunk stays for a damaged record, while the tables have damage, until the next check.
-const RECHECK_MICROS: u64 = 60 * PAUSE_MICROS;
-/// Bytes a microsecond, on average, that are rewritten to free few bytes: of chunks of which little
-/// can leave, and of checkpoints.
-const REWRITE_PACE: u64 = 8;
+const RECHECK_INTERVAL: Duration = PAUSE.saturating_mul(60);
+/// The average pace of rewrites that free few bytes: of chunks of which little can leave, and of
+/// checkpoints.
+const REWRITE_BYTES_PER_MICRO: u64 = 8;
 /// The pause before the first count of a chunk, for each of its blocks.
-const COUNT_PAUSE_MICROS: u64 = 2_000;
+const COUNT_PAUSE: Duration = Duration::from_millis(2);
 /// The longest such pause on a full disk. The node orders an eviction once a second, and an order
 /// during a count is dropped.
-const FULL_COUNT_PAUSE_MICROS: u64 = 2_000_000;
+const FULL_COUNT_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a failed repacking doubles this often, to about ten minutes.
 const REPACK_PAUSE_DOUBLINGS_MAX: u32 = 6;
 
@@ -75,7 +79,7 @@ enum Reason {
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a [Group],
+    pub(crate) groups: &'a Groups,
     pub(crate) machine: &'a mut Machine,
     pub(crate) files: &'a mut FileSet,
     pub(crate) pages: &'a mut PageCache,
@@ -100,20 +104,20 @@ pub(crate) struct Compaction {
     surveyed: u64,
     mismatched: Mismatched,
     /// Chunks with a block of a session whose record cannot be read, and when that was found.
-    with_damaged_records: BTreeMap<u64, u64>,
+    with_damaged_records: BTreeMap<u64, Instant>,
     /// When the next survey may begin, after one that found little to evict.
-    backoff_until: u64,
+    backoff_until: Instant,
     /// When the next flush for an eviction may begin.
-    flush_at: u64,
+    flush_at: Instant,
     /// When the next repacking may begin, and how many in a row did not succeed.
-    repack_at: u64,
+    repack_at: Instant,
     repack_attempts: u32,
     /// When the next attempt to empty the damaged chunks is due.
-    salvage_at: u64,
+    salvage_at: Instant,
     /// When small chunks are searched for next. The first search waits for a pause too.
-    merge_at: Option<u64>,
+    merge_at: Option<Instant>,
     /// When the pause before the next chunk's first count began.
-    count_pause_began: Option<u64>,
+    count_pause_began: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -159,7 +163,7 @@ impl Compaction {
                 Progress::Running(next) => Continue(next),
                 Progress::Aborted => Break(Stage::Idle),
                 Progress::Complete => {
-                    self.repack_at = 0;
+                    self.repack_at = Instant::ZERO;
                     self.repack_attempts = 0;
                     if matches!(sweep.reason, Reason::Evict(_)) {
                         parts.facts.eviction_records +=
@@ -182,7 +186,7 @@ impl Compaction {
 
     pub(crate) fn tick(&mut self, parts: &mut Parts, now: Now) -> Next {
         // The record may have healed, or only a read may have failed.
-        let pause = parts.pages.damage.map_or(PAUSE_MICROS, |_| RECHECK_MICROS);
+        let pause = parts.pages.damage.map_or(PAUSE, |_| RECHECK_INTERVAL);
         let due = self.with_damaged_records.extract_if(.., |_, at| *at + pause <= now.monotonic);
         due.for_each(|(chunk, _)| parts.files.chunks.suspect_unused(chunk));
         self.request_count(parts, now);
@@ -239,8 +243,8 @@ impl Compaction {
         if is_counting && parts.files.space.no_space() {
             return;
         }
-        let longest = if parts.files.space.no_space() { FULL_COUNT_PAUSE_MICROS } else { u64::MAX };
-        if began + longest.min(blocks * COUNT_PAUSE_MICROS) <= now.monotonic {
+        let longest = if parts.files.space.no_space() { FULL_COUNT_PAUSE } else { Duration::MAX };
+        if began + longest.min(COUNT_PAUSE * blocks) <= now.monotonic {
             parts.files.chunks.suspect_unused(chunk);
         } else {
             self.count_pause_began = Some(began);
@@ -250,7 +254,7 @@ impl Compaction {
     /// A chunk stays while one of its blocks has no intact copy. An attempt may visit all records.
     fn request_salvage(&mut self, parts: &mut Parts, now: Now) {
         if parts.files.damage.chunks.is_empty() {
-            self.salvage_at = 0;
+            self.salvage_at = Instant::ZERO;
         } else if self.salvage_at <= now.monotonic && matches!(self.stage, Stage::Idle) {
             self.salvage_at = now.monotonic + survey_pause(parts);
             parts.files.chunks.to_salvage.extend(&parts.files.damage.chunks);
@@ -293,7 +297,7 @@ impl Compaction {
             return None;
         }
         let doublings = self.repack_attempts.min(REPACK_PAUSE_DOUBLINGS_MAX);
-        self.repack_at = now.monotonic + (PAUSE_MICROS << doublings);
+        self.repack_at = now.monotonic + PAUSE * (1 << doublings);
         self.repack_attempts = doublings + 1;
         let chunks =
             first_for_sweep(self.chunks(parts.files).filter(|it| it.1.format == Format::Plain));
@@ -301,7 +305,7 @@ impl Compaction {
     }
 
     fn begin_merge(&mut self, parts: &mut Parts, now: Now) -> Option<Stage> {
-        let next_at = now.monotonic + parts.options.merge_pause_micros?;
+        let next_at = now.monotonic + parts.options.merge_pause?;
         if now.monotonic < *self.merge_at.get_or_insert(next_at) {
             return None;
         }
@@ -337,7 +341,7 @@ impl Compaction {
         now: Now,
     ) -> Stage {
         if choice.is_wasteful {
-            self.backoff_until = now.monotonic + choice.bytes / REWRITE_PACE;
+            self.backoff_until = now.monotonic + rewrite_time(choice.bytes);
         }
         if !choice.chunks.is_empty() {
             self.shares.forget(&choice.chunks);
@@ -352,8 +356,7 @@ impl Compaction {
         // A flush brings events to a chunk, and lets segments of the log go.
         let applied = |group: GroupId| parts.groups[parts.options.slot_of(group)].applied().index.0;
         if self.flush_at <= now.monotonic && (has_unflushed || parts.wal.would_release(applied)) {
-            self.flush_at =
-                now.monotonic + PAUSE_MICROS.max(parts.machine.session_bytes / REWRITE_PACE);
+            self.flush_at = now.monotonic + PAUSE.max(rewrite_time(parts.machine.session_bytes));
             parts.files.request_checkpoint();
         } else {
             self.backoff_until = now.monotonic + survey_pause(parts);
@@ -373,10 +376,14 @@ fn begin_salvage(parts: &mut Parts) -> Option<Stage> {
     (!chunks.is_empty()).then(|| Stage::Sweep(Sweep::of_chunks(parts, Reason::Salvage, chunks)))
 }
 
-/// Monotonic microseconds between two surveys of a chunk that has little to evict. Surveys of all
-/// chunks then take about a sixth of the time.
-fn survey_pause(parts: &Parts) -> u64 {
-    PAUSE_MICROS.max(parts.machine.residency.unloaded * 64)
+fn rewrite_time(bytes: u64) -> Duration {
+    Duration::from_micros(bytes / REWRITE_BYTES_PER_MICRO)
+}
+
+/// The time between two surveys of a chunk that has little to evict. Surveys of all chunks then
+/// take about a sixth of the time.
+fn survey_pause(parts: &Parts) -> Duration {
+    PAUSE.max(Duration::from_micros(64) * parts.machine.residency.unloaded)
 }
 
 /// Whether the disk has room for the log's next segments, and for the checkpoint after which the

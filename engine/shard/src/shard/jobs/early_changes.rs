@@ -6,6 +6,10 @@
 //!
 //! The group's state then matches no entry. Until it has installed a snapshot, the follower applies
 //! no entry, sends no snapshot and does not become leader.
+//!
+//! An early mark has no digest, so until the snapshot the follower reads a session's newest history
+//! in a packed archive. If it restarts before its next checkpoint, it can report the blocks that it
+//! has overwritten as damaged until it has caught up.
 
 mod deletions;
 mod marks;
@@ -13,7 +17,7 @@ mod marks;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 use raft::{Index, NodeId};
 
 use self::deletions::Deletions;
@@ -22,20 +26,19 @@ use super::{Next, Notice, Offered};
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::files::file_set::FileSet;
 use crate::readers::tails::Tails;
-use crate::shard::Options;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::Groups;
+use crate::shard::{GroupSlot, Options};
 use crate::state::machine::Machine;
 use crate::tables::cache::PageCache;
 
-/// Monotonic microseconds between two checks. A group that has applied nothing since the last one
-/// is stuck.
-const CHECK_MICROS: u64 = 2_000_000;
+/// The time between two checks. A group that has applied nothing since the last one is stuck.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(crate) struct EarlyChanges {
     /// The groups that were behind at the last check, by slot.
-    behind: BTreeMap<usize, Behind>,
-    check_at: u64,
+    behind: BTreeMap<GroupSlot, Behind>,
+    check_at: Instant,
     deletions: Deletions,
     marks: Marks,
 }
@@ -50,13 +53,13 @@ struct Behind {
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a mut [Group],
+    pub(crate) groups: &'a mut Groups,
     pub(crate) machine: &'a mut Machine,
     pub(crate) pages: &'a mut PageCache,
     pub(crate) files: &'a mut FileSet,
     pub(crate) tails: &'a mut Tails,
     /// The leaders that have continued without this full shard since the last check, by slot.
-    pub(crate) ahead: &'a mut BTreeMap<usize, NodeId>,
+    pub(crate) ahead: &'a mut BTreeMap<GroupSlot, NodeId>,
     pub(crate) sends: &'a mut Vec<(NodeId, PeerMessage)>,
 }
 
@@ -70,7 +73,7 @@ impl EarlyChanges {
         if now.monotonic < self.check_at {
             return Next::Idle;
         }
-        self.check_at = now.monotonic + CHECK_MICROS;
+        self.check_at = now.monotonic + CHECK_INTERVAL;
         let (before, mut stuck) = (std::mem::take(&mut self.behind), Vec::new());
         for (slot, leader) in std::mem::take(parts.ahead) {
             let applied = parts.groups[slot].applied().index;
@@ -106,7 +109,7 @@ impl EarlyChanges {
 impl Behind {
     /// Whether the group is still at its entry and would stay there, and its log lacks an entry
     /// that the leader has applied.
-    fn may_change(&self, parts: &Parts, slot: usize, leader_applied: Index) -> bool {
+    fn may_change(&self, parts: &Parts, slot: GroupSlot, leader_applied: Index) -> bool {
         let (group, status) = (&parts.groups[slot], parts.groups[slot].node.status());
         parts.files.space.no_space()
             && group.applied().index == self.applied
@@ -119,12 +122,12 @@ impl Behind {
 
 /// Whether a group has split after an entry. A member whose log has the split must apply it,
 /// or the new group would lack its copy.
-fn has_split(parts: &Parts, slot: usize, after: Index) -> bool {
+fn has_split(parts: &Parts, slot: GroupSlot, after: Index) -> bool {
     parts.machine.splits.lineage(parts.groups[slot].id).iter().any(|it| after < it.index)
 }
 
 /// Notes that a group's state is ahead of its log.
-fn note_change(parts: &mut Parts, slot: usize) {
+fn note_change(parts: &mut Parts, slot: GroupSlot) {
     let group = &mut parts.groups[slot];
     assert_eq!(
         group.node.status().committed,
@@ -135,6 +138,6 @@ fn note_change(parts: &mut Parts, slot: usize) {
     parts.files.has_changes = true;
 }
 
-fn send(parts: &mut Parts, to: NodeId, slot: usize, step: SnapshotStep) {
+fn send(parts: &mut Parts, to: NodeId, slot: GroupSlot, step: SnapshotStep) {
     parts.sends.push((to, PeerMessage::Snapshot { group: parts.groups[slot].id, step }));
 }

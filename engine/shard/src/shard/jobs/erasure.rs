@@ -13,8 +13,8 @@
 //!    pass skips a chunk whose [filter](crate::effect::SessionFilter) has none of the ids.
 //! 3. The log moves on to new segments. Once a checkpoint covers the old ones, they are removed and
 //!    not recycled, and so is the checkpoint before.
-//! 4. The entries leave the memory of the Raft nodes, and the archiver of this node forgets the
-//!    sessions whose deletions wait for it.
+//! 4. The entries leave the memory of the Raft nodes, or are [held](held_entries) for a member. The
+//!    archiver of this node forgets the sessions whose deletions wait for it.
 //!
 //! A pass also covers pending [redactions](crate::state::redaction). It first [rewrites](rewriting)
 //! the blocks with their text. The steps above then erase the old blocks, entries and checkpoints.
@@ -28,7 +28,7 @@
 //! Otherwise the node reports to the leader of each group, which empties the archives.
 
 mod absences;
-mod entries;
+mod held_entries;
 mod records;
 mod rewriting;
 mod selection;
@@ -39,10 +39,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use model::ending::NumberedLife;
-use model::ids::{GroupId, Now, Seq, SessionId};
-use raft::{EntryId, Index};
+use model::ids::{Duration, GroupId, Instant, Now, Seq, SessionId};
+use raft::{EntryId, Index, NodeId};
 
 use self::absences::Absences;
+use self::held_entries::HeldEntries;
 use self::records::RecordErasure;
 use self::rewriting::Redacted;
 use self::selection::{IDS_PER_RECORD, Selection};
@@ -54,11 +55,11 @@ use crate::files::block_reads::Reads;
 use crate::files::file_set::locks::{Lock, Token};
 use crate::files::file_set::{Barrier, FileSet};
 use crate::readers::tails::Tails;
-use crate::shard::Options;
 use crate::shard::disk::archiver::{ARCHIVER_REQUESTS, request_erase_step};
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::{Group, Groups};
 use crate::shard::peers::neighbours::Neighbours;
 use crate::shard::peers::snapshot_export::Exports;
+use crate::shard::{GroupSlot, Options};
 use crate::state::machine::Machine;
 use crate::state::residency::holds::{HoldReason, HoldToken};
 use crate::state::session::Extent;
@@ -66,12 +67,12 @@ use crate::state::sessions::Slot;
 use crate::tables::cache::PageCache;
 use crate::wal::{RecordKind, Wal};
 
-/// Monotonic microseconds between checks of a pass that waits for room.
-const CHECK_MICROS: u64 = 1_000_000;
+/// The time between checks of a pass that waits for room.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between passes while the disk is full.
-const FULL_PAUSE_MICROS: u64 = 5_000_000;
+const FULL_PAUSE: Duration = Duration::from_secs(5);
 /// The least time for which a pass waits for an eviction, which may wait long for the archive.
-const EVICTION_WAIT_MICROS: u64 = 3_000_000;
+const EVICTION_WAIT: Duration = Duration::from_secs(3);
 /// A filter errs once in 1,000 probes, so more ids would match most chunks anyway.
 const FILTERED_IDS_MAX: usize = 2_048;
 
@@ -79,9 +80,10 @@ const FILTERED_IDS_MAX: usize = 2_048;
 pub(crate) struct Erasure {
     state: State,
     absences: Absences,
+    held: HeldEntries,
     /// When the next pass may begin, and when the running one is checked next.
-    rests_until: u64,
-    check_at: u64,
+    rests_until: Instant,
+    check_at: Instant,
     /// Why a chunk could not be erased, until a pass succeeds.
     chunk_error: Option<String>,
 }
@@ -124,8 +126,8 @@ struct Pass {
     checkpoint: Barrier,
     /// The batch that records those deletions as committed.
     commits: Option<BatchNumber>,
-    /// From when on it cuts an eviction short that it waits for, in monotonic microseconds.
-    waits_until: u64,
+    /// From when on it cuts an eviction short that it waits for.
+    waits_until: Instant,
     /// Whether it has taken as many sessions as a pass may.
     is_capped: bool,
     /// Whether a chunk may still hold events of the sessions.
@@ -167,7 +169,7 @@ enum Step {
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a mut [Group],
+    pub(crate) groups: &'a mut Groups,
     pub(crate) exports: &'a Exports,
     pub(crate) neighbours: &'a Neighbours,
     pub(crate) machine: &'a mut Machine,
@@ -183,6 +185,8 @@ pub(crate) struct Parts<'a> {
     pub(crate) notices: &'a mut VecDeque<Notice>,
     pub(crate) has_awake_groups: bool,
     pub(crate) slice_records: usize,
+    /// The snapshots that the scheduler must end, since nodes that are no members fetch them.
+    pub(crate) outdated_exports: Vec<(GroupSlot, NodeId)>,
 }
 
 impl Parts<'_> {
@@ -209,7 +213,7 @@ impl Erasure {
     /// Continues the pass, or begins one.
     pub(crate) fn poll(&mut self, parts: &mut Parts, now: Now) -> Next {
         let State::Passing(pass) = &mut self.state else { return self.select(parts, now) };
-        let next = pass.work(parts, &mut self.absences, now);
+        let next = pass.work(parts, (&self.absences, &mut self.held), now);
         self.chunk_error = pass.error.take().or(self.chunk_error.take());
         if pass.step == Step::Done {
             self.end_pass(parts, now);
@@ -221,8 +225,9 @@ impl Erasure {
         if matches!(self.state, State::NoneDue) {
             self.state = State::Resting;
         }
+        self.held.release(parts, now);
         if self.check_at <= now.monotonic {
-            self.check_at = now.monotonic + CHECK_MICROS;
+            self.check_at = now.monotonic + CHECK_INTERVAL;
             self.restart_pass_without_room(parts);
         }
         Next::Idle
@@ -240,7 +245,7 @@ impl Erasure {
                 if !is_done {
                     // The next pass asks again.
                     self.take_pass(parts);
-                    self.rests_until = now.monotonic + parts.options.erase_pause_micros;
+                    self.rests_until = now.monotonic + parts.options.erase_pause;
                 }
             }
             _ => return ControlFlow::Continue(notice),
@@ -254,7 +259,7 @@ impl Erasure {
     }
 
     fn is_due(&self, parts: &Parts, now: Now) -> bool {
-        let pause = parts.options.erase_pause_micros.saturating_sub(FULL_PAUSE_MICROS);
+        let pause = parts.options.erase_pause.saturating_sub(FULL_PAUSE);
         let is_urgent =
             parts.files.space.no_space() && self.rests_until < now.monotonic.saturating_add(pause);
         (self.rests_until <= now.monotonic || is_urgent) && is_state_logged(parts)
@@ -264,7 +269,7 @@ impl Erasure {
         if matches!(self.state, State::Resting) && self.is_due(parts, now) {
             let mut groups = parts.machine.erasing_groups();
             self.absences.retain(&groups);
-            groups.retain(|group| !self.absences.postpone(parts, *group, Index(u64::MAX), now));
+            groups.retain(|group| !self.absences.postpone(parts, *group, now));
             self.state = State::Selecting(Selection::new(parts.machine, groups));
         }
         let State::Selecting(selection) = &mut self.state else { return Next::Idle };
@@ -314,7 +319,7 @@ impl Erasure {
             parts.groups.iter().filter(|it| it.replica.is_dropped() || homes.contains(&it.id));
         let applied = applied.map(|group| (group.id, group.applied().index));
         let in_memory: Vec<_> = applied.chain(up_to.clone()).collect();
-        let wait = parts.options.erase_pause_micros.max(EVICTION_WAIT_MICROS);
+        let wait = parts.options.erase_pause.max(EVICTION_WAIT);
         self.state = State::Passing(Box::new(Pass {
             up_to,
             in_memory,
@@ -354,20 +359,21 @@ impl Erasure {
         let pass = self.take_pass(parts);
         // Deletions that found no room in this pass have waited already.
         if pass.is_incomplete || !pass.is_capped {
-            self.rests_until = now.monotonic + parts.options.erase_pause_micros;
+            self.rests_until = now.monotonic + parts.options.erase_pause;
         }
         if pass.is_incomplete {
             return;
         }
         self.chunk_error = None;
         self.absences.end_pass(&pass.up_to);
-        if parts.machine.unerased.end_pass(pass.up_to) {
+        if parts.machine.unerased.end_pass(&pass.up_to) {
             // A checkpoint without them spares the next start another pass.
             parts.files.request_checkpoint();
         }
+        pass.up_to.into_iter().for_each(|(group, index)| self.held.report(parts, group, index));
         parts.machine.leftovers.end_pass();
         // Leaders are told at once.
-        parts.notices.push_back(Notice::ReceiptsDue(0));
+        parts.notices.push_back(Notice::ReceiptsDue(Instant::ZERO));
     }
 
     /// Abandons a pass that waits for room, if later deletions could free some. The next pass
@@ -376,7 +382,7 @@ impl Erasure {
         let State::Passing(pass) = &self.state else { return };
         let has_later = |group: GroupId| {
             let covered = pass.up_to.get(&group).copied();
-            let covered = covered.or(parts.machine.unerased.erased_up_to(group));
+            let covered = covered.or(parts.machine.unerased.covered_up_to(group));
             let from = covered.unwrap_or(Index(0)).next();
             parts.machine.deletions.pending_of(group, from).next().is_some()
         };
@@ -389,14 +395,19 @@ impl Erasure {
                 || parts.machine.unerased.has_uncovered())
         {
             self.take_pass(parts);
-            self.rests_until = 0;
+            self.rests_until = Instant::ZERO;
         }
     }
 }
 
 impl Pass {
     /// Does a slice of work.
-    fn work(&mut self, parts: &mut Parts, absences: &mut Absences, now: Now) -> Next {
+    fn work(
+        &mut self,
+        parts: &mut Parts,
+        (absences, held): (&Absences, &mut HeldEntries),
+        now: Now,
+    ) -> Next {
         let before = self.step;
         let mut next = Next::Idle;
         match self.step {
@@ -412,15 +423,18 @@ impl Pass {
                 }
             }
             Step::Records => next = self.erase_records(parts),
+            #[cfg(feature = "sabotage")]
+            Step::Memory if self.awaits_lagging_follower(parts) => {}
             Step::Memory => {
-                if self.drop_entries(parts, absences, now) {
-                    parts.reads.kept.clear();
-                    parts.tails.drop_blocks();
-                    parts.reads.ahead.clear();
-                    parts.pages.clear();
-                    parts.files.await_removals();
-                    self.step = Step::Removals;
+                for entries in self.in_memory.drain(..) {
+                    held.add(parts, entries, absences.deadline(entries.0), now);
                 }
+                parts.reads.kept.clear();
+                parts.tails.drop_blocks();
+                parts.reads.ahead.clear();
+                parts.pages.clear();
+                parts.files.await_removals();
+                self.step = Step::Removals;
             }
             Step::Archiver => next = self.finish(parts),
         }
@@ -433,6 +447,15 @@ impl Pass {
         }
         // The write to a table ends with a notice.
         next | Next::again_if(self.step != before && self.step != Step::Table)
+    }
+
+    #[cfg(feature = "sabotage")]
+    fn awaits_lagging_follower(&self, parts: &Parts) -> bool {
+        let lags = |&(group, index): &(GroupId, Index)| {
+            parts.group(group).node.progress().any(|peer| peer.active && peer.matched < index)
+        };
+        parts.options.sabotage == Some(crate::base::sabotage::Sabotage::AwaitLaggingFollower)
+            && self.in_memory.iter().any(lags)
     }
 
     /// Overwrites blocks in the next chunk, if everything that was begun before the pass is

@@ -2,7 +2,7 @@
 //! replaces.
 
 use model::doubling::HashRange;
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 use model::limits::UNFLUSHED_JSON_BYTES;
 
 use super::Next;
@@ -12,24 +12,23 @@ use crate::effect::{BatchNumber, DiskOp, Facts, FileName};
 use crate::files::checkpoint::{GroupMark, Head, covered};
 use crate::files::file_set::FileSet;
 use crate::files::file_set::locks::{Lock, Token, Unreplaced};
-use crate::files::file_set::space::SPACE_RETRY_MICROS;
 use crate::files::flush::{Flush, Plan, Progress, PublishedTables, TablePlan};
 use crate::shard::Options;
 use crate::shard::disk::recycling::Recycling;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::Groups;
 use crate::state::ending::leftovers::Leftover;
 use crate::state::machine::Machine;
 use crate::tables::cache::PageCache;
 use crate::wal::Wal;
 
-/// The least monotonic microseconds between flushes for dirty records.
-const PAUSE_MICROS: u64 = 100_000;
+/// The least time between flushes for dirty records.
+const PAUSE: Duration = Duration::from_millis(100);
 /// The least time between two attempts to convert the checkpoint. Each may fill the disk.
-const CONVERT_PAUSE_MICROS: u64 = 60_000_000;
+const CONVERT_PAUSE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a [Group],
+    pub(crate) groups: &'a Groups,
     pub(crate) machine: &'a mut Machine,
     pub(crate) files: &'a mut FileSet,
     pub(crate) pages: &'a mut PageCache,
@@ -46,7 +45,7 @@ pub(crate) struct Flushing {
     /// Whether its checkpoint names the output of a merge.
     has_merged: bool,
     /// When dirty records may cause the next flush.
-    records_at: u64,
+    records_at: Instant,
 }
 
 impl Flushing {
@@ -67,7 +66,7 @@ impl Flushing {
             || options.has_many_dirty_records(machine) && files.writes_tables(machine, now);
         // Only a complete flush shows that there is room again, since an incomplete one removes
         // what it has written.
-        files.space.checkpoint_retry_at.is_some()
+        files.space.lacks_checkpoint_room()
             || files.wants_checkpoint()
             || machine.residency.is_superseding
             || machine.leftovers.wants_checkpoint()
@@ -88,7 +87,7 @@ impl Flushing {
             Progress::Published(tables) => published(parts, &flush.head, tables, self.has_merged),
             Progress::Complete => self.running = None,
             Progress::NoSpace => {
-                parts.files.space.checkpoint_retry_at = Some(now.monotonic + SPACE_RETRY_MICROS);
+                parts.files.space.on_checkpoint_refused(now);
                 parts.files.has_changes = true;
                 self.running = None;
             }
@@ -121,11 +120,11 @@ impl Flushing {
             replacing: unreplaced.map(|it| (it.group, it.file)),
         };
         if plan.tables.is_some() {
-            parts.files.space.convert_at = now.monotonic + CONVERT_PAUSE_MICROS;
+            parts.files.convert_at = now.monotonic + CONVERT_PAUSE;
         }
         self.running = Some(Box::new(Flush::begin(parts.machine, parts.files, plan)));
         self.has_merged = parts.files.merged.is_some();
-        self.records_at = now.monotonic + PAUSE_MICROS;
+        self.records_at = now.monotonic + PAUSE;
         self.lock = Some(parts.files.locks.acquire(Lock::Checkpoint));
         parts.files.has_changes = false;
         parts.recycling.flush_due = false;
@@ -137,7 +136,7 @@ fn may_begin(parts: &Parts, now: Now) -> bool {
         && (!parts.files.locks.is_held(Lock::Paused)
             || parts.files.writes_tables(parts.machine, now))
         && BatchNumber(0) < parts.wal.durable_batch()
-        && parts.files.space.checkpoint_retry_at.is_none_or(|at| at <= now.monotonic)
+        && parts.files.space.may_begin_checkpoint(now)
 }
 
 fn group_marks(parts: &Parts, unreplaced: Option<Unreplaced>) -> Vec<GroupMark> {
@@ -184,7 +183,7 @@ fn published(parts: &mut Parts, head: &Head, tables: Option<PublishedTables>, ha
         facts.table_merges += 1;
     }
     files.replace_checkpoint(head, replaced);
-    files.space.checkpoint_retry_at = None;
+    files.space.on_checkpoint_durable();
     facts.checkpoints += 1;
     parts.machine.leftovers.checkpoint_is_durable();
     #[cfg(feature = "sabotage")]
@@ -194,8 +193,6 @@ fn published(parts: &mut Parts, head: &Head, tables: Option<PublishedTables>, ha
     let needed = parts.wal.floor_after(|group| covered(&head.groups, group));
     assert!(head.floor.segment <= needed.segment, "the checkpoint covers the released entries");
     parts.ops.extend(parts.wal.release(head.floor));
-    // A released segment makes room for the next one.
-    parts.files.space.segment_retry_at = parts.files.space.segment_retry_at.map(|_| 0);
 }
 
 /// Takes the tables of a durable checkpoint. Returns the others.

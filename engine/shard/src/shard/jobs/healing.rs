@@ -13,31 +13,39 @@
 //!
 //! Only a follower can take a snapshot, so the node stops leading each group that lacks
 //! records. It sends its request to all voters, which then transfer that leadership only to others.
+//!
+//! The node keeps its other leaderships, unless the page may have keys that serve all groups, the
+//! pinned records are not loaded yet, or the cluster has not recorded protocol 7. If no intact
+//! voter accepts leaderships, an affected group goes to one of them anyway.
+//!
+//! During the snapshot the group applies nothing, but acknowledges entries and votes. It skips a
+//! split among the covered entries, so the child needs a snapshot of its own. The node keeps the
+//! child's entries, and does not vote in the child before a snapshot covers them.
 
 use std::collections::BTreeSet;
 
 use model::doubling::HashRange;
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 use raft::{Index, NodeId};
 
 use super::Next;
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::files::file_set::FileSet;
 use crate::files::file_set::locks::Lock;
-use crate::shard::Options;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::{Group, Groups};
+use crate::shard::{GroupSlot, Options};
 use crate::state::machine::Machine;
 use crate::state::residency::stored_record::StoredRecord;
 use crate::tables::cache::PageCache;
 use crate::tables::keys::{self, KeyRange, Section};
 use crate::tables::{DAMAGED_PAGES_MAX, PageSource, TableDamage, Unread};
 
-/// Monotonic microseconds between two examinations. The cache reads a damaged page again by then.
-const EXAMINE_MICROS: u64 = 2_500_000;
+/// The time between two examinations. The cache reads a damaged page again by then.
+const EXAMINE_INTERVAL: Duration = Duration::from_millis(2_500);
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a mut [Group],
+    pub(crate) groups: &'a mut Groups,
     pub(crate) machine: &'a mut Machine,
     pub(crate) files: &'a mut FileSet,
     pub(crate) pages: &'a mut PageCache,
@@ -48,7 +56,7 @@ pub(crate) struct Parts<'a> {
 pub(crate) struct Healing {
     /// How many of the damaged pages the present examination has yet to look at: the first ones.
     unexamined: usize,
-    examine_at: u64,
+    examine_at: Instant,
     /// The latest finding for each damaged page. A new page gets one at once, but no remedy before
     /// its examination: its reads may fail only for a moment.
     findings: Vec<(TableDamage, Finding)>,
@@ -58,7 +66,7 @@ pub(crate) struct Healing {
     /// busy shard, an examination rarely meets such a moment.
     unsuperseded: BTreeSet<HashRange>,
     /// When it loads the pinned records again that the start could not read.
-    load_at: u64,
+    load_at: Instant,
 }
 
 /// What a damaged page costs.
@@ -131,12 +139,12 @@ impl Healing {
                 parts.groups.iter_mut().for_each(|group| group.needs_healing = false);
             }
             files.locks.cancel_supersede();
-            self.examine_at = now.monotonic + EXAMINE_MICROS;
+            self.examine_at = now.monotonic + EXAMINE_INTERVAL;
         }
         let found = parts.pages.damage.into_iter().chain(parts.pages.found.drain(..));
         found.for_each(|damage| files.damage.add_page(damage));
         if self.examine_at <= now.monotonic {
-            self.examine_at = now.monotonic + EXAMINE_MICROS;
+            self.examine_at = now.monotonic + EXAMINE_INTERVAL;
             self.unexamined = files.damage.pages.len();
             files.locks.cancel_supersede();
         }
@@ -203,7 +211,7 @@ impl Healing {
         let loaded = parts.machine.load_pinned(parts.pages);
         if let Err(Unread::Damaged(damage)) = loaded {
             parts.pages.damage = Some(damage);
-            self.load_at = now.monotonic + EXAMINE_MICROS;
+            self.load_at = now.monotonic + EXAMINE_INTERVAL;
         }
         Next::again_if(loaded.is_ok())
     }
@@ -213,7 +221,7 @@ impl Healing {
     fn replace_records(&mut self, parts: &mut Parts, range: HashRange) {
         let home = parts.machine.splits.home_of_slot(range.group.0);
         let slot = parts.machine.splits.exists(home).then(|| parts.options.slot_of(home));
-        let has_state = |slot: &usize| {
+        let has_state = |slot: &GroupSlot| {
             !parts.groups[*slot].replica.is_dropped()
                 && Index(0) < parts.groups[*slot].applied().index
         };
@@ -237,7 +245,7 @@ impl Healing {
 }
 
 /// Only the leader responds. The others note that this node cannot lead the group.
-fn request_snapshot_from_all(parts: &mut Parts, slot: usize) {
+fn request_snapshot_from_all(parts: &mut Parts, slot: GroupSlot) {
     let Group { id, node, .. } = &parts.groups[slot];
     let voters = node.membership().voters.iter().copied();
     let mut others: BTreeSet<_> = voters.chain(node.status().leader).collect();

@@ -1,14 +1,14 @@
 //! Builds the index for lists after a start, once the entries in the log are applied.
 
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 use model::limits::{INDEXED_PER_TURN, LIST_PARTS_BESIDE_WRITES};
 
 use super::Next;
 use crate::state::sessions::Sessions;
 
-/// Monotonic microseconds for which the index waits for groups that have no leader or are behind.
-/// Their entries may create many sessions, which are faster to add to the index together.
-const INDEX_WAIT_MICROS_MAX: u64 = 10_000_000;
+/// How long the index waits for groups that have no leader or are behind. Their entries may create
+/// many sessions, which are faster to add to the index together.
+const INDEX_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct Parts<'a> {
     pub(crate) sessions: &'a mut Sessions,
@@ -21,7 +21,7 @@ pub(crate) struct Parts<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Indexing {
     /// Since when the index waits only for groups that are not ready.
-    waits_since: Option<u64>,
+    waits_since: Option<Instant>,
 }
 
 impl Indexing {
@@ -34,7 +34,7 @@ impl Indexing {
             return Next::Idle;
         }
         let since = *self.waits_since.get_or_insert(now.monotonic);
-        if !parts.is_ready && now.monotonic.saturating_sub(since) < INDEX_WAIT_MICROS_MAX {
+        if !parts.is_ready && now.monotonic.since(since) < INDEX_WAIT_MAX {
             return Next::Idle;
         }
         let divisor = if parts.has_writes { LIST_PARTS_BESIDE_WRITES } else { 1 };

@@ -7,24 +7,23 @@ use std::ops::{Bound, ControlFlow};
 
 use model::api::Event;
 use model::fork::KeepShared;
-use model::ids::{Now, Seq};
+use model::ids::{Duration, Instant, Now, Seq};
 use model::limits::{KEEPER_COPIES_PER_SHARD, SNAPSHOT_PART_BYTES};
-use model::packed::Block;
+use model::packed::{Block, Rendering};
 use raft::Index;
 
 use super::{Next, Notice, Offered};
 use crate::effect::Facts;
 use crate::files::block_reads::{Purpose, Reads};
-use crate::shard::Options;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::Groups;
+use crate::shard::{GroupSlot, Options};
 use crate::state::forks::Source;
 use crate::state::forks::keepers::NextStep;
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 
-/// Monotonic microseconds before a step is tried again that found no room, or could not read its
-/// events.
-const RETRY_MICROS: u64 = 500_000;
+/// The time before a step is tried again that found no room, or could not read its events.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Sessions that are looked at in one turn.
 const LOOKED_AT_PER_TURN: usize = 64;
 
@@ -44,13 +43,13 @@ enum Stage {
     /// Empty if the read failed.
     Read(Vec<Event>),
     /// The group in this slot has not applied the entry yet.
-    Proposed(usize, Index),
-    PausedUntil(u64),
+    Proposed(GroupSlot, Index),
+    PausedUntil(Instant),
 }
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a [Group],
+    pub(crate) groups: &'a Groups,
     pub(crate) machine: &'a Machine,
     pub(crate) reads: &'a mut Reads,
     pub(crate) facts: &'a mut Facts,
@@ -71,7 +70,7 @@ impl KeeperCopies {
                 Stage::Read(events) if events.is_empty() => {
                     parts.facts.erasures_failed += 1;
                     self.unreadable = Some((born, slot));
-                    Stage::PausedUntil(now.monotonic + RETRY_MICROS)
+                    Stage::PausedUntil(now.monotonic + RETRY_INTERVAL)
                 }
                 Stage::Read(events) if leads(slot) == Some(born) => {
                     self.unreadable.take_if(|it| it.0 == born);
@@ -108,7 +107,7 @@ impl KeeperCopies {
     }
 
     /// Notes that a session's step has become an entry of the group in a slot.
-    pub(crate) fn proposed(&mut self, born: u64, group: usize, index: Index) {
+    pub(crate) fn proposed(&mut self, born: u64, group: GroupSlot, index: Index) {
         self.running.get_mut(&born).expect("its copy runs").1 = Stage::Proposed(group, index);
     }
 
@@ -128,7 +127,7 @@ impl KeeperCopies {
     pub(crate) fn obstacle(
         &self,
         options: &Options,
-        groups: &[Group],
+        groups: &Groups,
         machine: &Machine,
     ) -> Option<String> {
         let leads = |slot| leads_leaving(options, groups, machine, slot);
@@ -139,12 +138,7 @@ impl KeeperCopies {
 }
 
 /// The `born` of a session that must go, if this node leads its group.
-fn leads_leaving(
-    options: &Options,
-    groups: &[Group],
-    machine: &Machine,
-    slot: Slot,
-) -> Option<u64> {
+fn leads_leaving(options: &Options, groups: &Groups, machine: &Machine, slot: Slot) -> Option<u64> {
     let session = machine.sessions.get(*machine.forks.leaving.get(&slot)?);
     groups[options.slot_of(session.group)].is_serving().then_some(session.born)
 }
@@ -157,7 +151,7 @@ fn begin_step(parts: &mut Parts, slot: Slot, now: Now) -> Option<Stage> {
     };
     let (id, session) = (parts.machine.sessions.id(slot), parts.machine.sessions.get(slot));
     if session.hot_first() <= cursor.next() {
-        let events = session.hot_events(cursor.next()..=last, SNAPSHOT_PART_BYTES);
+        let events = session.hot_events(cursor.next()..=last, SNAPSHOT_PART_BYTES, Rendering::Json);
         return Some(propose_step(parts, slot, &events, now));
     }
     let read = Source { id, session, last }.read(Purpose::Keeper(session.born), cursor)?;
@@ -180,5 +174,5 @@ fn propose_step(parts: &mut Parts, slot: Slot, events: &[Event], now: Now) -> St
     parts.machine.sessions.get(slot).released(first, last).mask(&mut events);
     let events: Vec<Box<[u8]>> = events.iter().map(|event| event.json[..].into()).collect();
     parts.steps.push((slot, KeepShared { session, life, keeper: None, first, events, at: 0 }));
-    Stage::PausedUntil(now.monotonic + RETRY_MICROS)
+    Stage::PausedUntil(now.monotonic + RETRY_INTERVAL)
 }

@@ -2,6 +2,7 @@
 //! erased. A leader empties the archives, and records that nothing is left.
 
 mod deletions;
+pub(crate) mod overdue;
 mod redactions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -9,12 +10,13 @@ use std::ops::ControlFlow;
 
 use model::command::Command;
 use model::ending::NumberedLife;
-use model::ids::{ArchiveId, GroupId, Now};
+use model::ids::{ArchiveId, Duration, GroupId, Instant, Now};
 use model::redaction::{Redaction, TextStep};
 use raft::{Index, NodeId};
 
 use self::deletions::Cursors;
-use super::{Next, Notice, Offered, SOON_MICROS};
+use self::overdue::OverdueSearch;
+use super::{Next, Notice, Offered, RECEIPT_DELAY};
 #[cfg(feature = "sabotage")]
 use crate::base::sabotage::Sabotage;
 use crate::cluster::peer::PeerMessage;
@@ -22,15 +24,15 @@ use crate::effect::{DiskOp, EraseStep};
 use crate::files::block_reads::Reads;
 use crate::shard::Options;
 use crate::shard::disk::archiver::request_erase_step;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::{Group, Groups};
 use crate::state::ending::deletions::{InArchive, Key};
 use crate::state::machine::Machine;
 use crate::state::sessions::Slot;
 
-/// Monotonic microseconds between checks of what receipts wait for.
-const CHECK_MICROS: u64 = 1_000_000;
+/// The time between checks of what receipts wait for.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before removals that have failed are requested again.
-const RETRY_MICROS: u64 = 1_000_000;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Groups that a check visits in one turn. Each may propose to complete some deletions.
 const GROUPS_PER_TURN: usize = 2;
 /// Receipts of one group that a check visits, and old ones that it forgets.
@@ -38,7 +40,7 @@ const VISITED_PER_CHECK: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
-    check_at: u64,
+    check_at: Instant,
     /// The groups that the present check has yet to visit.
     unchecked: BTreeSet<GroupId>,
     /// The last deletion that was checked for its age.
@@ -55,7 +57,7 @@ pub(crate) struct Receipts {
     deletion_cursors: BTreeMap<GroupId, Cursors>,
     /// Deleted sessions that wait for keepers and have their mark, by their `born`.
     marked: BTreeMap<Slot, (u64, ArchiveId)>,
-    search_at: u64,
+    search_at: Instant,
 
     /// The `born` of the sessions with a request for their text. Each has one at a time.
     redacting: BTreeSet<u64>,
@@ -63,6 +65,8 @@ pub(crate) struct Receipts {
     text_cursors: BTreeMap<GroupId, Index>,
     /// For each group an archive that is not configured, and that its last check has waited for.
     absent_with_text: BTreeMap<GroupId, ArchiveId>,
+
+    pub(crate) overdue: OverdueSearch,
 }
 
 /// What a request to the archiver concerns.
@@ -93,12 +97,13 @@ struct Check {
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a [Group],
+    pub(crate) groups: &'a Groups,
     pub(crate) machine: &'a mut Machine,
     pub(crate) reads: &'a mut Reads,
     pub(crate) ops: &'a mut Vec<DiskOp>,
     pub(crate) sends: &'a mut Vec<(NodeId, PeerMessage)>,
     pub(crate) notices: &'a mut VecDeque<Notice>,
+    pub(crate) trusts_clock: bool,
     /// What the scheduler should propose.
     pub(crate) commands: Vec<(GroupId, Command)>,
 }
@@ -133,9 +138,13 @@ impl Receipts {
         if now.monotonic < self.check_at || !self.unchecked.is_empty() {
             return Next::Idle;
         }
-        self.check_at = now.monotonic + CHECK_MICROS;
+        self.check_at = now.monotonic + CHECK_INTERVAL;
         self.mark_leaving(parts);
-        self.checked = parts.machine.forget_old(self.checked.as_ref(), now.wall, VISITED_PER_CHECK);
+        self.overdue.check(parts, now);
+        if parts.trusts_clock {
+            let checked = self.checked.as_ref();
+            self.checked = parts.machine.forget_old(checked, now.wall, VISITED_PER_CHECK);
+        }
         self.unchecked = parts.machine.erasing_groups();
         Next::again_if(!self.unchecked.is_empty())
     }
@@ -158,7 +167,7 @@ impl Receipts {
     pub(crate) fn obstacle(
         &self,
         options: &Options,
-        groups: &[Group],
+        groups: &Groups,
         machine: &Machine,
     ) -> Option<String> {
         let deletions = self.deletion_cursors.iter().filter_map(|(group, cursors)| {
@@ -233,9 +242,9 @@ impl Receipts {
             Subject::Deletion(key) if step == Step::Remove => {
                 self.removing -= 1;
                 if is_done {
-                    self.search_at = 0;
+                    self.search_at = Instant::ZERO;
                 } else if let Some(cursors) = self.deletion_cursors.get_mut(&key.0) {
-                    cursors.retry_at.get_or_insert(now.monotonic + RETRY_MICROS);
+                    cursors.retry_at.get_or_insert(now.monotonic + RETRY_INTERVAL);
                 }
             }
             Subject::Deletion(key) => {
@@ -246,7 +255,7 @@ impl Receipts {
         }
         // A group may have far more receipts than one check advances.
         if has_advanced && is_check_due {
-            parts.notices.push_back(Notice::ReceiptsDue(now.monotonic + SOON_MICROS));
+            parts.notices.push_back(Notice::ReceiptsDue(now.monotonic + RECEIPT_DELAY));
         }
     }
 }

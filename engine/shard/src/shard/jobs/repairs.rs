@@ -11,13 +11,16 @@
 //! lacks them too, the reader gets an error. No member is asked again for a while: members that
 //! lack the same events would otherwise ask each other in circles. The node then reports the
 //! session and retries by itself. The member with the last copy keeps its files meanwhile.
+//!
+//! The shard remembers a bounded number of unrepaired blocks, and only until it stops. A read or
+//! the scrub finds the others again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow::{Break, Continue};
 
 use model::api::Event;
-use model::ids::{ArchiveId, Now, Seq, SessionId};
-use model::limits::{REPAIR_TIMEOUT_MS, REPAIRS_PER_SHARD, SNAPSHOT_SILENCE_MS};
+use model::ids::{ArchiveId, Duration, Instant, Now, Seq, SessionId};
+use model::limits::{REPAIR_TIMEOUT, REPAIRS_PER_SHARD, SNAPSHOT_TIMEOUT};
 use model::packed::Block;
 use raft::NodeId;
 
@@ -30,7 +33,7 @@ use crate::files::chunk_writer::ChunkWriter;
 use crate::files::file_set::{FileSet, Origin};
 use crate::files::file_writer::FileState;
 use crate::shard::Options;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::Groups;
 use crate::shard::peers::neighbours::Neighbours;
 use crate::state::machine::Machine;
 use crate::state::residency::holds::{HoldReason, HoldToken};
@@ -40,13 +43,13 @@ use crate::tables::cache::PageCache;
 
 /// Blocks in one file.
 const BLOCKS_PER_PATCH: usize = 256;
-/// Monotonic microseconds between two attempts to repair a block that no reader needs.
-const RETRY_MICROS: u64 = 3 * SNAPSHOT_SILENCE_MS * 1_000;
+/// The time between two attempts to repair a block that no reader needs.
+const RETRY_INTERVAL: Duration = SNAPSHOT_TIMEOUT.saturating_mul(3);
 const NO_REPLICA: Damage = "block cannot be read, and no other replica has it";
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) groups: &'a [Group],
+    pub(crate) groups: &'a Groups,
     pub(crate) neighbours: &'a Neighbours,
     pub(crate) machine: &'a mut Machine,
     pub(crate) files: &'a mut FileSet,
@@ -70,9 +73,9 @@ pub(crate) struct Repairs {
     /// Blocks that no member could send, by chunk and offset, and until when no member is asked
     /// again. While there are many, no new repair begins: there are at most three times
     /// [`REPAIRS_PER_SHARD`].
-    unavailable: BTreeMap<(u64, u64), u64>,
+    unavailable: BTreeMap<(u64, u64), Instant>,
     /// At most [`REPAIRS_PER_SHARD`] unrepaired blocks, each with the time of its next attempt.
-    retries: VecDeque<(u64, SessionId, Extent)>,
+    retries: VecDeque<(Instant, SessionId, Extent)>,
     /// Those of them that no member could send.
     failed: Vec<Extent>,
     /// The number of the newest request to another member.
@@ -95,7 +98,7 @@ struct Lost {
     /// Members that were asked. All but perhaps the last could not send the events.
     asked: Vec<NodeId>,
     /// The request in flight: member, number and time.
-    request: Option<(NodeId, u64, u64)>,
+    request: Option<(NodeId, u64, Instant)>,
 }
 
 /// A chunk of repaired blocks.
@@ -182,8 +185,7 @@ impl Repairs {
         self.failed.retain(|failed| self.retries.iter().any(|(.., extent)| extent == failed));
         let failed = self.retries.iter().find(|(.., extent)| self.failed.first() == Some(extent));
         parts.files.damage.unrepaired = failed.map(|(_, session, _)| session.clone());
-        let timeout = REPAIR_TIMEOUT_MS * 1_000;
-        let late = |(_, _, at): &mut (_, _, u64)| timeout <= now.monotonic.saturating_sub(*at);
+        let late = |(_, _, at): &mut (_, _, Instant)| now.monotonic.since(*at) >= REPAIR_TIMEOUT;
         Next::again_if(self.lost.front_mut().and_then(|lost| lost.request.take_if(late)).is_some())
     }
 
@@ -282,7 +284,7 @@ impl Repairs {
     fn retry_later(&mut self, session: &SessionId, extent: Extent, now: Now) {
         let is_new = self.retries.iter().all(|(.., known)| *known != extent);
         if is_new && self.retries.len() < REPAIRS_PER_SHARD {
-            self.retries.push_back((now.monotonic + RETRY_MICROS, session.clone(), extent));
+            self.retries.push_back((now.monotonic + RETRY_INTERVAL, session.clone(), extent));
         }
     }
 
@@ -324,7 +326,7 @@ impl Repairs {
         let fit = |id: &NodeId| !lost.asked.contains(id) && is_alive(*id);
         let Some(member) = group.node.membership().members().find(fit) else {
             let place = (lost.extent.chunk, lost.extent.offset);
-            self.unavailable.insert(place, now.monotonic + SNAPSHOT_SILENCE_MS * 1_000);
+            self.unavailable.insert(place, now.monotonic + SNAPSHOT_TIMEOUT);
             if !self.failed.contains(&lost.extent) {
                 self.failed.push(lost.extent);
             }

@@ -17,7 +17,7 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use model::aligned::AlignedBuffer;
 use model::doubling::HashRange;
-use model::ids::{GroupId, Now, Placement};
+use model::ids::{Duration, GroupId, Instant, Now, Placement};
 
 use self::circle::{Circle, Step};
 use self::file_check::{FileCheck, Progress};
@@ -32,8 +32,8 @@ use crate::tables::TableDamage;
 use crate::tables::cache::PageCache;
 use crate::tables::keys::{KeyRange, Section};
 
-/// Monotonic microseconds after which a verification is repeated for a node that still waits.
-const REPEAT_MICROS: u64 = 3_600_000_000;
+/// The time after which a verification is repeated for a node that still waits.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 pub(crate) struct Parts<'a> {
     pub(crate) machine: &'a mut Machine,
@@ -49,11 +49,11 @@ pub(crate) struct Parts<'a> {
 
 #[derive(Debug, Default)]
 pub(crate) struct Scrub {
-    /// Monotonic microseconds for one circle; `None` if the scrub is off.
-    interval: Option<u64>,
-    /// Each microsecond adds the number of steps in a circle, and each step costs one interval.
+    /// The time for one circle; `None` if the scrub is off.
+    interval: Option<Duration>,
+    /// The elapsed time, multiplied by the steps in a circle. Each step costs one interval.
     credit: u128,
-    credited_at: Option<u64>,
+    credited_at: Option<Instant>,
     circle: Circle,
     is_reading: bool,
     check: Option<FileCheck>,
@@ -61,19 +61,19 @@ pub(crate) struct Scrub {
     has_begun: bool,
     /// The number of the running verification, and its checkpoint.
     verifying: Option<(u64, Barrier)>,
-    repeat_at: u64,
+    repeat_at: Instant,
 }
 
 impl Scrub {
     /// `random` selects the first group, and when its first session is due.
-    pub(crate) fn new(interval: Option<u64>, placement: Placement, random: u64) -> Scrub {
+    pub(crate) fn new(interval: Option<Duration>, placement: Placement, random: u64) -> Scrub {
         let group = u32::try_from(random % u64::from(placement.groups()));
         let first = HashRange::from(GroupId(group.expect("a remainder of a u32")));
         let start = KeyRange::records(placement, first).start;
         let walk = Walk::over(KeyRange { start, ..KeyRange::section(Section::Records) });
         Scrub {
             interval,
-            credit: interval.map_or(0, |interval| u128::from(random % interval)),
+            credit: interval.map_or(0, |interval| u128::from(random % interval.as_micros())),
             circle: Circle::new(walk),
             ..Scrub::default()
         }
@@ -121,8 +121,8 @@ impl Scrub {
         let Some(interval) = self.interval else { return Next::Idle };
         let steps = Circle::steps(parts);
         let before = self.credited_at.replace(now.monotonic).unwrap_or(now.monotonic);
-        let earned = u128::from(now.monotonic.saturating_sub(before)) * steps;
-        self.credit = (self.credit + earned).min(u128::from(interval) * steps);
+        let earned = u128::from(now.monotonic.since(before).as_micros()) * steps;
+        self.credit = (self.credit + earned).min(u128::from(interval.as_micros()) * steps);
         Next::Idle
     }
 
@@ -152,7 +152,7 @@ impl Scrub {
         match self.verifying {
             Some((_, checkpoint)) if parts.files.has_passed(checkpoint) => Some(0),
             Some(_) => None,
-            None => self.interval.map(u128::from).filter(|cost| *cost <= self.credit),
+            None => Some(self.interval?.as_micros().into()).filter(|cost| *cost <= self.credit),
         }
     }
 
@@ -174,7 +174,7 @@ impl Scrub {
         if let Some((number, checkpoint)) = self.verifying.take() {
             assert!(parts.files.has_passed(checkpoint), "a verification follows its checkpoint");
             parts.files.damage.verified = if circle.has_omissions { 0 } else { number };
-            self.repeat_at = now.monotonic + REPEAT_MICROS;
+            self.repeat_at = now.monotonic + REPEAT_INTERVAL;
         }
     }
 

@@ -30,8 +30,8 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use model::aligned::AlignedBuffer;
 use model::doubling::HashRange;
-use model::ids::{GroupId, Now};
-use model::limits::{OFFERS_PER_SHARD, SNAPSHOT_RETRY_MS, SNAPSHOT_SILENCE_MS};
+use model::ids::{Duration, GroupId, Instant, Now};
+use model::limits::{OFFERS_PER_SHARD, SNAPSHOT_RETRY_INTERVAL, SNAPSHOT_TIMEOUT};
 use raft::{EntryId, Index, NodeId, Snapshot};
 
 use self::download::Download;
@@ -47,22 +47,22 @@ use crate::files::file_set::locks::{Lock, Locks, Token};
 use crate::files::file_set::{FileSet, Origin};
 use crate::files::file_writer::FileState;
 use crate::readers::tails::Tails;
-use crate::shard::Options;
 use crate::shard::groups::active_groups::ActiveGroups;
-use crate::shard::groups::group::Group;
+use crate::shard::groups::group::Groups;
 use crate::shard::groups::replica::Replica;
 use crate::shard::groups::splitting::Splitting;
 use crate::shard::peers::neighbours::Neighbours;
+use crate::shard::{GroupSlot, Options};
 use crate::state::machine::Machine;
 use crate::state::residency::holds::{Hold, HoldReason, HoldToken};
 use crate::state::splits::Lineage;
 use crate::tables::cache::PageCache;
 
-/// Monotonic microseconds after a snapshot without room in which no such group is tried again. An
-/// attempt takes the room and the locks that an eviction or an erasure needs.
-const NO_ROOM_PAUSE_MICROS: u64 = 2_000_000;
+/// The time after a snapshot without room in which no such group is tried again. An attempt takes
+/// the room and the locks that an eviction or an erasure needs.
+const NO_ROOM_PAUSE: Duration = Duration::from_secs(2);
 /// Such a group without an offer for this long has caught up in another way, or has moved.
-const NO_OFFER_MICROS: u64 = 3 * SNAPSHOT_SILENCE_MS * 1_000;
+const OFFER_TIMEOUT: Duration = SNAPSHOT_TIMEOUT.saturating_mul(3);
 
 const DAMAGED_TABLE: &str = "a table of this node is damaged";
 const INVALID_RECORDS: &str = "the sender's records are invalid";
@@ -75,14 +75,14 @@ struct Offer {
     /// The sender's number for the snapshot.
     number: u64,
     last: EntryId,
-    at: u64,
+    at: Instant,
 }
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
     pub(crate) neighbours: &'a Neighbours,
     pub(crate) splitting: &'a Splitting,
-    pub(crate) groups: &'a mut [Group],
+    pub(crate) groups: &'a mut Groups,
     pub(crate) active_groups: &'a mut ActiveGroups,
     pub(crate) machine: &'a mut Machine,
     pub(crate) files: &'a mut FileSet,
@@ -99,7 +99,7 @@ pub(crate) struct Parts<'a> {
 /// A group whose Raft node has restarted after a snapshot. The scheduler ends the work that relies
 /// on its former state, and then calls [`SnapshotInstall::begin_replacement`].
 pub(crate) struct Restarted {
-    pub(crate) slot: usize,
+    pub(crate) slot: GroupSlot,
     pub(crate) lineage: Lineage,
     pub(crate) skips_entries: bool,
 }
@@ -110,21 +110,21 @@ pub(crate) struct SnapshotInstall {
     running: Option<Box<Incoming>>,
     /// The newest offer for each group, by slot. Senders repeat their offers, so an offer that is
     /// not repeated can be dropped.
-    offers: BTreeMap<usize, Offer>,
+    offers: BTreeMap<GroupSlot, Offer>,
     /// The slot after that of the last installation. A busy group may need one snapshot after the
     /// other.
-    next_slot: usize,
+    next_slot: GroupSlot,
     /// The groups whose last snapshot did not fit, by slot, and their last offer or attempt.
-    without_room: BTreeMap<usize, u64>,
+    without_room: BTreeMap<GroupSlot, Instant>,
     /// When one of them may be tried again.
-    retry_at: u64,
+    retry_at: Instant,
     failures: Failures,
 }
 
 /// A snapshot that is being installed.
 #[derive(Debug)]
 struct Incoming {
-    slot: usize,
+    slot: GroupSlot,
     group: GroupId,
     /// The sessions here that the snapshot may replace.
     range: HashRange,
@@ -149,8 +149,8 @@ struct Incoming {
     chunk: Option<ChunkWriter>,
     replacement: Replacement,
     /// When the last useful message arrived, and when the sender was last sent a sign of progress.
-    heard_at: u64,
-    told_at: u64,
+    heard_at: Instant,
+    told_at: Instant,
 }
 
 /// The state in which a healing installation has found its group.
@@ -204,9 +204,9 @@ impl SnapshotInstall {
         let running = self.running.as_ref().map(|incoming| (incoming.slot, incoming.stage));
         self.without_room.retain(|slot, at| match running {
             Some((running, stage)) if running == *slot => stage < Stage::Install,
-            _ => now.monotonic < *at + NO_OFFER_MICROS,
+            _ => now.monotonic < *at + OFFER_TIMEOUT,
         });
-        parts.files.space.lacks_snapshot_room = !self.without_room.is_empty();
+        parts.files.space.set_lacks_snapshot_room(!self.without_room.is_empty());
         let is_running = |slot| running.is_some_and(|(running, _)| running == slot);
         let is_offered = |slot| is_running(slot) || self.offers.contains_key(&slot);
         self.failures.tick(parts.groups, is_offered, now);
@@ -280,7 +280,7 @@ impl SnapshotInstall {
     }
 
     /// Takes an offer. The snapshot is installed when its turn comes.
-    fn offered(&mut self, slot: usize, offer: Offer) -> Option<End> {
+    fn offered(&mut self, slot: GroupSlot, offer: Offer) -> Option<End> {
         self.without_room.entry(slot).and_modify(|at| *at = offer.at);
         let mut end = None;
         if let Some(incoming) = &mut self.running
@@ -310,7 +310,7 @@ impl SnapshotInstall {
             && let Some((slot, offer)) = self.take_offer()
         {
             let group = &parts.groups[slot];
-            if 2 * SNAPSHOT_RETRY_MS * 1_000 < now.monotonic.saturating_sub(offer.at)
+            if SNAPSHOT_RETRY_INTERVAL * 2 < now.monotonic.since(offer.at)
                 || (now.monotonic < self.retry_at && self.without_room.contains_key(&slot))
             {
                 continue;
@@ -324,9 +324,9 @@ impl SnapshotInstall {
         }
     }
 
-    fn take_offer(&mut self) -> Option<(usize, Offer)> {
+    fn take_offer(&mut self) -> Option<(GroupSlot, Offer)> {
         let slot = *self.offers.range(self.next_slot..).chain(&self.offers).next()?.0;
-        self.next_slot = slot + 1;
+        self.next_slot = GroupSlot(slot.0 + 1);
         self.offers.remove_entry(&slot)
     }
 
@@ -344,7 +344,7 @@ impl SnapshotInstall {
         }
         if end == End::NoRoom {
             self.without_room.insert(incoming.slot, now.monotonic);
-            self.retry_at = now.monotonic + NO_ROOM_PAUSE_MICROS;
+            self.retry_at = now.monotonic + NO_ROOM_PAUSE;
         } else if installed {
             self.without_room.remove(&incoming.slot);
             self.failures.remove(incoming.slot);
@@ -365,14 +365,14 @@ impl SnapshotInstall {
         }
         incoming.hold.take().into_iter().for_each(|hold| parts.machine.release(hold));
         parts.machine.residency.holds.release(incoming.fork_hold);
-        parts.files.space.reserve.snapshot_bytes = 0;
+        parts.files.space.reserve_mut().snapshot_bytes = 0;
         parts.files.locks.release(incoming.lock);
         Next::Again
     }
 }
 
 impl Incoming {
-    fn new(parts: &mut Parts, slot: usize, offer: Offer, now: Now) -> Box<Incoming> {
+    fn new(parts: &mut Parts, slot: GroupSlot, offer: Offer, now: Now) -> Box<Incoming> {
         let (group, format) = (parts.groups[slot].id, parts.files.chunk_format);
         let made_by = parts.options.placement.made_by(group);
         let range = HashRange {
@@ -471,17 +471,14 @@ impl Incoming {
 
     /// Repeats requests without a response, and gives up when nothing arrives.
     fn check(&mut self, parts: &mut Parts, now: Now) -> Result<(), End> {
-        let since = |at: u64| now.monotonic.saturating_sub(at);
+        let since = |at: Instant| now.monotonic.since(at);
         let is_loading = self.hold.as_ref().is_some_and(|hold| !hold.is_loaded());
         let is_stalled = self.stage == Stage::Install && parts.groups[self.slot].is_loading();
         // The next installation begins with the damage known.
         let is_stuck =
             parts.pages.damage.is_some() && (is_loading || (is_stalled && self.heals.is_none()));
         let waits = self.stage == Stage::Frames || self.fetch.is_waiting() || is_stuck;
-        if waits
-            && self.stage != Stage::Replace
-            && SNAPSHOT_SILENCE_MS * 1_000 <= since(self.heard_at)
-        {
+        if waits && self.stage != Stage::Replace && SNAPSHOT_TIMEOUT <= since(self.heard_at) {
             return Err(End::Failed(match self.stage {
                 _ if is_stuck => DAMAGED_TABLE,
                 Stage::Frames => "the sender does not respond; check its disk and the network",
@@ -490,8 +487,12 @@ impl Incoming {
         }
         self.repeat_request(parts, now);
         // Also after the last frame: the sender's log keeps entries only for a receiver that shows
-        // progress.
-        if self.stage != Stage::Loading && SNAPSHOT_RETRY_MS * 1_000 <= since(self.told_at) {
+        // progress. Behind a stuck disk, this node would keep erased entries there for ever.
+        let has_progress = since(self.heard_at.max(parts.files.completed_at)) < SNAPSHOT_TIMEOUT;
+        if self.stage != Stage::Loading
+            && has_progress
+            && SNAPSHOT_RETRY_INTERVAL <= since(self.told_at)
+        {
             self.request_frames(parts, now);
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use model::aligned::AlignedBuffer;
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
 
 use super::{Next, Notice, Offered};
 use crate::effect::{DiskOp, Facts, FileName};
@@ -23,10 +23,10 @@ use crate::tables::keys::KeyRange;
 use crate::tables::table::Table;
 use crate::wal::Wal;
 
-/// Monotonic microseconds between two attempts while the disk has no room.
-const RETRY_MICROS: u64 = 10_000_000;
+/// The time between two attempts while the disk has no room.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The same for a table that cannot be read.
-const UNREADABLE_MICROS: u64 = 3_600_000_000;
+const UNREADABLE_PAUSE: Duration = Duration::from_secs(60 * 60);
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
@@ -43,11 +43,11 @@ pub(crate) struct Parts<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct TableMerges {
     running: Option<(Running, Token)>,
-    retry_at: u64,
+    retry_at: Instant,
     /// The count of checkpoints at which nothing was left to merge. Only the next one adds tables.
     settled_at: Option<u64>,
     /// A table that a merge could not read, and until when only later tables are merged.
-    unreadable: Option<(FileName, u64)>,
+    unreadable: Option<(FileName, Instant)>,
     dead_keys: DeadKeys,
 }
 
@@ -88,7 +88,7 @@ impl TableMerges {
         if state == Some(FileState::NoSpace)
             || (state == Some(FileState::Open) && parts.files.space.no_space_to_write())
         {
-            self.retry_at = now.monotonic + RETRY_MICROS;
+            self.retry_at = now.monotonic + RETRY_INTERVAL;
             self.abort(parts.files);
             return Next::Idle;
         }
@@ -125,7 +125,7 @@ impl TableMerges {
             && let Err(damage) = merge.done(*read, bytes.as_ref().map(AlignedBuffer::as_slice))
         {
             parts.pages.report(damage);
-            self.unreadable = Some((damage.file, now.monotonic + UNREADABLE_MICROS));
+            self.unreadable = Some((damage.file, now.monotonic + UNREADABLE_PAUSE));
             self.abort(parts.files);
         }
         ControlFlow::Continue(notice)
@@ -207,13 +207,13 @@ impl TableMerges {
 
     /// Gives up a complete merge if its checkpoint has found no room.
     fn discard_without_checkpoint(&mut self, files: &mut FileSet, now: Now) {
-        if files.space.checkpoint_retry_at.is_some()
+        if files.space.lacks_checkpoint_room()
             && !(files.locks.is_held(Lock::Checkpoint) || files.locks.is_held(Lock::Rebuild))
             && let Some(merged) = files.merged.take()
         {
             merged.outputs.iter().for_each(|table| files.discard(table.file()));
             files.locks.release(merged.lock);
-            self.retry_at = now.monotonic + RETRY_MICROS;
+            self.retry_at = now.monotonic + RETRY_INTERVAL;
         }
     }
 

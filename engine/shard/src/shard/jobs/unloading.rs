@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use model::ids::{Micros, Now, SessionId};
+use model::ids::{Duration, Instant, Now, SessionId};
 
 use super::Next;
 use crate::files::block_reads::Reads;
@@ -25,14 +25,14 @@ const RECEIPTS_PER_TURN: usize = 64;
 const UNLOADED_PER_TURN: usize = 16;
 /// Sessions that walks may leave in memory while pages are read.
 const PASSING_MAX: usize = 512;
-/// Microseconds before its expiry from which on a record stays in memory.
-const DUE_AHEAD_MICROS: u64 = 10_000_000;
-/// Monotonic microseconds between two searches for such records.
-const DUE_PAUSE_MICROS: u64 = 1_000_000;
+/// How long before its expiry a record stays in memory.
+const DUE_AHEAD: Duration = Duration::from_secs(10);
+/// The time between two searches for such records.
+const DUE_PAUSE: Duration = Duration::from_secs(1);
 /// The least pause after a search that could unload nothing, and between flushes that make room.
-const PAUSE_MICROS: u64 = 100_000;
+const PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause between flushes that try to make room, and make none.
-const FRUITLESS_PAUSE_MICROS_MAX: u64 = 5_000_000;
+const FRUITLESS_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct Parts<'a> {
     pub(crate) options: &'a Options,
@@ -49,14 +49,14 @@ pub(crate) struct Unloading {
     /// The key before which due records are loaded, and the walk that has yet to reach it.
     due_end: Option<Key>,
     due: Option<Walk>,
-    due_at: u64,
+    due_at: Instant,
     /// The second of expiry whose sessions are being loaded for their deletion, when that began,
     /// and the walk.
-    expired: Option<(u64, u64, Walk)>,
-    expired_at: u64,
+    expired: Option<(u64, Instant, Walk)>,
+    expired_at: Instant,
     /// Slots that the hand has passed since it last unloaded a session.
     passed: usize,
-    unload_at: u64,
+    unload_at: Instant,
     /// The sessions that had ever entered memory at the end of the last turn.
     inserted: u64,
     /// Whether a flush ran in the last turn. Its end lets the next search begin at once.
@@ -64,11 +64,11 @@ pub(crate) struct Unloading {
     /// Whether the last search has unloaded nothing.
     is_stuck: bool,
     /// The earliest time at which it requests the next flush.
-    flush_at: u64,
+    flush_at: Instant,
     /// The pause after the last flush of a crowded shard, and its end. It grows until a search
     /// makes room, since no flush releases what the archiver or a reader holds.
-    fruitless_pause: u64,
-    crowded_flush_at: u64,
+    fruitless_pause: Duration,
+    crowded_flush_at: Instant,
 }
 
 impl Unloading {
@@ -84,13 +84,12 @@ impl Unloading {
         let is_crowded = || 0 < crowding_bytes(parts.options, parts.machine);
         let is_running = parts.files.locks.is_held(Lock::Checkpoint);
         if is_running && !self.saw_flush {
-            self.flush_at = now.monotonic + PAUSE_MICROS;
+            self.flush_at = now.monotonic + PAUSE;
         }
         match (std::mem::replace(&mut self.saw_flush, is_running), is_running) {
-            (true, false) => self.unload_at = 0,
+            (true, false) => self.unload_at = Instant::ZERO,
             (false, true) if is_crowded() => {
-                let pause =
-                    (2 * self.fruitless_pause).clamp(PAUSE_MICROS, FRUITLESS_PAUSE_MICROS_MAX);
+                let pause = (self.fruitless_pause * 2).clamp(PAUSE, FRUITLESS_PAUSE_MAX);
                 self.fruitless_pause = pause;
                 self.crowded_flush_at = now.monotonic + pause;
             }
@@ -112,7 +111,7 @@ impl Unloading {
     fn load_due(&mut self, parts: &mut Parts, now: Now) -> Next {
         let residency = &mut parts.machine.residency;
         let is_time = self.due_at <= now.monotonic;
-        let horizon = Micros(now.wall.0 + DUE_AHEAD_MICROS);
+        let horizon = now.wall + DUE_AHEAD;
         // The horizon follows a clock that goes back, or it would keep records until then.
         if horizon < residency.horizon || (self.due.is_none() && is_time) {
             residency.horizon = horizon;
@@ -128,7 +127,7 @@ impl Unloading {
         let Some(walk) = self.due.as_mut().filter(|_| may_step()) else { return Next::Idle };
         let outcome = parts.machine.walk(parts.pages, walk);
         if outcome.is_ok() {
-            self.due_at = now.monotonic + DUE_PAUSE_MICROS;
+            self.due_at = now.monotonic + DUE_PAUSE;
         }
         if walk.is_over() {
             // The disk may recover, so the next search begins with what this one could not read.
@@ -155,14 +154,14 @@ impl Unloading {
         if parts.machine.walk(parts.pages, walk).is_err() {
             return Next::Idle;
         }
-        *expired_at = now.monotonic + DUE_PAUSE_MICROS;
+        *expired_at = now.monotonic + DUE_PAUSE;
         if walk.is_over() {
             let waiting = &mut parts.machine.residency.expired;
             if walk.losses.is_empty() {
                 waiting.note_loaded(*second, *began_at);
             } else {
                 // The disk may recover.
-                waiting.postpone(*second, now.monotonic + DUE_AHEAD_MICROS);
+                waiting.postpone(*second, now.monotonic + DUE_AHEAD);
             }
             *expired = None;
         }
@@ -213,15 +212,15 @@ impl Unloading {
             self.is_stuck = 2 * machine.sessions.slots() < self.passed;
             if self.is_stuck {
                 self.passed = 0;
-                self.unload_at =
-                    now.monotonic + PAUSE_MICROS.max(4 * machine.sessions.slots() as u64);
+                self.unload_at = now.monotonic
+                    + PAUSE.max(Duration::from_micros(4) * machine.sessions.slots() as u64);
             }
             can_continue |= !self.is_stuck;
         }
         freed.into_iter().for_each(|slot| parts.tails.forget(slot));
         if crowding_bytes(parts.options, parts.machine) < crowding_before {
-            self.fruitless_pause = 0;
-            self.crowded_flush_at = 0;
+            self.fruitless_pause = Duration::ZERO;
+            self.crowded_flush_at = Instant::ZERO;
         }
         Next::again_if(can_continue)
     }

@@ -4,32 +4,84 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::ids::Now;
+use model::ids::{Duration, Instant, Now};
+use model::limits::FULL_NODE_BYTES_PER_SECOND;
 use raft::{Body, Index, Message, NodeId, PeerState, PeerStatus};
 
-use crate::cluster::connectivity::SETTLED_MICROS;
+use crate::cluster::admission::{DiskPressure, FollowerView, admit_entries};
+use crate::cluster::connectivity::SETTLING_TIME;
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::tag;
-use crate::shard::Shard;
 use crate::shard::groups::replica::{Contents, Replica};
+use crate::shard::{GroupSlot, Shard};
+
+/// How long a node counts as declining entries after it has said so. It repeats that after each
+/// pulse. A node with room again must catch up at full speed, or it would never become ready.
+const DECLINE_TTL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct FullMembers {
     /// The nodes that have reported a full disk, until their pulses say that they are ready.
-    pub(super) nodes: BTreeSet<NodeId>,
+    pub(super) nodes: BTreeMap<NodeId, FullNode>,
     /// The slots of the groups whose leaders this shard has told since its last pulse.
-    pub(super) told: BTreeSet<usize>,
+    pub(super) told: BTreeSet<GroupSlot>,
     /// The leaders that have committed entries for which this shard has had no room, by slot.
-    pub(crate) ahead: BTreeMap<usize, NodeId>,
+    pub(crate) ahead: BTreeMap<GroupSlot, NodeId>,
     /// When this shard got its first Raft message. Its peers connect about then.
-    pub(super) first_message_at: Option<u64>,
+    pub(super) first_message_at: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct FullNode {
+    pub(super) reported_at: Instant,
+    /// For each group, what the node had when it was last sent entries, and when it may get the
+    /// same ones again.
+    retries: BTreeMap<GroupSlot, (Index, Instant)>,
+}
+
+impl FullMembers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.nodes.is_empty()
+    }
+
+    /// A full node takes the entries that remove it from a group, or split one.
+    pub(crate) fn retry_at_once(&mut self) {
+        self.nodes.values_mut().for_each(|node| node.retries.clear());
+    }
 }
 
 impl Shard {
+    /// Turns the appends that a full member would decline again into heartbeats. Raft repeats them
+    /// after each heartbeat, up to a whole message for each group.
+    #[cold]
+    pub(crate) fn pace_entries(&mut self, slot: GroupSlot, messages: &mut [Message]) {
+        if self.groups[slot].node.membership().is_joint() || self.needs_full_member(slot) {
+            return;
+        }
+        let now = self.machine.clock;
+        for message in messages {
+            let bytes = message.bytes() as u64;
+            let Body::Append { entries, .. } = &mut message.body else { continue };
+            let full = self.neighbours.full.nodes.get_mut(&message.to);
+            let full = full.filter(|it| now < it.reported_at + DECLINE_TTL && !entries.is_empty());
+            let peer = self.groups[slot].node.progress().find(|peer| peer.id == message.to);
+            let Some((FullNode { retries, .. }, peer)) = full.zip(peer) else { continue };
+
+            if retries.get(&slot).is_some_and(|(had, at)| *had == peer.matched && now < *at) {
+                entries.clear();
+                continue;
+            }
+            // Each group has an equal share, so that none keeps the others from a retry.
+            let groups = (retries.len() + usize::from(!retries.contains_key(&slot))) as u64;
+            let pause = Duration::from_secs(bytes * groups) / FULL_NODE_BYTES_PER_SECOND;
+            retries.insert(slot, (peer.matched, now + pause));
+        }
+    }
+
     /// Tells a leader with further entries if the disk is full.
-    pub(super) fn report_no_room(&mut self, slot: usize, message: &Message) {
+    pub(super) fn report_no_room(&mut self, slot: GroupSlot, message: &Message) {
         let is_full = self.log_writes.lacks_room && self.files.space.no_space_to_write();
-        if !(is_full || self.files.space.lacks_snapshot_room) {
+        if !(is_full || self.files.space.lacks_snapshot_room()) {
             return;
         }
         let Body::Append { entries, committed, .. } = &message.body else { return };
@@ -45,28 +97,18 @@ impl Shard {
 
     /// Whether this node declines a leader's entries, since its log would take room that a
     /// checkpoint or a snapshot needs.
-    pub(super) fn declines_entries(&self, slot: usize, is_committed: bool, now: Now) -> bool {
+    pub(super) fn declines_entries(&self, slot: GroupSlot, is_committed: bool, now: Now) -> bool {
         let space = &self.files.space;
-        // A log that cannot write its backlog would acknowledge further entries no sooner.
-        let is_stuck = space.no_space_to_write() && self.has_backlog();
-        let is_sparse = space.sparse.is_some_and(|it| self.wal.current_segment() <= Some(it));
-        let needs_room = || {
-            // After a start, entries can arrive before the first pulse of another voter.
-            let first_at = self.neighbours.full.first_message_at;
-            let is_starting = first_at.is_none_or(|at| now.monotonic < at + SETTLED_MICROS);
-            // An erasure may wait for a snapshot that releases old segments.
-            let is_erasing = space.no_space() && !self.machine.unerased.is_empty();
-            let is_tight = space.reserve.is_short() || is_erasing;
-            is_starting || (is_tight && self.others_have_quorum(slot, is_committed))
-        };
-        ((is_stuck || (is_sparse && needs_room())) && self.is_placement_stable(slot))
-            || self.spares_reserve(slot, is_committed)
+        // Each replicated append asks, and nearly all disks have room.
+        (space.no_space_to_write() || space.is_sparse(self.wal.current_segment()))
+            && admit_entries(self.disk_pressure(now), self.follower_view(slot, is_committed))
+                .is_err()
     }
 
     /// Commits the log up to the entry before a leader's declined ones. The leader's heartbeats
     /// name the last entry that it has sent, so this node rejects them. Entries that it never
     /// applied would keep their segments.
-    pub(super) fn commit_before_declined(&mut self, slot: usize, message: &Message) {
+    pub(super) fn commit_before_declined(&mut self, slot: GroupSlot, message: &Message) {
         let Body::Append { previous, committed, .. } = message.body else { return };
         let group = &mut self.groups[slot];
         let status = group.node.status();
@@ -80,46 +122,44 @@ impl Shard {
         }
     }
 
-    /// Whether this node declines a group's entries and snapshots, and leaves the group to the
-    /// other voters. An eviction ends with a flush, which needs what is left of the reserve.
-    /// Deletions end with one too, and the log must not take all the room that they free.
-    pub(super) fn spares_reserve(&self, slot: usize, is_committed: bool) -> bool {
+    #[cold]
+    pub(super) fn disk_pressure(&self, now: Now) -> DiskPressure {
         let space = &self.files.space;
-        let awaits_flush = || {
-            space.checkpoint_retry_at.is_some()
-                && self.groups.iter().any(|it| it.replica.has_early_changes())
-        };
-        space.reserve.is_short()
-            && (self.options.has_archive || self.has_backlog() || awaits_flush())
-            && self.is_placement_stable(slot)
-            && self.others_have_quorum(slot, is_committed)
+        let first_at = self.neighbours.full.first_message_at;
+        DiskPressure {
+            no_space_to_write: space.no_space_to_write(),
+            lacks_snapshot_room: space.lacks_snapshot_room(),
+            is_reserve_short: space.reserve().is_short(),
+            is_log_sparse: space.is_sparse(self.wal.current_segment()),
+            has_backlog: self.wal.backlog_bytes() as u64 >= space.reserve().room_to_rewrite(),
+            is_starting: first_at.is_none_or(|at| now.monotonic < at + SETTLING_TIME),
+            has_unerased: !self.machine.unerased.is_empty(),
+            has_archive: self.options.has_archive,
+            awaits_flush: space.lacks_checkpoint_room()
+                && self.groups.iter().any(|group| group.replica.has_early_changes()),
+        }
     }
 
-    fn others_have_quorum(&self, slot: usize, is_committed: bool) -> bool {
-        let (voters, own) = (&self.groups[slot].node.membership().voters, self.options.cluster.own);
+    pub(super) fn follower_view(&self, slot: GroupSlot, is_committed: bool) -> FollowerView {
+        let group = &self.groups[slot];
+        let own = self.options.cluster.own;
+        let voters = &group.node.membership().voters;
         // If another voter is full too, a deletion may need this node for its commit.
         let continues = |id: &&NodeId| {
             **id != own
                 && self.is_alive(**id, slot)
                 && (is_committed || self.neighbours.is_ready(**id))
         };
-        voters.len() < 2 * voters.iter().filter(continues).count()
-    }
-
-    fn has_backlog(&self) -> bool {
-        self.files.space.reserve.room_to_rewrite() <= self.wal.backlog_bytes() as u64
-    }
-
-    /// Whether no removal or split of a group is due. Only entries or a snapshot bring those.
-    fn is_placement_stable(&self, slot: usize) -> bool {
-        let group = &self.groups[slot];
-        group.wanted.contains(&tag(self.options.cluster.own))
-            && self.targets.doublings.ordered <= self.machine.splits.range(group.id).doublings
-            && !group.node.membership().is_joint()
+        FollowerView {
+            is_placement_stable: group.wanted.contains(&tag(own))
+                && self.targets.doublings.ordered <= self.machine.splits.range(group.id).doublings
+                && !group.node.membership().is_joint(),
+            others_have_quorum: 2 * voters.iter().filter(continues).count() > voters.len(),
+        }
     }
 
     /// Whether a group's entries could commit only with a member whose disk is full.
-    pub(crate) fn needs_full_member(&self, slot: usize) -> bool {
+    pub(crate) fn needs_full_member(&self, slot: GroupSlot) -> bool {
         let (full, own) = (&self.neighbours.full.nodes, self.options.cluster.own);
         if full.is_empty() {
             return false;
@@ -132,9 +172,9 @@ impl Shard {
         };
         let needs_snapshot = |id| node.progress().any(|it| it.id == id && is_far_behind(it));
         let takes_entries = |&&id: &&NodeId| {
-            id == own || (!full.contains(&id) && self.is_alive(id, slot) && !needs_snapshot(id))
+            id == own || (!full.contains_key(&id) && self.is_alive(id, slot) && !needs_snapshot(id))
         };
-        voters.iter().any(|id| full.contains(id))
+        voters.iter().any(|id| full.contains_key(id))
             && 2 * voters.iter().filter(takes_entries).count() <= voters.len()
     }
 }

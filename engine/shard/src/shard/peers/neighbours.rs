@@ -11,19 +11,20 @@ use std::collections::BTreeMap;
 
 use model::cluster::{MemberId, NameTag};
 use model::command::Decoder;
-use model::ids::{GroupId, Micros, Now, Placement, ShardId};
-use model::limits::{LOG_STALL_MS, NEIGHBOUR_FORGET_SECONDS};
+use model::ids::{Duration, GroupId, Instant, Micros, Now, Placement, ShardId};
+use model::limits::{LOG_STALL_TIMEOUT, NEIGHBOUR_RETENTION};
 use raft::{Body, Content, Message, NodeId, Role};
 
-use crate::cluster::connectivity::SETTLED_MICROS;
+use crate::cluster::clocks::{CLOCK_INTERVAL, ClockSample};
+use crate::cluster::connectivity::SETTLING_TIME;
 pub use crate::cluster::peer::NeighbourStatus;
 use crate::cluster::peer::{PeerMessage, Pulse};
 use crate::cluster::pulse_pace::PulsePace;
 use crate::cluster::vitals::{ReceivedVitals, Vitals};
-use crate::shard::Shard;
 use crate::shard::jobs::Notice;
 use crate::shard::peers::full_members::FullMembers;
 use crate::shard::peers::partitions::Partitions;
+use crate::shard::{GroupSlot, Shard};
 
 /// Records that may wait for the log's disk before append messages are dropped, in segments.
 const LOG_BACKLOG_SEGMENTS: u64 = 2;
@@ -34,17 +35,15 @@ pub(crate) struct Neighbours {
     /// The number of groups that the cluster was founded with.
     founding_groups: u32,
     /// When the next tick, the next pulse, and the next check of leaders and members are due.
-    pub(crate) tick_at: u64,
-    pub(crate) pulse_at: u64,
-    pub(crate) order_at: u64,
-    /// When this node next sends its time to the others.
-    pub(crate) clock_at: u64,
+    pub(crate) tick_at: Instant,
+    pub(crate) pulse_at: Instant,
+    pub(crate) order_at: Instant,
     /// How many checks of leaders and members there were.
     pub(crate) looks: u64,
     /// Whether this shard gets too little CPU.
     pub(crate) is_slow: bool,
     /// No shard of another node counts as silent until then.
-    all_heard_until: u64,
+    all_heard_until: Instant,
     /// What the last pulse of this shard said.
     said: Option<Pulse>,
     pub(crate) partitions: Partitions,
@@ -55,20 +54,21 @@ pub(crate) struct Neighbours {
 struct Neighbour {
     linked: bool,
     /// When it was last connected, or last sent a pulse.
-    seen: u64,
+    seen: Instant,
     /// The number of its shards; 0 before its first pulse.
     shards: usize,
     /// Those of its shards whose pulses [this shard gets](Pulse::receivers).
     watched: BTreeMap<usize, WatchedShard>,
     /// When the last of its shards came back.
-    since: u64,
+    since: Instant,
     intent: u64,
     vitals: Option<ReceivedVitals>,
     /// The version of the operators' targets under which it gave up a group that they want it to
     /// lead.
     resigned_under: Option<u64>,
-    /// Its wall-clock time, and when that arrived here.
-    clock: Option<(u64, Micros)>,
+    clock: Option<ClockSample>,
+    /// When it next gets this node's clock.
+    clock_due_at: Instant,
     /// How often it gets this shard's pulse.
     pace: PulsePace,
 }
@@ -76,7 +76,7 @@ struct Neighbour {
 #[derive(Debug, Default)]
 struct WatchedShard {
     /// Until when it counts as heard without another pulse; `None` if its pulses have stopped.
-    heard_until: Option<u64>,
+    heard_until: Option<Instant>,
     ready: bool,
     draining: bool,
 }
@@ -122,7 +122,7 @@ impl Neighbours {
     }
 
     /// When a node was last connected, or last sent a pulse.
-    pub(crate) fn seen_at(&self, node: NodeId) -> Option<u64> {
+    pub(crate) fn seen_at(&self, node: NodeId) -> Option<Instant> {
         self.nodes.get(&node).map(|neighbour| neighbour.seen)
     }
 
@@ -133,16 +133,39 @@ impl Neighbours {
     /// Whether a node of this name is connected and the pulses of its first shard arrive. All
     /// shards of all nodes get these, so they agree unless a link is broken.
     pub(crate) fn hears(&self, name: NameTag) -> bool {
+        self.named(name).any(|it| it.is_heard(0))
+    }
+
+    /// Whether a live node of this name is ready, but accepts no leaderships.
+    pub(crate) fn declines_leading(&self, name: NameTag) -> bool {
+        self.named(name).any(|it| it.is_alive() && it.is_ready() && it.is_draining())
+    }
+
+    fn named(&self, name: NameTag) -> impl Iterator<Item = &Neighbour> {
         let id = |incarnation| NodeId(MemberId::new(name, incarnation).0);
-        let mut named = self.nodes.range(id(0)..=id(u32::MAX));
-        named.any(|(_, it)| it.is_heard(0))
+        self.nodes.range(id(0)..=id(u32::MAX)).map(|(_, neighbour)| neighbour)
     }
 
     /// The present wall-clock time of a node that is connected, by the time that it last sent.
-    pub(crate) fn clock(&self, node: NodeId, monotonic: u64) -> Option<Micros> {
+    pub(crate) fn clock(&self, node: NodeId, monotonic: Instant) -> Option<Micros> {
         let neighbour = self.nodes.get(&node).filter(|neighbour| neighbour.linked)?;
-        let (heard_at, wall) = neighbour.clock?;
-        Some(Micros(wall.0.saturating_add(monotonic.saturating_sub(heard_at))))
+        Some(neighbour.clock?.time_at(monotonic))
+    }
+
+    pub(super) fn clock_of_name(&self, name: NameTag) -> Option<ClockSample> {
+        self.named(name).filter(|it| it.linked).find_map(|it| it.clock)
+    }
+
+    /// The nodes that get this node's clock now. One that has just connected gets it with each
+    /// pulse: it should know before it can lead, and the first messages may be dropped.
+    pub(super) fn take_clock_receivers(&mut self, now: Instant) -> impl Iterator<Item = NodeId> {
+        let is_due = move |it: &Neighbour| {
+            it.linked && (it.clock_due_at <= now || now.since(it.since) < CLOCK_INTERVAL)
+        };
+        self.nodes.iter_mut().filter(move |(_, it)| is_due(it)).map(move |(node, neighbour)| {
+            neighbour.clock_due_at = now + CLOCK_INTERVAL;
+            *node
+        })
     }
 
     pub(crate) fn linked(&self) -> impl Iterator<Item = NodeId> {
@@ -215,13 +238,13 @@ impl Neighbours {
 
     /// Has the next tick check leaders and members.
     pub(crate) fn order_soon(&mut self) {
-        self.order_at = 0;
+        self.order_at = Instant::ZERO;
     }
 
     /// Whether a node has been alive for long enough to be given leaderships.
-    pub(crate) fn is_settled(&self, node: NodeId, now: u64) -> bool {
+    pub(crate) fn is_settled(&self, node: NodeId, now: Instant) -> bool {
         let neighbour = self.nodes.get(&node);
-        neighbour.is_some_and(|n| n.linked && SETTLED_MICROS <= now.saturating_sub(n.since))
+        neighbour.is_some_and(|n| n.linked && SETTLING_TIME <= now.since(n.since))
     }
 }
 
@@ -258,11 +281,14 @@ impl Shard {
             }
             PeerMessage::Pulse(pulse) => self.pulse(from, pulse, now),
             PeerMessage::Clock(wall) => {
-                self.nodes_entry(from, now).clock = Some((now.monotonic, wall));
+                let sample = ClockSample { wall, received_at: now.monotonic };
+                self.nodes_entry(from, now).clock = Some(sample);
             }
             PeerMessage::LinkReport { unheard } => self.link_report(from, unheard, now),
             PeerMessage::Leader { group, leader } => self.note_leader(group, leader, now),
-            PeerMessage::NoRoom { .. } => drop(self.neighbours.full.nodes.insert(from)),
+            PeerMessage::NoRoom { .. } => {
+                self.neighbours.full.nodes.entry(from).or_default().reported_at = now.monotonic;
+            }
             PeerMessage::Erased { group, index } => {
                 self.machine.unerased.note_report(from, group, index);
             }
@@ -276,7 +302,7 @@ impl Shard {
 
     /// Whether the disk and the log's queue have room for a message's entries. If not, this node
     /// declines them, and the leader sends them again.
-    fn has_room_for(&self, slot: usize, message: &Message, now: Now) -> bool {
+    fn has_room_for(&self, slot: GroupSlot, message: &Message, now: Now) -> bool {
         let Body::Append { entries, committed, .. } = &message.body else { return true };
         let backlog = self.wal.backlog_bytes() as u64;
         entries.last().is_none_or(|last| {
@@ -285,7 +311,7 @@ impl Shard {
         })
     }
 
-    pub(crate) fn raft_message(&mut self, slot: usize, message: Message) {
+    pub(crate) fn raft_message(&mut self, slot: GroupSlot, message: Message) {
         let leader_committed = match &message.body {
             Body::Append { committed, .. } => Some(*committed),
             _ => None,
@@ -323,7 +349,7 @@ impl Shard {
             return;
         }
         let timeout =
-            self.options.cluster.timing.election_micros() * u64::from(pulse.rounds.max(1));
+            self.options.cluster.timing.election_timeout() * u64::from(pulse.rounds.max(1));
         let until = now.monotonic + timeout;
         self.neighbours.all_heard_until = self.neighbours.all_heard_until.min(until);
         let neighbour = self.nodes_entry(from, now);
@@ -367,18 +393,27 @@ impl Shard {
             return;
         }
         let neighbour = self.nodes_entry(node, now);
-        let was_alive = neighbour.is_alive();
+        let (was_linked, was_alive) = (neighbour.linked, neighbour.is_alive());
+        let was_draining = neighbour.is_draining();
         let silence =
-            if neighbour.linked { now.monotonic.saturating_sub(neighbour.seen) } else { 0 };
+            if neighbour.linked { now.monotonic.since(neighbour.seen) } else { Duration::ZERO };
         (neighbour.linked, neighbour.seen) = (protocol.is_some(), now.monotonic);
         // The connection to it may come later than the one from it, and pulses are dropped until
         // then.
         neighbour.pace.hurry();
+        if protocol.is_some() && !was_linked {
+            self.health.record(node).restarts.note_start(now.monotonic);
+        }
         if protocol.is_none() {
             self.turn.notices.push_back(Notice::LinkLost(node));
             self.neighbours.full.nodes.remove(&node);
-            self.health.record(node).note_disconnect(was_alive, silence, now.monotonic);
+            let record = self.health.record(node);
+            record.note_disconnect(was_alive, silence, now.monotonic);
+            if was_alive {
+                record.restarts.note_exit(was_draining, now.monotonic);
+            }
             let neighbour = self.nodes_entry(node, now);
+            neighbour.clock = None;
             let (shards, watched) = (neighbour.shards, neighbour.watched.iter_mut());
             let silenced: Vec<usize> =
                 watched.filter_map(|(shard, it)| it.heard_until.take().map(|_| *shard)).collect();
@@ -417,7 +452,7 @@ impl Shard {
     /// Whether a majority of a group's voters is alive only with this one. If there is a majority
     /// without it, only a pulse of its was late. That may happen again and again, so elections keep
     /// their backoff then.
-    fn makes_enough(&self, slot: usize, node: NodeId) -> bool {
+    fn makes_enough(&self, slot: GroupSlot, node: NodeId) -> bool {
         let (members, own) = (self.groups[slot].node.membership(), self.options.cluster.own);
         [&members.voters, &members.outgoing].into_iter().any(|voters| {
             let is_alive = |id: &&NodeId| **id == own || self.is_alive(**id, slot);
@@ -476,15 +511,15 @@ impl Shard {
         let groups = &self.groups;
         let belongs = |node| groups.iter().any(|group| group.node.membership().is_member(node));
         self.neighbours.nodes.retain(|node, neighbour| {
-            let gone = now.monotonic.saturating_sub(neighbour.seen);
-            neighbour.linked || gone < NEIGHBOUR_FORGET_SECONDS * 1_000_000 || belongs(*node)
+            let gone = now.monotonic.since(neighbour.seen);
+            neighbour.linked || gone < NEIGHBOUR_RETENTION || belongs(*node)
         });
         self.health.records.retain(|node, _| self.neighbours.nodes.contains_key(node));
     }
 
     /// Sends every pulse for a while to the nodes that need it for these groups: a leader and its
     /// members need each other's, and so do all members of a group without a leader.
-    pub(crate) fn hurry_pulses(&mut self, slots: Vec<usize>) {
+    pub(crate) fn hurry_pulses(&mut self, slots: Vec<GroupSlot>) {
         if self.neighbours.slow_rounds(self.options.cluster.timing.spare_pulses) <= 1 {
             return;
         }
@@ -508,6 +543,7 @@ impl Shard {
         // A group ticks for several rounds after its leader or its members have changed. So the
         // pace is right before the group goes quiet and depends on it.
         self.hurry_pulses(self.active_groups.ticking.to_vec());
+        self.send_clock(now);
         let pulse = Pulse {
             shard: self.options.shard,
             shards: self.options.placement.shards(),
@@ -536,13 +572,13 @@ impl Shard {
         if now.monotonic <= self.neighbours.all_heard_until {
             return;
         }
-        let (mut silenced, mut earliest) = (Vec::new(), u64::MAX);
+        let (mut silenced, mut earliest) = (Vec::new(), Instant::NEVER);
         for (node, neighbour) in &mut self.neighbours.nodes {
             for (shard, WatchedShard { heard_until, .. }) in &mut neighbour.watched {
                 if heard_until.take_if(|until| *until < now.monotonic).is_some() {
                     silenced.push((*node, *shard, neighbour.shards));
                 }
-                earliest = earliest.min(heard_until.unwrap_or(u64::MAX));
+                earliest = earliest.min(heard_until.unwrap_or(Instant::NEVER));
             }
         }
         self.neighbours.all_heard_until = earliest;
@@ -558,9 +594,8 @@ impl Shard {
     /// Steps down if this node's own log has stalled: another leader could go on. Returns whether
     /// it has stalled.
     pub(crate) fn drop_leaderships_if_stalled(&mut self, now: Now) -> bool {
-        let stands = now.monotonic.saturating_sub(self.log_writes.active_at);
-        self.health.is_disk_stalled =
-            self.wal.in_flight().is_some() && LOG_STALL_MS * 1_000 <= stands;
+        let stands = now.monotonic.since(self.log_writes.active_at);
+        self.health.is_disk_stalled = self.wal.in_flight().is_some() && LOG_STALL_TIMEOUT <= stands;
         if !self.health.is_disk_stalled {
             return false;
         }
@@ -577,7 +612,7 @@ impl Shard {
     }
 
     /// Whether a node is connected and the pulses of its shard for a group arrive.
-    pub(crate) fn is_alive(&self, node: NodeId, slot: usize) -> bool {
+    pub(crate) fn is_alive(&self, node: NodeId, slot: GroupSlot) -> bool {
         self.neighbours.is_alive(node, self.groups[slot].id)
     }
 }

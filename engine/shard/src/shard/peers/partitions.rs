@@ -5,34 +5,33 @@
 use std::collections::BTreeSet;
 
 use model::cluster::NameTag;
-use model::ids::{GroupId, Now, ShardId};
+use model::ids::{GroupId, Instant, Now, ShardId};
 use raft::NodeId;
 
-use crate::cluster::connectivity::{Connectivity, REPORT_VALID_MICROS};
+use crate::cluster::connectivity::{Connectivity, REPORT_TTL};
 use crate::cluster::lost_groups::LostGroups;
 use crate::cluster::peer::PeerMessage;
-use crate::cluster::route::TIMEOUT_WITHOUT_QUORUM_MICROS;
+use crate::cluster::route::TIMEOUT_WITHOUT_QUORUM;
 use crate::cluster::tag;
-use crate::shard::Shard;
 use crate::shard::groups::group::Group;
+use crate::shard::{GroupSlot, Shard};
 
-/// Seconds between two queries for a newer term. With `STALE_TAIL_MS`, they bound how long a
+/// Looks between two queries for a newer term. With `STALE_TAIL_TIMEOUT`, they bound how long a
 /// tail stays silent.
-const TERM_QUERY_SECONDS: u64 = 2;
+const TERM_QUERY_LOOKS: u64 = 2;
 
-/// Times are monotonic microseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Partitions {
     pub(crate) connectivity: Connectivity,
     /// A group whose leader is silent here, as a member has named it: the group, the leader, and
     /// until when that counts.
-    silent_leader: Option<(GroupId, NameTag, u64)>,
+    silent_leader: Option<(GroupId, NameTag, Instant)>,
     /// Since when some group without a replica here is out of reach.
-    unreachable_since: Option<u64>,
+    unreachable_since: Option<Instant>,
     /// Such a group, once that has lasted longer than an election or a transfer.
     unreachable: Option<GroupId>,
     /// Since when groups without a replica here have no quorum within reach.
-    lost_since: Option<u64>,
+    lost_since: Option<Instant>,
     /// One of them and their number, once that has lasted longer than an election.
     lost: Option<(GroupId, usize)>,
 }
@@ -65,7 +64,7 @@ impl Shard {
         let others = self.targets.write.iter().map(|node| node.name).filter(|name| *name != own);
         let nodes: Vec<_> = others.map(|name| (name, self.neighbours.hears(name))).collect();
         let rounds = self.neighbours.slow_rounds(timing.spare_pulses).saturating_sub(1);
-        let pulse_lag = u64::from(rounds) * timing.election_micros();
+        let pulse_lag = timing.election_timeout() * u64::from(rounds);
         self.neighbours.partitions.connectivity.observe(&nodes, pulse_lag, now.monotonic);
         self.send_link_reports(now);
         let broken = self.broken_links();
@@ -96,7 +95,8 @@ impl Shard {
                 && !group.wanted.iter().any(|name| connectivity.could_lead(*name, &group.wanted))
         };
         let nodes = self.targets.write.iter();
-        if nodes.filter(|node| !ready.contains(&node.name)).count() < self.groups[0].wanted.len() {
+        let replicas = self.groups[GroupSlot(0)].wanted.len();
+        if nodes.filter(|node| !ready.contains(&node.name)).count() < replicas {
             return None;
         }
         let mut lost = self.groups.iter().filter(is_lost);
@@ -134,7 +134,7 @@ impl Shard {
     pub(crate) fn note_leader(&mut self, group: GroupId, leader: NameTag, now: Now) {
         let partitions = &mut self.neighbours.partitions;
         if self.options.has(group) && partitions.connectivity.is_silent(leader) {
-            partitions.silent_leader = Some((group, leader, now.monotonic + REPORT_VALID_MICROS));
+            partitions.silent_leader = Some((group, leader, now.monotonic + REPORT_TTL));
         }
     }
 
@@ -172,7 +172,7 @@ impl Shard {
         let own = self.options.cluster.own;
         for slot in self.active_groups.involved.to_vec() {
             let node = &self.groups[slot].node;
-            let is_due = slot as u64 % TERM_QUERY_SECONDS == looks % TERM_QUERY_SECONDS;
+            let is_due = slot.0 as u64 % TERM_QUERY_LOOKS == looks % TERM_QUERY_LOOKS;
             let is_silent = |member: NodeId| member != own && !self.is_alive(member, slot);
             if is_due && node.is_quiet() && node.membership().members().any(is_silent) {
                 self.groups[slot].node.ask_for_newer_term();
@@ -183,8 +183,8 @@ impl Shard {
 }
 
 /// A finding, once there has been one for longer than an election or a transfer takes.
-fn if_lasting<T>(found: Option<T>, since: &mut Option<u64>, now: Now) -> Option<T> {
+fn if_lasting<T>(found: Option<T>, since: &mut Option<Instant>, now: Now) -> Option<T> {
     let began = since.unwrap_or(now.monotonic);
     *since = found.is_some().then_some(began);
-    found.filter(|_| began + TIMEOUT_WITHOUT_QUORUM_MICROS <= now.monotonic)
+    found.filter(|_| began + TIMEOUT_WITHOUT_QUORUM <= now.monotonic)
 }

@@ -19,60 +19,61 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use model::ids::{GroupId, Now};
+use model::ids::{Duration, GroupId, Instant, Now};
 use model::limits::{
     EXPORTS_PER_SHARD, LEARNER_OUTRUN_MAX, LEARNER_PAUSE_DOUBLED_MAX, LEARNER_WAIT_MAX_MS,
-    LEARNER_WAIT_MS, LOG_KEPT_WHILE_SENDING, SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_MS,
-    SNAPSHOT_SILENCE_MS,
+    LEARNER_WAIT_MS, LOG_KEPT_WHILE_SENDING, SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_INTERVAL,
+    SNAPSHOT_TIMEOUT,
 };
 use raft::{EntryId, Index, NodeId, PeerState, Snapshot};
 
+use crate::cluster::admission::spares_reserve;
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
-use crate::shard::Shard;
 use crate::shard::jobs::{Next, Notice};
+use crate::shard::{GroupSlot, Shard};
 use crate::state::machine::Place;
 use crate::state::snapshot_frames::NextFrames;
 
-/// Monotonic microseconds for which a request shows that its sender lacks a group's state. A node
-/// with damaged records or files sends at least three in that time.
-const REQUEST_MICROS: u64 = 8_000_000;
+/// How long a request shows that its sender lacks a group's state. A node with damaged records or
+/// files sends at least three in that time.
+const REQUEST_TTL: Duration = Duration::from_secs(8);
 
 /// Snapshots that are being sent, and those that wait for their turn.
 #[derive(Debug, Default)]
 pub(crate) struct Exports {
     running: BTreeMap<u64, Export>,
     /// Slots and receivers.
-    waiting: VecDeque<(usize, NodeId)>,
+    waiting: VecDeque<(GroupSlot, NodeId)>,
     /// Members that have requested a snapshot, and until when that counts.
-    requesters: BTreeMap<(usize, NodeId), u64>,
+    requesters: BTreeMap<(GroupSlot, NodeId), Instant>,
     /// Receivers that refused a snapshot, and until when they are offered none.
-    backoff: BTreeMap<(usize, NodeId), u64>,
+    backoff: BTreeMap<(GroupSlot, NodeId), Instant>,
     /// Followers that have installed a snapshot and replicate from there.
-    catching_up: BTreeMap<(usize, NodeId), CatchingUp>,
+    catching_up: BTreeMap<(GroupSlot, NodeId), CatchingUp>,
     /// Followers that had to ask for another snapshot after they had installed one.
-    lagging: BTreeMap<(usize, NodeId), Lag>,
+    lagging: BTreeMap<(GroupSlot, NodeId), Lag>,
     /// Slots of groups that wait for such a follower, or did so before.
-    waits: BTreeMap<usize, Wait>,
+    waits: BTreeMap<GroupSlot, Wait>,
     /// Until when another node counts as waiting to replace its files.
-    replacement_until: u64,
+    replacement_until: Instant,
     newest: u64,
 }
 
 #[derive(Debug)]
 struct Export {
-    slot: usize,
+    slot: GroupSlot,
     group: GroupId,
     to: NodeId,
     /// The last applied entry when it was offered.
     offered: EntryId,
     /// When it was last offered.
-    offered_at: u64,
+    offered_at: Instant,
     /// When the receiver last sent anything about it.
-    heard_at: u64,
+    heard_at: Instant,
     /// The snapshot's index, term and members, once the receiver has asked for it.
     head: Option<Snapshot>,
     /// When the receiver first asked for it.
-    begun_at: u64,
+    begun_at: Instant,
     /// The part that was sent last, and its offset; empty after the last part.
     part: (u64, Bytes),
     /// Encoded frames after that part.
@@ -87,9 +88,9 @@ struct CatchingUp {
     /// The last entry that it is known to have.
     has: Index,
     /// When it got that entry.
-    at: u64,
+    at: Instant,
     /// When its snapshot was begun.
-    begun_at: u64,
+    begun_at: Instant,
     /// Whether it has asked for another snapshot since, though the log still has the entries after
     /// this one.
     asked: bool,
@@ -100,8 +101,8 @@ struct CatchingUp {
 struct Lag {
     /// How many snapshots in a row were too old once installed.
     times: u32,
-    /// Microseconds from the beginning of the last of them until it proved too old.
-    took: u64,
+    /// The time from the beginning of the last of them until it proved too old.
+    took: Duration,
 }
 
 /// A group's wait for a follower to catch up. There is one for all its followers, so that
@@ -109,11 +110,11 @@ struct Lag {
 #[derive(Debug, Default)]
 struct Wait {
     /// When the present wait ends; `None` if the group does not wait.
-    until: Option<u64>,
+    until: Option<Instant>,
     /// How many waits ended before the follower had caught up.
     failed: u32,
     /// When the next wait may begin.
-    backoff_until: u64,
+    backoff_until: Instant,
 }
 
 impl Wait {
@@ -122,9 +123,8 @@ impl Wait {
         if self.until.is_some() || now.monotonic < self.backoff_until {
             return false;
         }
-        let micros = lag.took.saturating_mul(2);
-        let micros = micros.clamp(LEARNER_WAIT_MS * 1_000, LEARNER_WAIT_MAX_MS * 1_000);
-        self.until = Some(now.monotonic + micros);
+        let wait = lag.took.saturating_mul(2).max(Duration::from_millis(LEARNER_WAIT_MS));
+        self.until = Some(now.monotonic + wait.min(Duration::from_millis(LEARNER_WAIT_MAX_MS)));
         true
     }
 
@@ -132,7 +132,8 @@ impl Wait {
     fn end_late(&mut self, now: Now) {
         if self.until.is_some_and(|until| until <= now.monotonic) {
             let doubled = self.failed.min(LEARNER_PAUSE_DOUBLED_MAX);
-            self.backoff_until = now.monotonic + ((LEARNER_WAIT_MAX_MS * 1_000) << doubled);
+            self.backoff_until =
+                now.monotonic + Duration::from_millis(LEARNER_WAIT_MAX_MS << doubled);
             self.failed += 1;
             self.until = None;
         }
@@ -149,46 +150,52 @@ impl Exports {
     /// The last entry of a group that no receiver of its snapshots will ask for; `None` if there is
     /// no receiver.
     #[inline]
-    pub(crate) fn passed(&self, slot: usize) -> Option<Index> {
+    pub(crate) fn passed(&self, slot: GroupSlot) -> Option<Index> {
         // Each append asks, and snapshots are rare.
         if self.running.is_empty() && self.catching_up.is_empty() {
             return None;
         }
-        let running = self.running.values().filter(|export| export.slot == slot);
-        let heads = running.filter_map(|export| export.head.as_ref().map(|head| head.last.index));
+        self.receivers(slot).map(|(_, has)| has).min()
+    }
+
+    /// The nodes that fetch a group's snapshot or catch up from one, each with the last entry that
+    /// it will not ask for.
+    pub(crate) fn receivers(&self, slot: GroupSlot) -> impl Iterator<Item = (NodeId, Index)> {
+        let running = self.running.values().filter(move |export| export.slot == slot);
+        let heads = running.filter_map(|it| Some((it.to, it.head.as_ref()?.last.index)));
         let catching_up = self.catching_up.range((slot, NodeId(0))..=(slot, NodeId(u64::MAX)));
-        heads.chain(catching_up.map(|(_, catching_up)| catching_up.has)).min()
+        heads.chain(catching_up.map(|((_, to), catching_up)| (*to, catching_up.has)))
     }
 
     /// Whether a follower has just installed a snapshot of a group.
-    pub(crate) fn has_installed(&self, slot: usize, follower: NodeId) -> bool {
+    pub(crate) fn has_installed(&self, slot: GroupSlot, follower: NodeId) -> bool {
         self.catching_up.contains_key(&(slot, follower))
     }
 
     /// Whether a member lacks some of a group's state, and so cannot lead it.
-    pub(crate) fn is_requested_by(&self, slot: usize, member: NodeId) -> bool {
+    pub(crate) fn is_requested_by(&self, slot: GroupSlot, member: NodeId) -> bool {
         self.requesters.contains_key(&(slot, member))
     }
 
     /// Notes that another node waits to replace its files.
     pub(crate) fn note_replacement(&mut self, now: Now) {
-        self.replacement_until = now.monotonic + REQUEST_MICROS;
+        self.replacement_until = now.monotonic + REQUEST_TTL;
     }
 
     /// The slots of groups whose log keeps more entries, for receivers of snapshots.
-    fn kept_slots(&self) -> BTreeSet<usize> {
+    fn kept_slots(&self) -> BTreeSet<GroupSlot> {
         let taken = self.running.values().filter(|export| export.head.is_some());
         let catching_up = self.catching_up.keys().map(|(slot, _)| *slot);
         taken.map(|export| export.slot).chain(catching_up).collect()
     }
 
     /// Whether a group waits for a follower to catch up.
-    pub(crate) fn holds(&self, slot: usize) -> bool {
+    pub(crate) fn holds(&self, slot: GroupSlot) -> bool {
         self.waits.get(&slot).is_some_and(|wait| wait.until.is_some())
     }
 
     /// A follower begins to fetch a snapshot. Returns whether its group begins to wait for it.
-    fn wait_for(&mut self, slot: usize, to: NodeId, now: Now) -> bool {
+    fn wait_for(&mut self, slot: GroupSlot, to: NodeId, now: Now) -> bool {
         let lag = self.lagging.get(&(slot, to));
         let lag = lag.filter(|lag| LEARNER_OUTRUN_MAX <= lag.times);
         lag.is_some_and(|lag| self.waits.entry(slot).or_default().begin(lag, now))
@@ -199,7 +206,7 @@ impl Exports {
         self.running.get(&number).is_some_and(|export| export.head.is_some())
     }
 
-    fn is_wanted(&self, slot: usize, to: NodeId) -> bool {
+    fn is_wanted(&self, slot: GroupSlot, to: NodeId) -> bool {
         self.waiting.contains(&(slot, to))
             || self.running.values().any(|export| export.slot == slot && export.to == to)
     }
@@ -227,7 +234,7 @@ impl Shard {
     pub(crate) fn snapshot_step(
         &mut self,
         from: NodeId,
-        slot: usize,
+        slot: GroupSlot,
         step: SnapshotStep,
         now: Now,
     ) {
@@ -251,7 +258,7 @@ impl Shard {
                 self.turn.notices.push_back(Notice::EarlyChange { from, slot, step });
             }
             // An ignored offer would keep the sender from serving other nodes.
-            SnapshotStep::Offer { number, last } if self.declines_offer(slot, last) => {
+            SnapshotStep::Offer { number, last } if self.declines_offer(slot, last, now) => {
                 let (group, step) =
                     (self.groups[slot].id, SnapshotStep::End { number, installed: false });
                 self.turn.sends.push((from, PeerMessage::Snapshot { group, step }));
@@ -267,13 +274,14 @@ impl Shard {
     }
 
     /// A damaged group frees no room before it has healed.
-    fn declines_offer(&self, slot: usize, last: EntryId) -> bool {
+    fn declines_offer(&self, slot: GroupSlot, last: EntryId, now: Now) -> bool {
         !self.accepts_snapshot(slot, last)
-            || (self.spares_reserve(slot, true) && !self.groups[slot].needs_healing)
+            || (spares_reserve(self.disk_pressure(now), self.follower_view(slot, true))
+                && !self.groups[slot].needs_healing)
     }
 
     /// Asks a leader for the state of a group that is incomplete here.
-    pub(crate) fn request_snapshot(&mut self, slot: usize, leader: NodeId) {
+    pub(crate) fn request_snapshot(&mut self, slot: GroupSlot, leader: NodeId) {
         let (group, step) = (self.groups[slot].id, SnapshotStep::Request);
         self.turn.sends.push((leader, PeerMessage::Snapshot { group, step }));
     }
@@ -281,10 +289,10 @@ impl Shard {
     /// Handles a request for a snapshot. It must be newer than all entries that the node
     /// acknowledged before it dropped them, as one is that names the node as a member. A removed
     /// node that takes no entries learns of its removal only from a snapshot.
-    fn snapshot_requested(&mut self, slot: usize, from: NodeId, now: Now) {
+    fn snapshot_requested(&mut self, slot: GroupSlot, from: NodeId, now: Now) {
         let (node, applied) = (&self.groups[slot].node, self.groups[slot].applied().index);
         if node.membership().is_member(from) {
-            self.exports.requesters.insert((slot, from), now.monotonic + REQUEST_MICROS);
+            self.exports.requesters.insert((slot, from), now.monotonic + REQUEST_TTL);
         }
         let is_removed = !node.membership().is_member(from)
             && node.progress().any(|peer| peer.id == from && peer.matched <= applied);
@@ -297,7 +305,7 @@ impl Shard {
     }
 
     /// Queues a snapshot that a follower needs.
-    pub(crate) fn begin_export(&mut self, slot: usize, to: NodeId, now: Now) {
+    pub(crate) fn begin_export(&mut self, slot: GroupSlot, to: NodeId, now: Now) {
         if let Some(catching_up) = self.exports.catching_up.get_mut(&(slot, to)) {
             let group = &mut self.groups[slot];
             let goes_on = group.node.status().first <= catching_up.has.next();
@@ -309,7 +317,7 @@ impl Shard {
             }
             let lag = self.exports.lagging.entry((slot, to)).or_default();
             lag.times += 1;
-            lag.took = now.monotonic.saturating_sub(catching_up.begun_at);
+            lag.took = now.monotonic.since(catching_up.begun_at);
             self.exports.catching_up.remove(&(slot, to));
         }
         if self.exports.is_wanted(slot, to) {
@@ -351,7 +359,7 @@ impl Shard {
     /// Takes the first waiting receiver that is connected. A snapshot for one that is not would be
     /// out of date once it is. A group whose sessions are being replaced, or that has a gap, has no
     /// consistent state to send.
-    fn next_export(&mut self) -> Option<(usize, NodeId)> {
+    fn next_export(&mut self) -> Option<(GroupSlot, NodeId)> {
         let place = self.exports.waiting.iter().position(|(slot, to)| {
             let reached =
                 self.is_alive(*to, *slot) && !self.exports.backoff.contains_key(&(*slot, *to));
@@ -365,15 +373,14 @@ impl Shard {
 
     /// Repeats offers without an answer, and ends snapshots whose receivers have stopped asking.
     pub(crate) fn check_exports(&mut self, now: Now) {
-        let is_over = |at: u64| SNAPSHOT_SILENCE_MS * 1_000 <= now.monotonic.saturating_sub(at);
+        let is_over = |at: Instant| SNAPSHOT_TIMEOUT <= now.monotonic.since(at);
         let running = self.exports.running.iter();
         let over = running.filter(|(_, export)| is_over(export.heard_at));
         for number in over.map(|(number, _)| *number).collect::<Vec<_>>() {
             self.end_export(number, now);
         }
         for (number, export) in &mut self.exports.running {
-            let quiet =
-                SNAPSHOT_RETRY_MS * 1_000 <= now.monotonic.saturating_sub(export.offered_at);
+            let quiet = SNAPSHOT_RETRY_INTERVAL <= now.monotonic.since(export.offered_at);
             if export.head.is_none() && quiet {
                 export.offered_at = now.monotonic;
                 self.turn.sends.push(export.offer(*number));
@@ -404,8 +411,8 @@ impl Shard {
                 lagging.remove(&(*slot, *to));
                 return false;
             }
-            let silent = now.monotonic.saturating_sub(catching_up.at);
-            silent < SNAPSHOT_SILENCE_MS * 1_000
+            let silent = now.monotonic.since(catching_up.at);
+            silent < SNAPSHOT_TIMEOUT
         });
         // Clients wait only for a follower that blocks a change. A learner in this state would
         // never become a voter, and a voter would never be ready to consent to a replacement.
@@ -417,7 +424,7 @@ impl Shard {
                 members.learners.contains(to) || (needs_voters && members.is_voter(*to));
             node.status().role.leads() && is_needed
         });
-        let is_lagging = |slot: usize| lagging.keys().any(|(other, _)| *other == slot);
+        let is_lagging = |slot: GroupSlot| lagging.keys().any(|(other, _)| *other == slot);
         self.exports.waits.retain(|slot, wait| {
             wait.end_late(now);
             is_lagging(*slot)
@@ -433,7 +440,7 @@ impl Shard {
 
     /// Whether a group refuses commands for now: the log has no room to keep the entries that a
     /// follower needs after its snapshot.
-    pub(crate) fn waits_for_learner(&self, slot: usize) -> bool {
+    pub(crate) fn waits_for_learner(&self, slot: GroupSlot) -> bool {
         let holds = self.exports.holds(slot) && self.exports.passed(slot).is_some();
         holds && self.room_to_keep() == 0
     }
@@ -452,10 +459,18 @@ impl Shard {
 
     /// Ends a group's snapshots: its sessions are about to be replaced, so their state is no longer
     /// of one moment.
-    pub(crate) fn drop_exports(&mut self, slot: usize, now: Now) {
+    pub(crate) fn drop_exports(&mut self, slot: GroupSlot, now: Now) {
         let running = self.exports.running.iter();
         let of_it = running.filter(|(_, export)| export.slot == slot);
         for number in of_it.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.end_export(number, now);
+        }
+    }
+
+    /// Ends a snapshot whose frames may hold erased titles and metadata.
+    pub(crate) fn drop_export(&mut self, slot: GroupSlot, to: NodeId, now: Now) {
+        let mut running = self.exports.running.iter();
+        if let Some((&number, _)) = running.find(|(_, it)| (it.slot, it.to) == (slot, to)) {
             self.end_export(number, now);
         }
     }
@@ -473,14 +488,20 @@ impl Shard {
     }
 
     /// Handles a receiver's request for frames.
-    fn pull_frames(&mut self, from: NodeId, slot: usize, (number, offset): (u64, u64), now: Now) {
+    fn pull_frames(
+        &mut self,
+        from: NodeId,
+        slot: GroupSlot,
+        (number, offset): (u64, u64),
+        now: Now,
+    ) {
         let known = self.exports.running.get_mut(&number);
         let is_asked = |it: &&mut Export| (it.to, it.slot) == (from, slot) && it.is_asked(offset);
         known.filter(is_asked).into_iter().for_each(|export| export.heard_at = now.monotonic);
         self.send_part(from, slot, (number, offset), now);
     }
 
-    fn send_part(&mut self, from: NodeId, slot: usize, (number, offset): (u64, u64), now: Now) {
+    fn send_part(&mut self, from: NodeId, slot: GroupSlot, (number, offset): (u64, u64), now: Now) {
         let group = self.groups[slot].id;
         let had_begun = self.exports.has_begun(number);
         let part = self.next_part((from, slot), number, offset, now);
@@ -499,7 +520,7 @@ impl Shard {
     /// `None` if the receiver has this part already, or the part is being encoded.
     fn next_part(
         &mut self,
-        (from, slot): (NodeId, usize),
+        (from, slot): (NodeId, GroupSlot),
         number: u64,
         offset: u64,
         now: Now,
@@ -514,8 +535,8 @@ impl Shard {
         if !export.is_asked(offset) {
             // A receiver repeats its newest request. If only others arrive, it has restarted and
             // taken a late offer, and the parts that it asks for are gone.
-            let silence = now.monotonic.saturating_sub(export.heard_at);
-            let has_restarted = 2 * SNAPSHOT_RETRY_MS * 1_000 < silence;
+            let silence = now.monotonic.since(export.heard_at);
+            let has_restarted = SNAPSHOT_RETRY_INTERVAL * 2 < silence;
             return has_restarted.then_some(SnapshotStep::Gone { number });
         }
         if export.head.is_none() {
@@ -568,7 +589,7 @@ impl Shard {
             let catching_up = CatchingUp { has, at, begun_at, asked: false };
             self.exports.catching_up.insert(key, catching_up);
         } else {
-            let until = now.monotonic + SNAPSHOT_SILENCE_MS * 1_000;
+            let until = now.monotonic + SNAPSHOT_TIMEOUT;
             self.exports.backoff.insert(key, until);
         }
         self.end_export(number, now);

@@ -2,10 +2,11 @@
 
 use model::command::Command;
 use model::fork::KeepShared;
-use model::ids::{GroupId, Now};
+use model::ids::{GroupId, Instant, Now};
 use model::limits::RECORD_BYTES_MAX;
 use raft::Index;
 
+use crate::effect::{ErasureStage, OverdueErasure};
 use crate::files::file_set::locks::Lock;
 use crate::shard::Shard;
 use crate::shard::jobs::Next;
@@ -13,6 +14,7 @@ use crate::shard::jobs::cleanup::{self, Cleanup};
 use crate::shard::jobs::early_changes::{self, EarlyChanges};
 use crate::shard::jobs::erasure::{self, Erasure};
 use crate::shard::jobs::keeper_copies::{self, KeeperCopies};
+use crate::shard::jobs::receipts::overdue::{OverdueWork, Stage};
 use crate::shard::jobs::receipts::{self, Receipts};
 use crate::shard::turn::Turn;
 use crate::state::sessions::Slot;
@@ -79,7 +81,7 @@ impl Shard {
     }
 
     pub(super) fn tick_cleanup(&mut self, now: Now) {
-        self.jobs.cleanup.due_at = 0;
+        self.jobs.cleanup.due_at = Instant::ZERO;
         for slot in self.cleanup(now, |job, parts| job.tick(parts, now)) {
             self.drop_exports(slot, now);
             let lineage = self.cleanup(now, |job, parts| job.begin_drop(parts, slot));
@@ -104,7 +106,7 @@ impl Shard {
 
     pub(super) fn erasure<T>(
         &mut self,
-        _: Now,
+        now: Now,
         call: impl FnOnce(&mut Erasure, &mut erasure::Parts) -> T,
     ) -> T {
         let mut parts = erasure::Parts {
@@ -124,8 +126,13 @@ impl Shard {
             facts: &mut self.facts,
             ops: &mut self.turn.ops,
             notices: &mut self.turn.notices,
+            outdated_exports: Vec::new(),
         };
-        call(&mut self.jobs.erasure.job, &mut parts)
+        let result = call(&mut self.jobs.erasure.job, &mut parts);
+        for (slot, receiver) in parts.outdated_exports {
+            self.drop_export(slot, receiver, now);
+        }
+        result
     }
 
     /// Frees the memory of deleted sessions, once no flush needs their former state.
@@ -145,11 +152,21 @@ impl Shard {
         now: Now,
         call: impl FnOnce(&mut Receipts, &mut receipts::Parts) -> T,
     ) -> T {
+        let trusts_clock = self.trusts_clock(now);
         let Shard { options, groups, machine, reads, turn, .. } = self;
         let Turn { ops, sends, notices, .. } = turn;
         let commands = Vec::new();
-        let mut parts =
-            receipts::Parts { options, groups, machine, reads, ops, sends, notices, commands };
+        let mut parts = receipts::Parts {
+            options,
+            groups,
+            machine,
+            reads,
+            ops,
+            sends,
+            notices,
+            trusts_clock,
+            commands,
+        };
         let result = call(&mut self.jobs.receipts.job, &mut parts);
         for (group, command) in parts.commands {
             self.propose_own(self.slot_of(group), command, now);
@@ -160,6 +177,21 @@ impl Shard {
     /// The entry up to which this node reports a group's deletions and redactions as erased.
     pub fn erased_up_to(&self, group: GroupId) -> Option<Index> {
         self.machine.unerased.erased_up_to(group)
+    }
+
+    /// The oldest erasure that has taken longer than promised, as of the last check.
+    pub fn overdue_erasure(&self) -> Option<OverdueErasure> {
+        let OverdueWork { group, age, stage } = self.jobs.receipts.job.overdue.found?;
+        let slot = self.slot_of(group);
+        let stage = match stage {
+            Stage::Expired => ErasureStage::Expired,
+            Stage::Copying => ErasureStage::Copying,
+            Stage::Erasing(index) if self.groups[slot].is_serving() => {
+                ErasureStage::Erasing(self.holders_of_entry(slot, index, &[], None))
+            }
+            Stage::Erasing(_) => ErasureStage::Erasing(Vec::new()),
+        };
+        Some(OverdueErasure { age, stage })
     }
 
     /// What keeps this shard from completing deletions until an operator acts.

@@ -70,7 +70,8 @@ impl LogGaps {
     }
 
     pub(super) fn finish(mut self) -> LogGaps {
-        let missing: u64 = self.groups.values().map(|group| group.missing_indexes).sum();
+        let missing = self.groups.values().map(|group| group.missing_indexes);
+        let missing = missing.fold(0, u64::saturating_add);
         self.is_explained = !self.has_uncounted && missing == self.counted;
         self
     }
@@ -115,7 +116,8 @@ impl LogGaps {
         if !follows_gap || matches!(record.kind, RecordKind::Snapshot { .. }) {
             return;
         }
-        group.missing_indexes += index.0.saturating_sub(last.index.next().0);
+        let missing = index.0.saturating_sub(last.index.next().0);
+        group.missing_indexes = group.missing_indexes.saturating_add(missing);
         let begins_next_term = matches!(record.kind, RecordKind::Entry { payload: [], .. })
             && (term.0, index) == (last.term.0 + 1, last.index.next());
         if term != last.term && !begins_next_term && index != group.floor.next() {

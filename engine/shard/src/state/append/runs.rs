@@ -2,7 +2,7 @@
 //! is an event of the session.
 
 use model::error::Code;
-use model::ids::{Micros, Seq, SessionId};
+use model::ids::{Duration, Instant, Micros, Seq, SessionId};
 use model::json;
 use model::run::{
     ChangeRun, EndRun, RunAuthor, RunChange, RunId, RunRecord, RunReply, RunStatus, StartRun,
@@ -13,9 +13,6 @@ use crate::base::allocation::allocated;
 use crate::state::machine::{Applied, Machine, later};
 use crate::state::session::{DedupeTable, Session};
 use crate::state::sessions::Slot;
-use crate::tables::keys::Section;
-
-const MICROS_PER_SECOND: u64 = 1_000_000;
 
 /// The runs that a session remembers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,8 +43,8 @@ pub(crate) struct Run {
     /// have other counters.
     pub(crate) producers: DedupeTable,
     pub(crate) batches: DedupeTable,
-    /// When this process saw the last renewal, in monotonic microseconds. Not replicated.
-    pub(crate) seen_at: u64,
+    /// When this process saw the last renewal. Not replicated.
+    pub(crate) seen_at: Instant,
 }
 
 impl Runs {
@@ -85,13 +82,13 @@ impl Run {
             status: None,
             producers: DedupeTable::default(),
             batches: DedupeTable::default(),
-            seen_at: 0,
+            seen_at: Instant::ZERO,
         }
     }
 
-    /// Microseconds of silence after which it is lost.
-    pub(crate) fn ttl_micros(&self) -> u64 {
-        u64::from(self.ttl_seconds) * MICROS_PER_SECOND
+    /// The silence after which it is lost.
+    pub(crate) fn ttl(&self) -> Duration {
+        Duration::from_secs(self.ttl_seconds.into())
     }
 
     pub(crate) fn record(&self) -> RunRecord {
@@ -100,7 +97,7 @@ impl Run {
             worker: self.worker.clone(),
             first: self.first,
             started_at: self.started_at,
-            expires_at: Micros(self.renewed_at.0 + self.ttl_micros()),
+            expires_at: self.renewed_at.saturating_add(self.ttl()),
             stops: self.stops,
         }
     }
@@ -112,7 +109,7 @@ impl Run {
         allocated(size_of::<Run>()) + texts + tables
     }
 
-    pub(super) fn renew(&mut self, at: u64, clock: u64) {
+    pub(super) fn renew(&mut self, at: u64, clock: Instant) {
         self.renewed_at = later(self.renewed_at, at);
         self.renewals += 1;
         self.seen_at = clock;
@@ -215,7 +212,7 @@ impl Machine {
         let new = Run::new(run, session.last_seq.next(), later(session.last_at, at));
         let run = Run { worker, key, on_lost, ttl_seconds, seen_at: self.clock, ..new };
         self.append_event((id, slot), run.id, "run.started", &members(&run, None, None), by, at);
-        self.times.set(slot, self.clock + run.ttl_micros());
+        self.times.set(slot, self.clock + run.ttl());
         let record = run.record();
         self.change(id.as_str(), slot).runs_mut().active = Some(Box::new(run));
         Ok(RunReply::Started(record))
@@ -345,18 +342,12 @@ impl Machine {
         let Some(extras) = &mut self.sessions.get_mut(slot).extras else { return };
         if let Some(run) = extras.runs.as_mut().and_then(|runs| runs.active.as_mut()) {
             run.seen_at = clock;
-            self.times.set(slot, clock + run.ttl_micros());
+            self.times.set(slot, clock + run.ttl());
         }
         if let Some(expiry) = &mut extras.expiry {
             expiry.seen_at = clock;
             self.note_expiry(slot);
         }
-    }
-
-    pub(crate) fn has_expiring(&self) -> bool {
-        !self.expiries.is_empty()
-            || !self.times.is_empty()
-            || self.residency.tables.have_section(Section::Due)
     }
 }
 

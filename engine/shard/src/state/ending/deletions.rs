@@ -10,7 +10,7 @@ use std::ops::Bound;
 use model::command::Principal;
 use model::ending::NumberedLife;
 use model::fork::is_keeper;
-use model::ids::{ArchiveId, GroupId, Micros, SessionId};
+use model::ids::{ArchiveId, Duration, GroupId, Instant, Micros, SessionId};
 use model::limits::DELETIONS_KEPT_DAYS;
 use raft::Index;
 
@@ -40,8 +40,8 @@ pub(crate) struct Record {
 pub(crate) struct InArchive {
     /// The archive that has the deletion mark, and may get the id's next life.
     pub(crate) removed: Option<ArchiveId>,
-    /// When all members were known to have erased it, in monotonic microseconds.
-    pub(crate) erased_by_all_at: Option<u64>,
+    /// When all members were known to have erased it.
+    pub(crate) erased_by_all_at: Option<Instant>,
     /// The archive that had nothing of it after that.
     pub(crate) emptied: Option<ArchiveId>,
 }
@@ -63,6 +63,8 @@ pub(crate) struct Deletions {
     pending: BTreeMap<(GroupId, Index), Key>,
     /// The keepers among those.
     pending_keepers: BTreeSet<(GroupId, Index)>,
+    /// How many of them each group has, unless it has none.
+    pub(crate) pending_counts: BTreeMap<GroupId, usize>,
     /// The sum of [`held_bytes`] over the records.
     bytes: u64,
 }
@@ -74,10 +76,10 @@ fn held_bytes((_, session, _): &Key, record: &Record) -> u64 {
     (2 * size_of::<(Key, Record)>() + texts) as u64
 }
 
-const MICROS_PER_DAY: u64 = 24 * 60 * 60 * 1_000_000;
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Microseconds for which a deletion is remembered, from its erasure on.
-pub(crate) const KEPT_MICROS: u64 = DELETIONS_KEPT_DAYS * MICROS_PER_DAY;
+/// How long a deletion is remembered, from its erasure on.
+pub(crate) const RECEIPT_RETENTION: Duration = DAY.saturating_mul(DELETIONS_KEPT_DAYS);
 
 impl Deletions {
     /// Records a deletion, unless it is known.
@@ -86,7 +88,9 @@ impl Deletions {
             return;
         }
         if record.erased_at.is_none() {
-            self.pending.insert((key.0, record.index), key.clone());
+            if self.pending.insert((key.0, record.index), key.clone()).is_none() {
+                *self.pending_counts.entry(key.0).or_default() += 1;
+            }
             if is_keeper(key.1.as_str()) {
                 self.pending_keepers.insert((key.0, record.index));
             }
@@ -162,7 +166,11 @@ impl Deletions {
     }
 
     fn end_pending(&mut self, group: GroupId, index: Index) {
-        self.pending.remove(&(group, index));
+        if self.pending.remove(&(group, index)).is_some()
+            && let Some(count @ 2..) = self.pending_counts.remove(&group)
+        {
+            self.pending_counts.insert(group, count - 1);
+        }
         self.pending_keepers.remove(&(group, index));
     }
 
@@ -241,7 +249,7 @@ impl Deletions {
         most: usize,
     ) -> (Vec<Key>, Option<Key>) {
         let is_old = |(_, record): &(&Key, &Record)| {
-            record.erased_at.is_some_and(|at| at.0.saturating_add(KEPT_MICROS) <= now.0)
+            record.erased_at.is_some_and(|at| at.saturating_add(RECEIPT_RETENTION) <= now)
         };
         let old = self.after(after).take(most).filter(is_old).map(|(key, _)| key.clone());
         (old.collect(), self.after(after).nth(most - 1).map(|(key, _)| key.clone()))

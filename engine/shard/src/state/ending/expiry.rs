@@ -4,7 +4,7 @@
 use model::ending::Deletion;
 use model::error::Code;
 use model::expiry::{Expire, Expiry, ExpiryStep};
-use model::ids::{GroupId, Micros, SessionId};
+use model::ids::{Duration, GroupId, Instant, Micros, SessionId};
 use raft::Index;
 
 use crate::state::forks::Role;
@@ -20,8 +20,8 @@ pub(crate) struct ExpiryState {
     pub(crate) set_at: Micros,
     /// When the session expired.
     pub(crate) marked_at: Option<Micros>,
-    /// When this process saw that, in monotonic microseconds. Not replicated.
-    pub(crate) seen_at: u64,
+    /// When this process saw that. Not replicated.
+    pub(crate) seen_at: Instant,
 }
 
 impl Session {
@@ -35,7 +35,7 @@ impl Session {
         Some(match rule {
             Expiry::At(time) => *time,
             Expiry::After(seconds) => {
-                Micros(self.last_at.max(*set_at).0 + u64::from(*seconds) * 1_000_000)
+                self.last_at.max(*set_at).saturating_add(Duration::from_secs((*seconds).into()))
             }
         })
     }
@@ -71,7 +71,8 @@ impl Machine {
     pub(crate) fn set_expiry(&mut self, id: &str, slot: Slot, rule: Option<Expiry>, at: u64) {
         let session = self.change(id, slot);
         let set_at = later(session.created_at, at);
-        let state = rule.map(|rule| ExpiryState { rule, set_at, marked_at: None, seen_at: 0 });
+        let state =
+            rule.map(|rule| ExpiryState { rule, set_at, marked_at: None, seen_at: Instant::ZERO });
         session.extras_mut().expiry = state;
         self.note_expiry(slot);
     }
@@ -159,7 +160,7 @@ impl Machine {
                 self.expiries.remove(slot);
                 self.times.set(slot, self.clock);
             }
-            Some(at) => self.expiries.set(slot, at.0),
+            Some(at) => self.expiries.set(slot, at),
             None => self.expiries.remove(slot),
         }
     }

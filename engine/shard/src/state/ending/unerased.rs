@@ -15,6 +15,8 @@ use raft::{Index, NodeId};
 #[derive(Debug, Default)]
 pub(crate) struct Unerased {
     /// For each group the entry up to which passes of this process have erased deleted sessions.
+    covered: BTreeMap<GroupId, Index>,
+    /// The same once the entries have left memory too. This node reports these.
     erased: BTreeMap<GroupId, Index>,
     /// The same as the other members have reported it.
     reports: BTreeMap<(GroupId, NodeId), Index>,
@@ -33,7 +35,17 @@ impl Unerased {
         self.erased.get(&group).copied()
     }
 
-    /// The same at any member, as far as the node `own` knows.
+    /// The entry after which the next pass begins.
+    pub(crate) fn covered_up_to(&self, group: GroupId) -> Option<Index> {
+        self.covered.get(&group).copied()
+    }
+
+    pub(crate) fn note_erased(&mut self, group: GroupId, index: Index) {
+        assert!(Some(index) <= self.covered_up_to(group), "a pass has erased the files");
+        self.erased.insert(group, index);
+    }
+
+    /// The erased entry at any member, as far as the node `own` knows.
     pub(crate) fn erased_at_member(&self, group: GroupId, member: NodeId, own: NodeId) -> Index {
         let known = if member == own {
             self.erased.get(&group)
@@ -55,7 +67,7 @@ impl Unerased {
 
     /// Adds the session that an entry has deleted, unless a pass has covered that entry.
     pub(crate) fn add_deleted(&mut self, group: GroupId, index: Index, session: &SessionId) {
-        if self.erased_up_to(group) < Some(index) {
+        if self.covered_up_to(group) < Some(index) {
             self.add(session.clone());
         }
     }
@@ -104,8 +116,8 @@ impl Unerased {
 
     /// Notes that a pass has erased its sessions, and those that groups have deleted up to some
     /// entries. Returns whether it has taken sessions off the list.
-    pub(crate) fn end_pass(&mut self, up_to: BTreeMap<GroupId, Index>) -> bool {
-        self.erased.extend(up_to);
+    pub(crate) fn end_pass(&mut self, up_to: &BTreeMap<GroupId, Index>) -> bool {
+        self.covered.extend(up_to);
         self.sessions.extract_if(.., |_, is_covered| *is_covered).count() != 0
     }
 

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::ids::{Micros, SessionId};
+use model::ids::{Duration, Instant, Micros, SessionId};
 
 use super::filing::duties;
 use super::stored_record::StoredRecord;
@@ -15,22 +15,22 @@ use crate::state::sessions::Slot;
 use crate::tables::PageSource;
 use crate::tables::keys::{self, KeyRange};
 
-const SECOND_MICROS: u64 = 1_000_000;
+const SECOND: Duration = Duration::from_secs(1);
 /// An expired session stays in memory if the shard looks at it again this soon.
-const STAYS_MICROS: u64 = 10_000_000;
+const STAYS_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct ExpiredOnDisk {
     seconds: BTreeMap<u64, Waiting>,
     /// The same by the times at which they are loaded.
-    order: BTreeSet<(u64, u64)>,
+    order: BTreeSet<(Instant, u64)>,
 }
 
-/// The latest times among the sessions of a second, in monotonic microseconds.
+/// The latest times among the sessions of a second.
 #[derive(Debug, Clone, Copy, Default)]
 struct Waiting {
-    seen_at: u64,
-    load_at: u64,
+    seen_at: Instant,
+    load_at: Instant,
 }
 
 impl ExpiredOnDisk {
@@ -43,18 +43,18 @@ impl ExpiredOnDisk {
     }
 
     /// A second whose sessions must be loaded by now, and their keys.
-    pub(crate) fn next_due(&self, now: u64) -> Option<(u64, KeyRange)> {
+    pub(crate) fn next_due(&self, now: Instant) -> Option<(u64, KeyRange)> {
         let (_, second) = *self.order.first().filter(|(load_at, _)| *load_at <= now)?;
-        let key = |second: u64| keys::due(Micros(second.saturating_mul(SECOND_MICROS)), "");
+        let key = |second: u64| keys::due(Micros(SECOND.saturating_mul(second).as_micros()), "");
         Some((second, KeyRange { start: key(second), end: key(second + 1), hash: None }))
     }
 
-    pub(crate) fn postpone(&mut self, second: u64, load_at: u64) {
-        self.add(second, Waiting { seen_at: 0, load_at });
+    pub(crate) fn postpone(&mut self, second: u64, load_at: Instant) {
+        self.add(second, Waiting { seen_at: Instant::ZERO, load_at });
     }
 
     /// Forgets a second whose sessions were loaded, unless some have left again for a later time.
-    pub(crate) fn note_loaded(&mut self, second: u64, began_at: u64) {
+    pub(crate) fn note_loaded(&mut self, second: u64, began_at: Instant) {
         if let Some(Waiting { load_at, .. }) = self.seconds.get(&second).copied()
             && load_at <= began_at
         {
@@ -77,6 +77,24 @@ fn only_awaits_deletion<'a>(
 }
 
 impl Machine {
+    /// Has the shard look now at the sessions that it saw expired by some time.
+    pub(crate) fn hurry_expired(&mut self, seen_until: Instant, now: Instant) {
+        let is_due = |slot: &Slot| {
+            let expiry = self.sessions.living(*slot).and_then(Session::expiry);
+            expiry.is_some_and(|it| it.marked_at.is_some() && it.seen_at <= seen_until)
+        };
+        for slot in self.times.slots_from(None).filter(is_due).collect::<Vec<_>>() {
+            self.times.set(slot, now);
+        }
+
+        let ExpiredOnDisk { seconds, order } = &mut self.residency.expired;
+        for (second, waiting) in seconds.iter_mut().filter(|(_, it)| it.seen_at <= seen_until) {
+            order.remove(&(waiting.load_at, *second));
+            waiting.load_at = waiting.load_at.min(now);
+            order.insert((waiting.load_at, *second));
+        }
+    }
+
     /// The time in the key under which the tables find a resident session for its expiry.
     fn due_of(&self, slot: Slot) -> Option<Micros> {
         let receipts = self.receipts(self.sessions.id(slot)).map(|it| it.1);
@@ -87,7 +105,7 @@ impl Machine {
     pub(super) fn may_wait_on_disk(&self, slot: Slot) -> bool {
         let receipts = self.receipts(self.sessions.id(slot)).map(|it| it.1);
         only_awaits_deletion(self.sessions.get(slot), receipts)
-            && self.times.get(slot).is_some_and(|at| self.clock + STAYS_MICROS < at)
+            && self.times.get(slot).is_some_and(|at| self.clock + STAYS_WITHIN < at)
     }
 
     /// Keeps the times of a session that is about to leave memory, if it has expired.
@@ -95,14 +113,14 @@ impl Machine {
         let expiry = self.sessions.get(slot).expiry().filter(|it| it.marked_at.is_some());
         let Some(seen_at) = expiry.map(|expiry| expiry.seen_at) else { return };
         let (due, load_at) = self.due_of(slot).zip(self.times.get(slot)).expect("it may wait");
-        self.residency.expired.add(due.0 / SECOND_MICROS, Waiting { seen_at, load_at });
+        self.residency.expired.add(due.0 / SECOND.as_micros(), Waiting { seen_at, load_at });
     }
 
     /// Gives them back to a session that was loaded.
     pub(super) fn restore_expiry_times(&mut self, slot: Slot) {
         let due = self.sessions.get(slot).is_expired().then(|| self.due_of(slot)).flatten();
         let waiting =
-            due.and_then(|it| self.residency.expired.seconds.get(&(it.0 / SECOND_MICROS)));
+            due.and_then(|it| self.residency.expired.seconds.get(&(it.0 / SECOND.as_micros())));
         if let Some(Waiting { seen_at, .. }) = waiting.copied()
             && let Some(expiry) = &mut self.sessions.get_mut(slot).extras_mut().expiry
         {
@@ -121,6 +139,9 @@ impl Machine {
         let receipts = || receipts.iter().map(|it| &it.1);
         let due = duties(Some(&session), receipts()).1;
         let due = due.filter(|_| only_awaits_deletion(&session, receipts()));
-        due.inspect(|due| self.residency.expired.postpone(due.0 / SECOND_MICROS, 0)).is_some()
+        due.inspect(|due| {
+            self.residency.expired.postpone(due.0 / SECOND.as_micros(), Instant::ZERO)
+        })
+        .is_some()
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::ids::{ArchiveId, GroupId, Micros, SessionId};
 
-use crate::state::ending::deletions::{KEPT_MICROS, Key as ReceiptKey, Record};
+use crate::state::ending::deletions::{Key as ReceiptKey, RECEIPT_RETENTION, Record};
 use crate::state::forks::Role;
 use crate::state::index::list_keys::Keys;
 use crate::state::machine::Machine;
@@ -108,7 +108,7 @@ pub(super) fn duties<'a>(
     let mut due = session.and_then(Session::expires_at);
     for receipt in receipts {
         is_pinned |= receipt.erased_at.is_none();
-        let end = receipt.erased_at.map(|at| Micros(at.0.saturating_add(KEPT_MICROS)));
+        let end = receipt.erased_at.map(|at| at.saturating_add(RECEIPT_RETENTION));
         due = due.into_iter().chain(end).min();
     }
     (is_pinned, due)

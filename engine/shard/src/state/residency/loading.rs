@@ -304,7 +304,8 @@ impl Machine {
         let Some(mut session) = record.session else { return };
         // The group may have split since the record was written.
         session.group = group;
-        self.residency.unloaded -= 1;
+        let unloaded = self.residency.unloaded.checked_sub(1);
+        self.residency.unloaded = unloaded.expect("the checkpoint counts each stored session");
         // Lists find a clean record by its keys in the tables. `touch` adds it to their index.
         let slot = self.admit(id, session, Keys::default());
         self.reload_to_backlog(slot);

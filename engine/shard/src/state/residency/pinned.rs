@@ -1,6 +1,10 @@
 //! Loads the records that must be in memory: those under the pinned keys, and those of the ids that
 //! the node has yet to erase. A start does that. If it meets damage, a cluster node continues from
 //! there after it has healed.
+//!
+//! Until then, the shard may miss pending deletions and keepers, and redirects searches for forks.
+//! It erases the deletions that it knows, to free room, but reports none. A step of a base's
+//! deletion first loads the keepers of its hash slot, so that all replicas apply it alike.
 
 use model::ids::SessionId;
 

@@ -1,5 +1,11 @@
 //! Takes idle records out of memory. A hand passes the slots in a circle, and unloads the sessions
 //! that no request has used since it last came by.
+//!
+//! Dirty records stay, and so do the *pinned* ones: keepers, sessions that are being deleted, those
+//! with an active run or unerased redactions, and the receipts of incomplete deletions. So do the
+//! sessions that a tail, a read, a repair or an erasure holds, the bases of resident forks, and the
+//! family of a keeper or of an ending session. The archiver's backlog of the groups that the node
+//! leads stays up to a share of the budget.
 
 use model::ids::SessionId;
 

@@ -4,15 +4,15 @@ use histories::dice::noise;
 use model::api::Reply;
 use model::cluster::MemberId;
 use model::ending::Holder;
-use model::ids::{GroupId, Placement, Seq};
-use model::limits::LOG_KEPT_CHECKS;
+use model::ids::{Duration, GroupId, Placement, Seq};
+use model::limits::{ERASURE_LAG_WAIT, LOG_KEPT_CHECKS};
 use model::redaction::Redact;
 use model::request::Query;
 use raft::NodeId;
 
-use crate::cluster::peer::PeerMessage;
+use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::Input;
-use crate::shard::Options;
+use crate::shard::{GroupSlot, Options};
 use crate::tests::cluster::{Net, founders, options};
 use crate::tests::state::ending::delete;
 use crate::tests::world::{FakeDisk, create, id};
@@ -32,10 +32,14 @@ struct Trio {
 
 impl Trio {
     fn new(groups: u32) -> Trio {
+        Trio::with_pause(groups, PAUSE_MS)
+    }
+
+    fn with_pause(groups: u32, pause_ms: u64) -> Trio {
         let mut net = Net::new(groups, 1 << 30);
         for own in founders() {
             let options = Options {
-                erase_pause_micros: PAUSE_MS * 1_000,
+                erase_pause: Duration::from_millis(pause_ms),
                 log_kept_bytes: KEPT_BYTES,
                 ..options(own, groups, 1 << 30)
             };
@@ -109,7 +113,7 @@ impl Trio {
     }
 
     fn kept_bytes(&self, node: NodeId, group: usize) -> usize {
-        self.net.shard(node).groups[group].kept_bytes
+        self.net.shard(node).groups[GroupSlot(group)].kept_bytes
     }
 }
 
@@ -212,6 +216,60 @@ fn a_member_that_keeps_crashing_delays_one_pass() {
         trio.stop();
     }
     trio.check_receipt(0, &[trio.absent]);
+}
+
+#[test]
+fn a_member_that_answers_but_stays_behind_delays_only_the_report() {
+    let mut trio = Trio::new(1);
+    trio.chats.push("later".to_owned());
+    trio.net.without_entries = Some(trio.absent);
+    trio.delete(0);
+    assert!(!trio.net.disk(trio.leader).has_text(SECRET));
+    trio.check_receipt(0, &[trio.leader, trio.absent]);
+
+    trio.net.call(&create("later"));
+    trio.net.append("later", SECRET);
+    trio.delete(1);
+    trio.net.pass(PAUSE_MS - 3_000);
+    assert!(!trio.net.disk(trio.leader).has_text(SECRET), "the next pass has not waited");
+    trio.net.pass(ERASURE_LAG_WAIT.as_millis() + 1_000);
+    assert_eq!(trio.net.shard(trio.absent).facts().snapshots_installed, 1);
+    assert!(trio.net.shard(trio.leader).erased_up_to(GroupId(0)).is_some());
+}
+
+#[test]
+fn a_slow_snapshot_holds_entries_but_no_file_and_completes() {
+    let mut trio = Trio::with_pause(1, 200);
+    trio.chats.push("later".to_owned());
+    trio.net.call(&create("later"));
+    trio.net.append("later", "<later>");
+    trio.net.call(&create("kept"));
+    trio.stop();
+    trio.net.append("kept", "the receiver must fetch this");
+    trio.delete(0);
+
+    // Each part takes three seconds.
+    let deliver_part = |trio: &mut Trio| {
+        trio.net.pass(3_000);
+        for (from, to, message) in std::mem::take(&mut trio.net.held) {
+            trio.net.give(to, Input::Peer { from, message });
+        }
+    };
+    trio.net.holds = |it| {
+        let PeerMessage::Snapshot { step, .. } = it else { return false };
+        use SnapshotStep::{Events, Frames, FramesEnd};
+        matches!(step, Frames { .. } | FramesEnd { .. } | Events { .. })
+    };
+    trio.net.restart(trio.absent);
+    trio.net.pass(1_000);
+    trio.net.call(&delete("later"));
+    (0..2).for_each(|_| deliver_part(&mut trio));
+    assert!(!trio.net.disk(trio.leader).has_text("<later>"));
+    trio.check_receipt(1, &[trio.leader, trio.absent]);
+
+    (0..3).for_each(|_| deliver_part(&mut trio));
+    assert_eq!(trio.net.shard(trio.absent).facts().snapshots_installed, 1);
+    trio.check_erased();
 }
 
 #[test]

@@ -4,13 +4,13 @@ use histories::dice::noise;
 use histories::stored_text;
 use model::api::Reply;
 use model::cluster::{NameTag, replicas};
-use model::ids::GroupId;
+use model::ids::{Duration, GroupId};
 use model::request::Query;
 use raft::{Body, EntryId, Index, Message, NodeId, Term};
 
 use crate::cluster::peer::PeerMessage;
 use crate::effect::Input;
-use crate::shard::Options;
+use crate::shard::{GroupSlot, Options};
 use crate::tests::cluster::operators::targets;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
@@ -31,7 +31,7 @@ fn moved_with(hot_bytes: u64) -> (Net, NodeId) {
     let mut net = Net::new(1, hot_bytes);
     for own in founders().into_iter().chain([node(4, 1)]) {
         let options =
-            Options { erase_pause_micros: PAUSE_MS * 1_000, ..options(own, 1, hot_bytes) };
+            Options { erase_pause: Duration::from_millis(PAUSE_MS), ..options(own, 1, hot_bytes) };
         net.add(options, FakeDisk::default());
     }
     net.pass(1_500);
@@ -161,8 +161,10 @@ fn a_node_erases_a_group_although_all_members_that_it_knows_are_gone() {
     for (write, new) in
         [([2, 3, 4], [node(2, 2), node(3, 2)]), ([4, 5, 6], [node(5, 1), node(6, 1)])]
     {
-        let options =
-            |own| Options { erase_pause_micros: PAUSE_MS * 1_000, ..options(own, 1, HOT_BYTES) };
+        let options = |own| Options {
+            erase_pause: Duration::from_millis(PAUSE_MS),
+            ..options(own, 1, HOT_BYTES)
+        };
         let mut net = Net::new(1, HOT_BYTES);
         for own in founders().into_iter().chain([node(4, 1)]) {
             net.add(options(own), FakeDisk::default());
@@ -200,8 +202,8 @@ fn a_node_erases_a_group_although_all_members_that_it_knows_are_gone() {
 fn a_learner_that_knows_of_no_commit_erases_the_group_that_has_removed_it() {
     let mut net = Net::new(1, HOT_BYTES);
     let learner = node(4, 1);
-    let pause = PAUSE_MS * 1_000;
-    let options = Options { erase_pause_micros: pause, ..options(learner, 1, HOT_BYTES) };
+    let erase_pause = Duration::from_millis(PAUSE_MS);
+    let options = Options { erase_pause, ..options(learner, 1, HOT_BYTES) };
     net.add(options, FakeDisk::default());
     net.pass(1_500);
     net.call(&create("s"));
@@ -228,7 +230,7 @@ fn a_learner_that_knows_of_no_commit_erases_the_group_that_has_removed_it() {
     // The next leader does not know the learner.
     founders().into_iter().for_each(|at| restart(&mut net, at, 2, &[1, 2, 3]));
     net.holds = |_| false;
-    let raft = &net.nodes[&learner].shard.as_ref().unwrap().groups[0].node;
+    let raft = &net.nodes[&learner].shard.as_ref().unwrap().groups[GroupSlot(0)].node;
     assert!(raft.is_outside() && raft.status().committed == Index(0), "{:?}", raft.status());
     assert!(holds_secret(&net, learner), "{:?}", raft.status());
 

@@ -40,7 +40,7 @@ impl World {
         let targets = OperatorTargets { doublings: running(ordered), ..alone };
         self.shard.step(Input::Targets(targets), self.now);
         for _ in 0..2 {
-            self.now.monotonic += self.options.cluster.timing.tick_micros;
+            self.now.monotonic = self.now.monotonic + self.options.cluster.timing.tick;
             self.shard.step(Input::Tick, self.now);
         }
     }
@@ -118,7 +118,7 @@ fn a_crash_at_any_step_of_two_doublings_keeps_what_was_acknowledged() {
         let mut world = world.restart();
         // A group that begins while the log is replayed may wait for an election timeout.
         let timing = world.options.cluster.timing;
-        (0..3 * timing.election_ticks).for_each(|_| world.pass(timing.tick_micros));
+        (0..3 * timing.election_ticks).for_each(|_| world.pass(timing.tick.as_micros()));
         for (name, ticket) in tickets {
             if let Some(Reply::Appended(appended)) = replies.get(&ticket) {
                 assert!(appended.seq.0 <= world.count_events(name) as u64, "after {steps} steps");
@@ -181,7 +181,7 @@ fn a_deletion_goes_along_with_its_id() {
     world.answer(delete(&name));
     world.order_doubling(1);
     world.run();
-    (0..4).for_each(|_| world.pass(2 * world.options.erase_pause_micros));
+    (0..4).for_each(|_| world.pass(2 * world.options.erase_pause.as_micros()));
     let Reply::Deletion(deletion) = world.answer(Query::Deletion(id(&name), None)) else {
         panic!("the child has the receipt")
     };
@@ -323,7 +323,7 @@ fn a_pass_erases_a_session_of_a_child_that_the_node_lacks() {
     assert_eq!(shard.facts().snapshots_installed, 1);
     assert!(!shard.machine.splits.exists(GroupId(1)));
     shard.machine.unerased.add(id(&moves));
-    net.now.monotonic += shard.options.erase_pause_micros;
+    net.now.monotonic = net.now.monotonic + shard.options.erase_pause;
     net.pass(5_000);
     assert!(net.shard(behind).machine.unerased.is_empty());
 }

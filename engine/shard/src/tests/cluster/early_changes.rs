@@ -6,14 +6,14 @@ use model::api::Reply;
 use model::archived::{MarkPacked, PackedMark, Point};
 use model::cluster::{NameTag, PROTOCOL_6};
 use model::command::{Command, Create};
-use model::ids::{ArchiveId, GroupId, Seq};
-use model::limits::CLEANUP_SECONDS;
+use model::ids::{ArchiveId, Duration, GroupId, Seq};
+use model::limits::CLEANUP_INTERVAL;
 use raft::{Body, Content, Entry, EntryId, Message, NodeId};
 
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::{PeerMessage, SnapshotStep};
 use crate::effect::{EvictionOrder, Input};
-use crate::shard::Shard;
+use crate::shard::{GroupSlot, Shard};
 use crate::tests::cluster::operators::targets;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::state::ending::delete;
@@ -212,7 +212,7 @@ fn check_that_few_entries_wait(hears_other: bool) {
         net.broken.insert((other, full));
         net.pass(1_500);
     }
-    assert_eq!(net.shard(full).is_alive(other, 0), hears_other);
+    assert_eq!(net.shard(full).is_alive(other, GroupSlot(0)), hears_other);
     net.disk(full).full_for_reserve = true;
     net.disk(full).log_writes_refused = u64::MAX;
     for number in 0..30 {
@@ -221,7 +221,7 @@ fn check_that_few_entries_wait(hears_other: bool) {
     let status = net.shard(full).status(GroupId(0));
     assert_eq!(status.leader, Some(leader), "{status:?}");
     let waiting = (status.last.0 - status.durable.0) * EVENT_BYTES as u64;
-    let step = net.shard(full).files.space.reserve.room_to_rewrite();
+    let step = net.shard(full).files.space.reserve().room_to_rewrite();
     // It needs no entry after the refused one while the others have a quorum.
     let expected = if hears_other { 1..step / 2 } else { step / 2..2 * step };
     assert!(expected.contains(&waiting), "{waiting} bytes wait");
@@ -331,14 +331,14 @@ fn check_that_other_groups_wait(is_reserve_short: bool) {
     }
     net.call(&delete(&deleted));
     net.pass(12_000);
-    assert!(net.shard(full).groups[0].replica.has_early_changes());
+    assert!(net.shard(full).groups[GroupSlot(0)].replica.has_early_changes());
 
     let disk = net.disk(full);
     (disk.full, disk.full_for_files) = (false, true);
     (disk.full_for_reserve, disk.reserved) = (is_reserve_short, 0);
     (disk.is_next_sparse, disk.full_for_segments) = (!is_reserve_short, !is_reserve_short);
     net.pass(3_000);
-    assert_eq!(net.shard(full).files.space.reserve.is_short(), is_reserve_short);
+    assert_eq!(net.shard(full).files.space.reserve().is_short(), is_reserve_short);
     let status = net.shard(full).status(GroupId(0));
     assert_eq!(status.durable, status.last, "the log has room again");
     let last = |net: &Net| net.shard(full).status(GroupId(1)).last;
@@ -371,13 +371,15 @@ fn no_entry_follows_an_early_deletion_after_a_restart() {
     net.holds = |it| matches!(it, PeerMessage::Snapshot { step: SnapshotStep::Offer { .. }, .. });
     net.disk(full).full = false;
     net.pass(3_000);
-    let applied = |net: &Net| net.shard(full).groups[0].applied();
+    let applied = |net: &Net| net.shard(full).groups[GroupSlot(0)].applied();
     let before = applied(&net);
     net.kill(full);
     net.restart(full);
     record_upgrade(&mut net);
     net.pass(3_000);
-    assert!(net.shard(full).groups[0].replica.has_early_changes() && applied(&net) == before);
+    assert!(
+        net.shard(full).groups[GroupSlot(0)].replica.has_early_changes() && applied(&net) == before
+    );
     net.holds = |_| false;
     check_that_it_catches_up(&mut net, full);
 }
@@ -403,9 +405,9 @@ fn a_follower_with_early_changes_learns_of_its_removal() {
     let others: Vec<u32> = (1..=4).filter(|name| node(*name, 1) != full).collect();
     net.tell_all(&OperatorTargets { protocol: PROTOCOL_6, ..targets(3, &others) });
     net.pass(20_000);
-    assert!(!net.shard(node(4, 1)).groups[0].node.membership().is_member(full));
+    assert!(!net.shard(node(4, 1)).groups[GroupSlot(0)].node.membership().is_member(full));
     net.disk(full).full = false;
-    net.pass(3 * CLEANUP_SECONDS * 1_000);
+    net.pass(3 * CLEANUP_INTERVAL.as_millis());
     assert_eq!(net.shard(full).dropped().count(), 1);
 }
 
@@ -457,7 +459,7 @@ fn restart_behind_the_log(net: &mut Net, full: NodeId) {
     net.pass(12_000);
     // This erasure ends the leader's log, since the follower has been down for over a pause.
     for shard in net.nodes.values_mut().filter_map(|node| node.shard.as_mut()) {
-        shard.options.erase_pause_micros = 10_000_000;
+        shard.options.erase_pause = Duration::from_secs(10);
     }
     net.call(&create("brief"));
     net.call(&delete("brief"));
@@ -514,7 +516,7 @@ fn the_room_for_a_snapshots_records_is_allocated_and_not_estimated() {
     net.disk(follower).full_for_reserve = false;
     net.pass(10_000);
     assert_eq!(net.shard(follower).facts().snapshots_installed, 1);
-    assert_eq!(net.shard(follower).files.space.reserve.snapshot_bytes, 0);
+    assert_eq!(net.shard(follower).files.space.reserve().snapshot_bytes, 0);
 }
 
 #[test]
@@ -561,7 +563,7 @@ fn a_leader_spares_a_full_follower_while_the_other_needs_a_snapshot() {
     let appended = (0..100).take_while(|number| {
         net.append("busy", &noise(*number, EVENT_BYTES));
         net.pass(20);
-        !net.shard(leader).needs_full_member(0)
+        !net.shard(leader).needs_full_member(GroupSlot(0))
     });
     assert!(appended.count() < 20);
     assert!(!matches!(net.call(&delete("busy")), Reply::Refused(_)));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use histories::dice::noise;
 use histories::stored_text;
 use model::command::Command;
-use model::ids::{GroupId, Seq};
+use model::ids::{Duration, GroupId, Seq};
 use model::redaction::Redact;
 use raft::NodeId;
 
@@ -30,7 +30,7 @@ fn with_deleted_id() -> Net {
     let mut net = Net::new(1, 1 << 20);
     for own in founders() {
         net.kill(own);
-        net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = PAUSE_MS * 1_000;
+        net.nodes.get_mut(&own).unwrap().options.erase_pause = Duration::from_millis(PAUSE_MS);
         net.restart(own);
     }
     net.pass(2_000);

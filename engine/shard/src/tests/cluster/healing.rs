@@ -5,7 +5,7 @@ use histories::stored_text;
 use model::api::{List, Reply};
 use model::cluster::{PROTOCOL_6, PROTOCOL_7};
 use model::doubling::Doublings;
-use model::ids::{GroupId, Micros};
+use model::ids::{Duration, GroupId, Micros};
 use model::life::Life;
 use model::request::Query;
 use raft::NodeId;
@@ -33,7 +33,7 @@ fn with_tables() -> (Net, NodeId) {
     let own = founders()[0];
     net.kill(own);
     let options = &mut net.nodes.get_mut(&own).unwrap().options;
-    (options.session_cache_bytes, options.scrub_interval_micros) = (Some(16_000), None);
+    (options.session_cache_bytes, options.scrub_interval) = (Some(16_000), None);
     net.restart(own);
     net.pass(1_500);
     for name in (0..CHATS).map(chat) {
@@ -112,7 +112,7 @@ fn the_scrub_leads_to_the_repair_of_any_page() {
         let (mut net, own) = with_tables();
         let machine = net.nodes.get_mut(&own).unwrap();
         machine.disk.files.get_mut(&file).unwrap()[at] ^= 0x10;
-        machine.options.scrub_interval_micros = Some(1_000_000);
+        machine.options.scrub_interval = Some(Duration::from_secs(1));
         if net.has_intact_tables(own) {
             continue;
         }
@@ -191,7 +191,7 @@ fn a_crash_during_the_healing_loses_nothing() {
 fn a_damaged_chat_that_is_deleted_is_erased_and_never_returns() {
     let (mut net, own) = with_tables();
     net.damage_record(own, &chat(7));
-    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+    net.nodes.get_mut(&own).unwrap().options.erase_pause = Duration::from_secs(1);
     net.restart(own);
     net.pass(1_500);
     net.call(&delete(&chat(7)));
@@ -216,7 +216,7 @@ fn a_node_starts_and_heals_without_a_whole_table() {
 /// Like `with_tables`, and the node's tables have the pending deletion of chat 7.
 fn with_pending_deletion() -> (Net, NodeId) {
     let (mut net, own) = with_tables();
-    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 600_000_000;
+    net.nodes.get_mut(&own).unwrap().options.erase_pause = Duration::from_secs(600);
     net.restart(own);
     // The first pass of erasure begins at once, and the second one waits.
     for number in [6, 7] {
@@ -227,7 +227,7 @@ fn with_pending_deletion() -> (Net, NodeId) {
     net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap().flush_now();
     net.pass(500);
     net.kill(own);
-    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+    net.nodes.get_mut(&own).unwrap().options.erase_pause = Duration::from_secs(1);
     assert!(net.disk(own).has_text("<text of chat-07>"));
     (net, own)
 }
@@ -283,7 +283,7 @@ fn a_full_node_that_cannot_read_a_pending_deletion_frees_the_room_of_others() {
 #[test]
 fn erasure_spares_the_session_of_an_unerased_id_whose_record_is_damaged() {
     let (mut net, own) = with_tables();
-    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 600_000_000;
+    net.nodes.get_mut(&own).unwrap().options.erase_pause = Duration::from_secs(600);
     net.restart(own);
     net.pass(3_000);
     net.call(&delete(&chat(6)));
@@ -296,7 +296,7 @@ fn erasure_spares_the_session_of_an_unerased_id_whose_record_is_damaged() {
     net.pass(500);
     net.kill(own);
     net.damage_record(own, &chat(7));
-    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+    net.nodes.get_mut(&own).unwrap().options.erase_pause = Duration::from_secs(1);
     net.holds = is_request;
     net.restart(own);
     net.pass(8_000);
@@ -340,7 +340,7 @@ fn no_damage_in_a_table_with_pinned_keys_prevents_a_start_or_an_erasure() {
     for at in (0..length).step_by(length / 12) {
         let (mut net, own) = with_pending_deletion();
         net.disk(own).files.get_mut(&file).unwrap()[at] ^= 0x10;
-        net.nodes.get_mut(&own).unwrap().options.scrub_interval_micros = Some(1_000_000);
+        net.nodes.get_mut(&own).unwrap().options.scrub_interval = Some(Duration::from_secs(1));
         net.restart(own);
         net.pass(30_000);
         assert!(!net.disk(own).has_text("<text of chat-07>"), "at {at}");
@@ -426,7 +426,7 @@ fn a_stalled_group_that_leaves_the_node_is_dropped() {
     for doublings in [0, 1] {
         let (mut net, own) = with_tables();
         net.damage_record(own, &chat(7));
-        net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+        net.nodes.get_mut(&own).unwrap().options.erase_pause = Duration::from_secs(1);
         net.holds = is_request;
         net.restart(own);
         net.pass(2_000);
@@ -453,7 +453,7 @@ fn with_parked_child() -> (Net, NodeId) {
     net.kill(own);
     net.disk(own).full_for_checkpoints = false;
     net.damage_record(own, &chat(7));
-    net.nodes.get_mut(&own).unwrap().options.erase_pause_micros = 1_000_000;
+    net.nodes.get_mut(&own).unwrap().options.erase_pause = Duration::from_secs(1);
     net.holds = is_request;
     net.restart(own);
     net.pass(2_000);
@@ -602,7 +602,8 @@ fn the_scrub_reads_an_index_and_a_record_that_memory_has() {
     for is_index in [false, true] {
         let (mut net, own) = with_tables();
         let options = &mut net.nodes.get_mut(&own).unwrap().options;
-        (options.session_cache_bytes, options.scrub_interval_micros) = (None, Some(1_000_000));
+        (options.session_cache_bytes, options.scrub_interval) =
+            (None, Some(Duration::from_secs(1)));
         net.restart(own);
         net.pass(3_000);
         net.events(own, &chat(7));

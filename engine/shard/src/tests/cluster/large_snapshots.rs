@@ -23,7 +23,7 @@ fn with_one_behind() -> (Net, NodeId) {
     for node in founders() {
         net.kill(node);
         let options = &mut net.nodes.get_mut(&node).unwrap().options;
-        (options.session_cache_bytes, options.scrub_interval_micros) = (Some(CACHE_BYTES), None);
+        (options.session_cache_bytes, options.scrub_interval) = (Some(CACHE_BYTES), None);
         options.log_kept_bytes = 1_000;
         net.restart(node);
     }

@@ -10,6 +10,7 @@ use crate::cluster::operator_targets::OperatorTargets;
 use crate::cluster::peer::PeerMessage;
 use crate::cluster::tag;
 use crate::effect::{Input, TailId, ToShard};
+use crate::shard::GroupSlot;
 use crate::tests::cluster::{Net, founders, node, options};
 use crate::tests::world::{FakeDisk, create, id};
 
@@ -236,7 +237,7 @@ fn a_tail_ends_if_its_node_gets_heartbeats_but_no_entries() {
     net.pass(4_000);
     assert_eq!(net.nodes[&at].clients.tails[&tail], [TailMessage::Opened]);
     net.pass(2_000);
-    assert!(net.shard(at).groups[0].hears_leader() && !net.shard(at).is_ready());
+    assert!(net.shard(at).groups[GroupSlot(0)].hears_leader() && !net.shard(at).is_ready());
     assert_eq!(net.nodes[&at].clients.tails[&tail][1..], [TailMessage::Closed(TailEnd::Lost)]);
 }
 

@@ -89,9 +89,9 @@ fn the_voter_that_all_reach_leads_until_the_link_is_back() {
     net.broken.clear();
     net.pass(6_000);
     assert_eq!(net.leaders(), before);
-    net.holds = |message| !matches!(message, PeerMessage::Pulse(_));
+    net.holds = |message| !matches!(message, PeerMessage::Pulse(_) | PeerMessage::Clock(_));
     net.pass(3_000);
-    assert_eq!(net.held, [], "an idle cluster sends only pulses");
+    assert_eq!(net.held, [], "an idle cluster sends only pulses and clocks");
 }
 
 #[test]

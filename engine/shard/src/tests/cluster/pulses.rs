@@ -33,7 +33,7 @@ fn at_rest() -> (Net, NodeId) {
 /// The rounds that the pulses of a node announce within some time, by receiver.
 fn pulses(net: &mut Net, sender: NodeId, millis: u64) -> BTreeMap<NodeId, Vec<u8>> {
     let mut sent: BTreeMap<NodeId, Vec<u8>> = BTreeMap::new();
-    net.holds = |_| true;
+    net.holds = |it| !matches!(it, PeerMessage::Clock(_));
     for _ in 0..millis / 10 {
         net.pass(10);
         for (from, to, message) in std::mem::take(&mut net.held) {

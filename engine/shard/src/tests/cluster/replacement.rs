@@ -1,6 +1,7 @@
 //! A node discards damaged files only while each group has an intact majority without them.
 
 use model::cluster::{DataNode, NameTag, PEER_PROTOCOLS, PROTOCOL_6, ZoneTag};
+use model::ids::Instant;
 
 use crate::cluster::Cluster;
 use crate::cluster::replacement::Decision::{Confirm, Discard, Exit, Wait};
@@ -104,8 +105,11 @@ fn each_waiting_process_needs_a_verification_after_its_first_request() {
         (600, 2, 2, Consent::Verifying, 3),
     ] {
         let (responder, now) = (Responder { verified, ..intact(&write, 3) }, seconds * 1_000_000);
-        assert_eq!(requests.respond(&responder, (REQUESTER, process), now), expected);
-        assert_eq!(requests.verification(now), Some(wanted));
+        assert_eq!(
+            requests.respond(&responder, (REQUESTER, process), Instant::from_micros(now)),
+            expected
+        );
+        assert_eq!(requests.verification(Instant::from_micros(now)), Some(wanted));
     }
-    assert_eq!(requests.verification(1_000_000_000), None);
+    assert_eq!(requests.verification(Instant::from_micros(1_000_000_000)), None);
 }

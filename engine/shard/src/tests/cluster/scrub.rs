@@ -3,7 +3,7 @@
 use histories::dice::noise;
 use histories::stored_text;
 use model::api::TailOpen;
-use model::ids::Seq;
+use model::ids::{Duration, Seq};
 use model::request::Query;
 use raft::NodeId;
 
@@ -38,7 +38,7 @@ impl Net {
     fn restart_with_scrub(&mut self, own: NodeId) {
         self.kill(own);
         let options = &mut self.nodes.get_mut(&own).unwrap().options;
-        options.scrub_interval_micros = Some(INTERVAL_MS * 1_000);
+        options.scrub_interval = Some(Duration::from_millis(INTERVAL_MS));
         self.restart(own);
     }
 
@@ -202,7 +202,8 @@ fn a_chunk_whose_damage_stops_an_erasure_is_replaced() {
     extents.iter().filter(|it| it.chunk == file.number()).for_each(|it| net.damage(own, *it));
     let bytes = net.disk(own).files.get_mut(&file).unwrap();
     bytes.rchunks_mut(TRAILER_BYTES).next().unwrap().fill(0xa5);
-    net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap().options.erase_pause_micros = 1_000_000;
+    net.nodes.get_mut(&own).unwrap().shard.as_mut().unwrap().options.erase_pause =
+        Duration::from_secs(1);
     net.call(&delete("b"));
     net.pass(15_000);
     assert!(0 < net.facts_of(own).erasures_failed);

@@ -1,7 +1,7 @@
 //! Nodes behind a slow network, and nodes that fail to take over groups.
 
 use model::cluster::PROTOCOL_6;
-use model::ids::GroupId;
+use model::ids::{Duration, GroupId};
 use raft::{Body, NodeId};
 
 use crate::cluster::operator_targets::OperatorTargets;
@@ -16,7 +16,7 @@ const GROUPS: u32 = 16;
 const SLOW: u64 = 200_000;
 
 /// A balanced cluster, its nodes, and the number of groups that the last one leads.
-fn balanced() -> (Net, [NodeId; 3], u64) {
+pub(super) fn balanced() -> (Net, [NodeId; 3], u64) {
     let mut net = Net::new(GROUPS, 1 << 30);
     net.pass(10_000);
     let mut nodes: [NodeId; 3] = founders().try_into().unwrap();
@@ -32,7 +32,10 @@ fn a_node_behind_a_slow_network_leads_nothing_until_it_has_passed_a_trial() {
     net.pass(4_000);
     assert_eq!(net.gauges(c).groups_led, 0);
     let sicknesses = [a, b, c].map(|node| net.shard(node).sickness());
-    assert_eq!(sicknesses, [None, None, Some(Sickness::SlowNetwork { micros: 2 * SLOW })]);
+    assert_eq!(
+        sicknesses,
+        [None, None, Some(Sickness::SlowNetwork { round_trip: Duration::from_micros(2 * SLOW) })]
+    );
     let transfers = net.transfers();
     net.pass(20_000);
     assert_eq!(net.transfers(), transfers);

@@ -10,6 +10,7 @@ use raft::{Body, NodeId};
 
 use crate::cluster::peer::PeerMessage;
 use crate::effect::{Input, TailId, Ticket, ToShard};
+use crate::shard::GroupSlot;
 use crate::tests::cluster::{Net, founders, options};
 use crate::tests::world::{FakeDisk, append, create, id};
 
@@ -65,8 +66,9 @@ fn the_last_messages_of_a_dead_leader_delay_no_election() {
     net.call(&create("s"));
     let leader = net.leaders()[&0];
     let follower = net.follower();
-    let followed =
-        |net: &Net| net.nodes[&follower].shard.as_ref().unwrap().groups[0].node.status().leader;
+    let followed = |net: &Net| {
+        net.nodes[&follower].shard.as_ref().unwrap().groups[GroupSlot(0)].node.status().leader
+    };
     net.give(follower, Input::Link { node: leader, protocol: None });
     assert!(net.ask(leader, append("s", None, "last")).is_some());
     assert_eq!(followed(&net), Some(leader));

@@ -5,7 +5,7 @@ use model::command::Command;
 use model::ending::{Holder, LifeMark, mark_archived};
 use model::error::Code;
 use model::history::RestoreStep;
-use model::ids::ArchiveId;
+use model::ids::{ArchiveId, Duration};
 use model::limits::ERASURES_IN_ARCHIVE;
 use model::request::Query;
 
@@ -21,7 +21,7 @@ const LATER: ArchiveId = ArchiveId(8);
 /// A node whose archiver has found an archive.
 fn world() -> World {
     let mut world = World::new(1, 1 << 20);
-    (world.options.has_archive, world.options.erase_pause_micros) = (true, 5 * SECOND);
+    (world.options.has_archive, world.options.erase_pause) = (true, Duration::from_secs(5));
     let mut world = world.restart();
     world.backlog(ARCHIVE);
     world

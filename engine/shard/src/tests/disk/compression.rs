@@ -75,7 +75,7 @@ fn text_that_is_deleted_while_the_thread_has_it_is_erased() {
 
     resume(&mut world);
     for _ in 0..10 {
-        world.pass(world.options.erase_pause_micros);
+        world.pass(world.options.erase_pause.as_micros());
     }
     assert!(!world.disk.has_text("<text of a>") && !world.disk.has_text("<text of c>"));
     assert!(world.disk.has_text("<text of b>"));

@@ -59,7 +59,7 @@ fn flip(world: &mut World, file: FileName, place: usize) {
 /// Lets several passes run. Returns whether the receipt says that a session is erased.
 fn is_erased_in_time(world: &mut World, name: &str) -> bool {
     for _ in 0..6 {
-        world.pass(world.options.erase_pause_micros);
+        world.pass(world.options.erase_pause.as_micros());
     }
     let Reply::Deletion(receipt) = world.answer(Query::Deletion(id(name), None)) else {
         panic!("{name} has a receipt")
@@ -165,7 +165,7 @@ fn many_deletions_are_selected_in_slices_while_an_id_is_used_again() {
     names.iter().for_each(|name| drop(world.answer(delete(name))));
     assert_ne!(files_with(&world, "deleted"), []);
 
-    world.now.monotonic += world.options.erase_pause_micros;
+    world.now.monotonic = world.now.monotonic + world.options.erase_pause;
     world.shard.step(Input::Tick, world.now);
     world.run_some(1);
     let selected = world.shard.machine.residency.holds.get(HoldReason::Erasure).unwrap();

@@ -5,9 +5,9 @@ use model::api::{Event, EventsPage, Reply, TailEnd, TailMessage, Unarchived};
 use model::command::Command;
 use model::command::legacy::{ArchivedMark, MarkArchived};
 use model::error::Code;
-use model::ids::{ArchiveId, Seq};
+use model::ids::{ArchiveId, Duration, Seq};
 use model::intent::INTENT_SESSION;
-use model::packed::{Block, Packing};
+use model::packed::{Block, Packing, Rendering};
 use model::redaction::{Ranges, Redact};
 use model::request::Query;
 use raft::NodeId;
@@ -136,7 +136,8 @@ fn a_block_that_was_evicted_during_its_read_is_not_cached() {
     let sessions = &world.shard.machine.sessions;
     let session = sessions.get(sessions.find("s").unwrap());
     let mut cache = KeptBlocks::default();
-    let events = cache.take(session, &block, Seq(1)..=Seq(2), usize::MAX, Retention::UntilPassed);
+    let wanted = (usize::MAX, Rendering::Json);
+    let events = cache.take(session, &block, Seq(1)..=Seq(2), wanted, Retention::UntilPassed);
     assert_eq!(events.len(), 2);
     assert!(cache.block(session, Seq(1)).is_none());
 }
@@ -435,7 +436,7 @@ fn a_pass_of_erasure_cuts_a_slow_eviction_short() {
     world.disk.hold_reads = true;
     world.answer(delete("short"));
     for _ in 0..3 {
-        world.pass(world.options.erase_pause_micros);
+        world.pass(world.options.erase_pause.as_micros());
     }
     assert!(0 < world.shard.facts().erased_bytes, "the pass does not wait for the reads");
     world.disk.hold_reads = false;
@@ -474,7 +475,7 @@ fn a_tail_masks_archived_events_in_slices_and_reads_them_once() {
 #[test]
 fn an_erasure_drops_the_archived_events_that_a_tail_has_not_sent() {
     let mut world = filled(900);
-    world.options.erase_pause_micros = 1_000_000;
+    world.options.erase_pause = Duration::from_secs(1);
     let mut world = world.restart();
     archive(&mut world);
     evict(&mut world);

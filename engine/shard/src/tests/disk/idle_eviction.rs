@@ -3,15 +3,14 @@
 use histories::dice::noise;
 use model::api::Reply;
 use model::ids::Seq;
-use model::limits::{EVICTION_PAUSE_MS, IN_USE_SECONDS};
+use model::limits::{EVICTION_PAUSE, IN_USE_PERIOD};
 
 use super::eviction::{all, evicted};
 use crate::effect::{EvictionOrder, FileName, Input};
 use crate::tests::state::records::ARCHIVE;
 use crate::tests::world::{FakeArchive, World, append, id};
 
-const SECOND: u64 = 1_000_000;
-const DAY: u64 = IN_USE_SECONDS * SECOND;
+const DAY: u64 = IN_USE_PERIOD.as_micros();
 
 fn world() -> World {
     let mut world = World::new(1, 1 << 20);
@@ -41,7 +40,7 @@ fn order(world: &mut World, bytes: u64, has_tails: bool) {
 fn evict_all(world: &mut World, has_tails: bool) {
     for _ in 0..4 {
         order(world, 1 << 40, has_tails);
-        world.pass(EVICTION_PAUSE_MS * 1_000);
+        world.pass(EVICTION_PAUSE.as_micros());
     }
 }
 

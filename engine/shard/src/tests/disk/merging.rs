@@ -2,7 +2,8 @@
 
 use histories::stored_text;
 use model::api::Event;
-use model::limits::{MERGE_PAUSE_MICROS, MERGED_CHUNKS_MIN};
+use model::ids::Duration;
+use model::limits::{MERGE_PAUSE, MERGED_CHUNKS_MIN};
 
 use crate::effect::{FileName, Input};
 use crate::tests::state::ending::delete;
@@ -40,15 +41,15 @@ fn has_text(world: &World, name: &str) -> bool {
 }
 
 fn wait_for_merge(world: &mut World) {
-    world.pass(MERGE_PAUSE_MICROS);
+    world.pass(MERGE_PAUSE.as_micros());
     (0..10).for_each(|_| world.pass(20_000));
 }
 
 /// Starts a merge, and takes some of its steps. Returns whether it is over by then.
 fn merge_some(world: &mut World, steps: usize) -> bool {
-    world.now.monotonic += MERGE_PAUSE_MICROS;
+    world.now.monotonic = world.now.monotonic + MERGE_PAUSE;
     for _ in 0..steps {
-        world.now.monotonic += 10_000;
+        world.now.monotonic = world.now.monotonic + Duration::from_micros(10_000);
         world.shard.step(Input::Tick, world.now);
         world.run_some(1);
     }
@@ -96,7 +97,7 @@ fn a_deletion_at_any_step_of_a_merge_leaves_no_text() {
         let is_done = merge_some(&mut world, steps);
         world.answer(delete("a"));
         wait_for_merge(&mut world);
-        (0..6).for_each(|_| world.pass(world.options.erase_pause_micros));
+        (0..6).for_each(|_| world.pass(world.options.erase_pause.as_micros()));
         assert!(!has_text(&world, "a") && has_text(&world, "b"), "after {steps} steps");
         assert!(events(&mut world, "b") == all, "after {steps} steps");
         if is_done {

@@ -10,7 +10,7 @@ use raft::{EntryId, HardState, Index, Membership, NodeId, Term};
 use crate::cluster::membership::{put_membership, snapshot_record};
 use crate::effect::SegmentNumber;
 use crate::files::checkpoint::{GroupMark, Head, put_end, put_head};
-use crate::shard::Shard;
+use crate::shard::{GroupSlot, Shard};
 use crate::start::opening::Opening;
 use crate::wal::{LogFloor, LogPlace, Record, RecordKind, Recovered};
 
@@ -94,7 +94,7 @@ fn terms(floor: (u64, u64), said: &[Said]) -> Vec<u64> {
     };
     let records: Vec<_> = said.iter().map(kind).collect();
     let shard = opened(floor, alone, HardState { term: Term(9), vote: None }, &records);
-    shard.groups[0].node.unapplied().iter().map(|entry| entry.term.0).collect()
+    shard.groups[GroupSlot(0)].node.unapplied().iter().map(|entry| entry.term.0).collect()
 }
 
 /// A name, the checkpoint's term and index, what the log says, and the terms behind the floor.
@@ -178,7 +178,7 @@ fn a_checkpoint_newer_than_the_log_keeps_its_promises() {
         let kept = HardState { term: Term(kept_term), vote: kept_vote.map(NodeId) };
         // A member of a larger group is no candidate before time passes.
         let shard = opened((3, 10), members_of(2), promise, &records);
-        assert_eq!(shard.groups[0].node.hard_state(), kept, "{name}");
+        assert_eq!(shard.groups[GroupSlot(0)].node.hard_state(), kept, "{name}");
     }
 }
 
@@ -190,7 +190,7 @@ fn a_commit_record_counts_only_for_its_own_entry() {
     {
         let records = [entry(11), entry(12), RecordKind::Commit { term, index }];
         let shard = opened((3, 10), members_of(2), promise, &records);
-        let node = &shard.groups[0].node;
+        let node = &shard.groups[GroupSlot(0)].node;
         assert_eq!((node.status().committed, node.hard_state()), (Index(committed), promise));
     }
 }

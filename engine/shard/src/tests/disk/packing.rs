@@ -6,8 +6,8 @@ use histories::stored_text;
 use model::api::{BlocksPage, Event, EventsPage, Place, Reply};
 use model::cluster::PROTOCOL_6;
 use model::error::Code;
-use model::ids::{ArchiveId, Seq};
-use model::limits::{BLOCKS_PER_REPLY, EVICTION_PAUSE_MS};
+use model::ids::{ArchiveId, Duration, Seq};
+use model::limits::{BLOCKS_PER_REPLY, EVICTION_PAUSE};
 use model::packed::{Block, Decompressor};
 use model::request::Query;
 
@@ -51,7 +51,7 @@ fn events(world: &mut World, name: &str) -> Vec<Event> {
 }
 
 fn wait_for_repacking(world: &mut World) {
-    world.pass(EVICTION_PAUSE_MS * 1_000);
+    world.pass(EVICTION_PAUSE.as_micros());
     (0..10).for_each(|_| world.pass(20_000));
 }
 
@@ -68,7 +68,7 @@ fn has_text(world: &World, name: &str) -> bool {
 fn repack_some(world: &mut World, steps: usize) -> bool {
     world.speak(PROTOCOL_6);
     for _ in 0..steps {
-        world.now.monotonic += 10_000;
+        world.now.monotonic = world.now.monotonic + Duration::from_micros(10_000);
         world.shard.step(Input::Tick, world.now);
         world.run_some(1);
     }
@@ -109,7 +109,7 @@ fn the_pauses_of_repacking_depend_on_its_blocks_and_not_on_other_sessions() {
     world.run();
     assert!(!is_repacked(&world));
     world.speak(PROTOCOL_6);
-    world.pass(EVICTION_PAUSE_MS * 1_000);
+    world.pass(EVICTION_PAUSE.as_micros());
     let mut pauses = 0;
     while !is_repacked(&world) && pauses < 100 {
         world.pass(10_000);
@@ -144,7 +144,7 @@ fn a_deletion_at_any_step_of_a_repacking_leaves_no_text() {
         assert!(has_text(&world, "a"));
         world.answer(delete("a"));
         wait_for_repacking(&mut world);
-        (0..6).for_each(|_| world.pass(world.options.erase_pause_micros));
+        (0..6).for_each(|_| world.pass(world.options.erase_pause.as_micros()));
         assert!(!has_text(&world, "a") && has_text(&world, "b"), "after {steps} steps");
         assert!(events(&mut world, "b") == all, "after {steps} steps");
         if is_done {
@@ -276,7 +276,7 @@ fn a_block_that_was_kept_for_a_reader_leaves_memory_with_its_session() {
     first_event(&mut world, "a");
     assert!(world.shard.facts().chunk_reads == reads && is_in_memory(&world));
     world.answer(delete("a"));
-    (0..6).for_each(|_| world.pass(world.options.erase_pause_micros));
+    (0..6).for_each(|_| world.pass(world.options.erase_pause.as_micros()));
     assert!(!is_in_memory(&world));
 }
 
@@ -297,7 +297,7 @@ fn the_blocks_of_an_opened_chat_stay_until_it_is_deleted() {
     assert!(events(&mut world, "a") == all && blocks(&mut world, "a", Place::Newest) == all);
     assert_eq!(SESSIONS.map(|name| reads_of_opening(&mut world, name)), [0, 0]);
     world.answer(delete("a"));
-    (0..6).for_each(|_| world.pass(world.options.erase_pause_micros));
+    (0..6).for_each(|_| world.pass(world.options.erase_pause.as_micros()));
     assert!(!format!("{:?}", world.shard).contains("<text of a>"));
 }
 

@@ -130,7 +130,7 @@ fn an_idle_log_is_proven_by_one_mark() {
     let before = world.disk.log_writes;
     assert!(!world.shard.busy(), "the mark needs only one tick");
     let due_at = world.shard.mark_due_at().expect("the newest batch lacks its proof");
-    world.pass(due_at - world.now.monotonic - 1);
+    world.pass(due_at.since(world.now.monotonic).as_micros() - 1);
     assert_eq!(world.disk.log_writes, before);
     world.pass(1);
     assert_eq!(world.disk.log_writes, before + 1);

@@ -12,6 +12,7 @@ use model::redaction::{Ranges, Redact};
 use crate::cluster::operator_targets::OperatorTargets;
 use crate::effect::{FileName, Input, SegmentNumber};
 use crate::offline::{self, StoredSessions};
+use crate::shard::GroupSlot;
 use crate::tests::state::ending::delete;
 use crate::tests::world::{OLD_FILES, World, append, id};
 use crate::wal::inspect;
@@ -57,7 +58,7 @@ fn with_varied_log() -> World {
             let doublings = Doublings { ordered: 1, complete: 0 };
             let alone = OperatorTargets::of(&world.options.cluster);
             world.shard.step(Input::Targets(OperatorTargets { doublings, ..alone }), world.now);
-            (0..2).for_each(|_| world.pass(world.options.cluster.timing.tick_micros));
+            (0..2).for_each(|_| world.pass(world.options.cluster.timing.tick.as_micros()));
             assert_eq!(world.shard.machine.splits.most(), 1);
         }
         for group in 0..GROUPS {
@@ -172,7 +173,7 @@ fn an_expiry_deletes_after_a_lost_entry_unless_it_was_taken_back() {
         for step in [before, ExpiryStep::Delete] {
             let (session, expires_at) = (id("chat"), Micros(1));
             let expire = Expire { session, life: 0, expires_at, last_seq: 1, step, at: 0 };
-            world.shard.propose_own(0, Command::Expire(Box::new(expire)), world.now);
+            world.shard.propose_own(GroupSlot(0), Command::Expire(Box::new(expire)), world.now);
             world.run();
         }
         damage(&mut world, "<lost>");

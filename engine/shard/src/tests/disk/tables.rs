@@ -20,7 +20,7 @@ use model::command::legacy::CreateExpiring;
 use model::command::{Command, Create, Principal};
 use model::error::Code;
 use model::expiry::Expiry;
-use model::ids::Seq;
+use model::ids::{Duration, Seq};
 use model::request::Query;
 
 use crate::effect::{FileName, Ticket};
@@ -49,7 +49,7 @@ impl World {
     }
 
     fn finish_erasure(&mut self) {
-        (0..8).for_each(|_| self.pass(self.options.erase_pause_micros));
+        (0..8).for_each(|_| self.pass(self.options.erase_pause.as_micros()));
     }
 
     fn tables(&self) -> Vec<FileName> {
@@ -168,7 +168,7 @@ fn an_erased_chunk_goes_without_a_look_at_other_chats() {
     let mut world = with_chats(2_000);
     world.add_chats(2_000..2_001);
     world.rest();
-    world.options.erase_pause_micros = SECOND / 8;
+    world.options.erase_pause = Duration::from_micros(SECOND / 8);
     let mut world = world.restart();
     let chunks = |world: &World| {
         world.disk.files.keys().filter(|name| matches!(name, FileName::Chunk(_))).count()

@@ -2,6 +2,7 @@
 
 use model::api::Reply;
 use model::ending::Holder;
+use model::ids::Duration;
 use model::redaction::Receipt;
 use model::request::Query;
 use raft::NodeId;
@@ -23,7 +24,7 @@ fn cluster() -> Net {
     let mut net = Net::new(1, HOT_BYTES);
     for own in founders().into_iter().chain([node(4, 1)]) {
         let options =
-            Options { erase_pause_micros: PAUSE_MS * 1_000, ..options(own, 1, HOT_BYTES) };
+            Options { erase_pause: Duration::from_millis(PAUSE_MS), ..options(own, 1, HOT_BYTES) };
         net.add(options, FakeDisk::default());
     }
     net.pass(1_500);

@@ -208,7 +208,7 @@ fn a_fence_is_compared_with_what_holds_now() {
 }
 
 #[test]
-fn b18_a_mark_of_one_archive_never_goes_back() {
+fn a_mark_of_one_archive_never_goes_back() {
     let mut world = World::new(1, 1 << 30);
     world.create("s");
     for text in ["a", "b", "c"] {

@@ -65,7 +65,7 @@ fn a_receipt_waits_until_the_old_files_are_removed() {
     world.disk.hold_removals = true;
     world.answer(delete("s"));
     for is_removed in [false, true] {
-        (0..4).for_each(|_| world.pass(2 * world.options.erase_pause_micros));
+        (0..4).for_each(|_| world.pass(2 * world.options.erase_pause.as_micros()));
         let Reply::Deletion(receipt) = world.answer(Query::Deletion(id("s"), None)) else {
             panic!("a deletion has a receipt")
         };
@@ -139,11 +139,11 @@ fn more_sessions_are_erased_than_the_archivers_queue_takes() {
     }
     // The first pass fails while its requests are out, and their answers come during the next one.
     world.disk.archive_is_away = true;
-    world.pass(2 * world.options.erase_pause_micros);
+    world.pass(2 * world.options.erase_pause.as_micros());
     assert!(0 < held(&mut world, &names));
     world.disk.archive_is_away = false;
     for _ in 0..3 {
-        world.pass(2 * world.options.erase_pause_micros);
+        world.pass(2 * world.options.erase_pause.as_micros());
     }
     assert_eq!(held(&mut world, &names), 0);
 }

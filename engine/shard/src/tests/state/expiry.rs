@@ -5,7 +5,7 @@ use model::command::legacy::{CreateExpiring, PatchExpiry};
 use model::command::{Command, Create, Patch, Principal, TitleChange};
 use model::error::Code;
 use model::expiry::Expiry;
-use model::ids::Micros;
+use model::ids::{Duration, Micros};
 use model::request::Query;
 
 use crate::tests::world::{World, append, id};
@@ -85,7 +85,7 @@ fn a_session_comes_back_if_the_clock_was_wrong() {
     world.now.wall = right;
     world.pass(SECOND);
     assert!(!is_there(&mut world), "the leader looks again in an hour");
-    world.now.monotonic += 60 * 60 * SECOND;
+    world.now.monotonic = world.now.monotonic + Duration::from_micros(60 * 60 * SECOND);
     world.pass(SECOND);
     assert!(is_there(&mut world));
     // It still expires when its time comes.

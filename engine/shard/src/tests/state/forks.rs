@@ -65,7 +65,7 @@ impl World {
     pub(crate) fn erase(&mut self, name: &str) {
         self.answer(delete(name));
         for _ in 0..20 {
-            self.pass(self.options.erase_pause_micros);
+            self.pass(self.options.erase_pause.as_micros());
             let receipt = self.answer(Query::Deletion(id(name), None));
             if matches!(receipt, Reply::Deletion(it) if it.erased_at.is_some()) {
                 return;

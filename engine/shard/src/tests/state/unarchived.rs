@@ -9,7 +9,7 @@ use model::command::{Command, Create, Decoder, Principal, SetHidden};
 use model::context::{Action, Change, Config, Kind, Policy, Put};
 use model::ending::{LifeMark, mark_archived};
 use model::expiry::Expiry;
-use model::ids::{ArchiveId, GroupId, Micros};
+use model::ids::{ArchiveId, Duration, GroupId, Micros};
 use model::request::Query;
 use model::run::{AppendWith, Appends};
 use raft::{Index, NodeId};
@@ -213,7 +213,7 @@ fn an_expired_session_is_no_backlog_until_its_expiry_is_taken_back() {
         }
         assert_eq!(look(&mut world, 9), UnarchivedPage::default());
         world.now.wall = right;
-        world.now.monotonic += HOUR;
+        world.now.monotonic = world.now.monotonic + Duration::from_micros(HOUR);
         world.pass(2 * SECOND);
         assert_eq!(names(&lacking(&mut world)), [("s", 1, true)]);
         assert_eq!(look(&mut world, 0).events, 1);

@@ -156,7 +156,7 @@ impl World {
 
     fn prepare(&mut self, space: bool) {
         let had_room = self.wal.has_room();
-        let Some(op) = self.wal.segments_wanted(false) else {
+        let Some(op) = self.wal.segments_wanted(false, false) else {
             assert!(self.spare_ready || self.wal.segments_in_use() == SEGMENTS_MAX);
             assert_eq!(self.wal.has_room(), self.spare_ready);
             return;
@@ -164,7 +164,7 @@ impl World {
         let DiskOp::SegmentPrepare { number, recycle, .. } = op else { panic!("{op:?}") };
         assert!(!self.spare_ready);
         assert_eq!(self.wal.has_room(), had_room, "only the disk's answer changes it");
-        assert!(self.wal.segments_wanted(false).is_none(), "one at a time");
+        assert!(self.wal.segments_wanted(false, false).is_none(), "one at a time");
         if space || recycle.is_some() {
             self.files.perform(&op);
             self.wal.segment_ready(number);

@@ -9,12 +9,12 @@ use crate::effect::DiskOp;
 const BATCHES: u64 = 4;
 
 #[test]
-fn only_a_log_whose_only_segment_has_ended_may_get_a_sparse_one() {
+fn a_log_gets_no_sparse_segment_while_a_checkpoint_can_release_one() {
     let segment_bytes = usize::try_from(BATCHES).unwrap() * BLOCK_BYTES;
     let mut writer = Writer::open(Files::new(segment_bytes), None).unwrap();
     for term in 1..=2 * BATCHES + 1 {
         writer.wal.accept_hard_state(GroupId(0), term, None);
-        let op = writer.wal.segments_wanted(false);
+        let op = writer.wal.segments_wanted(false, false);
         if let Some(op @ DiskOp::SegmentPrepare { number, has_ended, .. }) = &op {
             assert_eq!(*has_ended, term == BATCHES + 1, "before batch {term}");
             if *has_ended {
@@ -29,5 +29,25 @@ fn only_a_log_whose_only_segment_has_ended_may_get_a_sparse_one() {
         if writer.in_flight.is_some() {
             writer.complete();
         }
+    }
+}
+
+#[test]
+fn a_log_whose_checkpoint_finds_no_room_gets_sparse_segments() {
+    let segment_bytes = usize::try_from(BATCHES).unwrap() * BLOCK_BYTES;
+    let mut writer = Writer::open(Files::new(segment_bytes), None).unwrap();
+    for term in 1..=3 * BATCHES + 1 {
+        writer.wal.accept_hard_state(GroupId(0), term, None);
+        match &writer.wal.segments_wanted(false, true) {
+            Some(op @ DiskOp::SegmentPrepare { number, has_ended: true, .. }) => {
+                assert_eq!(term % BATCHES, 1, "only a segment that has ended is followed so");
+                writer.files.perform(op);
+                writer.wal.segment_ready(*number);
+            }
+            Some(DiskOp::SegmentPrepare { number, .. }) => writer.wal.prepare_failed(*number),
+            _ => {}
+        }
+        assert!(writer.submit(), "batch {term}");
+        writer.complete();
     }
 }

@@ -2,6 +2,7 @@
 
 use model::ids::Micros;
 use model::intent::CallerName;
+use model::json::Json;
 use serde_json::{Value, json};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,8 +21,8 @@ impl Credential {
     }
 
     /// Also reads the plain name that 0.4.0 wrote.
-    pub fn from_json(object: &Value) -> Option<Credential> {
-        let issued_at = object.get("iat_us").map_or(Some(0), Value::as_u64).map(Micros);
+    pub fn from_json(object: Json<'_>) -> Option<Credential> {
+        let issued_at = object.get("iat_us").map_or(Some(0), Json::as_u64).map(Micros);
         Some(Credential { name: CallerName::from_json(object)?, issued_at })
     }
 }

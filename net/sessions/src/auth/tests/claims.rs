@@ -51,6 +51,33 @@ fn times_may_have_fractions() {
 }
 
 #[test]
+fn null_is_a_value_and_the_last_of_two_claims_counts() {
+    let read = |more: &str| {
+        let usual = r#""iss":"https://issuer.example","aud":"starcite-api","exp":1900000000,
+            "tenant_id":"acme","sub":"user:ann","scope":"session:read""#;
+        let settings = settings(ISSUER).unwrap();
+        Claims::read(format!("{{{usual},{more}}}").as_bytes(), &settings, NOW)
+    };
+    for refused in [
+        r#""nbf":null"#,
+        r#""iat":null"#,
+        r#""exp":null"#,
+        r#""exp":1"#,
+        r#""\u0065xp":1"#,
+        r#""nbf":1,"nbf":1900000000"#,
+        r#""aud":null"#,
+        r#""a":"\ud83d""#,
+        r#""exp":{"$serde_json::private::Number":"1900000000"}"#,
+    ] {
+        assert!(read(refused).is_err(), "{refused}");
+    }
+    for accepted in [r#""nbf":null,"nbf":1"#, r#""scopes":null"#, r#""session_id":null"#] {
+        assert!(read(accepted).is_ok(), "{accepted}");
+    }
+    assert_eq!(&*read(r#""sub":"user:b\u006fb""#).unwrap().principal.id, "bob");
+}
+
+#[test]
 fn a_refusal_shows_the_claim_and_what_it_should_be() {
     let slash = "iss is \"https://issuer.example/\", but STARCITE_AUTH_JWT_ISSUER is \
                  \"https://issuer.example\"; they differ by the slash at the end";

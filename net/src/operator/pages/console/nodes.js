@@ -77,19 +77,19 @@ function drainButton({ node, data, state }) {
     return action("Undrain", withQuery("undrain", { node }), `Let ${node} lead groups again?`)
   }
   const question = `Drain ${node}? It hands over the groups that it leads, and becomes unready.`
-  return data && state === "ready" && action("Drain", withQuery("drain", { node }), question)
+  const canDrain = data && (state === "ready" || state === "full")
+  return canDrain && action("Drain", withQuery("drain", { node }), question)
 }
 
 /** @param {ClusterNode} node @param {ClusterNode} [previous] the node in the previous overview */
 function nodeCard({ node, report }, previous) {
   if (!report) return card(`Node ${node}`, empty("The node sends no report."))
   const { session_store_percent: percent, chunks_to_repack: chunks, core_loads: loads } = report
-  const waits = report.repacking_awaits_upgrade ? ", after all nodes are upgraded" : ""
   const settings = facts({
     "Memory for sessions": percent !== undefined && meter(percent, `${percent} %`),
     IO: report.io,
     Threads: report.cores,
-    "Chunks to repack": chunks ? count(chunks) + waits : null,
+    "Chunks to repack": chunks ? count(chunks) : null,
   })
   const cores =
     loads &&

@@ -47,10 +47,11 @@ const CAUSES = {
     "Raise its CPU limit, lower `STARCITE_CORES`, or move other programs away.",
     "nodes",
   ],
-  node_slow: ["A node is too slow to lead", "Check its network and its disk.", "nodes"],
+  node_slow: ["A node is unfit to lead", "Check its network, disk, archive and log.", "nodes"],
+  clock_wrong: ["A node's clock is wrong", "Synchronize it with NTP.", "nodes"],
   disk_full: [
     "A disk is full",
-    "Free space or enlarge the disk. Remove no file from the data directory.",
+    "Enlarge the disk, delete sessions, or move backups away. Remove no file of the node.",
   ],
   disk_low: ["A disk is almost full", "Free space or enlarge the disk."],
   disk_filling: ["A disk is filling up", "Free space, enlarge the disk, or add an archive."],

@@ -53,7 +53,6 @@ interface NodeReport {
   memory_bytes: number
   session_store_percent: number
   chunks_to_repack: number
-  repacking_awaits_upgrade: boolean
   io: string
   cores: string
   core_loads: CoreLoad[]

@@ -2,9 +2,9 @@
 //! and cuts it into whole lines or characters. Its cost is in proportion to the bytes.
 
 use clap::ValueEnum;
+use model::json::quoted;
 use model::limits::BODY_BYTES_MAX;
 use serde::de::IgnoredAny;
-use serde_json::Value;
 
 use crate::base::text;
 
@@ -139,7 +139,7 @@ impl Content {
         while !rest.is_empty() {
             // An escape takes up to six bytes for one.
             let (text, left) = rest.split_at(rest.floor_char_boundary(BODY_BYTES_MAX / 8));
-            body.extend_from_slice(format!("{{\"text\":{}}}\n", Value::from(text)).as_bytes());
+            body.extend_from_slice(format!("{{\"text\":{}}}\n", quoted(text)).as_bytes());
             rest = left;
         }
         self.pass(valid.len());

@@ -156,7 +156,11 @@ impl Restore {
             return Err(Failure::new(Fatal::Corruption, text));
         }
         sum.complete()?;
-        if self.all { restoring.clean_up(&listed.keepers) } else { Ok(()) }
+        if self.all {
+            restoring.clean_up(&listed.keepers)?;
+            restoring.await_recheck()?;
+        }
+        Ok(())
     }
 }
 

@@ -4,7 +4,7 @@ use archive::Browser;
 use model::config::{Adapter, ArchiveSettings};
 use model::ids::{ArchiveId, SessionId};
 use model::intent::{Restrictions, restriction_copies};
-use serde_json::Value;
+use model::json::Json;
 
 use crate::base::text::escaped;
 use crate::base::{output, parallel};
@@ -31,8 +31,8 @@ impl GivenArchive {
     pub(crate) fn restrictions(&self) -> (Restrictions, Vec<SessionId>) {
         let read = |id: &SessionId| -> Result<Option<Restrictions>, String> {
             let Some(row) = self.browser.session(id)? else { return Ok(None) };
-            let metadata: Value = serde_json::from_str(&row.metadata).unwrap_or_default();
-            Restrictions::from_json(&metadata).map(Some).ok_or_else(|| format!("{id} is malformed"))
+            let metadata = Json::parse(&*row.metadata).unwrap_or_default();
+            Restrictions::from_json(metadata).map(Some).ok_or_else(|| format!("{id} is malformed"))
         };
         let ids = restriction_copies();
         let (mut all, mut found, mut failure) = (Restrictions::default(), Vec::new(), None);

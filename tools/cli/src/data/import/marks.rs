@@ -90,9 +90,7 @@ impl<'a> Marks<'a> {
             }
         }
         let other = target.archive()?.filter(|own| !self.given.is_some_and(|given| own.is(given)));
-        if let Some(other) = other
-            && target.is_upgraded()?
-        {
+        if let Some(other) = other {
             match target.marked_lives().and_then(|it| Ok((it, target.marked_ranges()?))) {
                 Ok((deleted, ranges)) => {
                     lives.deleted.extend(deleted);

@@ -79,9 +79,10 @@ impl Parts {
                 // Several exports may follow each other.
                 (self.sum, self.has_begun, self.has_ended) = (End::default(), true, false);
                 self.is_rewritten |= !text.starts_with(OWN_BEGIN);
-                let restrictions = restrictions
-                    .as_ref()
-                    .map_or(Some(Restrictions::default()), Restrictions::from_json);
+                let restrictions =
+                    restrictions.as_deref().map_or(Some(Restrictions::default()), |raw| {
+                        Restrictions::from_json(raw.into())
+                    });
                 self.restrictions = Some(restrictions.ok_or("`restrictions` is malformed")?);
             }
             Line::Export(Export { format, .. }) if format != FORMAT => {

@@ -87,10 +87,6 @@ impl<'a> Sender<'a> {
         if !is_last && restored.part.next() <= self.current.known_seq.0 {
             return Ok(true);
         }
-        let record = match record {
-            Some(record) if self.target.is_upgraded()? => Some(record),
-            Some(_) | None => None,
-        };
         // The record completes the session.
         restored.part.is_last &= record.is_none();
         restored.extras.generation = self.current.generation;

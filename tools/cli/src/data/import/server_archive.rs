@@ -3,6 +3,7 @@
 use std::fs;
 
 use archive::Holder;
+pub(crate) use net::ArchiveOwnership as Ownership;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -20,17 +21,6 @@ pub(crate) struct ServerArchive {
     pub(crate) owner: Option<String>,
     pub(crate) cluster: Option<String>,
     pub(crate) holder: Option<Holder>,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Ownership {
-    Owner,
-    Claiming,
-    Rejected,
-    #[default]
-    #[serde(other)]
-    Unknown,
 }
 
 impl ServerArchive {

@@ -1,7 +1,6 @@
 //! The server that an import or a restore fills. Requests are retried until the server has decided.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Condvar, Mutex, OnceLock, PoisonError};
+use std::sync::{Condvar, Mutex, Once, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,7 +9,8 @@ use model::command::Command;
 use model::error::Code;
 use model::history::{Restore, RestoreStep, RestoredPart};
 use model::ids::{Micros, SessionId};
-use model::intent::{CallerAction, CallerName, CallerOrder, Restrictions};
+use model::intent::{CallerAction, CallerName, Restrictions};
+use model::json::Json;
 use model::life::Life;
 use model::reconcile::KnownSession;
 use net::{FoundSession, MarkedLife, MarkedRange, Position, PositionQuery};
@@ -20,7 +20,7 @@ use super::ServerArchive;
 use crate::base::failure::Failure;
 use crate::base::output;
 use crate::base::text::escaped;
-use crate::operate::ops::{Console, ConsoleError, Imported};
+use crate::operate::ops::{Console, ConsoleError, Imported, note_wait};
 
 /// Concurrent requests. Operators' requests have 16 connections a core.
 pub(super) const REQUESTS_MAX: usize = 8;
@@ -45,11 +45,9 @@ pub(crate) struct Target {
     pub(crate) takes_deleted: bool,
     /// The first failure of any thread.
     failure: OnceLock<Failure>,
-    /// Whether it runs a version without [`Restore`].
-    is_earlier: AtomicBool,
-    is_upgraded: OnceLock<Result<bool, Failure>>,
     in_flight: Mutex<usize>,
     has_room: Condvar,
+    noted_wait: Once,
 }
 
 impl Target {
@@ -58,10 +56,9 @@ impl Target {
             console,
             takes_deleted,
             failure: OnceLock::new(),
-            is_earlier: AtomicBool::new(false),
-            is_upgraded: OnceLock::new(),
             in_flight: Mutex::new(0),
             has_room: Condvar::new(),
+            noted_wait: Once::new(),
         }
     }
 
@@ -74,27 +71,24 @@ impl Target {
         self.failure.get()
     }
 
-    /// Whether the cluster has recorded protocol 5. Only then does it know records and positions.
-    pub(crate) fn is_upgraded(&self) -> Result<bool, Failure> {
-        let ask = || match self.request(|console| console.positions(&[])) {
-            Ok(_) => Ok(true),
-            // A node of 0.2.0 lacks the route.
-            Err(error) if is(&error, &[Code::ClusterUpgrading, Code::NotFound]) => Ok(false),
-            Err(error) => Err(self.failed(error)),
-        };
-        self.is_upgraded.get_or_init(ask).clone()
-    }
-
     /// The state of the server's archive; `None` if it has none.
     pub(crate) fn archive(&self) -> Result<Option<ServerArchive>, Failure> {
         let status = self.request(Console::status).map_err(|error| self.failed(error))?;
         Ok(ServerArchive::of(&status["archive"]))
     }
 
+    /// Whether a node still reports sessions of its archive as not restored.
+    pub(crate) fn reports_unrestored(&self) -> bool {
+        let nodes = self.console.overview().map(|overview| overview.nodes).unwrap_or_default();
+        let mut archives = nodes.iter().filter_map(|node| node.report().archive());
+        archives.any(|archive| !archive.unrestored.is_empty())
+    }
+
     /// Restores suspensions and revocations, and reminds the operator of later ones.
     pub(crate) fn restrict(&self, all: &Restrictions) -> Result<(), Failure> {
         if !self.request(Console::has_revocations).map_err(|error| self.failed(error))? {
-            return self.only_suspend(all);
+            let text = "the server is older than 0.5.0, and would ignore revocations; upgrade it";
+            return Err(self.fail(Failure::failed(text)));
         }
         let (mut orders, began) = (all.orders().peekable(), Instant::now());
         let takes_tokens = loop {
@@ -115,8 +109,9 @@ impl Target {
                 sent = send();
             }
             let response = sent.map_err(|error| self.failed(error))?;
-            let resumed = response["resumed"].as_array().into_iter().flatten();
-            for name in resumed.filter_map(CallerName::from_json) {
+            let resumed = response["resumed"].to_string();
+            let resumed = Json::parse(&resumed).ok().and_then(Json::as_array).unwrap_or_default();
+            for name in resumed.into_iter().filter_map(CallerName::from_json) {
                 output::note(&format!(
                     "{name} is no longer suspended: the source resumed it later"
                 ));
@@ -136,24 +131,6 @@ impl Target {
         Ok(())
     }
 
-    /// For a server of 0.4.0, which has no revocations.
-    fn only_suspend(&self, all: &Restrictions) -> Result<(), Failure> {
-        for CallerOrder { action, name, .. } in all.orders() {
-            match action {
-                CallerAction::Suspend => {
-                    let sent = self.request(|console| console.change_caller("suspend", &name));
-                    sent.map_err(|error| self.failed(error))?;
-                }
-                CallerAction::Resume => {}
-                CallerAction::Revoke => output::note(&format!(
-                    "this server's version accepts the revoked tokens of {name}; suspend that \
-                     name, or change STARCITE_AUTH_PRINCIPAL_TOKEN_SALT"
-                )),
-            }
-        }
-        Ok(())
-    }
-
     /// The deletion marks in the server's archive, or why it cannot list them.
     pub(super) fn marked_lives(&self) -> Result<Vec<MarkedLife>, Failure> {
         Ok(self.request(Console::marked_lives)?)
@@ -164,7 +141,6 @@ impl Target {
         Ok(self.request(Console::marked_ranges)?)
     }
 
-    /// For a cluster that [is upgraded](Target::is_upgraded).
     pub(crate) fn positions(&self, queries: &[PositionQuery]) -> Result<Vec<Position>, Failure> {
         self.request(|console| console.positions(queries)).map_err(|error| self.failed(error))
     }
@@ -182,15 +158,12 @@ impl Target {
         }
     }
 
-    /// A life of a session on the server; `None` also if the server cannot tell.
+    /// A life of a session on the server.
     pub(crate) fn find(
         &self,
         session: &SessionId,
         created_at: Micros,
     ) -> Result<Option<FoundSession>, Failure> {
-        if !self.is_upgraded()? {
-            return Ok(None);
-        }
         let query = PositionQuery { session: session.as_str().to_owned(), created_at: None };
         let found = self.positions(&[query])?.pop().and_then(|position| position.found);
         Ok(found.filter(|found| found.created_at == created_at.0))
@@ -201,18 +174,7 @@ impl Target {
         created_at: Micros,
         restored: RestoredPart,
     ) -> Result<Outcome, Failure> {
-        let earlier = || self.import(&restored.clone().into_import().into_command());
-        let outcome = if self.is_earlier.load(Ordering::Relaxed) {
-            earlier()
-        } else {
-            match self.import(&command(created_at, RestoreStep::Part(Box::new(restored.clone())))) {
-                // A node of 0.2.0 cannot decode the command.
-                Err(error) if is(&error, &[Code::InvalidParameter]) => {
-                    earlier().inspect(|_| self.is_earlier.store(true, Ordering::Relaxed))
-                }
-                outcome => outcome,
-            }
-        };
+        let outcome = self.import(&command(created_at, RestoreStep::Part(Box::new(restored))));
         self.judge(outcome, &[Code::SessionExists, Code::SessionImporting, Code::IdInUse])
     }
 
@@ -319,7 +281,12 @@ impl Target {
         let began = Instant::now();
         loop {
             match self.in_turn(&send) {
-                Err(error) if self.is_retried(&error, began) => thread::sleep(PAUSE),
+                Err(error) if self.is_retried(&error, began) => {
+                    if !matches!(error, ConsoleError::Refused { .. }) {
+                        self.noted_wait.call_once(|| note_wait(TIMEOUT, error));
+                    }
+                    thread::sleep(PAUSE);
+                }
                 outcome => return outcome,
             }
         }

@@ -3,7 +3,8 @@
 use clap::Args;
 use model::command::Decoder;
 use model::ids::{Micros, Placement};
-use serde_json::{Value, json};
+use model::json::{Json, merge};
+use serde_json::json;
 use shard::session::Extent;
 use shard::wal::{Record, RecordKind};
 
@@ -115,17 +116,18 @@ impl Session {
     }
 }
 
-fn row(row: &model::api::SessionRow) -> Value {
+fn row(row: &model::api::SessionRow) -> String {
     let time = |at: Micros| at.to_string();
-    json!({
+    let fields = json!({
         "id": row.id.as_str(),
         "title": row.title,
-        "metadata": serde_json::from_str(&row.metadata).unwrap_or(Value::Null),
         "tenant_id": row.creator.tenant_id,
         "last_seq": row.last_seq.0,
         "created_at": time(row.created_at),
         "updated_at": time(row.updated_at),
         "version": row.version,
         "archived": row.hidden,
-    })
+    });
+    let metadata = Json::parse(&*row.metadata).unwrap_or_default();
+    merge(&fields.to_string(), &format!("{{\"metadata\":{metadata}}}"), &[])
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use model::aligned::AlignedBuffer;
 use model::limits::{BLOCK_BYTES, SEGMENT_BYTES, SEGMENTS_MAX};
+use node::Resources;
 use node::storage::data_dir;
 use runtime::{LogIo, SyncStrategy, direct};
 use rustix::fs::{major, minor, statfs, statvfs};
@@ -27,6 +28,7 @@ const WRITES_MAX: usize = 2_000;
 const WRITE_TIME: Duration = Duration::from_secs(3);
 /// If the median sync is slower than this, every append is slow.
 const SYNC_SLOW: Duration = Duration::from_millis(5);
+const FREE_SPACE: &str = "free some space, or use a larger disk";
 
 /// All checks of the data directory.
 ///
@@ -45,6 +47,10 @@ pub(super) fn findings(
     drive::findings(&place).into_iter().try_for_each(&mut *show)?;
     if let Err(error) = writable(&place) {
         return show(no_write(&place, &error));
+    }
+    let Resources { disk_bytes, disk_free_bytes, .. } = Resources::look(&place);
+    if disk_bytes > 0 && disk_free_bytes < 2 * PROBE_BYTES {
+        return show(Finding::poor("commit latency", "not measured: the disk is full", FREE_SPACE));
     }
     direct::probe(&place);
     let local = "use a local file system that allows direct IO, such as ext4 or xfs";
@@ -139,13 +145,16 @@ pub(crate) fn space_left(free: u64, shards: u64) -> Finding {
     let gib = |bytes: u64| format!("{}.{:01} GiB", bytes >> 30, ((bytes % (1 << 30)) * 10) >> 30);
     let needed = 2 * SEGMENT_BYTES * shards.max(1);
     let full = SEGMENT_BYTES * SEGMENTS_MAX as u64 * shards;
-    let fix = "free some space, or use a larger disk";
     if free < needed {
-        return Finding::bad(WHAT, format!("{}; {} are needed", gib(free), gib(needed)), fix);
+        return Finding::bad(
+            WHAT,
+            format!("{}; {} are needed", gib(free), gib(needed)),
+            FREE_SPACE,
+        );
     }
     if free < full {
         let found = format!("{}; the logs of {shards} shards may take {}", gib(free), gib(full));
-        return Finding::poor(WHAT, found, fix);
+        return Finding::poor(WHAT, found, FREE_SPACE);
     }
     Finding::good(WHAT, gib(free))
 }
@@ -205,9 +214,20 @@ pub(crate) fn no_write(place: &Path, error: &io::Error) -> Finding {
         ErrorKind::PermissionDenied => {
             format!("chown -R {user} {shown}, or run this as the server's user")
         }
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => return full(place, error),
         _ => "choose a writable directory".to_owned(),
     };
     Finding::bad("rights", found, fix)
+}
+
+/// Explains why a disk has no room for an empty file.
+fn full(place: &Path, error: &io::Error) -> Finding {
+    let found = format!("the disk of {} is full", place.display());
+    if Resources::look(place).disk_free_inodes == Some(0) {
+        let fix = "remove the files of other programs or old backups, or use a larger disk";
+        return Finding::bad("free inodes", format!("{found}: it has no free inodes"), fix);
+    }
+    Finding::bad("free space", format!("{found}: {error}"), FREE_SPACE)
 }
 
 /// Writes blocks as the log does, and returns how long each took to become durable.

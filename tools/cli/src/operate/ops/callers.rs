@@ -2,6 +2,7 @@
 
 use clap::Args;
 use model::intent::{CallerAction, CallerName, CallerOrder};
+use model::json::Json;
 use serde_json::Value;
 
 use super::{Console, ConsoleError, items};
@@ -52,9 +53,9 @@ impl Subject {
 pub(super) fn text(report: &Value) -> String {
     let callers = items(&report["tenants"]).iter().chain(items(&report["principals"]));
     let mut lines = vec![table(CALLER_COLUMNS, callers), String::new(), suspensions(report)];
-    let revoked = items(&report["revoked"])
-        .iter()
-        .filter_map(|it| CallerOrder::from_json(CallerAction::Revoke, it));
+    let revoked = items(&report["revoked"]).iter().filter_map(|it| {
+        CallerOrder::from_json(CallerAction::Revoke, Json::parse(&it.to_string()).ok()?)
+    });
     lines.extend(revoked.map(|it| format!("revoked: tokens of {} before {}", it.name, it.at)));
     lines.join("\n")
 }
@@ -64,7 +65,9 @@ pub(super) fn feeds_text(report: &Value) -> String {
 }
 
 fn suspensions(report: &Value) -> String {
-    let names = items(&report["suspended"]).iter().filter_map(CallerName::from_json);
+    let names = items(&report["suspended"])
+        .iter()
+        .filter_map(|name| CallerName::from_json(Json::parse(&name.to_string()).ok()?));
     let lines: Vec<String> = names.map(|name| format!("suspended: {name}")).collect();
     if lines.is_empty() { "no caller is suspended".to_owned() } else { lines.join("\n") }
 }

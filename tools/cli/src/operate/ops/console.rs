@@ -1,6 +1,7 @@
 //! The operator's client of a running server. The server writes its address and a token to its data
 //! directory. So everyone who can read the directory has access, and no one else.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::PathBuf;
 use std::thread;
@@ -12,14 +13,15 @@ use model::ids::{Micros, SessionId};
 use model::intent::{CallerName, Restrictions};
 use model::life::Life;
 use model::reconcile::KnownSession;
-use net::{BackendRequest, ClientTls, MarkedLife, MarkedRange, Position, PositionQuery};
+use net::{BackendRequest, ClientTls, MarkedLife, MarkedRange, Overview, Position, PositionQuery};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use server::ops_files::{ADDRESS_FILE, CERTIFICATE_FILE, TOKEN_FILE};
 use ureq::Agent;
 
+use super::responses::{ClusterStatus, Group, Members};
 use crate::base::failure::Failure;
-use crate::base::tls;
+use crate::base::{output, tls};
 use crate::client::remote::escape;
 
 const TOKEN_HEADER: &str = "x-starcite-ops-token";
@@ -114,14 +116,25 @@ impl Console {
         self.get("/ops/status")
     }
 
+    pub(super) fn cluster_status(&self) -> Result<ClusterStatus> {
+        parsed(self.status()?)
+    }
+
     /// The summary of the cluster.
-    pub(crate) fn overview(&self) -> Result<Value> {
-        self.get("/ops/overview")
+    pub(crate) fn overview(&self) -> Result<Overview> {
+        Ok(self.overview_with_json()?.0)
+    }
+
+    /// The JSON also has the keys that only a newer server knows.
+    pub(crate) fn overview_with_json(&self) -> Result<(Overview, String)> {
+        let response = self.get("/ops/overview")?;
+        let json = response.to_string();
+        Ok((parsed(response)?, json))
     }
 
     /// The nodes that accept requests.
     pub(crate) fn ready_nodes(&self) -> Result<Vec<String>> {
-        Ok(words(&self.get("/ops/ready-nodes")?["ready_nodes"]))
+        parsed(self.get("/ops/ready-nodes")?["ready_nodes"].clone())
     }
 
     /// Returns a node to service, by default this one, which may still be starting. Returns its
@@ -172,7 +185,7 @@ impl Console {
     }
 
     /// Sends `suspend` or `resume`, and returns all suspensions.
-    pub(crate) fn change_caller(&self, command: &str, name: &CallerName) -> Result<Value> {
+    pub(super) fn change_caller(&self, command: &str, name: &CallerName) -> Result<Value> {
         let principal = name.principal.as_ref().map(|it| format!("&principal={}", escape(it)));
         let query = format!("tenant={}{}", escape(&name.tenant_id), principal.unwrap_or_default());
         self.post(&format!("/ops/{command}?{query}"))
@@ -197,12 +210,12 @@ impl Console {
 
     /// The number of groups. A doubling counts once all groups have divided.
     pub(crate) fn groups(&self) -> Result<u64> {
-        Ok(self.status()?["num_groups"].as_u64().unwrap_or_default())
+        parsed(self.status()?["num_groups"].clone())
     }
 
     /// The nodes, and the groups they hold.
-    pub(crate) fn members(&self) -> Result<Value> {
-        self.get("/ops/members")
+    pub(crate) fn members(&self) -> Result<Members> {
+        parsed(self.get("/ops/members")?)
     }
 
     /// How much of each group's log the node has stored.
@@ -211,20 +224,33 @@ impl Console {
     }
 
     /// The leader and the members of a group.
-    pub(crate) fn group(&self, group: &str) -> Result<Value> {
-        self.get(&format!("/ops/groups/{}", escape(group)))
+    pub(crate) fn group(&self, group: &str) -> Result<Group> {
+        parsed(self.get(&format!("/ops/groups/{}", escape(group)))?)
     }
 
     /// The nodes that should hold a group.
     pub(crate) fn replicas(&self, group: &str) -> Result<Vec<String>> {
-        Ok(words(&self.group(group)?["replicas"]))
+        Ok(self.group(group)?.replicas)
     }
 
     /// Waits for a condition; returns false after the timeout. A server that does not respond may
     /// be starting.
     pub(crate) fn wait(&self, wait: Wait, milliseconds: u64) -> bool {
-        let state = || if wait == Wait::Settled { self.members() } else { self.status() };
-        self.wait_until(milliseconds, || state().is_ok_and(|state| state[wait.key()] == true))
+        let holds = || match wait {
+            Wait::Settled => self.members().map(|members| members.settled),
+            Wait::Ready | Wait::Drained => self.status().map(|all| all[wait.key()] == true),
+        };
+        let has_said = Cell::new(false);
+        self.wait_until(milliseconds, || match holds() {
+            Ok(holds) => holds,
+            Err(ConsoleError::Refused { .. }) => false,
+            Err(error) => {
+                if milliseconds > 0 && !has_said.replace(true) {
+                    note_wait(Duration::from_millis(milliseconds), error);
+                }
+                false
+            }
+        })
     }
 
     /// Polls a condition; returns false after the timeout.
@@ -348,16 +374,26 @@ impl Console {
 /// Retries a request while the server may be starting.
 fn patiently<T>(request: impl Fn() -> Result<T>) -> Result<T> {
     let began = Instant::now();
+    let mut has_said = false;
     loop {
         match request() {
-            Err(ConsoleError::Silent(_) | ConsoleError::Refused { passes: true, .. })
+            Err(error @ (ConsoleError::Silent(_) | ConsoleError::Refused { passes: true, .. }))
                 if began.elapsed() < STARTS =>
             {
+                if !std::mem::replace(&mut has_said, true) {
+                    note_wait(STARTS, error);
+                }
                 thread::sleep(POLL)
             }
             outcome => return outcome,
         }
     }
+}
+
+/// Says why a command waits. A server that is stopped may never start.
+pub(crate) fn note_wait(timeout: Duration, cause: ConsoleError) {
+    let timeout = humantime::format_duration(timeout);
+    output::note(&format!("waiting up to {timeout} for the server: {}", Failure::from(cause)));
 }
 
 fn refusal(status: u64, body: &Value) -> ConsoleError {
@@ -390,8 +426,4 @@ fn parsed<T: DeserializeOwned>(response: Value) -> Result<T> {
 /// The items of a list in a response. An older server may omit the list.
 pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-pub(super) fn words(list: &Value) -> Vec<String> {
-    items(list).iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }

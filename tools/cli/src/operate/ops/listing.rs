@@ -1,39 +1,27 @@
 //! The nodes that hold data, as text.
 
-use serde_json::Value;
+use super::responses::{Member, Members, Preference};
 
 /// A line for each node, one for each group with a preferred leader, and one that shows whether
 /// groups are being moved.
-pub(crate) fn members(answer: &Value) -> String {
-    let list = |key: &str| super::items(&answer[key]);
-    let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
-    let node = |node: &Value| {
-        let numbers = ["groups", "leads", "learning", "leaving"];
-        let numbers: Vec<String> =
-            numbers.iter().map(|key| format!("{key}={}", node[*key])).collect();
+pub(crate) fn members(members: &Members) -> String {
+    let node = |member: &Member| {
+        let Member { node, address, zone, status, data, groups, leads, learning, leaving } = member;
+        let address = address.as_deref().unwrap_or("-");
+        let zone = zone.as_ref().map(|zone| format!(" zone={zone}")).unwrap_or_default();
         format!(
-            "node={} address={}{} status={} data={} {}",
-            text(&node["node"]),
-            text(&node["address"]),
-            node["zone"].as_str().map(|zone| format!(" zone={zone}")).unwrap_or_default(),
-            text(&node["status"]),
-            node["data"],
-            numbers.join(" ")
+            "node={node} address={address}{zone} status={status} data={data} groups={groups} \
+             leads={leads} learning={learning} leaving={leaving}"
         )
     };
-    let preferred = |preference: &Value| {
-        format!(
-            "group={} preferred={} leader={}",
-            preference["group"],
-            text(&preference["node"]),
-            text(&preference["leader"])
-        )
+    let preferred = |Preference { group, node, leader }: &Preference| {
+        format!("group={group} preferred={node} leader={}", leader.as_deref().unwrap_or("-"))
     };
-    let mut lines: Vec<String> = list("members").iter().map(node).collect();
-    lines.extend(list("preferred").iter().map(preferred));
+    let mut lines: Vec<String> = members.members.iter().map(node).collect();
+    lines.extend(members.preferred.iter().map(preferred));
     lines.push(format!(
         "settled={} groups_moving={} groups_without_leader={}",
-        answer["settled"], answer["groups_moving"], answer["groups_without_leader"]
+        members.settled, members.groups_moving, members.groups_without_leader
     ));
     lines.join("\n")
 }

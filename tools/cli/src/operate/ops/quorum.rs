@@ -4,7 +4,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::console::{Console, words};
+use super::console::Console;
+use super::responses::{ClusterStatus, Observer};
 use crate::base::output;
 
 /// A smaller group loses its quorum in every restart, which is no news to its operator.
@@ -22,18 +23,17 @@ pub(super) fn warn(console: &Console, node: Option<&str>) {
 
 /// Whether a restart is safe, or else why not; `None` if the server does not respond in time.
 fn check(console: &Console, node: Option<&str>) -> Option<Result<(), String>> {
-    let status = console.status().ok()?;
-    let node = node.or(status["node"].as_str())?;
-    let data_nodes = words(&status["write_nodes"]);
-    let factor = usize::try_from(status["write_replication_factor"].as_u64()?).ok()?;
+    let status = console.cluster_status().ok()?;
+    let ClusterStatus { write_nodes: data_nodes, write_replication_factor: factor, .. } = status;
+    let node = node.unwrap_or(&status.node);
     if factor < VOTERS_MIN {
         return Some(Ok(()));
     }
     let ready = console.ready_nodes().ok()?;
-    let visible = words(&status["observer"]["visible_nodes"]);
+    let Observer { visible_nodes: visible, node_statuses } = status.observer;
     let is_unavailable = |name: &&String| {
         // A node that is drained or being removed is never ready, but it votes.
-        let is_leaving = status["observer"]["node_statuses"][name.as_str()] == "draining"
+        let is_leaving = node_statuses.get(*name).is_some_and(|status| status == "draining")
             || !data_nodes.contains(name);
         let votes = ready.contains(name) || (is_leaving && visible.contains(name));
         name.as_str() != node && !votes
@@ -41,18 +41,16 @@ fn check(console: &Console, node: Option<&str>) -> Option<Result<(), String>> {
     let unavailable = data_nodes.iter().filter(is_unavailable).count();
     let has_spare_voter = 2 * (unavailable + 1) < factor.min(data_nodes.len());
     // Until the groups have moved, a removed node is still a voter.
-    if has_spare_voter && console.members().ok()?["settled"] == true {
+    if has_spare_voter && console.members().ok()?.settled {
         return Some(Ok(()));
     }
     let began = Instant::now();
-    for group in 0..status["num_groups"].as_u64()? {
+    for group in 0..status.num_groups {
         if SEARCH_TIMEOUT < began.elapsed() {
             return None;
         }
         let holders = console.group(&group.to_string()).ok()?;
-        // Only a leader reports the voters.
-        let voters =
-            words(&holders[if holders["leader"].is_null() { "replicas" } else { "voters" }]);
+        let voters = if holders.leader.is_some() { holders.voters } else { holders.replicas };
         let absent: Vec<&str> = voters.iter().filter(is_unavailable).map(String::as_str).collect();
         let is_voter = voters.iter().any(|name| name == node);
         if is_voter && VOTERS_MIN <= voters.len() && voters.len() <= 2 * (absent.len() + 1) {

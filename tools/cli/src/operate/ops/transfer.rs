@@ -1,8 +1,9 @@
 //! `ops transfer`: selects a group's leader, waits for it, and explains a timeout.
 
-use serde_json::Value;
+use net::{NodeRow, Overview};
 
-use super::{Console, WAIT_MS, items};
+use super::responses::Group;
+use super::{Console, WAIT_MS};
 use crate::base::failure::Failure;
 use crate::client::remote::escape;
 
@@ -14,7 +15,8 @@ pub(super) fn run(console: &Console, group: &str, node: Option<&str>) -> Result<
     };
     let path = format!("transfer?group={}&node={}", escape(group), escape(node));
     let node = console.command(&path, None)?;
-    if console.wait_until(WAIT_MS, || console.group(group).is_ok_and(|it| it["leader"] == node)) {
+    let leads = || console.group(group).is_ok_and(|group| group.leader.as_ref() == Some(&node));
+    if console.wait_until(WAIT_MS, leads) {
         return Ok(format!("group {group} led by {node}"));
     }
     let cause = match (console.group(group), console.overview()) {
@@ -29,31 +31,31 @@ pub(super) fn run(console: &Console, group: &str, node: Option<&str>) -> Result<
 }
 
 /// Why a node does not lead a group, from the responses of `/ops/groups/N` and `/ops/overview`.
-pub(crate) fn obstacle(node: &str, group: &Value, overview: &Value) -> String {
-    let Some(leader) = group["leader"].as_str() else {
+pub(crate) fn obstacle(node: &str, group: &Group, overview: &Overview) -> String {
+    let Some(leader) = &group.leader else {
         return "the group has no leader, and needs a majority of its nodes".to_owned();
     };
-    let mut nodes = items(&overview["nodes"]).iter();
-    let row = nodes.find(|row| row["node"] == node).unwrap_or(&Value::Null);
-    let (state, report) = (row["state"].as_str().unwrap_or("lost"), &row["report"]);
-    let lag = row["lag_entries"].as_u64().unwrap_or(0);
-    if group["preferred"] != node {
+    let lost = NodeRow { state: "lost".to_owned(), ..NodeRow::default() };
+    let row = overview.nodes.iter().find(|row| row.node == node).unwrap_or(&lost);
+    let NodeRow { state, lag_entries: lag, .. } = row;
+    let report = row.report();
+    if group.preferred.as_deref() != Some(node) {
         "a later order has replaced this one".to_owned()
-    } else if !items(&group["voters"]).iter().any(|voter| voter == node) {
+    } else if !group.voters.iter().any(|voter| voter == node) {
         format!("{node} no longer holds the group")
-    } else if matches!(state, "suspect" | "lost" | "elsewhere") {
+    } else if !row.is_reachable() {
         format!("{node} is unreachable")
-    } else if state == "draining" || report["reason"] == "draining" {
+    } else if state == "draining" || report.reason() == Some("draining") {
         format!("{node} is drained or stopping")
-    } else if report["no_space"] == true {
+    } else if report.no_space {
         format!("the disk of {node} is full")
-    } else if let Some(damage) = report["damaged_table"].as_str() {
+    } else if let Some(damage) = &report.damaged_table {
         format!("{node} has a damaged table ({damage})")
-    } else if let Some(reason) = report["reason"].as_str() {
+    } else if let Some(reason) = report.reason() {
         format!("{node} is not ready ({reason})")
-    } else if model::limits::LEARNER_LAG_MAX < lag {
+    } else if *lag > model::limits::LEARNER_LAG_MAX {
         format!("{node} is {lag} entries behind its leaders")
-    } else if report["slow"] == true {
+    } else if report.slow {
         format!("{node} is too short of CPU to take over from {leader}")
     } else {
         format!(

@@ -183,7 +183,7 @@ fn a_read_ends_with_its_client_but_not_with_a_half_close() {
 
     let mut half_closed = poll();
     half_closed.finish().unwrap();
-    half_closed.stream().peek(&mut [0]).unwrap();
+    half_closed.peek(&mut [0]).unwrap();
     service.call(&service.ann, Request::post("/v1/sessions/s/append").json(&event(1))).expect(201);
     let response = String::from_utf8(half_closed.read_to_end().unwrap()).unwrap();
     assert!(response.starts_with("HTTP/1.1 20"), "{response}");

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::harness::http::{Connection, Request, Response};
 use crate::harness::issuer::Issuer;
-use crate::harness::server::{Server, raise_priority};
+use crate::harness::server::Server;
 use crate::harness::tokens::{start, with};
 use crate::harness::wait::until;
 
@@ -25,7 +25,6 @@ fn repeat(server: &Server, request: &Request, status: u16) -> (u32, Response) {
 
 #[test]
 fn repeated_refused_requests_are_throttled() {
-    raise_priority();
     let issuer = Issuer::start();
     let server = start(&issuer, &[("STARCITE_CORES", "1")]);
     let api = server.api();
@@ -36,8 +35,11 @@ fn repeated_refused_requests_are_throttled() {
     let expired = issuer.token("acme", &json!({"exp": 5}));
     let row = Request::get("/v1/sessions/s");
     for (token, status) in [(&other, 403), (&expired, 401), (&"a.b.c".to_owned(), 401)] {
+        let began = Instant::now();
         let (count, answer) = repeat(&server, &with(token, row.clone()), status);
-        assert!((20..30).contains(&count), "{count} refusals of status {status}");
+        // Each second that begins meanwhile allows one more.
+        let most = 21 + began.elapsed().as_secs();
+        assert!((20..=most).contains(&u64::from(count)), "{count} refusals of status {status}");
         answer.refused(429, "too_many_refusals");
         assert_eq!(answer.header("retry-after"), Some("1"));
     }
@@ -50,9 +52,10 @@ fn repeated_refused_requests_are_throttled() {
 
 #[test]
 fn a_tenants_requests_are_bounded_where_that_is_wanted() {
-    raise_priority();
+    /// So low that the client exceeds it on a busy machine too.
+    const RATE: u64 = 10;
     let issuer = Issuer::start();
-    let server = start(&issuer, &[("STARCITE_TENANT_REQUESTS_PER_SECOND", "50")]);
+    let server = start(&issuer, &[("STARCITE_TENANT_REQUESTS_PER_SECOND", &RATE.to_string())]);
     let list = Request::get("/v1/sessions");
     let tokens = ["user:a", "user:b"].map(|sub| issuer.token("acme", &json!({"sub": sub})));
     let (began, mut taken) = (Instant::now(), 0);
@@ -65,7 +68,7 @@ fn a_tenants_requests_are_bounded_where_that_is_wanted() {
         }
     }
     // The burst is one second, and the reserve another.
-    let most = 50 * (began.elapsed().as_secs() + 3);
-    assert!((100..=most).contains(&u64::from(taken)), "{taken} requests of one tenant");
+    let most = RATE * (began.elapsed().as_secs() + 3);
+    assert!((2 * RATE..=most).contains(&u64::from(taken)), "{taken} requests of one tenant");
     server.api().call(&with(&issuer.token("other", &json!({})), list)).expect(200);
 }

@@ -144,7 +144,7 @@ fn b02_archived_sessions_are_hidden_by_default() {
 }
 
 #[test]
-fn b02_unknown_list_parameters_are_refused() {
+fn invalid_list_parameters_are_refused_and_unknown_ones_skipped() {
     let server = Server::shared();
     let api = server.api();
     let cases = [

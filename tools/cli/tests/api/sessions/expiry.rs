@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::harness::SHORT_TIMER;
 use crate::harness::server::Server;
 use crate::harness::session::{loose, unique};
 use crate::harness::wait::until;
@@ -11,7 +12,8 @@ fn a_session_ends_when_its_time_is_over() {
     let server = Server::shared();
     let api = server.api();
     let id = unique("expiring");
-    let row = api.post("/v1/sessions", &json!({"id": id, "ttl_seconds": 2})).expect(201);
+    let session = json!({"id": id, "ttl_seconds": SHORT_TIMER.as_secs()});
+    let row = api.post("/v1/sessions", &session).expect(201);
     assert!(row["expires_at"].as_str() > row["created_at"].as_str(), "{row}");
     let later = api.append(&id, &loose("x")).expect(201);
     assert_eq!(later["seq"], 1);

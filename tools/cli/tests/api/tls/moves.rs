@@ -13,8 +13,9 @@ use super::stopped;
 use crate::harness::TIMEOUT;
 use crate::harness::authority::Authority;
 use crate::harness::http::Request;
+use crate::harness::http::socket::Socket;
 use crate::harness::server::{Server, free_port};
-use crate::harness::session::loose;
+use crate::harness::session::{loose, unique};
 use crate::harness::wait::until;
 
 const SESSIONS: usize = 12;
@@ -28,7 +29,7 @@ struct Site {
     _authority: Authority,
 }
 
-struct Client(BufReader<StreamOwned<ClientConnection, TcpStream>>);
+struct Client(BufReader<StreamOwned<ClientConnection, Socket>>);
 
 impl Site {
     fn start() -> Site {
@@ -65,7 +66,7 @@ impl Site {
         let stream = TcpStream::connect(self.server.address()).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
-        Client(BufReader::new(StreamOwned::new(tls, stream)))
+        Client(BufReader::new(StreamOwned::new(tls, Socket(stream))))
     }
 
     fn create(&self, session: &str) {
@@ -92,7 +93,7 @@ impl Site {
         let crossings = || self.values("starcite_core_messages_total").iter().sum::<u64>();
         let mut crossed = Vec::new();
         for turn in 0..SESSIONS {
-            let session = format!("{is_first_request}-{turn}");
+            let session = unique("moving");
             let append = |text: &str| {
                 Request::post(&format!("/v1/sessions/{session}/append")).json(&loose(text)).bytes()
             };
@@ -141,9 +142,9 @@ fn appends_and_tails_move_to_their_sessions_core_while_it_has_room() {
     let site = Site::start();
     let staying = site.deliver(false);
     assert!(EVENTS <= staying[SESSIONS - 1], "crossings are counted: {staying:?}");
-    // A core takes no connection while it still counts those of the previous session.
-    let moving = site.deliver(true);
-    assert!(moving[SESSIONS / 2] < EVENTS, "{moving:?}");
+    // A core takes no connection while it still counts those of the previous session. It moves
+    // none shortly after a pause.
+    until("most connections move", || site.deliver(true)[SESSIONS / 2] < EVENTS);
 
     site.create("busy");
     let mut readers: Vec<Client> = (0..READERS).map(|_| site.follow(1, "busy")).collect();

@@ -28,7 +28,7 @@ fn has(page: &str, cause: Cause) -> bool {
 }
 
 /// The first scrape of a node for which a condition holds.
-fn scrape(server: &Server, what: &str, holds: impl Fn(&str) -> bool) -> String {
+pub(super) fn scrape(server: &Server, what: &str, holds: impl Fn(&str) -> bool) -> String {
     let mut page = String::new();
     until(what, || {
         page = server.ops_api().get("/metrics").text();
@@ -41,7 +41,7 @@ fn scrape_with(server: &Server, cause: Cause) -> String {
     scrape(server, cause.name(), |page| has(page, cause))
 }
 
-fn scrape_healthy(server: &Server) -> String {
+pub(super) fn scrape_healthy(server: &Server) -> String {
     scrape(server, "the node has no problem", |page| {
         let mut not_ready =
             samples(page).filter(|it| it.0.starts_with("starcite_groups_not_ready"));
@@ -63,9 +63,9 @@ fn each_cause_of_a_problem_fires_an_alert() {
     let case = |cause: &Cause| {
         let page = |value: u8| format!("starcite_problem{{cause=\"{}\"}} {value}", cause.name());
         let one = json!({
-            "expr": "count(ALERTS{alertstate='firing'})",
+            "expr": "count by (job, namespace, team, instance) (ALERTS{alertstate='firing'})",
             "eval_time": format!("{}m", 2 * MINUTES - 1),
-            "exp_samples": [{"labels": "{}", "value": 1}],
+            "exp_samples": [{"labels": format!("{{{}}}", promtool::target(0)), "value": 1}],
         });
         promtool::case(&[(&page(0), Some(&page(1)))], &[firing(MINUTES - 1, "!=''", &[]), one])
     };

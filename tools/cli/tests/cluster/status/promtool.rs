@@ -1,6 +1,6 @@
 //! Evaluates the shipped alert rules with Prometheus' own tool, on scraped series.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,12 +16,28 @@ pub(super) const MINUTES: usize = 70;
 /// A node's metrics before a fault and during it; `None` if it does not respond then.
 pub(super) type Scrapes<'a> = (&'a str, Option<&'a str>);
 
-/// Expects the names of the alerts that fire at a minute, among those that match a pattern.
+/// What Prometheus gets from a target in one minute.
+#[derive(Debug, Clone)]
+pub(super) enum Scrape {
+    Page(String),
+    Failed,
+    /// Service discovery does not list the target.
+    Unlisted,
+}
+
+/// The labels of a target, which each of its alerts must keep.
+pub(super) fn target(number: usize) -> String {
+    format!("job=\"any\",namespace=\"chat\",team=\"ai\",instance=\"node{number}\"")
+}
+
+/// Expects the names of the alerts that fire at a minute, among those that match a pattern. They
+/// must have the labels of the first target.
 pub(super) fn firing(minute: usize, pattern: &str, names: &[&str]) -> Value {
     let alerts = format!("ALERTS{{alertstate='firing',alertname{pattern}}}");
-    let sample = |name| json!({"labels": format!("{{alertname=\"{name}\"}}"), "value": 1});
+    let sample =
+        |name| json!({"labels": format!("{{alertname=\"{name}\",{}}}", target(0)), "value": 1});
     json!({
-        "expr": format!("group by (alertname) ({alerts})"),
+        "expr": format!("group by (alertname, job, namespace, team, instance) ({alerts})"),
         "eval_time": format!("{minute}m"),
         "exp_samples": names.iter().map(sample).collect::<Vec<Value>>(),
     })
@@ -29,19 +45,32 @@ pub(super) fn firing(minute: usize, pattern: &str, names: &[&str]) -> Value {
 
 /// A case in which each node shows its first scrape for a while, and then its second.
 pub(super) fn case(nodes: &[Scrapes<'_>], expected: &[Value]) -> Value {
+    let page = |text: &str| Scrape::Page(text.to_owned());
+    let scrapes = |(before, during): &Scrapes<'_>| {
+        [vec![page(before); MINUTES], vec![during.map_or(Scrape::Failed, page); MINUTES]].concat()
+    };
+    history(&nodes.iter().map(scrapes).collect::<Vec<_>>(), expected)
+}
+
+/// A case with each target's scrapes, one a minute.
+pub(super) fn history(targets: &[Vec<Scrape>], expected: &[Value]) -> Value {
     let mut input = Vec::new();
-    for (number, (before, during)) in nodes.iter().enumerate() {
-        let pages =
-            [format!("{before}\nup 1"), during.map_or("up 0".into(), |it| format!("{it}\nup 1"))];
-        let names: BTreeSet<&str> =
-            pages.iter().flat_map(|page| samples(page)).map(|it| it.0).collect();
-        for series in names {
-            let values = pages.each_ref().map(|page| {
-                let value = samples(page).find(|(name, _)| *name == series).map_or("_", |it| it.1);
-                [value; MINUTES].join(" ")
-            });
+    for (number, scrapes) in targets.iter().enumerate() {
+        let mut all: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (minute, scrape) in scrapes.iter().enumerate() {
+            let (page, up) = match scrape {
+                Scrape::Page(page) => (page.as_str(), "1"),
+                Scrape::Failed => ("", "0"),
+                Scrape::Unlisted => continue,
+            };
+            for (series, value) in samples(page).chain([("up", up)]) {
+                all.entry(series).or_insert_with(|| vec!["stale"; scrapes.len()])[minute] = value;
+            }
+        }
+
+        for (series, values) in all {
             let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
-            let series = format!("{name}{{job=\"any\",instance=\"node{number}\",{labels}");
+            let series = format!("{name}{{{},{labels}", target(number));
             input.push(json!({"series": series, "values": values.join(" ")}));
         }
     }

@@ -1,16 +1,16 @@
 //! What the Helm chart renders, and what it refuses.
 
-use std::fs;
-
+use model::config::{Kind, SCRUB_INTERVAL, SETTINGS};
 use serde_json::{Value, json};
 
+use super::operator::PAGE;
 use super::release::{CHART, Release, helm};
 use super::{documents, list, number, output, python, source, text};
 
 const VALUES: &str = include_str!("values.yaml");
 
 /// Values that switch on each optional part of the templates.
-const OPTIONAL: [&str; 14] = [
+const OPTIONAL: [&str; 15] = [
     "spread.hosts=preferred,spread.zones=required",
     "image.tag=next,image.pullSecrets={registry}",
     "storage.className=fast",
@@ -24,6 +24,7 @@ const OPTIONAL: [&str; 14] = [
     "tolerations[0].operator=Exists",
     "priorityClassName=high",
     "cores=4",
+    "backup.claimName=backups,backup.times={01:30,13:30},backup.keep=7",
     "settings.MIGRATE_ON_BOOT=false",
 ];
 
@@ -33,14 +34,16 @@ fn check_schemas(releases: &[Release]) {
         let mut validate = python();
         validate.args(["-m", "kubernetes_validate", "--strict", "-k", version]);
         let report = output(validate.args(releases.iter().map(Release::file))).unwrap();
-        let objects: usize = releases.iter().map(|release| release.objects.len()).sum();
+        // Kubernetes has no schemas for the objects of the Prometheus Operator.
+        let objects = releases.iter().flat_map(|release| &release.objects);
+        let objects = objects.filter(|it| it["apiVersion"] != "monitoring.coreos.com/v1").count();
         assert_eq!(report.matches(" passed for ").count(), objects, "{report}");
     }
 }
 
 /// Checks each rule of the Pod Security Standard "Restricted", which includes "Baseline".
-fn check_restricted(release: &Release) {
-    let (pod, container) = (release.pod(), release.container());
+fn check_restricted(release: &Release, container: &Value) {
+    let pod = release.pod();
     let (outer, inner) = (&pod["securityContext"], &container["securityContext"]);
     let effective = |name: &str| if inner[name].is_null() { &outer[name] } else { &inner[name] };
     let is_unset = |name: &str| outer[name].is_null() && inner[name].is_null();
@@ -81,16 +84,23 @@ fn check_restricted(release: &Release) {
 #[test]
 #[ignore = "needs Python"]
 fn the_objects_are_valid_and_restricted() {
-    let manual = fs::read_to_string(source("docs/operating/kubernetes.md")).unwrap();
-    let blocks = manual.split("```yaml\n").skip(1);
+    let blocks = PAGE.split("```yaml\n").skip(1);
     let examples: Vec<&str> = blocks.map(|block| block.split_once("```").unwrap().0).collect();
-    assert!(!examples.is_empty(), "the manual has values");
-    let mut cases = vec![(VALUES, &[][..]), (VALUES, &["replicas=1"]), (VALUES, &OPTIONAL)];
-    cases.extend(examples.iter().map(|example| (*example, &[][..])));
+    let all_examples = examples.concat();
+    let cases = [
+        (VALUES, &[][..]),
+        (VALUES, &["replicas=1"]),
+        (VALUES, &OPTIONAL),
+        (examples[0], &[]),
+        (&all_examples, &[]),
+        (&all_examples, &["maintenance=true"]),
+    ];
     let render = |(values, overrides)| Release::render(values, overrides).unwrap();
     let releases: Vec<Release> = cases.into_iter().map(render).collect();
     check_schemas(&releases);
-    releases.iter().for_each(check_restricted);
+    for release in &releases {
+        release.containers().iter().for_each(|container| check_restricted(release, container));
+    }
 
     let values = source("tools/cli/tests/ecosystem/deployment/values.yaml");
     output(helm().args(["lint", "--strict", "--values"]).arg(values).arg(source(CHART))).unwrap();
@@ -172,6 +182,57 @@ fn a_bucket_is_packed_unless_a_layout_is_set() {
 
 #[test]
 #[ignore = "needs other programs"]
+fn a_bare_off_is_refused_where_the_server_refuses_false() {
+    let render = |name: &str, value: &str| {
+        Release::render(&VALUES.replace("settings:", &format!("settings:\n  {name}: {value}")), &[])
+    };
+    let takes_off = SETTINGS.iter().filter(|variable| match variable.kind {
+        Kind::Word(words) => words.contains(&"off"),
+        _ => variable.name == SCRUB_INTERVAL.name,
+    });
+    let names: Vec<&str> = takes_off.map(|variable| variable.name).collect();
+    assert!(names.len() >= 3, "{names:?}");
+
+    for name in names {
+        let Err(refusal) = render(name, "off") else { panic!("{name} passes as a boolean") };
+        assert!(refusal.contains(name) && refusal.contains("string"), "{refusal}");
+        let release = render(name, "'off'").unwrap();
+        assert!(list(&release.container()["env"]).contains(&json!({"name": name, "value": "off"})));
+    }
+}
+
+/// `--reuse-values` replaces the chart's defaults with those of the installed release.
+#[test]
+#[ignore = "needs other programs"]
+fn values_that_an_earlier_chart_lacks_have_their_defaults() {
+    let objects = |overrides: &[&str]| Release::render(VALUES, overrides).unwrap().objects;
+    assert_eq!(objects(&["backup=null,maintenance=null,monitoring=null"]), objects(&[]));
+
+    let enabled = "backup.claimName=backups,monitoring.podMonitor=true";
+    let absent = "backup.times=null,backup.keep=null,backup.resources=null,monitoring.labels=null";
+    assert_eq!(objects(&[enabled, absent]), objects(&[enabled]));
+}
+
+#[test]
+#[ignore = "needs other programs"]
+fn the_pods_are_scraped_and_have_the_shipped_alerts() {
+    let values = "monitoring.podMonitor=true,monitoring.prometheusRule=true,monitoring.labels.a=b";
+    let release = Release::render(VALUES, &[values]).unwrap();
+    let monitor = release.find("PodMonitor", "starcite").unwrap();
+    let rule = release.find("PrometheusRule", "starcite").unwrap();
+    for object in [monitor, rule] {
+        assert_eq!(object["metadata"]["labels"]["a"], "b");
+    }
+
+    assert!(release.is_selected_by(&monitor["spec"]["selector"]["matchLabels"]));
+    let port = &monitor["spec"]["podMetricsEndpoints"][0]["port"];
+    let port = json!({"name": port, "containerPort": 4001});
+    assert!(list(&release.container()["ports"]).contains(&port), "{port}");
+    assert_eq!(rule["spec"], documents(&source("tools/package/alerts.yaml"))[0]);
+}
+
+#[test]
+#[ignore = "needs other programs"]
 fn bad_values_are_refused_by_name() {
     for (value, message) in [
         ("replicas=2", "replicas"),
@@ -187,6 +248,9 @@ fn bad_values_are_refused_by_name() {
         ("existingSecret=mine", "not both"),
         ("resources.limits.memory=null", "memory"),
         ("storage.size=large", "size"),
+        ("backup.times={3am}", "times"),
+        ("backup.keep=0", "keep"),
+        ("backup.claim=backups", "claim"),
     ] {
         let Err(refusal) = Release::render(VALUES, &[value]) else { panic!("{value} passes") };
         assert!(refusal.contains(message), "{value}: {refusal}");

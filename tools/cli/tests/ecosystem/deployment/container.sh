@@ -1,8 +1,8 @@
 # Runs a command as the first process of a container. The caller has created the namespaces.
 # The machine's /usr stands in for the base image.
 set -eu
-root=$1 place=$2 volume=$3 hosts=$4 memory_bytes=$5 mode=$6 directory=$7
-shift 7
+root=$1 place=$2 volume=$3 hosts=$4 memory_bytes=$5 mode=$6 directory=$7 mounts=$8
+shift 8
 umask 022
 
 # The machine's /proc still shows the id by which the test can signal this process.
@@ -16,6 +16,10 @@ mount --rbind /dev "$root/dev"
 mount --rbind /sys "$root/sys"
 [ -z "$volume" ] || mount --bind "$volume" "$root/data"
 [ -z "$hosts" ] || mount --bind "$hosts" "$root/etc/hosts"
+printf %s "$mounts" | while read -r access target source; do
+    mkdir -p "$root$target"
+    mount --bind -o "$access" "$source" "$root$target"
+done
 
 # A container sees its own control group at the root, in version 2 or 1.
 groups=$root/sys/fs/cgroup

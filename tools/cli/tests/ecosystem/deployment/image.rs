@@ -29,10 +29,18 @@ pub(super) struct Options {
     pub(super) environment: Vec<(String, String)>,
     /// The directory that is mounted at `/data`.
     pub(super) volume: Option<PathBuf>,
+    pub(super) mounts: Vec<Mount>,
     pub(super) hosts: Option<PathBuf>,
     pub(super) memory_bytes: Option<u64>,
     /// Runs the command without root and capabilities, on a read-only root.
     pub(super) user: Option<User>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Mount {
+    pub(super) source: PathBuf,
+    pub(super) target: String,
+    pub(super) is_read_only: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -135,6 +143,10 @@ impl Image {
         }
         engine.arg(options.memory_bytes.map_or("max".to_owned(), |bytes| bytes.to_string()));
         engine.args([if options.user.is_some() { "ro" } else { "rw" }, &self.working_directory]);
+        let line = |Mount { source, target, is_read_only }: &Mount| {
+            format!("{} {target} {}\n", if *is_read_only { "ro" } else { "rw" }, source.display())
+        };
+        engine.arg(options.mounts.iter().map(line).collect::<String>());
         if let Some(User { id, group }) = options.user {
             engine.args(["setpriv", "--no-new-privs", "--bounding-set=-all", "--clear-groups"]);
             engine.args([format!("--reuid={id}"), format!("--regid={group}")]);

@@ -1,12 +1,13 @@
 //! A stand-in for Kubernetes that runs the pods of a release as real processes.
 //!
 //! Each new pod has its own network namespace and a new address. DNS and the Service follow the
-//! pods with a delay. Environment, user, probes and hook come from the rendered objects.
+//! pods with a delay. Containers, mounts, user, probes and hook come from the rendered objects.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::{Arc, RwLock};
 use std::thread;
@@ -17,9 +18,9 @@ use rustix::process::Signal;
 use serde_json::Value;
 use services::Namespace;
 
-use super::image::{Container, Image, Options, User};
+use super::image::{Container, Image, Mount, Options, User};
 use super::release::Release;
-use super::{ip, list, number, text};
+use super::{ip, list, number, text, words};
 use crate::harness::TIMEOUT;
 use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
@@ -34,7 +35,8 @@ pub(super) type Endpoints = Arc<RwLock<Vec<SocketAddr>>>;
 
 pub(super) struct Kubernetes {
     pods: BTreeMap<u64, Pod>,
-    volumes: BTreeMap<u64, Directory>,
+    /// The volume of each claim, by its name.
+    claims: BTreeMap<String, Directory>,
     release: Rc<Release>,
     image: Image,
     /// Holds the hosts file, which stands in for DNS.
@@ -52,10 +54,12 @@ struct View {
 }
 
 struct Pod {
-    container: Container,
+    /// In the order of the release's containers.
+    containers: Vec<(Container, Options)>,
+    /// Holds the volumes of the kind `emptyDir`.
+    _scratch: Directory,
     network: Namespace,
     release: Rc<Release>,
-    options: Options,
     address: Ipv4Addr,
     probes: BTreeMap<&'static str, Probe>,
     has_started: bool,
@@ -78,7 +82,7 @@ impl Kubernetes {
         fs::write(directory.path().join("hosts"), "").expect("a file can be written");
         Kubernetes {
             pods: BTreeMap::new(),
-            volumes: BTreeMap::new(),
+            claims: BTreeMap::new(),
             release: Rc::new(release),
             image: Image::build(),
             directory,
@@ -118,15 +122,16 @@ impl Kubernetes {
     pub(super) fn add_failing_pod(&mut self, ordinal: u64) -> String {
         self.create(ordinal);
         let mut pod = self.pods.remove(&ordinal).expect("it was just created");
-        self.run_until("the added pod ends", |_| pod.container.status().is_some());
-        assert!(!pod.container.wait().success());
-        pod.container.log()
+        let (container, _) = &mut pod.containers[0];
+        self.run_until("the added pod ends", |_| container.status().is_some());
+        assert!(!container.wait().success());
+        container.log()
     }
 
     /// Replaces each pod, the last one first.
     pub(super) fn roll(&mut self) {
         for ordinal in (0..number(&self.release.set()["replicas"])).rev() {
-            self.delete(ordinal);
+            self.delete(&[ordinal]);
             self.create_pods();
             self.await_available();
         }
@@ -142,34 +147,73 @@ impl Kubernetes {
         });
     }
 
-    /// Deletes a pod as the kubelet does: the hook, then SIGTERM.
-    pub(super) fn delete(&mut self, ordinal: u64) {
-        let pod = self.pod(ordinal);
-        pod.is_deleted = true;
-        let (release, options) = (Rc::clone(&pod.release), pod.options.clone());
+    pub(super) fn release(&self) -> &Release {
+        &self.release
+    }
+
+    /// Deletes pods together as the kubelet does: the hook, then SIGTERM.
+    pub(super) fn delete(&mut self, ordinals: &[u64]) {
+        ordinals.iter().for_each(|ordinal| self.pod(*ordinal).is_deleted = true);
         self.step();
-        let hook = list(&release.container()["lifecycle"]["preStop"]["exec"]["command"]);
-        let mut hook = self.image.spawn(&options, &hook.iter().map(text).collect::<Vec<_>>());
-        self.run_until("the hook ends", |_| hook.status().is_some());
-        assert!(hook.wait().success());
+
+        let mut hooks = Vec::new();
+        for Pod { release, containers, .. } in self.pods.values().filter(|pod| pod.is_deleted) {
+            let hook = words(&release.container()["lifecycle"]["preStop"]["exec"]["command"]);
+            if !hook.is_empty() {
+                hooks.push(self.image.spawn(&containers[0].1, &hook));
+            }
+        }
+        self.run_until("the hooks end", |_| hooks.iter_mut().all(|hook| hook.status().is_some()));
+        assert!(hooks.iter_mut().all(|hook| hook.wait().success()));
+
         // On a busy machine, this thread may be late with a view that was due during the hook.
         self.step();
-        self.pod(ordinal).container.signal(Signal::TERM);
-        self.run_until("the pod ends", |cluster| cluster.pod(ordinal).container.status().is_some());
-        assert!(self.pod(ordinal).container.wait().success());
-        self.pods.remove(&ordinal);
+        self.deleted_containers().for_each(|container| container.signal(Signal::TERM));
+        self.run_until("the pods end", |cluster| {
+            cluster.deleted_containers().all(|container| container.status().is_some())
+        });
+        assert!(self.deleted_containers().all(|container| container.wait().success()));
+        self.pods.retain(|_, pod| !pod.is_deleted);
     }
 
-    pub(super) fn delete_volume(&mut self, ordinal: u64) {
-        assert!(!self.pods.contains_key(&ordinal), "no pod uses the volume");
-        self.volumes.remove(&ordinal);
+    /// The ordinals of the existing pods.
+    pub(super) fn ordinals(&self) -> Vec<u64> {
+        self.pods.keys().copied().collect()
     }
 
-    /// Runs a command as `kubectl exec` does.
-    pub(super) fn exec(&self, ordinal: u64, words: &[&str]) -> Result<String, String> {
-        let Pod { network, options, .. } = &self.pods[&ordinal];
+    /// Ends a pod at once, as the loss of its host does.
+    pub(super) fn kill(&mut self, ordinal: u64) {
+        self.pods.remove(&ordinal).expect("the pod exists");
+    }
+
+    /// The directory of a claim, which is created if it is missing.
+    pub(super) fn claim(&mut self, name: &str) -> &Path {
+        let group = user(&self.release).group;
+        self.claims.entry(name.to_owned()).or_insert_with(|| empty_volume(group)).path()
+    }
+
+    pub(super) fn delete_claim(&mut self, name: &str) {
+        let volume = self.claims.remove(name).expect("the claim exists");
+        let containers = self.pods.values().flat_map(|pod| &pod.containers);
+        let mut mounts = containers.flat_map(|(_, options)| &options.mounts);
+        assert!(mounts.all(|mount| mount.source != volume.path()), "no pod uses {name}");
+    }
+
+    /// Runs a command as `kubectl exec` does, in the named container or else the first.
+    pub(super) fn exec(
+        &self,
+        ordinal: u64,
+        container: Option<&str>,
+        words: &[&str],
+    ) -> Result<String, String> {
+        let pod = &self.pods[&ordinal];
+        let (_, options) = pod.container(container);
         let image = &self.image;
-        network.inside(|| image.run(options, words)).expect("the pod has a network")
+        pod.network.inside(|| image.run(options, words)).expect("the pod has a network")
+    }
+
+    pub(super) fn log(&self, ordinal: u64, container: Option<&str>) -> String {
+        self.pods[&ordinal].container(container).0.log()
     }
 
     /// Runs probes, DNS and the Service until a condition holds.
@@ -189,41 +233,54 @@ impl Kubernetes {
         self.pods.get_mut(&ordinal).expect("the pod exists")
     }
 
+    fn deleted_containers(&mut self) -> impl Iterator<Item = &mut Container> {
+        let pods = self.pods.values_mut().filter(|pod| pod.is_deleted);
+        pods.flat_map(|pod| &mut pod.containers).map(|(container, _)| container)
+    }
+
     fn create(&mut self, ordinal: u64) {
         self.pods_created += 1;
         let address = Ipv4Addr::new(192, 0, 2, 1 + self.pods_created);
         let (release, device) = (Rc::clone(&self.release), format!("pod{}", self.pods_created));
-        let security = &release.pod()["securityContext"];
-        let id = |field: &str| security[field].as_u64().unwrap_or(ASSIGNED_ID);
-        let user = User { id: id("runAsUser"), group: id("runAsGroup") };
-        assert_eq!(id("fsGroup"), user.group);
-        assert_eq!(release.container()["volumeMounts"][0]["mountPath"], "/data");
-        let volume = self.volumes.entry(ordinal).or_insert_with(|| empty_volume(user.group));
-        let memory = text(&release.container()["resources"]["limits"]["memory"]);
-        let gibibytes: u64 = memory.trim_end_matches("Gi").parse().expect("a limit in Gi");
-        let options = Options {
-            environment: environment(&release, ordinal, address),
-            volume: Some(volume.path().to_owned()),
-            hosts: Some(self.directory.path().join("hosts")),
-            memory_bytes: Some(gibibytes << 30),
-            user: Some(user),
-        };
-        let arguments: Vec<&str> = list(&release.container()["args"]).iter().map(text).collect();
+        let scratch = Directory::for_server();
+        let mut starts = Vec::new();
+        for container in release.containers() {
+            let mount = |mount: &Value| Mount {
+                source: self.volume(ordinal, &mount["name"], scratch.path()),
+                target: text(&mount["mountPath"]).to_owned(),
+                is_read_only: mount["readOnly"] == true,
+            };
+            let bytes = |limit: &str| -> u64 {
+                limit.trim_end_matches("Gi").parse::<u64>().expect("a limit in Gi") << 30
+            };
+            let options = Options {
+                environment: environment(&release, container, ordinal, address),
+                volume: None,
+                mounts: list(&container["volumeMounts"]).iter().map(mount).collect(),
+                hosts: Some(self.directory.path().join("hosts")),
+                memory_bytes: container["resources"]["limits"]["memory"].as_str().map(bytes),
+                user: Some(user(&release)),
+            };
+            starts.push((command_line(&self.image, container, &options), options));
+        }
+
         let (image, host) = (&self.image, rustix::thread::gettid().as_raw_nonzero());
         let network = Namespace::new().expect("the machine allows network namespaces");
-        let container = network.inside(|| {
+        let containers = network.inside(|| {
             ip("link set lo up");
             ip(&format!("link add name eth0 type veth peer name {device} netns {host}"));
             ip(&format!("address add {address}/24 dev eth0"));
             ip("link set eth0 up");
-            image.start(&options, &arguments)
+            let start =
+                |(words, options): (Vec<String>, _)| (image.spawn(&options, &words), options);
+            starts.into_iter().map(start).collect()
         });
         ip(&format!("link set {device} master pods up"));
         let pod = Pod {
-            container: container.expect("the namespace can be entered"),
+            containers: containers.expect("the namespace can be entered"),
+            _scratch: scratch,
             network,
             release,
-            options,
             address,
             probes: BTreeMap::new(),
             has_started: false,
@@ -231,6 +288,24 @@ impl Kubernetes {
             is_deleted: false,
         };
         self.pods.insert(ordinal, pod);
+    }
+
+    /// The directory of a pod's volume.
+    fn volume(&mut self, ordinal: u64, name: &Value, scratch: &Path) -> PathBuf {
+        let release = Rc::clone(&self.release);
+        if release.set()["volumeClaimTemplates"][0]["metadata"]["name"] == *name {
+            return self.claim(&format!("{}-starcite-{ordinal}", text(name))).to_owned();
+        }
+
+        let volume = list(&release.pod()["volumes"]).iter().find(|volume| volume["name"] == *name);
+        let volume = volume.expect("the pod has the volume");
+        if volume["emptyDir"].is_null() {
+            return self.claim(text(&volume["persistentVolumeClaim"]["claimName"])).to_owned();
+        }
+        let directory = scratch.join(text(name));
+        fs::create_dir_all(&directory).expect("a folder can be created");
+        share(&directory, user(&release).group);
+        directory
     }
 
     fn step(&mut self) {
@@ -265,7 +340,7 @@ impl Kubernetes {
                 view.hosts += &format!("{} starcite-{ordinal}.{domain}.chat.svc\n", pod.address);
             }
             if is_ready || clients["publishNotReadyAddresses"] == true {
-                view.endpoints.push(pod.port(&clients["ports"][0]["targetPort"]));
+                view.endpoints.extend(pod.port(&clients["ports"][0]["targetPort"]));
             }
         }
         view
@@ -273,9 +348,17 @@ impl Kubernetes {
 }
 
 impl Pod {
+    fn container(&self, name: Option<&str>) -> &(Container, Options) {
+        let is_wanted = |container: &Value| name.is_none_or(|name| container["name"] == name);
+        let index = self.release.containers().iter().position(is_wanted);
+        &self.containers[index.unwrap_or_else(|| panic!("the pod has no container {name:?}"))]
+    }
+
     /// Runs the probes that are due. No test gives the kubelet a reason to restart a container.
     fn supervise(&mut self) {
-        assert_eq!(self.container.status(), None, "the container has ended");
+        for (container, _) in &mut self.containers {
+            assert_eq!(container.status(), None, "a container has ended");
+        }
         if !self.has_started {
             let verdict = self.probe("startupProbe");
             assert_ne!(verdict, Some(false), "the startup probe fails");
@@ -291,8 +374,12 @@ impl Pod {
     /// Runs a probe. Returns `None` if it is not due, or has failed less often than its threshold.
     fn probe(&mut self, name: &'static str) -> Option<bool> {
         let settings = &self.release.container()[name];
+        if settings.is_null() {
+            return Some(true);
+        }
+
         let seconds = |field: &str| Duration::from_secs(number(&settings[field]));
-        let address = self.port(&settings["httpGet"]["port"]);
+        let address = self.port(&settings["httpGet"]["port"]).expect("the container has the port");
         let probe = self.probes.entry(name).or_insert(Probe { due: Instant::now(), failures: 0 });
         if Instant::now() < probe.due {
             return None;
@@ -307,35 +394,70 @@ impl Pod {
         (passes || number(&settings["failureThreshold"]) <= probe.failures).then_some(passes)
     }
 
-    /// The address of a named port.
-    fn port(&self, name: &Value) -> SocketAddr {
+    /// The address of a named port. A Service skips a pod that lacks its port.
+    fn port(&self, name: &Value) -> Option<SocketAddr> {
         let port = list(&self.release.container()["ports"]).iter().find(|it| it["name"] == *name);
-        let port = number(&port.expect("the container has the port")["containerPort"]);
-        SocketAddr::from((self.address, u16::try_from(port).expect("a port has 16 bits")))
+        let port = number(&port?["containerPort"]);
+        Some(SocketAddr::from((self.address, u16::try_from(port).expect("a port has 16 bits"))))
     }
 }
 
-/// A new file system as the kubelet mounts it: root owns it, and `fsGroup` may write.
+fn user(release: &Release) -> User {
+    let id = |field: &str| release.pod()["securityContext"][field].as_u64().unwrap_or(ASSIGNED_ID);
+    assert_eq!(id("fsGroup"), id("runAsGroup"));
+    User { id: id("runAsUser"), group: id("runAsGroup") }
+}
+
+/// A new file system as the kubelet mounts it.
 fn empty_volume(group: u64) -> Directory {
     let volume = Directory::for_server();
-    let group = u32::try_from(group).expect("a group has 32 bits");
-    fs::create_dir(volume.path().join("lost+found")).expect("a folder can be created");
-    chown(volume.path(), Some(0), Some(group)).expect("root can change an owner");
-    fs::set_permissions(volume.path(), fs::Permissions::from_mode(0o2775)).expect("and a mode");
+    let lost_and_found = volume.path().join("lost+found");
+    fs::create_dir(&lost_and_found).expect("a folder can be created");
+    share(volume.path(), group);
+    share(&lost_and_found, group);
     volume
 }
 
-fn environment(release: &Release, ordinal: u64, address: Ipv4Addr) -> Vec<(String, String)> {
+/// Root owns the folder, and `fsGroup` may write.
+fn share(folder: &Path, group: u64) {
+    let group = u32::try_from(group).expect("a group has 32 bits");
+    chown(folder, Some(0), Some(group)).expect("root can change an owner");
+    fs::set_permissions(folder, fs::Permissions::from_mode(0o2775)).expect("and a mode");
+}
+
+/// A container's command and arguments, with the kubelet's expansion of `$(VARIABLE)` and `$$`.
+fn command_line(image: &Image, container: &Value, options: &Options) -> Vec<String> {
+    let mut line = words(&container["command"]);
+    if line.is_empty() {
+        line.extend(image.entry_point.iter().map(String::as_str));
+    }
+    line.extend(words(&container["args"]));
+
+    let expand = |word: &str| {
+        let variables = options.environment.iter();
+        variables.fold(word.replace("$$", "$"), |word, (name, value)| {
+            word.replace(&format!("$({name})"), value)
+        })
+    };
+    line.into_iter().map(expand).collect()
+}
+
+fn environment(
+    release: &Release,
+    container: &Value,
+    ordinal: u64,
+    address: Ipv4Addr,
+) -> Vec<(String, String)> {
     assert_eq!(release.pod()["enableServiceLinks"], false, "Services add no variables");
     let mut variables = Vec::new();
-    for reference in list(&release.container()["envFrom"]) {
+    for reference in list(&container["envFrom"]) {
         let secret = release.find("Secret", text(&reference["secretRef"]["name"]));
         for (name, value) in secret.expect("the Secret exists")["data"].as_object().expect("keys") {
             let value = BASE64_STANDARD.decode(text(value)).expect("a Secret is in Base64");
             variables.push((name.clone(), String::from_utf8(value).expect("it is text")));
         }
     }
-    for variable in list(&release.container()["env"]) {
+    for variable in list(&container["env"]) {
         let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
             None => text(&variable["value"]).to_owned(),
             Some("metadata.name") => format!("starcite-{ordinal}"),

@@ -47,18 +47,18 @@ fn one_node_grows_to_three_which_replace_its_lost_volume() {
         // the operator delete the first pod.
         cluster.upgrade(three);
         cluster.create_pods();
-        cluster.delete(0);
+        cluster.delete(&[0]);
         cluster.create_pods();
         cluster.await_available();
-        cluster.exec(0, &["starcite", "ops", "members", "wait"]).unwrap();
+        cluster.exec(0, None, &["starcite", "ops", "members", "wait"]).unwrap();
 
         under_load(&endpoints, || {
-            cluster.delete(0);
-            cluster.delete_volume(0);
+            cluster.delete(&[0]);
+            cluster.delete_claim("data-starcite-0");
             cluster.create_pods();
             cluster.await_available();
             // Once it is ready, the new member is part of the quorum.
-            cluster.delete(1);
+            cluster.delete(&[1]);
         });
         assert_eq!(client(&endpoints).events(&id).len(), 3);
     });

@@ -60,9 +60,13 @@ impl Release {
         &self.set()["template"]["spec"]
     }
 
+    pub(super) fn containers(&self) -> &[Value] {
+        list(&self.pod()["containers"])
+    }
+
+    /// The container that `kubectl` chooses by default.
     pub(super) fn container(&self) -> &Value {
-        let [container] = list(&self.pod()["containers"]) else { panic!("one container") };
-        container
+        &self.containers()[0]
     }
 
     /// Whether a selector's labels match the pods.

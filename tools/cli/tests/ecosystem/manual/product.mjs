@@ -9,7 +9,7 @@ import { test } from "node:test"
 import { parseEnv } from "node:util"
 import { Starcite } from "../../../../clients/typescript/starcite.js"
 import { eventually, launch } from "../../../../clients/typescript/test/ai/browser.js"
-import { freePort } from "../../../../clients/typescript/test/server.js"
+import { freePort, numbers } from "../../../../clients/typescript/test/server.js"
 
 const NEXT = createRequire(resolve("package.json")).resolve("next/dist/bin/next")
 
@@ -18,6 +18,7 @@ const texts = selector => `${all(selector)}.map(node => node.textContent)`
 const TITLES = texts("nav a")
 const PARTS = texts("article:not([data-status=queued]) :is(.text, .tool)")
 const QUEUED = texts("[data-status=queued] .text")
+const FOCUSED = "document.activeElement.ariaLabel ?? document.activeElement.textContent"
 const IS_IDLE = `!document.querySelector("[aria-busy=true]")`
 /** The stand-in model takes a tenth of a second for each word. */
 const words = count => Array.from({ length: count }, (_, index) => `w${index}`).join(" ")
@@ -40,7 +41,8 @@ class Page {
   /** Presses the last button or link of this name. */
   async click(name) {
     const isNamed = `node => (node.ariaLabel ?? node.textContent) === ${JSON.stringify(name)}`
-    await this.tab.until(`(${all("button:enabled, a")}.findLast(${isNamed}).click(), true)`)
+    const press = "node => (node.focus(), node.click(), true)"
+    await this.tab.until(`(${press})(${all("button:enabled, a")}.findLast(${isNamed}))`)
   }
 
   async press(name) {
@@ -88,6 +90,15 @@ class Page {
 
   chatId() {
     return this.tab.run(`location.pathname.match(/^\\/chat\\/(.+)/)[1]`)
+  }
+
+  /** The browser of the tests shows every tab. */
+  setHidden(isHidden) {
+    return this.tab.run(`void (
+      Object.defineProperty(document, "hidden", { value: ${isHidden}, configurable: true }),
+      Object.defineProperty(document, "visibilityState", { value: "${isHidden ? "hidden" : "visible"}", configurable: true }),
+      document.dispatchEvent(new Event("visibilitychange"))
+    )`)
   }
 
   /** Fails the requests whose URL matches, until the page calls `repair`. */
@@ -200,6 +211,7 @@ test("the production build works", async context => {
     })(fetch)`)
     await page.rename("Trip")
     await tab.until(TITLES, ["Trip"])
+    await tab.until("document.title", "Trip")
     await page.press("Regenerate")
     await tab.until(PARTS, ["My secret", "Answer 2 to: My secret"])
     await tab.until(texts("output"), ["2 / 2"])
@@ -208,6 +220,11 @@ test("the production build works", async context => {
     await page.press("Edit")
     await page.submit("edited", "Hello", "Save")
     await tab.until(PARTS, ["Hello", "Answer 3 to: Hello"])
+    await tab.until(FOCUSED, "Message")
+    await tab.until(texts(".spoken"), ["Answer 3 to: Hello"])
+    await tab.run("void (navigator.clipboard.writeText = async text => (window.copied = text))")
+    await page.press("Copy")
+    await tab.until("window.copied", "Answer 3 to: Hello")
     await page.press("Like")
     await tab.until(`${all("[aria-pressed=true]")}.length`, 1)
     await page.press("Share")
@@ -222,6 +239,7 @@ test("the production build works", async context => {
       await html("ann", `/chat/${id}`),
       /<p class="text">Hello<\/p>.*<p>Answer 3 to: Hello<\/p>/s,
     )
+    assert.match(await html("ann", `/chat/${id}`), /<title>Trip<\/title>/)
     const foreign = await request("bob", `/chat/${id}`)
     assert.equal(foreign.status, 404)
     assert.doesNotMatch(await foreign.text(), /Hello/)
@@ -234,20 +252,27 @@ test("the production build works", async context => {
     await page.open(`/chat/${id}`)
     await tab.until(TITLES, ["Trip"])
     await page.press("Approve")
-    await page.endsWith("book Booked a hotel in Oslo.", "The tool call is complete.")
+    await page.endsWith("book ResultBooked a hotel in Oslo.", "The tool call is complete.")
+    await tab.until(FOCUSED, "Message")
+    assert.equal(await tab.run(`document.querySelector(".tool pre").checkVisibility()`), false)
     await page.ask("book")
     await page.press("Deny")
     await page.endsWith("book Denied", "The tool call is complete.")
     await page.ask("timeZone")
     await page.press("Send my time zone")
     const zone = await tab.run("Intl.DateTimeFormat().resolvedOptions().timeZone")
-    await page.endsWith(`timeZone ${zone}`, "The tool call is complete.")
+    await page.endsWith(`timeZone Result${zone}`, "The tool call is complete.")
   })
 
   await step("Markdown, scrolling, and no image from elsewhere", async () => {
+    await page.ask("Markdown")
+    await tab.until(texts(".reasoning, .sources a"), [
+      "ReasoningA weekend fits into a table.",
+      "Oslo",
+    ])
     await page.ask("**bold** ![](/beacon) <img src=/beacon> end")
     await page.endsWith("Re: bold  <img src=/beacon> end")
-    assert.deepEqual(await tab.run(texts("article :is(strong, img)")), ["bold"])
+    assert.deepEqual(await tab.run(texts("article :is(strong, img)")), ["opera house", "bold"])
     const isVisible = `${all("article")}.at(-1).getBoundingClientRect().bottom <= document.querySelector(".composer").offsetTop`
     await tab.until(isVisible)
     await tab.run(`document.querySelector("article").scrollIntoView()`)
@@ -281,6 +306,7 @@ test("the production build works", async context => {
     await page.refuse(/api\/chat/)
     await page.ask("Again")
     await tab.until(texts("small"), ["Not sent"])
+    await tab.until(texts("main [role=alert]"), ["Something went wrong. Please try again."])
     await tab.run("repair()")
     await page.press("Retry")
     await page.endsWith("Read", "Re: [file] Read", "Again", "Re: Again")
@@ -298,8 +324,15 @@ test("the production build works", async context => {
     await page.ask(words(2000))
     await page.isAnswering()
     assert.match(await html("ann", `/chat/${chat}`), /<p>Answer \d+ to: w0 w1/)
+    await tab.beforeLoad(`new MutationObserver(() => {
+      const isShown = /Answer \\d+ to: w0/.test(document.querySelector("main")?.textContent)
+      window.wasBlank ||= window.wasShown && !isShown
+      window.wasShown ||= isShown
+    }).observe(document, { subtree: true, childList: true, characterData: true })`)
     await page.open(`/chat/${chat}`)
+    await tab.until(`${all("article")}.at(-1).dataset.status`, "streaming")
     await tab.until(IS_IDLE, false)
+    assert.deepEqual(await tab.run("[wasShown, !!wasBlank]"), [true, false])
     await page.submit("text", "Next", "Send")
     await page.submit("text", "Never", "Send")
     await tab.until(QUEUED, ["Next", "Never"])
@@ -307,9 +340,52 @@ test("the production build works", async context => {
     await tab.until(QUEUED, ["Next"])
     assert.deepEqual(await runEnds(chat), ["done", "done"])
 
+    await page.newChat()
+    const isLeavingAllowed = `dispatchEvent(new Event("beforeunload", { cancelable: true }))`
+    assert.equal(await tab.run(isLeavingAllowed), false)
+    await page.click("Read")
+    await tab.until(QUEUED, ["Next"])
     await page.click("Stop")
     await page.endsWith("Next", "Re: Next")
     await eventually(() => runEnds(chat), ["done", "done", "stopped", "done"])
+    await tab.until(FOCUSED, "Message")
+    assert.equal(await tab.run(isLeavingAllowed), true)
+  })
+
+  await step("Stop works beside hidden tabs, which catch up when they are shown", async () => {
+    const chat = await page.chatId()
+    const hidden = [new Page(await openTab(), url), new Page(await openTab(), url)]
+    for (const other of hidden) {
+      await other.tab.beforeLoad(`(real => {
+        window.streams = 0
+        window.fetch = (url, options) => {
+          if (options?.headers?.accept === "text/event-stream") {
+            streams++
+            options.signal.addEventListener("abort", () => streams--)
+          }
+          return real(url, options)
+        }
+      })(fetch)`)
+      await other.open(`/chat/${chat}`)
+      await other.tab.until("streams", 2)
+      await other.tab.until(TITLES, ["Read", "Oslo"])
+      await other.setHidden(true)
+      await other.tab.until("streams", 0)
+    }
+    await page.ask(words(2000))
+    await page.isAnswering()
+    await page.click("Stop")
+    await eventually(async () => (await runEnds(chat)).slice(4), ["stopped"])
+    await page.ask("Last")
+    await backend.session(chat).update({ title: "Renamed" })
+    await page.endsWith("Re: Last")
+    assert.deepEqual(await hidden[0].tab.run(`[${TITLES}[0], ${PARTS}.at(-2)]`), ["Read", "Next"])
+
+    await hidden[0].setHidden(false)
+    await hidden[0].endsWith("Last", "Re: Last")
+    await hidden[0].tab.until(TITLES, ["Renamed", "Oslo"])
+    await backend.session(chat).update({ title: "Read" })
+    for (const other of hidden) await other.tab.open("about:blank")
   })
 
   await step("a guest reads only the text of a shared chat", async () => {
@@ -381,6 +457,44 @@ test("the production build works", async context => {
     await tab.until(TITLES, ["Read"])
     await tab.until("location.pathname", "/")
     await eventually(async () => (await request("", link)).status, 404)
+  })
+
+  await step("many chats, a long one, and the keyboard", async () => {
+    const owner = { tenant_id: "acme", id: "ann", type: "user" }
+    await Promise.all(numbers(58).map(n => backend.create({ owner, title: `Chat ${n}` })))
+    const long = await backend.create({ owner, title: "Long" })
+    await long.appendBatch(
+      numbers(110).map(position => {
+        const message = {
+          id: `m${position}`,
+          role: "user",
+          parts: [{ type: "text", text: `m${position}` }],
+        }
+        return { type: "ai.message", payload: { position, message } }
+      }),
+    )
+    await page.click("More chats")
+    await tab.until(`${TITLES}.length`, 60)
+
+    await page.click("Long")
+    const top = `Math.round(${all(".text")}.find(node => node.textContent === "m60").getBoundingClientRect().top)`
+    await tab.until(`(${all(".column > button")}[0].scrollIntoView(), ${PARTS}.length)`, 50)
+    // The browser chooses its scroll anchor when it renders.
+    await tab.run("new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))")
+    const before = await tab.run(top)
+    await page.click("Older messages")
+    await tab.until(`${PARTS}.length`, 100)
+    assert.equal(await tab.run(top), before)
+
+    await page.click("Skip to the message field")
+    await tab.until(FOCUSED, "Message")
+    await page.click("Chats")
+    await tab.until(`document.querySelector(".shell").dataset.open`, "true")
+    await tab.until(
+      `(dispatchEvent(new KeyboardEvent("keydown", { key: "Escape" })), document.querySelector(".shell").dataset.open)`,
+      "false",
+    )
+    await page.newChat()
   })
 
   await step("a SIGTERM lets an answer finish", async () => {

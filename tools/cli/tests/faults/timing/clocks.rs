@@ -31,14 +31,15 @@ fn time(offset_seconds: i64) -> String {
     Micros(now.saturating_add_signed(offset_seconds) * 1_000_000).to_string()
 }
 
-/// Moves a clock far away, and waits until a session is created with the wrong time.
-fn jump_far(clock: &FakeClock, offset_seconds: i64) {
+/// Moves a clock far away. Its node must give up its groups, and date no session until then.
+fn jump_far(fleet: &Fleet, node: usize, clock: &FakeClock, offset_seconds: i64) {
     clock.set_offset(offset_seconds);
-    let wrong = time(offset_seconds - DAY_SECONDS)..time(offset_seconds + DAY_SECONDS);
+    let right = time(-DAY_SECONDS)..time(DAY_SECONDS);
     let mut caller = Caller::new();
-    until("the node uses the wrong time", || {
+    until("the node leads nothing", || {
         let row = caller.post("/v1/sessions", &json!({}), &[201]).1;
-        wrong.contains(&row["created_at"].as_str().expect("a time").to_owned())
+        assert!(right.contains(&row["created_at"].as_str().expect("a time").to_owned()), "{row}");
+        fleet.led(node) == 0
     });
     rest(FAR_MS);
 }
@@ -86,19 +87,29 @@ fn clocks_that_jump_lose_nothing_and_expire_nothing() {
             }
             clocks.iter().for_each(|clock| clock.set_offset(0));
         });
+        // The next wrong clock is detected only if the nodes know that the others agree again.
+        rest(FAR_MS);
+        until("the clocks agree", || !stage.fleet.run(0, &["status"]).1.contains("clocks differ"));
         let node = dice.index(NODES);
         let (name, clock) = (NAMES[node], &clocks[node]);
-        stage.phase(format!("{name} is 40 days ahead"), |_| jump_far(clock, FAR_SECONDS));
+        stage.phase(format!("{name} is 40 days ahead"), |stage| {
+            jump_far(&stage.fleet, node, clock, FAR_SECONDS);
+        });
         check_expiring();
-        stage.phase(format!("{name} is 40 days behind"), |_| jump_far(clock, -FAR_SECONDS));
+        stage.phase(format!("{name} is 40 days behind"), |stage| {
+            jump_far(&stage.fleet, node, clock, -FAR_SECONDS);
+        });
         check_expiring();
         // The new process seems older than the one that it replaces.
         stage.phase_and_ready(format!("{name} restarts in the past"), |stage| {
             stage.kill("a node died whose clock was behind", &[node]);
             stage.fleet.spawn(node);
+            until("its clock is reported", || {
+                stage.fleet.run(node, &["status"]).1.contains("behind those of most nodes")
+            });
+            clock.set_offset(0);
         });
         remove_shared_memory(&stage.fleet);
-        clock.set_offset(0);
         check_expiring();
     }
     stage.finish();

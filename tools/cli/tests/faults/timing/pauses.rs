@@ -6,6 +6,7 @@ use rustix::process::Signal;
 
 use crate::fleet::{Fleet, NAMES};
 use crate::ground::{rest, seed, size};
+use crate::harness::wait::until;
 use crate::judge;
 use crate::stage::Stage;
 use crate::switch::NODES;
@@ -33,9 +34,19 @@ fn paused(stage: &mut Stage, nodes: &[usize], meanwhile: impl FnOnce(&mut Stage)
     nodes.iter().for_each(|node| stage.fleet.nodes[*node].signal(Signal::CONT));
 }
 
+/// The first node from `first` on that leads a group. On a busy machine, slow nodes keep giving
+/// their groups away, so a drill cannot wait for a balance.
+fn find_leader(fleet: &Fleet, first: usize) -> usize {
+    let mut leader = None;
+    until("a node leads", || {
+        leader = (first..first + NODES).map(|node| node % NODES).find(|node| fleet.led(*node) > 0);
+        leader.is_some()
+    });
+    leader.expect("the wait has ended")
+}
+
 /// Pauses a leader until the others have replaced it, and have closed their connections to it.
 fn pause_long(stage: &mut Stage, node: usize) {
-    stage.fleet.await_order();
     let at = stage.record.now();
     paused(stage, &[node], |stage| {
         rest(1_000 * size("DRILL_SECONDS", 5));
@@ -61,7 +72,7 @@ fn paused_nodes_lose_and_repeat_nothing() {
     let mut stage = Stage::prepared("pauses", add_archive);
     let mut dice = Dice::new(seed(), Salt(17));
     for _ in 0..size("DRILL_ROUNDS", 1) {
-        let node = dice.index(NODES);
+        let node = find_leader(&stage.fleet, dice.index(NODES));
         stage.phase_and_ready(format!("a long pause of {}", NAMES[node]), |stage| {
             pause_long(stage, node);
         });

@@ -4,15 +4,11 @@
 //! on the test's processes and settings. All other commands run in a shell, with the node's paths.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use super::site::{AFFECTED, NODES, Site};
 
-const PAGE: &str = "../../docs/operating/disasters.md";
-/// The line with which the page gives each command the node's settings.
-const SETUP: &str =
-    r#"starcite() { command starcite "$@" --env-file /etc/starcite/starcite.env; }"#;
+const PAGE: &str = include_str!("../../../../../docs/operating/disasters.md");
 
 /// What the commands of a section have printed.
 #[derive(Debug, Default)]
@@ -46,11 +42,8 @@ impl Transcript {
 
 /// Runs the section with this heading.
 pub(super) fn follow(site: &mut Site, heading: &str) -> Transcript {
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE));
-    let page = page.expect("there is such a page");
-    assert!(page.contains(SETUP));
     let mut transcript = Transcript::default();
-    for (nodes, commands) in steps(&page, heading) {
+    for (nodes, commands) in steps(heading) {
         for node in nodes {
             commands.iter().for_each(|command| run(site, node, command, &mut transcript));
         }
@@ -58,13 +51,25 @@ pub(super) fn follow(site: &mut Site, heading: &str) -> Transcript {
     transcript
 }
 
-/// The nodes and the commands of each step.
-fn steps(page: &str, heading: &str) -> Vec<(Vec<usize>, Vec<String>)> {
-    let (_, section) = page.split_once(&format!("## {heading}\n")).expect("the page has it");
+/// Runs commands on the affected node, in the shell that the page has prepared.
+pub(super) fn enter(site: &mut Site, commands: &str) -> Transcript {
+    let mut transcript = Transcript::default();
+    commands.lines().for_each(|command| run(site, AFFECTED, command, &mut transcript));
+    transcript
+}
+
+/// The commands of a section, each on one line.
+pub(super) fn commands(heading: &str) -> String {
+    let (_, section) = PAGE.split_once(&format!("## {heading}\n")).expect("the page has it");
     let section = section.split("\n##").next().unwrap_or_default().replace("\\\n", "");
     let blocks = section.split("\n```").skip(1).step_by(2);
+    blocks.filter_map(|block| block.strip_prefix("sh\n")).collect::<Vec<_>>().join("\n")
+}
+
+/// The nodes and the commands of each step.
+fn steps(heading: &str) -> Vec<(Vec<usize>, Vec<String>)> {
     let mut steps: Vec<(Vec<usize>, Vec<String>)> = Vec::new();
-    for line in blocks.filter_map(|block| block.strip_prefix("sh\n")).flat_map(str::lines) {
+    for line in commands(heading).lines() {
         match line.strip_prefix("# On ") {
             Some("every node" | "each node in turn") => steps.push(((0..NODES).collect(), vec![])),
             Some("one node" | "the affected node" | "the surviving node") => {
@@ -90,7 +95,7 @@ fn run(site: &mut Site, node: usize, line: &str, transcript: &mut Transcript) {
             site.start(node);
         }
         ("editor /etc/starcite/starcite.env", "name an empty archive") => site.change_archive(node),
-        ("apt install --allow-downgrades ./starcite_0.5.0*.deb", _) => site.downgrade(node),
+        ("apt install --allow-downgrades ./starcite_0.6.0*.deb", _) => site.downgrade(node),
         (command, _) => {
             let output = shell(site, node, command).output().expect("there is a shell");
             transcript.text += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat());
@@ -119,7 +124,8 @@ fn shell(site: &Site, node: usize, command: &str) -> Command {
         assert!(known.is_some() || !word.starts_with('/'), "the test has no place for {word}");
         known.unwrap_or_else(|| word.to_owned())
     };
-    let words: Vec<String> = format!("{SETUP}; {command}").split(' ').map(place).collect();
+    let script = format!("{}\n{command}", commands("Before you begin"));
+    let words: Vec<String> = script.split(' ').map(place).collect();
     let settings = server.command();
     let settings = settings
         .get_envs()

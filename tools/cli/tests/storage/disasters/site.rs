@@ -171,12 +171,7 @@ impl Site {
             until("events leave the disk", || {
                 bytes as f64 <= metric(&node.ops_api(), "starcite_archive_evicted_bytes_total")
             });
-            // Until the next checkpoint, a backup or a restart still finds the events on the disk.
-            until(&format!("a checkpoint has the eviction of {id}"), || {
-                let output = node.command().args(["inspect", "session", id]).output();
-                let output = output.expect("the binary can be started");
-                String::from_utf8_lossy(&output.stdout).contains("events from 1 in archive")
-            });
+            node.await_durable_eviction(id);
         }
     }
 

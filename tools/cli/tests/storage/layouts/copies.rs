@@ -84,6 +84,23 @@ fn a_backup_changes_nothing_in_a_database() {
     a_copy_changes_nothing(&Archive::postgres("copied"), true);
 }
 
+#[test]
+#[ignore = "slow"]
+fn status_advises_no_restore_right_after_one() {
+    let archive = Archive::local("v1");
+    let mut lost = archive.start(&[]);
+    archive.await_events("ada", &chat(&lost, "ada", 1).1);
+    lost.kill();
+    // The node checks again after a flush interval.
+    let new = archive.start(&[("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "3000")]);
+    await_status(&new, "has not restored, such as ada;");
+
+    let (is_done, said) = command(&archive, Some(&new), &["restore", "--all"]);
+    assert!(is_done, "{said}");
+    let (_, status) = run(&new, &["status"]);
+    assert!(!status.contains("has not restored"), "{status}");
+}
+
 /// Only the layout `packed`, which the stray may switch to, can store both sessions of an id.
 fn an_empty_start_hides_nothing(archive: &Archive, stray_layout: &str) {
     let mut real = archive.start(&[]);

@@ -157,6 +157,24 @@ fn an_idle_chat_leaves_whole_and_opens_with_two_requests() {
 
 #[test]
 #[ignore = "slow"]
+fn a_list_shows_the_new_event_of_an_evicted_chat_while_the_archive_hangs() {
+    let store = MemoryStore::start(Rules { lists: Lists::Full, ..Rules::PLAIN });
+    let mut server = with_idle_chats(&Archive::bucket(&store, "packed"));
+    server.await_durable_eviction("appended");
+    // The restart empties the cache.
+    server.kill();
+    server.run();
+    let api = server.api();
+
+    store.hold_all();
+    api.append("appended", &json!({"type": "t", "payload": {}})).expect(201);
+    let list = api.get("/v1/sessions?limit=1&include=last_event").expect(200);
+    store.release();
+    assert_eq!(list["sessions"][0]["last_event"]["seq"], 31, "{list}");
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_idle_chat_leaves_whole_for_postgres_and_reads_back() {
     let server = with_idle_chats(&Archive::postgres("idle_chats"));
     let api = server.api();

@@ -44,6 +44,7 @@ of_releases! {
     fourth "0.3.0"
     fifth "0.4.0"
     sixth "0.5.0"
+    seventh "0.6.0"
 }
 
 #[test]
@@ -52,6 +53,7 @@ fn a_packed_archive_is_read_continued_and_erased() {
     it_is_read_continued_and_erased("0.3.0-packed", "packed");
     it_is_read_continued_and_erased("0.4.0-packed", "packed");
     it_is_read_continued_and_erased("0.5.0-packed", "packed");
+    it_is_read_continued_and_erased("0.6.0-packed", "packed");
 }
 
 #[test]
@@ -60,6 +62,7 @@ fn the_events_of_a_packed_archive_are_redacted() {
     its_events_are_redacted("0.3.0-packed", "packed");
     its_events_are_redacted("0.4.0-packed", "packed");
     its_events_are_redacted("0.5.0-packed", "packed");
+    its_events_are_redacted("0.6.0-packed", "packed");
 }
 
 /// The sessions that are not deleted. Forks and closed sessions came with 0.2.0.

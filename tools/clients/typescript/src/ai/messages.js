@@ -7,7 +7,7 @@ import { isToolUIPart, readUIMessageStream, safeValidateUIMessages } from "ai"
 import { compact } from "./chunks.js"
 
 /** The states of a tool call that still waits for a decision or an output. */
-const PENDING_STATES = ["input-available", "approval-requested", "approval-responded"]
+export const PENDING_STATES = ["input-available", "approval-requested", "approval-responded"]
 /** A model that takes such a call for a failure would repeat it. */
 const OUTCOME_UNKNOWN =
   "The tool call was interrupted, and its outcome is unknown. It may have taken effect, " +

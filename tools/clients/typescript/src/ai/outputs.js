@@ -1,5 +1,5 @@
 /**
- * Keeps the outputs of a page's tools while a queued message waits. The AI SDK adds an output only
+ * Keeps a page's approvals and tool outputs while a queued message waits. The AI SDK adds one only
  * to its newest call, so the next chunk of the earlier call would remove it from the answer.
  *
  * @import { UIMessage, UIMessageChunk } from "ai"
@@ -14,6 +14,11 @@ export class OpenCalls {
     return this.#ids.size === 0
   }
 
+  /** @param {string} toolCallId */
+  has(toolCallId) {
+    return this.#ids.has(toolCallId)
+  }
+
   /** @param {any} chunk */
   note({ type, toolCallId }) {
     if (type === "tool-input-available") this.#ids.add(toolCallId)
@@ -21,16 +26,19 @@ export class OpenCalls {
   }
 
   /**
-   * The chunks that give the stream the outputs in the page's copy of the answer.
+   * The chunks that give the stream the responses in the page's copy of the answer.
    * @param {UIMessage | undefined} shown @returns {UIMessageChunk[]}
    */
-  takeOutputs(shown) {
+  takeResponses(shown) {
     // Some providers reuse their ids in each step, and the last part is the open call.
     const parts = new Map(shown?.parts.filter(isToolUIPart).map(part => [part.toolCallId, part]))
     /** @type {UIMessageChunk[]} */ const chunks = []
     for (const toolCallId of this.#ids) {
       const part = parts.get(toolCallId)
-      if (part?.state === "output-available") {
+      if (part?.state === "approval-responded") {
+        const { id: approvalId, approved, reason } = part.approval
+        chunks.push({ type: "tool-approval-response", approvalId, approved, reason })
+      } else if (part?.state === "output-available") {
         chunks.push({ type: "tool-output-available", toolCallId, output: part.output })
       } else if (part?.state === "output-error") {
         chunks.push({ type: "tool-output-error", toolCallId, errorText: part.errorText })

@@ -1,22 +1,61 @@
 /**
- * Holds the messages that a page sends once no run is active.
+ * Holds the messages that a page sends once the answer before them is complete.
  *
  * @import { ChatRequestOptions, UIMessage } from "ai"
- * @import { MessageDetails } from "./entries.js"
+ * @import { Entry, MessageDetails } from "./entries.js"
  */
+import { generateId } from "ai"
+import { hasSameParts } from "./messages.js"
 import { StarciteError } from "../../starcite.js"
 
 const QUEUED_MAX = 100
 
-/** @typedef {{ message: UIMessage, options: ChatRequestOptions }} Queued */
+/**
+ * `seenCalls` has the keys of the tool calls that the page showed when the user sent the message.
+ * @typedef {{ message: UIMessage, options: ChatRequestOptions, seenCalls: string[] }} Queued
+ */
 
 export class Queue {
   /** Oldest first. Each change replaces the list. @type {UIMessage[]} */ messages = []
   /** @type {Queued[]} */ #all = []
 
+  get isEmpty() {
+    return this.#all.length === 0
+  }
+
   /** @returns {Record<string, MessageDetails>} */
   get details() {
     return Object.fromEntries(this.messages.map(({ id }) => [id, { status: "queued" }]))
+  }
+
+  /**
+   * Whether a message may be sent although it ends these calls. The user must have sent one of the
+   * messages while the page showed them all.
+   * @param {string[]} openCalls @param {Queued[]} others messages that have left the queue
+   */
+  mayEnd(openCalls, ...others) {
+    return [...others, ...this.#all].some(({ seenCalls }) =>
+      openCalls.every(key => seenCalls.includes(key)),
+    )
+  }
+
+  /**
+   * Forgets a retry whose first request has stored the message. If the user has edited it since, it
+   * becomes a new message.
+   * @param {Entry[]} entries
+   */
+  prune(entries) {
+    for (const queued of this.#all) {
+      const { message } = queued
+      const stored = entries.find(entry => entry.message.id === message.id)
+      if (!stored) continue
+      if (hasSameParts(stored.message, message)) {
+        this.remove(message.id)
+      } else {
+        queued.message = { ...message, id: generateId() }
+        this.#set(this.#all)
+      }
+    }
   }
 
   /** @param {Queued} queued @returns {Error | undefined} why the queue has not taken it */

@@ -2,11 +2,9 @@
  * The request that a chat is busy with, and the calls of the AI SDK that wait for its end.
  *
  * The AI SDK's `stop()` aborts only its newest call, and any call that ends makes the chat `ready`.
- * A call that has no answer of its own therefore stays open, and passes a stop on.
+ * A call that has no answer of its own therefore stays open, and passes a stop on. It ends with an
+ * `AbortError`, which causes neither an error nor an automatic continuation.
  */
-
-/** Ends a call without an error, and without an automatic continuation. @param {string} reason */
-export const abortError = reason => new DOMException(reason, "AbortError")
 
 /** Lets the AI SDK finish what it has begun. */
 export const awaitSdk = () => new Promise(resolve => setTimeout(resolve))
@@ -15,6 +13,15 @@ export class ChatRequest {
   #controller = new AbortController()
   /** Aborts with the request's own call, and with any call that waits for it. */
   signal = this.#controller.signal
+  /**
+   * A seq in the run that the request shows or awaits, which is the run that a stop ends.
+   * @type {number | Promise<number | undefined> | undefined}
+   */
+  runSeq
+  /** Whether the AI SDK has made a newer call that has a request of its own. */
+  isReplaced = false
+  /** Whether the chat has lost its copy of the answer that this request streams. */
+  isRepaintDue = false
   /** @type {(() => void)[]} */ #waiting = []
   #isEnding = false
 

@@ -13,6 +13,15 @@ import { checkLast } from "./transcript.js"
 import { continueAnswer, invalid, questionOf, startAnswer } from "./turn.js"
 import { StarciteError } from "../../starcite.js"
 
+/** Proxies end a response that is silent for 30 to 60 seconds. */
+const HEARTBEAT_MS = 10_000
+/** Compression and nginx would keep the first line back. */
+const HELD_HEADERS = {
+  "content-type": "application/json",
+  "cache-control": "no-store, no-transform",
+  "x-accel-buffering": "no",
+}
+
 /**
  * @template {UIMessage} [Message=UIMessage]
  * @typedef {object} Turn
@@ -33,11 +42,12 @@ import { StarciteError } from "../../starcite.js"
  * @property {Members | undefined} [metadata] the session's metadata, if the request creates it
  * @property {number | undefined} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
  * @property {((answering: Promise<void>) => void) | undefined} [waitUntil] keeps a serverless function running
+ * @property {boolean | undefined} [holdResponse] keeps the response open until the answer is stored, for a host that ends a function with its response
  * @property {((error: unknown) => void) | undefined} [onError] gets the errors of the answer; logs if absent
  */
 /**
  * `version` is the seq of the newest message that the page shows.
- * @typedef {{ id: string, messages: UIMessage[], version?: number } & Record<string, unknown>} Body
+ * @typedef {{ id: string, messages: UIMessage[], version?: number, seenSeq?: number } & Record<string, unknown>} Body
  */
 
 /**
@@ -72,6 +82,8 @@ export async function respond(starcite, request, generate, options = {}) {
     waitUntil?.(answering)
     const { run, stored } = started
     const place = typeof stored === "function" ? { seq: run.seq, run: run.id } : { seq: stored.seq }
+    // Pages before version 0.7.0 show nothing until the body has ended, and do not send `canHold`.
+    if (options.holdResponse && body.canHold === true) return heldResponse(place, answering)
     return Response.json(place, { status: 202 })
   } catch (error) {
     if (!(error instanceof StarciteError)) throw error
@@ -88,6 +100,35 @@ export async function respond(starcite, request, generate, options = {}) {
       : error.message
     return Response.json({ error: error.code, message }, { status })
   }
+}
+
+/**
+ * A response that ends once the answer is stored. The page acts on its first line, and only white
+ * space follows. The answer continues if the page leaves.
+ * @param {object} place @param {Promise<void>} answering
+ */
+function heldResponse(place, answering) {
+  const encoder = new TextEncoder()
+  /** @type {ReturnType<typeof setInterval> | undefined} */ let heartbeat
+  let isCancelled = false
+  const body = new ReadableStream({
+    start(controller) {
+      controller.enqueue(encoder.encode(`${JSON.stringify(place)}\n`))
+      heartbeat = setInterval(() => {
+        if (Number(controller.desiredSize) > 0) controller.enqueue(encoder.encode("\n"))
+      }, HEARTBEAT_MS)
+      const end = () => {
+        clearInterval(heartbeat)
+        if (!isCancelled) controller.close()
+      }
+      answering.then(end, end)
+    },
+    cancel() {
+      isCancelled = true
+      clearInterval(heartbeat)
+    },
+  })
+  return new Response(body, { status: 202, headers: HELD_HEADERS })
 }
 
 /** @param {Request} request @returns {Promise<Body>} */

@@ -6,7 +6,7 @@
  * @import { ChatHelpers, ChatState, StarciteChatTransport } from "./transport.js"
  */
 import { onMount } from "svelte"
-import { readable } from "svelte/store"
+import { readable, toStore } from "svelte/store"
 
 /**
  * Keeps the chat's messages equal to the stored chat while the component is mounted, and returns the
@@ -20,7 +20,15 @@ import { readable } from "svelte/store"
 export function useStoredChat(chat, transport) {
   onMount(() => {
     const disconnect = transport.connect(chat)
+    let isMounted = true
+    // The transport learns in this way what the page has changed without a request.
+    const reconnect = () => queueMicrotask(() => isMounted && transport.connect(chat))
+    const unsubscribe = toStore(() => "messages" in chat && Object.values(chat.messages)).subscribe(
+      reconnect,
+    )
     return () => {
+      isMounted = false
+      unsubscribe()
       disconnect()
       // A disconnected chat only leaves the stream, and the model continues.
       void chat.stop()

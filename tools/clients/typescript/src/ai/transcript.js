@@ -92,6 +92,11 @@ export class Transcript {
     return endSeq < startSeq ? startSeq : undefined
   }
 
+  /** The seq of the newest message, or 0. */
+  get newestSeq() {
+    return this.entries.at(-1)?.seq ?? 0
+  }
+
   get hasOlder() {
     return 0 < this.entries[0]?.position && !this.#isAtStart
   }

@@ -1,30 +1,31 @@
 /**
  * The page's side of a chat: sends messages to the route, and reads everything else from Starcite.
  *
+ * The transport is in one of two states. During a request, the AI SDK owns the messages: the request
+ * posts to the route, streams an answer, or only keeps the chat busy. Without one, the transport
+ * shows the stored chat, and decides whether to start a request itself.
+ *
  * @import { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai"
+ * @import { Accepted, Hints } from "./post.js"
+ * @import { Queued } from "./queue.js"
  * @import { Answer, ChatSummary } from "./transcript.js"
  * @import { MessageVersion } from "./versions.js"
  * @import { Starcite } from "../../starcite.js"
  */
-import { isToolUIPart } from "ai"
-import { CHUNK_TYPE, REDACTION_TYPE } from "./entries.js"
-import { completesDecisions, withDecisions, withToolResponses } from "./messages.js"
-import { Outbox } from "./outbox.js"
-import { OpenCalls } from "./outputs.js"
-import { ShownQuestions } from "./questions.js"
+import { abortError, reasonOf, throwIfAborted } from "../core/signals.js"
+import { hasUnsentResponses, isAnswered, openCallKeys, shownCallKeys } from "./calls.js"
+import { hasSameParts, withDecisions } from "./messages.js"
+import { RouteClient } from "./post.js"
 import { Queue } from "./queue.js"
-import { ChatRequest, abortError, awaitSdk } from "./request.js"
-import { Transcript } from "./transcript.js"
+import { ChatRequest } from "./request.js"
+import { stopRun } from "./stop.js"
+import { awaitAnswer, chunksOf, toStream } from "./stream.js"
+import { ChatTail } from "./tail.js"
 import { listVersions } from "./versions.js"
-import { StarciteError } from "../../starcite.js"
+import { ChatView } from "./view.js"
 
-/** How often a page checks whether another page has created the chat. */
-const CREATION_POLL_MS = 3000
-/** A run that has shown no answer for this long makes the chat busy. Most show one sooner. */
-const WATCH_DELAY_MS = 200
-/** The errors after which the loaded messages no longer exist. */
-const GONE_CODES = ["session_deleted", "session_not_found", "resume_invalidated"]
-const [FAILED_TEXT, LOST_TEXT] = ["The answer failed.", "The route stopped writing the answer."]
+/** A run without an answer, or a stop without a response, makes the chat busy after this time. Most take less. */
+const BUSY_DELAY_MS = 200
 
 /**
  * @typedef {object} TransportOptions
@@ -34,7 +35,7 @@ const [FAILED_TEXT, LOST_TEXT] = ["The answer failed.", "The route stopped writi
  * @property {RequestCredentials | undefined} [credentials]
  * @property {typeof fetch | undefined} [fetch] sends the requests to the route
  * @property {number | undefined} [pageSize] the messages in a page of history; 50 if absent
- * @property {boolean | undefined} [queue] whether a new message waits until no run is active, instead of ending the answer
+ * @property {boolean | undefined} [queue] whether a new message waits until the answer is complete, instead of ending it
  * @property {boolean | undefined} [editOnCut] whether a new message edits the first question that the page has cut from the end
  */
 /**
@@ -46,21 +47,16 @@ const [FAILED_TEXT, LOST_TEXT] = ["The answer failed.", "The route stopped writi
  * )} ChatHelpers
  */
 /**
- * The route's response. With `run`, the answer is not stored yet, and `seq` is the start of its run.
- * @typedef {{ seq: number, run?: number, isStarted: boolean }} Accepted
- */
-/**
  * @typedef {ChatRequestOptions & {
  *   trigger: string, chatId: string, messageId?: string | undefined, messages: UIMessage[],
  *   abortSignal?: AbortSignal | undefined
  * }} SendOptions
  */
 /**
- * `queued` has the messages that wait for the end of a run, oldest first.
+ * `queued` has the messages that wait for the end of an answer, oldest first.
  * @template {UIMessage} [Message=UIMessage]
  * @typedef {ChatSummary & { isLoaded: boolean, queued: Message[] }} ChatState
  */
-/** @typedef {AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>} Chunks */
 
 /**
  * The transport of one chat.
@@ -70,41 +66,33 @@ const [FAILED_TEXT, LOST_TEXT] = ["The answer failed.", "The route stopped writi
 export class StarciteChatTransport {
   #session
   #options
-  #transcript
-  #outbox = new Outbox()
+  #tail
+  #route
+  #view = new ChatView()
   #queue = new Queue()
-  #questions = new ShownQuestions()
   /** @type {ChatState<Message>} */
   #state = { isLoaded: false, hasOlder: false, details: {}, queued: [] }
   /** @type {Set<() => void>} */ #listeners = new Set()
-  /** @type {ChatHelpers<Message> | undefined} */ #chat
   #isMounted = false
-  #isLoaded = false
-  #isLoading = false
-  /** Whether the transcript has changes that the chat does not show. */
-  #isStale = false
-  /** The seq of the newest message that the chat shows. */
-  #version = 0
-  /** The ids of the stored messages at that version. @type {Set<string>} */ #shownIds = new Set()
-  /** The seq of the answer whose stream the chat has left early. */
-  #leftSeq = 0
-  /** The chat's request. While it lasts, the AI SDK owns the messages. */
-  #request = /** @type {ChatRequest | undefined} */ (undefined)
-  /** Why the transport itself has called `sendMessage`. @type {"watch" | "dequeue" | undefined} */
-  #purpose
-  /** The start of the newest run that has lasted long enough to make the chat busy. */
-  #watchedSeq = 0
+  /** @type {ChatRequest | undefined} */ #request
+  /**
+   * Serves the call of `sendMessage` that the transport itself is making.
+   * @type {((options: SendOptions) => Promise<ReadableStream<UIMessageChunk>>) | undefined}
+   */
+  #ownCall
+  /** The newest post whose outcome is unknown. It outlives its request. @type {Promise<unknown> | undefined} */
+  #posting
+  /** The stop that the server has yet to confirm. @type {{ done: Promise<void>, isSlow: boolean } | undefined} */
+  #stop
+  /** The failure of a stop, which the chat has yet to report. @type {unknown} */ #stopError
   /** A seq in the newest run that this page has stopped. */
   #stoppedSeq = 0
-  /** How many requests for the active run are under way. */
-  #runSearches = 0
-  /** @type {Promise<void> | undefined} */ #stopping
-  /** @type {AbortController | undefined} */ #tail
-  /** An error that the chat has yet to report. @type {unknown} */ #failure
-  /** Why the tail has ended, for every request that waits for it. @type {unknown} */ #tailError
-  /** @type {(() => void)[]} */ #waiters = []
-  /** Ends the wait for the creation of the chat. */
-  #pollNow = () => {}
+  /** The start of the newest run that has lasted long enough to make the chat busy. */
+  #watchedSeq = 0
+  /** The tail's cursor when the page sent the last message that the route told to wait. */
+  #refusedCursor = -1
+  /** Whether the AI SDK may have ignored a response to a call, because the chat did not stream the run's end. */
+  #mayHaveResponses = false
 
   /**
    * Sends no request.
@@ -117,16 +105,25 @@ export class StarciteChatTransport {
     this.id = id
     this.#session = starcite.session(id)
     this.#options = { api, pageSize, ...options }
-    this.#transcript = new Transcript(this.#session)
+    this.#tail = new ChatTail(this.#session, pageSize, {
+      hasRequest: () => this.#request !== undefined,
+      onChange: () => this.#markStale(),
+      onActivity: () => this.#scheduleIdle(),
+      // The text must not stay visible until the end of a request.
+      onRedaction: ids => this.#view.remove(ids),
+      onGone: () => this.#forgetChat(),
+    })
+    this.#route = new RouteClient(this.#session, this.#tail, this.#options)
   }
 
-  get #closed() {
-    return this.#session.client.signal
+  /** Vue wraps no object with a tag of its own in a proxy, which could not read private members. @internal */
+  get [Symbol.toStringTag]() {
+    return "StarciteChatTransport"
   }
 
   /** Whether the newest page of history has arrived. */
   get isLoaded() {
-    return this.#isLoaded
+    return this.#tail.isLoaded
   }
 
   /** Whether `loadOlder` would add messages. */
@@ -147,39 +144,37 @@ export class StarciteChatTransport {
   }
 
   /**
+   * For `sendAutomaticallyWhen`: whether this page has added an approval or a tool's output to the
+   * newest answer, and no call lacks one. The outputs of the route's own tools do not count.
+   * @type {(chat: { messages: UIMessage[] }) => boolean}
+   */
+  shouldContinue = ({ messages }) => this.#findResponded(messages) !== undefined
+
+  /**
    * Keeps the chat equal to the stored chat, until the returned function is called. Call it in an
    * effect, which may run after every render.
    * @param {ChatHelpers<Message>} chat @returns {() => void}
    */
   connect(chat) {
-    const isNew = chat.sendMessage !== this.#chat?.sendMessage
-    this.#chat = chat
     this.#isMounted = true
-    if (isNew) {
-      this.#leftSeq = 0
+    if (chat.sendMessage === this.#view.chat?.sendMessage) {
+      // The route takes no output for a call that has ended, so the page must not show one.
+      if (this.#view.noteRender(chat) && !this.#request) this.#markStale()
+    } else {
+      // This page must not act on what was true when the last one left.
+      if (!this.#tail.isActive && !this.#request) this.#tail.clear()
+      this.#view.attach(chat)
       if (this.#closed.aborted) this.#clear()
       else this.#closed.addEventListener("abort", this.#clear)
-      this.#startTail()
+      globalThis.document?.addEventListener?.("visibilitychange", this.#onVisibilityChange)
+      this.#tail.start()
       this.#markStale()
     }
     return () => {
       this.#isMounted = false
       // After a render, React connects again before this microtask runs.
-      queueMicrotask(() => this.#releaseTail())
+      queueMicrotask(() => this.#release())
     }
-  }
-
-  /** Forgets the chat of a closed client. The next user of the browser must not see it. */
-  #clear = () => {
-    this.#tail?.abort()
-    this.#request?.abort()
-    this.#tail = this.#failure = undefined
-    this.#transcript = new Transcript(this.#session)
-    this.#outbox = new Outbox()
-    this.#queue = new Queue()
-    this.#isLoaded = false
-    this.#updateChat(() => [])
-    this.#publish()
   }
 
   /**
@@ -189,6 +184,7 @@ export class StarciteChatTransport {
   unqueue(messageId) {
     const wasQueued = this.#queue.remove(messageId)
     this.#publish()
+    this.#scheduleIdle()
     return wasQueued
   }
 
@@ -197,15 +193,11 @@ export class StarciteChatTransport {
     const transcript = this.#transcript
     const known = new Set(transcript.entries.map(({ message }) => message.id))
     await transcript.loadOlder(this.#options.pageSize)
-    const messages = /** @type {Message[]} */ (transcript.messages)
+    throwIfAborted(this.#closed)
+
+    const { messages } = transcript
     const firstKnown = messages.findIndex(({ id }) => known.has(id))
-    const older = messages.slice(0, Math.max(0, firstKnown))
-    this.#closed.throwIfAborted()
-    this.#questions.prepend(older)
-    this.#updateChat(shown => {
-      const shownIds = new Set(shown.map(({ id }) => id))
-      return [...older.filter(({ id }) => !shownIds.has(id)), ...shown]
-    })
+    this.#view.prepend(messages.slice(0, Math.max(0, firstKnown)))
     this.#publish()
   }
 
@@ -224,12 +216,14 @@ export class StarciteChatTransport {
    * @param {string} messageId @param {number} versionId @param {ChatRequestOptions} [options]
    */
   async switchVersion(messageId, versionId, options = {}) {
-    await this.#fetch({ trigger: "switch-version", messageId, versionId, messages: [] }, options)
+    const { version } = this.#view
+    const members = { trigger: "switch-version", messageId, versionId, version, messages: [] }
+    await this.#route.send(members, options)
   }
 
   /** For `useChat`. `connect` resumes answers, so this only retries after a failure to read. */
   async reconnectToStream() {
-    if (this.#isMounted) this.#startTail()
+    if (this.#isMounted) this.#tail.start()
     return null
   }
 
@@ -238,616 +232,507 @@ export class StarciteChatTransport {
    * @param {SendOptions} options @returns {Promise<ReadableStream<UIMessageChunk>>}
    */
   async sendMessages(options) {
-    const purpose = this.#purpose
-    this.#purpose = undefined
+    const ownCall = this.#ownCall
+    this.#ownCall = undefined
     if (this.#closed.aborted) {
-      this.#scheduleShow()
-      throw this.#closed.reason
+      this.#scheduleIdle()
+      throw reasonOf(this.#closed)
     }
+    if (ownCall) return ownCall(options)
 
-    const question = this.#newQuestion(options)
-    if (!question || !this.#chat) return this.#send(options, { isWatch: purpose === "watch" })
-    if (purpose === "dequeue") return this.#send(options, { canWait: true })
-
-    const cutId = this.#options.editOnCut && this.#questions.findCut(options.messages)
-    if (cutId) return this.#send(this.#asEdit(options, question, cutId), {})
-    if (!this.#options.queue) return this.#send(options, {})
-
-    const isBusy = this.#request || this.#stopping || this.#isRunActive
-    if (isBusy || 0 < this.#queue.messages.length) return this.#hold(options, question)
-    return this.#send(options, { canWait: true })
+    const last = options.messages.at(-1)
+    if (last?.role === "user") return this.#sendQuestion(options, last)
+    if (last?.role === "assistant" && options.trigger !== "regenerate-message") {
+      return this.#continueAnswer(options, last)
+    }
+    return this.#send(options)
   }
 
-  /** The message that a request adds at the end of the chat, if any. @param {SendOptions} options */
-  #newQuestion({ trigger, messageId, messages }) {
-    const last = messages.at(-1)
-    const isAdded = trigger === "submit-message" && messageId == null && last?.role === "user"
-    return isAdded && !this.#wasStored(last.id) ? last : undefined
+  get #closed() {
+    return this.#session.client.signal
+  }
+
+  get #transcript() {
+    return this.#tail.transcript
+  }
+
+  // What the page's calls mean
+
+  /** A new message, a retry, an edit or a regeneration. @param {SendOptions} options @param {UIMessage} question */
+  #sendQuestion(options, question) {
+    const view = this.#view
+    const { trigger, messageId, messages } = options
+    const unsent = view.outbox.findUnsent(question.id)
+    const isRetry = unsent !== undefined && hasSameParts(unsent.message, question)
+    const responded = isRetry && trigger === "submit-message" && this.#findResponded(messages)
+    if (responded) return this.#continueBeforeUnsent(options, responded)
+
+    const isAdded = trigger === "submit-message" && messageId == null
+    // The tail may have brought a retried message that the page still shows as unsent.
+    const isLate = (/** @type {UIMessage} */ stored) => isRetry && hasSameParts(stored, question)
+    const entries = this.#transcript.entries.filter(({ message }) => !isLate(message))
+    const isNew = (isAdded || unsent) && !view.wasStored(question.id, { entries })
+    if (!isNew || !view.chat) return this.#send(options)
+
+    const cutId = !unsent && this.#options.editOnCut && view.questions.findCut(messages)
+    if (cutId) {
+      // The request that `sendMessage` makes for an edit, which keeps the id of its question.
+      const edit = { ...question, id: cutId }
+      view.replace(question.id, edit)
+      return this.#send({
+        ...options,
+        messageId: cutId,
+        messages: [...messages.slice(0, -1), edit],
+      })
+    }
+
+    const { headers, body, metadata } = options
+    const seenCalls = isRetry ? unsent.seenCalls : shownCallKeys(messages)
+    const queued = { message: question, options: { headers, body, metadata }, seenCalls }
+    const isBusy = this.#request || this.#posting || this.#stop || this.#tail.isRunActive
+    if (this.#options.queue && (isBusy || !this.#queue.isEmpty)) {
+      if (unsent) this.#undoCut(question)
+      return this.#hold(queued, options.abortSignal)
+    }
+
+    // The route must get the version that the user saw, which `#undoCut` would advance.
+    const stream = this.#send(options, this.#options.queue ? queued : undefined)
+    if (unsent) this.#undoCut(question)
+    return stream
+  }
+
+  /** The AI SDK removes all messages after one that it retries. @param {UIMessage} retried */
+  #undoCut(retried) {
+    this.#view.undoCut(retried, this.isLoaded ? this.#transcript : undefined)
+    if (this.#request) this.#request.isRepaintDue = true
+  }
+
+  /** @param {SendOptions} options @param {UIMessage} answer the page's copy */
+  #continueAnswer(options, answer) {
+    const view = this.#view
+    const active = this.#transcript.activeAnswer
+    // The AI SDK may remember an unsent approval in an answer that another tab has moved past.
+    if ((options.messageId ?? answer.id) !== answer.id) {
+      return this.#occupy(options, () => undefined)
+    }
+    // Another tab has continued the answer first.
+    const isShown = active?.start.seq === view.version && !view.streamedSeq && !this.#stop
+    return isShown ? this.#occupy(options, () => active) : this.#send(options)
+  }
+
+  /** Sends the responses to an answer, and not the unsent messages after it. @param {SendOptions} options @param {UIMessage} answer */
+  #continueBeforeUnsent(options, answer) {
+    const messages = options.messages.slice(0, options.messages.indexOf(answer) + 1)
+    const continuation = { ...options, messages, messageId: answer.id }
+    if (options.messageId === answer.id) return this.#send(continuation)
+
+    // The AI SDK would add the chunks to another message, so the answer appears when it is complete.
+    return this.#occupy(options, async request => {
+      await this.#post(continuation, request)
+      throw abortError("The answer continues without a stream")
+    })
+  }
+
+  /** The page's copy of the newest answer, if the page can continue it. @param {UIMessage[]} messages */
+  #findResponded(messages) {
+    const copy = messages.findLast(({ id }) => !this.#view.outbox.findUnsent(id))
+    return copy && hasUnsentResponses(copy, this.#transcript) ? copy : undefined
+  }
+
+  // Requests
+
+  /**
+   * Makes the chat busy, and streams the answer that `findAnswer` returns, if any.
+   * @param {SendOptions} options
+   * @param {(request: ChatRequest) => Answer | void | Promise<Answer | void>} findAnswer
+   * @returns {Promise<ReadableStream<UIMessageChunk>>}
+   */
+  async #occupy(options, findAnswer) {
+    const view = this.#view
+    const request = new ChatRequest(options.abortSignal)
+    const replaced = this.#request
+    if (replaced) replaced.isReplaced = true
+    this.#request = request
+
+    const sender = view.chat?.sendMessage
+    const onAbort = () => {
+      const { streamedSeq } = view
+      this.#tail.wake()
+      // Unmounting aborts a request just as `stop()` does, but must not stop the model.
+      queueMicrotask(() => {
+        const isStop = this.#isMounted && view.chat?.sendMessage === sender
+        if (isStop && request.runSeq) this.#stopRun(request.runSeq, streamedSeq)
+      })
+    }
+    const close = () => {
+      request.signal.removeEventListener("abort", onAbort)
+      if (this.#request === request) this.#request = undefined
+      this.#release()
+      this.#scheduleIdle()
+    }
+    request.signal.addEventListener("abort", onAbort)
+    this.#tail.wake()
+
+    try {
+      const answer = await findAnswer(request)
+      if (request.isReplaced) {
+        // The end of this call would make the chat `ready` during the newer request.
+        await this.#request?.wait()
+        throw abortError("A newer request has replaced this one")
+      }
+      if (answer) {
+        request.runSeq = answer.start.seq
+        return toStream(chunksOf(answer, request, this.#tail, view), request, close)
+      }
+      view.isStale = true
+      return toStream([].values(), request, close)
+    } catch (error) {
+      // The AI SDK may have cut the list for an edit or a regeneration that has not happened.
+      view.isStale = true
+      // The replaced answer may go on, and no call of the AI SDK then sees its end.
+      if (replaced && !request.signal.aborted) this.#mayHaveResponses = true
+      await request.endWaitingCalls()
+      close()
+      throw error
+    }
   }
 
   /**
-   * The request that `sendMessage` makes for an edit, which keeps the id of its question.
-   * @param {SendOptions} options @param {UIMessage} question @param {string} id
+   * Posts to the route, and streams the answer.
+   * @param {SendOptions} options @param {Queued} [queued] the message, if it can wait in the queue
    */
-  #asEdit(options, question, id) {
-    const edit = /** @type {Message} */ ({ ...question, id })
-    this.#updateChat(shown => shown.map(message => (message.id === question.id ? edit : message)))
-    return { ...options, messageId: id, messages: [...options.messages.slice(0, -1), edit] }
+  #send(options, queued) {
+    return this.#occupy(options, async request => {
+      try {
+        const accepted = await this.#post(options, request, queued)
+        const answer = await awaitAnswer(this.#tail, accepted, request.signal, this.#route.request)
+        // An answer that has ended already would appear whole, and then start again.
+        if (!answer?.result && !answer?.end && !request.isReplaced) this.#show()
+        return answer
+      } catch (/** @type {any} */ error) {
+        if (error?.code !== "forbidden_tool_output") throw error
+        // The page only watches another user's answer. With its outputs, it would send them again.
+        this.#show(withDecisions)
+      }
+    })
   }
+
+  /**
+   * Posts after the page's earlier posts and stops. The post outlives a stop and an unmount, and only
+   * its outcome says whether the message is stored.
+   * @param {SendOptions} options @param {ChatRequest} request @param {Queued} [queued]
+   * @returns {Promise<Accepted>} rejects as soon as the request aborts
+   */
+  async #post(options, request, queued) {
+    const [view, tail] = [this.#view, this.#tail]
+    const last = options.messages.at(-1)
+    const messages = options.messages.filter(one => one === last || !view.outbox.has(one.id))
+    const storedId = last && view.wasStored(last.id, this.#transcript) ? last.id : undefined
+    const hints = { version: view.version, storedId }
+    const delivery = view.outbox.track(last, queued?.seenCalls)
+    const earlier = [this.#posting, this.#stop?.done]
+    view.questions.retain(options.messages)
+
+    const post = async () => {
+      if (options.chatId !== this.id) {
+        throw new Error(`The chat's id is ${options.chatId}, but its transport's id is ${this.id}`)
+      }
+      tail.start()
+      await Promise.all(earlier)
+      await tail.until(() => !tail.isLoading || request.signal.aborted)
+      const sent = { ...options, messages }
+      return queued ? this.#postOrRequeue(sent, hints, queued) : this.#route.post(sent, hints)
+    }
+    const accepted = post()
+    const recorded = accepted.then(
+      ({ seq, isStarted }) => {
+        if (delivery) delivery.seq = seq
+        if (delivery && this.#request === request) view.questions.append(delivery.message.id)
+        return isStarted ? seq : undefined
+      },
+      error => void (delivery && (delivery.error = error)),
+    )
+    const posting = recorded.then(() => {
+      if (this.#posting === posting) this.#posting = undefined
+      this.#publish()
+      this.#scheduleIdle()
+    })
+    this.#posting = posting
+    request.runSeq = recorded
+    this.#publish()
+
+    await tail.race(() => request.signal.aborted, posting)
+    throwIfAborted(request.signal)
+    return accepted
+  }
+
+  // The queue
 
   /**
    * Queues a message. It leaves the chat, because the AI SDK continues only the last message.
-   * @param {SendOptions} options @param {UIMessage} message @returns {Promise<never>}
+   * @param {Queued} queued @param {AbortSignal | undefined} signal @returns {Promise<never>}
    */
-  async #hold(options, message) {
-    const error = this.#queue.push({ message, options: requestOptionsOf(options) })
-    if (error) Object.assign(this.#outbox.track(message) ?? {}, { error })
-    else this.#updateChat(shown => shown.filter(({ id }) => id !== message.id))
-    this.#startTail()
+  async #hold(queued, signal) {
+    const { message, seenCalls } = queued
+    const error = this.#queue.push(queued)
+    if (error) Object.assign(this.#view.outbox.track(message, seenCalls) ?? {}, { error })
+    else this.#view.remove(new Set([message.id]))
+    this.#tail.start()
     this.#publish()
-    this.#scheduleShow()
+    this.#scheduleIdle()
 
-    await this.#request?.wait(options.abortSignal)
+    await this.#request?.wait(signal)
     throw abortError("The message is queued")
   }
 
   /**
-   * Queues a message that another page's run has overtaken.
-   * @param {SendOptions} options @param {UIMessage} message
+   * Posts a message, or returns it to the queue if it would end an answer or an unseen tool call.
+   * @param {SendOptions} options @param {Hints} hints @param {Queued} queued
    */
-  #requeue(options, message) {
-    this.#outbox.forget(message.id)
-    this.#queue.unshift({ message, options: requestOptionsOf(options) })
-    this.#updateChat(shown => shown.filter(({ id }) => id !== message.id))
-    this.#findRun()
-    this.#publish()
-  }
-
-  /**
-   * @param {SendOptions} options
-   * @param {{ isWatch?: boolean, canWait?: boolean }} kind
-   * @returns {Promise<ReadableStream<UIMessageChunk>>}
-   */
-  async #send(options, { isWatch, canWait }) {
-    const request = (this.#request = new ChatRequest(options.abortSignal))
-    const { signal } = request
-    const last = options.messages.at(-1)
-    const isContinuation = last?.role === "assistant" && options.trigger !== "regenerate-message"
-    const storedId = last && this.#wasStored(last.id) ? last.id : undefined
-    const delivery = isWatch ? undefined : this.#outbox.track(last)
-    const sender = this.#chat?.sendMessage
-    /** Resolves to the seq of the answer. @type {Promise<number> | undefined} */ let started
-    const onAbort = () => {
-      this.#wake()
-      // Unmounting aborts a request just as `stop()` does, but must not stop the model.
-      queueMicrotask(() => {
-        if (started && this.#isMounted && this.#chat?.sendMessage === sender) this.#stop(started)
-      })
-    }
-    const mustWait = (/** @type {any} */ error) => canWait && error?.code === "run_active"
-    /** @param {{ seq?: number, error?: Error }} outcome */
-    const note = outcome => {
-      if (this.#closed.aborted) return
-      if (delivery && mustWait(outcome.error)) return this.#requeue(options, delivery.message)
-      if (delivery) Object.assign(delivery, outcome)
-      if (delivery && outcome.seq && this.#request === request) {
-        this.#questions.append(delivery.message.id)
-      }
-      this.#publish()
-    }
-    const close = () => {
-      signal.removeEventListener("abort", onAbort)
-      if (this.#request === request) this.#request = undefined
-      this.#releaseTail()
-      this.#scheduleShow()
-    }
-    /** @param {Chunks} chunks */
-    const streamOf = chunks => toStream(chunks, request, close)
-    signal.addEventListener("abort", onAbort)
-    this.#wake()
-    this.#publish()
-    try {
-      this.#throwFailure()
-      if (options.chatId !== this.id) {
-        throw new Error(`The chat's id is ${options.chatId}, but its transport's id is ${this.id}`)
-      }
-      if (isWatch) {
-        started = Promise.resolve(this.#watchedSeq)
-        return await this.#watchRun(request)
-      }
-      this.#questions.retain(options.messages)
-      this.#startTail()
-      await this.#until(() => !this.#isLoading && !this.#stopping, signal)
-      // The AI SDK may remember an unsent approval in an answer that another tab has moved past.
-      const isMisdirected = isContinuation && (options.messageId ?? last.id) !== last.id
-      const active = this.#transcript.activeAnswer
-      const isResume = isContinuation && active?.start.seq === this.#version && !this.#leftSeq
-      let answer = isResume && !isMisdirected ? active : undefined
-      if (answer) started = Promise.resolve(answer.start.seq)
-      else if (!isMisdirected) {
-        const response = this.#post(options, { storedId, canWait })
-        started = response.then(({ seq }) => seq)
-        // The request outlives a stop, and only its outcome says whether the message is stored.
-        started.then(
-          seq => note({ seq }),
-          error => note({ error }),
-        )
-        answer = await this.#awaitAnswer(response, signal)
-        // An answer that has ended already would appear whole, and then start again.
-        if (!answer?.result && !answer?.end) this.#setMessages()
-      }
-      if (answer) return streamOf(this.#chunks(answer, request))
-      this.#isStale = true
-      return streamOf([].values())
-    } catch (/** @type {any} */ error) {
-      if (error?.code === "forbidden_tool_output") {
-        // The page only watches another user's answer. With its outputs, it would send them again.
-        this.#setMessages(withDecisions)
-        this.#isStale = true
-        return streamOf([].values())
-      }
-      if (!started) note({ error })
-      // The AI SDK has removed the answer that was to be regenerated, but it is still stored.
-      if (options.trigger === "regenerate-message") this.#isStale = true
-      await request.endWaitingCalls()
-      close()
-      throw mustWait(error) ? abortError("The message is queued") : error
-    }
-  }
-
-  /**
-   * Keeps the chat busy while a run has no answer to show, so that the page can stop it.
-   * @param {ChatRequest} request @returns {Promise<never>}
-   */
-  async #watchRun(request) {
-    const isOver = () => !this.#transcript.activeRunSeq || !!this.#transcript.activeAnswer
-    await this.#until(() => isOver() || this.#request !== request, request.signal)
-    if (this.#request !== request) await this.#request?.wait()
-    throw abortError("The run has no answer of this request")
-  }
-
-  get #isRunActive() {
-    return Boolean(this.#transcript.activeRunSeq || this.#transcript.activeAnswer)
-  }
-
-  /** Tells stored messages from those that only the page has added. @param {string} id */
-  #wasStored(id) {
-    if (this.#shownIds.has(id) || this.#questions.has(id)) return true
-    return this.#transcript.entries.some(entry => entry.message.id === id)
-  }
-
-  /**
-   * Sends the last message, and the tool responses in the message before it.
-   * @param {SendOptions} options
-   * @param {{ storedId?: string, canWait?: boolean }} hints `storedId` keeps the route from
-   *   restoring that message after its removal
-   */
-  async #post({ trigger, messageId, messages, ...options }, hints) {
-    const last = messages.at(-1)
-    messages = messages.filter(message => message === last || !this.#outbox.has(message.id))
-    if (trigger === "regenerate-message" && last?.role !== "user") {
-      // No question precedes the answer, so the request names the answer itself.
-      const stored = this.#transcript.messages
-      messageId ??= stored[stored.findIndex(({ id }) => id === last?.id) + 1]?.id
-      messages = []
-    }
-    const sent = messages.slice(-2).flatMap((message, index, { length }) => {
-      if (message.role !== "assistant") return index === length - 1 ? [message] : []
-      // An agent that announces an approved call again leaves a part that the AI SDK rejects.
-      const calls = message.parts
-        .filter(isToolUIPart)
-        .map(call => (call.state.startsWith("input-") ? { ...call, approval: undefined } : call))
-      const parts = [{ type: "step-start" }, ...calls]
-      return [/** @type {UIMessage} */ ({ id: message.id, role: message.role, parts })]
-    })
-    return this.#fetch({ trigger, messageId, messages: sent, ...hints, canDefer: true }, options)
-  }
-
-  /** @param {object} members @param {ChatRequestOptions} options @returns {Promise<Accepted>} */
-  async #fetch(members, options) {
-    const { api, credentials, fetch = globalThis.fetch } = this.#options
-    const own = { id: this.id, version: this.#version, ...members }
-    const body = JSON.stringify({ ...(await resolve(this.#options.body)), ...options.body, ...own })
-    const headers = new Headers(await resolve(this.#options.headers))
-    new Headers(options.headers).forEach((value, name) => headers.set(name, value))
-    headers.set("content-type", "application/json")
-    // The browser may have the next user's cookie by now.
-    this.#closed.throwIfAborted()
-    // The request has no signal: a stop must learn whether the route has started an answer.
-    const response = await fetch(api, { method: "POST", headers, body, credentials })
-    const { status } = response
-    const text = await response.text()
-    const { seq, run, error, message } = (await new Response(text).json().catch(() => null)) ?? {}
-    if (response.ok && Number.isInteger(seq)) return { seq, run, isStarted: status === 202 }
-    const isOwn = typeof error === "string" && typeof message === "string"
-    const cause = isOwn ? message : `The route responded with ${status}: ${text.slice(0, 200)}`
-    throw new StarciteError(isOwn ? error : "route_failed", cause, `POST ${api}`, { status })
-  }
-
-  /**
-   * Waits until the transcript has what the route responded.
-   * @param {Promise<Accepted>} response @param {AbortSignal} [signal]
-   * @returns the request's answer, unless another request has superseded it
-   */
-  async #awaitAnswer(response, signal) {
-    let isSettled = false
-    const settle = () => {
-      isSettled = true
-      this.#wake()
-    }
-    response.then(settle, settle)
-    await this.#until(() => isSettled, signal)
-    const { seq, run, isStarted } = await response
-    if (run !== undefined) return this.#awaitRegeneration(run, seq, signal)
-    const newestSeq = () => this.#transcript.entries.at(-1)?.seq ?? 0
-    await this.#until(() => {
-      this.#pollNow()
-      return seq <= newestSeq()
-    }, signal)
-    const { answer } = this.#transcript
-    return isStarted && answer?.start.seq === seq ? answer : undefined
-  }
-
-  /**
-   * Waits for the first part of a regeneration, or for the end of its run.
-   * @param {number} run @param {number} seq of the run's start @param {AbortSignal} [signal]
-   */
-  async #awaitRegeneration(run, seq, signal) {
-    const isLater = (/** @type {{ seq: number } | undefined} */ event) => seq < (event?.seq ?? 0)
-    await this.#until(
-      () => [this.#transcript.answer?.start, this.#transcript.lastEnd].some(isLater),
-      signal,
-    )
-    const { answer, lastEnd: end } = this.#transcript
-    if (isLater(answer?.start)) return answer?.start.run === run ? answer : undefined
-    if (end?.run !== run || end.reason === "takeover") return undefined
-    if (end.status === "lost") throw new Error(LOST_TEXT)
-    if (end.status !== "failed") return undefined
-    if (!end.reason) throw new Error(end.errorText ?? FAILED_TEXT)
-    throw new StarciteError(
-      end.reason,
-      `The answer failed with ${end.reason}`,
-      `POST ${this.#options.api}`,
-    )
-  }
-
-  /**
-   * @param {Answer} answer @param {ChatRequest} request
-   * @returns {AsyncGenerator<UIMessageChunk, void, void>}
-   */
-  async *#chunks(answer, request) {
-    const { start, chunks } = answer
-    const { signal } = request
-    const calls = new OpenCalls()
-    const isReplaced = () => this.#request !== request
-    this.#leftSeq = start.seq
-    yield { type: "start", messageId: start.message.id }
-    for (let next = 0; !isReplaced() && (next < chunks.length || !answer.end);) {
-      if (next === chunks.length) {
-        await this.#until(() => next < chunks.length || !!answer.end || isReplaced(), signal)
-        continue
-      }
-      if (request.hasWaitingCalls && !calls.isEmpty) {
-        await awaitSdk()
-        yield* calls.takeOutputs(this.#findShown(start.message.id))
-      }
-      signal.throwIfAborted()
-      calls.note(chunks[next])
-      // The AI SDK keeps data chunks as parts, and changes them.
-      yield structuredClone(chunks[next++])
-    }
-    const { status = "stopped", reason } = answer.end ?? {}
-    if (!isReplaced()) {
-      this.#leftSeq = 0
-      this.#version = (answer.result ?? start).seq
-    }
-    if (status === "stopped" || reason === "takeover" || isReplaced()) {
-      // This reason keeps the AI SDK from continuing the answer automatically.
-      yield { type: "finish", finishReason: "interrupted" }
-      // Svelte's `Chat` has an AI SDK that predates this reason, and only an abort has that effect.
-      if (this.#chat && !("setMessages" in this.#chat) && Array.isArray(this.#chat.messages)) {
-        throw abortError("The answer was interrupted")
-      }
-    } else if (status === "failed") yield { type: "error", errorText: FAILED_TEXT }
-    else if (status === "lost" && !answer.result) {
-      yield { type: "error", errorText: LOST_TEXT }
-    }
-  }
-
-  /** Stops the model. The next request waits for this. @param {Promise<number>} started */
-  #stop(started) {
-    if (this.#closed.aborted) return
-    const stop = async (/** @type {number} */ seq) => {
-      // The answer of a regeneration follows the seq that the route has named.
-      this.#leftSeq = Math.max(this.#leftSeq, seq)
-      this.#stoppedSeq = seq
-      this.#pollNow()
-      await this.#session.stop().catch(error => (this.#failure = error))
-    }
-    this.#stopping = started
-      .then(stop, () => {})
-      .finally(() => {
-        this.#stopping = undefined
-        this.#markStale()
-      })
-  }
-
-  #startTail() {
-    if (this.#tail || this.#closed.aborted) return
-    this.#tailError = undefined
-    const tail = (this.#tail = new AbortController())
-    this.#follow(tail.signal)
-      .catch(error => {
-        if (tail.signal.aborted) return
-        this.#failure = this.#tailError = error
-        if (!GONE_CODES.includes(error.code)) return
-        this.#transcript = new Transcript(this.#session)
-        this.#outbox.prune({ entries: [], cursor: Infinity })
-        this.#queue = new Queue()
-        this.#watchedSeq = this.#stoppedSeq = 0
-      })
-      .finally(() => {
-        if (tail.signal.aborted) return
-        this.#tail = undefined
-        this.#markStale()
-      })
-  }
-
-  #releaseTail() {
-    if (this.#isMounted || this.#request) return
-    this.#closed.removeEventListener("abort", this.#clear)
-    this.#tail?.abort()
-    this.#tail = this.#chat = undefined
-    this.#isLoaded = false
-    this.#publish()
-  }
-
-  /** Loads the newest page, and applies new events. @param {AbortSignal} signal */
-  async #follow(signal) {
-    const { pageSize } = this.#options
-    for (let isMissing = false; ; isMissing = true) {
+  async #postOrRequeue(options, hints, queued) {
+    const { cursor, newestSeq: seenSeq } = this.#transcript
+    if (this.#queue.mayEnd(this.#openCalls, queued)) {
       try {
-        // A request that creates the chat needs the chunks of its answer, which a load would skip.
-        if (!isMissing || !this.#request) await this.#load(signal)
-        for await (const type of this.#transcript.follow(signal)) {
-          if (!type || type === CHUNK_TYPE) {
-            this.#wake()
-            // A run may have started or ended.
-            if (!type) this.#scheduleShow()
-            continue
-          }
-          const { entries, redactedIds } = this.#transcript
-          // `#show` would wait for the end of a request, and leave the text visible until then.
-          if (type === REDACTION_TYPE) {
-            this.#updateChat(shown => shown.filter(({ id }) => !redactedIds.has(id)))
-            this.#questions.remove(redactedIds)
-            // The end of a run may be among the redacted events.
-            if (this.#transcript.activeRunSeq) this.#findRun()
-          }
-          // Another tab may have edited a message before the loaded pages.
-          if (entries.length === 1) await this.#transcript.loadOlder(pageSize - 1, signal)
-          this.#markStale()
-        }
-        return
+        return await this.#route.post(options, { ...hints, canWait: true, seenSeq })
       } catch (/** @type {any} */ error) {
-        signal.throwIfAborted()
-        if (error?.code !== "session_not_found" || 0 < this.#transcript.cursor) throw error
+        if (error?.code !== "run_active") throw error
       }
-      this.#isLoaded = true
-      this.#isLoading = false
-      if (isMissing) this.#wake()
-      else this.#markStale()
-      await this.#awaitPoll(signal)
+      this.#refusedCursor = cursor
+      if (this.#tail.isActive) this.#tail.findRun()
     }
+
+    throwIfAborted(this.#closed)
+    this.#queue.unshift(queued)
+    this.#view.remove(new Set([queued.message.id]))
+    throw abortError("The message is queued")
   }
 
-  /** @param {AbortSignal} signal */
-  async #load(signal) {
-    this.#isLoading = true
-    const transcript = await Transcript.load(this.#session, this.#options.pageSize, signal)
-    signal.throwIfAborted()
-    this.#transcript = transcript
-    this.#isLoaded = true
-    this.#isLoading = false
-    this.#findRun()
-    this.#markStale()
+  get #openCalls() {
+    return openCallKeys(this.#transcript.entries.at(-1)?.message)
   }
 
-  /** Learns of a run whose start the tail has not brought. The tail reports any failure. */
-  #findRun() {
-    const transcript = this.#transcript
-    this.#runSearches++
-    transcript
-      .findRun(this.#tail?.signal)
-      .catch(() => {})
-      .then(() => {
-        this.#runSearches--
-        this.#watchedSeq = transcript.activeRunSeq ?? this.#watchedSeq
-        this.#wake()
-        this.#scheduleShow()
+  #sendQueued() {
+    // The cause of a refusal is in an event that the tail had not brought.
+    const isInformed = this.#tail.isCurrent && this.#transcript.cursor > this.#refusedCursor
+    if (!isInformed || this.#posting || !this.#queue.mayEnd(this.#openCalls)) return
+    const queued = this.#queue.shift()
+    this.#call(options => this.#send(options, queued), queued)
+  }
+
+  // Stops
+
+  /**
+   * @param {number | Promise<number | undefined>} runSeq see `ChatRequest`
+   * @param {number} streamedSeq of the answer that continues if the request starts no run
+   */
+  #stopRun(runSeq, streamedSeq) {
+    if (this.#closed.aborted) return
+    // A stop also cancels the continuation that was due. A later response still counts.
+    const answer = this.#view.read().findLast(({ role }) => role === "assistant")
+    this.#mayHaveResponses = !isAnswered(answer)
+    const stopAwaited = async () => {
+      const seq = (await runSeq) ?? streamedSeq
+      if (!seq) return
+      // The partial answer stays as it is until the route has stored it.
+      this.#view.streamedSeq = seq
+      this.#stoppedSeq = seq
+      await stopRun(this.#session, this.#tail, seq)
+    }
+    const timer = setTimeout(() => {
+      stop.isSlow = true
+      this.#scheduleIdle()
+    }, BUSY_DELAY_MS)
+    const done = stopAwaited()
+      .catch(error => {
+        // The answer goes on, and so the chat must show it again.
+        this.#stopError = error
+        this.#view.streamedSeq = 0
+        this.#stoppedSeq = 0
       })
+      .finally(() => {
+        clearTimeout(timer)
+        if (this.#stop === stop) this.#stop = undefined
+        this.#markStale()
+      })
+    const stop = { done, isSlow: false }
+    this.#stop = stop
   }
 
-  /** @param {AbortSignal} signal @returns {Promise<void>} */
-  #awaitPoll(signal) {
-    return new Promise(resolve => {
-      const poll = () => {
-        clearTimeout(timer)
-        signal.removeEventListener("abort", poll)
-        resolve()
-      }
-      // The creation may have finished while the last check was in flight.
-      const timer = setTimeout(poll, this.#request ? CREATION_POLL_MS / 10 : CREATION_POLL_MS)
-      signal.addEventListener("abort", poll)
-      this.#pollNow = poll
-    })
-  }
+  // Without a request
 
   #markStale() {
-    this.#isStale = true
-    this.#wake()
+    this.#view.isStale = true
     // An idle chat gets its state together with its messages.
     if (this.#request) this.#publish()
-    this.#scheduleShow()
-  }
-
-  #publish() {
-    this.#outbox.prune(this.#transcript)
-    const { summary } = this.#transcript
-    const details = { ...summary.details, ...this.#outbox.details, ...this.#queue.details }
-    const queued = /** @type {Message[]} */ (this.#queue.messages)
-    this.#state = { ...summary, details, queued, isLoaded: this.#isLoaded }
-    for (const listener of this.#listeners) listener()
+    this.#scheduleIdle()
   }
 
   /** The delay lets the AI SDK finish with a stream that has just ended. */
-  #scheduleShow() {
-    if (!this.#request) setTimeout(() => this.#show())
+  #scheduleIdle() {
+    this.#tail.wake()
+    if (!this.#request) setTimeout(() => this.#onIdle())
   }
 
-  /** Shows the stored messages in an idle chat, and resumes the answer in progress. */
-  #show() {
+  /** Shows the stored messages, and starts the request that is due. */
+  #onIdle() {
+    const [view, tail] = [this.#view, this.#tail]
     // The AI SDK may have written a last chunk since the client was closed.
-    if (this.#closed.aborted) return this.#updateChat(() => [])
-    if (!this.#chat || this.#request || this.#stopping) return
+    if (this.#closed.aborted) return view.update(() => [])
+    if (!view.chat || this.#request) return
+    if (this.#stop?.isSlow) return this.#awaitStop(this.#stop.done)
+    if (this.#stop) return
+
     const active = this.#transcript.activeAnswer
-    // After a stop, the partial answer stays as it is until the route has stored it.
-    const isLeft = active?.start.seq === this.#leftSeq || active?.result
-    const isDue = this.#isStale && this.#isLoaded && !isLeft
-    const canContinue = isDue && this.#setMessages() && this.#tail && !this.#outbox.isBlocking
-    // Unlike `resumeStream`, a request without a message keeps the earlier parts of an answer.
-    if (this.#failure || canContinue) void this.#chat.sendMessage()
-    else if (!this.#isRunActive) this.#sendQueued(this.#chat)
-    else if (!active && this.#tail && !this.#outbox.isBlocking) this.#startWatch(this.#chat)
+    const isLeft = active && (active.start.seq === view.streamedSeq || active.result)
+    const isDue = view.isStale && tail.isLoaded && !isLeft
+    const partial = isDue && active ? view.find(active.start.message.id) : undefined
+    const hasLastOutputs = isDue && this.#show()
+    const canCall = tail.isActive && !view.outbox.isBlocking
+
+    const error = tail.takeError() ?? this.#stopError
+    this.#stopError = undefined
+    if (error) this.#call(options => this.#occupy(options, () => Promise.reject(error)))
+    else if (isDue && active && canCall) this.#resume(active)
+    else if (hasLastOutputs && canCall) void view.chat.sendMessage()
+    else if (!tail.isRunActive) this.#proceed()
+    else if (!active && canCall) this.#watchRun()
+
+    // The AI SDK has taken the answer's start by now. The page keeps its text until the chunks replace it.
+    if (partial && this.#request) view.replace(partial.id, partial)
   }
 
-  /** @param {ChatHelpers<Message>} chat */
-  #sendQueued(chat) {
-    if (!this.#isLoaded || this.#tailError || 0 < this.#runSearches) return
-    const queued = this.#queue.shift()
-    if (!queued) return
-    this.#purpose = "dequeue"
-    void chat.sendMessage(queued.message, queued.options)
-  }
-
-  /** @param {ChatHelpers<Message>} chat */
-  #startWatch(chat) {
-    const seq = this.#transcript.activeRunSeq ?? 0
-    if (!this.#isLoaded || seq <= this.#stoppedSeq) return
-    if (seq <= this.#watchedSeq) {
-      this.#purpose = "watch"
-      return void chat.sendMessage()
-    }
-    setTimeout(() => {
-      this.#watchedSeq = Math.max(this.#watchedSeq, seq)
-      this.#show()
-    }, WATCH_DELAY_MS)
+  /** Without a run, the page's responses go first, and then its queue. */
+  #proceed() {
+    const hasResponses =
+      this.#mayHaveResponses && this.shouldContinue({ messages: this.#view.read() })
+    this.#mayHaveResponses = false
+    // After the normal end of a call, the AI SDK checks `sendAutomaticallyWhen`.
+    if (hasResponses) this.#call(options => this.#occupy(options, () => undefined))
+    else if (this.#queue.isEmpty) this.#pauseIfHidden()
+    else this.#sendQueued()
   }
 
   /**
-   * @param {typeof withToolResponses} withResponses what stays of the page's copy of the answer
-   * @returns whether the answer is in progress, or waits only for this page's outputs
+   * Starts a call of the AI SDK, which reaches `sendMessages` at once.
+   * @param {(options: SendOptions) => Promise<ReadableStream<UIMessageChunk>>} serve @param {Queued} [queued]
    */
-  #setMessages(withResponses = withToolResponses) {
-    const { messages, entries, activeAnswer } = this.#transcript
-    const version = entries.at(-1)?.seq ?? 0
-    const isNew = version !== this.#version
-    this.#isStale = false
-    this.#leftSeq = 0
-    this.#version = version
-    this.#shownIds = new Set(messages.map(({ id }) => id))
-    this.#questions.replace(messages)
-    this.#outbox.prune(this.#transcript)
-    const last = structuredClone(messages.pop())
-    let newest = last
-    this.#updateChat(shown => {
-      // The user may have responded to only some of the calls so far.
-      if (last && !activeAnswer) {
-        newest = withResponses(
-          last,
-          shown.find(({ id }) => id === last.id),
-        )
-      }
-      return /** @type {Message[]} */ (
-        this.#outbox.merge(newest ? [...messages, newest] : [], shown)
-      )
-    })
+  #call(serve, queued) {
+    this.#ownCall = serve
+    void this.#view.chat?.sendMessage(queued?.message, queued?.options)
+  }
+
+  /** Unlike `resumeStream`, a call without a message keeps the earlier parts of an answer. @param {Answer} answer */
+  #resume(answer) {
+    const { id } = answer.start.message
+    this.#call(options =>
+      this.#occupy(options, () => {
+        if ((options.messageId ?? id) === id) return answer
+        throw abortError("The AI SDK has named an earlier answer, which it does only once")
+      }),
+    )
+  }
+
+  /** Keeps the chat busy while a run has no answer to show, so that the page can stop it. */
+  #watchRun() {
+    const seq = this.#transcript.activeRunSeq ?? 0
+    if (!this.isLoaded || seq <= this.#stoppedSeq) return
+    if (seq > Math.max(this.#watchedSeq, this.#tail.foundRunSeq)) {
+      setTimeout(() => {
+        this.#watchedSeq = Math.max(this.#watchedSeq, seq)
+        this.#onIdle()
+      }, BUSY_DELAY_MS)
+      return
+    }
+    this.#mayHaveResponses = true
+    this.#keepBusy(request =>
+      this.#tail.until(() => {
+        if (request.isReplaced) return true
+        request.runSeq = this.#transcript.activeRunSeq
+        return request.runSeq === undefined || this.#transcript.activeAnswer
+      }, request.signal),
+    )
+  }
+
+  /** A failure of the tail does not end this wait, which would only begin again. @param {Promise<void>} done */
+  #awaitStop(done) {
+    this.#keepBusy(request =>
+      this.#tail.race(() => request.isReplaced || request.signal.aborted, done),
+    )
+  }
+
+  /** @param {(request: ChatRequest) => Promise<void>} wait */
+  #keepBusy(wait) {
+    this.#call(options =>
+      this.#occupy(options, async request => {
+        await wait(request)
+        if (!request.isReplaced) throw abortError("The call has no answer")
+      }),
+    )
+  }
+
+  /** Over HTTP/1.1, all tabs share six connections, and a stop needs one of them. */
+  #pauseIfHidden() {
+    const isHidden = globalThis.document?.visibilityState === "hidden"
+    const isIdle = this.#tail.isActive && this.#tail.isCurrent && !this.#posting
+    if (isHidden && isIdle && this.#session._connection.isPlainHttp) this.#tail.pause()
+  }
+
+  #onVisibilityChange = () => {
+    if (this.#tail.isPaused) this.#tail.start()
+    this.#scheduleIdle()
+  }
+
+  /** @param {typeof withDecisions} [withResponses] see `ChatView.show` */
+  #show(withResponses) {
+    const hasLastOutputs = this.#view.show(this.#transcript, withResponses)
     this.#publish()
-    return Boolean(activeAnswer || (isNew && last && newest && completesDecisions(last, newest)))
+    return hasLastOutputs
   }
 
-  /** The chat's copy of a message. @param {string} messageId @returns {Message | undefined} */
-  #findShown(messageId) {
-    let found
-    this.#updateChat(shown => {
-      found = shown.findLast(({ id }) => id === messageId)
-      return shown
-    })
-    return found
+  #publish() {
+    const { outbox } = this.#view
+    outbox.prune(this.#transcript)
+    // Without a page, no tail brings the messages that the route has confirmed.
+    if (!this.#isMounted && !this.#tail.isActive) outbox.prune({ entries: [], cursor: Infinity })
+    this.#queue.prune(this.#transcript.entries)
+
+    const { summary } = this.#transcript
+    const details = { ...summary.details, ...outbox.details, ...this.#queue.details }
+    const queued = /** @type {Message[]} */ (this.#queue.messages)
+    this.#state = { ...summary, details, queued, isLoaded: this.isLoaded }
+    for (const listener of this.#listeners) listener()
   }
 
-  /** @param {(shown: Message[]) => Message[]} update */
-  #updateChat(update) {
-    const chat = this.#chat
-    if (!chat) return
-    if ("setMessages" in chat) chat.setMessages(update)
-    else if (Array.isArray(chat.messages)) chat.messages = update(chat.messages)
-    else chat.messages.value = update(chat.messages.value)
+  // Ends
+
+  /**
+   * The queue and the unsent messages stay for the next `connect`. The transcript stays until then,
+   * because the AI SDK still calls `shouldContinue` for a page that has left.
+   */
+  #release() {
+    if (this.#isMounted || this.#request) return
+    this.#closed.removeEventListener("abort", this.#clear)
+    globalThis.document?.removeEventListener?.("visibilitychange", this.#onVisibilityChange)
+    this.#tail.release()
+    this.#view.detach()
+    this.#publish()
   }
 
-  /** @param {() => boolean} condition @param {AbortSignal} [signal] */
-  async #until(condition, signal) {
-    for (;;) {
-      signal?.throwIfAborted()
-      this.#throwFailure()
-      if (condition()) return
-      if (this.#tailError) throw this.#tailError
-      await new Promise(resolve => this.#waiters.push(() => resolve(undefined)))
-    }
+  /** After a deletion, a chat with the same id starts its seqs anew. */
+  #forgetChat() {
+    this.#view.outbox.prune({ entries: [], cursor: Infinity })
+    this.#queue = new Queue()
+    this.#watchedSeq = 0
+    this.#stoppedSeq = 0
+    this.#refusedCursor = -1
   }
 
-  #wake() {
-    for (const wake of this.#waiters.splice(0)) wake()
+  /** Forgets the chat of a closed client. The next user of the browser must not see it. */
+  #clear = () => {
+    this.#request?.abort()
+    this.#tail.clear()
+    this.#queue = new Queue()
+    this.#view.clear()
+    this.#publish()
   }
-
-  #throwFailure() {
-    const failure = this.#failure
-    this.#failure = undefined
-    if (failure) throw failure
-  }
-}
-
-/**
- * Reads no chunk ahead, so the stream closes only when the AI SDK has taken its last chunk.
- * @param {Chunks} chunks @param {ChatRequest} request @param {() => void} onClose
- * @returns {ReadableStream<UIMessageChunk>}
- */
-function toStream(chunks, request, onClose) {
-  /** @param {ReadableStreamDefaultController<UIMessageChunk>} controller */
-  const pull = async controller => {
-    try {
-      const { done, value } = await chunks.next()
-      // The AI SDK reads nothing after an error.
-      if (done || value.type === "error") await request.endWaitingCalls()
-      if (!done) return controller.enqueue(value)
-      controller.close()
-    } catch (error) {
-      await request.endWaitingCalls()
-      controller.error(error)
-    }
-    onClose()
-  }
-  const cancel = () => {
-    void request.endWaitingCalls()
-    onClose()
-  }
-  return new ReadableStream({ pull, cancel }, { highWaterMark: 0 })
-}
-
-/** @param {SendOptions} options @returns {ChatRequestOptions} */
-const requestOptionsOf = ({ headers, body, metadata }) => ({ headers, body, metadata })
-
-/** @template T @param {T | (() => T | PromiseLike<T>)} value @returns {Promise<T>} */
-async function resolve(value) {
-  return value instanceof Function ? value() : value
 }

@@ -8,6 +8,7 @@
  * @import { Run, Session, Starcite } from "../../starcite.js"
  */
 import { generateId } from "ai"
+import { openCallKeys } from "./calls.js"
 import { MESSAGE_TYPE } from "./entries.js"
 import { withSpans } from "./history.js"
 import { hasSameParts, settled, withDecisions, withToolResponses } from "./messages.js"
@@ -37,20 +38,26 @@ export const ROUNDS_MAX = 20
 /**
  * Starts a new answer. A user's message goes in place of the message with its id, or else at the
  * end of the chat. Without one, the answer replaces the answer that the request names. A page that
- * queues its messages sends `canWait`, and gets `run_active` in place of a takeover.
+ * queues its messages sends `canWait`, and gets `run_active` in place of a takeover. With `seenSeq`,
+ * it also gets that error instead of ending tool calls that were stored after that seq.
  * @param {Starcite} starcite @param {Body} body @param {Options} options
  * @returns {Promise<Started | number>} the seq of the answer, if another request has ended it
  */
 export async function startAnswer(starcite, body, { last, ttlSeconds, metadata }) {
   const session = starcite.session(body.id)
+  const question = questionOf(body)
   const transcript = await load(session, last).catch(async error => {
-    if (error.code !== "session_not_found" || !questionOf(body) || wasStored(body)) throw error
+    if (error.code !== "session_not_found" || !question || wasStored(body)) throw error
     return load(await starcite.open(body.id, { metadata }), last)
   })
   /** @type {UIMessage} */ const answer = { id: generateId(), role: "assistant", parts: [] }
   for (let round = 1; ; round++) {
     // A request that will be refused must not end the answer in progress.
-    await findReplaced(transcript, body, last)
+    const replaced = await findReplaced(transcript, body, last)
+    // The page has repeated a message, because it got no response.
+    if (replaced && body.canWait === true && question && hasSameParts(replaced.message, question)) {
+      return transcript.newestSeq
+    }
     try {
       const run = await session.begin({ takeover: body.canWait !== true, ttlSeconds })
       const chat = { session, run, transcript }
@@ -77,8 +84,7 @@ export async function continueAnswer(session, { messages, version }, { last, ttl
     throw invalid("`version` must be the seq of the newest message; use StarciteChatTransport")
   }
   const transcript = await load(session, last)
-  const newestSeq = () => transcript.entries.at(-1)?.seq ?? 0
-  for (const deadline = Date.now() + RUN_WAIT_MS; newestSeq() === version;) {
+  for (const deadline = Date.now() + RUN_WAIT_MS; transcript.newestSeq === version;) {
     const run = await session.begin({ ttlSeconds }).catch(error => {
       if (error.code !== "run_active" || deadline < Date.now()) throw error
     })
@@ -89,13 +95,13 @@ export async function continueAnswer(session, { messages, version }, { last, ttl
     }
     const started = await endOnError(run, async () => {
       await transcript.catchUp()
-      if (newestSeq() !== version) return
+      if (transcript.newestSeq !== version) return
       return storeContinuation({ session, run, transcript }, messages.at(-1))
     })
     if (started) return started
     await run.end({ status: "stopped", reason: "superseded" })
   }
-  return newestSeq()
+  return transcript.newestSeq
 }
 
 /** The user's message that a request sends. @param {Body} body */
@@ -167,7 +173,7 @@ async function findReplaced(transcript, body, last) {
   if (question && role && role !== "user") throw invalid(`The id ${id} belongs to an answer`)
   if (!question && role !== "assistant") throw invalid(`The chat has no answer ${id}`)
   if (!replaced && wasStored(body)) throw changed(`The message ${id} has left the chat`)
-  if (!replaced) return undefined
+  if (!replaced) return void checkCallsSeen(transcript, body)
   const { entries } = transcript
   if (!question && replaced === entries[0]) {
     throw invalid(`The answer ${id} cannot be regenerated, because no message precedes it`)
@@ -175,6 +181,14 @@ async function findReplaced(transcript, body, last) {
   const isEdit = question && !hasSameParts(replaced.message, question)
   checkShown(entries.slice(entries.indexOf(replaced) + (isEdit ? 0 : 1)), body)
   return replaced
+}
+
+/** A new message ends the open calls before it. @param {Transcript} transcript @param {Body} body */
+function checkCallsSeen({ entries }, { seenSeq = Infinity }) {
+  const newest = entries.at(-1)
+  if (!newest || newest.seq <= seenSeq || openCallKeys(newest.message).length === 0) return
+  const cause = "The newest answer waits for a tool call that the page has not shown"
+  throw new StarciteError("run_active", cause, "POST", { status: 409 })
 }
 
 /** @param {Entry[]} removed the messages that the request would remove @param {Body} body */

@@ -5,7 +5,7 @@
  * @import { ShallowRef } from "vue"
  * @import { ChatHelpers, ChatState, StarciteChatTransport } from "./transport.js"
  */
-import { onBeforeUnmount, onMounted, shallowRef } from "vue"
+import { onBeforeUnmount, onMounted, onUpdated, shallowRef } from "vue"
 
 /**
  * Keeps the chat's messages equal to the stored chat while the component is mounted, and returns the
@@ -25,6 +25,8 @@ export function useStoredChat(chat, transport) {
       transport.connect(chat),
     ]
   })
+  // The transport learns in this way what the page has changed without a request.
+  onUpdated(() => transport.connect(chat))
   onBeforeUnmount(() => {
     for (const cleanup of cleanups) cleanup()
     // A disconnected chat only leaves the stream, and the model continues.

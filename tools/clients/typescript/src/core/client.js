@@ -28,6 +28,11 @@ export class Starcite {
     this.#connection = new Connection([...new Set(urls)], options)
   }
 
+  /** Vue wraps no object with a tag of its own in a proxy, which could not read private members. @internal */
+  get [Symbol.toStringTag]() {
+    return "Starcite"
+  }
+
   /** Aborts when the client is closed. @returns {AbortSignal} */
   get signal() {
     return this.#connection.closing.signal

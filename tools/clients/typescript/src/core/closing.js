@@ -1,5 +1,6 @@
 // Ends all that a client does when the application closes it.
 import { StarciteError } from "./errors.js"
+import { abortWith, reasonOf } from "./signals.js"
 import { onAbort } from "./waiting.js"
 
 /**
@@ -18,7 +19,7 @@ export class Closing {
 
   close() {
     this.#error ??= new StarciteError("client_closed", "The client is closed", "close()")
-    for (const controller of this.#controllers) controller.abort(this.#error)
+    for (const controller of this.#controllers) abortWith(controller, this.#error)
     this.#controllers.clear()
   }
 
@@ -32,10 +33,10 @@ export class Closing {
    */
   link(own) {
     const controller = new AbortController()
-    if (this.#error) controller.abort(this.#error)
+    if (this.#error) abortWith(controller, this.#error)
     else this.#controllers.add(controller)
 
-    const forget = onAbort(own, () => controller.abort(own?.reason))
+    const forget = onAbort(own, () => own && abortWith(controller, reasonOf(own)))
     const unlink = () => {
       forget()
       this.#controllers.delete(controller)

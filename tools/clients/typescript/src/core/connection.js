@@ -4,6 +4,7 @@
 import { Closing } from "./closing.js"
 import { StarciteError, foreign, isPassing, refused, unanswered } from "./errors.js"
 import { Nodes } from "./nodes.js"
+import { throwIfAborted } from "./signals.js"
 import { Silence } from "./silence.js"
 import { Tokens } from "./tokens.js"
 import { onAbort, pause, unless } from "./waiting.js"
@@ -53,6 +54,12 @@ export class Connection {
   /** @internal */
   get streaming() {
     return this.#nodes.streaming
+  }
+
+  /** Whether requests go without TLS, and so from a browser over HTTP/1.1. @internal */
+  get isPlainHttp() {
+    const scheme = /^\s*(https?:)/i.exec(this.#nodes.current.url)?.[1]
+    return (scheme ?? globalThis.location?.protocol)?.toLowerCase() === "http:"
   }
 
   get #nodes() {
@@ -196,7 +203,7 @@ export class Connection {
    * @param {unknown} error @param {Tries} tries @param {AbortSignal} [signal]
    */
   async #recover(error, tries, signal) {
-    signal?.throwIfAborted()
+    throwIfAborted(signal)
     if (!(error instanceof StarciteError)) throw error
     const lacksToken = error.code === "no_token"
     if (lacksToken && !this.#tokens.canRenew) throw error
@@ -239,7 +246,7 @@ export class Connection {
     path,
     { query = {}, body, upload, accept, signal, onLife, waitMs = 0, ...own },
   ) {
-    signal?.throwIfAborted()
+    throwIfAborted(signal)
     const { url } = node
     const { compression, fetch = globalThis.fetch } = this.#options
     const { silenceMs = this.#options.silenceMs, needsResponse, isInAnswer } = own
@@ -273,7 +280,7 @@ export class Connection {
     const quietMs = () =>
       accept && response && !isInAnswer?.() ? IDLE_QUIET_MS : QUIET_MS + waitMs
     const watchdog = this.#hasWatchdogs ? new Watchdog(this.#nodes, node, cut, quietMs) : undefined
-    signal?.throwIfAborted()
+    throwIfAborted(signal)
     // This also ends a stream that nobody reads at the moment.
     const forget = onAbort(needsResponse ? undefined : signal, () => cut.abort())
     try {
@@ -310,7 +317,7 @@ export class Connection {
       }
       if (response.ok) return
     } catch (/** @type {any} */ cause) {
-      signal?.throwIfAborted()
+      throwIfAborted(signal)
       if (cause instanceof StarciteError) throw cause
       // Only a page or the application's own `fetch` can complete a relative URL.
       const isRelative = !/^\s*https?:/i.test(url) && !globalThis.location && !this.#options.fetch

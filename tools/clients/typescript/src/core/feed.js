@@ -4,6 +4,7 @@
 /** @import { Connection } from "./connection.js" */
 /** @import { Event, SessionRecord } from "./session.js" */
 import { SUBSCRIPTIONS, StarciteError, isPassing } from "./errors.js"
+import { throwIfAborted } from "./signals.js"
 import { pause } from "./waiting.js"
 import { randomId } from "./wire.js"
 
@@ -86,7 +87,7 @@ class Lease {
     this.#keepRenewing(over.signal).catch(() => {})
     try {
       for (const change of this.#batch.changes) {
-        signal?.throwIfAborted()
+        throwIfAborted(signal)
         this.#connection.closing.throwIfClosed()
         // A worker that blocks the event loop also blocks the renewals in the background.
         const isDue = Math.min(this.#ackDueAt, this.#heldUntil) <= performance.now()
@@ -132,8 +133,13 @@ class Lease {
 
   /** Hands the rest of the batch to the next worker. */
   async #release() {
-    const signal = AbortSignal.timeout(FEED_RELEASE_MS)
-    for (const action of ["ack", "release"]) await this.#report(action, false, signal)
+    const timeout = new AbortController()
+    const timer = setTimeout(() => timeout.abort(), FEED_RELEASE_MS)
+    try {
+      for (const action of ["ack", "release"]) await this.#report(action, false, timeout.signal)
+    } finally {
+      clearTimeout(timer)
+    }
   }
 
   /** @param {string} action @param {boolean} done @param {AbortSignal} [signal] */

@@ -3,6 +3,7 @@
 /** @import { Event, Session } from "./session.js" */
 /** @import { Pipe } from "./writer.js" */
 import { StarciteError, isPassing, kindOf } from "./errors.js"
+import { abortError, abortWith } from "./signals.js"
 import { unless } from "./waiting.js"
 import { BATCH_EVENTS } from "./wire.js"
 import { Writer } from "./writer.js"
@@ -33,10 +34,15 @@ export class Run extends Writer {
     watch().catch(error => this.#noteClose(error))
   }
 
+  /** Vue wraps no object with a tag of its own in a proxy, which could not read private members. @internal */
+  get [Symbol.toStringTag]() {
+    return "Run"
+  }
+
   /** A closed client cannot renew the run, which then times out. @param {any} error */
   #noteClose(error) {
     if (error?.code !== "client_closed") return
-    this.#lost.abort(error)
+    abortWith(this.#lost, error)
     this.#over.abort()
   }
 
@@ -48,11 +54,11 @@ export class Run extends Writer {
       })
       if (!stop || this.isStopped) return
       this.isStopped = true
-      this.#lost.abort(new DOMException("A reader has stopped the run", "AbortError"))
+      abortWith(this.#lost, abortError("A reader has stopped the run"))
     } catch (error) {
       this.#noteClose(error)
       const isAway = error instanceof StarciteError && (error.isUnknown || isPassing(error))
-      if (!isAway && !this.#over.signal.aborted) this.#lost.abort(error)
+      if (!isAway && !this.#over.signal.aborted) abortWith(this.#lost, error)
     }
   }
 

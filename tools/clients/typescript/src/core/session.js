@@ -6,6 +6,7 @@
 /** @import { ChatTurn } from "./turns.js" */
 import { StarciteError } from "./errors.js"
 import { Run, isInRun, isRunEvent } from "./run.js"
+import { throwIfAborted } from "./signals.js"
 import { readTurns } from "./turns.js"
 import { pause, unless } from "./waiting.js"
 import { randomId, snake } from "./wire.js"
@@ -48,6 +49,11 @@ export class Session extends Writer {
     super(connection, `/v1/sessions/${encodeURIComponent(id)}`)
     this.id = id
     this.#client = client
+  }
+
+  /** Vue wraps no object with a tag of its own in a proxy, which could not read private members. @internal */
+  get [Symbol.toStringTag]() {
+    return "Session"
   }
 
   /** The client that this handle came from. */
@@ -254,7 +260,7 @@ export class Session extends Writer {
     if (readsFirst) {
       const { events, next_cursor, last_seq, created_at } = await this.events(options)
       for (const event of events) {
-        signal?.throwIfAborted()
+        throwIfAborted(signal)
         this._connection.closing.throwIfClosed()
         yield noted(event)
       }

@@ -1,6 +1,7 @@
 // Gets the token for each request, and replaces one that is of no use.
 /** @import * as options from "./options.js" */
 import { StarciteError } from "./errors.js"
+import { throwIfAborted } from "./signals.js"
 import { unless } from "./waiting.js"
 
 /** A timer with a longer delay fires at once. */
@@ -41,7 +42,7 @@ export class Tokens {
       })
       return { token: await unless(signal, Promise.race([call, timeout])), drop }
     } catch (cause) {
-      signal?.throwIfAborted()
+      throwIfAborted(signal)
       drop?.()
       throw new StarciteError("no_token", `There is no token: ${cause}`, "token()", { cause })
     } finally {

@@ -1,4 +1,5 @@
 // Waits that a signal cancels.
+import { reasonOf } from "./signals.js"
 
 /** What waits for each signal. Node warns of a leak at more than ten listeners. @type {WeakMap<AbortSignal, Set<() => void>>} */
 const cancels = new WeakMap()
@@ -22,7 +23,7 @@ export function onAbort(signal, cancel) {
 export const unless = (signal, promise) => {
   if (!signal) return promise
   return new Promise((resolve, reject) => {
-    const forget = onAbort(signal, () => reject(signal.reason))
+    const forget = onAbort(signal, () => reject(reasonOf(signal)))
     promise.then(
       value => (forget(), resolve(value)),
       error => (forget(), reject(error)),

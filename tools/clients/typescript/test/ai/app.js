@@ -62,5 +62,7 @@ const server = createServer(async (incoming, outgoing) => {
   outgoing.writeHead(response.status, Object.fromEntries(response.headers))
   outgoing.end(await response.text())
 })
+// A busy process could close an idle connection on which a request has just arrived.
+server.keepAliveTimeout = 0
 server.listen(0, "127.0.0.1", () => process.send(server.address().port))
 process.on("disconnect", () => process.exit())

@@ -58,6 +58,8 @@ export async function launch(test) {
   return async () => {
     const { targetId } = (await call("Target.createTarget", { url: "about:blank" })).result
     const { sessionId } = (await call("Target.attachToTarget", { targetId, flatten: true })).result
+    // Otherwise every tab but the newest is hidden, and releases its streams.
+    await call("Emulation.setFocusEmulationEnabled", { enabled: true }, sessionId)
     return new Tab((method, params) => call(method, params, sessionId))
   }
 }
@@ -76,6 +78,12 @@ class Tab {
     await this.run("window.isPrevious = true")
     await this.#call("Page.navigate", { url })
     await this.until("!window.isPrevious && document.readyState === 'complete'")
+  }
+
+  /** Runs a script in each later document, before the document's own. */
+  async beforeLoad(source) {
+    await this.#call("Page.enable")
+    await this.#call("Page.addScriptToEvaluateOnNewDocument", { source })
   }
 
   /** Evaluates an expression, and returns its value as JSON would carry it. */

@@ -34,15 +34,21 @@ export const route = (starcite, generate, options) => (_, init) =>
   respond(starcite, new Request("http://app/", init), generate, options)
 
 /** A page that has loaded its chat, and leaves it after the test. `settings` are the transport's. */
-export async function openPage(test, starcite, id, fetch, { settings, ...options } = {}) {
-  const transport = new StarciteChatTransport(starcite, id, { fetch, ...settings })
-  const chat = new Chat({ id, transport, ...options })
+export function openPage(test, starcite, id, fetch, { settings, ...options } = {}) {
+  return mount(test, new StarciteChatTransport(starcite, id, { fetch, ...settings }), options)
+}
+
+/** A page for a transport that may have had another. With `continues`, it has the recipe for tools. */
+export async function mount(test, transport, { continues, ...options } = {}) {
+  const sendAutomaticallyWhen = continues ? transport.shouldContinue : undefined
+  const chat = new Chat({ id: transport.id, transport, sendAutomaticallyWhen, ...options })
   const setMessages = update => void (chat.messages = update(chat.messages))
   const leave = transport.connect({ setMessages, sendMessage: chat.sendMessage })
   test.after(() => (leave(), chat.stop()))
   await eventually(() => transport.getState().isLoaded)
   return Object.assign(chat, {
     leave,
+    storedChat: transport,
     unqueue: id => transport.unqueue(id),
     getState: transport.getState,
     ask: text => chat.sendMessage({ text }),

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict"
 import { after, describe, test } from "node:test"
 import { Starcite } from "../../starcite.js"
+import { Scenario } from "../ai/random/scenario.js"
 import { answerUntil, recorder } from "../answers.js"
 import { serve, texts } from "../server.js"
 
@@ -21,6 +22,10 @@ describe("a server of the last release", { timeout: 120_000 }, () => {
     const { fetch, count } = recorder()
     await answerUntil(await new Starcite(released.url, { fetch }).create(), () => count("upload"))
     assert(0 < count("probe"))
+  })
+
+  test("keeps the chats of useChat", async () => {
+    await Promise.all([1, 2, 3].map(seed => new Scenario(released.url, seed).run()))
   })
 })
 

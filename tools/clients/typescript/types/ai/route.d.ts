@@ -43,6 +43,10 @@ export type RespondOptions = {
      */
     waitUntil?: ((answering: Promise<void>) => void) | undefined;
     /**
+     * keeps the response open until the answer is stored, for a host that ends a function with its response
+     */
+    holdResponse?: boolean | undefined;
+    /**
      * gets the errors of the answer; logs if absent
      */
     onError?: ((error: unknown) => void) | undefined;
@@ -51,6 +55,7 @@ export type Body = {
     id: string;
     messages: UIMessage[];
     version?: number;
+    seenSeq?: number;
 } & Record<string, unknown>;
 /**
  * @template {UIMessage} [Message=UIMessage]
@@ -72,11 +77,12 @@ export type Body = {
  * @property {Members | undefined} [metadata] the session's metadata, if the request creates it
  * @property {number | undefined} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
  * @property {((answering: Promise<void>) => void) | undefined} [waitUntil] keeps a serverless function running
+ * @property {boolean | undefined} [holdResponse] keeps the response open until the answer is stored, for a host that ends a function with its response
  * @property {((error: unknown) => void) | undefined} [onError] gets the errors of the answer; logs if absent
  */
 /**
  * `version` is the seq of the newest message that the page shows.
- * @typedef {{ id: string, messages: UIMessage[], version?: number } & Record<string, unknown>} Body
+ * @typedef {{ id: string, messages: UIMessage[], version?: number, seenSeq?: number } & Record<string, unknown>} Body
  */
 /**
  * Handles a request of `StarciteChatTransport`. Responds as soon as the page's message is stored,

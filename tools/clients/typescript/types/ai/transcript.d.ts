@@ -76,6 +76,8 @@ export declare class Transcript {
     get activeAnswer(): Answer | undefined;
     /** The seq that began the active run. It is unknown after a load, until `findRun`. */
     get activeRunSeq(): number | undefined;
+    /** The seq of the newest message, or 0. */
+    get newestSeq(): number;
     get hasOlder(): boolean;
     /** The messages to show. An answer that ended before its first part is left out. */
     get messages(): import("ai").UIMessage<any, import("ai").UIDataTypes, import("ai").UITools>[];

@@ -26,7 +26,7 @@ export type TransportOptions = {
      */
     pageSize?: number | undefined;
     /**
-     * whether a new message waits until no run is active, instead of ending the answer
+     * whether a new message waits until the answer is complete, instead of ending it
      */
     queue?: boolean | undefined;
     /**
@@ -43,11 +43,6 @@ export type ChatHelpers<Message extends UIMessage> = {
         value: Message[];
     };
 });
-export type Accepted = {
-    seq: number;
-    run?: number;
-    isStarted: boolean;
-};
 export type SendOptions = ChatRequestOptions & {
     trigger: string;
     chatId: string;
@@ -59,7 +54,6 @@ export type ChatState<Message extends UIMessage = UIMessage> = ChatSummary & {
     isLoaded: boolean;
     queued: Message[];
 };
-export type Chunks = AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>;
 /**
  * @typedef {object} TransportOptions
  * @property {string | undefined} [api] the route; `/api/chat` if absent
@@ -68,7 +62,7 @@ export type Chunks = AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>;
  * @property {RequestCredentials | undefined} [credentials]
  * @property {typeof fetch | undefined} [fetch] sends the requests to the route
  * @property {number | undefined} [pageSize] the messages in a page of history; 50 if absent
- * @property {boolean | undefined} [queue] whether a new message waits until no run is active, instead of ending the answer
+ * @property {boolean | undefined} [queue] whether a new message waits until the answer is complete, instead of ending it
  * @property {boolean | undefined} [editOnCut] whether a new message edits the first question that the page has cut from the end
  */
 /**
@@ -80,21 +74,16 @@ export type Chunks = AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>;
  * )} ChatHelpers
  */
 /**
- * The route's response. With `run`, the answer is not stored yet, and `seq` is the start of its run.
- * @typedef {{ seq: number, run?: number, isStarted: boolean }} Accepted
- */
-/**
  * @typedef {ChatRequestOptions & {
  *   trigger: string, chatId: string, messageId?: string | undefined, messages: UIMessage[],
  *   abortSignal?: AbortSignal | undefined
  * }} SendOptions
  */
 /**
- * `queued` has the messages that wait for the end of a run, oldest first.
+ * `queued` has the messages that wait for the end of an answer, oldest first.
  * @template {UIMessage} [Message=UIMessage]
  * @typedef {ChatSummary & { isLoaded: boolean, queued: Message[] }} ChatState
  */
-/** @typedef {AsyncIterator<UIMessageChunk> | Iterator<UIMessageChunk>} Chunks */
 /**
  * The transport of one chat.
  * @template {UIMessage} [Message=UIMessage]
@@ -119,6 +108,14 @@ export declare class StarciteChatTransport<Message extends UIMessage = UIMessage
      * @type {(listener: () => void) => () => void}
      */
     subscribe: (listener: () => void) => () => void;
+    /**
+     * For `sendAutomaticallyWhen`: whether this page has added an approval or a tool's output to the
+     * newest answer, and no call lacks one. The outputs of the route's own tools do not count.
+     * @type {(chat: { messages: UIMessage[] }) => boolean}
+     */
+    shouldContinue: (chat: {
+        messages: UIMessage[];
+    }) => boolean;
     /**
      * Keeps the chat equal to the stored chat, until the returned function is called. Call it in an
      * effect, which may run after every render.

@@ -1,6 +1,7 @@
 {{- $name := include "starcite.name" . -}}
 {{- $settings := .Values.settings | default dict -}}
-{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
+{{- $backup := include "starcite.backup" . | fromJson -}}
+{{- $hasSchedule := and $backup.claimName $backup.times (not .Values.maintenance) -}}
 {{- $drainMs := int ($settings.STARCITE_SHUTDOWN_DRAIN_TIMEOUT_MS | default 30000) -}}
 {{- /* An upgrade with --reuse-values lacks userId. toJson writes no exponent. */ -}}
 {{- $user := .Values.userId | default 999 | toJson | trimAll "\"" -}}
@@ -34,6 +35,9 @@ spec:
       annotations:
         # The server reads its secrets at its start, so a change must restart the pods.
         checksum/secrets: {{ toJson .Values.secrets | sha256sum | quote }}
+        {{- if $hasSchedule }}
+        kubectl.kubernetes.io/default-container: starcite
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -55,14 +59,41 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       containers:
+        {{- if .Values.maintenance }}
+        # With this name, `kubectl exec -c maintenance` cannot reach a running server's files.
+        # Without the port `http`, the Service sends no client here.
+        - name: maintenance
+          command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
+        {{- else }}
         - name: starcite
-          image: "{{ .Values.image.repository }}:{{ $tag }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy | default "IfNotPresent" }}
           args: [serve]
           ports:
             - {name: http, containerPort: 4000}
             - {name: ops, containerPort: 4001}
             - {name: peer, containerPort: 4100}
+          # The server is live while it reads its log, and while it waits for the other nodes.
+          startupProbe:
+            httpGet: {path: /health/live, port: ops}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /health/live, port: ops}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: "/health/ready?full=ok", port: ops}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 3
+          lifecycle:
+            # Services send new connections to a deleted pod until they notice the deletion.
+            preStop:
+              exec:
+                command: [sleep, {{ .Values.endpointDelaySeconds | quote }}]
+        {{- end }}
+          {{- include "starcite.container" . | nindent 10 }}
           env:
             - name: NODE_NAME
               valueFrom:
@@ -91,40 +122,59 @@ spec:
             - secretRef:
                 name: {{ .Values.existingSecret | default $name | quote }}
           {{- end }}
-          # The server is live while it reads its log, and while it waits for the other nodes.
-          startupProbe:
-            httpGet: {path: /health/live, port: ops}
-            periodSeconds: 1
-            timeoutSeconds: 5
-            failureThreshold: 300
-          livenessProbe:
-            httpGet: {path: /health/live, port: ops}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: "/health/ready?full=ok", port: ops}
-            periodSeconds: 2
-            timeoutSeconds: 5
-            failureThreshold: 3
-          lifecycle:
-            # Services send new connections to a deleted pod until they notice the deletion.
-            preStop:
-              exec:
-                command: [sleep, {{ .Values.endpointDelaySeconds | quote }}]
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if $backup.claimName }}
+            - {name: starcite-backups, mountPath: /backups}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- with .Values.extraVolumes }}
-      volumes: {{- toYaml . | nindent 8 }}
+        {{- if $hasSchedule }}
+        - name: starcite-backup
+          {{- include "starcite.container" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - | {{- .Files.Get "files/backup.sh" | trim | nindent 14 }}
+            - backup
+          args: {{ concat (list "/backups/$(NODE_NAME)" (toJson $backup.keep)) $backup.times | toJson }}
+          env:
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - {name: STARCITE_DATA_DIR, value: /data}
+          # This probe only reports, as an event and in the kubelet's metrics. It never reaches its
+          # threshold, because a restart would make the pod unready.
+          livenessProbe:
+            exec:
+              command:
+                - sh
+                - -c
+                - | {{- .Files.Get "files/check-backup.sh" | trim | nindent 18 }}
+            periodSeconds: 30
+            timeoutSeconds: 10
+            failureThreshold: 2147483647
+          resources: {{- toYaml $backup.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /data, readOnly: true}
+            - {name: starcite-backups, mountPath: /backups}
+            - {name: starcite-backup-state, mountPath: /run/backup}
+        {{- end }}
+      {{- if or $backup.claimName .Values.extraVolumes }}
+      volumes:
+        {{- if $backup.claimName }}
+        - name: starcite-backups
+          persistentVolumeClaim: {claimName: {{ $backup.claimName | quote }}}
+        {{- end }}
+        {{- if $hasSchedule }}
+        - name: starcite-backup-state
+          emptyDir: {medium: Memory, sizeLimit: 16Mi}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- end }}
       affinity:
         podAntiAffinity:

@@ -150,4 +150,12 @@ impl Node for Core {
         let bytes = bytes.div_ceil(u64::from(self.archiver.setup.placement.shards()));
         self.desk().tell(self.shard, Word::Evict(EvictionOrder { archive, bytes, has_tails }));
     }
+
+    fn trusts_clock(&self) -> bool {
+        !self.desk().doubts_clock()
+    }
+
+    async fn set_archive_failing(&self, is_failing: bool) {
+        self.desk().tell(self.shard, Word::ArchiveFailing(is_failing));
+    }
 }

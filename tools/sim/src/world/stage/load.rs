@@ -8,7 +8,7 @@ use histories::history::AttemptOutcome;
 use model::api::{Appended, Reply};
 use model::cluster::NameTag;
 use model::error::{CarriedOut, Code};
-use model::ids::GroupId;
+use model::ids::{Duration, GroupId, Instant};
 use model::limits::FORWARD_SILENCE_MS;
 use model::request::RetrySafety;
 use shard::route::{Route, Step, StepOutcome};
@@ -169,7 +169,13 @@ impl World {
         let stage = self.staged();
         let replicas = stage.wanted[group].iter().map(|node| self.ground.tags[*node]).collect();
         let leader = stage.load.leaders[group];
-        let mut route = Route::new(ROUTER, replicas, leader, RetrySafety::Idempotent, self.now().0);
+        let mut route = Route::new(
+            ROUTER,
+            replicas,
+            leader,
+            RetrySafety::Idempotent,
+            Instant::from_micros(self.now().0),
+        );
         route.note_quorum(true);
         route
     }
@@ -184,13 +190,13 @@ impl World {
                 Step::Here => unreachable!("the router holds no group"),
                 Step::There(name) => self.place_of(name).expect("a node of the cluster"),
                 Step::Anyone(number) => number % self.nodes.len(),
-                Step::Wait(micros) => {
-                    self.queue.plan(now + micros, Event::Timeout(caller));
+                Step::Wait(pause) => {
+                    self.queue.plan(now + pause.as_micros(), Event::Timeout(caller));
                     break None;
                 }
                 Step::End(_) => {
                     request.route = self.route(request.group);
-                    step = Step::Wait(RETRY);
+                    step = Step::Wait(Duration::from_micros(RETRY));
                     continue;
                 }
             };
@@ -198,7 +204,7 @@ impl World {
                 self.send_request(&request, caller, node);
                 break Some(node);
             }
-            step = request.route.next(StepOutcome::Unreached, now.0);
+            step = request.route.next(StepOutcome::Unreached, Instant::from_micros(now.0));
         };
         self.stage().load.requests.insert(caller.number, request);
     }
@@ -225,7 +231,7 @@ impl World {
                 if is_refused { AttemptOutcome::Refused } else { AttemptOutcome::Unknown };
             self.end_attempt(&request, attempt);
         }
-        let step = request.route.next(outcome, self.now().0);
+        let step = request.route.next(outcome, Instant::from_micros(self.now().0));
         self.take_step(request, step);
     }
 
@@ -260,11 +266,11 @@ impl World {
             }
             (_, _, Some(Code::EventStoreBackpressure)) => {
                 self.end_attempt(&request, AttemptOutcome::Refused);
-                self.take_step(request, Step::Wait(RETRY));
+                self.take_step(request, Step::Wait(Duration::from_micros(RETRY)));
             }
             (_, _, Some(code)) if code.carried_out() == CarriedOut::Unknown => {
                 self.end_attempt(&request, AttemptOutcome::Unknown);
-                self.take_step(request, Step::Wait(RETRY));
+                self.take_step(request, Step::Wait(Duration::from_micros(RETRY)));
             }
             (_, reply, _) => {
                 self.ground.histories[session].wrong.push(format!("the load got {reply:?}"));

@@ -6,6 +6,7 @@ use shard::peer::{PeerMessage, SnapshotStep};
 /// Sums since the run began.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Sent {
+    /// With the clocks that accompany some of them.
     pub(crate) pulses: u64,
     pub(crate) others: u64,
     /// Bytes that brought replicas up to date: snapshots, and entries that were committed before
@@ -32,7 +33,7 @@ impl Meter {
 
     pub(crate) fn count(&mut self, message: &PeerMessage, is_receiver_up: bool) {
         let moved_bytes = match message {
-            PeerMessage::Pulse(_) => {
+            PeerMessage::Pulse(_) | PeerMessage::Clock(_) => {
                 self.sent.pulses += 1;
                 return;
             }
@@ -42,7 +43,6 @@ impl Meter {
                 ..
             } => message.bytes(),
             PeerMessage::Snapshot { .. }
-            | PeerMessage::Clock(_)
             | PeerMessage::Erased { .. }
             | PeerMessage::LinkReport { .. }
             | PeerMessage::NoRoom { .. }

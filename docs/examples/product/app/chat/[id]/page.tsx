@@ -1,8 +1,16 @@
+import type { Metadata } from "next"
 import { notFound } from "next/navigation"
 import { loadMessages } from "starcite/ai"
 import { Chat } from "@/components/chat.tsx"
 import { asUser } from "@/lib/starcite.ts"
 import { requireUser } from "@/lib/user.ts"
+
+export async function generateMetadata({ params }: PageProps<"/chat/[id]">): Promise<Metadata> {
+  const session = asUser(await requireUser()).session(decodeURIComponent((await params).id))
+  // The page reports any failure.
+  const record = await session.get().catch(() => undefined)
+  return record?.title ? { title: record.title } : {}
+}
 
 export default async function ChatPage({ params }: PageProps<"/chat/[id]">) {
   const id = decodeURIComponent((await params).id)

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use model::archived::whole_objects;
-use model::ids::{Micros, Now, Seq};
+use model::ids::{Duration, Micros, Now, Seq};
 use model::limits::IN_USE_KEPT_EVENTS;
 
 use crate::effect::EvictionOrder;
@@ -39,7 +39,7 @@ pub(super) struct Rule {
     pub(super) kept: u64,
     pub(super) now: Micros,
     /// For how long a session is in use after its last event.
-    pub(super) in_use_micros: u64,
+    pub(super) in_use_period: Duration,
     /// Sessions of a lower [class](idle_class) stay.
     pub(super) idle_min: u32,
 }
@@ -61,13 +61,14 @@ pub(super) struct Evictable {
 
 impl Rule {
     pub(super) fn new(options: &Options, order: EvictionOrder, now: Now) -> Rule {
-        let (kept, in_use_micros) = (options.kept_events, options.in_use_micros);
-        Rule { order, kept, now: now.wall, in_use_micros, idle_min: RECENT }
+        let (kept, in_use_period) = (options.kept_events, options.in_use_period);
+        Rule { order, kept, now: now.wall, in_use_period, idle_min: RECENT }
     }
 }
 
 /// Grows with the time, in steps of some percent.
-fn idle_class(micros: u64) -> u32 {
+fn idle_class(idle_time: Duration) -> u32 {
+    let micros = idle_time.as_micros();
     let shift = micros.checked_ilog2().unwrap_or(0).saturating_sub(IDLE_CLASS_BITS);
     let steps = u32::try_from(micros >> shift).expect("it has five bits");
     RECENT + 1 + (shift << IDLE_CLASS_BITS) + steps
@@ -92,25 +93,25 @@ impl Evictable {
         rule: Rule,
         mismatched: &Mismatched,
     ) -> Evictable {
-        let Rule { order, kept, now, in_use_micros, idle_min } = rule;
+        let Rule { order, kept, now, in_use_period, idle_min } = rule;
         let is_trusted = mismatched.is_empty() || !mismatched.contains(&machine.life_of(slot));
         let session = machine.sessions.get(slot);
         let before = |session: &Session, kept| Seq(session.last_seq.0.saturating_sub(kept));
         let mut last = session.evictable(order.archive, order.has_tails).min(before(session, kept));
-        let mut idle_micros = u64::MAX;
+        let mut idle_time = Duration::MAX;
         let mut before_recent = session.last_seq;
         // The newest events of a fork may be those of its base.
         let mut readers = vec![(session.last_seq, slot)];
         while let Some((shared, slot)) = readers.pop() {
             let reader = machine.sessions.get(slot);
-            let age = now.0.saturating_sub(reader.last_at.0);
-            if age < in_use_micros {
+            let age = Duration::from_micros(now.0.saturating_sub(reader.last_at.0));
+            if age < in_use_period {
                 before_recent = before_recent.min(before_newest_blocks(session, shared));
             }
-            let micros = if order.has_tails { age } else { 0 };
-            idle_micros = idle_micros.min(micros);
+            let idle = if order.has_tails { age } else { Duration::ZERO };
+            idle_time = idle_time.min(idle);
             let older = before(reader, IN_USE_KEPT_EVENTS);
-            if micros < in_use_micros && older < shared {
+            if idle < in_use_period && older < shared {
                 last = last.min(older);
             }
             let forks = machine.resident_forks(slot).into_iter().flatten();
@@ -123,7 +124,7 @@ impl Evictable {
         if RECENT < idle_min {
             last = last.min(before_recent);
         }
-        let idle = idle_class(idle_micros);
+        let idle = idle_class(idle_time);
         let elsewhere = left_to_others(&machine.sessions, slot, order.archive);
         Evictable {
             after: if order.has_tails { elsewhere } else { whole_objects(elsewhere) },

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use model::ids::{ArchiveId, Now, Seq};
+use model::ids::{ArchiveId, Instant, Now, Seq};
 use model::intent::is_reserved;
 
 use super::choice::{Choice, Share, choose};
@@ -43,8 +43,7 @@ pub(super) struct Shares {
 struct Surveyed {
     share: Share,
     held: ChunkBytes,
-    /// In monotonic microseconds.
-    expires_at: u64,
+    expires_at: Instant,
 }
 
 #[derive(Debug)]
@@ -80,7 +79,7 @@ impl Shares {
     fn choose(&self, parts: &Parts, wanted: u64) -> Choice {
         let shares = || self.by_chunk.iter().map(|(chunk, it)| (*chunk, &it.share));
         let space = &parts.files.space;
-        let (step, free) = (space.reserve.room_to_rewrite(), space.free_bytes.unwrap_or(0));
+        let (step, free) = (space.reserve().room_to_rewrite(), space.free_bytes().unwrap_or(0));
         // Twice that room still leaves enough for a small flush.
         let rooms = [step, 2 * step].into_iter().filter(|_| space.no_space());
         rooms

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use model::api::Event;
 use model::archived::Point;
 use model::ending::NumberedLife;
-use model::ids::{ArchiveId, Now, Seq};
+use model::ids::{ArchiveId, Duration, Instant, Now, Seq};
 use model::limits::{EVICTION_BLOCKS_MAX, PACK_EVENTS_MAX, READS_IN_FLIGHT_MAX};
 use model::packed::Block;
 
@@ -33,9 +33,9 @@ use crate::state::session::Extent;
 use crate::state::sessions::Slot;
 use crate::tables::{Unread, keys};
 
-/// Monotonic microseconds between two reads of blocks that all stay. That is about 100 MB a second,
-/// and leaves the disk to the clients.
-const COPY_PAUSE_MICROS: u64 = 10_000;
+/// The time between two reads of blocks that all stay. That is about 100 MB a second, and leaves
+/// the disk to the clients.
+const COPY_PAUSE: Duration = Duration::from_millis(10);
 /// Blocks of such a read. Those of short sessions are small.
 const COPIED_BLOCKS_MAX: usize = 2 * READS_IN_FLIGHT_MAX;
 /// Bytes of blocks after which no more are read at once.
@@ -50,7 +50,7 @@ pub(super) struct Sweep {
     /// How many sessions it has visited.
     pub(super) records: u64,
     /// When the next blocks may be read.
-    read_at: u64,
+    read_at: Instant,
     waiting: VecDeque<OldBlock>,
     /// Blocks whose reads are in flight, and then those that were read, by their sessions.
     reading: BTreeMap<u64, OldBlock>,
@@ -130,7 +130,7 @@ impl Sweep {
             visit: Visit::new(chunks.iter().copied(), reach),
             chunks,
             records: 0,
-            read_at: 0,
+            read_at: Instant::ZERO,
             waiting: VecDeque::new(),
             reading: BTreeMap::new(),
             read: BTreeMap::new(),
@@ -180,7 +180,7 @@ impl Sweep {
             Step::Moving => Some(!can_wait || has_room_to_rewrite(parts)),
             Step::Writing if can_wait && space.no_space_to_write() => Some(false),
             Step::Writing if state != FileState::Durable => None,
-            Step::Writing if can_wait => space.reserve.is_measured().then_some(true),
+            Step::Writing if can_wait => space.reserve().is_measured().then_some(true),
             Step::Writing => parts.files.can_keep_rewrite(self.writer.block_bytes()),
             Step::Failed | Step::Placing => Some(true),
         };
@@ -294,7 +294,7 @@ impl Sweep {
             bytes += block.extent.bytes;
             self.reading.insert(number, block);
             if self.archive().is_none() {
-                self.read_at = now.monotonic + COPY_PAUSE_MICROS;
+                self.read_at = now.monotonic + COPY_PAUSE;
             }
         }
     }

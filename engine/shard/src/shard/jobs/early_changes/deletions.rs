@@ -8,6 +8,7 @@ use raft::{Index, NodeId};
 
 use super::{Behind, Next, Parts, has_split, note_change, send};
 use crate::cluster::peer::{DeletedLife, SnapshotStep};
+use crate::shard::GroupSlot;
 use crate::state::forks::Life;
 use crate::state::residency::loading::Reach;
 use crate::tables::Unread;
@@ -19,7 +20,7 @@ pub(super) struct Deletions {
     /// The responses for other groups are dropped meanwhile, and requested again.
     running: Option<Response>,
     /// The slots that this round has yet to ask for.
-    unasked: Vec<usize>,
+    unasked: Vec<GroupSlot>,
     /// The deleted sessions that still have forks here. Later lists can omit them, so the shard
     /// keeps them until it has recovered. There is at most one for each of its sessions.
     deleted_bases: BTreeSet<Life>,
@@ -28,7 +29,7 @@ pub(super) struct Deletions {
 /// A leader's list of deletions, while they are being carried out.
 #[derive(Debug)]
 struct Response {
-    slot: usize,
+    slot: GroupSlot,
     /// The last entry that the leader had applied.
     applied: Index,
     /// The rest of them, the oldest last.
@@ -40,8 +41,8 @@ impl Deletions {
     pub(super) fn begin_round(
         &mut self,
         parts: &mut Parts,
-        behind: &BTreeMap<usize, Behind>,
-        stuck: Vec<usize>,
+        behind: &BTreeMap<GroupSlot, Behind>,
+        stuck: Vec<GroupSlot>,
     ) {
         if behind.is_empty() && !parts.files.space.no_space() {
             self.deleted_bases.clear();
@@ -54,13 +55,22 @@ impl Deletions {
         }
     }
 
-    pub(super) fn received(&mut self, slot: usize, applied: Index, mut deleted: Vec<DeletedLife>) {
+    pub(super) fn received(
+        &mut self,
+        slot: GroupSlot,
+        applied: Index,
+        mut deleted: Vec<DeletedLife>,
+    ) {
         deleted.reverse();
         self.running.get_or_insert(Response { slot, applied, deleted });
     }
 
     /// Removes some sessions.
-    pub(super) fn work(&mut self, parts: &mut Parts, behind: &mut BTreeMap<usize, Behind>) -> Next {
+    pub(super) fn work(
+        &mut self,
+        parts: &mut Parts,
+        behind: &mut BTreeMap<GroupSlot, Behind>,
+    ) -> Next {
         let Some(Response { slot, applied, deleted }) = &mut self.running else {
             return Next::ASLEEP;
         };
@@ -85,7 +95,7 @@ impl Deletions {
         Next::Again
     }
 
-    fn ask_next(&mut self, parts: &mut Parts, behind: &BTreeMap<usize, Behind>) {
+    fn ask_next(&mut self, parts: &mut Parts, behind: &BTreeMap<GroupSlot, Behind>) {
         while let Some(slot) = self.unasked.pop() {
             if let Some(&Behind { leader, done, .. }) = behind.get(&slot) {
                 return send(parts, leader, slot, SnapshotStep::PullDeletions { after: done });
@@ -95,7 +105,7 @@ impl Deletions {
 }
 
 /// Responds with the pending deletions after an entry. They all wait for the requester.
-pub(super) fn respond(parts: &mut Parts, to: NodeId, slot: usize, after: Index) {
+pub(super) fn respond(parts: &mut Parts, to: NodeId, slot: GroupSlot, after: Index) {
     let (group, applied) = (parts.groups[slot].id, parts.groups[slot].applied().index);
     let pending = parts.machine.deletions.pending_of(group, Index(after.0.saturating_add(1)));
     let has_gaps = has_split(parts, slot, after) || parts.machine.lacks_pinned();
@@ -113,7 +123,7 @@ pub(super) fn respond(parts: &mut Parts, to: NodeId, slot: usize, after: Index) 
 /// its last fork.
 fn remove(
     parts: &mut Parts,
-    slot: usize,
+    slot: GroupSlot,
     deleted: &DeletedLife,
     deleted_bases: &mut BTreeSet<Life>,
 ) -> Result<(), Unread> {

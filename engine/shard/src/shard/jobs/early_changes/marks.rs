@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use model::ids::{Now, SessionId};
+use model::ids::{Instant, Now, SessionId};
 use model::limits::EARLY_CHANGES_PER_MESSAGE;
 use raft::{Index, NodeId};
 
-use super::{Behind, CHECK_MICROS, Next, Parts, has_split, note_change, send};
+use super::{Behind, CHECK_INTERVAL, Next, Parts, has_split, note_change, send};
 use crate::cluster::peer::{EarlyMark, SnapshotStep};
+use crate::shard::GroupSlot;
 use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
 use crate::tables::Unread;
@@ -22,11 +23,11 @@ const SESSION_BYTES_MIN: u64 = 2_048;
 #[derive(Debug, Default)]
 pub(super) struct Marks {
     /// The slots that this round has yet to visit, the present one last.
-    unvisited: Vec<usize>,
+    unvisited: Vec<GroupSlot>,
     walk: Option<Walk>,
     stage: Stage,
-    round_began_at: u64,
-    next_round_at: u64,
+    round_began_at: Instant,
+    next_round_at: Instant,
     /// The newest request of each follower, while its records are being read.
     requests: BTreeMap<NodeId, Request>,
 }
@@ -36,21 +37,21 @@ enum Stage {
     #[default]
     Listing,
     /// Waits for the leader until this time.
-    Waiting(u64),
+    Waiting(Instant),
     /// With the last entry that the leader had applied.
     Marking(Index, Vec<EarlyMark>),
 }
 
 #[derive(Debug)]
 struct Request {
-    slot: usize,
+    slot: GroupSlot,
     after: Index,
     sessions: Vec<SessionId>,
 }
 
 impl Marks {
     /// Begins to visit the stuck groups, if the node wants to evict.
-    pub(super) fn begin_round(&mut self, parts: &Parts, stuck: &[usize], now: Now) {
+    pub(super) fn begin_round(&mut self, parts: &Parts, stuck: &[GroupSlot], now: Now) {
         let is_due = self.next_round_at <= now.monotonic && parts.files.space.is_above_bound(now);
         if is_due && self.unvisited.is_empty() {
             self.unvisited = stuck.to_vec();
@@ -61,7 +62,7 @@ impl Marks {
     pub(super) fn requested(
         &mut self,
         from: NodeId,
-        slot: usize,
+        slot: GroupSlot,
         after: Index,
         mut sessions: Vec<SessionId>,
     ) {
@@ -69,7 +70,7 @@ impl Marks {
         self.requests.insert(from, Request { slot, after, sessions });
     }
 
-    pub(super) fn received(&mut self, slot: usize, applied: Index, marks: Vec<EarlyMark>) {
+    pub(super) fn received(&mut self, slot: GroupSlot, applied: Index, marks: Vec<EarlyMark>) {
         if self.unvisited.last() == Some(&slot) && matches!(self.stage, Stage::Waiting(_)) {
             self.stage = Stage::Marking(applied, marks);
         }
@@ -78,7 +79,7 @@ impl Marks {
     pub(super) fn work(
         &mut self,
         parts: &mut Parts,
-        behind: &BTreeMap<usize, Behind>,
+        behind: &BTreeMap<GroupSlot, Behind>,
         now: Now,
     ) -> Next {
         self.requests.retain(|from, request| !request.respond(parts, *from));
@@ -92,17 +93,23 @@ impl Marks {
         self.walk = None;
         self.stage = Stage::Listing;
         self.next_round_at =
-            now.monotonic + ROUND_PAUSES * now.monotonic.saturating_sub(self.round_began_at);
+            now.monotonic + now.monotonic.since(self.round_began_at) * ROUND_PAUSES;
         Next::Again
     }
 
     /// Does a slice of work in a group. Returns `None` if there is no more.
-    fn visit(&mut self, parts: &mut Parts, slot: usize, behind: &Behind, now: Now) -> Option<Next> {
+    fn visit(
+        &mut self,
+        parts: &mut Parts,
+        slot: GroupSlot,
+        behind: &Behind,
+        now: Now,
+    ) -> Option<Next> {
         match &mut self.stage {
             Stage::Listing => self.list(parts, slot, behind, now),
             // A lost message must not cost the pause of a long round.
             Stage::Waiting(until) if *until <= now.monotonic => {
-                self.round_began_at += CHECK_MICROS;
+                self.round_began_at = self.round_began_at + CHECK_INTERVAL;
                 None
             }
             Stage::Waiting(_) => Some(Next::Idle),
@@ -119,7 +126,13 @@ impl Marks {
     }
 
     /// Requests the marks of the next sessions.
-    fn list(&mut self, parts: &mut Parts, slot: usize, behind: &Behind, now: Now) -> Option<Next> {
+    fn list(
+        &mut self,
+        parts: &mut Parts,
+        slot: GroupSlot,
+        behind: &Behind,
+        now: Now,
+    ) -> Option<Next> {
         let range = parts.machine.splits.range(parts.groups[slot].id);
         let all = || Walk::over(KeyRange::records(parts.options.placement, range)).past_damage();
         let walk = self.walk.get_or_insert_with(all);
@@ -127,7 +140,7 @@ impl Marks {
         let dirty = parts.machine.dirty_record_bytes();
         if walk.is_over()
             || parts.options.is_crowded(parts.machine)
-            || parts.files.space.reserve.shrinks_after(dirty)
+            || parts.files.space.reserve().shrinks_after(dirty)
         {
             return None;
         }
@@ -141,7 +154,7 @@ impl Marks {
         }
         let step = SnapshotStep::PullMarks { after: behind.applied, sessions };
         send(parts, behind.leader, slot, step);
-        self.stage = Stage::Waiting(now.monotonic + CHECK_MICROS);
+        self.stage = Stage::Waiting(now.monotonic + CHECK_INTERVAL);
         Some(Next::Idle)
     }
 }
@@ -173,7 +186,7 @@ impl Request {
     }
 }
 
-fn apply(parts: &mut Parts, slot: usize, mark: &EarlyMark) -> Result<(), Unread> {
+fn apply(parts: &mut Parts, slot: GroupSlot, mark: &EarlyMark) -> Result<(), Unread> {
     let id = mark.session.as_str();
     parts.machine.load_in_passing(parts.pages, id)?;
     let found = parts.machine.find_life(parts.groups[slot].id, id, mark.life);

@@ -6,40 +6,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::ids::{GroupId, Now};
+use model::ids::{GroupId, Instant, Now};
 use raft::{Index, PeerStatus};
 
 use super::Parts;
 
 #[derive(Debug, Default)]
 pub(super) struct Absences {
-    /// Until when each postponed group may wait, in monotonic microseconds. A deadline stays until
-    /// a pass has covered the group, so members that keep failing cannot extend it.
-    deadlines: BTreeMap<GroupId, u64>,
+    /// Until when each postponed group may wait. A deadline stays until a pass has covered the
+    /// group, so members that keep failing cannot extend it.
+    deadlines: BTreeMap<GroupId, Instant>,
 }
 
 impl Absences {
-    /// Decides whether a group's deletions and redactions up to an entry wait for a later pass.
-    pub(super) fn postpone(
-        &mut self,
-        parts: &mut Parts,
-        group: GroupId,
-        up_to: Index,
-        now: Now,
-    ) -> bool {
+    /// Decides whether a group's deletions and redactions wait for a later pass.
+    pub(super) fn postpone(&mut self, parts: &mut Parts, group: GroupId, now: Now) -> bool {
         if parts.files.space.no_space() {
             return false;
         }
         // A member that has returned needs some time before it takes entries.
         if let Some(deadline) = self.deadlines.get(&group) {
-            return now.monotonic < *deadline && behind(parts, group, up_to).next().is_some();
+            return now.monotonic < *deadline && behind(parts, group).next().is_some();
         }
 
         let is_down =
             |peer: &PeerStatus| !peer.active || !parts.neighbours.is_alive(peer.id, group);
-        let down = behind(parts, group, up_to).filter(is_down);
+        let down = behind(parts, group).filter(is_down);
         let seen_at = down.filter_map(|peer| parts.neighbours.seen_at(peer.id)).max();
-        let deadline = seen_at.map(|at| at.saturating_add(parts.options.erase_pause_micros));
+        let deadline = seen_at.map(|at| at.saturating_add(parts.options.erase_pause));
         let Some(deadline) = deadline.filter(|it| now.monotonic < *it) else { return false };
 
         self.deadlines.insert(group, deadline);
@@ -47,25 +41,30 @@ impl Absences {
         true
     }
 
+    /// The end of a group's wait, if it was postponed.
+    pub(super) fn deadline(&self, group: GroupId) -> Option<Instant> {
+        self.deadlines.get(&group).copied()
+    }
+
     /// Forgets all other groups. One that has left the node may return, and be postponed again.
     pub(super) fn retain(&mut self, erasing: &BTreeSet<GroupId>) {
         self.deadlines.retain(|group, _| erasing.contains(group));
     }
 
-    /// Notes that a pass reports groups as erased up to these entries.
+    /// Notes that a pass has covered groups up to these entries.
     pub(super) fn end_pass(&mut self, up_to: &BTreeMap<GroupId, Index>) {
         self.deadlines.retain(|group, _| !up_to.contains_key(group));
     }
 }
 
-/// The followers that lack an unerased deletion or redaction up to an entry, and can still get it
-/// from the log.
-fn behind(parts: &Parts, group: GroupId, up_to: Index) -> impl Iterator<Item = PeerStatus> {
-    let machine = &*parts.machine;
-    let erased = machine.unerased.erased_up_to(group).unwrap_or(Index(0));
-    parts.group(group).followers_within_log().filter(move |peer| {
-        let from = peer.matched.max(erased).next();
-        machine.deletions.pending_of(group, from).next().is_some_and(|(index, _)| index <= up_to)
-            || machine.pending_texts.of(group, from).next().is_some_and(|(index, _)| index <= up_to)
+/// The members that lack an unerased deletion or redaction, and can still get it from the log.
+fn behind(parts: &Parts, id: GroupId) -> impl Iterator<Item = PeerStatus> {
+    let (machine, group) = (&*parts.machine, parts.group(id));
+    let covered = machine.unerased.covered_up_to(id).unwrap_or(Index(0));
+    group.followers_within_log().filter(move |peer| {
+        let from = peer.matched.max(covered).next();
+        group.node.membership().is_member(peer.id)
+            && (machine.deletions.pending_of(id, from).next().is_some()
+                || machine.pending_texts.of(id, from).next().is_some())
     })
 }

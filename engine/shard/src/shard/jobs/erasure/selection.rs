@@ -65,7 +65,7 @@ impl Selection {
         while 0 < left
             && let Some(&group) = self.groups.first()
         {
-            let covered = self.up_to.get(&group).copied().or(unerased.erased_up_to(group));
+            let covered = self.up_to.get(&group).copied().or(unerased.covered_up_to(group));
             let from = covered.unwrap_or(Index(0)).next();
             let deleted = deletions.pending_of(group, from).take(left).map(|it| it.0);
             let redacted = pending_texts.of(group, from).take(left).map(|it| it.0);
@@ -112,7 +112,7 @@ impl Selection {
         let Machine { pending_texts, sessions, unerased, .. } = machine;
         let mut ranges = BTreeMap::new();
         for (&group, &last) in &self.up_to {
-            let from = unerased.erased_up_to(group).unwrap_or(Index(0)).next();
+            let from = unerased.covered_up_to(group).unwrap_or(Index(0)).next();
             let entries = pending_texts.of(group, from).take_while(|it| it.0 <= last);
             for slot in entries.flat_map(|it| it.1).collect::<BTreeSet<_>>() {
                 let session = sessions.get(*slot);

@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 use model::archived::LivesInArchive;
 use model::command::Command;
 use model::ending::{ErasedSession, MarkErased};
-use model::ids::{ArchiveId, GroupId, Micros, Now};
+use model::ids::{ArchiveId, GroupId, Instant, Micros, Now};
 use model::limits::ERASURES_IN_ARCHIVE;
 use raft::{Index, Term};
 
-use super::{Check, Parts, Receipts, SOON_MICROS, Subject, VISITED_PER_CHECK};
+use super::{Check, Parts, RECEIPT_DELAY, Receipts, Subject, VISITED_PER_CHECK};
 use crate::effect::EraseStep;
 use crate::shard::disk::archiver::ARCHIVER_REQUESTS;
 use crate::state::ending::deletions::{Key, Record};
@@ -31,7 +31,7 @@ pub(super) struct Cursors {
     since: (Term, Option<ArchiveId>),
     removal: Index,
     /// When the first step begins again, since a removal has failed.
-    pub(super) retry_at: Option<u64>,
+    pub(super) retry_at: Option<Instant>,
     completion: Index,
     /// An archive that is not configured, and that a deletion waits for.
     pub(super) absent: Option<(ArchiveId, Key)>,
@@ -59,7 +59,7 @@ impl Receipts {
             return;
         }
         let Some(archive) = parts.machine.present_archive() else { return };
-        self.search_at = now.monotonic + SOON_MICROS;
+        self.search_at = now.monotonic + RECEIPT_DELAY;
         for group in parts.machine.deletions.pending_groups() {
             if parts.group(group).is_serving() {
                 self.remove_objects(parts, group, archive, now);
@@ -190,7 +190,8 @@ impl Receipts {
         let record = parts.machine.deletions.get_mut(&key).expect("what is pending is there");
         let since = *record.in_archive.erased_by_all_at.get_or_insert(now.monotonic);
         let record = parts.machine.deletions.get(&key).expect("it was just found");
-        let (deleted_at, waited_micros) = (mark_time(parts, &key, record), now.monotonic - since);
+        let deleted_at = mark_time(parts, &key, record);
+        let waited_micros = now.monotonic.since(since).as_micros();
         let what = EraseStep::All { archive, deleted_at, waited_micros };
         let life = record.life(&key);
         self.emptying.insert(key.clone());

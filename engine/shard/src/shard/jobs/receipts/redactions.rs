@@ -1,5 +1,10 @@
 //! The leader's part in a redaction: it has the archive replace the text, and completes the
 //! receipt. The steps are those of a [deletion](super::deletions).
+//!
+//! The leader marks the range in the archive, and has the text replaced both before and after the
+//! members erase it. Older records leave the archive too, because their fingerprints could confirm
+//! a guess. Each archiver remembers the range for a while, to clean the writes that it had
+//! prepared.
 
 use std::collections::BTreeSet;
 
@@ -108,7 +113,7 @@ impl Receipts {
                 return;
             };
             texts.retain(|it| it.in_archive.erased_by_all_at <= Some(since));
-            step = TextStep::All { archive, waited_micros: now.monotonic - since };
+            step = TextStep::All { archive, waited_micros: now.monotonic.since(since).as_micros() };
         }
         let redactions = texts.iter().map(|it| it.redaction).collect();
         let texts = texts.iter().map(|it| (it.index, it.redaction)).collect();

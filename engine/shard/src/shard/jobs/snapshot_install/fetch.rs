@@ -8,8 +8,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use model::ids::{ArchiveId, Now, Seq, SessionId};
-use model::limits::{SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_MS, SNAPSHOT_WANTS_MAX};
+use model::ids::{ArchiveId, Instant, Now, Seq, SessionId};
+use model::limits::{SNAPSHOT_PART_BYTES, SNAPSHOT_RETRY_INTERVAL, SNAPSHOT_WANTS_MAX};
 use raft::{NodeId, Snapshot};
 
 use super::spill::Spill;
@@ -44,7 +44,7 @@ pub(super) struct Fetch {
     incomplete: VecDeque<Incomplete>,
     /// The node that is asked for events, and when it was asked if it has yet to respond.
     source: NodeId,
-    asked_at: Option<u64>,
+    asked_at: Option<Instant>,
     /// The rest of the last response. Its blocks are not checked yet.
     pub(super) received: VecDeque<Run>,
     /// The frames of the snapshot file, their number, and the chunks that they refer to.
@@ -204,7 +204,7 @@ impl Incoming {
 
     /// Asks the next member if one does not respond.
     pub(super) fn repeat_request(&mut self, parts: &mut Parts, now: Now) {
-        let is_late = |at: u64| SNAPSHOT_RETRY_MS * 1_000 <= now.monotonic.saturating_sub(at);
+        let is_late = |at: Instant| SNAPSHOT_RETRY_INTERVAL <= now.monotonic.since(at);
         if !self.fetch.asked_at.is_some_and(is_late) {
             return;
         }
@@ -343,7 +343,7 @@ impl Incoming {
             return Ok(Next::again_if(chunk.finish(files)));
         }
         if files.state(file) == FileState::Open {
-            files.space.reserve.snapshot_bytes =
+            files.space.reserve_mut().snapshot_bytes =
                 files.writer(file).position() + self.fetch.count * RECORD_OVERHEAD_BYTES;
             files.writer(file).finish();
         }
@@ -354,7 +354,7 @@ impl Incoming {
         let Some(has_room) = files.has_room_to_flush() else { return Ok(Next::Idle) };
         if !has_room {
             // It may fit once the earlier snapshots are flushed, which also removes their files.
-            let reserve = &files.space.reserve;
+            let reserve = files.space.reserve();
             if files.has_changes && reserve.covers(reserve.snapshot_bytes) {
                 files.request_checkpoint();
             }

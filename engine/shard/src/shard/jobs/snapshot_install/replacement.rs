@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use model::api::TailEnd;
-use model::ids::{Now, SessionId};
+use model::ids::{Duration, Instant, Now, SessionId};
 use model::limits::APPLIED_TEXT_WEIGHT;
 
 use super::failures::Failure;
@@ -36,8 +36,8 @@ use crate::tables::keys::{self, KeyRange};
 const RECORDS_PER_TURN: usize = 16;
 /// Each pause costs several syncs, during which the group falls further behind.
 const RECORDS_PER_PAUSE_MIN: u64 = 96;
-/// Monotonic microseconds before the snapshot file is read again after a failure.
-const RETRY_MICROS: u64 = 500_000;
+/// The time before the snapshot file is read again after a failure.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Replacement {
@@ -55,7 +55,7 @@ pub(super) struct Replacement {
     installed_frames: u64,
     /// Failed attempts to read the next frame, and when the next one begins.
     failed_reads: u32,
-    retry_at: u64,
+    retry_at: Instant,
     /// Records that have changed since the last pause.
     changed: u64,
     pause: Option<Pause>,
@@ -107,7 +107,7 @@ impl Incoming {
         };
         let Replacement { frames, installed_frames, .. } = &self.replacement;
         let overhead = self.fetch.count.saturating_sub(*installed_frames) * RECORD_OVERHEAD_BYTES;
-        parts.files.space.reserve.snapshot_bytes =
+        parts.files.space.reserve_mut().snapshot_bytes =
             frames.as_ref().map_or(0, |frames| frames.bytes_left() + overhead);
         let changed = self.replacement.changed;
         let fills_cache = RECORDS_PER_PAUSE_MIN <= changed
@@ -146,7 +146,7 @@ impl Incoming {
             None => return false,
             Some(Pause::Checkpoint(_) | Pause::Retry) if is_flushing => return true,
             Some(Pause::Checkpoint(barrier)) => {
-                let has_failed = parts.files.space.checkpoint_retry_at.is_some()
+                let has_failed = parts.files.space.lacks_checkpoint_room()
                     || !parts.files.writes_tables(parts.machine, now);
                 if !(parts.files.has_passed(barrier) || has_failed) {
                     return true;
@@ -228,7 +228,7 @@ impl Incoming {
                 NextFrame::Damaged => {
                     parts.facts.chunk_read_failures += 1;
                     replacement.failed_reads += 1;
-                    replacement.retry_at = now.monotonic + RETRY_MICROS;
+                    replacement.retry_at = now.monotonic + RETRY_INTERVAL;
                     return Err(Unread::Pending);
                 }
             }

@@ -3,8 +3,8 @@
 use histories::dice::noise;
 use model::api::Reply;
 use model::command::Command;
-use model::ids::ArchiveId;
-use model::limits::{IN_USE_KEPT_EVENTS, IN_USE_SECONDS};
+use model::ids::{ArchiveId, Duration};
+use model::limits::{IN_USE_KEPT_EVENTS, IN_USE_PERIOD};
 
 use super::archiving::archive_all;
 use super::{SECOND, chat, with_chats};
@@ -25,8 +25,8 @@ fn with_chunks(chunks: usize) -> World {
 
 fn with_chunks_of(chunks: usize, chats: usize) -> World {
     let mut world = with_chats(0);
-    (world.options.session_cache_bytes, world.options.scrub_interval_micros) = (None, None);
-    world.options.merge_pause_micros = None;
+    (world.options.session_cache_bytes, world.options.scrub_interval) = (None, None);
+    world.options.merge_pause = None;
     let (mut world, mut archive) = (world.restart(), FakeArchive::default());
     for first in (0..chunks).map(|chunk| chunk * chats) {
         world.add_chats(first..first + chats);
@@ -39,7 +39,7 @@ fn with_chunks_of(chunks: usize, chats: usize) -> World {
     }
     world.disk.archive = Some(FakeArchive { id: ARCHIVE.0, ..archive });
     let mut world = world.unloading();
-    world.pass(IN_USE_SECONDS * SECOND * 2);
+    world.pass(IN_USE_PERIOD.as_micros() * 2);
     world
 }
 
@@ -72,7 +72,7 @@ fn an_eviction_counts_the_records_of_its_search_and_of_its_chunk() {
 
 /// Evicts a part of a long chat, while all others are in use. Returns the records that were loaded.
 fn evict_long_chat(mut world: World, name: &str) -> u64 {
-    world.options.in_use_micros = u64::MAX;
+    world.options.in_use_period = Duration::MAX;
     let mut world = world.restart();
     world.create(name);
     for number in 0..4 * IN_USE_KEPT_EVENTS {
@@ -121,7 +121,7 @@ fn a_chat_in_the_sample_that_has_become_long_does_not_cause_a_read_of_all() {
 #[test]
 fn a_chunk_whose_sample_has_nothing_to_evict_is_read_if_no_other_has_anything() {
     let mut world = with_chunks_of(1, 900);
-    world.options.in_use_micros = u64::MAX;
+    world.options.in_use_period = Duration::MAX;
     let mut world = world.restart();
     let order = EvictionOrder { archive: ARCHIVE, bytes: 1 << 30, has_tails: true };
     world.shard.step(Input::Evict(order), world.now);

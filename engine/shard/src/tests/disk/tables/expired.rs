@@ -62,7 +62,7 @@ fn expired_chats_wait_on_disk_for_their_deletion() {
             world.now.wall.0 += 200 * SECOND;
             (0..100).for_each(|_| world.pass(SECOND / 4));
         }
-        world.pass(world.options.expired_kept_micros - 60 * SECOND);
+        world.pass(world.options.expired_retention.as_micros() - 60 * SECOND);
         world.rest();
         let gauges = world.shard.gauges();
         assert_eq!(gauges.sessions, CHATS as u64 + 100);
@@ -83,6 +83,6 @@ fn a_chat_that_a_wrong_clock_has_ended_returns_from_disk() {
     let mut world = world.restart_from_checkpoint().unloading();
     (0..8).for_each(|_| world.pass(SECOND));
     assert_eq!(world.page("early"), refused(Code::SessionNotFound));
-    (0..8).for_each(|_| world.pass(world.options.expired_kept_micros / 4));
+    (0..8).for_each(|_| world.pass(world.options.expired_retention.as_micros() / 4));
     assert!(matches!(world.page("early"), Reply::Events { .. }));
 }

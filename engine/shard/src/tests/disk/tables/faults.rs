@@ -6,7 +6,7 @@ use model::command::legacy::CreateExpiring;
 use model::command::{Command, Principal};
 use model::error::Code;
 use model::expiry::Expiry;
-use model::ids::GroupId;
+use model::ids::{Duration, GroupId};
 use model::request::Query;
 
 use super::{SECOND, chat, titled, with_chats};
@@ -264,7 +264,7 @@ fn the_scrub_finds_a_damaged_record_or_key_and_continues() {
     for (bytes, is_record) in [("<of chat-0003>", true), ("chat-0", false)] {
         let mut world = with_one_table(400, 400);
         damage(&mut world, bytes.as_bytes());
-        world.options.scrub_interval_micros = Some(10 * SECOND);
+        world.options.scrub_interval = Some(Duration::from_secs(10));
         let mut world = world.restart();
         assert!(world.shard.damaged_table().is_none());
         let reports = (0..200).filter(|_| {

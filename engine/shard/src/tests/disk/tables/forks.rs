@@ -2,7 +2,7 @@
 
 use model::api::{EventsPage, ListOrder, Reply};
 use model::command::{Command, Patch, TitleChange};
-use model::ids::Seq;
+use model::ids::{Duration, Seq};
 use model::request::Query;
 
 use super::{chat, with_chats};
@@ -112,7 +112,7 @@ fn a_fork_stays_while_its_page_waits_for_a_block_of_the_base() {
     // The disk is so slow that the search for idle sessions passes the fork during each read.
     let mut effects = Vec::new();
     for turn in 0..100 {
-        world.now.monotonic += 200_000;
+        world.now.monotonic = world.now.monotonic + Duration::from_micros(200_000);
         world.shard.settle(world.now, &mut effects);
         perform(&mut effects, &mut world.disk, &mut world.clients, &mut NoPeers);
         for done in if turn % 5 == 4 { world.disk.take_done() } else { Vec::new() } {

@@ -136,7 +136,7 @@ fn a_rebuild_converts_released_tables_once_the_disk_has_room() {
     let mut world = three_tables();
     let oldest = Arc::get_mut(&mut world.shard.machine.residency.tables.files[0]).unwrap();
     oldest.mark.sections &= !LISTS_FILTERED;
-    world.shard.files.space.free_bytes = Some(0);
+    world.shard.files.space.set_free_bytes(0);
     world.add_users(3 * USERS..3 * USERS + 1);
     assert!(!world.filters_all_lists());
     assert_eq!(world.listed(sidebar("nobody")), (Vec::new(), 1));

@@ -3,6 +3,7 @@
 use model::api::{List, ListOrder, RecentPlace, Reply};
 use model::command::{Command, Create};
 use model::exchange::ToShard;
+use model::ids::Duration;
 use model::request::Query;
 
 use super::{chat, titled};
@@ -126,7 +127,7 @@ fn a_long_page_leaves_the_disk_idle_at_times_if_clients_write() {
         }
         let (ticket, mut idle_turns) = (world.ask(Query::List(after_first(limit))), 0);
         for _ in 0..2_000 {
-            world.now.monotonic += 100;
+            world.now.monotonic = world.now.monotonic + Duration::from_micros(100);
             if world.run_some(1) && !world.clients.replies.contains_key(&ticket) {
                 assert!(world.shard.busy(), "ticks end the pause");
                 idle_turns += 1;

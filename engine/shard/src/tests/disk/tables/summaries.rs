@@ -2,6 +2,7 @@
 
 use model::api::{List, Visibility};
 use model::command::{Command, Patch, SetHidden, TitleChange};
+use model::ids::Instant;
 
 use super::list_filters::sidebar;
 use super::{SECOND, chat, titled};
@@ -19,7 +20,7 @@ impl World {
 
 /// Whether a summary rules out a list before it expires.
 fn rules_out(summary: &ListSummary, list: &List) -> bool {
-    summary.rules_out(&ListProbe::of(list), 0)
+    summary.rules_out(&ListProbe::of(list), Instant::ZERO)
 }
 
 /// How many of some users' lists must ask the shard.
@@ -98,7 +99,7 @@ fn a_shard_that_is_silent_or_held_back_must_be_asked() {
     let mut world = World::new(4, 1 << 20);
     let summary = world.summary();
     let probe = ListProbe::of(&sidebar("nobody"));
-    let election = world.options.cluster.timing.election_micros();
+    let election = world.options.cluster.timing.election_timeout();
     assert!(summary.rules_out(&probe, world.now.monotonic));
     assert!(!summary.rules_out(&probe, world.now.monotonic + election));
 

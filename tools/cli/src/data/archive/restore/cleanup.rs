@@ -1,7 +1,10 @@
 //! Removes the text of deleted sessions that a lost cluster has left in its archive: the objects of
-//! its keepers, and those of deletions that it did not finish.
+//! its keepers, and those of deletions that it did not finish. Then waits until the nodes have
+//! noticed the restore.
 
 use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use model::ending::NumberedLife;
 use net::{IMPORT_BATCH_SESSIONS_MAX, PositionQuery};
@@ -11,6 +14,10 @@ use super::ownership::Access;
 use crate::base::failure::Failure;
 use crate::base::{output, parallel};
 use crate::data::export_format::now;
+
+/// Each node looks for the sessions that it has reported as missing at least every ten seconds.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Restoring<'_> {
     /// Runs after every session of the archive was restored.
@@ -52,6 +59,16 @@ impl Restoring<'_> {
         unused.sort_unstable();
         // A mark that is newer than the list belongs to this cluster.
         browser.finish_deletions(|life| unused.binary_search(life).is_err()).map_err(failed)
+    }
+
+    /// Waits for the nodes' next check, before which `status` would advise another restore.
+    pub(super) fn await_recheck(&self) -> Result<(), Failure> {
+        let uses_source = self.target.archive()?.is_some_and(|server| server.is(self.source));
+        let began = Instant::now();
+        while uses_source && began.elapsed() < RECHECK_TIMEOUT && self.target.reports_unrestored() {
+            thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
     }
 
     /// The lives that the cluster neither has nor deletes by itself.

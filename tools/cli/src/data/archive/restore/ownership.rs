@@ -123,9 +123,6 @@ impl Claimant<'_> {
             Some(server) if !server.is(self.source) => {
                 Err(format!("the server uses another archive ({})", server.place))
             }
-            Some(_) if !self.target.is_upgraded()? => {
-                Err("some nodes run an older version, or have not joined yet".to_owned())
-            }
             Some(server) => Ok(server),
         })
     }

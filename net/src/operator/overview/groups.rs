@@ -1,0 +1,72 @@
+//! What the groups' rows and the nodes' reports show together.
+
+use std::collections::BTreeMap;
+
+use model::api::GroupRow;
+use model::cluster::{MemberId, NameTag};
+
+use super::response::NodeRow;
+
+/// The nodes of an overview, by the tags of their names.
+pub(crate) type NodesByTag<'a> = BTreeMap<NameTag, &'a NodeRow>;
+
+/// How many groups there are, and how many of them take no appends.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct GroupCounts {
+    pub(crate) all: usize,
+    pub(crate) leaderless: usize,
+    /// Groups with a leader, whose majority would need a full node.
+    pub(crate) full: usize,
+}
+
+impl GroupCounts {
+    pub(crate) fn of(rows: &[Option<GroupRow>], nodes: &NodesByTag<'_>) -> GroupCounts {
+        let lacks_room = |voters: &[MemberId]| {
+            let voter_rows = voters.iter().filter_map(|voter| nodes.get(&voter.tag()));
+            let (full, others): (Vec<&NodeRow>, Vec<&NodeRow>) =
+                voter_rows.partition(|node| node.report().is_full());
+            let writers = others.iter().filter(|node| node.is_reachable()).count();
+            !full.is_empty() && 2 * writers <= voters.len()
+        };
+        // During a change of members, an entry needs a majority of the old voters too.
+        let is_full = |row: &&GroupRow| lacks_room(&row.voters) || lacks_room(&row.outgoing);
+
+        GroupCounts {
+            all: rows.len(),
+            leaderless: rows.iter().filter(|row| row.is_none()).count(),
+            full: rows.iter().flatten().filter(is_full).count(),
+        }
+    }
+}
+
+/// How many deleted sessions some node or archive may still have something of.
+pub(crate) fn deletions_pending(
+    rows: &[Option<GroupRow>],
+    nodes: &NodesByTag<'_>,
+    factor: u32,
+) -> u64 {
+    let has_report = |tag: &NameTag| nodes.get(tag).is_some_and(|node| node.report.is_some());
+    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
+    for (tag, node) in nodes.iter().filter(|(tag, _)| has_report(tag)) {
+        let Some(by_group) = &node.report().deletions_by_group else {
+            return estimate_deletions(nodes, factor);
+        };
+        for &(group, count) in by_group {
+            // A follower may be behind, so its count only stands in for a silent leader's.
+            let leader = rows.get(group as usize).and_then(|row| Some(row.as_ref()?.leader.tag()));
+            let leader = leader.filter(has_report);
+            if leader.is_none_or(|leader| leader == *tag) {
+                let highest = counts.entry(group).or_default();
+                *highest = count.max(*highest);
+            }
+        }
+    }
+    counts.values().sum::<usize>() as u64
+}
+
+/// Nodes before 0.7.0 report only their totals. Each deletion is in at most `factor` of those.
+fn estimate_deletions(nodes: &NodesByTag<'_>, factor: u32) -> u64 {
+    let totals = || nodes.values().map(|node| node.report().deletions_pending);
+    let shared = totals().sum::<u64>().div_ceil(factor.max(1).into());
+    totals().max().unwrap_or(0).max(shared)
+}

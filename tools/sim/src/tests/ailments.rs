@@ -1,0 +1,36 @@
+//! One node stays ill, in each way and in each role.
+
+use crate::base::count::{Fault, Reached};
+use crate::faults::ailment::{AILMENTS, ROLES};
+use crate::tests::{counts_of, reaches};
+
+const OPTIONS: &str = "extras=none load=light seconds=1 faults=none";
+
+fn check(seed: usize, features: &str, ailment: (&str, Fault), role: (&str, Fault)) {
+    let run =
+        counts_of(&format!("{seed} {OPTIONS} {features} ailment={} role={}", ailment.0, role.0));
+    assert_eq!([ailment.1, role.1].map(|fault| run.faults(fault)), [1, 1], "{run}");
+}
+
+#[test]
+fn no_ailment_of_a_voter_harms_the_others() {
+    let (_, role, counter) = ROLES[0];
+    for (seed, (_, name, fault)) in AILMENTS.into_iter().enumerate() {
+        check(seed, "nodes=3", (name, fault), (role, counter));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_ailment_in_any_role_keeps_the_others_from_archiving() {
+    for (seed, (_, name, fault)) in AILMENTS.into_iter().enumerate() {
+        for (_, role, counter) in ROLES {
+            check(seed, "archive=on packed=on", (name, fault), (role, counter));
+        }
+    }
+}
+
+#[test]
+fn text_is_erased_beside_a_member_that_answers_and_stays_behind() {
+    reaches(&format!("{OPTIONS} ailment=full role=voter"), &[Reached::ErasedBesideLaggingMember]);
+}
