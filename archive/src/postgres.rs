@@ -236,14 +236,18 @@ impl Store for Postgres {
         last: Seq,
     ) -> ArchiveResult<Vec<Line>> {
         let id = key(life.session());
-        let lines = self.select_events(&id, first, last).await?;
-        // The session's row is written before its events and deleted after them. So if it is still
-        // there after the read, no later life has written these lines.
-        match self.select_session(&id).await? {
-            Some(there) if there.document.is_of(life) => Ok(lines),
+        let is_stored = async || match self.select_session(&id).await? {
+            Some(there) if there.document.is_of(life) => Ok(true),
             Some(_) => Err(OTHER_LIFE),
-            None => Ok(Vec::new()),
+            None => Ok(false),
+        };
+        // The session's row is written before its events and deleted after them, but a restore can
+        // bring it back. So only a read between two checks of it has no lines of a later life.
+        if !is_stored().await? {
+            return Ok(Vec::new());
         }
+        let lines = self.select_events(&id, first, last).await?;
+        Ok(if is_stored().await? { lines } else { Vec::new() })
     }
 
     async fn mark_deleted(&self, mark: &DeletionMark) -> ArchiveResult<()> {

@@ -20,5 +20,6 @@ mod packed;
 mod packing;
 mod progress;
 mod redactions;
+mod rollback;
 mod trust;
 mod windows;

@@ -16,24 +16,44 @@ pub(super) async fn of_life(
     first: Seq,
     last: Seq,
 ) -> ArchiveResult<Vec<Line>> {
-    let (session, mut is_proven) = (life.session(), true);
+    let (lines, is_proven) = checked_objects(bucket, life, first, last).await?;
+    if is_proven {
+        return Ok(lines);
+    }
+    if !is_stored(bucket, life).await? || lines.is_empty() {
+        return Ok(Vec::new());
+    }
+    // The session's object is written before its events and deleted after them, but a restore can
+    // bring it back. So only a read between two checks of it has no lines of a later life.
+    let (lines, is_proven) = checked_objects(bucket, life, first, last).await?;
+    Ok(if is_proven || is_stored(bucket, life).await? { lines } else { Vec::new() })
+}
+
+/// Reads events of the life's id, and whether checksums prove that this life wrote them all.
+async fn checked_objects(
+    bucket: &impl Bucket,
+    life: &NumberedLife,
+    first: Seq,
+    last: Seq,
+) -> ArchiveResult<(Vec<Line>, bool)> {
+    let mut is_proven = true;
     let checked = async |start| {
-        let (lines, writer) = checked_object(bucket, session, start).await?;
+        let (lines, writer) = checked_object(bucket, life.session(), start).await?;
         let is_own =
             |it: NumberedLife| (it.life, it.generation) == (life.life.clone(), life.generation);
         is_proven &= writer.is_some_and(is_own);
         Ok(lines)
     };
     let lines = of_objects(first, last, checked).await?;
-    if is_proven {
-        return Ok(lines);
-    }
-    // The session's object is written before its events and deleted after them. So if it is still
-    // there after the read, no later life has written these lines.
-    match sessions::document(bucket, &keys::session(session)).await? {
-        Some(document) if document.is_of(life) => Ok(lines),
+    Ok((lines, is_proven))
+}
+
+/// Whether the life's id has a session's object. That of another life is a conflict.
+async fn is_stored(bucket: &impl Bucket, life: &NumberedLife) -> ArchiveResult<bool> {
+    match sessions::document(bucket, &keys::session(life.session())).await? {
+        Some(document) if document.is_of(life) => Ok(true),
         Some(_) => Err(ArchiveError::Conflict(Seq(0))),
-        None => Ok(Vec::new()),
+        None => Ok(false),
     }
 }
 
@@ -87,7 +107,7 @@ pub(super) async fn checked_object(
         return Ok((lines, None));
     };
     if matches {
-        return Ok((lines, Some(writer).filter(|_| last.0 == checksum.last)));
+        return Ok((lines, (last.0 == checksum.last).then_some(writer)));
     }
     match sessions::document(bucket, &keys::session(session)).await? {
         Some(holder) if holder.is_of(&writer) => {

@@ -176,3 +176,10 @@ fn a_lost_vote_does_not_revive_the_previous_leader() {
 fn deletions_commit_although_no_checkpoint_fits() {
     counts_of("771200090");
 }
+
+/// The archive went back in time between a read of events and the check of their session.
+#[test]
+#[ignore = "slow"]
+fn a_read_during_a_rollback_returns_no_later_life() {
+    counts_of("634627661356 features=some");
+}
