@@ -28,7 +28,7 @@ fn a_python_agent_keeps_its_conversation_here() {
 #[test]
 #[ignore = "needs Node.js"]
 fn a_javascript_agent_keeps_its_conversation_here() {
-    let packages = node_packages(&["@openai/agents@0.20.0", "openai@7.74.1", "zod@4.6.7"]);
+    let packages = node_packages(&["@openai/agents@0.20.0", "openai@7.83.0", "zod@4.7.4"]);
     let server = Server::start_with(&[]);
     let folder = server.directory();
     // Node looks for packages beside the source.

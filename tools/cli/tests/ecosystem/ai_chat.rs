@@ -77,7 +77,7 @@ fn a_chat_resumes_is_followed_and_stopped() {
 #[ignore = "needs Node.js"]
 fn other_kits_read_an_answer_while_it_is_written() {
     // First, since the installation may take longer than a run lives without an event.
-    let modules = node_packages(&["@ag-ui/client@1.0.5", "@tanstack/ai-client@1.4.0", "zod@4.6.7"]);
+    let modules = node_packages(&["@ag-ui/client@1.0.7", "@tanstack/ai-client@1.4.0", "zod@4.7.4"]);
     let server = Server::start_with(&[]);
     let api = server.api();
     let id = api.session("kits");

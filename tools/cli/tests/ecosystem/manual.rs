@@ -66,17 +66,17 @@ fn write_programs(guide: &str, folder: &Path, ports: &[(&str, u16)]) {
 
 fn provider_packages() -> PathBuf {
     node_packages(&[
-        "openai@7.74.1",
-        "@anthropic-ai/sdk@1.23.0",
-        "ai@7.1.5",
-        "@ai-sdk/openai@4.0.133",
-        "@ai-sdk/react@4.0.192",
+        "openai@7.83.0",
+        "@anthropic-ai/sdk@1.25.0",
+        "ai@7.1.27",
+        "@ai-sdk/openai@4.0.145",
+        "@ai-sdk/react@4.0.217",
         "react@19.3.1",
         "react-dom@19.3.1",
-        "zod@4.6.7",
-        "assistant-stream@0.3.58",
+        "zod@4.7.4",
+        "esbuild@0.28.2",
+        "assistant-stream@0.3.65",
         "@modelcontextprotocol/sdk@1.32.3",
-        "tsx@4.23.16",
     ])
 }
 
@@ -135,7 +135,7 @@ impl Reader {
         self.folder.path().join("app")
     }
 
-    /// Runs a file. Node 22 takes TypeScript by itself.
+    /// Runs a file.
     fn command(&self, file: &str) -> Command {
         let mut command = Command::new(if file.ends_with(".py") { "python3" } else { "node" });
         if file.ends_with(".py") {
@@ -143,8 +143,6 @@ impl Reader {
             let mut paths = vec![source("../clients/python")];
             paths.extend(python.map(|(name, version)| python_package(name, version)));
             command.env("PYTHONPATH", std::env::join_paths(paths).expect("paths"));
-        } else {
-            command.arg("--import").arg(self.packages.join("tsx/dist/loader.mjs"));
         }
         let model = format!("http://{}", self.model);
         command.env("OPENAI_BASE_URL", format!("{model}/v1")).env("OPENAI_API_KEY", "key");

@@ -2,11 +2,10 @@
 //! ports.
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::json;
-use services::{node_packages, python_requirements};
+use services::python_requirements;
 
 use crate::harness::browser::Browser;
 use crate::harness::demo::Demo;
@@ -112,9 +111,7 @@ fn the_tutorial_leads_to_a_chat() {
     // The agent answers what was asked before it began, in both tabs, and through a reload.
     tutorial.write("agent.ts", AGENT_TS);
     assert_eq!(run_agent, "node agent.ts");
-    // Node 22 runs TypeScript by itself.
-    let tsx: PathBuf = node_packages(&["tsx@4.23.16"]).join("tsx/dist/loader.mjs");
-    let agent = tutorial.spawn(Command::new("node").arg("--import").arg(&tsx).arg("agent.ts"));
+    let agent = tutorial.spawn(Command::new("node").arg("agent.ts"));
     page.await_true(&format!("{LAST}.startsWith('You wrote \u{201c}Hello\u{201d}')"));
     page.reload();
     for page in [&mut page, &mut second] {
@@ -144,7 +141,7 @@ fn the_tutorial_leads_to_a_chat() {
 
     tutorial.write("branch.ts", blocks("ts")[1]);
     let mut branch = Command::new("node");
-    branch.arg("--import").arg(&tsx).arg("branch.ts").current_dir(tutorial.folder.path());
+    branch.arg("branch.ts").current_dir(tutorial.folder.path());
     let output = branch.output().expect("there is Node");
     assert!(output.stdout.starts_with(b"Grass, a branch of tutorial\n"), "{output:?}");
     page.await_true("document.querySelector('.branches')?.textContent.includes('2 / 3')");

@@ -19,7 +19,7 @@ fn the_examples_pass_their_linters_and_type_checkers() {
         .env("REPOSITORY", source("../.."))
         .env("PROVIDER_MODULES", provider_packages())
         .env("CLIENT_MODULES", node_project(&sources("typescript")))
-        .env("LINTER_MODULES", node_packages(&["oxlint@1.99.0"]))
+        .env("LINTER_MODULES", node_packages(&["oxlint@1.101.0"]))
         .env("PYTHONPATH", std::env::join_paths([tools, backend_packages()]).unwrap())
         .current_dir(folder.path())
         .output()

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use services::{node_packages, node_project, python_requirements};
+use services::{node_project, python_requirements};
 
 use super::{Program, source, with_ports, write_programs};
 use crate::harness::browser::Browser;
@@ -55,10 +55,8 @@ fn the_product_passes_its_own_tests() {
     let text = fs::read_to_string(&tests).unwrap();
     fs::write(&tests, with_ports(&text, &[("4010", free_port())])).unwrap();
 
-    // Node 22 runs TypeScript by itself.
-    let tsx = node_packages(&["tsx@4.23.16"]).join("tsx/dist/loader.mjs");
     let mut node = Command::new("node");
-    node.arg("--import").arg(tsx).arg(tests).current_dir(app.path());
+    node.arg(tests).current_dir(app.path());
     // A time limit must survive a garbage collection.
     let collecting = "--expose-gc --import=data:text/javascript,setInterval(gc,500).unref()";
     check(node.env("NODE_OPTIONS", collecting));

@@ -43,7 +43,7 @@ fn in_typescript() {
         "openapi-typescript@7.13.0",
         "openapi-fetch@0.17.0",
         "typescript@5.9.3",
-        "@types/node@20.19.43",
+        "@types/node@26.6.13",
     ]);
     let commands = "
         ln -s $TOOLS node_modules
