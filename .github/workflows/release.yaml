@@ -12,7 +12,7 @@ permissions:
 env:
   CARGO_INCREMENTAL: "0"
   CARGO_PROFILE_DEV_DEBUG: "false"
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   # These files suit every machine, so they are built once. A wrong tag fails here, early.
@@ -57,7 +57,7 @@ jobs:
     timeout-minutes: 120
     container:
       # The runner's own glibc is too new. The server needs io_uring while its profile is recorded.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --ulimit memlock=-1
     steps:
       - uses: actions/checkout@v5

@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 /// If the system has none.
 pub(crate) fn connector() -> Result<TlsConnector, String> {
     let authorities = system_authorities()?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls::provider();
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|error| format!("TLS cannot be used: {error}"))?;

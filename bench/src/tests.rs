@@ -21,3 +21,6 @@ mod smoke;
 mod survey;
 mod upgrade;
 mod workload;
+
+// It only enables features, so Cargo would call it unused.
+use features as _;

@@ -1,6 +1,6 @@
 # Built from the top of the tree: docker build -f tools/package/Dockerfile -t starcite .
 # `cargo xtask release` replaces this stage with a directory that has the same two files.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # `--build-arg PROFILE=quick` builds a slower server in less time.
 ARG PROFILE=release
 WORKDIR /source

@@ -43,7 +43,7 @@ impl Connector {
             TlsVersions::Tls12 => &[&TLS12],
             TlsVersions::Tls13 => &[&TLS13],
         };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tls::provider();
         let keys = provider.key_provider;
         let verifier = Verifier {
             mode: settings.mode,

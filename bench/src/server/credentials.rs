@@ -43,7 +43,7 @@ impl Credentials {
         let signed = rcgen::generate_simple_self_signed([HOST.to_owned()]).expect("a valid name");
         let mut trusted = RootCertStore::empty();
         trusted.add(signed.cert.der().clone()).expect("a valid certificate");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tls::provider();
         let mut http2 = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the provider knows the usual versions")

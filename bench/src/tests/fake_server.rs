@@ -190,7 +190,6 @@ impl Shared {
 
     fn tail(&self, stream: TcpStream) {
         let mut uri = String::new();
-        #[expect(clippy::result_large_err, reason = "the handshake's callback is made so")]
         let note = |request: &Request, response: Response| {
             uri = request.uri().to_string();
             Ok(response)

@@ -23,7 +23,8 @@ pub(super) fn common(server: Option<PathBuf>) -> Common {
 
 /// The server's binary, which a test build of the whole workspace creates.
 pub(super) fn server() -> PathBuf {
-    let path = folder().with_file_name("starcite");
+    let binary = std::env::current_exe().unwrap();
+    let path = services::profile_directory(&binary).unwrap().join("starcite");
     assert!(path.is_file(), "{} is missing: run `cargo test --no-run`", path.display());
     path
 }

@@ -115,7 +115,7 @@ impl Decoder {
                 self.trailer_lines += 1;
                 Ok(Expects::Trailers)
             }
-            [.., b'\r', _] => Err(Malformed),
+            [.., b'\r', _] | [.., b'\n'] => Err(Malformed),
             _ => Ok(Expects::Trailers),
         }
     }

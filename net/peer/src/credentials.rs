@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use model::cluster::NodeName;
 use model::config::{ClusterConfig, Host, TlsFiles};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
@@ -145,7 +145,7 @@ impl Keyring {
         let expiry = Expiry::of(&certificates, &trusted);
         let authorities = authorities(&files.authorities, trusted)?;
         let key = pem::key(&files.key, &contents.key)?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = tls::provider();
         let algorithms = provider.signature_verification_algorithms;
         let own = Names::of(&cluster.own, cluster.host_of(&cluster.own));
         check(&certificates, &authorities, algorithms, own.each()).map_err(|error| {
@@ -234,7 +234,7 @@ fn check(
     let parsed = ParsedCertificate::try_from(own)?;
     verify_server_cert_signed_by_trust_anchor(&parsed, roots, between, now, algorithms.all)?;
     holds_any(&parsed, names)?;
-    let provider = Arc::new(ring::default_provider());
+    let provider = tls::provider();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider);
     let verifier = verifier.build().map_err(|error| Error::General(error.to_string()))?;
     verifier.verify_client_cert(own, between, now).map(drop)

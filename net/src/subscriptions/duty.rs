@@ -369,7 +369,7 @@ impl Driver {
         }
         let folder = if beginning.is_empty() { String::new() } else { format!("{beginning}/") };
         let mut cursor = driven.scanned.take();
-        cursor = cursor.or_else(|| Some(folder.as_str().into()).filter(|_| !folder.is_empty()));
+        cursor = cursor.or_else(|| (!folder.is_empty()).then(|| folder.as_str().into()));
         loop {
             let list = List { cursor, limit: LIST_LIMIT_MAX, ..List::default() };
             let (rows, more) = self.store.page(subscription, list).await?;

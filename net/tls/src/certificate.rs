@@ -5,7 +5,6 @@
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustls::crypto::ring;
 use rustls::pki_types::{SignatureVerificationAlgorithm, UnixTime};
 use x509_parser::asn1_rs::{Any, FromDer, Oid};
 use x509_parser::certificate::X509Certificate;
@@ -92,7 +91,7 @@ impl<'a> Certificate<'a> {
 
     /// [`Certificate::is_signed_by`] with any supported algorithm, for an issuer in DER.
     pub fn is_issued_by(&self, issuer: &[u8]) -> bool {
-        let algorithms = ring::default_provider().signature_verification_algorithms.all;
+        let algorithms = crate::provider().signature_verification_algorithms.all;
         Certificate::read(issuer).is_some_and(|issuer| self.is_signed_by(&issuer, algorithms))
     }
 

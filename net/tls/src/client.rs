@@ -9,7 +9,6 @@ use std::sync::Arc;
 use model::config::CA_FILE;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
@@ -40,7 +39,7 @@ impl ClientTls {
         }
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(named.iter().cloned());
-        let provider = Arc::new(ring::default_provider());
+        let provider = crate::provider();
         let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(authorities), provider).build();
         let authorities = verifier.map_err(|_| {
@@ -57,7 +56,7 @@ impl ClientTls {
     }
 
     fn trusting(trust: Trusted) -> ClientTls {
-        let provider = Arc::new(ring::default_provider());
+        let provider = crate::provider();
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the provider knows the usual versions")

@@ -13,12 +13,14 @@ mod client_stream;
 mod expiry;
 pub mod https;
 pub mod pem;
+mod provider;
 mod server;
 mod verifier;
 
 pub use client::{ClientTls, ClientTlsStream};
 pub use client_stream::ClientStream;
 pub use expiry::{Expiry, InUse};
+pub use provider::provider;
 pub use server::{Announce, HTTP2, ServerTls};
 pub use verifier::Trust;
 

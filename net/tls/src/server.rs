@@ -130,7 +130,7 @@ impl Shown {
         let own = in_pem(&certificates[0]);
         let expiry = Expiry::of(&certificates, &[]);
         let unusable = |error| pem::mismatched(&files.key, &files.certificate, &error);
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ServerConfig::builder_with_provider(crate::provider())
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
             .with_no_client_auth()

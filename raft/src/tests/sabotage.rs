@@ -21,7 +21,7 @@ fn often(rule: Sabotage) -> &'static [(Act, usize)] {
 /// A world for this rule, broken or not.
 fn world(seed: u64, rule: Sabotage, broken: bool) -> World {
     World::with(seed, often(rule), |config| {
-        config.sabotage = Some(rule).filter(|_| broken);
+        config.sabotage = broken.then_some(rule);
         if rule == Sabotage::CountOlderTerms {
             // Each entry is sent alone, as in figure 8 of the paper.
             config.append_bytes_max = 1;

@@ -206,7 +206,8 @@ impl World {
         });
         self.loss = dice.one_of(&[0, 0, 5, 30]);
         self.doubling = dice.one_of(&[0, 10, 50]);
-        self.slow = Some(dice.one_of(&self.ids)).filter(|_| dice.percent(30));
+        let slow = dice.one_of(&self.ids);
+        self.slow = dice.percent(30).then_some(slow);
         let is_fair = dice.percent(50);
         if is_fair {
             self.loss = 0;
@@ -528,7 +529,7 @@ impl World {
         let Some(id) = self.lacking else { return };
         let Some(node) = &self.cluster.members[&id].node else { return };
         let asks = node.rejoin.as_ref().is_some_and(|rejoin| !rejoin.is_settled());
-        self.tail_uncertain = Some(id).filter(|_| asks);
+        self.tail_uncertain = asks.then_some(id);
         if !node.is_rejoining() {
             self.lacking = None;
         }

@@ -2,7 +2,7 @@
 
 use std::env;
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Keeps plain `cargo test` from needing more than Rust.
 ///
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 /// In a test program that was not asked to run ignored tests.
 pub(crate) fn needs(what: &str) {
     let binary = env::current_exe().expect("a process knows its binary");
-    let is_test = binary.parent().is_some_and(|parent| parent.ends_with("deps"));
+    let is_test = profile_directory(&binary).is_some();
     let runs_ignored = env::args().any(|word| word == "--ignored" || word == "--include-ignored");
     assert!(!is_test || runs_ignored, "mark this test with #[ignore = \"needs {what}\"]");
 }
@@ -38,12 +38,18 @@ pub fn lock(name: &str) -> File {
 /// The directory for locks and installed packages, in cargo's build directory, or beside a program
 /// that is no test.
 pub(crate) fn directory() -> PathBuf {
-    // A test's binary is in `PROFILE/deps`.
     let binary = env::current_exe().expect("a process knows its binary");
-    let deps = binary.parent().filter(|parent| parent.ends_with("deps"));
-    let build = deps.and_then(|deps| deps.ancestors().nth(2));
+    let build = profile_directory(&binary).and_then(Path::parent);
     let directory =
         build.map_or_else(|| binary.with_file_name("services"), |it| it.join("services"));
     fs::create_dir_all(&directory).expect("the build directory can be written");
     directory
+}
+
+/// Cargo's `PROFILE`, if the binary is a test's. Those are in `PROFILE/build/CRATE/HASH/out`.
+pub fn profile_directory(binary: &Path) -> Option<&Path> {
+    let build = binary.ancestors().nth(4)?;
+    build
+        .parent()
+        .filter(|_| build.ends_with("build") && binary.with_file_name("").ends_with("out"))
 }

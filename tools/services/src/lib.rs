@@ -30,7 +30,7 @@ mod temp_dir;
 
 pub use faketime::FakeClock;
 pub use faulty_gateway::{Fault, FaultyGateway};
-pub use gate::{lock, released_binary};
+pub use gate::{lock, profile_directory, released_binary};
 pub use http::publish;
 pub use install::{
     apt, conda_package, node_packages, node_project, python_package, python_requirements,

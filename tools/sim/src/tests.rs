@@ -14,6 +14,9 @@ mod raft;
 mod regressions;
 mod world;
 
+// It only enables features, so Cargo would call it unused.
+use ::features as _;
+
 use crate::base::count::{Counters, Reached};
 use crate::options::command::parse;
 use crate::runner::try_run;

@@ -13,3 +13,6 @@ mod soak;
 mod source;
 mod tidy;
 mod tier;
+
+// It only enables features, so Cargo would call it unused.
+use ::features as _;

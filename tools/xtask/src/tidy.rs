@@ -73,8 +73,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "services",
         ],
     ),
-    ("bench", &["archive", "net", "runtime", "shard", "model", "histories", "services"]),
-    ("sim", &["objects", "shard", "raft", "model", "histories", "services"]),
+    ("bench", &["archive", "net", "tls", "runtime", "shard", "model", "histories", "services"]),
+    ("sim", &["objects", "shard", "raft", "model", "histories"]),
     ("xtask", &["model", "services"]),
 ];
 /// Markers of unfinished work, each written in two parts, so that this file passes its own rule.
@@ -241,7 +241,9 @@ fn edges(files: &[File], findings: &mut Findings) {
         .map(|file| (file, Manifest::parse(&file.text)))
         .collect();
     for (file, manifest) in &members {
-        if !manifest.workspace_lints {
+        // These have no code, and Cargo permits no exception beside the workspace's lints.
+        let is_empty = ["features", "pure-features"].contains(&manifest.name.as_str());
+        if !manifest.workspace_lints && !is_empty {
             findings.add(file, 0, "lacks `[lints] workspace = true`");
         }
         let Some((_, allowed)) = EDGES.iter().find(|(name, _)| *name == manifest.name) else {

@@ -60,9 +60,9 @@ impl ReadCache {
         entry.used = now;
         let body = match &entry.events {
             Packed::Plain(body) => body.clone(),
-            Packed::Compressed(packed) => {
-                lz4_flex::decompress_size_prepended(packed).expect("it was compressed here").into()
-            }
+            Packed::Compressed(packed) => lz4_flex::block::decompress_size_prepended(packed)
+                .expect("it was compressed here")
+                .into(),
         };
         chunk::parse("in memory", &body).expect("it was read before")
     }
@@ -94,7 +94,7 @@ impl ReadCache {
         let last = lines[lines.len() - 1].seq;
         let body = chunk::body(&lines);
         let events = if self.settings.compressed {
-            Packed::Compressed(lz4_flex::compress_prepend_size(&body).into())
+            Packed::Compressed(lz4_flex::block::compress_prepend_size(&body).into())
         } else {
             Packed::Plain(body.into())
         };

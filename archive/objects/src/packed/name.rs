@@ -61,7 +61,7 @@ impl Name {
             marks,
             hash,
         };
-        Some(name).filter(|_| is_sound)
+        is_sound.then_some(name)
     }
 
     /// Orders the states of one life, the newest last.

@@ -351,7 +351,9 @@ fn a_log_that_vanishes_ends_the_process() {
             async move {
                 gateway.call(create("s")).await;
                 fs::remove_dir_all(dir.path()).unwrap();
-                for event in 1.. {
+                let mut event = 0;
+                loop {
+                    event += 1;
                     gateway.call(append("s", event)).await;
                 }
             }

@@ -14,6 +14,7 @@ pub(crate) struct SortKey {
     rest: Option<Box<[u8]>>,
 }
 
+#[expect(clippy::big_endian_bytes, reason = "only such words compare as their bytes do")]
 impl SortKey {
     pub(crate) fn new(bytes: impl AsRef<[u8]>) -> SortKey {
         let bytes = bytes.as_ref();

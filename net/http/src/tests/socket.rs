@@ -35,7 +35,7 @@ fn connect() -> (net::TcpStream, net::TcpStream) {
 /// The two ends of a TLS session after its handshake. The server has yet to send its tickets.
 fn agree() -> (ClientConnection, ServerConnection) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls::provider();
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
     let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()

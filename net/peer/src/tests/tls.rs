@@ -15,7 +15,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     date_time_ymd,
 };
-use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, version};
@@ -303,7 +302,7 @@ fn a_running_node_takes_no_strangers() {
     // A client without a certificate.
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority.pem()).unwrap()).unwrap();
-    let client = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let client = ClientConfig::builder_with_provider(tls::provider())
         .with_protocol_versions(&[&version::TLS13])
         .unwrap()
         .with_root_certificates(roots)

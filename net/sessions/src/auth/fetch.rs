@@ -17,8 +17,7 @@ pub(super) fn agents() -> Vec<ureq::Agent> {
 /// Fetches a document.
 pub(super) fn fetch(agents: &[ureq::Agent], url: &str) -> Result<Vec<u8>, String> {
     let mut response = https::call(agents, |agent| agent.get(url).call())?;
-    // The library refuses a document that reaches its limit, not one that exceeds it.
-    let body = response.body_mut().with_config().limit(JWKS_BYTES_MAX + 1);
+    let body = response.body_mut().with_config().limit(JWKS_BYTES_MAX);
     body.read_to_vec().map_err(|error| match error {
         ureq::Error::BodyExceedsLimit(_) => {
             format!("the answer has more than {JWKS_BYTES_MAX} bytes")

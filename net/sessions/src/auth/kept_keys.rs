@@ -74,7 +74,7 @@ impl KeptKeys {
             Err(error) => return Err(format!("cannot read {}: {error}", path.display())),
         }
         let (url, kept) = decode(&bytes).ok_or_else(|| format!("{} is damaged", path.display()))?;
-        Ok(Some(kept).filter(|_| *url == *self.url))
+        Ok((*url == *self.url).then_some(kept))
     }
 }
 

@@ -103,7 +103,7 @@ impl Client {
         let mut roots = RootCertStore::empty();
         let trusted = CertificateDer::from_pem_file(&secured.files[2]).expect("a certificate");
         roots.add(trusted).expect("it can be trusted");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tls::provider();
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("they fit")

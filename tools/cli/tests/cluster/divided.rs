@@ -82,17 +82,17 @@ fn a_majority_continues_and_reports_the_foreign_node() {
         answer
             .is_some_and(|answer| answer["detail"]["nodes_of_other_clusters"] == json!(["a", "b"]))
     });
-    for node in 0..2 {
-        let api = Api::new(cluster.nodes[node].address());
-        let event = numbered(&format!("later-{node}"), 1);
+    for (number, node) in cluster.nodes[..2].iter().enumerate() {
+        let api = Api::new(node.address());
+        let event = numbered(&format!("later-{number}"), 1);
         api.post("/v1/sessions/same/append", &event).expect(201);
         // A node learns of the stranger only when the stranger connects to it.
         until("it is counted", || {
             api.get("/metrics").text().contains("starcite_nodes_of_other_clusters 1\n")
         });
-        let text = run(&cluster.nodes[node], &["ops", "status"]).1;
+        let text = run(node, &["ops", "status"]).1;
         assert!(text.contains("nodes_of_other_clusters"), "{text}");
-        let text = run(&cluster.nodes[node], &["status"]).1;
+        let text = run(node, &["status"]).1;
         assert!(text.contains("- c belongs to another cluster"), "{text}");
         assert!(!text.contains("no sign of life"), "{text}");
     }

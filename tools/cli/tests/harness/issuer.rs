@@ -13,7 +13,6 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair, RsaPublicKeyComponents};
-use rustls::crypto::ring as provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -66,7 +65,7 @@ impl Issuer {
     pub(crate) fn with_certificate([certificate, key, _]: &[PathBuf; 3]) -> Issuer {
         let certificate = CertificateDer::from_pem_file(certificate).expect("it was written");
         let key = PrivateKeyDer::from_pem_file(key).expect("it was written");
-        let config = ServerConfig::builder_with_provider(Arc::new(provider::default_provider()))
+        let config = ServerConfig::builder_with_provider(tls::provider())
             .with_safe_default_protocol_versions()
             .expect("the provider knows the usual versions")
             .with_no_client_auth()

@@ -248,8 +248,8 @@ fn killed_at_random_the_server_loses_and_repeats_nothing() {
         }
         logs.check(&server.api(), &drill.ledger);
         assert_eq!(logs.len(), drill.ledger.len(), "every event was acknowledged once");
-        for session in 0..SESSIONS {
-            drill.lengths[session].store(logs.events(session).len(), Ordering::Relaxed);
+        for (session, length) in drill.lengths.iter().enumerate() {
+            length.store(logs.events(session).len(), Ordering::Relaxed);
         }
         for (session, tail) in tails {
             let events = tail.join().expect("a tail sees everything once");

@@ -38,7 +38,7 @@ fn the_page_of_limits_has_the_values_of_the_code() {
     let parts: Vec<&str> = section.split('`').collect();
     let mut named = Vec::new();
     // Between two backquotes is a name or another text; a name is followed by its value.
-    for pair in parts[1..].chunks_exact(2) {
+    for pair in parts[1..].as_chunks::<2>().0 {
         let (name, after) = (pair[0], pair[1]);
         let is_setting = variables().any(|variable| variable.name == name);
         let fits = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';

@@ -101,7 +101,7 @@ impl Machine {
                 let is_last = session.last_seq <= whole_objects(row.elsewhere)
                     && backlog.events.contains_key(&slot);
                 if row_changed {
-                    backlog.set_row(slot, Some(RowProgress::Given).filter(|_| !is_last));
+                    backlog.set_row(slot, (!is_last).then_some(RowProgress::Given));
                 }
                 draft.page.rows.push(row);
             }

@@ -119,7 +119,7 @@ impl Spent {
     fn take(&self, per_second: u32, ahead_max: u64, now: u64) -> bool {
         let each = SECOND / u64::from(per_second);
         let spend = |until: u64| Some(until.max(now) + each).filter(|it| *it <= now + ahead_max);
-        self.requests_until.fetch_update(Relaxed, Relaxed, spend).is_ok()
+        self.requests_until.try_update(Relaxed, Relaxed, spend).is_ok()
     }
 
     fn recent(&self, now: u64) -> u64 {

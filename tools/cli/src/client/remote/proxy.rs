@@ -47,7 +47,9 @@ pub(crate) fn proxy(
         ));
     }
     let port = named.uri().port_u16().unwrap_or(PORT);
-    let mut proxy = Proxy::builder(ProxyProtocol::Http).host(named.host()).port(port);
+    // `tail` needs a tunnel, and one proxy rule should admit all commands.
+    let mut proxy =
+        Proxy::builder(ProxyProtocol::Http).host(named.host()).port(port).force_tunnel(true);
     if let Some(name) = named.username() {
         proxy = proxy.username(name);
     }

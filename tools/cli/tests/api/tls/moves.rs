@@ -50,7 +50,7 @@ impl Site {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(&files[2]).unwrap()).unwrap();
         let configs = [&version::TLS12, &version::TLS13].map(|version| {
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let provider = tls::provider();
             let builder = ClientConfig::builder_with_provider(provider);
             let builder = builder.with_protocol_versions(&[version]).unwrap();
             Arc::new(builder.with_root_certificates(roots.clone()).with_no_client_auth())

@@ -276,7 +276,7 @@ fn large_bodies_pass(api: &Api, id: &str) {
 async fn pipe_is_stopped_over_http2(api: &Api, id: &str, trusted: &Path) {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(trusted).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls::provider();
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let mut config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
