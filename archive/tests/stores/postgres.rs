@@ -75,6 +75,9 @@ fn connections_keep_their_permit_until_they_are_closed() {
     place.environment.insert("DB_POOL_SIZE".to_owned(), "3".to_owned());
     let (client, row) = (start(&place), row("ses_a"));
     client.write(&row, 1, &events(1, 3));
+    for number in 1..=3 {
+        client.write(&self::row(&format!("ses_{number}")), 1, &events(1, 3));
+    }
     let connections = || -> u32 {
         let count = "select count(*) from pg_stat_activity where datname = current_database() \
                      and application_name = 'starcite'";

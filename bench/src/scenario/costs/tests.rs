@@ -11,8 +11,9 @@ fn measure(size: &'static str) -> impl Fn(&str, &str) -> f64 {
     let words = ["starcite-bench", "costs", "--smoke", "--runs", "1", "--sizes", size];
     let Options { mut common, scenario } = Options::read(&words.map(OsString::from)).unwrap();
     let Some(Scenario::Costs(options)) = scenario else { panic!("it is another scenario") };
-    common.dir = std::env::current_exe().unwrap().parent().unwrap().to_owned();
-    common.server = Some(common.dir.with_file_name("starcite"));
+    let binary = std::env::current_exe().unwrap();
+    common.dir = binary.parent().unwrap().to_owned();
+    common.server = Some(services::profile_directory(&binary).unwrap().join("starcite"));
 
     let report = super::run(&options, &common).unwrap();
     assert!(report.sound(), "{}", report.table());
