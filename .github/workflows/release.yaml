@@ -24,6 +24,9 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: azure/setup-helm@v4
         with:
           version: v4.2.0
@@ -84,6 +87,9 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: azure/setup-helm@v4
         with:
           version: v4.2.0

@@ -62,6 +62,13 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
+/// Makes the allocator keep freed memory for one second instead of four.
+#[expect(unsafe_code, reason = "the allocator has no safe interface for this")]
+pub fn shorten_purge_delay() {
+    // SAFETY: the option is a number that the allocator reads when it schedules a purge.
+    unsafe { libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_arena_purge_mult, 1) };
+}
+
 /// Returns freed memory to the kernel now. The allocator would keep it for a second, and it would
 /// count against the limit of a container beside all memory that is allocated meanwhile.
 #[expect(unsafe_code, reason = "the allocator has no safe interface for this")]

@@ -85,6 +85,7 @@ fn serve(
     when_up: impl FnOnce(&ServeConfig, &Secret) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     machine::take_small_pages();
+    runtime::allocator::shorten_purge_delay();
     let is_open = config.auth == AuthMode::None && config.contexts.api_key.is_none();
     if is_open && !config.listen.ip().is_loopback() {
         tracing::warn!(listen = %config.listen, "authentication is off: anyone who can reach this address has full access");

@@ -231,7 +231,9 @@ fn respond(head: &[u8], node: &StartingNode) -> Vec<u8> {
         _ if method == Method::OPTIONS => {
             let mut headers = HeaderMap::new();
             let names = header(head, ACCESS_CONTROL_REQUEST_HEADERS.as_str());
-            if let Some(names) = names.and_then(|names| HeaderValue::from_str(&names).ok()) {
+            if let Some(names) =
+                names.and_then(|names| HeaderValue::from_bytes(names.as_bytes()).ok())
+            {
                 headers.insert(ACCESS_CONTROL_REQUEST_HEADERS, names);
             }
             reply::preflight(&headers)

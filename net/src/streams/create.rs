@@ -156,7 +156,7 @@ impl Stream<'_> {
         self.client.meters().created();
         let mut reply = describe(StatusCode::CREATED, &row);
         let location = origin(&headers, self.client.shared) + &path;
-        if let Ok(location) = HeaderValue::from_str(&location) {
+        if let Ok(location) = HeaderValue::from_bytes(location.as_bytes()) {
             reply.headers_mut().insert(LOCATION, location);
         }
         Ok(reply)

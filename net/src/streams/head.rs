@@ -35,7 +35,7 @@ pub(super) fn describe(status: StatusCode, row: &SessionRow) -> Reply {
     let mut reply = reply::empty(status);
     tell_end(&mut reply, Offsets::of(row.created_at), row.last_seq, row.closed);
     let headers = reply.headers_mut();
-    if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
+    if let Ok(kind) = HeaderValue::from_bytes(content_type(row).as_bytes()) {
         headers.insert(CONTENT_TYPE, kind);
     }
     headers.extend(expiry_of(row).map(|expiry| match expiry {

@@ -224,7 +224,7 @@ async fn whole(row: &SessionRow, events: &[Event]) -> Reply {
         messages.extend(of_event(event));
     }
     let mut reply = Reply::new(Bytes::from(joined(Kind::of(content_type(row)), &messages)).into());
-    if let Ok(kind) = HeaderValue::from_str(content_type(row)) {
+    if let Ok(kind) = HeaderValue::from_bytes(content_type(row).as_bytes()) {
         reply.headers_mut().insert(CONTENT_TYPE, kind);
     }
     reply

@@ -14,6 +14,22 @@ use crate::harness::directory::Directory;
 use crate::harness::http::{Connection, Request};
 use crate::harness::on_three_nodes;
 use crate::harness::server::{Server, alone, raise_priority};
+use crate::harness::session::unique;
+
+#[test]
+fn a_stream_keeps_a_type_and_a_path_that_are_not_ascii() {
+    let server = Server::shared();
+    let (path, kind) =
+        (format!("/v1/stream/{}", unique("caf\u{e9}")), "text/plain; name=\"\u{e9}\"");
+    let put = Request::new("PUT", &path).header("content-type", kind).body("a");
+    let created = server.api().call(&put);
+    assert_eq!((created.status, created.header("content-type")), (201, Some(kind)));
+    assert!(created.header("location").is_some_and(|url| url.ends_with(&path)));
+    for method in ["HEAD", "GET"] {
+        let response = server.api().call(&Request::new(method, &path));
+        assert_eq!((response.status, response.header("content-type")), (200, Some(kind)));
+    }
+}
 
 /// Runs the public tests for servers of this protocol. On three nodes, one of them is killed every
 /// ten seconds. The tests repeat no request, so they are connected to a fourth node, which holds no
