@@ -8,8 +8,8 @@ use std::process::{self, Command};
 
 use crate::cargo::{self, succeeds};
 
-/// The commit of 0.6.0, whose nodes serve together with today's.
-pub(crate) const COMMIT: &str = "333319a2";
+/// The commit of 0.7.0, whose nodes serve together with today's.
+pub(crate) const COMMIT: &str = "1ec0dfa9";
 /// The changes to the release's test profile.
 const OVERRIDES: [&str; 4] = [
     // As in today's profile, so that both builds share their dependencies.

@@ -16,7 +16,7 @@ import httpx
 
 from .types import Event, EventPage
 
-VERSION = "0.7.0"
+VERSION = "0.8.0"
 #: Seconds until a request counts as lost. The server answers within 10.
 ANSWER_SECONDS = 15.0
 #: Seconds of silence until a stream counts as lost. The server sends a comment after 5, version 0.2.0 after 10.
