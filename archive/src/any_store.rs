@@ -22,7 +22,7 @@ use objects::store::{ArchiveResult, Identity, Listed, Store, Stored};
 use crate::directory::Directory;
 use crate::postgres::Postgres;
 use crate::retry::{self, User};
-use crate::s3::{Credentials, S3Bucket};
+use crate::s3::{Credentials, S3Bucket, Versioning};
 
 /// One of the archives that can be configured.
 #[derive(Debug)]
@@ -58,6 +58,12 @@ impl AnyStore {
     pub(crate) fn credentials(&self) -> Option<Credentials> {
         let AnyBucket::S3(bucket) = self.objects()?.bucket() else { return None };
         Some(bucket.credentials().clone())
+    }
+
+    /// The versioning of an S3 archive.
+    pub(crate) fn versioning(&self) -> Option<Versioning> {
+        let AnyBucket::S3(bucket) = self.objects()?.bucket() else { return None };
+        Some(bucket.versioning().clone())
     }
 }
 

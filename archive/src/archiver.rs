@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use model::config::{Adapter, ArchiveLayout, ArchiveSettings};
+use model::ending::OldVersions;
 use model::ids::SessionId;
 use model::limits::{ARCHIVE_JOBS_BYTES_MAX, ARCHIVE_JOBS_MAX};
 use model::metric::Metric;
@@ -29,7 +30,7 @@ use crate::browse::Reader;
 use crate::calls::{self, Call};
 use crate::clock::SystemClock;
 use crate::retry::User;
-use crate::s3::Credentials;
+use crate::s3::{Credentials, Versioning};
 
 /// How much lower the priority of the archiver's threads is. When the server's threads use the
 /// whole CPU, the archiver still gets a sixth of it, so that a busy server is archived too.
@@ -55,6 +56,7 @@ pub struct Archiver {
     board: Arc<StatusBoard>,
     /// Those of an S3 archive.
     credentials: Option<Credentials>,
+    versioning: Option<Versioning>,
 }
 
 impl Archiver {
@@ -82,6 +84,7 @@ impl Archiver {
     ) -> Result<Archiver, String> {
         let store = AnyStore::new(&settings.adapter, User::Server, threads)?;
         let credentials = store.credentials();
+        let versioning = store.versioning();
         let mut identity_age_max = Duration::ZERO;
         if let Adapter::S3(s3) = &settings.adapter {
             let (source, reason) = (&s3.credentials, &s3.credentials_reason);
@@ -105,7 +108,7 @@ impl Archiver {
             .map(|thread| start_thread(thread, Arc::clone(&worker), settings.check_pause))
             .collect::<Result<_, _>>()?;
         let room = Arc::new(Semaphore::new(threads.count() * ARCHIVE_JOBS_BYTES_MAX));
-        Ok(Archiver { threads, queues, room, board, credentials })
+        Ok(Archiver { threads, queues, room, board, credentials, versioning })
     }
 
     /// Starts a task on the first thread, outside the queues' bound.
@@ -179,6 +182,15 @@ impl Archiver {
 
     pub fn threads(&self) -> Threads {
         self.threads
+    }
+
+    pub fn old_versions(&self) -> OldVersions {
+        let Some(versioning) = &self.versioning else { return OldVersions::Removed };
+        match self.board.status().id {
+            None => OldVersions::Unknown,
+            Some(archive) if versioning.keeps_old_versions() => OldVersions::Kept(archive),
+            Some(_) => OldVersions::Removed,
+        }
     }
 
     pub fn board(&self) -> &StatusBoard {

@@ -8,6 +8,7 @@ mod credentials;
 mod response;
 #[cfg(test)]
 mod tests;
+mod versions;
 mod wire;
 
 use std::cell::Cell;
@@ -26,6 +27,7 @@ use response::S3Response;
 use rusoto_core::signature::SignedRequest;
 use rusoto_core::{Client, Region, RusotoError};
 use rusoto_s3::{ListObjectsV2Output, ListObjectsV2Request, S3, S3Client};
+pub(crate) use versions::Versioning;
 use wire::Wire;
 
 use crate::retry::{self, Retries, User};
@@ -42,6 +44,7 @@ pub struct S3Bucket {
     place: BucketLocation,
     encryption: Option<S3Encryption>,
     condition_forms: Locked<ConditionForms>,
+    versioning: Versioning,
 }
 
 impl std::fmt::Debug for S3Bucket {
@@ -115,11 +118,16 @@ impl S3Bucket {
             place,
             encryption: settings.encryption.clone(),
             condition_forms: Locked::new(ConditionForms::STANDARD),
+            versioning: Versioning::new(),
         })
     }
 
     pub(crate) fn credentials(&self) -> &Credentials {
         &self.credentials
+    }
+
+    pub(crate) fn versioning(&self) -> &Versioning {
+        &self.versioning
     }
 
     fn request(&self, method: &str, key: &str) -> SignedRequest {
@@ -133,21 +141,32 @@ impl S3Bucket {
         operation: &'static str,
         request: impl Fn() -> SignedRequest,
     ) -> ArchiveResult<S3Response> {
-        let attempt = async |client: Client| match client.sign_and_dispatch(request()).await {
-            Ok(response) => {
-                let response = S3Response::read(response).await?;
-                // A gateway may send a page of its own with the status of a success.
-                if response.status == 200 && (operation != "delete" || !response.body.is_empty()) {
-                    response.tag()?;
-                }
-                Ok(response)
+        let attempt = async |client: Client| {
+            let response = dispatch(client, request()).await?;
+            // A gateway may send a page of its own with the status of a success.
+            if response.status == 200 && (operation != "delete" || !response.body.is_empty()) {
+                response.tag()?;
             }
-            Err(error) => {
-                let error = RusotoError::<Infallible>::from(error);
-                Err(ArchiveError::Transient(format!("S3 cannot be reached: {error}")))
-            }
+            Ok(response)
         };
-        self.attempts(operation, attempt).await
+        let response = self.attempts(operation, attempt).await?;
+        if response.names_version && self.versioning.on_version(retry::clock()) {
+            Box::pin(self.read_versioning()).await;
+        }
+        Ok(response)
+    }
+
+    /// Makes one attempt, whose failure says nothing about the archive: the keys need no permission
+    /// for this request.
+    async fn read_versioning(&self) {
+        let Ok(keys) = self.credentials.keys().await else { return };
+        let mut request =
+            SignedRequest::new("GET", "s3", &self.region, &format!("/{}", self.in_path));
+        request.add_param("versioning", "");
+        let client = Client::new_with(keys.provider(), self.wire.clone());
+        if let Ok(response) = dispatch(client, request).await {
+            self.versioning.on_configuration(&response, retry::clock());
+        }
     }
 
     async fn send_list(
@@ -232,6 +251,16 @@ impl S3Bucket {
             Err(ArchiveError::Throttled(response.text()))
         } else {
             Ok(response)
+        }
+    }
+}
+
+async fn dispatch(client: Client, request: SignedRequest) -> ArchiveResult<S3Response> {
+    match client.sign_and_dispatch(request).await {
+        Ok(response) => S3Response::read(response).await,
+        Err(error) => {
+            let error = RusotoError::<Infallible>::from(error);
+            Err(ArchiveError::Transient(format!("S3 cannot be reached: {error}")))
         }
     }
 }

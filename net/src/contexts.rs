@@ -9,6 +9,7 @@ mod notice;
 pub(crate) mod openapi;
 pub(crate) mod reads;
 pub(crate) mod routes;
+pub(crate) mod search;
 mod settings;
 mod sockets;
 mod stream;
@@ -21,14 +22,16 @@ use std::rc::Rc;
 use bytes::Bytes;
 use fields::{elements, whole};
 use http::ws::{Allowance, Handshake};
-use http::{Handled, Params, Problem, Request, reply};
+use http::{Excerpt, Handled, Params, Problem, Request, reply};
 use hyper::StatusCode;
 use message::{Rules, refuse};
 use model::call::{self, Call};
+use model::command::Principal;
 use model::config::ContextSettings;
 use model::context::{Appended, Compact, Kind, Message, Record, Replacement};
+use model::ending::Deletion;
 use model::error::Code;
-use model::ids::SessionId;
+use model::ids::{Micros, SessionId};
 use model::json::surrogates::replace_unpaired;
 use model::limits::{MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX, WINDOW_ENTRIES_MAX};
 use notice::ClientView;
@@ -36,9 +39,10 @@ use reads::{MessagesRequest, Wanted};
 use serde_json::Value;
 use sessions::audit::{Actor, Entry};
 use sessions::client::{Outcome, Reader};
+use sessions::deletion::{delete_session, receipt};
 use sessions::events_page::Pacer;
 use sessions::json::{Fields, digits, string};
-use sessions::{Client, Input, audit, input};
+use sessions::{Client, Input, audit, input, session};
 use stream::ContextStream;
 
 use crate::contexts::token_count::Counter;
@@ -112,6 +116,47 @@ impl Api<'_> {
         let deleted = self.change_record(change, "tombstoned").await;
         audited.end(audit::outcome(&deleted));
         deleted.map(|_| reply::nothing())
+    }
+
+    /// Deletes it like a session, and responds with the receipt. A repetition gets the current one.
+    async fn erase(&self, query: &Params) -> Handled {
+        let (client, id) = (&self.client, self.id.clone());
+        client.caller.may_use_contexts()?;
+        if let Some(name) = query.keys().find(|name| *name != "created_at") {
+            let why = format!("`{}` is no parameter; only `created_at` is", Excerpt(name));
+            return Err(refuse(Code::InvalidParameter, why));
+        }
+        let created_at = session::created_at(query)?;
+        let missing = match self.kind {
+            Kind::Context => Code::ContextNotFound,
+            Kind::Conversation => Code::ConversationNotFound,
+        };
+
+        // The API key must reach no session, so the deletion names the incarnation that was read.
+        let deletion = match client.ask(call::context_record(self.kind, id.clone())).await {
+            Ok(record) if created_at.is_none_or(|at| at == record.created_at) => {
+                delete_session(client, id, Some(record.created_at)).await?
+            }
+            Err(problem) if problem.code() != missing => return Err(problem),
+            Ok(_) | Err(_) => self.earlier_deletion(created_at).await?.ok_or(missing)?,
+        };
+        Ok(reply::json(StatusCode::OK, receipt::of_deletion(client, &deletion, |_| None).await?))
+    }
+
+    /// A receipt does not say which API had the id. It counts unless it is a tenant's, or the id
+    /// has a later owner in another API, whose text a repeated erasure would seem to cover.
+    async fn earlier_deletion(
+        &self,
+        created_at: Option<Micros>,
+    ) -> Result<Option<Box<Deletion>>, Problem> {
+        let (gateway, id) = (&self.client.shared.gateway, &self.id);
+        if created_at.is_none()
+            && call::found(gateway.request(call::redactions(id.clone())).await)?.is_some()
+        {
+            return Ok(None);
+        }
+        let deletion = call::found(gateway.request(call::deletion(id.clone(), created_at)).await)?;
+        Ok(deletion.filter(|deletion| deletion.creator == Principal::service()))
     }
 
     fn counter(&self) -> Counter {

@@ -12,18 +12,22 @@ pub(super) const WORDS_MAX: usize = 300;
 /// The status of an overloaded store.
 const BUSY: u16 = 503;
 
+pub(super) const VERSION_HEADERS: [&str; 2] = ["x-amz-version-id", "x-amz-delete-marker"];
+
 #[derive(Debug)]
 pub(super) struct S3Response {
     pub(super) status: u16,
     tag: Option<String>,
     pub(super) body: Bytes,
+    /// Whether it names a version of its object, or a delete marker.
+    pub(super) names_version: bool,
     /// The message of an error, without secrets.
     message: Option<String>,
 }
 
 impl S3Response {
     pub(super) fn new(status: u16, tag: Option<String>, body: Bytes) -> S3Response {
-        S3Response { status, tag, body, message: None }
+        S3Response { status, tag, body, names_version: false, message: None }
     }
 
     /// # Errors
@@ -38,7 +42,8 @@ impl S3Response {
         }
         let body = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
         let tag = response.headers.get("etag").cloned();
-        Ok(S3Response::new(response.status.as_u16(), tag, body))
+        let names_version = VERSION_HEADERS.iter().any(|name| response.headers.contains_key(*name));
+        Ok(S3Response { names_version, ..S3Response::new(response.status.as_u16(), tag, body) })
     }
 
     /// # Errors

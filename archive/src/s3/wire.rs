@@ -205,9 +205,9 @@ fn translate_response(response: Response<Bytes>) -> Result<HttpResponse, Failure
 
 /// The headers that are needed.
 fn headers(response: &Response<Bytes>) -> HashMap<String, String> {
-    let names = ["etag", "content-type"];
+    let names = ["etag", "content-type"].into_iter().chain(super::response::VERSION_HEADERS);
     let value = |name: &str| response.headers().get(name)?.to_str().ok().map(str::to_owned);
-    names.iter().filter_map(|name| Some(((*name).to_owned(), value(name)?))).collect()
+    names.filter_map(|name| Some((name.to_owned(), value(name)?))).collect()
 }
 
 fn translate(request: SignedRequest) -> Result<Request<Full<Bytes>>, Failure> {

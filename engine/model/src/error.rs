@@ -78,7 +78,7 @@ codes! {
     ForbiddenScope           "forbidden_scope"            403 No      "Token scope does not allow this operation";
     ForbiddenSession         "forbidden_session"          403 No      "Token is not allowed to access this session";
     ForbiddenTenant          "forbidden_tenant"           403 No      "Token tenant does not match session tenant";
-    ForbiddenOrigin          "forbidden_origin"           403 No      "Only web pages served from this machine may use this server";
+    ForbiddenOrigin          "forbidden_origin"           403 No      "This server has no authentication, and refuses the pages of other sites";
     CallerSuspended          "caller_suspended"           403 No      "An operator has suspended this principal or its tenant";
     NotFound                 "not_found"                  404 No      "Nothing is served at this path, or not with this method";
     NotAcceptable            "not_acceptable"             406 No      "Responses are JSON; the accept header must allow application/json";
@@ -108,6 +108,7 @@ codes! {
     ClusterAlone             "cluster_alone"              409 No      "Node was started without others";
     SessionImporting         "session_importing"          409 No      "Session is being imported";
     SessionClosed            "session_closed"             409 No      "Session is closed and accepts no more events";
+    ForksKeepText            "forks_keep_text"            409 No      "Forks show these events; choose `forks=true` to redact them too, or `forks=false`";
     ResumeInvalidated        "resume_invalidated"         409 No      "The id was reused: its current session has a different creation time";
     RunActive                "run_active"                 409 No      "Another run is active in the session";
     RunEnded                 "run_ended"                  409 No      "The run has ended";

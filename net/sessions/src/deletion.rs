@@ -1,8 +1,9 @@
 //! Deletes a session, and the forks that keep its events. [`redaction`] erases single events.
 
-mod bridge;
+pub mod bridge;
 pub mod damaged;
 pub mod keeping_forks;
+pub mod receipt;
 pub mod redaction;
 
 use http::Problem;
@@ -18,23 +19,14 @@ use crate::client::Client;
 use crate::creation::holder;
 use crate::deletion::keeping_forks::{FORKS_MAX, KeepingFork};
 
-/// Which forks are deleted with a session.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
-    /// Its forks, their forks, and so on, as far as the forks between them exist.
-    Connected,
-    /// All that its receipt names.
-    All,
-}
-
+/// Deletes all forks that the receipt of a session would name.
 pub async fn delete_forks(
     client: &Client<'_>,
     session: &SessionId,
     created_at: Option<Micros>,
-    reach: Reach,
 ) -> Result<(), Problem> {
     // The last ones first, so that a repetition finds those that are left.
-    let forks = forks_to_delete(client, session, created_at, reach).await?;
+    let forks = forks_to_delete(client, session, created_at).await?;
     for KeepingFork { life, .. } in forks.into_iter().rev() {
         delete_one(client, life.session, Some(life.created_at), Some(session)).await?;
     }
@@ -107,15 +99,9 @@ async fn forks_to_delete(
     client: &Client<'_>,
     session: &SessionId,
     created_at: Option<Micros>,
-    reach: Reach,
 ) -> Result<Vec<KeepingFork>, Problem> {
     let Some(origin) = life(client, session, created_at).await? else { return Ok(Vec::new()) };
-    let mut found = keeping_forks::find(&client.shared.gateway, origin.clone()).await?;
-    if reach == Reach::Connected {
-        // This node's clock says which forks have expired, and so which connect no others.
-        crate::system::require_clock(&client.shared.gateway)?;
-        found.retain_connected(origin);
-    }
+    let found = keeping_forks::find(&client.shared.gateway, origin).await?;
     check_rights(client, &found.forks, found.has_more, "deleted")?;
     Ok(found.forks)
 }

@@ -10,12 +10,13 @@ use model::cluster::MemberId;
 use model::command::Principal;
 use model::ending::{Deletion, Holder};
 use model::error::Refusal;
-use model::ids::{Micros, Seq, SessionId};
+use model::ids::{Micros, Seq};
 use model::intent::is_private;
 use model::limits::{LIST_LIMIT_DEFAULT, PAGE_BYTES_MAX};
 use model::run::{LinesReply, RunRecord};
 use runtime::{reactor, rt};
 
+use crate::deletion::receipt::Erasure;
 use crate::events_page::Page;
 use crate::session::write_place;
 
@@ -202,12 +203,9 @@ pub fn deleted(deletion: &Deletion) -> Bytes {
 
 /// What became of a deleted session, and which forks have some of its events. `name` gives the
 /// names of nodes.
-pub fn deletion(
-    deletion: &Deletion,
-    forks: &[SessionId],
-    name: impl Fn(MemberId) -> Option<String>,
-) -> Bytes {
-    let Deletion { session, created_at, deleted_at, erased_at, waiting_for, .. } = deletion;
+pub fn deletion(deletion: &Deletion, erasure: &Erasure) -> Bytes {
+    let Deletion { session, created_at, deleted_at, .. } = deletion;
+    let Erasure { erased_at, waiting_for, kept_by } = erasure;
     let mut out = Vec::with_capacity(256);
     out.extend_from_slice(b"{\"id\":");
     write_string(&mut out, session.as_str());
@@ -216,14 +214,12 @@ pub fn deletion(
     if let Some(at) = erased_at {
         write(&mut out, format_args!(",\"erased_at\":\"{at}\""));
     } else {
-        let names: Vec<String> = waiting_for.iter().map(|it| holder(*it, &name)).collect();
         out.extend_from_slice(b",\"waiting_for\":");
-        serde_json::to_writer(&mut out, &names).expect("texts can be written to memory");
+        serde_json::to_writer(&mut out, waiting_for).expect("texts can be written to memory");
     }
-    if !forks.is_empty() {
-        let names: Vec<&str> = forks.iter().map(SessionId::as_str).collect();
+    if !kept_by.is_empty() {
         out.extend_from_slice(b",\"kept_by\":");
-        serde_json::to_writer(&mut out, &names).expect("texts can be written to memory");
+        serde_json::to_writer(&mut out, kept_by).expect("texts can be written to memory");
     }
     out.push(b'}');
     out.into()

@@ -47,6 +47,12 @@ pub(crate) fn schemas() -> Named {
             "created_at?": time(),
             "updated_at?": time(),
         }
+        ContextSearch { "metadata?": any_object(), "cursor?": or_null(string()) }
+        ContextIds {
+            "contexts": list(&string()),
+            "conversations": list(&string()),
+            "next_cursor": or_null(string()),
+        }
         MessageInput {
             "role": string(),
             "parts": list(&any_object()),

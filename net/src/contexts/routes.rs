@@ -12,11 +12,12 @@ use model::ids::SessionId;
 use model::limits::{CONTEXT_ID_BYTES_MAX, MESSAGES_LIMIT_DEFAULT, MESSAGES_LIMIT_MAX};
 use serde_json::json;
 use sessions::audit::{Actor, Entry};
-use sessions::openapi::{Details, count, integer, parameter};
+use sessions::openapi::{Details, count, integer, parameter, time};
 use sessions::route::{head_as_get, resolve, segments};
 use sessions::{Client, Input, audit, input};
 
 use super::message::refuse;
+use super::search::search;
 use super::{Api, Contexts};
 
 // Operation, method, path, access, action in the audit trail, summary.
@@ -26,6 +27,10 @@ sessions::routes! {
     ReadContext GET "/v1/contexts/{id}" Token ContextRead "Read the settings of a context";
     DeleteContext DELETE "/v1/contexts/{id}" Token ContextDelete
         "Have a context take no more messages";
+    EraseContext POST "/v1/contexts/{id}/erase" Token ContextDelete
+        "Erase a context and its messages";
+    SearchContexts POST "/v1/contexts/search" Token ContextRead
+        "Find contexts and conversations by their metadata";
     ReplaceContextMetadata PATCH "/v1/contexts/{id}/metadata" Token ContextChange
         "Replace the metadata of a context";
     AppendContextMessage POST "/v1/contexts/{id}/messages" Token ContextChange
@@ -45,6 +50,8 @@ sessions::routes! {
         "Read the settings of a conversation";
     DeleteConversation DELETE "/v1/conversations/{id}" Token ContextDelete
         "Have a conversation take no more messages";
+    EraseConversation POST "/v1/conversations/{id}/erase" Token ContextDelete
+        "Erase a conversation and its messages";
     AppendConversationMessage POST "/v1/conversations/{id}/messages" Token ContextChange
         "Append a message to a conversation";
     ReadConversationMessages GET "/v1/conversations/{id}/messages" Token ContextRead
@@ -71,6 +78,13 @@ pub(crate) async fn serve(
     request: Request,
 ) -> Handled {
     let found = resolve(ROUTES, head_as_get(request.method()), request.uri().path())?;
+    if found.row.operation == Operation::SearchContexts {
+        let action = found.row.action;
+        let input = Input::read(client.connection, request).await?;
+        let reply = search(&client, &input).await;
+        audit::answered(audit::outcome(&reply), || (Actor::of(&client), Entry::new(action, None)));
+        return reply;
+    }
     let (row, id) = (found.row, id(found.parameters[0]).ok_or(Code::InvalidId)?);
     if !takes_json(request.headers()) {
         return Err(Code::NotAcceptable.into());
@@ -89,6 +103,8 @@ async fn handle(api: &Api<'_>, operation: Operation, request: Request) -> Handle
     match operation {
         O::ReadContext | O::ReadConversation => api.read().await,
         O::DeleteContext | O::DeleteConversation => api.delete().await,
+        O::EraseContext | O::EraseConversation => api.erase(&query()?).await,
+        O::SearchContexts => unreachable!("it names no context, and the caller serves it"),
         O::ReadContextMessages | O::ReadConversationMessages => api.messages(&query()?).await,
         O::ReadNewestContextMessages | O::ReadNewestConversationMessages => {
             api.tail(&query()?).await
@@ -170,6 +186,11 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             .errors(&[Code::InvalidContextConfig, Code::InvalidMetadata]),
         O::ReadContext | O::ReadConversation => Details::json(name),
         O::DeleteContext | O::DeleteConversation => Details::empty(204),
+        O::EraseContext | O::EraseConversation => Details::json("Deletion")
+            .parameters([parameter("created_at", "Only if it was created then", &time())]),
+        O::SearchContexts => {
+            Details::json("ContextIds").body("ContextSearch").errors(&[Code::InvalidPagination])
+        }
         O::ReplaceContextMetadata => {
             Details::json(name).body("MetadataInput").errors(&[Code::InvalidMetadata])
         }

@@ -12,7 +12,8 @@ use model::history::{ImportedSession, OptionalFields};
 use model::ids::{Seq, SessionId};
 use model::intent::is_private;
 use sessions::creation::{SessionBeginning, begin, plain_session};
-use sessions::json::{JsonFields, given, integer_from, nested, string};
+use sessions::deletion::bridge;
+use sessions::json::{JsonFields, given, integer_from, object, string};
 use sessions::{Client, Scope};
 
 /// What a request says about the beginning of a fork.
@@ -33,7 +34,7 @@ impl Beginning {
         let Some(json) = given(members.fork) else { return Ok(None) };
         let wrong = |name, json, rule| Problem::field(Code::InvalidParameter, name, json, rule);
         let rule = "an object with the `session` and the last `seq` that the fork has of it";
-        let fork = nested(json)?.ok_or_else(|| wrong("fork", Some(json), rule))?;
+        let fork = object(json)?.ok_or_else(|| wrong("fork", Some(json), rule))?;
         let session = given(fork.session);
         let named = session.map(string).transpose()?.flatten().and_then(SessionId::new);
         let named = named.filter(|session| !is_private(session.as_str()));
@@ -66,6 +67,7 @@ pub(super) async fn fork(
         let seq = seq.to_string();
         return Err(Problem::field(Code::InvalidParameter, "fork.seq", Some(&seq), &rule));
     }
+    bridge::before_fork(client, &origin).await?;
     if given(members.title).is_none() {
         create.title = origin.title;
     }

@@ -1,7 +1,7 @@
 //! Handlers for redacting events, and for the receipt.
 
 use bytes::Bytes;
-use http::{Handled, Problem, Request, params, reply};
+use http::{Handled, Problem, Request, reply};
 use hyper::StatusCode;
 use model::call::{self, IntoCall};
 use model::error::Code;
@@ -10,10 +10,13 @@ use model::life::Life;
 use model::redaction::Receipt;
 use serde_json::{Value, json};
 use sessions::auth::callers::Pool;
-use sessions::deletion::redaction::{self, Report};
+use sessions::deletion::receipt::Erasure;
+use sessions::deletion::redaction::{self, Forks, Report};
 use sessions::json::Fields;
-use sessions::{Client, Input, input, render, session};
+use sessions::{Client, input, render, session};
 
+use crate::native::names;
+use crate::native::routes::Operation;
 use crate::operator::Operator;
 
 pub(super) async fn redact(
@@ -24,22 +27,15 @@ pub(super) async fn redact(
 ) -> Handled {
     let params = input::query(&request)?;
     let created_at = session::created_at(&params)?;
-    let has_forks = params::flag(&params, "forks")?;
-    let input = Input::read(client.connection, request).await?;
+    let forks = Forks::read(&params)?;
+    let input = names::input(client.connection, Operation::RedactEvents, request).await?;
     let fields = Fields::parse(input.body())?;
-    if fields.has("forks") {
-        // Ignoring it would leave text that the client believes gone.
-        return Err(Problem::because(Code::InvalidParameter, "`forks` belongs in the query"));
-    }
     let from = seq(&fields, "from", Seq(1))?;
     let range = (from, seq(&fields, "to", from)?);
     // This also checks that the caller reaches the session, before any of its forks changes.
     let known = client.ask(call::redactions(session).of_life(created_at)).await?;
     let life = Life { session: known.session, created_at: known.created_at };
-    if has_forks {
-        redaction::redact_forks(client, &life, range).await?;
-    }
-    respond(client, redaction::redact(client, &life, range, None).await?, operator).await
+    respond(client, redaction::redact(client, &life, range, forks).await?, operator).await
 }
 
 pub(super) async fn read(
@@ -77,14 +73,16 @@ async fn respond(
         "ranges": Value::from_iter(ranges),
     });
     if let Some(at) = receipt.redacted_at {
+        let erased_at = receipt.erased_at.filter(|_| erasing.is_empty());
+        let erasure = Erasure::new(client.shared, erased_at, waiting_for.collect(), kept_by);
         body["redacted_at"] = at.to_string().into();
-        match receipt.erased_at.filter(|_| erasing.is_empty()) {
+        match erasure.erased_at {
             Some(at) => body["erased_at"] = at.to_string().into(),
-            None => body["waiting_for"] = waiting_for.collect(),
+            None => body["waiting_for"] = erasure.waiting_for.into(),
         }
-    }
-    if !kept_by.is_empty() {
-        body["kept_by"] = kept_by.iter().map(SessionId::as_str).collect();
+        if !erasure.kept_by.is_empty() {
+            body["kept_by"] = erasure.kept_by.into();
+        }
     }
     Ok(reply::json(StatusCode::OK, Bytes::from(body.to_string())))
 }

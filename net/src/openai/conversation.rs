@@ -10,7 +10,7 @@ use model::api::SessionRow;
 use model::call;
 use model::command::Patch;
 use model::error::{Code, Refusal};
-use model::ids::{Seq, SessionId};
+use model::ids::SessionId;
 use model::limits::BATCH_EVENTS_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -167,7 +167,9 @@ impl Conversation<'_> {
         Ok(reply::json(StatusCode::OK, request.read(&reader, self.indexes).await?.body))
     }
 
-    pub(super) async fn delete_item(&self, id: &str) -> Handled {
+    pub(super) async fn delete_item(&self, id: &str, query: &Params) -> Handled {
+        let forks = redaction::Forks::read(query)?;
+        self.client.caller.may(Scope::Append, Some(&self.session))?;
         // The response is the conversation.
         self.client.caller.may(Scope::Read, Some(&self.session))?;
         let reader = Reader::new(self.client, self.session.clone());
@@ -183,24 +185,16 @@ impl Conversation<'_> {
         let change = entry.begin(Actor::of(self.client));
         let deleted = async {
             // A retry does not find an item that is hidden already, so the redaction comes first.
-            let is_redacted = self.redact(&row, item.seq).await?;
+            redaction::redact(self.client, &row.life(), (item.seq, item.seq), forks).await?;
             // In a later session with this id, the seq would name another item.
             match append_batch(self.client, events, Some(row.created_at)).await {
-                Err(problem) if is_redacted && problem.code() == Code::SessionClosed => Ok(()),
+                Err(problem) if problem.code() == Code::SessionClosed => Ok(()),
                 appended => appended.map(drop),
             }
         };
         let deleted = deleted.await;
         change.end(audit::outcome(&deleted));
         deleted.map(|()| shown(&row))
-    }
-
-    /// Redacts an item if the caller may. Returns whether it did.
-    async fn redact(&self, row: &SessionRow, seq: Seq) -> Result<bool, Problem> {
-        if !self.client.caller.has(Scope::Delete) {
-            return Ok(false);
-        }
-        redaction::redact(self.client, &row.life(), (seq, seq), None).await.map(|_| true)
     }
 }
 

@@ -4,8 +4,9 @@
 use http::params::percent_decode;
 use http::{Handled, Request};
 use hyper::Method;
+use model::error::Code;
 use sessions::audit::{Actor, Entry};
-use sessions::openapi::{Details, count, one_of, parameter, text};
+use sessions::openapi::{Details, boolean, count, one_of, parameter, text};
 use sessions::route::{head_as_get, resolve};
 use sessions::{Client, Route, audit, input};
 
@@ -23,8 +24,8 @@ sessions::routes! {
     ListItems GET "/openai/v1/conversations/{id}/items" Read SessionRead "List items";
     AppendItems POST "/openai/v1/conversations/{id}/items" Append SessionAppend "Append items";
     ReadItem GET "/openai/v1/conversations/{id}/items/{item}" Read SessionRead "Read an item";
-    DeleteItem DELETE "/openai/v1/conversations/{id}/items/{item}" Append ItemDelete
-        "Hide an item, and redact it if the token may delete";
+    DeleteItem DELETE "/openai/v1/conversations/{id}/items/{item}" Delete ItemDelete
+        "Delete an item, and redact its event";
 }
 
 /// Handles a request whose path belongs to this API.
@@ -55,7 +56,7 @@ async fn handle(
         Operation::ListItems => conversation()?.list(&input::query(&request)?).await,
         Operation::AppendItems => conversation()?.append(request).await,
         Operation::ReadItem => conversation()?.item(item).await,
-        Operation::DeleteItem => conversation()?.delete_item(item).await,
+        Operation::DeleteItem => conversation()?.delete_item(item, &input::query(&request)?).await,
     }
 }
 
@@ -70,7 +71,13 @@ pub(super) fn details(operation: Operation) -> Details {
     use Operation as O;
     match operation {
         O::CreateConversation => Details::json("Conversation").body("ConversationInput"),
-        O::ReadConversation | O::DeleteItem => Details::json("Conversation"),
+        O::ReadConversation => Details::json("Conversation"),
+        O::DeleteItem => {
+            let forks = "Whether forks lose the item too; required if one shows it";
+            Details::json("Conversation")
+                .parameters([parameter("forks", forks, &boolean())])
+                .errors(&[Code::ForksKeepText])
+        }
         O::UpdateConversation => Details::json("Conversation").body("ConversationChange"),
         O::DeleteConversation => Details::json("DeletedConversation"),
         O::ListItems => Details::json("ItemList").parameters([

@@ -32,13 +32,10 @@ pub(super) async fn redact(
     let life = Life { session: id, created_at: created_at(&params)? };
     let from = seq(&params, "from", Seq(1))?;
     let range = (from, seq(&params, "to", from)?);
-    let has_forks = http::params::flag(&params, "forks")?;
+    let forks = redaction::Forks::read(&params)?;
     let known = redaction::receipt(&ops.shared.gateway, &life).await?;
     let client = client(ops, &known.creator.tenant_id);
-    if has_forks {
-        redaction::redact_forks(&client, &life, range).await?;
-    }
-    let receipt = redaction::redact(&client, &life, range, None).await?;
+    let receipt = redaction::redact(&client, &life, range, forks).await?;
     let kept_by = redaction::report(&client, receipt).await?.kept_by;
     Ok(json!({"kept_by": Value::from_iter(kept_by.iter().map(SessionId::as_str))}))
 }

@@ -178,7 +178,11 @@ async fn handle(ops: OpsClient<'_>, route: &Route<Operation>, request: Request) 
     let stopper = shared.gateway.stopper();
     let (status, own) = (stopper.status(), stopper.readiness());
     let answer = match route.operation {
-        Operation::Status => operator.status(status, own),
+        Operation::Status => {
+            let mut status = operator.status(status, own);
+            status["takes_tokens"] = shared.gate.takes_tokens().into();
+            status
+        }
         Operation::ReadyNodes => {
             let nodes = operator::heard_ready_nodes(operator, &shared.gateway).await;
             json!({"ready_nodes": nodes})

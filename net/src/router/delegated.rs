@@ -11,6 +11,7 @@ use sessions::client::{DECLINED, ReadKind, ReadParams, Reader};
 use sessions::session::tail::TailRequest;
 
 use crate::contexts::reads::{MessagesRequest, open_stream};
+use crate::contexts::search::SearchRequest;
 use crate::native::runs::stream::RunRequest;
 use crate::native::{events, last_events};
 use crate::openai::ItemIndexes;
@@ -47,6 +48,7 @@ async fn route(
         ReadKind::Items => parse::<ItemsRequest>(json)?.read(reader, indexes).await?.encode(),
         ReadKind::Messages => parse::<MessagesRequest>(json)?.read(reader).await?.encode(),
         ReadKind::ContextStream => open_stream(reader, parse(json)?).await?.encode(),
+        ReadKind::ContextSearch => parse::<SearchRequest>(json)?.read(reader).await?.encode(),
     })
 }
 

@@ -20,6 +20,8 @@ pub(crate) struct Response {
     /// Such as `200 OK`.
     pub(crate) status: &'static str,
     pub(crate) tag: Option<u64>,
+    /// The version of an object.
+    pub(crate) version: Option<usize>,
     pub(crate) body: Vec<u8>,
 }
 
@@ -31,7 +33,7 @@ impl Request {
 
 impl Response {
     pub(crate) fn new(status: &'static str, body: impl Into<Vec<u8>>) -> Response {
-        Response { status, tag: None, body: body.into() }
+        Response { status, tag: None, version: None, body: body.into() }
     }
 }
 
@@ -58,10 +60,11 @@ pub(crate) fn listen(respond: impl Fn(&Request) -> Response + Clone + Send + 'st
 fn serve(mut client: &TcpStream, respond: impl Fn(&Request) -> Response) -> io::Result<()> {
     let mut reader = BufReader::new(client);
     while let Some(request) = read(&mut reader)? {
-        let Response { status, tag, body } = respond(&request);
+        let Response { status, tag, version, body } = respond(&request);
         let head = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n", body.len());
         let tag = tag.map_or_else(String::new, |tag| format!("etag: \"{tag}\"\r\n"));
-        client.write_all(&[head.as_bytes(), tag.as_bytes(), b"\r\n", &body].concat())?;
+        let version = version.map_or_else(String::new, |it| format!("x-amz-version-id: {it}\r\n"));
+        client.write_all(&[format!("{head}{tag}{version}\r\n").as_bytes(), &body].concat())?;
     }
     Ok(())
 }

@@ -37,7 +37,7 @@ pub use install::{
 };
 pub use key_issuer::KeyIssuer;
 pub use memory_disk::in_memory_or;
-pub use memory_store::{Conditions, Lists, MemoryStore, Rate, Rules};
+pub use memory_store::{Conditions, Lists, MemoryStore, Rate, Rules, Versioning};
 pub use namespace::Namespace;
 pub use pgbouncer::PgBouncer;
 pub use ports::{free_address, free_port, stop_listening};

@@ -35,6 +35,17 @@ pub enum Lists {
     Stuck,
 }
 
+/// What it says about versions of objects. It stores none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Versioning {
+    Off,
+    Enabled,
+    /// Its responses name versions, and its configuration has no versioning.
+    OnlyIds,
+    /// Its responses name versions, and its policy denies reading the configuration.
+    Denied,
+}
+
 /// The most writes of one object in a time, and the response to further ones.
 #[derive(Debug, Clone, Copy)]
 pub struct Rate {
@@ -47,6 +58,7 @@ pub struct Rate {
 pub struct Rules {
     pub conditions: Conditions,
     pub lists: Lists,
+    pub versioning: Versioning,
     pub rate: Option<Rate>,
     /// Whether a write needs a checksum.
     pub wants_checksum: bool,
@@ -61,6 +73,7 @@ impl Rules {
     pub const PLAIN: Rules = Rules {
         conditions: Conditions::Kept,
         lists: Lists::Plain,
+        versioning: Versioning::Off,
         rate: None,
         wants_checksum: false,
         busy: None,
@@ -343,12 +356,22 @@ impl MemoryStore {
             return refused("403 AccessDenied");
         }
         let there = inner.objects.get(&key).cloned();
+        let version = (self.rules.versioning != Versioning::Off).then_some(number);
+        let configuration = |status| {
+            let xml = format!("<VersioningConfiguration>{status}</VersioningConfiguration>");
+            Response::new("200 OK", xml)
+        };
         match method {
+            "GET" if rest.contains("?versioning") => match self.rules.versioning {
+                Versioning::Off | Versioning::OnlyIds => configuration(""),
+                Versioning::Enabled => configuration("<Status>Enabled</Status>"),
+                Versioning::Denied => refused("403 AccessDenied"),
+            },
             "GET" if rest.contains("list-type=2") => {
                 Response::new("200 OK", self.list(&inner, &key, rest))
             }
             "GET" => match there {
-                Some((body, tag)) => Response { status: "200 OK", tag: Some(tag), body },
+                Some((body, tag)) => Response { status: "200 OK", tag: Some(tag), version, body },
                 None => refused("404 NoSuchKey"),
             },
             "DELETE" => {
@@ -390,7 +413,7 @@ impl MemoryStore {
                 }
                 let tag = number as u64;
                 inner.objects.insert(key, (request.body.clone(), tag));
-                Response { status: "200 OK", tag: Some(tag), body: Vec::new() }
+                Response { status: "200 OK", tag: Some(tag), version, body: Vec::new() }
             }
             _ => refused("501 NotImplemented"),
         }

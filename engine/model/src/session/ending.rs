@@ -124,3 +124,13 @@ pub enum Holder {
     /// An archive.
     Archive(ArchiveId),
 }
+
+/// What becomes of the objects that the server deletes or replaces in its archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OldVersions {
+    Removed,
+    /// The archive is in a bucket with versioning.
+    Kept(ArchiveId),
+    /// The node has not reached its bucket yet.
+    Unknown,
+}

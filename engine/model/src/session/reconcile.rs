@@ -1,9 +1,11 @@
-//! What a node asks its own shards when it compares itself with its archive. None of this is stored
-//! or sent to another node.
+//! What a node asks its own shards when it compares itself with its archive, or searches its
+//! replicas for what no list has. None of this is stored or sent to another node's shards.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::command::Principal;
+use crate::context::Kind;
+use crate::doubling::HashRange;
 use crate::ending::NumberedLife;
 use crate::ids::{ArchiveId, Micros, Seq, SessionId};
 use crate::life::Life;
@@ -19,6 +21,44 @@ pub enum Reconcile {
     /// Looks for damage in a session's record on a single node, which no replica can heal. The
     /// reply is an empty page once the remedy is durable, and `SessionNotFound` without damage.
     Damaged(SessionId, Option<Remedy>),
+    /// One step of a search. The reply has only `contexts`.
+    Contexts(Box<ContextSearch>),
+}
+
+/// A search for the contexts and conversations of one group. No index has them, so it reads all
+/// records.
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct ContextSearch {
+    pub range: HashRange,
+    pub from: RecordCursor,
+    /// Top-level metadata fields that must all equal these strings.
+    pub metadata: Vec<(Box<str>, Box<str>)>,
+}
+
+/// A place in the order of records. The default one precedes them all.
+#[derive(
+    Archive,
+    Serialize,
+    Deserialize,
+    Debug,
+    Clone,
+    Default,
+    PartialEq,
+    Eq,
+    serde::Serialize,
+    serde::Deserialize,
+)]
+pub struct RecordCursor {
+    /// The position of a hash slot.
+    pub position: u32,
+    pub id: Vec<u8>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ContextsPage {
+    pub found: Vec<(Kind, SessionId)>,
+    /// `None` after the group's last record.
+    pub next: Option<RecordCursor>,
 }
 
 /// What takes the place of a record that cannot be read.
@@ -53,6 +93,7 @@ pub struct Inventory {
     pub sessions: Vec<Reliance>,
     /// `None` after the last page of its kind.
     pub next: Option<Cursor>,
+    pub contexts: ContextsPage,
 }
 
 /// How one replica of a session relies on archives.
@@ -114,6 +155,7 @@ impl Inventory {
     pub(crate) fn bytes(&self) -> usize {
         let deleted = self.deletions.iter().map(|(life, _)| life.session());
         let ids = deleted.chain(self.sessions.iter().map(|it| &it.life.session));
+        let ids = ids.chain(self.contexts.found.iter().map(|(_, id)| id));
         ids.map(|id| size_of::<Reliance>() + id.as_str().len()).sum()
     }
 }

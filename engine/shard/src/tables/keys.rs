@@ -4,6 +4,7 @@
 
 use model::doubling::HashRange;
 use model::ids::{Micros, Placement, SessionId};
+use model::reconcile::RecordCursor;
 
 pub(crate) type Key = Box<[u8]>;
 
@@ -140,6 +141,18 @@ fn position(placement: Placement, hash_slot: u32) -> u32 {
 pub(crate) fn record(placement: Placement, id: &str) -> Key {
     let position = position(placement, placement.hash_slot(id)).to_be_bytes();
     [&[Section::Records as u8][..], &position, id.as_bytes()].concat().into()
+}
+
+pub(crate) fn record_at(RecordCursor { position, id }: &RecordCursor) -> Key {
+    [&[Section::Records as u8][..], &position.to_be_bytes(), id].concat().into()
+}
+
+/// The cursor of the first record from a key on. A key that separates pages can end within the
+/// position, and zeros complete it without passing a record.
+pub(crate) fn cursor_of(key: &[u8]) -> RecordCursor {
+    let position: [u8; 4] = std::array::from_fn(|index| key.get(1 + index).copied().unwrap_or(0));
+    let id = key.get(1 + position.len()..).unwrap_or_default().to_vec();
+    RecordCursor { position: u32::from_be_bytes(position), id }
 }
 
 pub(crate) fn fork(base: &str, fork: &str) -> Key {

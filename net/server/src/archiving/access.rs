@@ -1,6 +1,7 @@
 //! Passes the requests of shards and APIs to the archive's threads.
 
 use archive::{ArchiveError, Archiver, RedactionMark, Writer};
+use model::ending::OldVersions;
 use model::ids::SessionId;
 use model::reconcile::KnownSession;
 use net::{ArchiveLookup, Lookup, MarkedLife, MarkedRange};
@@ -74,5 +75,9 @@ impl ArchiveLookup for ArchiveAccess {
             };
             Ok(Vec::from_iter(reader.all_redactions().await?.into_iter().map(range)))
         })
+    }
+
+    fn old_versions(&self) -> OldVersions {
+        self.0.old_versions()
     }
 }

@@ -25,6 +25,7 @@ pub enum ReadKind {
     Items,
     Messages,
     ContextStream,
+    ContextSearch,
 }
 
 impl ReadKind {

@@ -3,6 +3,9 @@
 //! A fork names only its own origin. Before a fork with forks is deleted, a hidden session without
 //! events takes its place among the forks of its origin. The id of this bridge names the deleted
 //! life. The bridge is deleted with the last fork that it leads to.
+//!
+//! No request is there when a fork expires. Such a fork gets its bridge as soon as it has both an
+//! expiry and a fork.
 
 use http::Problem;
 use model::api::SessionRow;
@@ -28,15 +31,37 @@ fn id(life: &Life) -> SessionId {
     SessionId::new(id).expect("it has a prefix")
 }
 
-/// Creates the bridge of a fork that is about to be deleted, unless it has no forks.
+/// Prepares a session for a new fork.
+///
+/// # Errors
+/// If the bridge cannot be created, here and below.
+pub async fn before_fork(client: &Client<'_>, source: &SessionRow) -> Result<(), Problem> {
+    if source.expires_at.is_some() { create(client, source).await } else { Ok(()) }
+}
+
+/// Prepares a session for an expiry, if the caller reaches it.
+pub async fn before_expiry(client: &Client<'_>, session: &SessionId) -> Result<(), Problem> {
+    match holder(client, session).await? {
+        Some(row) if client.caller.reaches(&row.creator) => build(client, &row).await,
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Creates the bridge of a fork that is going to be deleted, unless it has no forks.
 pub(super) async fn build(client: &Client<'_>, fork: &SessionRow) -> Result<(), Problem> {
+    let gateway = &client.shared.gateway;
+    if fork.forked_from.is_some() && keeping_forks::may_exist(gateway, fork.life()).await {
+        create(client, fork).await?;
+    }
+    Ok(())
+}
+
+/// Does nothing for a session that is no fork.
+async fn create(client: &Client<'_>, fork: &SessionRow) -> Result<(), Problem> {
     let gateway = &client.shared.gateway;
     let Some(origin) = fork.forked_from.as_deref() else {
         return Ok(());
     };
-    if !keeping_forks::may_exist(gateway, fork.life()).await {
-        return Ok(());
-    }
     let made = ImportedSession { hidden: true, ..plain_session(gateway, fork.creator.clone())? };
     let forked_from = Some(ForkOrigin { seq: Seq(0), ..origin.clone() });
     let extras = OptionalFields { forked_from, ..OptionalFields::default() };

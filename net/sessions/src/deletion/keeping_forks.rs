@@ -6,7 +6,7 @@
 //! | of a stream | its ancestors | while that deletion has a receipt |
 //! | copied | its origin | by the `bridge` of that fork |
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 use http::Problem;
@@ -21,7 +21,6 @@ use node::Gateway;
 use runtime::rt;
 
 use super::bridge::bridged;
-use crate::system::now;
 
 /// A search ends once it has found more forks than this.
 pub(crate) const FORKS_MAX: usize = 10_000;
@@ -30,10 +29,7 @@ pub(crate) const FORKS_MAX: usize = 10_000;
 pub struct KeepingFork {
     pub life: Life,
     pub creator: Principal,
-    /// The session that it is a fork of; `None` for a fork of a stream.
-    origin: Option<Life>,
     pub(crate) parent: Option<Parent>,
-    has_expired: bool,
 }
 
 /// The session that a fork of any kind has its first events from.
@@ -65,30 +61,12 @@ impl Parent {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct KeepingForks {
     /// Each fork comes after the one through which it was found.
     pub forks: Vec<KeepingFork>,
     /// Whether the search has ended at its limit.
     pub(crate) has_more: bool,
-}
-
-impl KeepingForks {
-    /// Keeps the forks to which a client gets from a session by listing forks, and expired ones
-    /// among those. A fork of a deleted fork has outlived it on purpose.
-    pub(crate) fn retain_connected(&mut self, origin: Life) {
-        let mut by_origin: BTreeMap<Option<Life>, Vec<KeepingFork>> = BTreeMap::new();
-        for fork in std::mem::take(&mut self.forks) {
-            by_origin.entry(fork.origin.clone()).or_default().push(fork);
-        }
-        let mut parents = vec![origin];
-        while let Some(parent) = parents.pop() {
-            for fork in by_origin.remove(&Some(parent)).unwrap_or_default() {
-                parents.extend((!fork.has_expired).then(|| fork.life.clone()));
-                self.forks.push(fork);
-            }
-        }
-    }
 }
 
 /// Finds the forks of a session that exists or was deleted, including those of other clients and
@@ -106,7 +84,7 @@ async fn search(gateway: &Gateway, origin: Life, limit: usize) -> Result<Keeping
     let mut search = Search {
         gateway,
         limit,
-        found: KeepingForks { forks: Vec::new(), has_more: false },
+        found: KeepingForks::default(),
         named: BTreeSet::from([origin.clone()]),
         queued: BTreeSet::from([origin.clone()]),
         queue: VecDeque::from([(origin, Sharers::Unknown)]),
@@ -236,15 +214,7 @@ impl Search<'_> {
         }
         self.enqueue(life.clone(), sharers);
         let parent = Parent::of(&row);
-        let origin = row.forked_from.map(|origin| origin.life());
-        let has_expired = row.expires_at.is_some_and(|at| at <= now());
-        self.found.forks.push(KeepingFork {
-            life,
-            creator: row.creator,
-            origin,
-            parent,
-            has_expired,
-        });
+        self.found.forks.push(KeepingFork { life, creator: row.creator, parent });
     }
 
     fn enqueue(&mut self, life: Life, sharers: Sharers) {

@@ -2,7 +2,8 @@
 
 mod relatives;
 
-use http::Problem;
+use http::params::parsed;
+use http::{Params, Problem};
 use model::api::Event;
 use model::call;
 use model::error::Code;
@@ -15,8 +16,38 @@ use node::Gateway;
 use crate::audit::{self, Action, Actor, Entry};
 use crate::client::{Client, Reader};
 use crate::creation::{abandon, holder};
-use crate::deletion::{check_rights, keeping_forks};
+use crate::deletion::check_rights;
+use crate::deletion::keeping_forks::{self, KeepingForks};
 use crate::json::JsonFields;
+
+/// The most forks that a refusal names.
+const NAMED_FORKS_MAX: usize = 20;
+
+/// What a redaction does to the forks that show its events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Forks {
+    Include,
+    Spare,
+    /// It is refused if there are any. Clients of 0.7.0 omit an explicit `false`, so the server
+    /// cannot tell what the caller wants.
+    Unspecified,
+}
+
+impl Forks {
+    /// Reads the parameter `forks`.
+    ///
+    /// # Errors
+    /// `InvalidParameter`.
+    pub fn read(params: &Params) -> Result<Forks, Problem> {
+        let parse = |text: &str| match text {
+            "true" => Some(Forks::Include),
+            "false" => Some(Forks::Spare),
+            _ => None,
+        };
+        let forks = parsed(params, "forks", Code::InvalidParameter, "`true` or `false`", parse)?;
+        Ok(forks.unwrap_or(Forks::Unspecified))
+    }
+}
 
 /// A session's receipt, and what other sessions have of the same events.
 #[derive(Debug)]
@@ -47,9 +78,28 @@ pub async fn receipt(gateway: &Gateway, life: &Life) -> Result<Box<Receipt>, Pro
     reader.ask(life.call(call::redactions(life.session.clone()))).await
 }
 
-/// Redacts the events `from` to `to` of one session, for any API. `with` is the session that the
-/// request names, if this one is redacted as its fork.
+/// Redacts the events `from` to `to` of a session, for any API.
+///
+/// # Errors
+/// `ForksKeepText`, or `ForbiddenSession` if the caller does not reach one of the forks. Neither
+/// redacts anything.
 pub async fn redact(
+    client: &Client<'_>,
+    life: &Life,
+    range: (Seq, Seq),
+    forks: Forks,
+) -> Result<Box<Receipt>, Problem> {
+    match forks {
+        // The forks come first: they then need no copy of the text.
+        Forks::Include => redact_forks(client, life, range).await?,
+        Forks::Spare => {}
+        Forks::Unspecified => refuse_if_forks_keep(client, life, range).await?,
+    }
+    redact_one(client, life, range, None).await
+}
+
+/// `with` is the session that the request names, if this one is redacted as its fork.
+async fn redact_one(
     client: &Client<'_>,
     life: &Life,
     (from, to): (Seq, Seq),
@@ -78,24 +128,63 @@ pub async fn redact(
     receipt
 }
 
-/// Redacts events in all forks that have them from a session. The session itself must follow: its
-/// forks then need no copy of the text.
-///
-/// # Errors
-/// `ForbiddenSession` if the caller does not reach one of the forks.
-pub async fn redact_forks(
-    client: &Client<'_>,
-    life: &Life,
-    (from, to): (Seq, Seq),
-) -> Result<(), Problem> {
+/// All forks of a session that has the event `to`.
+async fn find_forks(client: &Client<'_>, life: &Life, to: Seq) -> Result<KeepingForks, Problem> {
     // A context has no row, and no forks.
-    let Some(row) = holder(client, &life.session).await? else { return Ok(()) };
+    let Some(row) = holder(client, &life.session).await? else {
+        return Ok(KeepingForks::default());
+    };
     if row.last_seq < to {
         let (value, rule) = (to.to_string(), format!("at most {}, the last seq", row.last_seq));
         return Err(Problem::field(Code::InvalidParameter, "to", Some(&value), &rule));
     }
+    keeping_forks::find(&client.shared.gateway, life.clone()).await
+}
+
+/// Fails if a fork shows some of the events. Names only forks that the caller reaches.
+async fn refuse_if_forks_keep(
+    client: &Client<'_>,
+    life: &Life,
+    (from, to): (Seq, Seq),
+) -> Result<(), Problem> {
     let gateway = &client.shared.gateway;
-    let found = keeping_forks::find(gateway, life.clone()).await?;
+    let found = find_forks(client, life, to).await?;
+    let forks = relatives::forks(gateway, life, &found.forks, &Ranges::of(from, to)).await?;
+    let only = client.caller.audience().only;
+    let (mut names, mut has_others) = (Vec::new(), found.has_more);
+    for (fork, common) in forks {
+        if relatives::holding(gateway, &fork.life, &common).await? != relatives::Holding::Text {
+            continue;
+        }
+        if names.len() == NAMED_FORKS_MAX {
+            has_others = true;
+            break;
+        }
+        let id = &fork.life.session;
+        if (only.is_empty() || only.contains(id)) && client.caller.reaches(&fork.creator) {
+            names.push(format!("`{id}`"));
+        } else {
+            has_others = true;
+        }
+    }
+
+    let cause = match (names.is_empty(), has_others) {
+        (true, false) => return Ok(()),
+        (true, true) => "the caller does not reach these forks".to_owned(),
+        (false, false) => names.join(", "),
+        (false, true) => format!("{} and others", names.join(", ")),
+    };
+    Err(Problem::because(Code::ForksKeepText, cause))
+}
+
+/// Redacts events in all forks that have them from a session.
+async fn redact_forks(
+    client: &Client<'_>,
+    life: &Life,
+    (from, to): (Seq, Seq),
+) -> Result<(), Problem> {
+    let gateway = &client.shared.gateway;
+    let found = find_forks(client, life, to).await?;
     let forks = relatives::forks(gateway, life, &found.forks, &Ranges::of(from, to)).await?;
     let affected = forks.iter().map(|(fork, _)| *fork);
     check_rights(client, affected, found.has_more, "redacted")?;
@@ -107,7 +196,7 @@ pub async fn redact_forks(
         {
             continue;
         }
-        match redact(client, &fork.life, (from, common.last()), Some(&life.session)).await {
+        match redact_one(client, &fork.life, (from, common.last()), Some(&life.session)).await {
             // It was deleted meanwhile, or has expired. The report names an expired one.
             Err(problem) if relatives::has_ended(&problem) => {}
             redacted => drop(redacted?),

@@ -30,6 +30,8 @@ const CLOCK_SKEW_MICROS: u64 = 5 * 60 * 1_000_000;
 pub struct PlainChat {
     pub session: SessionId,
     pub made: ImportedSession,
+    /// Whether the line names its owner's tenant.
+    pub names_tenant: bool,
     /// The events as clients see them, each with its time.
     pub events: Vec<(String, Micros)>,
 }
@@ -50,10 +52,12 @@ impl PlainChat {
 fn read(line: &[u8], now: Micros) -> Result<PlainChat, Problem> {
     let fields = Fields::parse(line)?;
     check_names(&fields, &CHAT_FIELDS)?;
-    if let Some(owner) = fields.get("owner").map(Fields::of).transpose()?.flatten() {
-        check_names(&owner, &OWNER_FIELDS)
+    let owner = fields.get("owner").map(Fields::of).transpose()?.flatten();
+    if let Some(owner) = &owner {
+        check_names(owner, &OWNER_FIELDS)
             .map_err(|problem| problem.within(format_args!("owner")))?;
     }
+    let names_tenant = owner.is_some_and(|owner| owner.get("tenant_id").is_some());
     let members = JsonFields {
         id: Some(fields.get("id").ok_or_else(|| wrong("id", None, "a non-empty string"))?),
         owner: fields.get("owner"),
@@ -98,7 +102,7 @@ fn read(line: &[u8], now: Micros) -> Result<PlainChat, Problem> {
         hidden,
         context: None,
     };
-    Ok(PlainChat { session: create.session, made, events })
+    Ok(PlainChat { session: create.session, made, names_tenant, events })
 }
 
 /// Writes the events of one chat as if its owner had appended them.

@@ -1,9 +1,9 @@
-//! Reads the node's archive for an import or a damaged session.
+//! Reads the node's archive for an import, a damaged session or a receipt.
 
 use std::fmt;
 use std::pin::Pin;
 
-use model::ending::NumberedLife;
+use model::ending::{NumberedLife, OldVersions};
 use model::ids::SessionId;
 use model::reconcile::KnownSession;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,8 @@ pub trait ArchiveLookup: fmt::Debug + Send + Sync {
     fn marked_lives(&self) -> Lookup<Vec<MarkedLife>>;
 
     fn marked_ranges(&self) -> Lookup<Vec<MarkedRange>>;
+
+    fn old_versions(&self) -> OldVersions;
 }
 
 /// Events that have a redaction mark in an archive.

@@ -1,5 +1,6 @@
 //! `starcite delete`: deletes sessions, one by one, or all with an owner or some metadata.
 
+mod contexts;
 mod search;
 
 use std::fs::File;
@@ -17,6 +18,7 @@ use crate::base::failure::Failure;
 use crate::base::progress::Progress;
 use crate::base::{output, text};
 use crate::client::remote::{Client, Server, escape};
+use contexts::Contexts;
 use search::Search;
 
 #[derive(Debug, Args)]
@@ -34,6 +36,7 @@ pub(crate) struct Delete {
     tenant: Option<String>,
     /// Delete all sessions whose metadata has this text or number, including hidden sessions, and
     /// their forks that lack the key. If the flag is repeated, a session must match every pair.
+    /// Contexts and conversations are erased too; beside a token, they need `FASTPACA_API_KEY`.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with_all = ["sessions", "from"])]
     metadata: Vec<(String, String)>,
     /// Delete the sessions of a file: a JSON object with `id` and `created_at` on each line, as
@@ -72,17 +75,30 @@ struct Target {
 impl Delete {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.server)?;
+        let contexts = Contexts::new(&self.server)?;
         let is_search = self.owner.is_some() || !self.metadata.is_empty();
-        let targets = match &self.from {
+        let mut targets = match &self.from {
             Some(file) => read(file, "a JSON object with an id")?,
             None if is_search => self.found(&client)?,
             None => self.named(&client)?,
         };
+        // Sessions are deleted even if contexts cannot be searched.
+        let searched = match &self.metadata[..] {
+            [] => Ok(()),
+            wanted => contexts.by_metadata(wanted).map(|found| targets.extend(found)),
+        };
+        if is_search {
+            self.confirm(targets.len())?;
+        }
+
         let progress = Progress::new("delete");
-        let (mut failed, mut missing) = (0, 0);
+        let (mut deleted, mut failed, mut missing) = (Vec::new(), 0, 0);
         for target in &targets {
-            match self.delete(&client, target) {
-                Ok(Some(line)) => output::line(&line)?,
+            match self.delete(&client, &contexts, target) {
+                Ok(Some(line)) => {
+                    output::line(&line)?;
+                    deleted.push(target);
+                }
                 Ok(None) => missing += 1,
                 Err(failure) => {
                     failed += 1;
@@ -97,9 +113,10 @@ impl Delete {
                 targets.len()
             ));
         }
-        if is_search {
-            targets.iter().try_for_each(|target| self.name_keepers(&client, target))?;
-        }
+        deleted.into_iter().try_for_each(|target| self.name_keepers(&client, target))?;
+        searched.map_err(|failure| {
+            Failure::failed(format!("contexts and conversations were not searched: {failure}"))
+        })?;
         if failed == 0 {
             return Ok(());
         }
@@ -120,26 +137,31 @@ impl Delete {
         self.sessions.iter().map(target).collect()
     }
 
-    /// All sessions with the owner or the metadata, if the user agrees.
+    /// All sessions with the owner or the metadata.
     fn found(&self, client: &Client) -> Result<Vec<Target>, Failure> {
         let search = Search { client, server: &self.server };
-        let (targets, what) = match &self.owner {
-            Some(owner) => (search.by_owner(owner, self.tenant.as_deref())?, "owner"),
-            None => (search.by_metadata(&self.metadata)?, "metadata"),
-        };
-        if targets.is_empty() {
-            output::note(&format!("no session has this {what}"));
+        match &self.owner {
+            Some(owner) => search.by_owner(owner, self.tenant.as_deref()),
+            None => search.by_metadata(&self.metadata),
         }
-        if !self.yes && !targets.is_empty() {
-            agree(targets.len())?;
-        }
-        Ok(targets)
     }
 
-    /// Names the sessions that still have text of a deleted one. No list leads to a fork whose
-    /// parent was deleted earlier, and it may belong to another person.
+    /// Fails unless the user agrees to delete what a search has found.
+    fn confirm(&self, count: usize) -> Result<(), Failure> {
+        if count == 0 {
+            let what = if self.owner.is_some() { "owner" } else { "metadata" };
+            output::note(&format!("no session has this {what}"));
+        }
+        if self.yes || count == 0 { Ok(()) } else { agree(count) }
+    }
+
+    /// Names what still has text of a deleted session. No list leads to a fork whose parent was
+    /// deleted earlier, and it may belong to another person.
     fn name_keepers(&self, client: &Client, target: &Target) -> Result<(), Failure> {
         let receipt = client.get(&self.server.v1(&["deletions", &target.id])?)?;
+        if receipt.is_transient() {
+            output::note(&format!("forks may keep text of {}: {}", target.id, receipt.refusal()));
+        }
         let keepers = receipt.json().member("kept_by").as_array().unwrap_or_default();
         let keepers = keepers.into_iter().filter_map(Json::as_str).collect::<Vec<_>>().join(", ");
         if !keepers.is_empty() {
@@ -149,12 +171,22 @@ impl Delete {
     }
 
     /// Returns the line to print; `None` if the session is skipped.
-    fn delete(&self, client: &Client, target: &Target) -> Result<Option<String>, Failure> {
-        let mut url = self.server.v1(&["sessions", &target.id])?;
-        if let Some(created_at) = &target.created_at {
-            url = format!("{url}?created_at={}", escape(created_at));
+    fn delete(
+        &self,
+        client: &Client,
+        contexts: &Contexts<'_>,
+        target: &Target,
+    ) -> Result<Option<String>, Failure> {
+        let query = target.created_at.as_ref().map(|at| format!("?created_at={}", escape(at)));
+        let query = query.unwrap_or_default();
+        let url = self.server.v1(&["sessions", &target.id])?;
+        let mut reply = client.delete(&format!("{url}{query}"))?;
+        // A token reaches neither a context nor its receipt.
+        if (reply.is(Code::SessionNotFound) || reply.is(Code::ForbiddenTenant))
+            && let Some(erased) = contexts.erase(&target.id, &query)?
+        {
+            reply = erased;
         }
-        let reply = client.delete(&url)?;
         if self.ignore_missing && reply.is(Code::SessionNotFound) {
             return Ok(None);
         }

@@ -21,9 +21,11 @@ pub(crate) struct Redact {
     from: Option<u64>,
     /// The seq of the last event; only the first event is redacted if omitted.
     to: Option<u64>,
-    /// Redact the events in all forks that have them, too.
-    #[arg(long)]
-    forks: bool,
+    /// Whether the forks that have the events lose them too. The default is `true`; with `--file`,
+    /// each receipt decides.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    forks: Option<bool>,
     /// Repeat the redactions of a file after a restore: a receipt on each line, as this command and
     /// `redactions` print them; `-` for standard input. Sessions and events that the server does
     /// not have are skipped. An operator uses `repeat` instead.
@@ -39,7 +41,7 @@ pub(crate) struct Receipt {
     pub(crate) id: String,
     pub(crate) created_at: String,
     ranges: Vec<Range>,
-    /// The range that `redact --forks` has redacted in the forks.
+    /// The range that `redact` has redacted in the forks.
     in_forks: Option<Range>,
     /// Only a server's receipt has it. `redactions` gives each fork a line of its own instead.
     redacted_at: Option<String>,
@@ -67,7 +69,7 @@ impl Receipt {
                 .try_fold(None, |_, it| redact(Range { to: it.to.min(last_seq), ..*it }, has_forks))
         };
         // If no fork showed the text when the receipt was issued, none may show it now.
-        let is_nowhere = self.redacted_at.is_some() && self.kept_by.is_empty();
+        let is_nowhere = self.redacted_at.is_some() && self.kept_by.iter().all(|it| is_archive(it));
         let forks =
             redact_all(if is_nowhere { &self.ranges } else { self.in_forks.as_slice() }, true);
         if is_nowhere && forks.is_ok() {
@@ -76,6 +78,12 @@ impl Receipt {
         // A fork that refuses must not keep the text in the session itself.
         forks.and(redact_all(&self.ranges, false))
     }
+}
+
+/// Whether a name in `kept_by` is that of an archive, and not of a session.
+fn is_archive(keeper: &str) -> bool {
+    let id = keeper.strip_prefix("archive ");
+    id.is_some_and(|id| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
 }
 
 impl Redact {
@@ -87,11 +95,12 @@ impl Redact {
             return self.repeat_all(&client, &read(file, "a receipt of redactions")?);
         };
         let range = Range { from, to: self.to.unwrap_or(from) };
-        let reply = self.redact(&client, id, &format!("forks={}", self.forks), range)?;
+        let has_forks = self.forks.unwrap_or(true);
+        let reply = self.redact(&client, id, &format!("forks={has_forks}"), range)?;
         let reply = reply.success()?;
         let receipt = Json::parse(&reply).unwrap_or_default();
         let mut line = receipt.to_string();
-        if self.forks && receipt.is_object() {
+        if has_forks && receipt.is_object() {
             line = merge(&line, &json!({"in_forks": range}).to_string(), &[]);
         }
         output::line(&line)?;
@@ -129,7 +138,8 @@ impl Redact {
     fn repeat(&self, client: &Client, receipt: &Receipt) -> Result<Option<String>, Failure> {
         let (id, created_at) = (&receipt.id, escape(&receipt.created_at));
         receipt.repeat(self.last_seq(client, id)?, |range, has_forks| {
-            let query = format!("forks={}&created_at={created_at}", has_forks || self.forks);
+            let has_forks = self.forks.unwrap_or(has_forks);
+            let query = format!("forks={has_forks}&created_at={created_at}");
             let reply = self.redact(client, id, &query, range)?;
             if reply.is(Code::SessionNotFound) || reply.is(Code::ResumeInvalidated) {
                 return Ok(None);

@@ -85,7 +85,7 @@ impl Import {
                     (queue, scope.spawn(move || send_all(sender, &parts)))
                 })
                 .unzip();
-            let read = read_all(&self.files, &queues, &mut sum.invalid, &restrict);
+            let read = read_all(&self.files, target, &queues, &mut sum.invalid, &restrict);
             drop(queues);
             (read, senders.into_iter().map(join).collect::<Result<Vec<_>, Failure>>())
         });
@@ -116,6 +116,7 @@ fn send_all<'a>(mut sender: Sender<'a>, parts: &Receiver<Part>) -> Result<Sender
 /// Distributes the parts of all files to the senders, and counts the invalid lines of chats.
 fn read_all(
     files: &[PathBuf],
+    target: &Target,
     queues: &[SyncSender<Part>],
     invalid: &mut u64,
     restrict: &Restrict<'_>,
@@ -130,7 +131,8 @@ fn read_all(
         queue.send(part).map_err(|_| Failure::failed("the import has ended early"))
     };
     if files.is_empty() {
-        return read_any("standard input", io::stdin().lock(), invalid, restrict, &mut give);
+        let input = io::stdin().lock();
+        return read_any("standard input", input, target, invalid, restrict, &mut give);
     }
     // A later export may have what a damaged one lacks.
     let mut last_failure: Option<Failure> = None;
@@ -138,7 +140,9 @@ fn read_all(
         let name = path.display().to_string();
         let outcome = File::open(path)
             .map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))
-            .and_then(|file| read_any(&name, BufReader::new(file), invalid, restrict, &mut give));
+            .and_then(|file| {
+                read_any(&name, BufReader::new(file), target, invalid, restrict, &mut give)
+            });
         if let Err(failure) = outcome
             && let Some(earlier) = last_failure.replace(failure)
         {
@@ -152,6 +156,7 @@ fn read_all(
 fn read_any(
     name: &str,
     input: impl BufRead,
+    target: &Target,
     invalid: &mut u64,
     restrict: &Restrict<'_>,
     give: &mut impl FnMut(Part) -> Result<(), Failure>,
@@ -159,7 +164,7 @@ fn read_any(
     let detected = utf_8(input).and_then(chats::detect);
     match detected.map_err(|error| Failure::failed(format!("{name}: {error}")))? {
         (Form::Export, input) => read(name, input, restrict, give),
-        (Form::Chats, input) => chats::read(name, input, invalid, give),
+        (Form::Chats, input) => chats::read(name, input, target, invalid, give),
     }
 }
 

@@ -37,10 +37,11 @@ impl Api {
         self.receipt(session)
     }
 
+    /// Spares the session's forks.
     #[track_caller]
     pub(crate) fn redact(&self, session: &str, from: u64, to: u64) -> Value {
-        self.post(&format!("/v1/sessions/{session}/redact"), &json!({"from": from, "to": to}))
-            .expect(200)
+        let target = format!("/v1/sessions/{session}/redact?forks=false");
+        self.post(&target, &json!({"from": from, "to": to})).expect(200)
     }
 
     /// Waits until nothing is left of a session's redacted events, and returns the receipt.

@@ -52,7 +52,8 @@ fn commands_and_flags() {
         let output = starcite().arg("help").args(command).output().expect("the binary runs");
         let help = String::from_utf8_lossy(&output.stdout);
         let heads = help.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
-        let listed: Vec<&str> = heads.flat_map(|line| line.split([' ', ',']).take(3)).collect();
+        let listed: Vec<&str> =
+            heads.flat_map(|line| line.split([' ', ',', '[']).take(3)).collect();
         output.status.success() && flags.iter().all(|flag| listed.contains(flag))
     });
 }

@@ -1,6 +1,8 @@
 //! Erasure and its receipts.
 
+mod contexts;
 mod in_archive;
+mod owners;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -9,6 +11,7 @@ use std::path::Path;
 
 use histories::stored_text;
 use serde_json::{Value, json};
+use services::FakeClock;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::deletion::{AT_ONCE, has_text};
@@ -212,7 +215,7 @@ fn a_copy_is_found_after_all_forks_between_were_deleted() {
 }
 
 #[test]
-fn a_fork_of_a_deleted_fork_is_named_and_not_deleted_unasked() {
+fn a_deletion_with_forks_reaches_the_fork_of_a_deleted_fork() {
     let server = Server::start_with(&[AT_ONCE]);
     let api = server.api();
     let chat = api.session("chat");
@@ -222,7 +225,36 @@ fn a_fork_of_a_deleted_fork_is_named_and_not_deleted_unasked() {
     let (orphan, below) = (fork(&api, &between, json!({})), fork(&api, &direct, json!({})));
     api.delete(&between);
     api.call(&Request::new("DELETE", &format!("/v1/sessions/{chat}?forks=true"))).expect(200);
-    [direct, below].iter().for_each(|id| drop(api.await_erased(id)));
-    assert_eq!(api.events(&orphan).len(), 3);
-    assert_eq!(kept_by(&api, &chat), BTreeSet::from([orphan]));
+    [between, direct, below, orphan].iter().for_each(|id| drop(api.await_erased(id)));
+    assert_eq!(kept_by(&api, &chat), BTreeSet::new());
+    assert!(!has_text(server.data(), SECRET));
+}
+
+#[test]
+#[ignore = "needs libfaketime"]
+fn a_copy_is_found_after_the_fork_between_has_expired() {
+    let clock = FakeClock::find();
+    let variables = clock.variables();
+    let mut server = Server::start_with(&variables.each_ref().map(|(name, it)| (*name, &**it)));
+    let api = server.api();
+    let chat = api.session("chat");
+    api.append(&chat, &loose(SECRET)).expect(201);
+    // One fork gets its expiry before its copy, and one after.
+    let between = [fork(&api, &chat, json!({"ttl_seconds": 600})), fork(&api, &chat, json!({}))];
+    let copies = [0, 1].map(|it| fork(&api, &between[it], json!({"id": format!("copy-{it}")})));
+    api.patch(&format!("/v1/sessions/{}", between[1]), &json!({"ttl_seconds": 600})).expect(200);
+
+    FakeClock::remove_shared_memory(server.pid());
+    server.kill();
+    clock.set_offset(2 * 60 * 60);
+    server.run();
+    FakeClock::remove_shared_memory(server.pid());
+    let api = server.api();
+    for id in between {
+        until("it is deleted", || api.get(&format!("/v1/deletions/{id}")).status == 200);
+    }
+    api.call(&Request::new("DELETE", &format!("/v1/sessions/{chat}?forks=true"))).expect(200);
+    for id in copies {
+        api.get(&format!("/v1/sessions/{id}")).refused(404, "session_not_found");
+    }
 }

@@ -6,9 +6,12 @@ use model::command::Command;
 use model::context::{
     Action, ArchivedAction, ArchivedChange, Change, ContextReply, Notice, Progress, Replacement,
 };
+use model::doubling::HashRange;
 use model::error::Refusal;
 use model::ids::SessionId;
+use model::json::has_members;
 use model::packed::Rendering;
+use model::reconcile::{ContextSearch, ContextsPage};
 use model::request::ContextQuery;
 
 use crate::effect::Ticket;
@@ -16,8 +19,11 @@ use crate::files::kept_blocks::Retention::UntilPassed;
 use crate::readers::watches::Subject;
 use crate::shard::{Options, Shard};
 use crate::state::context::{not_found, record};
+use crate::state::residency::walk::Walk;
 use crate::state::session::Session;
 use crate::state::sessions::Slot;
+use crate::tables::Unread;
+use crate::tables::keys::{self, KeyRange};
 
 /// Contexts and conversations may use memory beside their events: the limit for events, split by
 /// this.
@@ -88,6 +94,36 @@ impl Shard {
 
     pub(crate) fn are_contexts_full(&self) -> bool {
         self.options.hot_bytes_max / MEMORY_SHARE < self.machine.context_bytes
+    }
+
+    /// Whether a read of one session of the range has confirmed the state of all its sessions.
+    pub(super) fn has_in_one_group(&self, range: HashRange) -> bool {
+        let splits = &self.machine.splits;
+        splits.range(splits.nearest(range.group.0)).doublings <= range.doublings
+    }
+
+    /// Reads the next few records of a search.
+    pub(super) fn search_contexts(
+        &mut self,
+        search: &ContextSearch,
+    ) -> Result<ContextsPage, Unread> {
+        let all = KeyRange::records(self.machine.splits.placement, search.range);
+        let start = keys::record_at(&search.from).max(all.start);
+        if start >= all.end {
+            return Ok(ContextsPage::default());
+        }
+        let mut walk = Walk::over(KeyRange { start, ..all });
+        let slots = self.machine.walk(&mut self.pages, &mut walk)?;
+
+        let sessions = &self.machine.sessions;
+        let matching = |slot: Slot| {
+            let session = sessions.get(slot);
+            let kind = session.kind().filter(|_| !session.has_ended())?;
+            let is_wanted = has_members(session.metadata(), &search.metadata);
+            is_wanted.then(|| (kind, sessions.id(slot).clone()))
+        };
+        let found = slots.into_iter().filter_map(matching).collect();
+        Ok(ContextsPage { found, next: walk.next_key().map(|key| keys::cursor_of(key)) })
     }
 
     fn may_grow(&self, change: &Change) -> bool {

@@ -22,6 +22,7 @@ use crate::tables::keys::{KeyRange, Section};
 const WAITING_STEPS_MAX: usize = 256;
 const UNCOMPARED: &str = "the node started on a copy, and has yet to compare it with the archive";
 const BEHIND: &str = "the archive is newer than the node; an operator must restore from it";
+const DOUBLED: &str = "the groups were doubled during the search; start it again";
 
 impl Shard {
     /// Holds all sessions back, until [`Reconcile::Hold`] says otherwise.
@@ -98,6 +99,13 @@ impl Shard {
                 Ok(Inventory::default())
             }
             Reconcile::Inventory(archive, cursor) => self.inventory(*archive, cursor),
+            Reconcile::Contexts(search) if !self.has_in_one_group(search.range) => {
+                let refusal = Refusal::because(Code::RaftUnavailable, DOUBLED);
+                return self.turn.replies.push((ticket, refusal.into()));
+            }
+            Reconcile::Contexts(search) => self
+                .search_contexts(search)
+                .map(|contexts| Inventory { contexts, ..Inventory::default() }),
             Reconcile::Damaged(id, remedy) => {
                 match self.discard_damaged(id, remedy.as_ref(), now) {
                     Ok(true) => Ok(Inventory::default()),

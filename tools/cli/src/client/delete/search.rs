@@ -18,6 +18,8 @@ use crate::client::remote::{Client, Server, escape};
 /// Integers up to this one have a floating-point form of their own.
 const EXACT_MAX: f64 = 9_007_199_254_740_991.0;
 
+pub(super) type Metadata = BTreeMap<String, Box<RawValue>>;
+
 pub(super) struct Search<'a> {
     pub(super) client: &'a Client,
     pub(super) server: &'a Server,
@@ -28,7 +30,7 @@ struct Row {
     id: String,
     created_at: String,
     creator_principal: Owner,
-    metadata: BTreeMap<String, Box<RawValue>>,
+    metadata: Metadata,
 }
 
 impl Search<'_> {
@@ -66,15 +68,13 @@ impl Search<'_> {
 
     /// The sessions with some keys and values in their metadata, and forks without another value.
     pub(super) fn by_metadata(&self, wanted: &[(String, String)]) -> Result<Vec<Target>, Failure> {
-        // A list matches only texts, so other values are compared here.
-        let texts = wanted.iter().filter(|(_, value)| !is_scalar(value));
         let filter = |(key, value): &(String, String)| {
             format!("&metadata.{}={}", escape(key), escape(value))
         };
-        let has_all = |row: &Row| values(wanted, row).all(|is_same| is_same == Some(true));
-        let found = self.list(&texts.map(filter).collect::<String>(), has_all)?;
+        let filters: String = texts(wanted).map(filter).collect();
+        let found = self.list(&filters, |row| has_all(wanted, &row.metadata))?;
         self.with_forks(found, |fork| {
-            let differs = values(wanted, fork).any(|is_same| is_same == Some(false));
+            let differs = values(wanted, &fork.metadata).any(|is_same| is_same == Some(false));
             differs.then(|| "has another value".to_owned())
         })
     }
@@ -124,10 +124,19 @@ impl Search<'_> {
     }
 }
 
+/// The pairs that a server can compare. It matches only texts, so [`has_all`] compares the others.
+pub(super) fn texts(wanted: &[(String, String)]) -> impl Iterator<Item = &(String, String)> {
+    wanted.iter().filter(|(_, value)| !is_scalar(value))
+}
+
+pub(super) fn has_all(wanted: &[(String, String)], metadata: &Metadata) -> bool {
+    values(wanted, metadata).all(|is_same| is_same == Some(true))
+}
+
 /// For each key, whether a session has the wanted value; `None` if it has no value.
-fn values(wanted: &[(String, String)], row: &Row) -> impl Iterator<Item = Option<bool>> {
+fn values(wanted: &[(String, String)], metadata: &Metadata) -> impl Iterator<Item = Option<bool>> {
     wanted.iter().map(|(key, wanted)| {
-        let json = row.metadata.get(key).map(|json| json.get()).filter(|json| *json != "null");
+        let json = metadata.get(key).map(|json| json.get()).filter(|json| *json != "null");
         json.map(|json| is_same(json, wanted))
     })
 }

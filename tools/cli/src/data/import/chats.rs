@@ -7,7 +7,7 @@ use model::history::{Import, OptionalFields};
 use net::PlainChat;
 
 use super::other_forms::InvalidLines;
-use super::{Part, Splitter};
+use super::{Part, Splitter, Target};
 use crate::base::failure::Failure;
 use crate::data::export_format::{SessionState, empty_part, now};
 
@@ -17,6 +17,8 @@ const LINE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 const HEAD_BYTES_MAX: u64 = 4_096;
 /// The first names in the lines of an export. An export that lacks its beginning is still one.
 const EXPORT_NAMES: [&[u8]; 4] = [b"\"export\"", b"\"session\"", b"\"seq\"", b"\"end\""];
+const NO_TENANT: &str = "`owner.tenant_id` is missing; the server requires access tokens, and a \
+                         token reaches only the chats of its own tenant";
 
 /// The format of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +50,7 @@ pub(super) fn detect(mut input: impl BufRead) -> io::Result<(Form, impl BufRead)
 pub(super) fn read(
     name: &str,
     mut input: impl BufRead,
+    target: &Target,
     invalid: &mut u64,
     give: &mut impl FnMut(Part) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -68,6 +71,10 @@ pub(super) fn read(
         } else {
             PlainChat::read(line.trim_ascii_end(), now())
         };
+        let chat = match chat {
+            Ok(chat) if !chat.names_tenant && target.takes_tokens()? => Err(NO_TENANT.to_owned()),
+            chat => chat,
+        };
         match chat.and_then(parts) {
             Ok(parts) => {
                 invalid_lines.release();
@@ -84,7 +91,7 @@ pub(super) fn read(
     invalid_lines.end()
 }
 
-fn parts(PlainChat { session, made, events }: PlainChat) -> Result<Vec<Part>, String> {
+fn parts(PlainChat { session, made, events, .. }: PlainChat) -> Result<Vec<Part>, String> {
     let after = empty_part(&session, events.len() as u64 + 1, made.created_at);
     let rest = Import { made: Some(Box::new(made)), is_last: true, ..after };
     let mut splitter = Splitter::new(SessionState::new(rest, OptionalFields::default(), None));

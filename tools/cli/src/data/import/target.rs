@@ -48,6 +48,7 @@ pub(crate) struct Target {
     in_flight: Mutex<usize>,
     has_room: Condvar,
     noted_wait: Once,
+    takes_tokens: OnceLock<bool>,
 }
 
 impl Target {
@@ -59,6 +60,7 @@ impl Target {
             in_flight: Mutex::new(0),
             has_room: Condvar::new(),
             noted_wait: Once::new(),
+            takes_tokens: OnceLock::new(),
         }
     }
 
@@ -75,6 +77,15 @@ impl Target {
     pub(crate) fn archive(&self) -> Result<Option<ServerArchive>, Failure> {
         let status = self.request(Console::status).map_err(|error| self.failed(error))?;
         Ok(ServerArchive::of(&status["archive"]))
+    }
+
+    /// Whether the server's clients need access tokens.
+    pub(super) fn takes_tokens(&self) -> Result<bool, Failure> {
+        if let Some(known) = self.takes_tokens.get() {
+            return Ok(*known);
+        }
+        let status = self.request(Console::status).map_err(|error| self.failed(error))?;
+        Ok(*self.takes_tokens.get_or_init(|| status["takes_tokens"] == true))
     }
 
     /// Whether a node still reports sessions of its archive as not restored.

@@ -162,14 +162,35 @@ fn forks_keep_the_text_until_a_request_includes_them() {
     assert!(shows(&api, &orphan, SECRET) && !later.iter().any(|id| shows(&api, id, SECRET)));
 
     let url = format!("http://{}", api.address());
-    let output =
-        starcite().args(["redact", &id, "2", "3", "--forks", "--url", &url]).output().unwrap();
+    let output = starcite().args(["redact", &id, "2", "3", "--url", &url]).output().unwrap();
     assert_eq!(kept_by(&serde_json::from_slice(&output.stdout).unwrap()), [""; 0], "{output:?}");
     assert!(![&copy, &orphan].iter().any(|id| shows(&api, id, SECRET)));
     assert!([&early, &orphan].iter().all(|id| shows(&api, id, "its own")));
     api.await_erased(&between);
     api.await_redacted(&id);
     assert!(!has_text(server.data(), SECRET));
+}
+
+#[test]
+fn a_request_that_is_silent_about_forks_is_refused_while_one_shows_the_text() {
+    let server = Server::shared();
+    let api = server.api();
+    let id = chat(&api, &["a", SECRET, "c"]);
+    let (early, between) = (fork(&api, &id, 1, None), fork(&api, &id, 2, None));
+    let keepers = [fork(&api, &id, 2, None), fork(&api, &between, 2, Some(unique("orphan")))];
+    api.delete(&between);
+    let target = format!("/v1/sessions/{id}/redact");
+    let redact = |seq: u64| api.post(&target, &json!({"from": seq, "to": seq}));
+
+    for (place, keeper) in keepers.iter().enumerate() {
+        let message = redact(2).refused(409, "forks_keep_text")["message"].to_string();
+        let is_named = |id: &String| message.contains(&format!("`{id}`"));
+        assert_eq!(keepers.each_ref().map(is_named), [place == 0, true], "{message}");
+        assert!(!is_named(&early) && shows(&api, &id, SECRET), "{message}");
+        api.redact(keeper, 2, 2);
+    }
+    assert_eq!(kept_by(&redact(2).expect(200)), [""; 0]);
+    redact(3).expect(200);
 }
 
 #[test]
@@ -209,20 +230,31 @@ fn rights_decide_about_forks_and_about_deleted_items() {
     post(
         &backend,
         items,
-        json!({"items": [{"id": "a", "text": "hidden"}, {"id": "b", "text": SECRET}]}),
+        json!({"items": [{"id": "a", "text": "first text"}, {"id": "b", "text": SECRET}]}),
     )
     .expect(200);
     post(&backend, "/v1/sessions", json!({"id": "f", "fork": {"session": "s"}})).expect(201);
-    let events = || call(&backend, Request::get("/v1/sessions/s/events")).text();
 
     let locked = token(json!({"scopes": scopes, "session_id": "s"}));
     post(&locked, "/v1/sessions/s/redact?forks=true", json!({"from": 1, "to": 2}))
         .refused(403, "forbidden_session");
+    let refusal = post(&locked, "/v1/sessions/s/redact", json!({"from": 1, "to": 2}));
+    assert!(!refusal.refused(409, "forks_keep_text")["message"].to_string().contains("`f`"));
+    let delete =
+        |token: &str, item| call(token, Request::new("DELETE", &format!("{items}/{item}")));
     let writer = token(json!({"scopes": scopes[..3]}));
-    call(&writer, Request::new("DELETE", &format!("{items}/a"))).expect(200);
-    assert!(events().contains("hidden") && events().contains(SECRET));
-    call(&locked, Request::new("DELETE", &format!("{items}/b"))).expect(200);
-    assert!(events().contains("hidden") && !events().contains(SECRET));
+    assert_eq!(delete(&writer, "a?forks=false").status, 403);
+    assert_eq!(delete(&locked, "a?forks=true").status, 403);
+    let refusal = delete(&backend, "a");
+    assert!(refusal.status == 409 && refusal.text().contains("`f`"), "{}", refusal.text());
+    assert!(call(&backend, Request::get(items)).text().contains("first text"));
+
+    delete(&locked, "a?forks=false").expect(200);
+    delete(&backend, "b?forks=true").expect(200);
+    for (id, expected) in [("s", [false, false]), ("f", [true, false])] {
+        let events = call(&backend, Request::get(&format!("/v1/sessions/{id}/events"))).text();
+        assert_eq!(["first text", SECRET].map(|text| events.contains(text)), expected, "{id}");
+    }
     let is_logged = |line: &str| line.contains("session.redact") && line.contains("ok");
     until("the audit trail has it", || server.log().lines().any(is_logged));
 }

@@ -121,7 +121,7 @@ fn a_chat_is_shown_as_text_from_its_start_to_its_deletion(api: &Api, page: &mut 
     await_text(page, "aside .badge", "failed");
 
     let range = json!({"from": 1, "to": 1});
-    api.post(&format!("/v1/sessions/{path}/redact"), &range).expect(200);
+    api.post(&format!("/v1/sessions/{path}/redact?forks=false"), &range).expect(200);
     await_text(page, ".divider", "Redacted");
     await_none(page, "main", "secret");
     api.call(&Request::new("DELETE", &format!("/v1/sessions/{path}"))).expect(200);

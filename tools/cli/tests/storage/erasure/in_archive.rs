@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use services::{MemoryStore, Rules};
+use services::{MemoryStore, Rules, Versioning};
 
 use crate::harness::archive::evicted;
+use crate::harness::deletion::AT_ONCE;
 use crate::harness::operator::{ask, metric};
 use crate::harness::session::loose;
 use crate::harness::wait::{throughout, until};
@@ -15,6 +16,40 @@ use crate::storage::test_archive::{Archive, await_degraded, await_no_archive_pro
 
 const BLOCKED: &str = r#"starcite_problem{cause="erasure_blocked"}"#;
 const SECRET: &str = "the words of a user";
+
+#[test]
+fn receipts_name_a_bucket_that_keeps_old_versions() {
+    let cases =
+        [(Versioning::Enabled, true), (Versioning::Denied, true), (Versioning::OnlyIds, false)];
+    for (versioning, is_named) in cases {
+        let store = MemoryStore::start(Rules { versioning, ..Rules::PLAIN });
+        let mut server = Archive::bucket(&store, "v1").start(&[AT_ONCE]);
+        let api = server.api();
+        let [deleted, redacted] = ["deleted", "redacted"].map(|name| api.session(name));
+        api.append(&redacted, &loose(SECRET)).expect(201);
+        api.delete(&deleted);
+        api.redact(&redacted, 1, 1);
+        let receipts = [api.await_erased(&deleted), api.await_redacted(&redacted)];
+        let status = ask(&server, "/ops/status");
+        let name = format!("archive {}", status["archive"]["id"].as_str().expect("it was reached"));
+        let expected = serde_json::json!(is_named.then_some([name]));
+        for receipt in &receipts {
+            assert_eq!(receipt["kept_by"], expected, "{versioning:?}");
+        }
+        if versioning != Versioning::Enabled {
+            continue;
+        }
+
+        // A node claims no erasure before it has seen its bucket.
+        server.kill();
+        store.deny_method(Some("GET"));
+        server.run();
+        let receipt = server.api().receipt(&deleted);
+        assert!(receipt["erased_at"].is_null() && receipt["waiting_for"][0] == "archive");
+        store.deny_method(None);
+        assert_eq!(server.api().await_erased(&deleted)["kept_by"], expected);
+    }
+}
 
 #[test]
 #[ignore = "slow"]

@@ -85,7 +85,7 @@ fn forks_lose_exactly_the_text_that_they_had_lost() {
     };
     let request =
         old.api().post("/v1/sessions/chat/redact?forks=true", &json!({"from": 1, "to": 1}));
-    let receipts = [request.expect(200), command(&["2"]), command(&["3", "--forks"])];
+    let receipts = [request.expect(200), command(&["2", "--forks=false"]), command(&["3"])];
     repeat(&new, "--redactions", &receipts).says(0, "text of chat is kept by");
     let shown = |id| texts.map(|text| json!(new.api().events(id)).to_string().contains(text));
     assert_eq!([shown("chat"), shown("fork")], [[false; 3], [false, true, false]]);

@@ -121,7 +121,7 @@ impl Writer {
         }
         let seq = self.dice.pick(&Vec::from_iter(chat.texts.keys().copied()));
         chat.redacting.insert(seq);
-        let request = Request::post(&format!("/v1/sessions/{}/redact", chat.id));
+        let request = Request::post(&format!("/v1/sessions/{}/redact?forks=false", chat.id));
         send(api, &request.json(&json!({"from": seq, "to": seq})))?;
         chat.texts.insert(seq, None);
         Some(())
