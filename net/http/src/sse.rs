@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use crate::reply::{self, Body, Reply, StreamedBody};
 
 /// Tells browsers to reconnect after a second. Their default is three or more.
-const RETRY: &[u8] = b"retry: 1000\n\n";
+const RETRY: &[u8] = b"retry: 1000\n";
 
 /// Whether a client asks for events in this form.
 pub fn is_wanted(headers: &HeaderMap) -> bool {
@@ -67,7 +67,7 @@ pub fn problem(problem: &Problem) -> Reply {
         Problem::Refused(refusal) if refusal.code.retry_after_seconds().is_some() => {
             let why = refusal.message.replace(['\r', '\n'], " ");
             let comment = format!(": {}: {why}\n", refusal.code.name());
-            with_headers(Bytes::from([comment.as_bytes(), RETRY].concat()).into())
+            with_headers(Bytes::from([comment.as_bytes(), RETRY, b"\n"].concat()).into())
         }
         _ => reply::problem(problem),
     }
@@ -104,14 +104,14 @@ impl<S: StreamedBody> StreamedBody for TailBody<S> {
 
 /// Writes the beginning of a stream. A client that reconnects sends the last `id` back.
 pub fn beginning(out: &mut Vec<u8>, id: Option<u64>) {
-    fields(out, None, id);
     out.extend_from_slice(RETRY);
+    end_event(out, id);
 }
 
 /// Writes a comment, which clients ignore.
 pub fn comment(out: &mut Vec<u8>, id: Option<u64>, text: &str) {
-    fields(out, None, id);
-    out.extend([": ", text, "\n\n"].map(str::bytes).into_iter().flatten());
+    field(out, b": ", text);
+    end_event(out, id);
 }
 
 /// Writes an event whose data is JSON, on one line.
@@ -120,13 +120,16 @@ pub fn json(out: &mut Vec<u8>, name: Option<&str>, id: Option<u64>, json: &[u8])
     /// The names of the fields, and an id.
     const AROUND_BYTES: usize = 48;
     out.reserve(json.len() + AROUND_BYTES);
-    fields(out, name, id);
+    if let Some(name) = name {
+        field(out, b"event: ", name);
+    }
     out.extend_from_slice(b"data: ");
     match memchr::memchr2(b'\n', b'\r', json) {
         None => out.extend_from_slice(json),
         Some(_) => out.extend(json.iter().map(|byte| on_one_line(*byte))),
     }
-    out.extend_from_slice(b"\n\n");
+    out.push(b'\n');
+    end_event(out, id);
 }
 
 /// A byte of JSON without line breaks. They stand between members, never within a string.
@@ -137,30 +140,32 @@ pub fn on_one_line(byte: u8) -> u8 {
 
 /// Writes an event with a `data` field for each line of a text, so no line looks like a field.
 pub fn text(out: &mut Vec<u8>, name: &str, mut text: &[u8]) {
-    fields(out, Some(name), None);
+    field(out, b"event: ", name);
     loop {
         let end = memchr::memchr2(b'\n', b'\r', text);
         // Clients drop one blank after the colon.
         out.extend_from_slice(if text.first() == Some(&b' ') { b"data: " } else { b"data:" });
         out.extend_from_slice(&text[..end.unwrap_or(text.len())]);
         out.push(b'\n');
-        let Some(end) = end else { return out.push(b'\n') };
+        let Some(end) = end else { return end_event(out, None) };
         let is_pair = text[end..].starts_with(b"\r\n");
         text = &text[end + if is_pair { 2 } else { 1 }..];
     }
 }
 
+/// The id is an event's last field. Some clients record it as soon as they have read its line, and
+/// would resume after an event whose data was cut off.
 #[inline]
-fn fields(out: &mut Vec<u8>, name: Option<&str>, id: Option<u64>) {
-    let mut put = |field: &[u8], value: &str| {
-        out.extend_from_slice(field);
-        out.extend_from_slice(value.as_bytes());
-        out.push(b'\n');
-    };
-    if let Some(name) = name {
-        put(b"event: ", name);
-    }
+fn end_event(out: &mut Vec<u8>, id: Option<u64>) {
     if let Some(id) = id {
-        put(b"id: ", itoa::Buffer::new().format(id));
+        field(out, b"id: ", itoa::Buffer::new().format(id));
     }
+    out.push(b'\n');
+}
+
+#[inline]
+fn field(out: &mut Vec<u8>, prefix: &[u8], value: &str) {
+    out.extend_from_slice(prefix);
+    out.extend_from_slice(value.as_bytes());
+    out.push(b'\n');
 }

@@ -21,6 +21,7 @@ pub(crate) struct EventStream {
     follower: Follower,
     meters: Rc<TenantMeters>,
     shows_payloads: bool,
+    sends_cursor_events: bool,
     /// The last event that was sent to the client as `id`.
     id_sent: Seq,
     /// Bytes that were encoded since the last pause.
@@ -48,6 +49,7 @@ impl EventStream {
         let deadlines = Deadlines::of_response(client);
         Some(EventStream {
             shows_payloads: view.is_payload(),
+            sends_cursor_events: false,
             follower: Follower::new(deadlines, tail, cursor, view).with_backlog(backlog),
             meters: client.meters(),
             id_sent: cursor,
@@ -63,9 +65,33 @@ impl EventStream {
         self
     }
 
+    /// Sets whether a cursor without an event is sent as the event `cursor`, or as an id alone.
+    /// Firefox and WebKit forget an id without data, but other clients fail at an unknown event.
+    pub(crate) fn cursor_events(mut self, is_wanted: bool) -> EventStream {
+        self.sends_cursor_events = is_wanted;
+        self
+    }
+
     /// The response with this body.
     pub(crate) fn response(self, client: &Client<'_>, created_at: Micros) -> Reply {
         life::named(sse::response(&client.connection.link, self), created_at)
+    }
+
+    /// Writes a block without data, and tells the client of a cursor if there is one.
+    fn write_with_cursor(
+        &self,
+        out: &mut Vec<u8>,
+        cursor: Option<Seq>,
+        write_block: impl FnOnce(&mut Vec<u8>, Option<u64>),
+    ) {
+        match cursor {
+            Some(Seq(cursor)) if self.sends_cursor_events => {
+                write_block(out, None);
+                let data = format!(r#"{{"cursor":{cursor}}}"#);
+                sse::json(out, Some("cursor"), Some(cursor), data.as_bytes());
+            }
+            cursor => write_block(out, cursor.map(|cursor| cursor.0)),
+        }
     }
 
     fn encode(&mut self, out: &mut Vec<u8>) {
@@ -90,7 +116,8 @@ impl StreamedBody for EventStream {
         let mut out = Vec::new();
         if let Some(start) = self.start.take() {
             // A client that has named no cursor may lose its connection before the first event.
-            sse::beginning(&mut out, matches!(start, Start::Last(_)).then_some(self.id_sent.0));
+            let cursor = matches!(start, Start::Last(_)).then_some(self.id_sent);
+            self.write_with_cursor(&mut out, cursor, sse::beginning);
             return Poll::Ready(Some(out));
         }
         // The connection polls only when it has room for more.
@@ -116,9 +143,11 @@ impl StreamedBody for EventStream {
             }
             Next::KeepAlive => {
                 // A client that reconnects continues after the events that its view hides.
-                let id = (self.id_sent < cursor).then_some(cursor.0);
+                let advanced = (self.id_sent < cursor).then_some(cursor);
                 self.id_sent = cursor;
-                sse::comment(&mut out, id, &format!("head {cursor}"));
+                self.write_with_cursor(&mut out, advanced, |out, id| {
+                    sse::comment(out, id, &format!("head {cursor}"));
+                });
             }
             Next::End(ending) => {
                 self.ended = Some(ending.why());

@@ -1,5 +1,6 @@
 //! Opens a tail. Every refusal is sent as JSON, before the protocol changes.
 
+use http::params::flag;
 use http::ws::{Allowance, Handshake};
 use http::{Handled, Problem, Request, reply, sse};
 use model::ids::{Seq, SessionId};
@@ -44,6 +45,7 @@ async fn stream(client: &Client<'_>, session: SessionId, request: &Request) -> H
     let (view, view_params) = ReadParams::record(&params, View::read)?;
     let start = session::start(&params)?;
     let created_at = session::created_at(&params)?;
+    let wants_cursor_events = flag(&params, "cursor_events")?;
     let request = TailRequest { start, created_at, view: view_params };
     let reader = Reader::new(client, session);
     let opened = request.open(&reader).await?;
@@ -52,5 +54,5 @@ async fn stream(client: &Client<'_>, session: SessionId, request: &Request) -> H
     // Browsers come back after the end of a stream, unless they are told that nothing follows.
     let Some(stream) = stream else { return Ok(reply::nothing()) };
     client.meters().tail_opened(cursor == Seq(0));
-    Ok(stream.response(client, created_at))
+    Ok(stream.cursor_events(wants_cursor_events).response(client, created_at))
 }

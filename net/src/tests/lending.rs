@@ -105,7 +105,7 @@ fn a_request_follows_short_and_long_events() {
         let payload = format!(r#"{{"x":"{}"}}"#, "x".repeat(bytes));
         let event = format!(r#"{{"type":"t","payload":{payload}}}"#);
         assert_eq!(server.ask("POST", "/v1/sessions/s/append", &event).status, 201);
-        let part = format!("id: {seq}\ndata: {payload}\n\n");
+        let part = format!("data: {payload}\nid: {seq}\n\n");
         reader.until(&format!("\r\n{:X}\r\n{part}", part.len()));
     }
     assert_eq!(server.ask("POST", "/v1/sessions/s/close", "").status, 200);
@@ -120,7 +120,7 @@ fn a_stop_ends_an_upload_and_its_readers() {
     let mut writer = server.connect();
     writer.send(format!("{PIPE}\r\n{CHUNK}"));
     for reader in [&mut reader, &mut old_reader] {
-        reader.until("data: {\"n\":1}\n\n");
+        reader.until("data: {\"n\":1}\nid: 1\n\n");
     }
     server.stopper.begin();
     assert_eq!(writer.response().unwrap().refusal(), (503, "raft_unavailable".into()));

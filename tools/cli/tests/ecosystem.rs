@@ -6,6 +6,7 @@ mod clients;
 mod demo;
 mod deployment;
 mod durable_chat;
+mod event_sources;
 mod manual;
 mod official_client;
 mod openapi;

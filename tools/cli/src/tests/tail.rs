@@ -85,7 +85,7 @@ fn blocks(body: &str, chunk_bytes: usize) -> Vec<Block> {
 
 #[test]
 fn a_stream_is_read_whatever_its_chunks_are() {
-    let body = "id: 4\nretry: 1000\n\nid: 5\ndata: {\"a\": \"b: c\"}\n\nid: 9\n: head 9\n\n";
+    let body = "retry: 1000\nid: 4\n\ndata: {\"a\": \"b: c\"}\nid: 5\n\n: head 9\nid: 9\n\n";
     let block = |id, data: Option<&str>, comment: &str| Block {
         name: String::new(),
         id: Some(id),

@@ -125,17 +125,7 @@ fn large_live_batches_pass_a_view_whole() {
 /// The ids and the exact data of a stream's first events.
 fn replay(server: &Server, target: &str, count: usize) -> Vec<(u64, String)> {
     let mut stream = Stream::open(server, target, &[]);
-    let mut events = Vec::new();
-    let mut id = 0;
-    while events.len() < count {
-        let line = stream.line().expect("an event is due");
-        if let Some(seq) = line.strip_prefix("id: ") {
-            id = seq.parse().expect("an id is a seq");
-        } else if let Some(data) = line.strip_prefix("data: ") {
-            events.push((id, data.to_owned()));
-        }
-    }
-    events
+    (0..count).map(|_| stream.event_text()).collect()
 }
 
 #[test]

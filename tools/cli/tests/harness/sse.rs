@@ -45,17 +45,20 @@ impl Stream {
         std::iter::from_fn(|| self.line().filter(|line| line != "0")).collect()
     }
 
-    /// The next event: its id and its data. An id alone names events that are not shown.
+    /// The next event: its id and its data.
     pub(crate) fn event(&mut self) -> (u64, Value) {
-        let mut id = None;
+        let (id, data) = self.event_text();
+        (id, serde_json::from_str(&data).expect("data is JSON"))
+    }
+
+    /// The same with the exact data. It skips an id alone, which names events that are not shown.
+    pub(crate) fn event_text(&mut self) -> (u64, String) {
         loop {
             let line = self.line().expect("an event was due");
-            if let Some(seq) = line.strip_prefix("id: ") {
-                id = Some(seq.parse().expect("an id is a seq"));
-            } else if let Some(data) = line.strip_prefix("data: ") {
-                let data = serde_json::from_str(data).expect("data is JSON");
-                return (id.expect("an id stands before the data"), data);
-            }
+            let Some(data) = line.strip_prefix("data: ") else { continue };
+            let next = self.line().expect("the event goes on");
+            let id = next.strip_prefix("id: ").expect("the id follows the data");
+            return (id.parse().expect("an id is a seq"), data.to_owned());
         }
     }
 }
