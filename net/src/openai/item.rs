@@ -81,10 +81,13 @@ impl Meaning<'_> {
 
 /// The seq in an id that the server made.
 pub(super) fn seq_in(id: &str) -> Option<Seq> {
-    let (_, place) = id.rsplit_once('_')?;
-    let (request, seq) = place.split_at_checked(REQUEST_DIGITS)?;
+    let (request, seq) = without_prefix(id)?.split_at_checked(REQUEST_DIGITS)?;
     let is_place = is_number_of_request(request) && seq.bytes().all(|it| it.is_ascii_digit());
     seq.parse().ok().filter(|_| is_place).map(Seq)
+}
+
+fn without_prefix(id: &str) -> Option<&str> {
+    id.rsplit_once('_').map(|(_, rest)| rest)
 }
 
 fn is_number_of_request(text: &str) -> bool {
@@ -108,9 +111,9 @@ impl Item {
     }
 
     pub(super) fn is(&self, id: &str) -> bool {
-        // Its place may have another beginning: lists name items by it that have an id of their
-        // own.
-        self.id == id || seq_in(id).is_some() && self.place == id
+        // Lists name an item by its place even if it has an id of its own. The prefix does not
+        // count, since it changes once this server knows the item's type.
+        self.id == id || seq_in(id).is_some() && without_prefix(&self.place) == without_prefix(id)
     }
 
     /// Reads an item from the payload and the refs of its event.
@@ -165,13 +168,48 @@ impl Item {
     }
 }
 
-/// What the ids of a kind of items begin with. Models refuse others.
+/// What the ids of a type of items begin with. OpenAI refuses a request with any other.
 fn prefix(kind: &str) -> &'static str {
     match kind {
-        "message" => "msg",
-        "reasoning" => "rs",
+        "additional_tools" => "at",
+        "agent_message" => "amsg",
+        "apply_patch_call" => "apc",
+        "apply_patch_call_output" => "apco",
+        "clock_call" => "cc",
+        "clock_call_output" => "cco",
+        "code_interpreter_call" => "ci",
+        "compaction" => "cmp",
+        "compaction_trigger" | "message" => "msg",
+        "computer_call" => "cu",
+        "computer_call_output" => "cuo",
+        "configuration_update" => "cnfu",
+        "current_time_reminder" => "ctr",
+        "custom_tool_call" => "ctc",
+        "custom_tool_call_output" => "ctco",
+        "file_search_call" => "fs",
         "function_call" | "function_call_output" => "fc",
-        "custom_tool_call" | "custom_tool_call_output" => "ctc",
+        "image_generation_call" => "ig",
+        "local_shell_call" => "lsh",
+        "local_shell_call_output" => "lsho",
+        "mcp_approval_request" => "mcpr",
+        "mcp_approval_response" => "mcpa",
+        "mcp_call" => "mcp",
+        "mcp_list_tools" => "mcpl",
+        "multi_agent_call" => "mac",
+        "multi_agent_call_output" => "maco",
+        "program" => "cm",
+        "program_output" => "cmo",
+        "reasoning" => "rs",
+        "reasoning_deadline" => "rd",
+        "shell_call" => "sh",
+        "shell_call_output" => "sho",
+        "tool_search_call" => "tsc",
+        "tool_search_output" => "tso",
+        "video_metadata_call" => "vmc",
+        "video_metadata_call_output" => "vmco",
+        "video_read_call" => "vrc",
+        "video_read_call_output" => "vrco",
+        "web_search_call" => "ws",
         _ => "item",
     }
 }

@@ -53,3 +53,11 @@ fn an_id_says_where_its_item_is() {
         assert_eq!(seq_in(other), None, "{other}");
     }
 }
+
+#[test]
+fn an_id_finds_its_item_with_any_prefix() {
+    let item = Item::read(Seq(7), r#"{"type":"compaction"}"#, REFS).expect("it is an item");
+    assert_eq!(item.id, "cmp_00000000000000ab7");
+    assert!(item.is(&item.id) && item.is("item_00000000000000ab7"));
+    assert!(!item.is("cmp_00000000000000ac7") && !item.is("cmp_00000000000000ab8"));
+}

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from typing import get_args, get_type_hints
 
 from agents import Agent, ModelResponse, OpenAIConversationsSession, Runner, Usage, function_tool
 from agents import set_tracing_disabled
@@ -9,12 +10,56 @@ from agents.models.interface import Model
 from openai import AsyncOpenAI, NotFoundError
 from openai.types.responses import (
     ResponseFunctionToolCall,
+    ResponseInputItemParam,
     ResponseOutputMessage,
     ResponseOutputText,
     ResponseReasoningItem,
 )
 
-PREFIXES = {"message": "msg_", "reasoning": "rs_", "function_call": "fc_", "function_call_output": "fc_"}
+# What OpenAI demands of the ids of each type of items.
+PREFIXES = {
+    "additional_tools": "at_",
+    "agent_message": "amsg_",
+    "apply_patch_call": "apc_",
+    "apply_patch_call_output": "apco_",
+    "clock_call": "cc_",
+    "clock_call_output": "cco_",
+    "code_interpreter_call": "ci_",
+    "compaction": "cmp_",
+    "compaction_trigger": "msg_",
+    "computer_call": "cu_",
+    "computer_call_output": "cuo_",
+    "configuration_update": "cnfu_",
+    "current_time_reminder": "ctr_",
+    "custom_tool_call": "ctc_",
+    "custom_tool_call_output": "ctco_",
+    "file_search_call": "fs_",
+    "function_call": "fc_",
+    "function_call_output": "fc_",
+    "image_generation_call": "ig_",
+    "local_shell_call": "lsh_",
+    "local_shell_call_output": "lsho_",
+    "mcp_approval_request": "mcpr_",
+    "mcp_approval_response": "mcpa_",
+    "mcp_call": "mcp_",
+    "mcp_list_tools": "mcpl_",
+    "message": "msg_",
+    "multi_agent_call": "mac_",
+    "multi_agent_call_output": "maco_",
+    "program": "cm_",
+    "program_output": "cmo_",
+    "reasoning": "rs_",
+    "reasoning_deadline": "rd_",
+    "shell_call": "sh_",
+    "shell_call_output": "sho_",
+    "tool_search_call": "tsc_",
+    "tool_search_output": "tso_",
+    "video_metadata_call": "vmc_",
+    "video_metadata_call_output": "vmco_",
+    "video_read_call": "vrc_",
+    "video_read_call_output": "vrco_",
+    "web_search_call": "ws_",
+}
 
 
 class Scripted(Model):
@@ -55,9 +100,31 @@ def weather(city: str) -> str:
     return f"Snow in {city}"
 
 
+def item_types():
+    """The types of all items that the SDK can send to a model, but for references to others."""
+
+    def literals(hint):
+        return {hint} if isinstance(hint, str) else set().union(*map(literals, get_args(hint)))
+
+    types = set().union(*(literals(get_type_hints(item)["type"]) for item in get_args(ResponseInputItemParam)))
+    assert "custom_tool_call_output" in types, types
+    return sorted(types - {"item_reference"})
+
+
+async def check_ids(client):
+    """Each type of item that is stored without an id gets one that a model accepts."""
+    types = item_types()
+    conversation = await client.conversations.create(items=[{"type": kind} for kind in types])
+    items = [item async for item in client.conversations.items.list(conversation.id, order="asc", limit=7)]
+    assert [item.type for item in items] == types, items
+    for item in items:
+        assert item.id.startswith(PREFIXES[item.type]), item
+
+
 async def main():
     set_tracing_disabled(True)
     client = AsyncOpenAI(base_url=sys.argv[1], api_key="any")
+    await check_ids(client)
     session = OpenAIConversationsSession(openai_client=client)
     model = Scripted()
     agent = Agent(name="Guide", model=model, tools=[weather])
