@@ -153,6 +153,21 @@ fn ignored_members_spaces_and_order_do_not_count() {
 }
 
 #[test]
+fn a_member_p_is_padding_only_in_the_chunks_of_providers() {
+    let members = [
+        r#""type":"d","payload":{"p":"/title","delta":"a"}"#,
+        r#""type":"d","payload":{"p":"/body","delta":"b"}"#,
+    ];
+    check(
+        "join=delta&view=payload",
+        &members,
+        &expect![[r#"
+        1: {"p":"/title","delta":"a"}
+        2: {"p":"/body","delta":"b"}"#]],
+    );
+}
+
+#[test]
 fn the_bound_of_a_joined_event_does_not_part_a_pair() {
     let text = "x".repeat(40_000);
     let first = format!(r#""type":"d","payload":{{"text":"{text}\ud83d"}}"#);

@@ -23,6 +23,10 @@ const IGNORED: [&str; 9] = [
     "candidates.0.safetyRatings",
 ];
 
+/// The padding of Mistral and Bedrock. Other payloads may have a meaning for so short a name, so it
+/// is ignored only beside a text in the places where these providers have it.
+const PADDING: &str = "p";
+
 /// Names of members and indexes of elements, from a payload inwards.
 pub(super) type Path = [Box<str>];
 
@@ -36,7 +40,9 @@ pub(super) struct Join {
 impl Join {
     /// `ignored` has the reader's paths, with dots between their names.
     pub(super) fn new(text: Vec<Box<str>>, ignored: &[Box<str>]) -> Join {
-        let ignored = IGNORED.into_iter().chain(ignored.iter().map(|path| &**path));
+        let is_padded = matches!(&*text, [first, _, ..] if matches!(&**first, "choices" | "delta"));
+        let built_in = IGNORED.into_iter().chain(is_padded.then_some(PADDING));
+        let ignored = built_in.chain(ignored.iter().map(|path| &**path));
         let ignored = ignored.map(|path| path.split('.').map(Box::from).collect());
         Join { text: text.into(), ignored: ignored.collect() }
     }

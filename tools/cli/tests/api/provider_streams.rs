@@ -60,7 +60,7 @@ fn keep_alives_are_skipped_and_data_after_the_end_is_reported() {
 #[test]
 fn the_chunks_of_each_provider_are_joined_in_both_directions() {
     type Chunk = fn(usize, &str) -> Value;
-    let providers: [(&str, Chunk); 6] = [
+    let providers: [(&str, Chunk); 8] = [
         ("join=choices.0.delta.content", |n, text| {
             json!({"id": "c", "created": n / 9, "obfuscation": "x".repeat(n % 7), "usage": null,
                    "choices": [{"index": 0, "delta": {"content": text}, "finish_reason": null}]})
@@ -73,6 +73,16 @@ fn the_chunks_of_each_provider_are_joined_in_both_directions() {
             json!({"type": "content_block_delta", "index": 0,
                    "delta": {"type": "text_delta", "text": text}})
         }),
+        // Mistral.
+        ("join=choices.0.delta.content", |n, text| {
+            json!({"id": "c", "object": "chat.completion.chunk", "p": "x".repeat(n % 7),
+                   "choices": [{"index": 0, "delta": {"content": text}, "finish_reason": null}]})
+        }),
+        // Bedrock.
+        (
+            "join=delta.text",
+            |n, text| json!({"contentBlockIndex": 0, "delta": {"text": text}, "p": "x".repeat(n % 7)}),
+        ),
         ("join=message.content", |n, text| {
             json!({"model": "m", "created_at": format!("2026-01-01T00:00:{n:02}Z"),
                    "message": {"role": "assistant", "content": text}, "done": false})
