@@ -4,7 +4,7 @@
 //! `expiry` finds when it expires.
 //! [`ServerTls`] is the server side. [`ClientTls`] and [`ClientStream`] are the client side of this
 //! repository's programs, and [`https`] is that of the server's own requests. A [`Trust`] decides
-//! which certificates a client accepts.
+//! which certificates a client accepts, and [`proxy`] which proxy it uses.
 #![forbid(unsafe_code)]
 
 pub mod certificate;
@@ -14,6 +14,7 @@ mod expiry;
 pub mod https;
 pub mod pem;
 mod provider;
+pub mod proxy;
 mod server;
 mod verifier;
 

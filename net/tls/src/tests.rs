@@ -1,3 +1,4 @@
-//! Tests of certificates. Connections are tested where they are served.
+//! Tests of certificates and proxies. Connections are tested where they are served.
 
 mod expiry;
+mod proxy;

@@ -229,7 +229,7 @@ impl KeySet {
 
     /// Fetches keys for as long as the process runs.
     fn work(&self, url: &str, kept: &KeptKeys, asked: &Receiver<()>) {
-        let agents = agents();
+        let agents = agents(url, |name| std::env::var(name).ok());
         let (mut unused, mut kept_at) = (BTreeSet::new(), None::<Instant>);
         // The state that was last logged: whether the issuer is unavailable, and whether its tokens
         // can be verified all the same.
@@ -240,7 +240,8 @@ impl KeySet {
                 (state.is_asked, state.is_running) = (false, true);
             }
             let revision = self.revision.load(Ordering::Acquire);
-            let fetched = fetch(&agents, url).and_then(|document| {
+            let document = agents.clone().and_then(|agents| fetch(&agents, url));
+            let fetched = document.and_then(|document| {
                 let (keys, others) = parse(&document)?;
                 for other in others.iter().filter(|other| !unused.contains(*other)) {
                     tracing::info!(url, "not used among the issuer's keys: {other}");

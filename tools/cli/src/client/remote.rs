@@ -23,13 +23,13 @@ use serde_json::value::RawValue;
 use ureq::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use ureq::http::uri::Authority;
 use ureq::http::{HeaderValue, Response};
-use ureq::{Agent, Body, BodyReader, Proxy, RequestBuilder};
+use ureq::{Agent, Body, BodyReader, Proxy, ProxyProtocol, RequestBuilder};
 
 use crate::base::failure::Failure;
 use crate::base::{output, tls};
 
 pub(crate) use append::Append;
-pub(crate) use proxy::{pass_on, proxy};
+pub(crate) use proxy::pass_on;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -99,10 +99,16 @@ impl Server {
     /// # Errors
     /// If the proxy settings are invalid.
     pub(crate) fn proxy(&self) -> Result<Option<Proxy>, Failure> {
-        let authority = self.authority()?.parse::<Authority>();
-        let host = authority.as_ref().map(Authority::host).unwrap_or_default();
-        let proxy = proxy(self.url.starts_with("https://"), host, |name| env::var(name).ok());
-        proxy.map_err(|why| self.unusable(&why))
+        self.authority()?;
+        let proxy = ::tls::proxy::select(&self.url, |name| env::var(name).ok());
+        let proxy = proxy.map_err(|why| self.unusable(&why))?;
+        // `pass_on` speaks no TLS to a proxy.
+        if proxy.as_ref().is_some_and(|proxy| proxy.protocol() != ProxyProtocol::Http) {
+            return Err(self.unusable(
+                "its proxy must have the form http://HOST:PORT, or the server must be in no_proxy",
+            ));
+        }
+        Ok(proxy)
     }
 
     fn unusable(&self, why: &str) -> Failure {
@@ -217,6 +223,11 @@ impl Client {
             .build();
         let agent = tls::agent(config, server.tls()?);
         Ok(Client { url: server.url.clone(), agent, authorization: authorization()? })
+    }
+
+    /// Sends this `authorization` header instead of the token.
+    pub(crate) fn with_authorization(self, value: HeaderValue) -> Client {
+        Client { authorization: Some(value), ..self }
     }
 
     pub(crate) fn get(&self, url: &str) -> Result<ServerReply, Failure> {

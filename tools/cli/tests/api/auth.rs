@@ -6,6 +6,7 @@ mod expiry;
 mod issue;
 mod limits;
 mod modes;
+mod proxies;
 mod table;
 mod tenants;
 

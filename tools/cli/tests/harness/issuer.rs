@@ -37,7 +37,7 @@ pub(crate) enum Serve {
 /// An issuer with two keys, which publishes the first one at the beginning.
 pub(crate) struct Issuer {
     /// Its address, without the path.
-    url: String,
+    pub(crate) url: String,
     serve: Arc<Mutex<Serve>>,
     fetches: Arc<AtomicU64>,
     keys: [RsaKeyPair; 2],

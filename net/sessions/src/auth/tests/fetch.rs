@@ -4,7 +4,7 @@ use std::thread;
 
 use model::limits::JWKS_BYTES_MAX;
 
-use crate::auth::fetch::{agents, fetch, tunnel};
+use crate::auth::fetch::{agents, fetch};
 
 #[test]
 fn a_key_set_may_have_as_many_bytes_as_is_said() {
@@ -21,21 +21,22 @@ fn a_key_set_may_have_as_many_bytes_as_is_said() {
             let _ = stream.write_all(&[head.into_bytes(), vec![b' '; size]].concat());
         }
     });
-    let agents = agents();
+    let agents = agents(&url, |_| None).unwrap();
     assert_eq!(fetch(&agents, &url).map(|document| document.len()), Ok(sizes[0]));
     assert_eq!(fetch(&agents, &url), Err("the answer has more than 1048576 bytes".to_owned()));
     serving.join().unwrap();
 }
 
 #[test]
-fn a_proxy_tunnels_and_is_bypassed_for_a_prefix() {
-    let named = ureq::Proxy::new("http://user:p%40ss@proxy.example:3128").unwrap();
-    let proxy = tunnel(&named, "10., .corp.example,idp.example").unwrap();
-    assert!(proxy.force_tunnel());
-    assert_eq!((proxy.host(), proxy.port()), ("proxy.example", 3128));
-    assert_eq!((proxy.username(), proxy.password()), (Some("user"), Some("p@ss")));
-    let hosts = ["10.0.0.5", "a.corp.example", "idp.example", "100.0.0.5", "other.example"];
-    let bypassed =
-        hosts.map(|host| proxy.is_no_proxy(&format!("https://{host}/").parse().unwrap()));
-    assert_eq!(bypassed, [true, true, true, false, false]);
+fn an_issuer_in_a_network_of_no_proxy_gets_no_proxy() {
+    let variable = |name: &str| match name {
+        "HTTPS_PROXY" => Some("proxy.example:3128".to_owned()),
+        "NO_PROXY" => Some("192.0.2.0/25".to_owned()),
+        _ => None,
+    };
+    for (host, is_proxied) in [("192.0.2.5", false), ("192.0.2.200", true)] {
+        for agent in agents(&format!("https://{host}/keys"), variable).unwrap() {
+            assert_eq!(agent.config().proxy().is_some(), is_proxied, "{host}");
+        }
+    }
 }

@@ -1,13 +1,14 @@
-use crate::client::remote::proxy;
+//! Tests which proxy a URL gets.
+
+use crate::proxy::select;
 
 /// The proxy for a server with these variables, or the error.
 fn chosen(url: &str, variables: &[(&str, &str)]) -> String {
-    let (scheme, host) = url.split_once("://").expect("a URL");
     let variable = |name: &str| {
         let found = variables.iter().find(|(known, _)| *known == name);
         found.map(|(_, value)| (*value).to_owned())
     };
-    match proxy(scheme == "https", host, variable) {
+    match select(url, variable) {
         Ok(Some(proxy)) => format!("{}:{}", proxy.host(), proxy.port()),
         Ok(None) => "none".to_owned(),
         Err(why) => why,
@@ -24,6 +25,7 @@ fn variables_are_read_as_curl_reads_them() {
         ("http://a.example", &[("http_proxy", ""), ("ALL_PROXY", "http://u:w@r:3/")], "r:3"),
         ("http://a.example", &[("HTTP_PROXY", "p:1")], "none"),
         ("https://a.example", &[("HTTPS_PROXY", "http://p")], "p:1080"),
+        ("https://a.example/keys", &[("HTTPS_PROXY", "https://p")], "p:443"),
         ("http://a.example", &[], "none"),
         ("http://localhost", &all, "none"),
         ("http://x.localhost", &all, "none"),
@@ -39,6 +41,14 @@ fn variables_are_read_as_curl_reads_them() {
 }
 
 #[test]
+fn a_proxy_tunnels_with_its_credentials() {
+    let variable = |name: &str| (name == "http_proxy").then(|| "user:p%40ss@p:3128".to_owned());
+    let proxy = select("http://a.example", variable).unwrap().expect("there is a proxy");
+    assert!(proxy.force_tunnel());
+    assert_eq!((proxy.username(), proxy.password()), (Some("user"), Some("p@ss")));
+}
+
+#[test]
 fn no_proxy_names_domains_addresses_and_networks() {
     for (host, list, is_direct) in [
         ("a.example", "example", true),
@@ -47,7 +57,16 @@ fn no_proxy_names_domains_addresses_and_networks() {
         ("example", ".example", true),
         ("badexample", "example", false),
         ("a.example", "*", true),
+        ("a.example", "b,*", true),
+        ("a.example", "*.example", true),
+        ("a.example", "a.*", true),
+        ("a.example", "a.", false),
         ("a.example", "b c", false),
+        ("a.example", "b,,.", false),
+        ("10.1.2.3:8443", "10.", true),
+        ("10.1.2.3", "10.1.*", true),
+        ("100.1.2.3", "10.", false),
+        ("10.1.2.34", "10.1.2.3", false),
         ("10.1.2.3", "10.0.0.0/8", true),
         ("11.1.2.3", "10.0.0.0/8", false),
         ("10.1.2.3", "10.1.2.3", true),
