@@ -182,9 +182,14 @@ fn a_data_directory_of_the_seventh_release_is_complete_and_usable() {
 }
 
 #[test]
+fn a_data_directory_of_the_eighth_release_is_complete_and_usable() {
+    is_complete_and_usable("0.7.0", 36);
+}
+
+#[test]
 #[ignore = "needs the last release"]
 fn a_single_node_returns_to_the_last_release() {
-    let mut server = unpacked("0.6.0");
+    let mut server = unpacked("0.7.0");
     server.add_environment(&[AT_ONCE]);
     let current = server.binary.clone();
     let mut appended = Vec::new();
@@ -256,6 +261,11 @@ fn a_stopped_cluster_of_the_sixth_release_is_complete_and_usable() {
 #[test]
 fn a_stopped_cluster_of_the_seventh_release_is_complete_and_usable() {
     cluster_is_complete_and_usable("0.6.0");
+}
+
+#[test]
+fn a_stopped_cluster_of_the_eighth_release_is_complete_and_usable() {
+    cluster_is_complete_and_usable("0.7.0");
 }
 
 #[test]

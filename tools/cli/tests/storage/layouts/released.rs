@@ -45,6 +45,7 @@ of_releases! {
     fifth "0.4.0"
     sixth "0.5.0"
     seventh "0.6.0"
+    eighth "0.7.0"
 }
 
 #[test]
@@ -54,6 +55,7 @@ fn a_packed_archive_is_read_continued_and_erased() {
     it_is_read_continued_and_erased("0.4.0-packed", "packed");
     it_is_read_continued_and_erased("0.5.0-packed", "packed");
     it_is_read_continued_and_erased("0.6.0-packed", "packed");
+    it_is_read_continued_and_erased("0.7.0-packed", "packed");
 }
 
 #[test]
@@ -63,6 +65,7 @@ fn the_events_of_a_packed_archive_are_redacted() {
     its_events_are_redacted("0.4.0-packed", "packed");
     its_events_are_redacted("0.5.0-packed", "packed");
     its_events_are_redacted("0.6.0-packed", "packed");
+    its_events_are_redacted("0.7.0-packed", "packed");
 }
 
 /// The sessions that are not deleted. Forks and closed sessions came with 0.2.0.
