@@ -19,6 +19,8 @@ use std::thread;
 
 use archive::Attachment;
 use clap::Args;
+use model::api::SessionRow;
+use model::ending::NumberedLife;
 use model::error::Fatal;
 use model::ids::{ArchiveId, Micros, SessionId};
 use model::limits::RUN_TTL_SECONDS_MAX;
@@ -39,6 +41,8 @@ use reader::Listed;
 const ATTACHERS: usize = 4;
 /// Batches that the reader may be ahead of the attachers.
 const WAITING_BATCHES: usize = 16;
+/// The default of `--run-wait`. A longer wait announces an import.
+const RUN_WAIT_SECONDS: u32 = 5;
 
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
@@ -88,6 +92,8 @@ struct Restoring<'a> {
     attached_runs: AtomicU64,
     /// Whether the archive lacks events that a fork shared with its origin.
     has_partial_fork: AtomicBool,
+    /// The sessions that were skipped because they have expired.
+    expired: Mutex<Vec<NumberedLife>>,
 }
 
 impl Restore {
@@ -108,7 +114,7 @@ impl Restore {
         }
         let restoring = Restoring {
             source,
-            target: Target::new(self.server.console()?, self.deleted),
+            target: Target::new(self.server.clone().console()?, self.deleted),
             marks: Marks::of_restore(source),
             progress: Progress::new("restore"),
             run_wait_seconds: self.run_wait,
@@ -116,6 +122,7 @@ impl Restore {
             short: AtomicU64::new(0),
             attached_runs: AtomicU64::new(0),
             has_partial_fork: AtomicBool::new(false),
+            expired: Mutex::default(),
         };
         if self.take_over {
             restoring.claimant().take_over()?;
@@ -157,7 +164,8 @@ impl Restore {
         }
         sum.complete()?;
         if self.all {
-            restoring.clean_up(&listed.keepers)?;
+            let expired = restoring.erasable_expired(&self.server.console()?)?;
+            restoring.clean_up(&[listed.keepers, expired].concat())?;
             restoring.await_recheck()?;
         }
         Ok(())
@@ -267,6 +275,21 @@ impl Restoring<'_> {
 
     fn sender(&self) -> Sender<'_> {
         Sender::new(&self.target, &self.marks, &self.progress, "restored")
+    }
+
+    /// Reports and remembers a session if it has expired. Returns whether it has.
+    fn skips_expired(
+        &self,
+        sender: &mut Sender<'_>,
+        (row, generation): (&SessionRow, u64),
+        expires_at: Option<Micros>,
+    ) -> bool {
+        let has_expired = sender.skips_expired(&row.id, expires_at);
+        if has_expired {
+            let life = NumberedLife::of(row, 0).with_generation(generation);
+            self.expired.lock().unwrap_or_else(PoisonError::into_inner).push(life);
+        }
+        has_expired
     }
 
     /// Reports a session that cannot be read. The other sessions can still be restored.

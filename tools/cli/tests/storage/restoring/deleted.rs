@@ -1,6 +1,7 @@
 //! Deleted sessions stay deleted on every way back, unless an operator asks for them.
 
-use std::fs;
+use std::time::Duration;
+use std::{fs, thread};
 
 use archive::DeletionMark;
 use model::ending::NumberedLife;
@@ -142,6 +143,51 @@ fn a_restore_removes_the_lost_keepers_of_a_packed_archive() {
 #[ignore = "slow"]
 fn a_restore_removes_the_lost_keepers_of_postgres() {
     check_keepers(&Archive::postgres("restore_keepers"));
+}
+
+fn check_expired(archive: &Archive) {
+    let mut old = archive.start(&[]);
+    chat(&old, "living", "the living text");
+    // The archive must have the rule while the session lives, however slow this machine is.
+    let mut ttl_seconds = 3;
+    let id = loop {
+        let id = format!("brief-{ttl_seconds}");
+        let api = old.api();
+        api.post("/v1/sessions", &json!({"id": id, "ttl_seconds": ttl_seconds})).expect(201);
+        let is_gone = || api.get(&format!("/v1/sessions/{id}")).status == 404;
+        let is_archived = || {
+            let record = archive.browser().record(&SessionId::new(&*id).unwrap()).unwrap();
+            record.is_some_and(|(last, _)| last.0 == 1)
+        };
+        api.append(&id, &loose("the expired text"));
+        until("it is archived or gone", || is_archived() || is_gone());
+        if is_archived() {
+            break id;
+        }
+        ttl_seconds *= 2;
+    };
+    archive.await_records(&old, &["living"]);
+    old.kill();
+    thread::sleep(Duration::from_secs(ttl_seconds));
+
+    let new = archive.start(&[]);
+    archive.restore(&new, &["--run-wait", "3600"]).says(0, "expired sessions: a backup may");
+    assert!(archive.has_text("the expired text"));
+    archive.restore(&new, &[]).says(0, &format!("session {id} was not restored: it expired"));
+    until("the text is gone", || !archive.has_text("the expired text"));
+    assert_eq!(new.api().events("living").len(), 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_erases_the_expired_sessions_of_layout_v1() {
+    check_expired(&Archive::local("v1"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_erases_the_expired_sessions_of_a_packed_archive() {
+    check_expired(&Archive::local("packed"));
 }
 
 #[test]

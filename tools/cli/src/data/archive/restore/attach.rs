@@ -56,7 +56,7 @@ impl Restoring<'_> {
                 continue;
             };
             let row = &session.row;
-            if sender.skips_expired(&row.id, state.expires_at()) {
+            if self.skips_expired(sender, (row, session.generation), state.expires_at()) {
                 continue;
             }
             self.check_fork(row, row.last_seq);

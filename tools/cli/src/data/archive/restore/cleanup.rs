@@ -1,27 +1,54 @@
 //! Removes the text of deleted sessions that a lost cluster has left in its archive: the objects of
-//! its keepers, and those of deletions that it did not finish. Then waits until the nodes have
-//! noticed the restore.
+//! its keepers, of expired sessions, and of deletions that it did not finish. Then waits until the
+//! nodes have noticed the restore.
 
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use model::ending::NumberedLife;
+use model::health::Cause;
 use net::{IMPORT_BATCH_SESSIONS_MAX, PositionQuery};
 
-use super::Restoring;
 use super::ownership::Access;
+use super::{RUN_WAIT_SECONDS, Restoring};
 use crate::base::failure::Failure;
 use crate::base::{output, parallel};
 use crate::data::export_format::now;
+use crate::operate::ops::Console;
 
 /// Each node looks for the sessions that it has reported as missing at least every ten seconds.
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Restoring<'_> {
-    /// Runs after every session of the archive was restored.
-    pub(super) fn clean_up(&self, keepers: &[NumberedLife]) -> Result<(), Failure> {
+    /// The skipped sessions, if their expiry is certain. No node would ever erase them.
+    pub(super) fn erasable_expired(&self, console: &Console) -> Result<Vec<NumberedLife>, Failure> {
+        let expired = self.expired.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if expired.is_empty() {
+            return Ok(expired);
+        }
+
+        let causes = console.overview()?.causes;
+        let doubt = if causes.iter().any(|row| row.cause == Cause::ClockWrong.name()) {
+            "a node's clock is wrong; correct it"
+        } else if self.run_wait_seconds > RUN_WAIT_SECONDS {
+            "a backup may have renewed them; import it"
+        } else {
+            return Ok(expired);
+        };
+        let count = expired.len();
+        output::note(&format!(
+            "the archive keeps {count} expired sessions: {doubt}, and run `archive restore --all` \
+             again"
+        ));
+        Ok(Vec::new())
+    }
+
+    /// Runs after every session of the archive was restored. Erases the `skipped` ones, unless the
+    /// cluster has them.
+    pub(super) fn clean_up(&self, skipped: &[NumberedLife]) -> Result<(), Failure> {
         let browser = &self.source.browser;
         let failed = |why: String| {
             Failure::failed(format!(
@@ -35,7 +62,7 @@ impl Restoring<'_> {
         let mut marks = browser.all_deletions().map_err(failed)?;
         // The owner's regular sweep finishes the others.
         marks.retain(|mark| !mark.is_erasable);
-        if keepers.is_empty() && marks.is_empty() {
+        if skipped.is_empty() && marks.is_empty() {
             return Ok(());
         }
         let obstacle = if self.has_partial_fork.load(Ordering::Relaxed) {
@@ -51,8 +78,8 @@ impl Restoring<'_> {
             output::note(&format!("the archive keeps what is left of deleted sessions: {why}"));
             return Ok(());
         }
-        let unused = self.unused(keepers)?;
-        let erased = parallel::map(&unused, |keeper| browser.erase(keeper, now()));
+        let unused = self.unused(skipped)?;
+        let erased = parallel::map(&unused, |life| browser.erase(life, now()));
         erased.into_iter().collect::<Result<(), String>>().map_err(failed)?;
         let mut unused =
             self.unused(&marks.into_iter().map(|mark| mark.life).collect::<Vec<_>>())?;

@@ -62,7 +62,7 @@ impl Restoring<'_> {
         });
         let parts = SessionParts::new(&archived, recorded)?;
         let (state, is_current) = (parts.state(), parts.is_current());
-        if sender.skips_expired(&row.id, state.expires_at()) {
+        if self.skips_expired(sender, (row, archived.generation), state.expires_at()) {
             return Ok(());
         }
         self.check_fork(row, last);
