@@ -9,6 +9,7 @@ pub(crate) mod events;
 mod fork;
 pub(crate) mod last_events;
 pub(crate) mod lines;
+mod names;
 pub(crate) mod openapi;
 mod pipe;
 pub(crate) mod raw_tail;
@@ -38,7 +39,7 @@ pub(crate) async fn serve(
     client: &Client<'_>,
     route: &Route<Operation>,
     operator: Option<&Operator>,
-    request: Box<Request>,
+    mut request: Box<Request>,
     summary: Summary,
     content: &mut Content,
 ) -> Handled {
@@ -49,6 +50,13 @@ pub(crate) async fn serve(
     }
     if summary.has_other_accept && !accepts_response(route, request.headers()) {
         return Err(Code::NotAcceptable.into());
+    }
+    if names::needs_check(&request, summary) {
+        names::check(route.operation, &request, summary)?;
+    }
+    if names::has_unread_body(&request) {
+        let connection = client.connection;
+        Box::pin(names::check_unread_body(connection, route.operation, &mut request)).await?;
     }
     let reply = routes::handle(client, route, operator, request, summary, content).await;
     // That handler writes its own audit line, since the ids are in the body.

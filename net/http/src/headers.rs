@@ -2,10 +2,16 @@
 
 pub mod trace;
 
-use hyper::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderMap, HeaderName, UPGRADE};
+use hyper::header::{
+    ACCEPT, ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH,
+    CONTENT_TYPE, HOST, HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
+    UPGRADE, USER_AGENT,
+};
 use hyper::{Request, Version};
 
 use self::trace::{REQUEST_ID, TRACEPARENT};
+
+pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// What one pass over a request's headers shows. Each lookup would cost about as much.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,23 +25,29 @@ pub struct Summary {
     pub has_other_content: bool,
     /// Whether there is a header for a [`Trace`](trace::Trace).
     pub has_trace: bool,
+    /// Whether a header says when the request must have no effect.
+    pub has_condition: bool,
 }
 
 impl Summary {
     pub fn of<B>(request: &Request<B>) -> Summary {
         let (mut hosts, mut has_other_accept, mut has_other_content) = (0, false, false);
-        let mut has_trace = false;
+        let (mut has_trace, mut has_condition) = (false, false);
         for (name, value) in request.headers() {
             match *name {
                 HOST => hosts += 1,
                 ACCEPT => has_other_accept |= value != "*/*" && value != "application/json",
                 CONTENT_TYPE => has_other_content |= value != "application/json",
                 CONTENT_ENCODING => has_other_content = true,
+                IF_MATCH | IF_NONE_MATCH | IF_UNMODIFIED_SINCE => has_condition = true,
+                // The usual headers are not compared with the names below.
+                ACCEPT_ENCODING | AUTHORIZATION | CONNECTION | CONTENT_LENGTH | USER_AGENT => {}
+                _ if *name == IDEMPOTENCY_KEY => has_condition = true,
                 _ => has_trace |= *name == TRACEPARENT || *name == REQUEST_ID,
             }
         }
         let names_one_host = hosts == 1 || (hosts == 0 && request.version() == Version::HTTP_10);
-        Summary { names_one_host, has_other_accept, has_other_content, has_trace }
+        Summary { names_one_host, has_other_accept, has_other_content, has_trace, has_condition }
     }
 }
 

@@ -41,7 +41,7 @@ pub mod ws;
 pub use connection::{Connection, Handler};
 pub use link::Link;
 pub use meters::TailClosed;
-pub use params::{Params, spelling};
+pub use params::Params;
 pub use problem::{Challenge, Excerpt, Problem};
 pub use reply::{Handled, Reply};
 pub use request_body::{Request, RequestBody};

@@ -2,8 +2,6 @@
 //! Names may nest with brackets: `a[b]=1` is `{"a":{"b":"1"}}`, `a[]=1` is `{"a":["1"]}`. Every
 //! value is a string.
 
-pub mod spelling;
-
 use std::borrow::Cow;
 use std::fmt::Display;
 
@@ -82,7 +80,6 @@ pub(crate) fn too_many() -> Problem {
 pub(crate) fn insert(params: &mut Params, name: &str, value: String) -> Result<(), Problem> {
     let nested = name.find('[').filter(|at| 0 < *at && name.ends_with(']'));
     let Some(at) = nested else {
-        spelling::check(name);
         params.insert(name.to_owned(), Value::String(value));
         return Ok(());
     };

@@ -23,14 +23,19 @@ pub type Request = hyper::Request<RequestBody>;
 type Part<T> = Poll<Option<Result<T, Box<dyn Error + Send + Sync>>>>;
 
 /// The body of a request.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RequestBody(Source);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 enum Source {
+    #[default]
+    Empty,
     Hyper(Incoming, Rc<Lender>),
     Socket(Box<LentUpload>),
-    Http2 { inbox: Inbox, announced: u64 },
+    Http2 {
+        inbox: Inbox,
+        announced: u64,
+    },
 }
 
 impl RequestBody {
@@ -71,6 +76,7 @@ impl RequestBody {
 
     pub(crate) fn poll_part(&mut self, cx: &mut Context<'_>) -> Part<Bytes> {
         match &mut self.0 {
+            Source::Empty => Poll::Ready(None),
             Source::Hyper(body, _) => {
                 let frame = Pin::new(body).poll_frame(cx).map_err(Into::into);
                 frame.map_ok(|frame| frame.into_data().unwrap_or_default())
@@ -85,8 +91,9 @@ impl RequestBody {
     }
 
     /// Whether it is known that no part follows.
-    pub(crate) fn is_done(&self) -> bool {
+    pub fn is_done(&self) -> bool {
         match &self.0 {
+            Source::Empty => true,
             Source::Hyper(body, _) => body.is_end_stream(),
             Source::Socket(upload) => upload.is_done(),
             Source::Http2 { inbox, .. } => inbox.is_done(),
@@ -97,7 +104,7 @@ impl RequestBody {
     pub(crate) fn announced(&self) -> u64 {
         match &self.0 {
             Source::Hyper(body, _) => body.size_hint().lower(),
-            Source::Socket(_) => 0,
+            Source::Empty | Source::Socket(_) => 0,
             Source::Http2 { announced, .. } => *announced,
         }
     }

@@ -157,6 +157,7 @@ impl<'a> StreamWriter<'a> {
         let own = [
             ("producer_id", members.producer_id),
             ("producer_seq", members.producer_seq),
+            ("producer_epoch", members.producer_epoch),
             ("expected_seq", members.expected_seq),
             ("run", members.run),
             ("close", members.close),
@@ -187,8 +188,7 @@ pub struct ParsedBatch {
     pub payload_bytes: Vec<usize>,
 }
 
-/// The events of a batch; `None` for a single event. A body with a `type` is a single event,
-/// whatever else it contains.
+/// The events of a batch; `None` for a single event. A body with a `type` is a single event.
 pub fn batched<'a>(members: &JsonFields<'a>) -> Option<&'a str> {
     given(members.events).filter(|_| members.kind.is_none())
 }
@@ -258,8 +258,9 @@ pub fn batch(
     // A retry is recognized by the fingerprints of all events.
     let (is_recognized, mut prints) = (listed.iter().any(is_recognized), Fingerprinter::default());
     for (place, members) in listed.iter().enumerate() {
-        if given(members.run).is_some() {
-            let cause = format_args!("`{}.run`: it stands beside `events`", name_of_listed(place));
+        if let Some(name) = member_of_batch(members) {
+            let event = name_of_listed(place);
+            let cause = format_args!("`{event}.{name}`: it stands beside `events`");
             return Err(Problem::because(Code::InvalidEvent, cause));
         }
         let fields = Fields::check(members, identity, run)
@@ -335,7 +336,18 @@ pub fn listed(list: &str) -> Result<Vec<JsonFields<'_>>, Problem> {
     Ok(objects)
 }
 
-fn name_of_listed(place: usize) -> String {
+/// A member of a listed event that only its batch may have.
+#[inline]
+fn member_of_batch(members: &JsonFields<'_>) -> Option<&'static str> {
+    let shared = [
+        ("run", members.run),
+        ("close", members.close),
+        ("producer_epoch", members.producer_epoch),
+    ];
+    shared.into_iter().find(|(_, member)| given(*member).is_some()).map(|(name, _)| name)
+}
+
+pub fn name_of_listed(place: usize) -> String {
     format!("events[{place}]")
 }
 

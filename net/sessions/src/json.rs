@@ -2,8 +2,7 @@
 //! was sent.
 //!
 //! A body is parsed once, in place, and no tree of values is built. If a name occurs twice, the
-//! last value counts. Unknown fields are skipped, with a warning if a request's field looks
-//! misspelled.
+//! last value counts. Unknown fields are skipped, and [`names`](crate::names) refuses them.
 
 pub mod error;
 mod fields;
@@ -13,8 +12,8 @@ pub use fields::Fields;
 
 use std::borrow::Cow;
 
+use http::Problem;
 use http::body::unmarked;
-use http::{Problem, spelling};
 use memchr::{memchr, memchr2_iter};
 use model::error::Code;
 use model::json::lossy_text;
@@ -28,20 +27,39 @@ macro_rules! members {
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
         pub struct JsonFields<'a> {
             $(#[doc = concat!("`", $name, "`")] pub $field: Option<&'a str>,)*
+            /// The known fields that the parser has met.
+            pub present: FieldSet,
+            /// The last name of no known field, as a JSON string.
+            pub unknown: Option<&'a str>,
         }
 
+        /// The number of each field's bit in a [`FieldSet`].
+        #[expect(non_camel_case_types, reason = "the variants are named after the fields")]
+        enum Bit {
+            $($field,)*
+        }
+
+        const NAMES: &[&str] = &[$($name),*];
+
         impl<'a> JsonFields<'a> {
-            /// Where the value of a field goes; `None` for an unknown field.
+            /// Marks a field as present, and returns where its value goes; `None` if it is unknown.
             fn slot(&mut self, name: &str) -> Option<&mut Option<&'a str>> {
                 match name {
-                    $($name => Some(&mut self.$field),)*
+                    $($name => {
+                        self.present.0 |= 1 << Bit::$field as u32;
+                        Some(&mut self.$field)
+                    })*
                     _ => None,
                 }
             }
 
-            /// These fields, with those of `below` where a field is absent.
+            /// These fields, with the known ones of `below` where a field is absent.
             pub(crate) fn over(self, below: JsonFields<'a>) -> JsonFields<'a> {
-                JsonFields { $($field: self.$field.or(below.$field),)* }
+                JsonFields {
+                    $($field: self.$field.or(below.$field),)*
+                    present: FieldSet(self.present.0 | below.present.0),
+                    unknown: self.unknown,
+                }
             }
         }
     };
@@ -84,6 +102,25 @@ members! {
     remove_metadata "remove_metadata",
 }
 
+/// Some of the known fields.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct FieldSet(u64);
+
+impl FieldSet {
+    /// Adds the field of this name, if there is one.
+    pub(crate) fn insert(&mut self, name: &str) {
+        self.0 |= NAMES.iter().position(|known| *known == name).map_or(0, |bit| 1 << bit);
+    }
+
+    pub(crate) fn contains(self, other: FieldSet) -> bool {
+        other.0 & !self.0 == 0
+    }
+
+    pub(crate) fn names(self) -> impl Iterator<Item = &'static str> {
+        NAMES.iter().enumerate().filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, it)| *it)
+    }
+}
+
 /// The most levels of a text that this program has written: a client's text may lie in it.
 const WRITTEN_DEPTH_MAX: usize = 2 * JSON_DEPTH_MAX;
 /// Estimates the events of a batch. Their fields are large, and a list that grows copies them.
@@ -102,38 +139,35 @@ impl<'a> JsonFields<'a> {
 
     /// The same in place, which spares copies of all fields. The body's fields replace those here.
     pub(crate) fn parse_over(&mut self, body: &'a [u8]) -> Result<(), Problem> {
-        parse_with(body, |scanner| self.fill::<true>(scanner)).map(drop)
+        parse_with(body, |scanner| self.fill(scanner)).map(drop)
     }
 
     /// The fields of an object that this program has written or checked. `None` for any other text.
     pub fn read(text: &'a (impl AsRef<[u8]> + ?Sized)) -> Option<JsonFields<'a>> {
         let text = simdutf8::basic::from_utf8(text.as_ref()).ok()?;
         let mut fields = JsonFields::default();
-        scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill::<false>(scanner))?;
+        scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill(scanner))?;
         Some(fields)
     }
 
-    /// Takes the fields of the object that comes next. `IS_REQUEST` says that the API defines all
-    /// its names.
-    fn fill<const IS_REQUEST: bool>(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
+    /// Takes the fields of the object that comes next.
+    fn fill(&mut self, scanner: &mut Scanner<'a>) -> Option<()> {
         scanner.object(|name, value| {
             match self.slot(&name[1..name.len() - 1]) {
                 Some(slot) => *slot = Some(value),
                 None if has_escape(name) => self.set_escaped(name, value),
-                None if IS_REQUEST => check_spelling(name),
-                None => {}
+                None => self.unknown = Some(name),
             }
             Some(())
         })
     }
 
     #[cold]
-    fn set_escaped(&mut self, name: &str, value: &'a str) {
+    fn set_escaped(&mut self, name: &'a str, value: &'a str) {
         // No known name has an unpaired surrogate.
-        if let Ok(Some(name)) = string(name)
-            && let Some(slot) = self.slot(&name)
-        {
-            *slot = Some(value);
+        match string(name).ok().flatten().and_then(|name| self.slot(&name)) {
+            Some(slot) => *slot = Some(value),
+            None => self.unknown = Some(name),
         }
     }
 
@@ -168,13 +202,6 @@ impl<'a> JsonFields<'a> {
     }
 }
 
-/// Not inlined, so that the loop over correct names stays as short as without it.
-#[cold]
-#[inline(never)]
-fn check_spelling(quoted_name: &str) {
-    spelling::check(quoted_name.trim_matches('"'));
-}
-
 /// Reads a list of at most `most` objects.
 fn read_objects<'a>(
     scanner: &mut Scanner<'a>,
@@ -186,7 +213,7 @@ fn read_objects<'a>(
             return None;
         }
         objects.push(JsonFields::default());
-        objects.last_mut()?.fill::<true>(scanner)
+        objects.last_mut()?.fill(scanner)
     })
 }
 
@@ -294,16 +321,6 @@ pub fn object(text: &str) -> Result<Option<JsonFields<'_>>, Code> {
         return Ok(None);
     }
     JsonFields::read(text).map(Some).ok_or(Code::InvalidJson)
-}
-
-/// [`object`] for a part of a request whose names the API defines.
-///
-/// # Errors
-/// The same.
-pub fn nested(text: &str) -> Result<Option<JsonFields<'_>>, Code> {
-    let mut fields = JsonFields::default();
-    let scanned = scan(text, WRITTEN_DEPTH_MAX, |scanner| fields.fill::<true>(scanner));
-    is_object(text).then(|| scanned.map(|()| fields).ok_or(Code::InvalidJson)).transpose()
 }
 
 pub fn is_object(text: &str) -> bool {

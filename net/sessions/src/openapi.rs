@@ -12,6 +12,7 @@ use crate::route::{Access, Row, segments};
 const REFUSALS: &[Code] = &[
     Code::MalformedRequest,
     Code::InvalidParameters,
+    Code::InvalidParameter,
     Code::Unauthorized,
     Code::ForbiddenScope,
     Code::ForbiddenOrigin,
@@ -55,11 +56,15 @@ macro_rules! schemas {
 /// Schemas by name, or operations by path.
 pub type Named = Map<String, Value>;
 
-/// What a table of routes does not say about an operation.
+/// What a table of routes does not say about an operation. [`RouteNames`](crate::names::RouteNames)
+/// are derived from it too.
 #[derive(Debug, Default)]
 pub struct Details {
-    parameters: Vec<Value>,
+    pub(crate) parameters: Vec<Value>,
     body: Option<Value>,
+    pub(crate) has_members_in_query: bool,
+    pub(crate) unread_parameters: Vec<&'static str>,
+    pub(crate) unread_members: &'static [&'static str],
     status: u16,
     content: Option<Value>,
     also: Vec<(u16, &'static str)>,
@@ -113,6 +118,34 @@ impl Details {
     pub fn body(self, schema: &str) -> Details {
         let content = content("application/json", &reference(schema));
         Details { body: Some(json!({"required": true, "content": content})), ..self }
+    }
+
+    /// The same, where the query may have the members that the body lacks.
+    pub fn body_or_query(self, schema: &str) -> Details {
+        Details { has_members_in_query: true, ..self.body(schema) }
+    }
+
+    /// Requires a body of one of these media types, which the client sends as it arises.
+    pub fn streamed_body(self, media: &[&str]) -> Details {
+        let bytes = json!({"schema": with(string(), "format", "binary")});
+        let content: Named = media.iter().map(|it| ((*it).to_owned(), bytes.clone())).collect();
+        Details { body: Some(json!({"required": true, "content": content})), ..self }
+    }
+
+    /// Accepts parameters that other parties' clients add, and that ask for nothing.
+    pub fn unread_parameters(mut self, names: &[&'static str]) -> Details {
+        self.unread_parameters.extend(names);
+        self
+    }
+
+    /// Accepts members of the body, whatever they contain.
+    pub fn unread_members(self, unread_members: &'static [&'static str]) -> Details {
+        Details { unread_members, ..self }
+    }
+
+    /// The schema of the body, if that is JSON.
+    pub(crate) fn json_body(&self) -> Option<&Value> {
+        self.body.as_ref()?["content"]["application/json"].get("schema")
     }
 
     /// Allows a body of any media type.
@@ -173,7 +206,8 @@ pub fn add_paths<O: Copy + Debug>(
         let of_session = if row.path.contains("{id}") { SESSION_REFUSALS } else { &[] };
         let (tag, of_id) = details.resource.unwrap_or((tag(row.path), of_session));
         let of_body = if details.body.is_some() { BODY_REFUSALS } else { &[] };
-        let codes = [REFUSALS, of_id, of_body, details.errors].concat();
+        let mut codes = [REFUSALS, of_id, of_body].concat();
+        codes.extend(details.errors.iter().filter(|code| !REFUSALS.contains(code)));
         let errors = refusals(if row.access == Access::Open { &[] } else { &codes });
         add_operation(paths, row, tag, details, errors);
     }
@@ -233,7 +267,10 @@ fn tag(path: &str) -> &'static str {
     let begins = |starts: &[&str]| starts.iter().any(|start| path.starts_with(start));
     if path.contains("/runs") {
         "Runs"
-    } else if ["/append", "/events", "/tail"].iter().any(|end| path.ends_with(end)) {
+    } else if ["/append", "/events", "/tail"]
+        .iter()
+        .any(|end| path.trim_end_matches('/').ends_with(end))
+    {
         "Events"
     } else if begins(&["/v1/sessions", "/v1/deletions", "/v1/changes"]) {
         "Sessions"

@@ -34,7 +34,7 @@ use model::limits::{
 use crate::events_page::{PageQuery, Place};
 use crate::identity::Identity;
 use crate::json::{
-    JsonFields, digits, given, integer, integer_from, is_empty, is_object, nested, string,
+    JsonFields, digits, given, integer, integer_from, is_empty, is_object, object, string,
 };
 use crate::view::View;
 
@@ -114,7 +114,7 @@ fn title(refusal: Code, json: &str) -> Result<Box<str>, Problem> {
 /// Who is said to have made a session: the named principal if it is a whole one, else the caller.
 fn creator(member: Option<&str>, identity: &Identity) -> Result<Principal, Problem> {
     let named = match member {
-        Some(json) => nested(json)?.unwrap_or_default(),
+        Some(json) => object(json)?.unwrap_or_default(),
         None => JsonFields::default(),
     };
     let part = |member: Option<&str>| -> Result<Option<Box<str>>, Code> {

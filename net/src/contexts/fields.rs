@@ -17,10 +17,7 @@ pub(super) fn of_input(input: &Input) -> Result<Fields<'_>, Code> {
     let text =
         std::str::from_utf8(body).ok().filter(|_| !too_deep(body)).ok_or(Code::InvalidJson)?;
     match Fields::of(text.trim_ascii_start())? {
-        Some(fields) => {
-            fields.check_spelling();
-            Ok(fields)
-        }
+        Some(fields) => Ok(fields),
         None if text.is_empty() || serde_json::from_str::<IgnoredAny>(text).is_ok() => {
             Ok(Fields::default())
         }

@@ -78,7 +78,6 @@ pub(super) async fn read<'a>(
     counter: Counter,
 ) -> Result<Message<'a>, Problem> {
     let fields = Fields::of(json)?.ok_or_else(|| rules.refuse("a message must be an object"))?;
-    fields.check_spelling();
     let role = fields.get("role").ok_or_else(|| rules.refuse("role is missing"))?;
     let role_name = string(role)?.ok_or_else(|| rules.refuse("role must be a string"))?;
     if rules.is_strict() && role_name.is_empty() {

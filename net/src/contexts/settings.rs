@@ -102,8 +102,6 @@ fn policy(json: &str) -> Result<Option<Policy>, Problem> {
             Fields::of(json)?.ok_or_else(|| invalid("policy.config must be an object"))?
         }
     };
-    fields.check_spelling();
-    config.check_spelling();
     let limit = match config.get("limit") {
         None => LIMIT_DEFAULT,
         Some(text) => {

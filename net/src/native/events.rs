@@ -18,6 +18,7 @@ use sessions::meters::Operation;
 use sessions::{Client, Input, event, input, life, render};
 
 use crate::native::Read;
+use crate::native::names::DECLARED;
 
 /// Sends the append at once. A future that held the input and the command would copy both.
 #[inline]
@@ -58,17 +59,23 @@ fn read(
 ) -> Result<(Call<Receipts>, Payloads), Problem> {
     let mut members = JsonFields::default();
     let events = input.fill_append(&mut members)?;
+    let (names, list) = (&*DECLARED, event::batched(&members));
+    if list.is_some() { &names.batch } else { &names.event }.check_fields(&members)?;
     let with = With {
         closes: event::closes(&members)?,
         run: event::run(&members)?,
         epoch: event::epoch(&members)?,
     };
     let identity = &client.caller.identity;
-    let Some(list) = event::batched(&members) else {
+    let Some(list) = list else {
         let parsed = event::append(session, &members, identity, with.run)?;
         return Ok((call::append(parsed.append, with), Payloads::One(parsed.payload_bytes)));
     };
     let events = if events.is_empty() { event::listed(list)? } else { events };
+    for (index, listed) in events.iter().enumerate() {
+        let within = |problem: Problem| problem.within(event::name_of_listed(index));
+        names.event.check_fields(listed).map_err(within)?;
+    }
     let parsed = event::batch(session, &members, &events, (identity, with.run))?;
     Ok((call::append_batch(parsed.batch, with), Payloads::Batch(parsed.payload_bytes)))
 }

@@ -2,12 +2,14 @@
 
 pub(crate) mod schemas;
 
-use model::limits::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
+use model::limits::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, TAIL_BATCH_MAX};
 use serde_json::{Value, json};
 use sessions::openapi::{
     boolean, count, described, from_to, integer, one_of, parameter, path_parameter, string, text,
     time, with,
 };
+
+use crate::native::pipe::PRODUCER_SEQ_MAX;
 
 pub(crate) fn list_parameters() -> Vec<Value> {
     let cursor =
@@ -33,9 +35,45 @@ pub(crate) fn list_parameters() -> Vec<Value> {
 pub(crate) fn deletion_parameters() -> Vec<Value> {
     let created_at =
         "The `created_at` of the session: a repetition never deletes a later one with the same id";
-    let forks =
-        "Whether its forks and their forks are deleted too, as far as the forks between them exist";
-    vec![parameter("created_at", created_at, &time()), parameter("forks", forks, &boolean())]
+    let forks = "Whether all its direct and indirect forks are deleted too; `all` means `true`";
+    vec![
+        parameter("created_at", created_at, &time()),
+        parameter("forks", forks, &one_of(&["false", "true", "all"])),
+    ]
+}
+
+/// What the query of a streamed append says about all its events.
+pub(crate) fn stream_parameters() -> Vec<Value> {
+    let producer = "Lets the server skip the stored events when the stream is sent again";
+    let first = "The producer's number of the first event; 1 if absent";
+    vec![
+        parameter("type", "The type of all events; each line is then a payload", &text()),
+        parameter("source", "The source of the events that have none", &text()),
+        parameter("producer_id", producer, &text()),
+        parameter("producer_seq", first, &from_to(1, PRODUCER_SEQ_MAX)),
+        parameter("run", "The run that the events belong to", &integer(1)),
+        parameter("close", "Whether the session takes no more events after these", &boolean()),
+        life(),
+    ]
+}
+
+/// The parameters of a tail that a WebSocket takes too.
+pub(crate) fn socket_parameters() -> Vec<Value> {
+    let batch_size = count("batch_size", "Events in a frame at most", 1, TAIL_BATCH_MAX.into(), 1);
+    vec![after(), last(0, u32::MAX.into()), batch_size, life()]
+}
+
+/// The further parameters of a tail of server-sent events.
+pub(crate) fn event_stream_parameters() -> Vec<Value> {
+    let cursors = "Whether a cursor without an event comes as the event `cursor`, which Firefox \
+                   and Safari need to resume";
+    let cursors = parameter("cursor_events", cursors, &boolean());
+    [types(), join(), view(), join_ignore(), last_event_id(), cursors].map(for_events_alone).into()
+}
+
+pub(crate) fn view() -> Value {
+    let description = "`payload` puts each event's payload in place of the event";
+    parameter("view", description, &one_of(&["payload"]))
 }
 
 /// The run in a path. Its worker knows the number; a client that stops it need not.
@@ -86,7 +124,7 @@ pub(crate) fn join() -> Value {
 }
 
 /// A parameter that a WebSocket does not take.
-pub(crate) fn for_events_alone(mut parameter: Value) -> Value {
+fn for_events_alone(mut parameter: Value) -> Value {
     if let Some(Value::String(description)) = parameter.get_mut("description") {
         description.push_str("; with server-sent events only");
     }

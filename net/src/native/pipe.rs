@@ -34,6 +34,7 @@ use sessions::view::RunEvent;
 use sessions::{Client, input, life, render, session};
 
 use crate::native::lines::{Format, Piece, Splitter, with_quote};
+use crate::native::names::DECLARED;
 
 /// The pause after which a silent worker is told at once that it shall stop. Until then it learns
 /// that from the answer to its next event.
@@ -58,7 +59,7 @@ pub(super) fn format(headers: &HeaderMap) -> Option<Format> {
 /// The most bytes of parts that are appended together, beside the bound on events.
 const JOINED_BYTES: usize = 64 * 1024;
 /// The largest first number of an upload. No upload can count from here beyond a `producer_seq`.
-const PRODUCER_SEQ_MAX: u64 = (1 << 53) - 1;
+pub(super) const PRODUCER_SEQ_MAX: u64 = (1 << 53) - 1;
 
 /// What the query says about all events.
 struct Options {
@@ -467,7 +468,9 @@ impl Upload<'_> {
             let kind = kind.or(named.as_deref()).or(Some("\"message\""));
             JsonFields { kind, payload: Some(payload), ..JsonFields::default() }
         } else {
-            JsonFields::parse(&piece.data)?
+            let members = JsonFields::parse(&piece.data)?;
+            DECLARED.event.check_fields(&members)?;
+            members
         };
         members.source = members.source.or(source.as_deref());
         let seq = self.options.preceding() + self.count + 1;

@@ -1,5 +1,7 @@
 //! The routes of the native API. A route is a row in the table, an arm in [`handle`] and an arm in
-//! [`details`]; its handler is in a file beside this one.
+//! [`details`], which declares its names; its handler is in a file beside this one.
+
+pub(crate) mod stream;
 
 use http::body::EVENT_FORM_BYTES_MAX;
 use http::headers::Summary;
@@ -8,15 +10,17 @@ use http::{Handled, Request};
 use model::command::SetHidden;
 use model::ending::Close;
 use model::error::Code;
-use model::limits::{PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, TAIL_BATCH_MAX};
-use sessions::openapi::{Details, count, from_to, one_of, parameter};
+use model::limits::{PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX};
+use sessions::openapi::{Details, count, from_to, parameter};
 use sessions::{Client, Input, Route};
 
 use crate::native::openapi::{
-    after, deletion_parameters, for_events_alone, join, join_ignore, last, last_event_id, life,
-    list_parameters, run, types,
+    after, deletion_parameters, event_stream_parameters, join, join_ignore, last, last_event_id,
+    life, list_parameters, run, socket_parameters, types, view,
 };
-use crate::native::{changes_stream, create, delete, events, pipe, runs, session, tail, token};
+use crate::native::{
+    changes_stream, create, delete, events, names, pipe, runs, session, tail, token,
+};
 use crate::operator::Operator;
 
 // Operation, method, path, access, action in the audit trail, summary. The most frequent first.
@@ -126,49 +130,55 @@ async fn page(client: &Client<'_>, route: &Route<Operation>, request: &Request) 
 
 /// Makes or changes a session.
 async fn change(client: &Client<'_>, route: &Route<Operation>, request: Request) -> Handled {
+    let input = names::input(client.connection, route.operation, request).await;
     if route.operation == Operation::CreateSession {
-        return create::session(client, Input::read(client.connection, request).await).await;
+        return create::session(client, input).await;
     }
     let session = route.session()?;
-    let input = Input::read(client.connection, request).await;
     match route.operation {
         Operation::HideSession | Operation::ShowSession => {
             let hidden = route.operation == Operation::HideSession;
             session::update(client, SetHidden { session, hidden, at: 0 }, input).await
         }
         Operation::CloseSession => session::update(client, Close { session, at: 0 }, input).await,
-        Operation::ChangeSessionByForm if input.as_ref().is_ok_and(|form| !form.says_patch()) => {
-            Err(Code::NotFound.into())
-        }
         _ => session::patch(client, session, input).await,
     }
 }
 
-/// The OpenAPI description of an operation.
-pub(crate) fn details(operation: Operation) -> Option<Details> {
+/// The [`details`] for the OpenAPI document. Its clients have no use for a form that names PATCH.
+pub(crate) fn described(operation: Operation) -> Option<Details> {
+    (operation != Operation::ChangeSessionByForm).then(|| details(operation))
+}
+
+/// What an operation takes and returns. It refuses every name that is not declared here.
+pub(super) fn details(operation: Operation) -> Details {
     use Operation as O;
+    /// What polyfills of `EventSource` add, and what keeps caches from answering.
+    const OF_POLYFILLS: &[&str] =
+        &["evs_buffer_size_limit", "evs_last_event_id", "evs_preamble", "r", "_"];
     const REPEATED: &str = "What an earlier request with this `idempotency_key` created";
     const NO_RUN: &str = "No run is active, or not this one";
-    const FORKS: &str = "Whether the events are redacted in all forks that have them";
+    const FORKS: &str =
+        "Whether the forks that show these events lose them too; required if there are any";
     const UPGRADED: &str =
         "The connection is a WebSocket from now on; each frame holds events as JSON";
-    const PAYLOADS: &str = "`payload` for payloads alone; with server-sent events only";
     let seq =
         |name, description, least| parameter(name, description, &from_to(least, i64::MAX as u64));
-    Some(match operation {
-        O::AppendEvents => Details::json("Appended").created().body("EventOrBatch").errors(&[
-            Code::InvalidEvent,
-            Code::InvalidMetadata,
-            Code::InvalidRefs,
-            Code::ExpectedSeqConflict,
-            Code::ProducerSeqConflict,
-            Code::ProducerReplayConflict,
-            Code::ProducerFenced,
-            Code::IdempotencyConflict,
-            Code::SessionClosed,
-            Code::RunEnded,
-        ]),
-        // Not `view`: clients that are generated from this description expect whole events.
+    match operation {
+        O::AppendEvents => {
+            Details::json("Appended").created().body_or_query("EventOrBatch").errors(&[
+                Code::InvalidEvent,
+                Code::InvalidMetadata,
+                Code::InvalidRefs,
+                Code::ExpectedSeqConflict,
+                Code::ProducerSeqConflict,
+                Code::ProducerReplayConflict,
+                Code::ProducerFenced,
+                Code::IdempotencyConflict,
+                Code::SessionClosed,
+                Code::RunEnded,
+            ])
+        }
         O::ReadEvents => Details::json("EventPage")
             .parameters([
                 after(),
@@ -184,6 +194,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
                     "Bytes of events at most, unless the page has only one",
                     &from_to(1, u32::MAX.into()),
                 ),
+                view(),
             ])
             .errors(&[
                 Code::InvalidCursor,
@@ -195,17 +206,8 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             ]),
         O::FollowSession => Details::events()
             .also(101, UPGRADED)
-            .parameters([
-                after(),
-                last(0, u32::MAX.into()),
-                count("batch_size", "Events in a frame at most", 1, TAIL_BATCH_MAX.into(), 1),
-                for_events_alone(types()),
-                for_events_alone(join()),
-                parameter("view", PAYLOADS, &one_of(&["payload"])),
-                life(),
-                for_events_alone(join_ignore()),
-                for_events_alone(last_event_id()),
-            ])
+            .parameters([socket_parameters(), event_stream_parameters()].concat())
+            .unread_parameters(OF_POLYFILLS)
             .errors(&[
                 Code::InvalidCursor,
                 Code::InvalidTailBatchSize,
@@ -213,8 +215,12 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
                 Code::InvalidWebsocketUpgrade,
                 Code::ResumeInvalidated,
             ]),
-        O::CreateSession => {
-            Details::json("Session").created().also(200, REPEATED).body("SessionInput").errors(&[
+        O::CreateSession => Details::json("Session")
+            .created()
+            .also(200, REPEATED)
+            .body_or_query("SessionInput")
+            .unread_members(&["creator_principal"])
+            .errors(&[
                 Code::InvalidEvent,
                 Code::InvalidSessionId,
                 Code::InvalidMetadata,
@@ -227,8 +233,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
                 Code::IdempotencyConflict,
                 Code::IdInUse,
                 Code::SessionStoreBackpressure,
-            ])
-        }
+            ]),
         O::ListSessions => Details::json("SessionPage").parameters(list_parameters()).errors(&[
             Code::InvalidLimit,
             Code::InvalidCursor,
@@ -237,15 +242,14 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             Code::ForbiddenTenant,
         ]),
         O::ReadSession => Details::json("Session"),
-        O::ChangeSession => Details::json("Session").body("SessionChange").errors(&[
+        O::ChangeSession => Details::json("Session").body_or_query("SessionChange").errors(&[
             Code::InvalidSession,
             Code::InvalidMetadata,
             Code::InvalidParameter,
             Code::ExpectedVersionConflict,
             Code::SessionStoreBackpressure,
         ]),
-        // A client has no use for the form that stands for another method.
-        O::ChangeSessionByForm => return None,
+        O::ChangeSessionByForm => details(O::ChangeSession).unread_members(&["_method"]),
         O::HideSession | O::ShowSession | O::CloseSession => {
             Details::json("Session").errors(&[Code::ClusterUpgrading, Code::SessionImporting])
         }
@@ -259,6 +263,7 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             .errors(&[
                 Code::InvalidParameter,
                 Code::ResumeInvalidated,
+                Code::ForksKeepText,
                 Code::SessionImporting,
                 Code::ClusterUpgrading,
             ]),
@@ -283,6 +288,9 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
                 join_ignore(),
                 last_event_id(),
             ])
+            .unread_parameters(OF_POLYFILLS)
+            // TanStack AI's `joinRun` adds the first two. The stream always has payloads alone.
+            .unread_parameters(&["offset", "runId", "view"])
             .errors(&[Code::InvalidCursor, Code::InvalidParameter, Code::ResumeInvalidated]),
         O::RenewRun => Details::json("RunRenewed").parameters([run(false)]).errors(&[
             Code::RunEnded,
@@ -293,16 +301,21 @@ pub(crate) fn details(operation: Operation) -> Option<Details> {
             .also(204, NO_RUN)
             .parameters([run(true)])
             .body("RunStopInput")
+            // TanStack AI sends these to its `cancelUrl`.
+            .unread_members(&["runId", "threadId"])
             .errors(&[Code::InvalidParameter]),
         O::EndRun => Details::json("RunEnded")
             .parameters([run(false)])
             .body("RunEndInput")
             .errors(&[Code::InvalidParameter, Code::RunEnded]),
-        O::FollowChanges => Details::events().errors(&[Code::ClusterUpgrading]),
+        O::FollowChanges => Details::events()
+            .unread_parameters(OF_POLYFILLS)
+            .unread_parameters(&["lastEventId"])
+            .errors(&[Code::ClusterUpgrading]),
         O::IssueToken => Details::json("IssuedToken").body("TokenRequest").errors(&[
             Code::InvalidIssueRequest,
             Code::ForbiddenTenant,
             Code::NotFound,
         ]),
-    })
+    }
 }

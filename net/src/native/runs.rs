@@ -23,8 +23,9 @@ use model::run::{
 };
 use runtime::rt;
 use sessions::json::{Fields, integer, is_object, object, string};
-use sessions::{Client, Input, Route, render, system};
+use sessions::{Client, Route, render, system};
 
+use crate::native::names;
 use crate::native::routes::Operation;
 
 /// The pause before a run is begun again whose beginning may have been lost.
@@ -73,10 +74,10 @@ pub(super) async fn change(
 ) -> Handled {
     let (session, operation) = (route.session()?, route.operation);
     let named = route.parameter().map(run).transpose()?.flatten();
-    let input = Input::read(client.connection, request).await?;
+    let input = names::input(client.connection, operation, request).await?;
     let fields = Fields::parse(input.body())?;
     let identity = &client.caller.identity;
-    let own = fields.get("metadata").filter(|_| operation == Operation::StartRun).unwrap_or("{}");
+    let own = fields.get("metadata").unwrap_or("{}");
     if !is_object(own) {
         return Err(Problem::field(Code::InvalidMetadata, "metadata", Some(own), "an object"));
     }

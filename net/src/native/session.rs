@@ -10,6 +10,7 @@ use model::expiry::Expiry;
 use model::ids::SessionId;
 use sessions::audit::{Action, Actor, Entry};
 use sessions::auth::callers::Pool;
+use sessions::deletion::bridge;
 use sessions::meters::Operation;
 use sessions::system::now;
 use sessions::{Client, audit, render, session};
@@ -29,6 +30,9 @@ pub(super) async fn patch(client: &Client<'_>, session: SessionId, input: Read) 
         let keys = session::removed_keys(&members).map_err(|problem| input.explain(problem))?;
         let patch = session::patch(session, &members, expiry.is_some() || !keys.is_empty());
         let patch = patch.map_err(|problem| input.explain(problem))?;
+        if expiry.flatten().is_some() {
+            bridge::before_expiry(client, &patch.session).await?;
+        }
         // An expiry deletes the session later, and no request is there to be logged then.
         let change = expiry
             .flatten()
@@ -52,14 +56,14 @@ fn expiry_entry(session: &SessionId, expiry: Expiry) -> Entry {
     }
 }
 
-/// Sends a change that takes no parameters. The body is ignored, but must be valid.
+/// Sends a change that takes no parameters.
 pub(super) async fn update(
     client: &Client<'_>,
     change: impl IntoCall<Reply = Box<SessionRow>>,
     input: Read,
 ) -> Handled {
-    let outcome = match input.and_then(|input| input.members().map(drop)) {
-        Ok(()) => row(client, change).await,
+    let outcome = match input {
+        Ok(_) => row(client, change).await,
         Err(problem) => Err(problem),
     };
     client.meters().ingested(Operation::UpdateSession, &outcome);

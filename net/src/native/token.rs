@@ -5,10 +5,13 @@ use http::{Handled, Request, reply};
 use hyper::StatusCode;
 use sessions::audit::Actor;
 use sessions::system::require_clock;
-use sessions::{Client, Input, audit};
+use sessions::{Client, audit};
+
+use crate::native::names;
+use crate::native::routes::Operation;
 
 pub(super) async fn issue(client: &Client<'_>, request: Request) -> Handled {
-    let input = Input::read(client.connection, request).await?;
+    let input = names::input(client.connection, Operation::IssueToken, request).await?;
     require_clock(&client.shared.gateway)?;
     let issued = client.shared.gate.issue(&client.caller, input.body());
     audit::token_issued(Actor::of(client), &issued);

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use http::spelling;
 use model::json::{Json, JsonObject, quoted};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -147,7 +146,5 @@ impl Format {
 
 /// The members of a join's payload. A payload that is not an object has none.
 pub(crate) fn join_members(payload: &str) -> JsonObject<'_> {
-    let members = Json::parse(payload).ok().and_then(Json::as_object).unwrap_or_default();
-    members.keys().for_each(|name| spelling::check(name));
-    members
+    Json::parse(payload).ok().and_then(Json::as_object).unwrap_or_default()
 }

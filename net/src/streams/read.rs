@@ -65,7 +65,7 @@ impl Query {
                     }
                 }
                 "cursor" => read.cursor = Some(value.into_owned()),
-                _ => http::spelling::check(name),
+                _ => {}
             }
         }
         if read.live != Live::No && read.offset.is_none() {

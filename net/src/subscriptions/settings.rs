@@ -1,6 +1,5 @@
 //! Reads what clients say about a subscription.
 
-use http::spelling;
 use model::ids::SessionId;
 use model::intent::is_private;
 use model::json::{Json, JsonObject};
@@ -25,10 +24,8 @@ pub(super) fn object(body: &[u8]) -> Result<JsonObject<'_>, Refusal> {
     if body.is_empty() {
         return Ok(JsonObject::new());
     }
-    let members = Json::parse_strict(body)
-        .map_err(|error| invalid(format!("the body is no JSON object: {error}")))?;
-    members.keys().for_each(|name| spelling::check(name));
-    Ok(members)
+    Json::parse_strict(body)
+        .map_err(|error| invalid(format!("the body is no JSON object: {error}")))
 }
 
 pub(super) fn invalid(why: impl Into<String>) -> Refusal {

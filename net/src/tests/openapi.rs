@@ -36,33 +36,6 @@ fn clients_can_be_generated_from_each_description() {
     }
 }
 
-#[test]
-fn the_check_of_spellings_knows_every_name_of_a_request() {
-    for document in ROUTES.iter().filter_map(|row| description(row.operation)) {
-        let document: Value = serde_json::from_slice(&document).expect("it is JSON");
-        let mut names = BTreeSet::new();
-        walk(&document["paths"], "", &mut |place, value| {
-            if value["in"] == "query" {
-                names.extend(value["name"].as_str().map(str::to_owned));
-            } else if place.ends_with("/requestBody") {
-                add_member_names(&document, value, &mut names);
-            }
-        });
-        // The example of a filter by metadata has a dot.
-        names.retain(|name| !name.contains('.') && !http::spelling::is_known(name));
-        assert_eq!(names, BTreeSet::new(), "add them in `spelling.rs`");
-    }
-}
-
-fn add_member_names(document: &Value, schema: &Value, names: &mut BTreeSet<String>) {
-    walk(schema, "", &mut |_, value| {
-        names.extend(value["properties"].as_object().into_iter().flat_map(|it| it.keys().cloned()));
-        if let Some(reference) = value["$ref"].as_str() {
-            add_member_names(document, document.pointer(&reference[1..]).unwrap(), names);
-        }
-    });
-}
-
 /// Checks for what client generators for Go, TypeScript, Java and others cannot handle.
 fn check_for_generators(document: &Value) {
     let schemas = document["components"]["schemas"].as_object().expect("there are schemas");
@@ -151,7 +124,8 @@ fn readers_find_the_newest_events_in_the_description() {
             "join",
             "created_at",
             "join_ignore",
-            "max_bytes"
+            "max_bytes",
+            "view"
         ]
     );
     assert_eq!(
@@ -161,12 +135,13 @@ fn readers_find_the_newest_events_in_the_description() {
             "cursor",
             "last",
             "batch_size",
+            "created_at",
             "types",
             "join",
             "view",
-            "created_at",
             "join_ignore",
-            "lastEventId"
+            "lastEventId",
+            "cursor_events"
         ]
     );
     let page = &document["components"]["schemas"]["EventPage"]["properties"];

@@ -78,6 +78,7 @@ fn each_document_has_exactly_the_routes_of_its_tables() {
         [Own::OpenAiDescription, Own::StreamsDescription, Own::SubscriptionsDescription];
     let main = [
         listed(native::routes::ROUTES, &[Operation::ChangeSessionByForm]),
+        listed(native::routes::stream::ROUTES, &[]),
         listed(contexts::routes::ROUTES, &[contexts::routes::Operation::FollowContext]),
         listed(operator::routes::ROUTES, &[Page, PageFile, Demo, DemoFile]),
         listed(router::ROUTES, &[Own::Script, openai, streams, subscriptions]),

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use http::{Problem, spelling};
+use http::Problem;
 use model::claims::Scope;
 use model::command::Principal;
 use model::config::{AuthMode, TokenSettings};
@@ -138,7 +138,6 @@ impl Signer {
             .map_err(|_| Problem::because(Code::InvalidJson, "it must be a JSON object"))?;
         let principal = body.get("principal").and_then(|principal| principal.as_object());
         let principal = principal.ok_or_else(|| invalid("`principal` must be an object"))?;
-        body.keys().chain(principal.keys()).for_each(|name| spelling::check(name));
         let text = |name: &str| {
             let text =
                 principal.get(name).and_then(|text| text.as_str()).filter(|text| !text.is_empty());

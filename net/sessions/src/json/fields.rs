@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 
+use http::Problem;
 use http::body::unmarked;
-use http::{Problem, spelling};
 use model::error::Code;
 use serde_json::Value;
 
-use super::{JsonFields, all, given, is_object, string};
+use super::{all, given, is_object, parse_with, string};
 
 /// The fields of a JSON object, in their order.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ impl<'a> Fields<'a> {
     /// # Errors
     /// `InvalidJson`, with the cause and its position.
     pub fn parse(body: &'a [u8]) -> Result<Fields<'a>, Problem> {
-        JsonFields::parse(body)?;
+        parse_with(body, |scanner| scanner.object(|_, _| Some(())))?;
         let text = std::str::from_utf8(unmarked(body)).expect("it was parsed");
         Ok(Fields::of(text.trim_ascii_start())?.unwrap_or_default())
     }
@@ -30,11 +30,6 @@ impl<'a> Fields<'a> {
     /// `InvalidJson` if it is not valid.
     pub fn of(text: &'a str) -> Result<Option<Fields<'a>>, Code> {
         if is_object(text) { all(text).map(Fields).map(Some) } else { Ok(None) }
-    }
-
-    /// Warns of misspelled names. [`Fields::parse`] does that by itself.
-    pub fn check_spelling(&self) {
-        self.0.iter().for_each(|(name, _)| spelling::check(name));
     }
 
     pub fn is_empty(&self) -> bool {

@@ -6,7 +6,7 @@ use model::command::Principal;
 use model::error::Code;
 
 use crate::identity::Identity;
-use crate::json::{given, nested, string};
+use crate::json::{given, object, string};
 
 /// The owner that a request names. Its tenant is that of `creator`, unless it names one.
 ///
@@ -25,7 +25,7 @@ pub(super) fn owner(
         text.map(Box::from).ok_or_else(|| Problem::field(Code::InvalidParameter, name, json, rule))
     };
     let rule = "an object with `type` and `id`";
-    let named = nested(json)?.ok_or_else(|| wrong("owner", Some(json), rule))?;
+    let named = object(json)?.ok_or_else(|| wrong("owner", Some(json), rule))?;
     let kind = text("owner.type", named.kind, KINDS)?;
     if !matches!(&*kind, "user" | "agent" | "service") {
         return Err(wrong("owner.type", named.kind, KINDS));

@@ -172,6 +172,15 @@ pub(crate) fn all() -> Named {
             "events?": list(&reference("Receipt")),
             "stop?": described(boolean(), "The worker of the run was asked to stop"),
         }
+        StreamAppended {
+            "events": described(integer(0), "How many of this upload's events are stored"),
+            "first_seq?": integer(1),
+            "last_seq?": seq,
+            "producer_seq?": integer(1),
+            "streamed_ms?": described(integer(0), "The time from the first byte to the last"),
+            "after_done?": described(string(), "The start of what followed `[DONE]`"),
+            "stop?": described(boolean(), "The worker of the run was asked to stop"),
+        }
         Event {
             "seq": seq,
             "first_seq?": integer(1),

@@ -301,7 +301,9 @@ fn tails_that_wake_together_get_their_events_on_a_silent_connection() {
         }
         assert_eq!(writer.call("DELETE", "/v1/sessions/s", "").await.0, StatusCode::OK);
         for tail in tails {
-            assert!(whole(tail.body).await.ends_with(b"\"session_deleted\"}\n\n"));
+            let rest = String::from_utf8(whole(tail.body).await.to_vec()).unwrap();
+            let last_data = rest.lines().rfind(|line| line.starts_with("data:"));
+            assert!(last_data.unwrap().ends_with("\"session_deleted\"}"), "{rest}");
         }
     });
 }

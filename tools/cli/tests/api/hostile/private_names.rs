@@ -28,7 +28,7 @@ fn a_token_and_a_request_for_one_are_refused() {
 
     let token = issuer.token("acme", &json!({}));
     let request = Request::post("/v1/auth/issue").json_text(nested_texts(TEXTS));
-    server.api().call(&with(&token, request)).refused(400, "invalid_issue_request");
+    server.api().call(&with(&token, request)).refused(400, "invalid_json");
     assert_lives(&server);
 }
 

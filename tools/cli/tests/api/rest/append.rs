@@ -135,7 +135,7 @@ fn b03_a_body_that_lacks_something_is_refused_before_the_session_is_looked_for()
         body.as_object_mut().expect("an object").remove(member);
         api.append(&id, &body).refused(400, "invalid_event");
     }
-    for body in [json!({}), json!({"other": 1})] {
+    for body in [json!({}), json!({"source": "a"})] {
         api.append(&id, &body).refused(400, "invalid_event");
     }
     api.append("no-such-session", &example(&json!({}))).refused(404, "session_not_found");

@@ -15,7 +15,7 @@ fn b06_a_preflight_is_handled_before_anything_else() {
     let routes = ["/v1/sessions", "/v1/sessions/none", "/v1/sessions/none/append", "/v1/else"];
     for route in routes {
         let request = Request::new("OPTIONS", route)
-            .header("origin", "https://app.example")
+            .header("origin", "http://localhost:3000")
             .header("access-control-request-method", "PATCH")
             .header("access-control-request-headers", "authorization, x-own-header");
         let response = api.call(&request);
@@ -49,7 +49,7 @@ fn b06_every_response_is_readable_from_any_origin() {
         Request::get(&format!("/v1/sessions/{id}/tail")),
     ];
     for request in requests {
-        let response = api.call(&request.clone().header("origin", "https://app.example"));
+        let response = api.call(&request.clone().header("origin", "http://localhost:3000"));
         response.is_readable_from_any_origin();
         let exposed = response.header("access-control-expose-headers");
         assert_eq!(exposed, Some("*"), "{request:?}");
@@ -205,9 +205,8 @@ fn parameters_come_from_body_query_and_path() {
     assert_eq!(row["id"], other, "the body wins over the query");
     let mut body = loose("whither");
     body["id"] = json!(other);
-    api.append(&id, &body).expect(201);
-    assert_eq!(api.events(&id).len(), 1, "the path wins over the body");
-    assert_eq!(api.events(&other).len(), 0);
+    api.append(&id, &body).refused(400, "invalid_parameter");
+    assert_eq!([&id, &other].map(|id| api.events(id).len()), [0, 0], "only the path has an id");
 }
 
 #[test]

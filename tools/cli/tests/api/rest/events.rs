@@ -74,11 +74,12 @@ fn what_a_page_does_not_understand_is_refused() {
         ("limit=-1", "invalid_limit"),
         ("limit=x", "invalid_limit"),
         ("limit=", "invalid_limit"),
+        ("x=y", "invalid_parameter"),
     ];
     for (query, code) in bad {
         api.get(&format!("/v1/sessions/{id}/events?{query}")).refused(400, code);
     }
-    for (query, expected) in [("cursor=1", 1), ("cursor=%2B1", 1), ("limit=1", 1), ("x=y", 2)] {
+    for (query, expected) in [("cursor=1", 1), ("cursor=%2B1", 1), ("limit=1", 1)] {
         let page = api.get(&format!("/v1/sessions/{id}/events?{query}")).expect(200);
         assert_eq!(seqs(&page).len(), expected, "{query}");
     }

@@ -144,7 +144,7 @@ fn b02_archived_sessions_are_hidden_by_default() {
 }
 
 #[test]
-fn invalid_list_parameters_are_refused_and_unknown_ones_skipped() {
+fn invalid_list_parameters_are_refused() {
     let server = Server::shared();
     let api = server.api();
     let cases = [
@@ -170,10 +170,11 @@ fn invalid_list_parameters_are_refused_and_unknown_ones_skipped() {
         ("metadata.user[name]=1", "invalid_metadata"),
         ("metadata[user=1", "invalid_metadata"),
         ("metadata[user]s=1", "invalid_metadata"),
-        ("metadata%255Buser%255D=1", "invalid_metadata"),
-        ("Metadata.user=1", "invalid_metadata"),
-        ("metadata_user=1", "invalid_metadata"),
-        ("metadata.user=1&metadata.user=2", "invalid_metadata"),
+        ("metadata%255Buser%255D=1", "invalid_parameter"),
+        ("Metadata.user=1", "invalid_parameter"),
+        ("metadata_user=1", "invalid_parameter"),
+        ("metadata.user=1&metadata.user=2", "invalid_parameter"),
+        ("metadata.a=1&metadata.a=2", "invalid_metadata"),
         ("metadata[user]=1&metadata[user]=2", "invalid_metadata"),
         ("metadata.user[]=1&metadata.user=2", "invalid_metadata"),
         ("metadata=x&metadata[user]=1", "invalid_metadata"),
@@ -181,7 +182,7 @@ fn invalid_list_parameters_are_refused_and_unknown_ones_skipped() {
     for (query, code) in cases {
         api.get(&format!("/v1/sessions?{query}")).refused(400, code);
     }
-    for fine in ["limit=1", "limit=1000", "limit=10", "limit=%2B10", "unknown=1", "metadata.a=b"] {
+    for fine in ["limit=1", "limit=1000", "limit=10", "limit=%2B10", "metadata.a=b"] {
         api.get(&format!("/v1/sessions?{fine}")).expect(200);
     }
 }

@@ -112,7 +112,7 @@ const CREATE: &[(&str, &str, Option<&str>)] = &[
 const PATCH: &[(&str, Option<&str>)] = &[
     ("{}", Some("invalid_session")),
     ("[]", Some("invalid_json")),
-    ("{\"other\":1}", Some("invalid_session")),
+    ("{\"other\":1}", Some("invalid_parameter")),
     ("{\"expected_version\":1}", Some("invalid_session")),
     ("{\"title\":5}", Some("invalid_session")),
     ("{\"title\":[]}", Some("invalid_session")),

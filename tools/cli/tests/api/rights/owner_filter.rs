@@ -54,8 +54,11 @@ fn the_filter_only_narrows_a_tokens_reach() {
         let listed = |(owner, _)| ids(&list(&token, &format!("owner={owner}")).expect(200));
         assert_eq!(owners.map(listed), expected);
     }
-    for rest in ["", "=", "=ann", "=user:", "=admin:a", "[id]=a", ".id=a", "=user:a&owner=user:b"] {
+    for rest in ["", "=", "=ann", "=user:", "=admin:a", "[id]=a"] {
         list(&deployment.backend, &format!("owner{rest}")).refused(400, "invalid_list_query");
+    }
+    for query in ["owner.id=a", "owner=user:a&owner=user:b"] {
+        list(&deployment.backend, query).refused(400, "invalid_parameter");
     }
 }
 

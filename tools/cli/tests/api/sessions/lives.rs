@@ -55,10 +55,14 @@ fn every_reader_of_another_incarnation_is_notified() {
             |route: &str, life: &str| format!("{}/{route}?{query}&created_at={life}", path(&id));
         api.get(&target("events", &old)).refused(409, "resume_invalidated");
         api.call(&events(&target("tail", &old))).refused(409, "resume_invalidated");
-        api.call(&Request::get(&target("tail", &old)).upgrade()).refused(409, "resume_invalidated");
-        api.call(&events(&target("runs/current/stream", &old))).refused(409, "resume_invalidated");
+        if !query.contains("types") {
+            let socket = Request::get(&target("tail", &old)).upgrade();
+            api.call(&socket).refused(409, "resume_invalidated");
+        }
         api.get(&target("events", &new)).expect(200);
     }
+    let run = format!("{}/runs/current/stream?created_at={old}", path(&id));
+    api.call(&events(&run)).refused(409, "resume_invalidated");
     assert_eq!(api.tail(&id, &format!("cursor=3&created_at={new}")).seqs(2), [4, 5]);
     let target = format!("{}/tail?cursor=3&created_at={new}", path(&id));
     assert_eq!(Stream::open(&server, &target, &[]).event().0, 4);

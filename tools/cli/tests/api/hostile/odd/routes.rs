@@ -23,9 +23,6 @@ const DOCUMENTS: [&str; 4] = [
     "/openapi/streams.json",
     "/openapi/subscriptions.json",
 ];
-/// Those of a streamed append, which the documents lack.
-const UPLOAD_PARAMETERS: [&str; 6] =
-    ["run", "producer_id", "producer_seq", "close", "type", "source"];
 /// How long the test waits for a long poll, which may rightly stay silent.
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
@@ -170,11 +167,9 @@ fn request(
         }
     }
     if dice.permille(400) {
-        target += &odd_pair(dice, "a");
-    }
-    let is_upload = path.ends_with("/append") && dice.permille(300);
-    if is_upload {
-        target += &format!("&{}={}", dice.pick(&UPLOAD_PARAMETERS), escaped(&values::text(dice)));
+        // The sessions API refuses the first name at once, and some of its routes read the second.
+        let name = dice.pick(&["a", "metadata"]);
+        target += &odd_pair(dice, name);
     }
 
     let mut request = Request::new(method, &target);
@@ -189,7 +184,10 @@ fn request(
         };
     }
     let content = &operation["requestBody"]["content"];
-    let body = schemas.fill(dice, "", &content["application/json"]["schema"]);
+    let is_upload = content.get("text/event-stream").is_some();
+    let line = json!({"$ref": "#/components/schemas/EventInput"});
+    let schema = if is_upload { &line } else { &content["application/json"]["schema"] };
+    let body = schemas.fill(dice, "", schema);
     if is_upload {
         let (kind, prefix) =
             dice.pick(&[("application/x-ndjson", ""), ("text/event-stream", "data: ")]);

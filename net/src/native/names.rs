@@ -1,0 +1,118 @@
+//! Refuses the parameters, members and headers that a route would not obey.
+
+use std::sync::LazyLock;
+
+use http::headers::{IDEMPOTENCY_KEY, Summary};
+use http::{Connection, Problem, Request, sse};
+use hyper::Method;
+use hyper::header::{IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, UPGRADE};
+use model::error::Code;
+use sessions::Input;
+use sessions::names::{Names, RouteNames};
+use sessions::openapi::Details;
+
+use crate::native::openapi::{schemas, socket_parameters};
+use crate::native::routes::{self, Operation, ROUTES};
+use crate::native::{Read, pipe};
+
+/// What the routes declare.
+pub(super) static DECLARED: LazyLock<Declared> = LazyLock::new(|| {
+    let schemas = schemas::all();
+    let route = |details| RouteNames::of(&details, &schemas);
+    let object = |name| Names::of_schema(&schemas[name], &schemas).expect("it has members");
+    Declared {
+        routes: ROUTES.iter().map(|row| route(routes::details(row.operation))).collect(),
+        stream: route(routes::stream::details()),
+        socket: route(Details::empty(101).parameters(socket_parameters())),
+        event: object("EventInput"),
+        batch: object("EventBatch"),
+    }
+});
+
+pub(super) struct Declared {
+    /// By operation.
+    routes: Vec<RouteNames>,
+    /// Of an append whose body is a stream.
+    stream: RouteNames,
+    /// Of a tail that is a WebSocket.
+    socket: RouteNames,
+    pub(super) event: Names,
+    pub(super) batch: Names,
+}
+
+/// Whether there is anything for [`check`]. Most appends have nothing.
+#[inline]
+pub(super) fn needs_check(request: &Request, summary: Summary) -> bool {
+    summary.has_condition || request.uri().query().is_some()
+}
+
+/// Checks the headers and the query.
+pub(super) fn check(
+    operation: Operation,
+    request: &Request,
+    summary: Summary,
+) -> Result<(), Problem> {
+    if summary.has_condition {
+        check_headers(request)?;
+    }
+
+    let headers = request.headers();
+    let names = match operation {
+        Operation::AppendEvents if pipe::format(headers).is_some() => &DECLARED.stream,
+        Operation::FollowSession if headers.contains_key(UPGRADE) && !sse::is_wanted(headers) => {
+            &DECLARED.socket
+        }
+        _ => &DECLARED.routes[operation as usize],
+    };
+    names.query.check_query(request.uri().query().unwrap_or_default())
+}
+
+/// Reads and checks a body.
+pub(super) async fn input(connection: &Connection, operation: Operation, request: Request) -> Read {
+    let input = Input::read(connection, request).await?;
+    if operation == Operation::ChangeSessionByForm && !input.says_patch() {
+        return Err(Code::NotFound.into());
+    }
+    DECLARED.routes[operation as usize].body.check_body(input.body())?;
+    Ok(input)
+}
+
+/// Whether a request has a body that its handler would not read.
+#[inline]
+pub(super) fn has_unread_body(request: &Request) -> bool {
+    matches!(*request.method(), Method::GET | Method::HEAD | Method::DELETE)
+        && !request.body().is_done()
+}
+
+/// Takes such a body from its request, and checks that it says nothing.
+pub(super) async fn check_unread_body(
+    connection: &Connection,
+    operation: Operation,
+    request: &mut Request,
+) -> Result<(), Problem> {
+    let mut taken = Request::new(std::mem::take(request.body_mut()));
+    taken.headers_mut().clone_from(request.headers());
+    input(connection, operation, taken).await.map(drop)
+}
+
+#[cold]
+fn check_headers(request: &Request) -> Result<(), Problem> {
+    const CONDITIONS: &str = "use `expected_seq`, `expected_version` or `created_at`";
+    let mut refused = vec![
+        (IDEMPOTENCY_KEY, "Idempotency-Key", "use the member `idempotency_key`"),
+        (IF_MATCH, "If-Match", CONDITIONS),
+    ];
+    // Caches add these to reads, for which a whole response is always right.
+    if !request.method().is_safe() {
+        refused.push((IF_NONE_MATCH, "If-None-Match", CONDITIONS));
+        refused.push((IF_UNMODIFIED_SINCE, "If-Unmodified-Since", CONDITIONS));
+    }
+
+    match refused.into_iter().find(|(header, ..)| request.headers().contains_key(header)) {
+        Some((_, name, advice)) => {
+            let cause = format_args!("the header `{name}` has no effect here; {advice}");
+            Err(Problem::because(Code::InvalidParameter, cause))
+        }
+        None => Ok(()),
+    }
+}

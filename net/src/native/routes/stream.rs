@@ -1,0 +1,31 @@
+//! The description of an append whose body is a stream.
+//!
+//! The content type selects it, and the router does not know this row. OpenAPI has one operation
+//! for each path and method, so this path ends in a slash, which the router ignores.
+
+use model::error::Code;
+use sessions::openapi::Details;
+
+use crate::native::openapi::stream_parameters;
+
+sessions::routes! {
+    AppendStream POST "/v1/sessions/{id}/append/" Append SessionAppend
+        "Append the events of a stream as they arrive";
+}
+
+pub(crate) fn details() -> Details {
+    Details::json("StreamAppended")
+        .streamed_body(&["application/x-ndjson", "application/jsonl", "text/event-stream"])
+        .parameters(stream_parameters())
+        .errors(&[
+            Code::InvalidEvent,
+            Code::InvalidMetadata,
+            Code::InvalidRefs,
+            Code::ProducerSeqConflict,
+            Code::ProducerReplayConflict,
+            Code::ProducerFenced,
+            Code::ResumeInvalidated,
+            Code::SessionClosed,
+            Code::RunEnded,
+        ])
+}
