@@ -154,6 +154,8 @@ impl Server {
             .env(config::BIND.name, address.socket.ip().to_string())
             .env(config::AUTH_MODE.name, "none")
             .env(config::LOG_LEVEL.name, "warn")
+            // Otherwise only root could read its `/proc/PID/io`, or attach a profiler.
+            .env(config::CORE_DUMPS.name, "true")
             .envs(environment.iter().map(|(name, value)| (name, value)));
         let process = Process::start(&mut command, dir)?;
         Ok(Server { process, address, start_time: Duration::ZERO })

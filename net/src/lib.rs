@@ -36,7 +36,7 @@ use std::{fmt, io};
 
 use contexts::Contexts;
 use http::server::Server;
-use model::config::ContextSettings;
+use model::config::{AllowedOrigins, ContextSettings};
 use model::limits::shares::Bound;
 use node::Gateway;
 use openai::ItemIndexes;
@@ -81,8 +81,9 @@ pub struct ListenerConfig {
     pub connections_max: usize,
     /// Idle timeout: how long a connection may stay open without a request.
     pub idle: Duration,
-    /// Whether only programs and web pages on this machine are served.
+    /// Whether clients must call the server by a name of their own machine.
     pub local_only: bool,
+    pub allowed_origins: AllowedOrigins,
     /// Drain timeout: how long a stop waits for requests in progress and for tail clients to close
     /// their connection.
     pub drain: Duration,
@@ -217,6 +218,7 @@ fn router(gateway: &Gateway, config: &ListenerConfig) -> Router {
         ops: Ops { shared: Rc::clone(&shared), operator, exposition, serves_demo: *local_only },
         has_ops_listener: config.ops_listen.is_some(),
         local_only: *local_only,
+        allowed_origins: config.allowed_origins.clone(),
         shared,
     }
 }

@@ -13,6 +13,7 @@ use http::reply::Content;
 use http::server::{Listener, Server};
 use http::{Connection, Handled, Handler, Problem, Reply, Request, origin, reply, sse};
 use hyper::{Method, StatusCode};
+use model::config::{ALLOWED_ORIGINS, AllowedOrigins};
 use model::context::Kind;
 use model::error::Code;
 use model::ids::SessionId;
@@ -46,8 +47,9 @@ pub(crate) struct Router {
     pub(crate) ops: Ops,
     /// Whether health checks and metrics have a listener of their own.
     pub(crate) has_ops_listener: bool,
-    /// Whether only programs and web pages on this machine are served.
+    /// Whether clients must call the server by a name of their own machine.
     pub(crate) local_only: bool,
+    pub(crate) allowed_origins: AllowedOrigins,
 }
 
 /// What serves a request: a route, or an API with a prefix, which searches its own table.
@@ -136,13 +138,15 @@ impl Handler for Router {
         let is_read =
             method == Method::GET && !matches!(found, Ok(Found::Own(_) | Found::Operator(_)));
         let mut content = Content::Any;
-        let handled = if method == Method::OPTIONS {
+        let handled = if self.is_foreign(&request) {
+            Err(self.refuse_foreign(connection, &request))
+        } else if method == Method::OPTIONS {
             Ok(reply::preflight(request.headers()))
         } else if connection.link.is_abandoned() {
             let cause = "the client closed its connection while the node was paused";
             Err(Problem::because(Code::RequestTimeout, cause))
-        } else if let Err(problem) = self.check_host(connection, &request, summary) {
-            Err(problem)
+        } else if !summary.names_one_host {
+            Err(Problem::because(Code::MalformedRequest, "it must have one host header"))
         } else if let (Ok(Found::Native(route)), Listener::Public) = (&found, connection.listener) {
             let operator = self.ops.operator.as_ref();
             match self.client(connection, &request, false).await {
@@ -210,23 +214,28 @@ impl Router {
         Box::pin(Traced::new(trace, self.respond(connection, request)))
     }
 
+    /// Whether a request comes from a web page that must not use this server.
     #[inline(always)]
-    fn check_host(
-        &self,
-        connection: &Connection,
-        request: &Request,
-        summary: Summary,
-    ) -> Result<(), Problem> {
-        if self.local_only && !origin::is_local(request.headers()) {
-            audit::rejected(connection, Code::ForbiddenOrigin, || audit_entry(request));
-            let advice = "`dev` and `demo` accept only a local `host` and `origin`; \
-                          for clients in other containers or on other machines, run `starcite serve`";
-            return Err(Problem::because(Code::ForbiddenOrigin, advice));
-        }
-        if !summary.names_one_host {
-            return Err(Problem::because(Code::MalformedRequest, "it must have one host header"));
-        }
-        Ok(())
+    fn is_foreign(&self, request: &Request) -> bool {
+        let headers = request.headers();
+        let has_allowed_origin = match &self.allowed_origins {
+            AllowedOrigins::Any => true,
+            AllowedOrigins::LocalAnd(further) => origin::has_allowed_origin(headers, further),
+        };
+        !has_allowed_origin || (self.local_only && !origin::has_local_host(headers))
+    }
+
+    #[cold]
+    fn refuse_foreign(&self, connection: &Connection, request: &Request) -> Problem {
+        audit::rejected(connection, Code::ForbiddenOrigin, || audit_entry(request));
+        let advice = if self.local_only {
+            "`dev` and `demo` accept only a local `host` and `origin`; \
+             for clients in other containers or on other machines, run `starcite serve`"
+                .to_owned()
+        } else {
+            format!("add the page's origin to {}, or switch tokens on", ALLOWED_ORIGINS.name)
+        };
+        Problem::because(Code::ForbiddenOrigin, advice)
     }
 
     /// Serves all but the clients' requests to the native API.

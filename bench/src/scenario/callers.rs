@@ -84,6 +84,8 @@ fn case(
 ) -> Result<(Outcome, f64), String> {
     let mut settings = credentials.issuer_settings().to_vec();
     settings.push((config::CORES.name, "1".to_owned()));
+    // The careless user's lists cost most where they cover its whole tenant.
+    settings.push((config::AUTH_JWT_REACH.name, "tenant".to_owned()));
     settings.extend(kind.and_then(careless::setting).map(|(name, value)| (name, value.to_owned())));
     let scratch = Scratch::new(dir)?;
     let server = Server::start_with(program, scratch.path(), &settings)?;

@@ -19,9 +19,8 @@ pub struct ClaimSettings {
     /// The principal type of every `sub`: `user`, `agent` or `service`. `None` if each `sub` begins
     /// with its type.
     pub principal: Option<&'static str>,
-    /// Which sessions the issuer's users and agents reach; `None` if it is not set, which means
-    /// [`Reach::Tenant`].
-    pub reach: Option<Reach>,
+    /// Which sessions the issuer's users and agents reach.
+    pub reach: Reach,
 }
 
 /// Which sessions the users and agents of an issuer reach. Services reach their whole tenant.
@@ -67,7 +66,7 @@ impl Default for ClaimSettings {
             audience: AUDIENCE.into(),
             session: Some(SESSION.into()),
             principal: None,
-            reach: None,
+            reach: Reach::Own,
         }
     }
 }

@@ -4,16 +4,19 @@
 mod archive;
 mod auth;
 mod cluster;
+mod conflicts;
 mod contexts;
 mod database;
 mod legacy;
 mod memory;
 mod near_miss;
+mod origins;
 mod parse;
 mod rates;
 mod s3_credentials;
 mod service_url;
 mod tls;
+mod unknown;
 mod variables;
 mod webhooks;
 
@@ -35,11 +38,12 @@ pub use auth::{AuthMode, JwtSettings, TokenSettings};
 pub use cluster::{ClusterConfig, Discovery, Host, NODES_MAX, NodeEntry, Secret, Unnamed};
 pub use contexts::{ContextSettings, Estimator};
 pub use database::{
-    Authorities, ChannelBinding, Database, DatabaseServer, DatabaseTls, Keepalive, TlsMode,
-    TlsVersions, WantedServer,
+    Authorities, ChannelBinding, Database, DatabaseServer, DatabaseTls, Keepalive, TlsDefaults,
+    TlsMode, TlsVersions, WantedServer,
 };
 pub use legacy::translate;
 pub use memory::event_store_default;
+pub use origins::AllowedOrigins;
 pub use parse::size;
 pub use rates::RateSettings;
 pub use s3_credentials::{
@@ -117,8 +121,11 @@ pub struct ServeConfig {
     pub audit: Audit,
     /// Whether metrics are collected.
     pub telemetry: bool,
+    /// Whether a crash may write the process's memory to a core file.
+    pub allows_core_dumps: bool,
     /// How clients are authenticated.
     pub auth: AuthMode,
+    pub allowed_origins: AllowedOrigins,
     /// The tokens that the server signs itself, if it does.
     pub own_tokens: Option<TokenSettings>,
     pub rates: RateSettings,
@@ -221,17 +228,19 @@ impl std::error::Error for Problem {}
 
 impl ServeConfig {
     /// Reads and validates the settings. `memory` is the number of bytes that the process can have,
-    /// if that is known. The second part of the result has warnings, one line each: settings
-    /// without effect, and values that are probably mistakes. They repeat only sizes: other values
-    /// may be secrets.
+    /// if that is known. The second part of the result has warnings, one line each: accepted
+    /// variables without effect, and values that are probably mistakes. They repeat only sizes:
+    /// other values may be secrets.
     ///
     /// # Errors
-    /// The first invalid setting.
+    /// The unknown variables, or else the first setting that is invalid or would have no effect.
     pub fn read(
         environment: &Environment,
         memory: Option<u64>,
     ) -> Result<(ServeConfig, Vec<String>), Problem> {
         let reader = Reader(environment);
+        // First, because a misspelled name is often the cause of another problem.
+        reader.refuse_unknown()?;
         for variable in variables() {
             reader.check(variable)?;
         }
@@ -270,6 +279,8 @@ impl ServeConfig {
             log_level: reader.log_level()?,
             audit: reader.audit()?,
             telemetry: reader.is_on(&ENABLE_TELEMETRY)?,
+            allows_core_dumps: reader.parsed(&CORE_DUMPS, parse::boolean)?.unwrap_or(false),
+            allowed_origins: reader.allowed_origins(&auth)?,
             auth,
             own_tokens: reader.own_tokens()?,
             rates: reader.rates()?,
@@ -278,10 +289,10 @@ impl ServeConfig {
             webhook_allow: reader.webhook_allow()?,
             cluster: reader.cluster(bind, &ports)?,
         };
+        reader.refuse_conflicts(&config.auth)?;
         let mut warnings = reader.warnings(&config.archive.adapter);
         warnings.extend(reader.memory_warnings(memory));
         warnings.extend(reader.weak_secret().map(str::to_owned));
-        warnings.extend(config.auth.warning().map(str::to_owned));
         Ok((config, warnings))
     }
 }
@@ -289,8 +300,11 @@ impl ServeConfig {
 /// Whether a value was set by Kubernetes: for a service named `starcite-ops` it sets
 /// `STARCITE_OPS_PORT` in every container to the service's address.
 fn is_service_link(variable: &Variable, value: &str) -> bool {
-    variable.kind == Kind::Integer
-        && ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme))
+    variable.kind == Kind::Integer && is_service_address(value)
+}
+
+fn is_service_address(value: &str) -> bool {
+    ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme))
 }
 
 /// The server's data directory.
@@ -514,8 +528,7 @@ impl<'a> Reader<'a> {
             .map(|variable| format!("{} has no effect: {}", variable.name, variable.meaning))
     }
 
-    /// Warnings for variables that have no effect, and for unknown ones that look like settings:
-    /// otherwise a typing mistake would go unnoticed.
+    /// Warnings for the variables that are accepted although they have no effect.
     fn warnings(&self, archive: &Adapter) -> Vec<String> {
         let known = self.without_effect(Notice::Warn);
         let links = variables()
@@ -528,15 +541,7 @@ impl<'a> Reader<'a> {
                     "{name} is ignored: it holds the address of a Kubernetes service, not a port."
                 )
             });
-        let is_unknown = |name: &&String| variables().all(|known| known.name != name.as_str());
-        let unknown = self.0.keys().filter(is_unknown).filter_map(|name| {
-            if let Some(meant) = near_miss::meant(name) {
-                return Some(format!("{name} has no effect: the setting is called {meant}."));
-            }
-            let is_ours = OWN_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-            is_ours.then(|| format!("{name} has no effect: this server does not know it."))
-        });
-        known.chain(links).chain(unknown).chain(self.archive_warnings(archive)).collect()
+        known.chain(links).chain(self.archive_warnings(archive)).collect()
     }
 }
 

@@ -1,7 +1,7 @@
-//! A server without tokens that is meant for one machine answers only that machine's programs and
-//! pages. A browser on the machine also opens foreign pages. Their scripts are recognized by
-//! `origin`; pages that use DNS rebinding, where a foreign name resolves to this machine, still
-//! have that name in `host`.
+//! A browser gives every page that its user opens access to the servers that it can reach, so a
+//! server without authentication must refuse the pages of other sites. Their scripts are recognized
+//! by `origin`. Pages that use DNS rebinding, where a foreign name resolves to the server, still
+//! have that name in `host`; only a server that is meant for one machine knows all its names.
 
 use std::net::IpAddr;
 
@@ -9,16 +9,26 @@ use hyper::HeaderMap;
 use hyper::header::{HOST, ORIGIN};
 use hyper::http::uri::Authority;
 
-/// Whether a request comes from a program or a page of this machine.
-pub fn is_local(headers: &HeaderMap) -> bool {
-    let authority = |text: &str| text.parse::<Authority>().is_ok_and(|host| is_loopback(&host));
-    let hosts = headers.get_all(HOST).iter();
+/// Whether a request calls the server by a name of the client's own machine.
+pub fn has_local_host(headers: &HeaderMap) -> bool {
+    let mut hosts = headers.get_all(HOST).iter();
+    hosts.all(|host| is_usual(host.as_bytes()) || host.to_str().is_ok_and(is_loopback))
+}
+
+/// Whether a request comes from a program, which sends no origin, or from a page of the client's
+/// own machine, of this server, or of one of the `further` origins.
+pub fn has_allowed_origin(headers: &HeaderMap, further: &[Box<str>]) -> bool {
     let mut origins = headers.get_all(ORIGIN).iter();
-    hosts.into_iter().all(|host| is_usual(host.as_bytes()) || host.to_str().is_ok_and(authority))
-        && origins.all(|origin| {
-            let page = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-            page.is_some_and(|(_, host)| authority(host))
-        })
+    origins.all(|origin| origin.to_str().is_ok_and(|origin| is_allowed(origin, headers, further)))
+}
+
+#[inline(never)]
+fn is_allowed(origin: &str, headers: &HeaderMap, further: &[Box<str>]) -> bool {
+    // Any site can make a page whose origin is `null`.
+    let Some((_, site)) = origin.split_once("://") else { return false };
+    headers.get(HOST).is_some_and(|host| host.as_bytes().eq_ignore_ascii_case(site.as_bytes()))
+        || is_loopback(site)
+        || further.iter().any(|allowed| allowed.eq_ignore_ascii_case(origin))
 }
 
 /// Whether a host is one of the usual names of this machine, which need no parser.
@@ -30,7 +40,8 @@ fn is_usual(host: &[u8]) -> bool {
     }
 }
 
-fn is_loopback(authority: &Authority) -> bool {
+fn is_loopback(authority: &str) -> bool {
+    let Ok(authority) = authority.parse::<Authority>() else { return false };
     let host = authority.host().trim_start_matches('[').trim_end_matches(']');
     let host = host.trim_end_matches('.').to_ascii_lowercase();
     host == "localhost"

@@ -51,6 +51,7 @@ pub(crate) fn of(
         connections_max: usize::try_from(config.connections_max).expect("a number of 32 bits"),
         idle: Duration::from_millis(config.idle_timeout_ms),
         local_only: audience != Audience::Everyone,
+        allowed_origins: config.allowed_origins.clone(),
         drain: Duration::from_millis(config.shutdown_timeout_ms),
         context_sockets: ContextSockets::new(config.contexts.sockets_max),
         contexts: config.contexts.clone(),

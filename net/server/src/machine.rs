@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use model::config::{CORES, IO, LogSync, PIN, PinSetting, ServeConfig};
+use model::config::{CORE_DUMPS, CORES, IO, LogSync, PIN, PinSetting, ServeConfig};
 use model::error::Fatal;
 use model::limits::shares::Bound;
 use model::metric::Metric;
@@ -12,7 +12,9 @@ use runtime::io_path;
 use runtime::pinning::{self, Pinning};
 use runtime::{SyncStrategy, direct};
 use rustix::fs::statfs;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{
+    DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
+};
 
 use crate::failure::Failure;
 
@@ -133,6 +135,21 @@ pub fn connections_within(files: u64, cores: u32, shards: u32) -> u64 {
     // All bounds are seldom reached together, so a large machine still starts with a low limit.
     let reserved = needed.min(files / 4 * 3).max(FILES_RESERVED);
     Bound::within(files.saturating_sub(reserved)).common
+}
+
+/// Keeps a crash from writing the process's memory anywhere. It holds secrets, and sessions that
+/// erasure could not reach there. The kernel ignores the limit if `core_pattern` names a program or
+/// a socket, but never dumps a process that is not dumpable.
+///
+/// # Errors
+/// If a seccomp filter refuses one of the calls.
+pub(crate) fn forbid_core_dumps() -> Result<(), Failure> {
+    setrlimit(Resource::Core, Rlimit { current: Some(0), ..getrlimit(Resource::Core) })
+        .and_then(|()| set_dumpable_behavior(DumpableBehavior::NotDumpable))
+        .map_err(|error| {
+            let name = CORE_DUMPS.name;
+            Failure::failed(format!("cannot forbid core files: {error}; {name}=true allows them"))
+        })
 }
 
 /// Disables huge pages for this process. Clearing one takes up to milliseconds, during which the

@@ -84,6 +84,9 @@ fn serve(
     audience: Audience,
     when_up: impl FnOnce(&ServeConfig, &Secret) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    if !config.allows_core_dumps {
+        machine::forbid_core_dumps()?;
+    }
     machine::take_small_pages();
     runtime::allocator::shorten_purge_delay();
     let is_open = config.auth == AuthMode::None && config.contexts.api_key.is_none();
@@ -181,6 +184,7 @@ fn serve(
     let disk_watch = disk_watch(&config, data_dir.path(), archiving.as_ref())?;
     let disk_notices = disk_watch.as_ref().map(|watch| watch.notices.clone()).unwrap_or_default();
     let stall_notices = archiving.as_ref().map(|it| it.backlog.stall_notices.clone());
+    let defect_notices = archiving.as_ref().map(|it| it.backlog.defect_notices.clone());
     let operator = operator
         .with_archive(archiving.as_ref().map(|it| it.backlog.watch()))
         .with_archive_lookup(access.map(|it| it as Arc<dyn ArchiveLookup>))
@@ -191,6 +195,7 @@ fn serve(
         })
         .with_backup_bytes(backup_watch::start(data_dir.path()).map_err(Failure::failed)?)
         .with_notices(Cause::ArchiveStalled, stall_notices.unwrap_or_default())
+        .with_notices(Cause::ArchiveUnsuitable, defect_notices.unwrap_or_default())
         .with_notices(Cause::CertificateExpires, notices)
         .with_notices(Cause::DataReplaced, replacement_notices(&data_dir))
         .with_notices(Cause::DiskOverBound, disk_notices)

@@ -6,8 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 #[derive(Debug, Clone, Default)]
 pub struct Notices {
     current: Arc<Mutex<Vec<String>>>,
-    /// A warning about the node's settings. It does not make the cluster degraded.
-    pub advice: Option<&'static str>,
 }
 
 impl Notices {
@@ -17,11 +15,6 @@ impl Notices {
         let is_news = *known != notices;
         *known = notices;
         is_news
-    }
-
-    /// Adds a warning about the node's settings.
-    pub(crate) fn with_advice(self, advice: Option<&'static str>) -> Notices {
-        Notices { advice, ..self }
     }
 
     pub fn get(&self) -> Vec<String> {

@@ -84,7 +84,6 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
     for (cause, texts) in &operator.notices {
         notices.extend(texts.get().into_iter().map(|text| (*cause, text)));
     }
-    let advice = operator.notices.iter().filter_map(|(_, notices)| notices.advice);
     let known = operator.known(status);
     let broken_links = shards.first().into_iter().flat_map(|shard| &shard.broken_links);
     let avoided: BTreeSet<_> = shards.iter().flat_map(|shard| &shard.avoided_nodes).collect();
@@ -142,7 +141,7 @@ pub(super) fn own_report(operator: &Operator, status: &NodeStatus, own: Readines
         cores: Some(runtime::pinning::current().to_string()),
         notice_causes: notices.iter().map(|(cause, _)| cause.name().to_owned()).collect(),
         notices: notices.into_iter().map(|(_, text)| text).collect(),
-        advice: advice.map(str::to_owned).collect(),
+        advice: Vec::new(),
         minutes: None,
         ten_seconds: None,
         core_loads: Vec::new(),

@@ -1,26 +1,18 @@
-use http::origin::is_local;
+use http::origin::{has_allowed_origin, has_local_host};
 use hyper::HeaderMap;
 use hyper::header::{HOST, HeaderValue, ORIGIN};
 
 use super::server::{Server, Special};
 
+fn headers(host: &'static str, origins: &[&'static str]) -> HeaderMap {
+    let origins = origins.iter().map(|origin| (ORIGIN, HeaderValue::from_static(origin)));
+    origins.chain([(HOST, HeaderValue::from_static(host))]).collect()
+}
+
 #[test]
-fn pages_of_this_machine_are_distinguished_from_others() {
-    let check = |host: &str, origin: Option<&str>, expected: bool| {
-        let mut headers = HeaderMap::new();
-        headers.insert(HOST, HeaderValue::from_str(host).unwrap());
-        if let Some(origin) = origin {
-            headers.insert(ORIGIN, HeaderValue::from_str(origin).unwrap());
-        }
-        assert_eq!(is_local(&headers), expected, "{host} {origin:?}");
-    };
+fn names_of_this_machine_are_distinguished_from_others() {
     for host in ["localhost:4000", "127.0.0.1:4000", "[::1]:4000", "LOCALHOST", "app.localhost."] {
-        check(host, None, true);
-        check(host, Some("http://localhost:3000"), true);
-        check(host, Some("https://127.0.0.1"), true);
-        check(host, Some("https://page.example"), false);
-        check(host, Some("http://localhost.page.example"), false);
-        check(host, Some("null"), false);
+        assert!(has_local_host(&headers(host, &[])), "{host}");
     }
     for host in [
         "page.example:4000",
@@ -29,8 +21,32 @@ fn pages_of_this_machine_are_distinguished_from_others() {
         "localhost@page.example",
         "localhost:1@page.example",
     ] {
-        check(host, None, false);
-        check(host, Some("http://localhost:3000"), false);
+        assert!(!has_local_host(&headers(host, &[])), "{host}");
+    }
+}
+
+#[test]
+fn pages_of_other_sites_are_distinguished_from_allowed_ones() {
+    let cases: [(&[&str], bool); 14] = [
+        (&[], true),
+        (&["http://localhost:3000"], true),
+        (&["https://127.0.0.1"], true),
+        (&["http://[::1]:5173"], true),
+        (&["tauri://localhost"], true),
+        (&["http://Node:4000"], true),
+        (&["https://chat.intranet"], true),
+        (&["http://node:3000"], false),
+        (&["http://chat.intranet"], false),
+        (&["https://chat.intranet.page.example"], false),
+        (&["http://localhost.page.example"], false),
+        (&["null"], false),
+        (&[""], false),
+        (&["http://localhost", "https://page.example"], false),
+    ];
+    let further = ["https://chat.intranet".into()];
+    for (origins, expected) in cases {
+        let is_allowed = has_allowed_origin(&headers("node:4000", origins), &further);
+        assert_eq!(is_allowed, expected, "{origins:?}");
     }
 }
 

@@ -165,7 +165,7 @@ fn headers_are_heeded_and_given() {
     client.send("GET /health/live HTTP/1.1\r\nhost: t\r\naccept: text/html\r\n\r\n");
     assert_eq!(client.response().unwrap().body, r#"{"status":"ok"}"#);
     client.send(
-        "OPTIONS /v1/sessions HTTP/1.1\r\nhost: t\r\norigin: http://x\r\n\
+        "OPTIONS /v1/sessions HTTP/1.1\r\nhost: t\r\norigin: http://localhost:3000\r\n\
          access-control-request-method: POST\r\naccess-control-request-headers: authorization\r\n\r\n",
     );
     let preflight = client.response().unwrap();

@@ -7,7 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use model::config::{AuthMode, ContextSettings, Estimator};
+use model::config::{AllowedOrigins, AuthMode, ContextSettings, Estimator};
 use model::ids::{Placement, ShardId};
 use node::storage::layout::ShardDir;
 use node::{Cores, ListenerTask, Readiness, Settings, Stopper};
@@ -50,6 +50,7 @@ pub(super) struct Special {
     pub(super) operator: Option<Operator>,
     pub(super) auth: AuthMode,
     pub(super) local_only: bool,
+    pub(super) allowed_origins: AllowedOrigins,
     pub(super) idle: Duration,
     pub(super) tls: Option<ServerTls>,
 }
@@ -63,6 +64,7 @@ impl Default for Special {
             operator: None,
             auth: AuthMode::None,
             local_only: false,
+            allowed_origins: AllowedOrigins::LocalAnd(Vec::new()),
             idle: TIMEOUT,
             tls: None,
         }
@@ -108,6 +110,7 @@ impl Server {
                 idle: special.idle,
                 tls: special.tls.clone(),
                 local_only: special.local_only,
+                allowed_origins: special.allowed_origins.clone(),
                 exposition: special.exposition.clone(),
                 operator: special.operator.clone(),
                 webhooks: Webhooks::default(),

@@ -54,9 +54,15 @@ pub(crate) fn write(root: &Path) -> Result<(), String> {
 fn config() -> String {
     let mut text = format!(
         "# Configuration\n\n{NOTE}\n\n\
-         `starcite serve` is configured by environment variables. A flag overrides its variable. With an invalid \
-         value the server does not start: it prints one line that names the variable, and exits with status \
-         {}.\n\n\
+         `starcite serve` is configured by environment variables. A flag overrides its variable.\n\n\
+         A setting takes effect, or the server does not start: it prints one line that names the variable, \
+         and exits with status {}. It refuses:\n\n\
+         * an invalid value;\n\
+         * an unknown variable that begins with `STARCITE_` or `FASTPACA_`, except for those that \
+         Kubernetes and Docker add for a service;\n\
+         * any other name that is one slip away from an unset setting, such as `CLUSTER_NODE`;\n\
+         * half of a group, such as a certificate without its key;\n\
+         * a setting that another switches off, such as an issuer beside `STARCITE_AUTH_MODE=none`.\n\n\
          Numbers are positive integers. Sizes are integers with a unit in powers of 1024, in upper or \
          lower case (`B`, `K`, `KB`, `KiB`, `M`, ... `T`); **without a unit they are megabytes**. \
          Boolean values are `1`, `true`, `yes`, `on` or `0`, `false`, `no`, `off`.\n\n\
@@ -92,9 +98,8 @@ fn config() -> String {
 
     text.push_str(
         "\n## Accepted without effect\n\n\
-         These variables exist in other implementations. Their format is checked, and the log names each one that is set, \
-         at level `debug` if its effect is not needed here. A warning also names every unknown variable that begins \
-         with `STARCITE_` or `FASTPACA_`.\n\n",
+         These variables belong to other implementations or their clients. Their format is checked, and the log names each one that is set, \
+         at level `debug` if its effect is not needed here.\n\n",
     );
     table(&mut text, ["variable", "value", "level", "why it has no effect"]);
     for WithoutEffect { variable, notice } in WITHOUT_EFFECT {

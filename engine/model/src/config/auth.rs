@@ -53,30 +53,12 @@ pub struct JwtSettings {
     pub hard_expiry_ms: u64,
 }
 
-impl ClaimSettings {
-    /// A warning if every user reaches the sessions of all others, and no setting asks for that.
-    pub fn reach_warning(&self) -> Option<&'static str> {
-        (self.principal == Some("user") && self.reach.is_none()).then_some(
-            "STARCITE_AUTH_JWT_REACH is not set, so each user of the issuer reaches the sessions of \
-             all other users of the tenant; set it to `own`, or to `tenant` if that is intended",
-        )
-    }
-}
-
 impl AuthMode {
     /// Its name in the configuration.
     pub fn name(&self) -> &'static str {
         match self {
             AuthMode::None => "none",
             AuthMode::Jwt(_) | AuthMode::OwnTokens { .. } => "jwt",
-        }
-    }
-
-    /// A warning about settings that allow more than operators may expect.
-    pub fn warning(&self) -> Option<&'static str> {
-        match self {
-            AuthMode::None | AuthMode::OwnTokens { .. } => None,
-            AuthMode::Jwt(settings) => settings.claims.reach_warning(),
         }
     }
 }

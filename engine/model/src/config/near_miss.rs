@@ -1,26 +1,28 @@
-//! Detects misspelled names of settings. A server that silently ignored one might store its data
-//! elsewhere, or not join its cluster.
+//! Finds the setting that a misspelled name is meant to be.
 
 use super::OWN_PREFIXES;
-use super::variables::{AWS_ENDPOINT_URL, AWS_ENDPOINT_URL_STS, used, variables};
+use super::variables::{AWS_ENDPOINT_URL, AWS_ENDPOINT_URL_STS, Variable, used};
 
 /// Shorter names are similar to names that mean something else.
 const LETTERS_MIN: usize = 7;
+/// Common variables of other programs that are one slip away from a setting, without underscores.
+const FOREIGN: [&str; 4] = ["CODENAME", "RELEASECODE", "RELEASEMODE", "RELEASENOTE"];
 
 /// The setting that an unknown name is probably meant to be.
-pub(super) fn meant(name: &str) -> Option<&'static str> {
-    if variables().any(|variable| variable.name == name) || is_endpoint_of_another_service(name) {
+pub(super) fn meant(name: &str) -> Option<&'static Variable> {
+    let letters = plain(name);
+    if FOREIGN.contains(&letters.as_str()) || is_endpoint_of_another_service(name) {
         return None;
     }
-    let letters = plain(name);
-    let bare = OWN_PREFIXES.iter().find_map(|prefix| letters.strip_prefix(&plain(prefix)));
-    let names = || used().map(|variable| variable.name);
-    // Only underscores or case differ, or it has a prefix that this setting does not have.
-    let same = names().find(|known| plain(known) == letters);
-    same.or_else(|| names().find(|known| bare == Some(&plain(known)))).or_else(|| {
-        let is_long = LETTERS_MIN <= letters.len();
-        names().find(|known| is_long && is_one_slip(&plain(known), &letters))
-    })
+    let find = |is_meant: &dyn Fn(&str) -> bool| used().find(|known| is_meant(&plain(known.name)));
+    let similar = find(&|known| known == letters)
+        .or_else(|| find(&|known| letters.len() >= LETTERS_MIN && is_one_slip(known, &letters)));
+    let Some(bare) = OWN_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)) else {
+        return similar;
+    };
+    // The setting has no prefix, as `CLUSTER_NODES`, or the name has a word too many.
+    let shortened = name.rsplit_once('_').map_or(name, |(shortened, _)| shortened);
+    similar.or_else(|| find(&|known| known == plain(bare) || known == plain(shortened)))
 }
 
 /// Amazon's tools have such a variable for each service, and SQS is no misspelling of STS.

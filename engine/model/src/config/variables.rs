@@ -193,8 +193,12 @@ settings! {
         "Audit lines, at every log level: `on` for deletions, issued tokens, operators' commands and refusals of rights; `reads` for reads too.";
     ENABLE_TELEMETRY "STARCITE_ENABLE_TELEMETRY" "enable-telemetry" Boolean, "`true`"
         "Whether metrics are collected and shown.";
+    CORE_DUMPS "STARCITE_CORE_DUMPS" "" Boolean, "`false`"
+        "Whether a crash may leave a core file, and debuggers without root's rights may attach. A core file holds sessions and secrets, and erasure does not reach it.";
     AUTH_MODE "STARCITE_AUTH_MODE" "auth-mode" Word(&["none", "jwt"]), "jwt"
         "`jwt` requires a token from your issuer or from the cluster; `none` gives full access to every client that reaches the port.";
+    ALLOWED_ORIGINS "STARCITE_ALLOWED_ORIGINS" "allowed-origins" Text, "none"
+        "Comma-separated origins of the web pages that may use a server without authentication, as in `https://chat.intranet`, or `*` for all. Pages of `localhost` and the server's own pages always may.";
     AUTH_BACKEND_TOKENS "STARCITE_AUTH_BACKEND_TOKENS" "" Boolean, "`false`"
         "Whether the node issues and accepts the tokens of `starcite token`. With them, `jwt` mode needs no issuer.";
     AUTH_JWT_ISSUER "STARCITE_AUTH_JWT_ISSUER" "auth-jwt-issuer" Text, "required for an issuer"
@@ -209,7 +213,7 @@ settings! {
         "The tenant of all tokens, where no claim names one.";
     AUTH_JWT_PRINCIPAL "STARCITE_AUTH_JWT_PRINCIPAL" "" Word(&["user", "agent", "service"]), "the prefix of each `sub`, as in `user:ID`"
         "The type of principal that every token's `sub` identifies.";
-    AUTH_JWT_REACH "STARCITE_AUTH_JWT_REACH" "" Word(&["own", "tenant"]), "`tenant`"
+    AUTH_JWT_REACH "STARCITE_AUTH_JWT_REACH" "" Word(&["own", "tenant"]), "`own`"
         "Which sessions the issuer's users and agents can access. `own`: the session that the token names, or else the sessions that the principal created. `tenant`: all sessions of the tenant.";
     AUTH_JWT_SCOPE_CLAIM "STARCITE_AUTH_JWT_SCOPE_CLAIM" "" Text, "`scope` and `scopes`"
         "Comma-separated claims that hold a token's scopes; each claim is a list of strings or a space-separated string.";
@@ -273,8 +277,8 @@ settings! {
         "Where committed events are copied to: a directory, a bucket or a database.";
     ARCHIVE_DIR "STARCITE_ARCHIVE_DIR" "archive-dir" Text, "required for the `local` archive"
         "Directory of the archive `local`; the nodes of a cluster must share it.";
-    ARCHIVE_LAYOUT "STARCITE_ARCHIVE_LAYOUT" "archive-layout" Word(&["v1", "packed"]), "`v1`"
-        "Layout of a directory or a bucket. `packed` needs fewer requests and bytes; an existing archive continues in it once all nodes are upgraded.";
+    ARCHIVE_LAYOUT "STARCITE_ARCHIVE_LAYOUT" "archive-layout" Word(&["v1", "packed"]), "`packed` for a new archive; an existing one keeps its layout"
+        "Layout of a directory or a bucket. `packed` also switches an existing archive, for good; `v1` applies only to a new one.";
     LOST_ARCHIVES "STARCITE_LOST_ARCHIVES" "" Text, "none"
         "Comma-separated ids of earlier archives that no longer exist. Receipts of deletions do not wait for them, and a node evicts to the archive that replaces one.";
     ARCHIVE_FLUSH_INTERVAL_MS "STARCITE_ARCHIVE_FLUSH_INTERVAL_MS" "archive-flush-interval-ms" Integer, "`5000`"
@@ -347,6 +351,10 @@ settings! {
         "Maximum attempts of a write that conflicts with another writer.";
     DATABASE_URL "DATABASE_URL" "" Secret, "required for the `postgres` archive"
         "`postgres://USER:PASSWORD@HOST[:PORT]/DATABASE` of the archive `postgres`.";
+    PGSSLMODE "PGSSLMODE" "" Text, "`prefer`"
+        "The `sslmode` of a `DATABASE_URL` that has none.";
+    PGSSLROOTCERT "PGSSLROOTCERT" "" Text, "the system's authorities"
+        "The `sslrootcert` of a `DATABASE_URL` that has none.";
     DB_POOL_SIZE "DB_POOL_SIZE" "" Integer, "`10`"
         "Maximum number of connections to the database.";
     ARCHIVE_DB_WRITE_BATCH_SIZE "STARCITE_ARCHIVE_DB_WRITE_BATCH_SIZE" "" Integer, "`1000`"
@@ -386,6 +394,11 @@ other_names! {
 }
 
 without_effect! {
+    "STARCITE_API_KEY" Secret, Debug "It configures the official SDK.";
+    "STARCITE_AUTH_URL" Secret, Debug "It configures the official SDK.";
+    "STARCITE_BASE_URL" Secret, Debug "It configures the official SDK.";
+    "STARCITE_HOME" Text, Debug "It configures the official SDK.";
+    "STARCITE_TOKEN_FILE" Text, Debug "Only clients send tokens.";
     "PHX_SERVER" Text, Debug "`starcite serve` always serves.";
     "PHX_HOST" Text, Debug "No response contains an absolute address.";
     "RELEASE_NODE_BASENAME" Text, Warn "`NODE_NAME` names the node.";

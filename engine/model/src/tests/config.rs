@@ -12,6 +12,8 @@ mod archive;
 mod cluster;
 mod database;
 mod legacy;
+mod origins;
+mod refusals;
 mod s3_credentials;
 
 /// An environment that starts, and these variables.
@@ -84,36 +86,6 @@ fn idle_connections_end_after_what_is_set() {
 }
 
 #[test]
-fn names_that_are_almost_right_are_named_with_the_right_one() {
-    let meant = |name: &str| {
-        let warnings = warnings(&[(name, "x")]);
-        let [warning] = warnings.as_slice() else { return format!("{warnings:?}") };
-        let start = format!("{name} has no effect: the setting is called ");
-        warning.strip_prefix(&start).unwrap_or(warning).trim_end_matches('.').to_owned()
-    };
-    for (name, right) in [
-        ("NODENAME", "NODE_NAME"),
-        ("CLUSTER_NODE", "CLUSTER_NODES"),
-        ("STARCITE_CLUSTER_NODES", "CLUSTER_NODES"),
-        ("STARCITE_DATADIR", "STARCITE_DATA_DIR"),
-        ("SECRET_KEY_BSAE", "SECRET_KEY_BASE"),
-        ("starcite_num_groups", "STARCITE_NUM_GROUPS"),
-    ] {
-        assert_eq!(meant(name), right, "{name}");
-    }
-    let is_known = |name: &str| variables().any(|variable| variable.name == name);
-    for variable in config::used().filter(|variable| 8 < variable.name.len()) {
-        let (last, name) = (variable.name.len() - 1, variable.name);
-        let slips = [name.replace('_', ""), name[..last].to_owned(), format!("{name}S")];
-        for slip in slips.iter().filter(|slip| !is_known(slip)) {
-            assert_eq!(meant(slip), name, "{slip}");
-        }
-    }
-    let others = ["HOME", "PATH", "HOSTNAME", "SUPPORT", "REPORT", "NODE_ENV", "PORTAL", "SHELL"];
-    others.iter().for_each(|name| assert_eq!(meant(name), "[]", "{name}"));
-}
-
-#[test]
 fn the_data_directory_is_found_without_the_rest() {
     let found = |variables: &[(&str, &str)]| config::data_dir(&environment(variables));
     assert_eq!(found(&[]).as_deref(), Ok(Path::new("/var/lib/starcite")));
@@ -141,14 +113,15 @@ fn defaults() {
 
 #[test]
 fn the_table_has_the_defaults_that_apply() {
+    const NO_ARCHIVE: (&str, &str) = ("STARCITE_ARCHIVE_ADAPTER", "none");
     for variable in variables() {
         let value = variable.default.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
         if let Some(value) = value.filter(|value| !value.contains('`')) {
-            let mut given = reads(&[(variable.name, value)]);
+            let mut given = reads(&[(variable.name, value), NO_ARCHIVE]);
             if variable.name == config::PPROF_PORT.name {
                 given.ops_listen = None;
             }
-            assert_eq!(given, reads(&[]), "{}={value}", variable.name);
+            assert_eq!(given, reads(&[NO_ARCHIVE]), "{}={value}", variable.name);
         }
     }
 }
@@ -207,7 +180,10 @@ fn every_variable_holds_its_form() {
             refuses_with(&[(name, text)], &[&format!("invalid {kind} for {name}: {text:?} (")]);
         }
         for text in good {
-            reads(&[(name, text)]);
+            // Alone, it may lack the rest of its group.
+            if let Err(problem) = ServeConfig::read(&environment(&[(name, text)]), None) {
+                assert!(problem.to_string().contains(" is set, but "), "{problem}");
+            }
         }
     }
 }
@@ -459,22 +435,15 @@ fn shards_and_groups() {
 #[test]
 fn warns_of_what_has_no_effect_without_telling_values() {
     let secret = "hunter2";
-    let found = warnings(&[("STARCITE_RA_WAL_DATA_DIR", secret), ("STARCITE_S3_REGION", secret)]);
+    let found = warnings(&[("STARCITE_RA_WAL_DATA_DIR", secret), ("DATABASE_URL", secret)]);
     assert_eq!(
         found,
         [
             "STARCITE_RA_WAL_DATA_DIR has no effect: All data is in `STARCITE_DATA_DIR`.",
-            "STARCITE_S3_REGION has no effect: the archive is none."
+            "DATABASE_URL has no effect: the archive is none."
         ]
     );
     assert!(warnings(&[("STARCITE_S3_PREFIX", "")]).is_empty(), "empty is unset");
-    assert_eq!(
-        warnings(&[("STARCITE_EVENT_STORE_SIZE", secret), ("FASTPACA_API_KEYS", secret)]),
-        [
-            "FASTPACA_API_KEYS has no effect: the setting is called FASTPACA_API_KEY.",
-            "STARCITE_EVENT_STORE_SIZE has no effect: this server does not know it."
-        ]
-    );
     assert!(warnings(&[("PATH", "/bin"), ("PORT", "80")]).is_empty());
 }
 

@@ -56,12 +56,6 @@ struct Issuer {
     keys: Arc<KeySet>,
 }
 
-impl Issuer {
-    fn reach(&self) -> Reach {
-        self.settings.claims.reach.unwrap_or(Reach::Tenant)
-    }
-}
-
 impl fmt::Debug for Auth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.tokens.is_some() { "Auth(jwt)" } else { "Auth(none)" })
@@ -111,10 +105,9 @@ impl Auth {
         self.tokens.is_some()
     }
 
-    /// Warnings for operators about the issuer's keys and the reach of its tokens.
+    /// Warnings for operators about the issuer's keys.
     pub fn notices(&self) -> Notices {
-        let Some(Issuer { settings, keys }) = self.issuer() else { return Notices::default() };
-        keys.notices().with_advice(settings.claims.reach_warning())
+        self.issuer().map(|issuer| issuer.keys.notices()).unwrap_or_default()
     }
 
     fn issuer(&self) -> Option<&Issuer> {
@@ -186,8 +179,8 @@ impl Gate {
     /// Whether a subscription may go on that this principal created. Earlier versions let an
     /// issuer's users and agents create them, and a subscription sees its whole tenant.
     pub fn allows_subscription_of(&self, creator: &Principal) -> bool {
-        let is_fenced =
-            self.takes_tokens() && self.auth.issuer().is_none_or(|it| it.reach() == Reach::Own);
+        let reach = self.auth.issuer().map_or(Reach::Own, |it| it.settings.claims.reach);
+        let is_fenced = self.takes_tokens() && reach == Reach::Own;
         !is_fenced || *creator.kind == *"service"
     }
 
@@ -294,7 +287,7 @@ impl Gate {
             origin = Origin::Backend { credential, expires_at: end };
             (Caller::backend(claims, hash, &self.refusals), None, expires_at)
         } else {
-            let Some(issuer @ Issuer { settings, keys }) = &tokens.issuer else {
+            let Some(Issuer { settings, keys }) = &tokens.issuer else {
                 return Err(invalid("This cluster accepts only tokens that it has signed".into()));
             };
             let Jwt { kid, algorithm, signed, signature, claims } =
@@ -321,7 +314,8 @@ impl Gate {
                 self.auth.callers.await_orders().await?;
             }
             let expires_at = claims.expires_at;
-            (Caller::of(claims, issuer.reach(), hash, &self.refusals), Some(revision), expires_at)
+            let caller = Caller::of(claims, settings.claims.reach, hash, &self.refusals);
+            (caller, Some(revision), expires_at)
         };
         caller.bound(&self.callers, origin);
         Ok(Known { caller: Rc::new(caller), revision, last: expires_at.saturating_add(leeway) })

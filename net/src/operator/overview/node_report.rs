@@ -12,7 +12,7 @@ use crate::operator::archive::ArchiveReport;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
-    /// Warnings about settings.
+    /// Warnings about settings. Only nodes before 0.8.0 have any.
     pub advice: Vec<String>,
     /// `Some(None)` for a node without an archive; `None` if the node does not say.
     #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]

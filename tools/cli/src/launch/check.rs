@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use archive::{Browser, ForeignTables};
+use archive::{Browser, DatabaseFault};
 use model::config::{
-    self, Adapter, ArchiveLayout, ArchiveSettings, AuthMode, Environment, Kind, ServeConfig,
+    self, Adapter, AllowedOrigins, ArchiveSettings, AuthMode, Environment, Kind, ServeConfig,
     Variable,
 };
 use node::storage::dry_run;
@@ -30,8 +30,7 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
     let unexpected =
         setting_warnings(&config, Process::own()).into_iter().chain(in_memory(&config));
     let warnings = warnings.into_iter().chain(unexpected).map(|text| format!("warning: {text}"));
-    let advice = harmless.into_iter().chain(layout_advice(&config.archive));
-    let notes = warnings.chain(advice.map(|line| format!("note: {line}")));
+    let notes = warnings.chain(harmless.into_iter().map(|line| format!("note: {line}")));
     let blank = || [String::new()].into_iter();
     for line in summary(&config).into_iter().chain(blank()).chain(settings).chain(blank()) {
         output::line(&line)?;
@@ -52,33 +51,21 @@ pub(crate) fn run(environment: Environment) -> Result<(), Failure> {
 }
 
 /// A start does not wait for its database, so only this check can tell beforehand that the
-/// archive's names are taken.
+/// archive's names are taken, or that the encoding is wrong.
 fn check_tables(archive: &ArchiveSettings) -> Result<(), Failure> {
     if !matches!(archive.adapter, Adapter::Postgres(_)) {
         return Ok(());
     }
 
-    let line = match Browser::new(archive).and_then(|browser| browser.foreign_tables()) {
+    let line = match Browser::new(archive).and_then(|browser| browser.database_fault()) {
         Ok(None) => return Ok(()),
-        Ok(Some(ForeignTables::Refused(why))) => {
+        Ok(Some(DatabaseFault::Refused(why))) => {
             return Err(Failure::configuration(format!("a server would archive nothing: {why}")));
         }
-        Ok(Some(ForeignTables::Shared(text))) => format!("warning: {text}"),
+        Ok(Some(DatabaseFault::Tolerated(text))) => format!("warning: {text}"),
         Err(why) => format!("note: the database's tables were not checked: {}", escaped(&why)),
     };
     output::line(&line)
-}
-
-/// `v1` remains the default, because other programs may read its objects.
-fn layout_advice(archive: &ArchiveSettings) -> Option<String> {
-    let has_objects = matches!(archive.adapter, Adapter::Local { .. } | Adapter::S3(_));
-    (has_objects && archive.layout == ArchiveLayout::V1).then(|| {
-        format!(
-            "set {}=packed unless another program reads the archive's objects: that layout needs \
-             fewer requests and bytes, and lets idle sessions leave the disk",
-            config::ARCHIVE_LAYOUT.name
-        )
-    })
 }
 
 /// A summary of the settings, one topic a line.
@@ -102,6 +89,13 @@ fn summary(config: &ServeConfig) -> Vec<String> {
             "no authentication: every client that reaches the port has full access".to_owned()
         }
     };
+    let pages = match &config.allowed_origins {
+        AllowedOrigins::Any => "of any origin".to_owned(),
+        AllowedOrigins::LocalAnd(further) => {
+            let local = ["localhost", "this server"].into_iter();
+            format!("of {}", Vec::from_iter(local.chain(further.iter().map(|it| &**it))).join(", "))
+        }
+    };
     let names: Vec<&str> = cluster.write.iter().map(|name| name.as_str()).collect();
     let nodes = if cluster.is_alone() {
         "this node only; there is one copy of each event".to_owned()
@@ -116,6 +110,7 @@ fn summary(config: &ServeConfig) -> Vec<String> {
         ("node", cluster.own.to_string()),
         ("clients", format!("at {}{tls}{health}", config.listen)),
         ("access", who),
+        ("pages", pages),
         ("data", format!("in {}", config.data_dir.display())),
         ("memory", format!("{} for events", terminal::size(config.event_store_bytes))),
         ("copies", nodes),

@@ -262,9 +262,9 @@ fn b14_a_socket_that_cannot_be_opened_is_refused() {
     let api = server.api();
     let open = |query: &str| {
         let target = format!("/v1/socket/websocket?{query}");
-        server.api().call(&Request::get(&target).upgrade().header("origin", "https://any.example"))
+        server.api().call(&Request::get(&target).upgrade())
     };
-    assert_eq!(open("vsn=2.0.0&token=whatever").status, 101, "the origin is not looked at");
+    assert_eq!(open("vsn=2.0.0&token=whatever").status, 101);
     for query in ["vsn=3.0.0", "vsn=x", "vsn=2.0.0&access_token=a"] {
         let response = open(query);
         assert_eq!((response.status, response.body.len()), (403, 0), "{query}");

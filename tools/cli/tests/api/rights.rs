@@ -3,6 +3,7 @@
 mod backends;
 mod expiry;
 mod headers;
+mod origins;
 mod owner_filter;
 mod owners;
 mod reach;
@@ -124,7 +125,7 @@ fn operations(id: &str) -> Vec<(&'static str, Attempt)> {
         ("use", http("GET", &format!("{conversation}/items"))),
         ("use", send("POST", &format!("{conversation}/items"), items.clone())),
         ("use", http("GET", &format!("{conversation}/items/first"))),
-        ("use", http("DELETE", &format!("{conversation}/items/first"))),
+        ("erase", http("DELETE", &format!("{conversation}/items/first"))),
         ("erase", http("DELETE", &conversation)),
         ("new", send("POST", "/openai/v1/conversations", items)),
         ("use", http("GET", &stream)),
@@ -295,11 +296,11 @@ fn check(reach: &str, settings: &[(&str, &str)]) {
 
 #[test]
 #[ignore = "slow"]
-fn the_table_holds_without_a_reach() {
-    check("tenant", &[]);
+fn the_table_holds_with_the_reach_tenant() {
+    check("tenant", &[(REACH, "tenant")]);
 }
 
 #[test]
-fn the_table_holds_with_the_reach_own() {
-    check("own", &[(REACH, "own")]);
+fn the_table_holds_with_the_default_reach() {
+    check("own", &[]);
 }

@@ -76,8 +76,6 @@ fn an_upgrade_that_breaks_the_protocol_is_refused() {
     let response = with("keep-alive, upgrade", "WebSocket", "13", Some(key));
     assert_eq!(response.status, 101, "{}", response.text());
     assert_eq!(response.header("sec-websocket-accept"), Some("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="));
-    let request = Request::get(&target).upgrade().header("origin", "https://any.example");
-    assert_eq!(server.api().call(&request).status, 101, "the origin is not looked at");
 }
 
 #[test]

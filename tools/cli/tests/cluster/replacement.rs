@@ -74,6 +74,8 @@ fn fail_reads(cluster: &mut Cluster, node: usize) -> Vec<(PathBuf, Vec<u8>)> {
         std::os::unix::fs::symlink("/proc/self/mem", &chunk).expect("a link can be made");
         (chunk, bytes)
     };
+    // Otherwise only a server of root may open that file.
+    cluster.nodes[node].add_environment(&[("STARCITE_CORE_DUMPS", "true")]);
     kill_and_list(cluster, node, "chunk-").into_iter().map(replace).collect()
 }
 

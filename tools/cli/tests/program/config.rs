@@ -1,8 +1,11 @@
 //! Item 35 of the checklist: valid settings, and how the start fails with invalid ones.
 
 use std::fs;
+use std::os::unix::process::ExitStatusExt;
+use std::process::Command;
 use std::sync::Arc;
 
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use serde_json::json;
 
 use crate::harness::confined::on_two_cpus;
@@ -80,6 +83,43 @@ fn b35_unsupported_settings_are_refused_and_not_ignored() {
         let line = refused(&[("STARCITE_ARCHIVE_ADAPTER", adapter)]);
         assert!(line.contains("STARCITE_ARCHIVE_ADAPTER"), "{line}");
     }
+}
+
+#[test]
+fn a_setting_that_would_have_no_effect_stops_the_start_and_the_check() {
+    for (name, remedy) in [
+        ("CLUSTER_NODE", "rename it to CLUSTER_NODES"),
+        ("STARCITE_TLS_CERT_FILE", "rename it to STARCITE_TLS_CERT"),
+        ("FASTPACA_APIKEY", "rename it to FASTPACA_API_KEY"),
+        ("STARCITE_REPLICAS", "unset it"),
+        ("STARCITE_AUTH_JWT_ISSUER", "set STARCITE_AUTH_MODE=jwt"),
+    ] {
+        let settings = [(name, "hunter2")];
+        let (status, check) = checked(&stopped(), &settings);
+        assert_eq!(status, CONFIGURATION, "{check}");
+        for text in [refused(&settings), check] {
+            assert!(text.contains(name) && text.contains(remedy), "{text}");
+            assert!(!text.contains("hunter2"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_crash_leaves_no_core_file() {
+    let mut server = stopped();
+    let mut shell = Command::new("sh");
+    shell.args(["-c", r#"ulimit -Sc "$(ulimit -Hc)" && exec "$0" "$@""#]);
+    shell.current_dir(server.directory());
+    server.spawn_within(shell);
+    server.await_ready();
+
+    // The kernel ignores the limit if it pipes core files to a program. This has the same effect.
+    let pid = Pid::from_raw(server.pid().try_into().expect("a pid fits"));
+    let maximum = getrlimit(Resource::Core).maximum;
+    let before = prlimit(pid, Resource::Core, Rlimit { current: maximum, maximum });
+    assert_eq!(before.expect("it is a child").current, Some(0));
+    server.signal(Signal::ABORT);
+    assert!(!server.wait().core_dumped());
 }
 
 #[test]
@@ -226,26 +266,13 @@ fn checked(server: &Server, environment: &[(&str, &str)]) -> (i32, String) {
 }
 
 #[test]
-fn a_check_advises_the_packed_layout_for_objects() {
-    let server = stopped();
-    let directory = server.directory().join("archive").display().to_string();
-    let local = [("STARCITE_ARCHIVE_ADAPTER", "local"), ("STARCITE_ARCHIVE_DIR", &directory)];
-    let packed = [local[0], local[1], ("STARCITE_ARCHIVE_LAYOUT", "packed")];
-    for (settings, is_advised) in [(&local[..], true), (&packed, false), (&[], false)] {
-        let (status, text) = checked(&server, settings);
-        let has_advice = text.contains("note: set STARCITE_ARCHIVE_LAYOUT=packed");
-        assert_eq!((status, has_advice), (0, is_advised), "{text}");
-    }
-}
-
-#[test]
 fn a_check_explains_the_settings_and_starts_nothing() {
     let server = stopped();
     let secret = ("SECRET_KEY_BASE", "a secret that is never printed");
-    let more = [secret, ("STARCITE_EVENT_STORE_MAX_SIZE", "512"), ("STARCITE_S3_REGION", "auto")];
+    let more = [secret, ("STARCITE_EVENT_STORE_MAX_SIZE", "512"), ("DB_POOL_SIZE", "4")];
     let (status, text) = checked(&server, &more);
     assert_eq!(status, 0, "{text}");
-    for words in ["127.0.0.1:4321", "512 MiB", "warning: STARCITE_S3_REGION", "would start"] {
+    for words in ["127.0.0.1:4321", "512 MiB", "warning: DB_POOL_SIZE", "would start"] {
         assert!(text.contains(words), "{text} lacks {words}");
     }
     assert!(!text.contains(secret.1), "{text}");
@@ -346,6 +373,7 @@ fn settings_in_a_file_are_read_as_systemd_reads_them() {
         format!("# Mine\nSTARCITE_S3_ENDPOINT={url}\nPORT='4322'\nSTARCITE_LOG_LEVEL=debug\n");
     fs::write(&file, text).expect("it can be written");
     let mut command = crate::harness::server::serve(server.data(), 4321);
+    command.args(["--archive-adapter", "none"]);
     command.args(["--check", "--log-level", "warn", "--env-file"]).arg(&file);
     let output = command.output().expect("the binary runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -15,6 +15,8 @@ use crate::storage::drill;
 
 /// The exit status if the machine lacks something.
 const MACHINE: i32 = 69;
+/// Without this, only root can list a server's open files.
+const INSPECTABLE: (&str, &str) = ("STARCITE_CORE_DUMPS", "true");
 
 /// The tests of this file that adapt to a confinement.
 const ADAPTING: [&str; 2] = ["storage::io_paths::the_server_says_", "storage::io_paths::the_demo_"];
@@ -85,7 +87,7 @@ fn black_box_tests_pass_where_only_the_log_has_a_ring() {
 
 #[test]
 fn sockets_use_the_ring_unless_the_status_says_otherwise() {
-    let server = Server::start();
+    let server = Server::start_with(&[INSPECTABLE]);
     let status = run(&server, &["status"]).1;
     if env::var(confined::IO_VARIABLE).is_ok_and(|io| io == "epoll") && has_ring(&server) {
         let words = "io_uring for the log and epoll for sockets, because a ring for sockets needs";
@@ -130,7 +132,7 @@ fn the_server_says_which_io_it_uses_and_why() {
         Some(Confinement::Memlock) => ("auto", "locked_memory", "processes share 64 KiB"),
     };
     let writes = if confinement == Some(Confinement::Buffered) { "buffered" } else { "direct" };
-    let mut server = Server::start_with(&[("STARCITE_IO", setting)]);
+    let mut server = Server::start_with(&[("STARCITE_IO", setting), INSPECTABLE]);
     let api = server.api();
     api.append_numbered(&api.session("plain"), "p", 1, 3);
     let metrics = api.get("/metrics").text();

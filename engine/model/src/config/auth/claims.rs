@@ -29,10 +29,9 @@ impl Reader<'_> {
             Some(name) => Some(name).filter(|name| !name.eq_ignore_ascii_case("none")),
         };
         let principal = Some(self.word(&AUTH_JWT_PRINCIPAL, "")?).filter(|word| !word.is_empty());
-        let reach = match self.word(&AUTH_JWT_REACH, "")? {
-            "own" => Some(Reach::Own),
-            "tenant" => Some(Reach::Tenant),
-            _ => None,
+        let reach = match self.word(&AUTH_JWT_REACH, "own")? {
+            "tenant" => Reach::Tenant,
+            _ => Reach::Own,
         };
         Ok(ClaimSettings {
             tenant: tenant.unwrap_or(usual.tenant),

@@ -277,8 +277,7 @@ fn names_found_by_a_query() {
     let query = ("DNS_CLUSTER_QUERY", "starcite.internal");
     let write = ("STARCITE_WRITE_NODE_IDS", "starcite@10.0.0.2,starcite@fd00::1,starcite@10.0.0.1");
     let own = ("RELEASE_NODE", "starcite@10.0.0.1");
-    // The query wins over names, even over those that would be refused.
-    let config = cluster(&[query, write, own, ("CLUSTER_NODES", "??")]);
+    let config = cluster(&[query, write, own]);
     let write_nodes = "starcite@10.0.0.1 starcite@10.0.0.2 starcite@[fd00::1]";
     assert_eq!(words(&config.write), write_nodes);
     assert_eq!(words(config.nodes.iter().map(|node| &node.name)), write_nodes);
@@ -423,7 +422,7 @@ fn tls_needs_all_its_files() {
     // Empty is not given; and a single node speaks to no other node.
     let empty = TLS.map(|(name, _)| (name, " "));
     assert_eq!(cluster(&[&node[..], &empty].concat()).tls, None);
-    assert_eq!(reads(&TLS).cluster.tls, None);
+    assert_eq!(cluster(&[&[("CLUSTER_NODES", "a@h")][..], &TLS].concat()).tls, None);
     for given in 1..7 {
         let some = TLS.iter().enumerate().filter(|(place, _)| given >> place & 1 == 1);
         let some: Vec<(&str, &str)> = some.map(|(_, variable)| *variable).collect();

@@ -165,7 +165,7 @@ fn the_manual_says_what_each_provider_needs() {
     for provider in &providers {
         let (name, pair) = (provider.name, Pair::of(provider.algorithm));
         let (_, settings) = rows.iter().find(|(row, _)| *row == name).unwrap();
-        assert_eq!(settings.claims.reach, Some(Reach::Own), "{name}");
+        assert_eq!(settings.claims.reach, Reach::Own, "{name}");
         let mut key = pair.jwk("k1");
         key.as_object_mut().unwrap().extend(provider.key.as_object().unwrap().clone());
         // Keycloak publishes such a key as well, and other providers may.

@@ -17,6 +17,8 @@ use crate::harness::tokens::{start, with};
 const SCOPES: [&str; 3] = ["session:create", "session:read", "session:append"];
 const SECRET: (&str, &str) = ("SECRET_KEY_BASE", "a secret of more than thirty-two bytes");
 
+/// With this reach, an issuer's tokens differ most from the server's own.
+const REACH: (&str, &str) = ("STARCITE_AUTH_JWT_REACH", "tenant");
 /// The initial sessions and their creators: tenant, type and name.
 const SESSIONS: [(&str, [&str; 3]); 5] = [
     ("a1", ["a", "user", "u1"]),
@@ -234,7 +236,7 @@ fn compare(issuer: &Issuer, api: &Api, draws: u64) {
 #[ignore = "slow"]
 fn random_requests_get_the_responses_of_the_table() {
     let issuer = Issuer::start();
-    let server = start(&issuer, &[SECRET]);
+    let server = start(&issuer, &[SECRET, REACH]);
     compare(&issuer, &server.api(), 60);
 }
 
@@ -244,7 +246,7 @@ fn three_nodes_respond_as_the_table_says() {
     let issuer = Issuer::start();
     let environment = issuer.environment();
     let mut all: Vec<(&str, &str)> = environment.iter().map(|(k, v)| (*k, v.as_str())).collect();
-    all.push(SECRET);
+    all.extend([SECRET, REACH]);
     let mut cluster = Cluster::stopped(3);
     cluster.nodes.iter_mut().for_each(|node| node.add_environment(&all));
     let cluster = cluster.started();

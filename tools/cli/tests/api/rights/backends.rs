@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{BACKENDS, Deployment, REACH, SECRET};
+use super::{BACKENDS, Deployment, SECRET};
 use crate::harness::http::{Request, Response};
 use crate::harness::issuer::Issuer;
 use crate::harness::operator::{left, refuses, run};
@@ -38,7 +38,7 @@ fn list(server: &Server, token: &str) -> Response {
 
 #[test]
 fn a_backend_works_beside_a_hosted_issuer_of_users() {
-    let deployment = Deployment::start(&[(REACH, "own"), ("STARCITE_AUTH_JWT_PRINCIPAL", "user")]);
+    let deployment = Deployment::start(&[("STARCITE_AUTH_JWT_PRINCIPAL", "user")]);
     let (server, backend) = (&deployment.server, token(&deployment.server, &[]));
     let feed =
         Request::new("PUT", "/v1/stream/__ds/subscriptions/f").json(&json!({"type": "feed"}));

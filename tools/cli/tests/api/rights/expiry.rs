@@ -5,7 +5,7 @@ use std::thread;
 use model::ids::Micros;
 use serde_json::{Value, json};
 
-use super::Deployment;
+use super::{Deployment, REACH};
 use crate::harness::http::Request;
 use crate::harness::issuer::now;
 use crate::harness::session::{Api, unique};
@@ -19,7 +19,7 @@ fn patch(id: &str, body: &Value) -> Request {
 
 #[test]
 fn a_user_extends_any_expiry_and_shortens_only_its_own() {
-    let deployment = Deployment::start(&[]);
+    let deployment = Deployment::start(&[(REACH, "tenant")]);
     let ttl = |seconds: u32| json!({"ttl_seconds": seconds});
     let at = |year: u32| json!({"expires_at": format!("{year}-01-01T00:00:00Z")});
     let soon = Micros((now() + 3_600) * 1_000_000);
@@ -57,7 +57,7 @@ fn a_user_extends_any_expiry_and_shortens_only_its_own() {
 
 #[test]
 fn an_extension_keeps_the_expected_version_of_the_client() {
-    let deployment = Deployment::start(&[]);
+    let deployment = Deployment::start(&[(REACH, "tenant")]);
     let (id, user) = (unique("expiry"), deployment.token(&USER, ""));
     let session = json!({"id": id, "ttl_seconds": 600});
     deployment.call(&deployment.backend, Request::post("/v1/sessions").json(&session)).expect(201);
@@ -72,7 +72,7 @@ fn an_extension_keeps_the_expected_version_of_the_client() {
 /// The backend replaces a session that the user may let expire with one that the user may not.
 #[test]
 fn a_change_never_reaches_a_session_that_it_was_not_checked_against() {
-    let deployment = Deployment::start(&[]);
+    let deployment = Deployment::start(&[(REACH, "tenant")]);
     let (address, backend) = (deployment.server.address(), &deployment.backend);
     for round in 0..60 {
         let (id, user) = (unique("expiry"), deployment.token(&USER, ""));

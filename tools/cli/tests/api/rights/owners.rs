@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Deployment, REACH, SCOPES};
+use super::{Deployment, SCOPES};
 use crate::harness::http::Request;
 use crate::harness::server::Server;
 use crate::harness::tokens::event;
@@ -28,7 +28,7 @@ impl Deployment {
 
 #[test]
 fn an_owner_has_the_rights_of_a_creator() {
-    let deployment = Deployment::start(&[(REACH, "own")]);
+    let deployment = Deployment::start(&[]);
     let backend = |request| deployment.call(&deployment.backend, request);
     backend(create(&json!({"id": "source"}))).expect(201);
     backend(Request::post("/v1/sessions/source/append").json(&event(1))).expect(201);
