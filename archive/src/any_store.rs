@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::api::SessionRow;
 use model::archived::Point;
-use model::config::Adapter;
+use model::config::{Adapter, ArchiveSettings};
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
@@ -40,11 +40,24 @@ pub enum AnyBucket {
 impl AnyStore {
     /// # Errors
     /// If the settings are invalid.
-    pub(crate) fn new(adapter: &Adapter, user: User, threads: Threads) -> Result<AnyStore, String> {
-        let objects = |bucket, tries| AnyStore::Objects(Box::new(Objects::new(bucket, tries)));
-        Ok(match adapter {
+    pub(crate) fn new(
+        settings: &ArchiveSettings,
+        user: User,
+        threads: Threads,
+    ) -> Result<AnyStore, String> {
+        let layout = settings.layout.unwrap_or_default();
+        let objects = |bucket, tries| {
+            AnyStore::Objects(Box::new(Objects::new(bucket, tries).with_new_layout(layout)))
+        };
+        Ok(match &settings.adapter {
             Adapter::None => return Err("no archive is configured".to_owned()),
-            Adapter::Local { dir } => objects(AnyBucket::Local(Directory::new(dir)), 4),
+            Adapter::Local { dir } => {
+                let directory = match user {
+                    User::Server => Directory::new(dir),
+                    User::Command => Directory::for_command(dir),
+                };
+                objects(AnyBucket::Local(directory), 4)
+            }
             Adapter::S3(s3) => {
                 objects(AnyBucket::S3(Box::new(S3Bucket::new(s3, user)?)), s3.write_retries)
             }
@@ -90,6 +103,11 @@ impl Backend for AnyStore {
     fn advice(&self) -> Option<String> {
         let AnyStore::Postgres(store) = self else { return None };
         store.advice()
+    }
+
+    fn defect(&self) -> Option<String> {
+        let AnyStore::Postgres(store) = self else { return None };
+        store.defect()
     }
 }
 

@@ -80,7 +80,7 @@ impl Archiver {
         cluster: u64,
         directory: NodeDirectory,
     ) -> Result<Archiver, String> {
-        let store = AnyStore::new(&settings.adapter, User::Server, threads)?;
+        let store = AnyStore::new(settings, User::Server, threads)?;
         let credentials = store.credentials();
         let mut identity_age_max = Duration::ZERO;
         if let Adapter::S3(s3) = &settings.adapter {
@@ -92,8 +92,7 @@ impl Archiver {
         let board = Arc::new(StatusBoard::new(settings.adapter.name(), place, cluster, directory));
         let interval = Duration::from_millis(settings.flush_interval_ms);
         let settings = WorkerSettings {
-            wants_packed: settings.layout == ArchiveLayout::Packed
-                && !matches!(store, AnyStore::Postgres(_)),
+            wants_packed: settings.layout == Some(ArchiveLayout::Packed),
             check_pause: interval.clamp(Duration::from_secs(1), CHECK_MAX),
             identity_age_max,
             read_cache: settings.read_cache,

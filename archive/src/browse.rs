@@ -25,7 +25,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::any_store::AnyStore;
 use crate::calls::{self, Call};
-use crate::postgres::ForeignTables;
+use crate::postgres::DatabaseFault;
 use crate::retry::User;
 
 /// A client of an archive of any layout. Its methods block, and fail if the archive cannot be read
@@ -110,7 +110,7 @@ impl Browser {
     /// # Errors
     /// If no archive is configured, or its settings are invalid.
     pub fn new(settings: &ArchiveSettings) -> Result<Browser, String> {
-        let store = AnyStore::new(&settings.adapter, User::Command, Threads::ONE)?;
+        let store = AnyStore::new(settings, User::Command, Threads::ONE)?;
         let calls = calls::serve("archive", move || Rc::new(Reader::new(Arc::new(store))));
         Ok(Browser { calls: calls.map_err(|error| format!("cannot start a thread: {error}"))? })
     }
@@ -124,17 +124,17 @@ impl Browser {
         self.wait(async |reader| reader.present_layout().await)
     }
 
-    /// The tables of another program that have the archive's names, if it is a database. Fails
-    /// within seconds if that is unreachable.
-    pub fn foreign_tables(&self) -> Result<Option<ForeignTables>, String> {
-        self.wait(async |reader| inspection::foreign_tables(&reader.store).await)
+    /// What makes the archive's database unfit for it, if it has one. Fails within seconds if that
+    /// is unreachable.
+    pub fn database_fault(&self) -> Result<Option<DatabaseFault>, String> {
+        self.wait(async |reader| inspection::database_fault(&reader.store).await)
     }
 
     /// What would keep a server with these settings from working, or harm another program. In an
     /// S3 store, it writes an object and deletes it again.
     pub fn warning(&self) -> Result<Option<String>, String> {
-        match self.foreign_tables()? {
-            Some(ForeignTables::Refused(text) | ForeignTables::Shared(text)) => Ok(Some(text)),
+        match self.database_fault()? {
+            Some(fault) => Ok(Some(fault.into_text())),
             None => self.wait(async |reader| Ok(inspection::try_keys(&reader.store).await)),
         }
     }

@@ -1,13 +1,16 @@
 //! A bucket of files: for a single node, or in a directory that all nodes share.
 //!
 //! Each file is written under a temporary name, synced and then renamed. Writers of the same name
-//! exclude each other with a file lock, which shared file systems support across machines.
+//! exclude each other with a file lock, which shared file systems support across machines. NFS
+//! grants such a lock only on a file that is open for writing.
+//!
+//! New files and folders are private to their owner, because they hold chats.
 
 mod listing;
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -15,6 +18,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use listing::Listings;
 use objects::bucket::{Bucket, Listing, Object, Only, Put, Tag};
+use objects::formats::keys;
 use objects::store::{ArchiveError, ArchiveResult};
 
 use crate::retry::{self, random};
@@ -28,18 +32,30 @@ const UNFINISHED_DIR: &str = "unfinished";
 const CLEAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Attempts of a write whose folder or temporary file is removed under it.
 const TRIES: u32 = 64;
+const FILE_MODE: u32 = 0o600;
+const FOLDER_MODE: u32 = 0o700;
 
 /// A directory whose files are objects.
 #[derive(Debug, Clone)]
 pub struct Directory {
     root: PathBuf,
+    /// The user who gets what this process creates, if that may be another one.
+    owner: Option<u32>,
     cleaned_at: Arc<Mutex<Option<Instant>>>,
     listings: Arc<Listings>,
 }
 
 impl Directory {
     pub(crate) fn new(root: &Path) -> Directory {
-        Directory { root: root.to_owned(), cleaned_at: Arc::default(), listings: Arc::default() }
+        let (owner, cleaned_at, listings) = Default::default();
+        Directory { root: root.to_owned(), owner, cleaned_at, listings }
+    }
+
+    /// A command may run as root, whose private files would lock the servers out.
+    pub(crate) fn for_command(root: &Path) -> Directory {
+        let paths = [root.join(keys::ARCHIVE), root.to_owned()];
+        let owner = paths.iter().flat_map(fs::metadata).map(|it| it.uid()).find(|user| *user != 0);
+        Directory { owner, ..Directory::new(root) }
     }
 
     /// Runs file operations on a thread where they block no other work.
@@ -82,12 +98,12 @@ impl Directory {
     /// the temporary file before it is locked.
     fn replace(&self, path: &Path, body: &[u8]) -> io::Result<Tag> {
         let unfinished = self.root.join(UNFINISHED_DIR);
-        make_dir(&unfinished)?;
+        self.make_dir(&unfinished)?;
         let name = unfinished.join(format!("{:016x}", random()));
         let parent = path.parent().expect("objects lie below the root");
         // The open file keeps its lock until it has its name.
-        let written = write_new(&name, body).and_then(|file| {
-            make_dir(parent)?;
+        let written = self.write_new(&name, body).and_then(|file| {
+            self.make_dir(parent)?;
             fs::rename(&name, path)?;
             File::open(parent)?.sync_all()?;
             Ok(tag_of(&file.metadata()?))
@@ -120,29 +136,70 @@ impl Directory {
             return;
         }
         *cleaned_at = Some(Instant::now());
-        self.clean_now();
+        // An erasure repeats the search, and reports its error.
+        let _ = self.clean_now();
     }
 
-    fn clean_now(&self) {
-        for entry in fs::read_dir(self.root.join(UNFINISHED_DIR)).into_iter().flatten().flatten() {
-            let Ok(file) = File::open(entry.path()) else { continue };
-            if file.try_lock().is_ok() {
-                let _ = fs::remove_file(entry.path());
-            }
+    /// Returns the first error, after it has tried all files.
+    fn clean_now(&self) -> io::Result<()> {
+        let mut cleaned = Ok(());
+        for entry in found(fs::read_dir(self.root.join(UNFINISHED_DIR)))?.into_iter().flatten() {
+            let entry = entry?;
+            let removed = remove_unlocked(&entry.path()).map_err(|error| {
+                let name = entry.file_name();
+                io::Error::new(error.kind(), format!("cannot remove {}: {error}", name.display()))
+            });
+            cleaned = cleaned.and(removed);
         }
+        cleaned
     }
 
     /// Locks out other writers of the same name until the lock is dropped.
     fn lock(&self, path: &Path) -> io::Result<File> {
         let locks = self.root.join(LOCKS_DIR);
-        make_dir(&locks)?;
+        self.make_dir(&locks)?;
         let hash = blake3::hash(
             path.strip_prefix(&self.root).unwrap_or(path).as_os_str().as_encoded_bytes(),
         );
         let name = format!("{:02}", hash.as_bytes()[0] % LOCKS);
-        let file = File::options().create(true).append(true).open(locks.join(name))?;
+        self.open_locked(File::options().create(true).append(true), &locks.join(name))
+    }
+
+    fn write_new(&self, path: &Path, body: &[u8]) -> io::Result<File> {
+        let mut file = self.open_locked(File::options().write(true).create_new(true), path)?;
+        file.write_all(body)?;
+        file.sync_all()?;
+        Ok(file)
+    }
+
+    fn open_locked(&self, options: &mut OpenOptions, path: &Path) -> io::Result<File> {
+        let file = options.mode(FILE_MODE).open(path)?;
+        self.hand_over(path);
         file.lock()?;
         Ok(file)
+    }
+
+    /// Creates a directory and its parents, and syncs each parent.
+    fn make_dir(&self, path: &Path) -> io::Result<()> {
+        if path.is_dir() {
+            return Ok(());
+        }
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let parent = parent.unwrap_or(Path::new("."));
+        self.make_dir(parent)?;
+        match DirBuilder::new().mode(FOLDER_MODE).create(path) {
+            Ok(()) => self.hand_over(path),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            Err(error) => return Err(error),
+        }
+        File::open(parent)?.sync_all()
+    }
+
+    fn hand_over(&self, path: &Path) {
+        if self.owner.is_some() {
+            // Only root may do this. Another user who can write the archive is the servers' own.
+            let _ = lchown(path, self.owner, None);
+        }
     }
 }
 
@@ -178,11 +235,7 @@ impl Bucket for Directory {
     }
 
     async fn remove_unfinished(&self) -> ArchiveResult<()> {
-        self.blocking(UNFINISHED_DIR, |directory, _| {
-            directory.clean_now();
-            Ok(())
-        })
-        .await
+        self.blocking(UNFINISHED_DIR, |directory, _| directory.clean_now()).await
     }
 
     async fn pause(&self, failed: u32) {
@@ -209,25 +262,13 @@ fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-fn write_new(path: &Path, body: &[u8]) -> io::Result<File> {
-    let mut file = File::options().write(true).create_new(true).open(path)?;
-    file.lock()?;
-    file.write_all(body)?;
-    file.sync_all()?;
-    Ok(file)
-}
-
-/// Creates a directory and its parents, and syncs each parent.
-fn make_dir(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let parent = parent.unwrap_or(Path::new("."));
-    make_dir(parent)?;
-    match fs::create_dir(path) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        Ok(()) | Err(_) => File::open(parent)?.sync_all(),
+/// Removes a temporary file, unless its writer still holds the lock.
+fn remove_unlocked(path: &Path) -> io::Result<()> {
+    let Some(file) = found(File::options().write(true).open(path))? else { return Ok(()) };
+    match file.try_lock() {
+        Ok(()) => found(fs::remove_file(path)).map(drop),
+        Err(TryLockError::WouldBlock) => Ok(()),
+        Err(TryLockError::Error(error)) => Err(error),
     }
 }
 

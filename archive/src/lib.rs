@@ -32,7 +32,7 @@ pub use objects::formats::{
 pub use objects::ownership::{ArchiveSet, Holder, NodeDirectory, Ownership};
 pub use objects::packed;
 pub use objects::store::{ArchiveError, ArchiveResult, Layout};
-pub use postgres::ForeignTables;
+pub use postgres::DatabaseFault;
 pub use s3::check_s3_addresses;
 
 #[cfg(test)]

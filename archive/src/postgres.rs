@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use batches::Batches;
 use catalog::Catalog;
-pub use catalog::ForeignTables;
+pub use catalog::DatabaseFault;
 use columns::key;
 use model::api::SessionRow;
 use model::archived::Point;
@@ -68,8 +68,12 @@ pub struct Postgres {
     schema: Locked<Schema>,
     /// Whether the log already says that there is no column for the state of contexts.
     lacks_contexts: AtomicBool,
+    /// Whether the log already says that the database cannot be used.
+    is_refusal_logged: AtomicBool,
     /// Advice to the operator about the tables.
     advice: Locked<Option<String>>,
+    /// Why the database cannot hold every event.
+    defect: Locked<Option<String>>,
     /// The tables that the advice is about. A write may notice a migration earlier.
     advised: Locked<Schema>,
 }
@@ -91,7 +95,9 @@ impl Postgres {
             read_rows: settings.read_batch_rows,
             schema: Locked::default(),
             lacks_contexts: AtomicBool::new(false),
+            is_refusal_logged: AtomicBool::new(false),
             advice: Locked::default(),
+            defect: Locked::default(),
             advised: Locked::default(),
         })
     }
@@ -101,14 +107,27 @@ impl Postgres {
         self.advice.lock().clone()
     }
 
+    pub(crate) fn defect(&self) -> Option<String> {
+        self.defect.lock().clone()
+    }
+
     /// Inserts no row, but needs the privilege, the lock and a database that is not read-only.
     pub(crate) async fn probe_write(&self) -> ArchiveResult<()> {
         let insert = "insert into events (seq) select 0 where false";
         self.pool.execute(insert, &[]).await.map(drop)
     }
 
-    pub(crate) async fn foreign_tables(&self) -> ArchiveResult<Option<ForeignTables>> {
-        Ok(Catalog::read(&self.pool).await?.foreign_tables())
+    pub(crate) async fn fault(&self) -> ArchiveResult<Option<DatabaseFault>> {
+        Ok(Catalog::read(&self.pool).await?.fault())
+    }
+
+    /// An outage is only a warning, but this will not pass by itself.
+    fn log_refusal(&self, error: &ArchiveError) {
+        if let ArchiveError::Permanent(cause) = error
+            && !self.is_refusal_logged.swap(true, Ordering::Relaxed)
+        {
+            tracing::error!(cause, "the archive's database cannot be used");
+        }
     }
 
     /// The tables and columns. Missing ones may have been added since the last look.
@@ -136,7 +155,7 @@ fn parse_record(id: &SessionId, json: &str) -> ArchiveResult<RecordDocument> {
 
 impl Store for Postgres {
     async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity> {
-        let mut schema = Schema::read(&self.pool).await?;
+        let mut schema = Schema::read(&self.pool).await.inspect_err(|it| self.log_refusal(it))?;
         let found = if schema.has_id { schema::id(&self.pool).await } else { Ok(None) };
         let is_known = |id| known.is_some_and(|known| known.id == id);
         let is_current = schema.is_complete() && schema.has_counters;
@@ -159,8 +178,9 @@ impl Store for Postgres {
         };
         self.schema.set(schema);
         if self.advised.get() != schema || !is_known(id) {
-            let advice = schema::advice(&self.pool).await?;
-            self.advice.set(advice);
+            let catalog = Catalog::read_own(&self.pool).await?;
+            self.advice.set(schema::advice(&catalog));
+            self.defect.set(catalog.wrong_encoding().map(DatabaseFault::into_text));
             self.advised.set(schema);
         }
         Ok(Identity { id, conditional: true, layout: Layout::V1 })

@@ -59,7 +59,7 @@ impl Filler {
         let settings = ArchiveSettings::read(environment).map_err(|error| error.to_string())?;
         let interval = Duration::from_millis(settings.flush_interval_ms);
         // The filler writes only this layout.
-        let settings = ArchiveSettings { layout: ArchiveLayout::V1, ..settings };
+        let settings = ArchiveSettings { layout: Some(ArchiveLayout::V1), ..settings };
         let directory = NodeDirectory::in_memory(Holder { node: 1, directory: 1 });
         let archiver = Archiver::start(&settings, CLUSTER, directory)?;
         until("the filler owns the archive", || Ok(archiver.status().is_owner()))?;

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use futures_util::future::{join, join3};
 use model::api::SessionRow;
 use model::archived::Point;
+use model::config::ArchiveLayout;
 use model::ending::NumberedLife;
 use model::history::ContextState;
 use model::ids::{ArchiveId, Micros, Seq, SessionId};
@@ -55,6 +56,8 @@ pub struct Objects<B> {
     bucket: Paced<B>,
     /// Attempts of a write that conflicts with other writers.
     tries: u32,
+    /// The layout that an empty archive gets.
+    new_layout: ArchiveLayout,
     open: Locked<OpenObjects>,
     identity: Locked<Option<Identity>>,
     /// The listing that was used last comes first.
@@ -67,8 +70,15 @@ impl<B: Bucket> Objects<B> {
     /// Creates an archive in a bucket. A write that conflicts with other writers is attempted
     /// `tries` times.
     pub fn new(bucket: B, tries: u32) -> Objects<B> {
-        let (open, identity, folders, tenant_folder) = Default::default();
-        Objects { bucket: Paced::new(bucket), tries, open, identity, folders, tenant_folder }
+        let (new_layout, open, identity, folders, tenant_folder) = Default::default();
+        let bucket = Paced::new(bucket);
+        Objects { bucket, tries, new_layout, open, identity, folders, tenant_folder }
+    }
+
+    /// Sets the layout that an empty archive gets. An existing archive keeps its own.
+    #[must_use]
+    pub fn with_new_layout(self, new_layout: ArchiveLayout) -> Objects<B> {
+        Objects { new_layout, ..self }
     }
 
     /// The bucket without pacing, for objects that are written once.
@@ -76,11 +86,14 @@ impl<B: Bucket> Objects<B> {
         &self.bucket.bucket
     }
 
-    /// The layout that the archive names now. This method writes nothing.
+    /// The layout that the archive names now, or would get. This method writes nothing.
     pub async fn layout(&self) -> ArchiveResult<Layout> {
         match identity::label(&self.bucket).await? {
             Some(label) => Ok(label.layout),
-            None => Ok(identity::layout_of_objects(&self.bucket).await?.unwrap_or(Layout::V1)),
+            None => match identity::layout_of_objects(&self.bucket).await? {
+                Some(layout) => Ok(layout),
+                None => identity::first_layout(&self.bucket, self.new_layout).await,
+            },
         }
     }
 
@@ -199,7 +212,7 @@ impl<B: Bucket> Objects<B> {
 
 impl<B: Bucket> Store for Objects<B> {
     async fn identify(&self, known: Option<Identity>) -> ArchiveResult<Identity> {
-        let identity = find_identity(self.bucket(), known).await?;
+        let identity = find_identity(self.bucket(), known, self.new_layout).await?;
         // No thread may see the new identity beside the objects of the old one.
         let mut current = self.identity.lock();
         if current.replace(identity) != Some(identity) {
@@ -217,7 +230,7 @@ impl<B: Bucket> Store for Objects<B> {
         if self.identity.lock().is_none() {
             self.discover_conditions().await?;
         }
-        identity::create(self.bucket(), proven).await.map(drop)
+        identity::create(self.bucket(), proven, self.new_layout).await.map(drop)
     }
 
     async fn write(
@@ -305,6 +318,7 @@ impl<B: Bucket> Store for Objects<B> {
     }
 
     async fn erase(&self, life: &NumberedLife) -> ArchiveResult<()> {
+        self.bucket().remove_unfinished().await?;
         if self.known_layout() != Some(Layout::Packed) {
             return self.erase_in_all_layouts(life).await;
         }
@@ -439,7 +453,11 @@ impl<B: Bucket> Store for Objects<B> {
 }
 
 /// Reads the archive's identity, and creates an id for a new archive.
-async fn find_identity(bucket: &impl Bucket, known: Option<Identity>) -> ArchiveResult<Identity> {
+async fn find_identity(
+    bucket: &impl Bucket,
+    known: Option<Identity>,
+    new_layout: ArchiveLayout,
+) -> ArchiveResult<Identity> {
     let found = identity::label(bucket).await?;
     if let Some((known, label)) =
         known.zip(found.as_ref()).filter(|(known, label)| known.id == label.id)
@@ -452,7 +470,7 @@ async fn find_identity(bucket: &impl Bucket, known: Option<Identity>) -> Archive
     let conditional = conditions::discover(bucket).await?;
     let identity::Label { id, layout, .. } = match found {
         Some(label) => label,
-        None => identity::create(bucket, None).await?,
+        None => identity::create(bucket, None, new_layout).await?,
     };
     Ok(Identity { id, conditional, layout })
 }

@@ -10,16 +10,16 @@ use objects::store::{ArchiveError, ArchiveResult};
 use tokio::time::timeout;
 
 use crate::any_store::{AnyBucket, AnyStore};
-use crate::postgres::ForeignTables;
+use crate::postgres::DatabaseFault;
 
 /// How long a look at the tables may take. Its callers go on without it.
 const TABLES_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a write or a deletion may take. A command would otherwise retry it for a minute.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn foreign_tables(store: &AnyStore) -> ArchiveResult<Option<ForeignTables>> {
+pub(super) async fn database_fault(store: &AnyStore) -> ArchiveResult<Option<DatabaseFault>> {
     let AnyStore::Postgres(database) = store else { return Ok(None) };
-    within(TABLES_TIMEOUT, database.foreign_tables()).await
+    within(TABLES_TIMEOUT, database.fault()).await
 }
 
 /// Writes and deletes an object in an S3 store. Returns a warning if either fails.

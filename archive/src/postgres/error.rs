@@ -20,7 +20,9 @@ pub(super) fn classify(error: &Error) -> ArchiveError {
         return ArchiveError::Permanent(text);
     }
     // A column cannot hold a value. Only this write is affected.
-    if ["22", "54"].iter().any(|class| code.starts_with(class)) {
+    // SQL_ASCII reports an escape that it cannot convert as a missing feature.
+    let is_unconvertible = code == "0A000" && answer.routine() == Some("pg_unicode_to_server");
+    if is_unconvertible || ["22", "54"].iter().any(|class| code.starts_with(class)) {
         return ArchiveError::BadData(text);
     }
     ArchiveError::Transient(text)

@@ -41,7 +41,7 @@ impl Pool {
         statement: &str,
         parameters: &[Parameter<'_>],
     ) -> ArchiveResult<Vec<Row>> {
-        self.run(async |client| client.query_typed(statement, parameters).await).await
+        self.run_statement(async |client| client.query_typed(statement, parameters).await).await
     }
 
     /// Returns the number of changed rows.
@@ -50,7 +50,23 @@ impl Pool {
         statement: &str,
         parameters: &[Parameter<'_>],
     ) -> ArchiveResult<u64> {
-        self.run(async |client| client.execute_typed(statement, parameters).await).await
+        self.run_statement(async |client| client.execute_typed(statement, parameters).await).await
+    }
+
+    /// Runs one statement outside a transaction. The refusal of a value keeps the connection, or
+    /// the sessions that the database refuses in every round would take the others' time.
+    async fn run_statement<T>(
+        &self,
+        statement: impl AsyncFn(&Client) -> Result<T, Error>,
+    ) -> ArchiveResult<T> {
+        let work = async |client: &Client| match statement(client).await {
+            Ok(value) => Ok(Ok(value)),
+            Err(error) => match classify(&error) {
+                refusal @ ArchiveError::BadData(_) => Ok(Err(refusal)),
+                _ => Err(error),
+            },
+        };
+        self.run(work).await?
     }
 
     /// Runs `work`, which must be idempotent.

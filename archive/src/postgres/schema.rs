@@ -9,7 +9,7 @@ use objects::store::evidence::Counter;
 use objects::store::{ArchiveError, ArchiveResult};
 use tokio_postgres::types::Type;
 
-use super::catalog::{Catalog, ForeignTables};
+use super::catalog::{Catalog, DatabaseFault};
 use super::columns::Parameter;
 use super::pool::Pool;
 use crate::retry::random;
@@ -100,6 +100,7 @@ pub(super) struct Schema {
     pub(super) has_lives: bool,
     pub(super) has_counters: bool,
     has_foreign_tables: bool,
+    has_wrong_encoding: bool,
 }
 
 impl Schema {
@@ -114,6 +115,7 @@ impl Schema {
             has_contexts: has("sessions", "context_json"),
             has_counters: has("starcite_counters", "count"),
             has_foreign_tables: catalog.foreign_tables().is_some(),
+            has_wrong_encoding: catalog.wrong_encoding().is_some(),
             has_lives: has("events", "checksum")
                 && has("sessions", "record_json")
                 && has("sessions", "erasing")
@@ -168,12 +170,9 @@ const EARLIER_MESSAGES: &str = "the table messages belongs to an earlier version
     server creates a view messages with the new ones";
 
 /// Advice to the operator about tables of other programs, missing columns, and the view.
-pub(super) async fn advice(pool: &Pool) -> ArchiveResult<Option<String>> {
-    let catalog = Catalog::read(pool).await?;
-    let foreign = catalog.foreign_tables().map(|tables| match tables {
-        ForeignTables::Refused(text) | ForeignTables::Shared(text) => text,
-    });
-    let changes = changes(&catalog).join("; ");
+pub(super) fn advice(catalog: &Catalog) -> Option<String> {
+    let foreign = catalog.foreign_tables().map(DatabaseFault::into_text);
+    let changes = changes(catalog).join("; ");
     let migration = (!changes.is_empty()).then(|| {
         let changes: Vec<&str> = changes.split_whitespace().collect();
         format!(
@@ -185,7 +184,7 @@ pub(super) async fn advice(pool: &Pool) -> ArchiveResult<Option<String>> {
     let view = catalog.has_earlier_messages().then(|| EARLIER_MESSAGES.to_owned());
 
     let all: Vec<String> = [foreign, migration, view].into_iter().flatten().collect();
-    Ok((!all.is_empty()).then(|| all.join("; also, ")))
+    (!all.is_empty()).then(|| all.join("; also, "))
 }
 
 /// Creates the missing tables, columns and views.
@@ -249,10 +248,6 @@ impl Table {
     fn change(&self, catalog: &Catalog) -> Option<String> {
         if !catalog.has_table(self.name) {
             return Some(self.create.to_owned());
-        }
-        // Another program has taken the name, and further columns would not make its table usable.
-        if !catalog.has_original_columns(self.name) {
-            return None;
         }
 
         let is_missing = |(name, _): &&(&str, &str)| !catalog.has_column(self.name, name);

@@ -32,6 +32,7 @@ fn open(store: &MemoryStore, bucket: &str) -> Archiver {
 fn settings(store: &MemoryStore, bucket: &str) -> ArchiveSettings {
     let environment: Environment = [
         ("STARCITE_ARCHIVE_ADAPTER", "s3"),
+        ("STARCITE_ARCHIVE_LAYOUT", "v1"),
         ("STARCITE_S3_BUCKET", bucket),
         ("STARCITE_S3_ENDPOINT", &store.url()),
         ("STARCITE_S3_ACCESS_KEY_ID", "key"),

@@ -28,6 +28,16 @@ fn what_a_killed_writer_left_is_removed() {
     assert_eq!(fs::read(folder.path().join("key")).unwrap(), b"body");
 }
 
+#[test]
+fn a_leftover_that_cannot_be_removed_fails_an_erasure_but_no_write() {
+    let folder = TempDir::in_memory();
+    fs::create_dir_all(folder.path().join("unfinished/stuck")).unwrap();
+    let directory = Directory::new(folder.path());
+    runtime().block_on(directory.put("key", "body".into(), &Only::Always)).unwrap();
+    let error = runtime().block_on(directory.remove_unfinished()).unwrap_err().to_string();
+    assert!(error.contains("unfinished: cannot remove stuck"), "{error}");
+}
+
 fn create(root: &Path, key: &str) {
     let path = root.join(key);
     fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::api::SessionRow;
 use model::command::Principal;
+use model::config::ArchiveLayout;
 use model::context::Kind;
 use model::ending::NumberedLife;
 use model::history::{ContextState, ImportedContext};
@@ -120,6 +121,7 @@ fn each_kind_of_write_has_its_cost() {
     let open = || {
         let files = Directory::new(directory.path());
         Objects::new(Counting(files, &requests, place.clone()), 4)
+            .with_new_layout(ArchiveLayout::V1)
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -180,7 +182,8 @@ fn a_flush_also_writes_the_record_and_checksums() {
     let (directory, requests) = (TempDir::in_memory(), RefCell::new([0; 3]));
     let [endpoint, bucket, prefix] = ["http://s3", "events", "starcite"].map(str::to_owned);
     let place = BucketLocation { endpoint, bucket, prefix };
-    let archive = Objects::new(Counting(Directory::new(directory.path()), &requests, place), 4);
+    let archive = Objects::new(Counting(Directory::new(directory.path()), &requests, place), 4)
+        .with_new_layout(ArchiveLayout::V1);
     let flush = async |last| {
         let row = SessionRow { last_seq: Seq(last), ..row("ses") };
         let record = RecordDocument::new(life(&row), &row, last.to_le_bytes().into());

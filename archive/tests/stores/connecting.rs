@@ -11,7 +11,12 @@ use services::{Postgres, TempDir};
 
 /// Connects with a connection string, and runs a query that needs no table.
 fn connects(url: &str) -> Result<(), String> {
+    connects_with(url, &[])
+}
+
+fn connects_with(url: &str, more: &[(&str, &str)]) -> Result<(), String> {
     let environment = [("STARCITE_ARCHIVE_ADAPTER", "postgres"), ("DATABASE_URL", url)];
+    let environment = [&environment, more].concat();
     let environment: BTreeMap<String, String> =
         environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let settings = ArchiveSettings::read(&environment).map_err(|problem| problem.to_string())?;
@@ -155,9 +160,24 @@ fn as_psql_does() {
                 (true, &format!("{by_name}?sslmode=require&ssl_max_protocol_version=TLSv1.2")),
             ],
         );
-        // Older versions of `psql` do not know this value.
-        let said = connects(&format!("{by_name}?sslrootcert=system")).unwrap_err();
-        assert!(said.contains("UnknownIssuer") || said.contains("authorities"), "{said}");
+        // `psql` reads `ssl=true` as `require`, and its older versions do not know `system`.
+        let (mode, file) = (("PGSSLMODE", "verify-full"), made.path(authority));
+        let root_file = ("PGSSLROOTCERT", file.to_str().unwrap());
+        assert_eq!(connects_with(&by_name, &[mode, root_file]), Ok(()));
+        assert_eq!(connects(&format!("{by_name}?ssl=true&{right}")), Ok(()));
+        let unverified =
+            [("sslrootcert=system", &[][..]), ("ssl=true", &[]), ("application_name=a", &[mode])];
+        // A command retries a failed connection for some time.
+        std::thread::scope(|scope| {
+            for (query, environment) in unverified {
+                let url = format!("{by_name}?{query}");
+                scope.spawn(move || {
+                    let said = connects_with(&url, environment).unwrap_err();
+                    let is_unknown = said.contains("UnknownIssuer") || said.contains("authorities");
+                    assert!(is_unknown, "{url}: {said}");
+                });
+            }
+        });
     }
     let at = format!("127.0.0.1:{port}/postgres");
     let certified = format!(

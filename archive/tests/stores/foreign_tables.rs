@@ -1,6 +1,6 @@
 //! Databases in which another program has taken the archive's names.
 
-use archive::ForeignTables;
+use archive::DatabaseFault;
 use model::ids::Seq;
 
 use crate::place::{
@@ -29,7 +29,7 @@ fn columns(place: &TestArchive) -> String {
     )
 }
 
-/// An archive beside a table `sessions` that it did not make, as releases up to 0.5.0 created it.
+/// An archive beside tables that it did not make, as releases up to 0.5.0 created it.
 fn adopted(sessions: &str) -> TestArchive {
     let place = TestArchive::new(Kind::Postgres);
     place.query(&format!(
@@ -57,7 +57,7 @@ fn neither_a_server_nor_a_command_uses_them() {
         let before = columns(&place);
 
         let browser = place.browse();
-        let Ok(Some(ForeignTables::Refused(why))) = browser.foreign_tables() else {
+        let Ok(Some(DatabaseFault::Refused(why))) = browser.database_fault() else {
             panic!("{tables:?} are not refused");
         };
         assert!(why.starts_with(subject) && why.contains("schema of its own"), "{why}");
@@ -72,7 +72,10 @@ fn neither_a_server_nor_a_command_uses_them() {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn the_tables_of_the_predecessor_are_used() {
-    for tables in [&[EARLIER_EVENTS][..], &[EARLIER_EVENTS, EARLIER_SESSIONS]] {
+    let reordered = "create table sessions (id text primary key, title text, archived_seq bigint,
+        metadata jsonb not null, created_at timestamp(0) not null);";
+    for sessions in ["", EARLIER_SESSIONS, reordered] {
+        let tables = [EARLIER_EVENTS, sessions];
         let place = TestArchive::new(Kind::Postgres);
         place.query(&tables.concat());
         let client = place.start(CLUSTER);
@@ -87,20 +90,33 @@ fn added_columns_prove_nothing() {
     let place = TestArchive::new(Kind::Postgres);
     place.start(CLUSTER).write(&row("trip"), 1, &events(1, 3));
     place.query("alter table sessions add user_id text; alter table events add url text");
-    assert_eq!(place.browse().foreign_tables(), Ok(None));
+    assert_eq!(place.browse().database_fault(), Ok(None));
 }
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn an_existing_archive_only_warns_and_can_move() {
-    let mut place = adopted(&format!("{CHATS} {MESSAGES}"));
-    let client = place.start(CLUSTER);
-    let (id, _) = client.write(&row("new"), 1, &events(1, 3));
-    let advice = client.status().advice.unwrap();
-    assert!(advice.starts_with("the tables sessions, messages were apparently not"), "{advice}");
-    assert!(!advice.contains("rename"), "{advice}");
-    assert_eq!(place.browse().warning(), Ok(Some(advice)));
-    drop(client);
+fn an_existing_archive_among_them_is_refused_until_it_moves() {
+    let mut place = TestArchive::new(Kind::Postgres);
+    let (id, _) = place.start(CLUSTER).write(&row("new"), 1, &events(1, 3));
+    // Releases up to 0.5.0 added their columns and rows to the application's table.
+    let columns = "id, title, metadata, created_at, tenant_id, creator_id, creator_type, \
+        updated_at, version, archived, session_json, context_json, record_json, erasing";
+    place.query(&format!(
+        "drop view messages; alter table sessions rename to own; {CHATS} {MESSAGES}
+         alter table sessions add tenant_id text, add creator_id text, add creator_type text,
+            add updated_at timestamptz, add version bigint, add archived boolean,
+            add session_json text, add context_json text, add record_json text, add erasing boolean;
+         insert into sessions ({columns}) select {columns} from own; drop table own"
+    ));
+
+    let Ok(Some(DatabaseFault::Refused(why))) = place.browse().database_fault() else {
+        panic!("the archive is not refused");
+    };
+    assert!(why.starts_with("the tables sessions, messages were apparently not"), "{why}");
+    let written = place.start(CLUSTER).perform(write(&row("trip"), 1, &events(1, 3)));
+    assert_eq!(written.unwrap_err().to_string(), why);
+    assert_eq!(place.browse().erase(&life(&row("trip")), DELETED_AT).unwrap_err(), why);
+    assert_eq!(place.query("select title from sessions where id = 'trip'"), "Rome");
 
     let page = include_str!("../../../docs/operating/archive.md");
     let (_, statements) = page.split_once("```sql\n").unwrap();
@@ -120,6 +136,18 @@ fn an_existing_archive_only_warns_and_can_move() {
 fn an_existing_archive_adds_no_column_to_a_table_that_it_cannot_use() {
     let place = adopted(LOGINS);
     let client = place.start(CLUSTER);
-    until("it warns", || client.status().advice.is_some_and(|it| it.contains("table sessions")));
+    until("it refuses", || client.status().error.is_some_and(|it| it.contains("table sessions")));
     assert_eq!(place.query("table sessions"), "trip|state");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn an_existing_archive_only_warns_of_a_table_messages() {
+    let place = adopted(&format!("{EARLIER_SESSIONS} {MESSAGES}"));
+    let client = place.start(CLUSTER);
+    client.write(&row("new"), 1, &events(1, 3));
+    let advice = client.status().advice.unwrap();
+    assert!(advice.starts_with("the table messages was apparently not"), "{advice}");
+    assert!(!advice.contains("rename"), "{advice}");
+    assert_eq!(place.browse().warning(), Ok(Some(advice)));
 }

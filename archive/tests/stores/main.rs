@@ -10,6 +10,7 @@ mod cache;
 mod conflicts;
 mod connecting;
 mod deletions;
+mod encodings;
 mod events;
 mod foreign_tables;
 mod lives;

@@ -31,7 +31,7 @@ in_objects! {
 /// A node that has switched the archive to the layout.
 fn open(place: &TestArchive) -> Client {
     let mut settings = place.settings();
-    settings.layout = model::config::ArchiveLayout::Packed;
+    settings.layout = Some(model::config::ArchiveLayout::Packed);
     let client = Client::start(&settings, CLUSTER);
     until("it has switched", || client.status().layout.is_some_and(|it| it != Layout::V1));
     client

@@ -77,8 +77,12 @@ impl TestArchive {
                 ("STARCITE_ARCHIVE_DB_READ_BATCH_SIZE", "100".to_owned()),
             ],
         };
-        let environment =
-            environment.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        let layout = ("STARCITE_ARCHIVE_LAYOUT", "v1".to_owned());
+        let environment = environment
+            .into_iter()
+            .chain([layout])
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect();
         TestArchive { kind, environment, directory, name, ready: Mutex::default() }
     }
 

@@ -103,15 +103,18 @@ struct Place {
 
 impl Place {
     fn new(scratch: &Scratch) -> Result<Place, String> {
+        // The server is compared with the filler, which writes this layout.
+        let layout = variable(&config::ARCHIVE_LAYOUT).unwrap_or_else(|| "v1".to_owned());
+        let layout = (config::ARCHIVE_LAYOUT.name, layout);
         let named = [&config::ARCHIVE_ADAPTER, &config::S3_BUCKET];
         if named.into_iter().all(|it| variable(it).is_none()) {
             let dir = scratch.path().join("archive").display().to_string();
             let adapter = (config::ARCHIVE_ADAPTER.name, "local".to_owned());
-            let environment = vec![adapter, (config::ARCHIVE_DIR.name, dir)];
+            let environment = vec![adapter, layout, (config::ARCHIVE_DIR.name, dir)];
             return Ok(Place { environment, relay: None });
         }
         let name = scratch.path().file_name().unwrap_or_default().to_string_lossy();
-        let mut environment = vec![(config::S3_PREFIX.name, name.into_owned())];
+        let mut environment = vec![layout, (config::S3_PREFIX.name, name.into_owned())];
         let endpoint = variable(&config::S3_ENDPOINT).filter(|url| url.starts_with("http://"));
         let relay = endpoint.map(|url| Relay::start(Address::of(&url)?.socket)).transpose()?;
         if let Some(relay) = &relay {

@@ -69,6 +69,7 @@ causes! {
     DataReplaced        "data_replaced"         Healthy;
     ArchiveDown         "archive_down"          Degraded;
     ArchiveStalled      "archive_stalled"       Degraded;
+    ArchiveUnsuitable   "archive_unsuitable"    Degraded;
     ArchiveConflict     "archive_conflict"      Degraded;
     ArchiveNotOwned     "archive_not_owned"     Degraded;
     ArchiveNotRestored  "archive_not_restored"  Healthy;

@@ -21,6 +21,8 @@ pub(crate) struct Backlog {
     cores: Arc<Mutex<Vec<Option<ArchiveBacklog>>>>,
     /// The problem that events have waited too long.
     pub(crate) stall_notices: Notices,
+    /// The problem that the archive cannot store every event.
+    pub(crate) defect_notices: Notices,
 }
 
 impl Backlog {
@@ -31,6 +33,7 @@ impl Backlog {
             archiver: archiver.clone(),
             cores: Arc::new(Mutex::new(cores)),
             stall_notices: Notices::default(),
+            defect_notices: Notices::default(),
         }
     }
 
@@ -90,13 +93,18 @@ impl Backlog {
         }
     }
 
-    /// Reports events that have waited longer than `patience`, until the server stops.
+    /// Reports a defect of the archive, and events that have waited longer than `patience`, until
+    /// the server stops.
     pub(crate) async fn judge(self, gateway: Gateway, patience: Duration) {
         let board = self.archiver.board();
         let began = SystemClock.now();
         while !gateway.stopping() {
             rt::sleep(COUNT).await;
             let status = board.status();
+            let defect =
+                status.defect.iter().map(|why| format!("cannot archive every event: {why}"));
+            self.defect_notices.set(defect.collect());
+
             let now = SystemClock.now();
             let stall = board.progress().stall(patience, now);
             // The cores cannot count before the archive has said which one it is.

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use model::config::{ARCHIVE_LAYOUT, AUTH_MODE, Kind, SECRET_KEY_BASE, Variable, used};
+use model::config::{AUTH_MODE, Kind, SECRET_KEY_BASE, Variable, used};
 
 use crate::cargo::{cargo_with, target};
 use crate::profile_guided::Tools;
@@ -203,13 +203,10 @@ fn setting(text: &mut String, variable: &Variable) {
     };
     let value = variable.default.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
     let value = value.filter(|value| !value.contains('`'));
-    // The default layout only keeps the archives of earlier versions as they are.
-    let advised = (variable.name == ARCHIVE_LAYOUT.name).then_some("packed");
-    let unset = match (value, advised) {
-        (Some(_), None) => String::new(),
-        _ => format!(" When not set: {}.", variable.default),
+    let unset = match value {
+        Some(_) => String::new(),
+        None => format!(" When not set: {}.", variable.default),
     };
-    let value = advised.or(value);
     let meaning = format!("{}{words}{unset}", variable.meaning).replace('`', "");
     let mut line = String::from("\n#");
     for word in meaning.split_whitespace() {

@@ -24,6 +24,11 @@ pub trait Backend: Store {
     fn advice(&self) -> Option<String> {
         None
     }
+
+    /// Why a working archive cannot store every event, and the remedy.
+    fn defect(&self) -> Option<String> {
+        None
+    }
 }
 
 impl<B: Bucket> Backend for Objects<B> {

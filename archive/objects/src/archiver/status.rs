@@ -53,6 +53,8 @@ pub struct Status {
     pub erase_error: Option<String>,
     /// Advice to the operator about a working archive.
     pub advice: Option<String>,
+    /// Why a working archive cannot store every event, and the remedy.
+    pub defect: Option<String>,
     /// When the status last changed, by [`Clock::now`](super::Clock::now).
     pub since: Duration,
     /// Sessions of which the archive holds other events; not all of them if there are very many.
@@ -363,6 +365,18 @@ impl StatusBoard {
             tracing::warn!(archive = inner.status.place, "{advice}");
         }
         inner.status.advice = advice;
+    }
+
+    pub(crate) fn set_defect(&self, defect: Option<String>) {
+        let mut inner = self.inner();
+        if let Some(cause) = defect.as_ref().filter(|_| inner.status.defect != defect) {
+            tracing::error!(
+                archive = inner.status.place,
+                cause,
+                "archive cannot store every event"
+            );
+        }
+        inner.status.defect = defect;
     }
 
     pub(crate) fn set_erase_error(&self, error: Option<String>) {

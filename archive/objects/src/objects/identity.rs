@@ -1,5 +1,6 @@
 //! The identity of the archive in a bucket: its id, its layout and its owner.
 
+use model::config::ArchiveLayout;
 use model::ids::ArchiveId;
 use serde::{Deserialize, Serialize};
 
@@ -90,6 +91,17 @@ pub(super) async fn layout_of_objects(bucket: &impl Bucket) -> ArchiveResult<Opt
     })
 }
 
+/// The layout for a bucket without a label and without sessions. A predecessor may have left events
+/// whose sessions it never stored.
+pub(super) async fn first_layout(
+    bucket: &impl Bucket,
+    wanted: ArchiveLayout,
+) -> ArchiveResult<Layout> {
+    let is_packed =
+        wanted == ArchiveLayout::Packed && bucket.list(keys::EVENTS, None).await?.keys.is_empty();
+    Ok(if is_packed { Layout::Packed } else { Layout::V1 })
+}
+
 pub(super) async fn remains(bucket: &impl Bucket) -> ArchiveResult<Remains> {
     if layout_of_objects(bucket).await?.is_none() {
         return Ok(Remains::NoSession);
@@ -102,23 +114,27 @@ pub(super) async fn remains(bucket: &impl Bucket) -> ArchiveResult<Remains> {
 pub(super) async fn create(
     bucket: &impl Bucket,
     proven: Option<ArchiveId>,
+    new_layout: ArchiveLayout,
 ) -> ArchiveResult<Label> {
     let counters = list_all(bucket, keys::COUNTERS).await?;
     let counter = counters::newest(bucket, &counters).await?;
-    let layout = layout_of_objects(bucket).await?;
+    let (layout, counter) = match layout_of_objects(bucket).await? {
+        Some(layout) => (layout, counter),
+        None => (first_layout(bucket, new_layout).await?, None),
+    };
     // A store without conditions would let this node overwrite an id that another node has created
     // meanwhile.
     if let Some(label) = label(bucket).await? {
         return Ok(label);
     }
-    let (id, owner) = match counter.filter(|_| layout.is_some()) {
+    let (id, owner) = match counter {
         Some(counter) => {
             tracing::warn!("object {} is missing, and is written again", keys::ARCHIVE);
             (counter.archive, counter.owner)
         }
         None => (proven.map_or_else(|| bucket.random().max(1), |id| id.0), None),
     };
-    let new = Label { id: ArchiveId(id), layout: layout.unwrap_or(Layout::V1), owner };
+    let new = Label { id: ArchiveId(id), layout, owner };
     match put_if(bucket, keys::ARCHIVE, new.json().into(), &Only::IfAbsent).await {
         // Another node is writing it now.
         Ok(_) | Err(ArchiveError::Throttled(_)) => {}

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::api::SessionRow;
 use model::command::Principal;
-use model::config::ReadCacheSettings;
+use model::config::{ArchiveLayout, ReadCacheSettings};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 
@@ -58,9 +58,13 @@ fn tag(body: &[u8]) -> Tag {
 }
 
 impl Memory {
+    fn v1(&self) -> Objects<Memory> {
+        Objects::new(self.clone(), 4).with_new_layout(ArchiveLayout::V1)
+    }
+
     /// The archive as a node uses it.
     pub(super) fn node(&self) -> Objects<Memory> {
-        let objects = Objects::new(self.clone(), 4);
+        let objects = self.v1();
         done(objects.identify(None)).unwrap();
         objects
     }
@@ -82,7 +86,7 @@ impl Memory {
         };
         let settings =
             WorkerSettings { wants_packed: false, check_pause, identity_age_max, read_cache };
-        Worker::new(Objects::new(self.clone(), 4), self.clone(), settings, board, Threads::ONE)
+        Worker::new(self.v1(), self.clone(), settings, board, Threads::ONE)
     }
 
     pub(super) fn keys(&self, prefix: &str) -> Vec<String> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{FutureExt, join, join_all};
 use model::archived::{EraseStep, Point};
-use model::config::ReadCacheSettings;
+use model::config::{ArchiveLayout, ReadCacheSettings};
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq};
 
@@ -214,7 +214,7 @@ impl Chat {
             identity_age_max: pause,
             read_cache,
         };
-        let store = Objects::new(bucket.clone(), 4);
+        let store = Objects::new(bucket.clone(), 4).with_new_layout(ArchiveLayout::V1);
         let threads = Threads::for_cores(cores);
         let worker = Worker::new(store, bucket.clone(), settings, board, threads);
         let chat = Chat { bucket, worker, stored, events, text: text.to_owned() };

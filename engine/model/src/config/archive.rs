@@ -1,12 +1,13 @@
 //! Settings of the archive: where committed events are copied to, and how it is accessed.
 //!
 //! A variable names the kind of archive. If it is not set, a bucket means S3, and an enabled
-//! archiver means PostgreSQL. Earlier versions had only these variables, and did the same.
+//! archiver means PostgreSQL. Earlier versions had only these variables, and did the same. Unless
+//! the operator has named the kind, a variable of another kind stops the start.
 
 use std::fmt;
 use std::path::PathBuf;
 
-use super::database::Database;
+use super::database::{Database, TlsDefaults};
 use super::s3_credentials::S3Credentials;
 use super::variables::*;
 use super::{Environment, Problem, Reader, parse};
@@ -25,8 +26,8 @@ const S3_REGION_DEFAULT: &str = "us-east-1";
 const S3_PREFIX_DEFAULT: &str = "starcite";
 const S3_WRITE_RETRIES_DEFAULT: u32 = 4;
 const S3_WRITE_RETRIES_MAX: u32 = 100;
-/// It names a store for Amazon's tools. It may be meant for other programs, and following it would
-/// move an existing archive.
+/// It names a store for Amazon's tools. Ignoring it would send chats to Amazon, and following it
+/// would move an existing archive.
 const AWS_ENDPOINT_URL_S3: &str = "AWS_ENDPOINT_URL_S3";
 const DB_POOL_SIZE_DEFAULT: u32 = 10;
 const DB_POOL_SIZE_MAX: u32 = 1_000;
@@ -40,9 +41,9 @@ pub struct ArchiveSettings {
     pub adapter: Adapter,
     /// Why this adapter was chosen, as text for the log.
     pub reason: Box<str>,
-    /// The layout that the operator asks for. It is `V1` unless the archive is a directory or a
-    /// bucket.
-    pub layout: ArchiveLayout,
+    /// The layout that the operator asks for, if the archive is a directory or a bucket. Without
+    /// one, an existing archive keeps its layout, and a new one gets the default.
+    pub layout: Option<ArchiveLayout>,
     /// Earlier archives for which deletions do not wait.
     pub lost: Vec<ArchiveId>,
     /// Milliseconds between two checks for events to archive.
@@ -61,8 +62,8 @@ pub struct ArchiveSettings {
 /// How a directory or a bucket stores sessions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ArchiveLayout {
-    #[default]
     V1,
+    #[default]
     Packed,
 }
 
@@ -152,20 +153,6 @@ impl Adapter {
         }
     }
 
-    /// A warning if the operator may expect the archive in another store.
-    pub fn endpoint_warning(&self, environment: &Environment) -> Option<String> {
-        let is_amazon = matches!(self, Adapter::S3(s3) if s3.endpoint.is_none());
-        let names_other =
-            environment.get(AWS_ENDPOINT_URL_S3).is_some_and(|it| !it.trim().is_empty());
-        (is_amazon && names_other).then(|| {
-            format!(
-                "{AWS_ENDPOINT_URL_S3} has no effect: the archive is in Amazon S3, unless {} names \
-                 another store.",
-                S3_ENDPOINT.name
-            )
-        })
-    }
-
     fn has_layouts(&self) -> bool {
         matches!(self, Adapter::Local { .. } | Adapter::S3(_))
     }
@@ -209,10 +196,15 @@ impl Reader<'_> {
         };
         let interval = [ARCHIVE_FLUSH_INTERVAL_MS, FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS];
         let interval = interval.iter().find(|variable| self.get(variable).is_some());
-        let is_packed = self.word(&ARCHIVE_LAYOUT, "v1")? == "packed" && adapter.has_layouts();
+        self.refuse_other_archives(&adapter, &reason)?;
+        let layout = match self.word(&ARCHIVE_LAYOUT, "")? {
+            "v1" => Some(ArchiveLayout::V1),
+            "packed" => Some(ArchiveLayout::Packed),
+            _ => None,
+        };
         Ok(ArchiveSettings {
+            layout: layout.filter(|_| adapter.has_layouts()),
             adapter,
-            layout: if is_packed { ArchiveLayout::Packed } else { ArchiveLayout::V1 },
             lost: self.lost_archives()?,
             reason: reason.into(),
             flush_interval_ms: match interval {
@@ -240,29 +232,82 @@ impl Reader<'_> {
     /// The name of the adapter, and why it is chosen.
     fn archive_choice(&self) -> Result<(&'static str, String), Problem> {
         let set = |variable: &Variable| format!("{} is set", variable.name);
-        if self.get(&ARCHIVE_ADAPTER).is_some_and(|value| !value.trim().is_empty()) {
+        if self.names_adapter() {
             let adapter = self.word(&ARCHIVE_ADAPTER, "none")?;
             return Ok((adapter, set(&ARCHIVE_ADAPTER)));
         }
+        let enabled = self.enabled_archiver()?;
         if self.get(&S3_BUCKET).is_some() {
+            let url = POSTGRES_URLS.iter().find(|variable| self.get(variable).is_some());
+            if let Some((enabled, url)) = enabled.zip(url) {
+                return Err(Problem(format!(
+                    "{} selects the archive s3, but {enabled} and {} select postgres; set {} to \
+                     one of them",
+                    S3_BUCKET.name, url.name, ARCHIVE_ADAPTER.name
+                )));
+            }
             return Ok(("s3", set(&S3_BUCKET)));
         }
-        let enabled = self.parsed(&ARCHIVER_ENABLED, parse::boolean)?.unwrap_or(false);
+        Ok(match enabled {
+            Some(enabled) => ("postgres", format!("{enabled} is on")),
+            None => ("none", format!("neither {} nor a bucket is named", ARCHIVE_ADAPTER.name)),
+        })
+    }
+
+    fn names_adapter(&self) -> bool {
+        self.get(&ARCHIVE_ADAPTER).is_some_and(|value| !value.trim().is_empty())
+    }
+
+    /// The name of the variable that switches the archiver of earlier versions on.
+    fn enabled_archiver(&self) -> Result<Option<&'static str>, Problem> {
+        if self.parsed(&ARCHIVER_ENABLED, parse::boolean)? == Some(true) {
+            return Ok(Some(ARCHIVER_ENABLED.name));
+        }
         // The oldest versions took every other word for a yes.
         let off = ["", "0", "false", "no", "off"];
-        let enabled_of_old = self.get(&FASTPACA_ARCHIVER_ENABLED);
-        let enabled_of_old = enabled_of_old
-            .is_some_and(|value| !off.contains(&value.trim().to_ascii_lowercase().as_str()));
-        for (enabled, variable) in
-            [(enabled, ARCHIVER_ENABLED), (enabled_of_old, FASTPACA_ARCHIVER_ENABLED)]
-        {
-            if enabled {
-                let reason = format!("{} is on", variable.name);
-                return Ok(("postgres", reason));
-            }
+        let is_on = |value: &str| !off.contains(&value.trim().to_ascii_lowercase().as_str());
+        let value = self.get(&FASTPACA_ARCHIVER_ENABLED);
+        Ok(value.is_some_and(is_on).then_some(FASTPACA_ARCHIVER_ENABLED.name))
+    }
+
+    /// The variables that are set for other kinds of archive, each with the setting that selects
+    /// its kind.
+    fn of_other_archives(
+        &self,
+        adapter: &Adapter,
+    ) -> impl Iterator<Item = (&'static Variable, &'static str)> {
+        let kinds: [(bool, &[Variable], &str); 5] = [
+            (matches!(adapter, Adapter::Local { .. }), &[ARCHIVE_DIR], "local"),
+            (matches!(adapter, Adapter::S3(_)), S3_VARIABLES, "s3"),
+            (matches!(adapter, Adapter::Postgres(_)), POSTGRES_URLS, "postgres"),
+            (matches!(adapter, Adapter::Postgres(_)), POSTGRES_VARIABLES, "postgres"),
+            (adapter.has_layouts(), &[ARCHIVE_LAYOUT], "local or s3"),
+        ];
+        kinds
+            .into_iter()
+            .filter(|(is_used, _, _)| !is_used)
+            .flat_map(|(_, variables, kind)| variables.iter().map(move |variable| (variable, kind)))
+            .filter(|(variable, _)| self.get(variable).is_some())
+    }
+
+    /// Obeying such a variable could move an archive. An operator who names the adapter, or
+    /// switches the archiver on or off, has chosen, and may keep the settings of several archives.
+    fn refuse_other_archives(&self, adapter: &Adapter, reason: &str) -> Result<(), Problem> {
+        let switches = [ARCHIVER_ENABLED, FASTPACA_ARCHIVER_ENABLED];
+        if self.names_adapter() || switches.iter().any(|switch| self.get(switch).is_some()) {
+            return Ok(());
         }
-        let reason = format!("neither {} nor a bucket is named", ARCHIVE_ADAPTER.name);
-        Ok(("none", reason))
+        let mut unused = self.of_other_archives(adapter);
+        let Some((variable, kind)) = unused.find(|(it, _)| !OF_ANY_PROGRAM.contains(it)) else {
+            return Ok(());
+        };
+        Err(Problem(format!(
+            "{} is set, but the archive is {} because {reason}; set {} to {kind}, or remove the \
+             variable",
+            variable.name,
+            adapter.name(),
+            ARCHIVE_ADAPTER.name
+        )))
     }
 
     fn read_cache(&self, memory: Option<u64>) -> Result<ReadCacheSettings, Problem> {
@@ -283,30 +328,16 @@ impl Reader<'_> {
         })
     }
 
-    /// Warnings for settings of an archive that is not in use, one line each.
+    /// Warnings for the unused settings that the operator has overruled by name, or that may belong
+    /// to other programs, one line each.
     pub(super) fn archive_warnings(&self, adapter: &Adapter) -> Vec<String> {
-        let of = |name: &str, variables: &[Variable]| -> Vec<String> {
-            let unused = if adapter.name() == name { &[] } else { variables };
-            let set = unused.iter().filter(|variable| self.get(variable).is_some());
-            set.map(|variable| {
-                format!("{} has no effect: the archive is {}.", variable.name, adapter.name())
-            })
-            .collect()
-        };
-        let mut warnings = of("local", &[ARCHIVE_DIR]);
-        warnings.extend(of("s3", S3_VARIABLES));
-        warnings.extend(of("postgres", POSTGRES_VARIABLES));
-        warnings.extend(adapter.endpoint_warning(self.0));
-        if matches!(adapter, Adapter::Postgres(_)) {
-            warnings.extend(of("local", &[ARCHIVE_LAYOUT]));
-        }
-        if let Adapter::S3(s3) = adapter
-            && !matches!(s3.credentials, S3Credentials::Keys(_))
-        {
-            let keys = [S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN];
-            let set = keys.iter().filter(|variable| self.get(variable).is_some());
-            let reason = &s3.credentials_reason;
-            warnings.extend(set.map(|key| format!("{} has no effect: {reason}.", key.name)));
+        let unused = self.of_other_archives(adapter).map(|(variable, _)| {
+            format!("{} has no effect: the archive is {}.", variable.name, adapter.name())
+        });
+        let mut warnings: Vec<String> = unused.collect();
+        if let Adapter::S3(s3) = adapter {
+            let (keys, reason) = (self.unused_keys(&s3.credentials), &s3.credentials_reason);
+            warnings.extend(keys.map(|key| format!("{key} has no effect: {reason}.")));
         }
         if let Adapter::Postgres(postgres) = adapter {
             let variable = postgres.url_variable;
@@ -317,6 +348,13 @@ impl Reader<'_> {
             }));
         }
         warnings
+    }
+
+    /// The names of the fixed keys that are set beside another source of credentials.
+    fn unused_keys(&self, credentials: &S3Credentials) -> impl Iterator<Item = &'static str> {
+        let are_used = matches!(credentials, S3Credentials::Keys(_));
+        let keys = [S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY, S3_SESSION_TOKEN].into_iter();
+        keys.filter(move |key| !are_used && self.get(key).is_some()).map(|key| key.name)
     }
 }
 
@@ -336,15 +374,13 @@ const S3_VARIABLES: &[Variable] = &[
     S3_KMS_KEY_ID,
     S3_MAX_WRITE_RETRIES,
 ];
-/// Variables that only the PostgreSQL archive uses.
-const POSTGRES_VARIABLES: &[Variable] = &[
-    DATABASE_URL,
-    POSTGRES_URL,
-    FASTPACA_POSTGRES_URL,
-    DB_POOL_SIZE,
-    ARCHIVE_DB_WRITE_BATCH_SIZE,
-    ARCHIVE_DB_READ_BATCH_SIZE,
-];
+/// The variables with a connection string, in the order of precedence.
+const POSTGRES_URLS: &[Variable] = &[DATABASE_URL, POSTGRES_URL, FASTPACA_POSTGRES_URL];
+/// The other variables that only the PostgreSQL archive uses. Those of `psql` are not listed.
+const POSTGRES_VARIABLES: &[Variable] =
+    &[DB_POOL_SIZE, ARCHIVE_DB_WRITE_BATCH_SIZE, ARCHIVE_DB_READ_BATCH_SIZE];
+/// Platforms set these for every program of an application.
+const OF_ANY_PROGRAM: [Variable; 2] = [DATABASE_URL, DB_POOL_SIZE];
 
 /// Converts a fraction in [0.01, 0.99] to thousandths.
 fn permille(fraction: f64) -> u32 {
@@ -383,12 +419,21 @@ impl<'a> Needed<'a> {
     fn s3(&self) -> Result<S3Settings, Problem> {
         let bucket = self.text(&[S3_BUCKET])?.1.into();
         let (credentials, credentials_reason) = self.s3_credentials()?;
+        if self.reader.word(&S3_CREDENTIALS, "auto")? == "auto"
+            && let Some(key) = self.reader.unused_keys(&credentials).next()
+        {
+            return Err(Problem(format!(
+                "{key} is set, but the credentials are not fixed keys because \
+                 {credentials_reason}; set {} and {}, or remove the variable",
+                S3_ACCESS_KEY_ID.name, S3_SECRET_ACCESS_KEY.name
+            )));
+        }
         let prefix = self.optional(&[S3_PREFIX]).unwrap_or(S3_PREFIX_DEFAULT);
         let retries = self.reader.bounded(&S3_MAX_WRITE_RETRIES, 1, S3_WRITE_RETRIES_MAX)?;
         Ok(S3Settings {
             bucket,
             region: self.optional(&[S3_REGION, AWS_REGION]).unwrap_or(S3_REGION_DEFAULT).into(),
-            endpoint: self.reader.get(&S3_ENDPOINT).map(endpoint).transpose()?,
+            endpoint: self.s3_endpoint()?,
             credentials,
             credentials_reason,
             prefix: prefix.trim_matches('/').into(),
@@ -396,6 +441,20 @@ impl<'a> Needed<'a> {
             write_retries: retries.unwrap_or(S3_WRITE_RETRIES_DEFAULT),
             encryption: self.s3_encryption()?,
         })
+    }
+
+    fn s3_endpoint(&self) -> Result<Option<Box<str>>, Problem> {
+        let of_amazons_tools = self.reader.0.get(AWS_ENDPOINT_URL_S3);
+        match self.reader.get(&S3_ENDPOINT) {
+            None if of_amazons_tools.is_some_and(|value| !value.trim().is_empty()) => {
+                Err(Problem(format!(
+                    "{AWS_ENDPOINT_URL_S3} is set, but without {0} the archive is in Amazon S3; \
+                     set {0} to the store that has the archive, or remove {AWS_ENDPOINT_URL_S3}",
+                    S3_ENDPOINT.name
+                )))
+            }
+            own => own.map(endpoint).transpose(),
+        }
     }
 
     fn s3_encryption(&self) -> Result<Option<S3Encryption>, Problem> {
@@ -421,10 +480,13 @@ impl<'a> Needed<'a> {
     }
 
     fn postgres(&self) -> Result<PostgresSettings, Problem> {
-        let (url_variable, url) =
-            self.text(&[DATABASE_URL, POSTGRES_URL, FASTPACA_POSTGRES_URL])?;
-        let (database, other_options) =
-            Database::parse(url).map_err(|why| Problem(format!("{url_variable}: {why}")))?;
+        let (url_variable, url) = self.text(POSTGRES_URLS)?;
+        let defaults = TlsDefaults {
+            mode: self.optional(&[PGSSLMODE]),
+            root_certificate: self.optional(&[PGSSLROOTCERT]),
+        };
+        let (database, other_options) = Database::parse(url, defaults)
+            .map_err(|why| Problem(format!("{url_variable}: {why}")))?;
         let rows = |variable: &Variable| -> Result<u32, Problem> {
             let rows = self.reader.bounded(variable, 1, u32::MAX)?;
             Ok(rows.unwrap_or(DB_BATCH_ROWS_DEFAULT).min(DB_BATCH_ROWS_MAX))

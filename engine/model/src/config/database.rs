@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use super::Secret;
+use super::{PGSSLMODE, Secret};
 
 /// The directory of the server's socket in Debian's packages, and in most others.
 const SOCKET_DIRECTORY: &str = "/var/run/postgresql";
@@ -141,13 +141,19 @@ pub enum ChannelBinding {
     Require,
 }
 
+/// What the environment says about TLS. As in `psql`, the connection string overrides it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct TlsDefaults<'a> {
+    pub mode: Option<&'a str>,
+    pub root_certificate: Option<&'a str>,
+}
+
 /// Options in connection strings that are meant for other programs.
 const OF_OTHERS: &[&str] = &[
     "binary_parameters",
     "checkout_timeout",
     "conn_max_age",
     "connection_limit",
-    "currentSchema",
     "encoding",
     "idle_timeout",
     "max",
@@ -165,12 +171,8 @@ const OF_OTHERS: &[&str] = &[
     "prepared_statement_cache_size",
     "prepared_statements",
     "reaping_frequency",
-    "schema",
-    "search_path",
     "socket_options",
     "socket_timeout",
-    "sslaccept",
-    "sslidentity",
     "sslpassword",
     "statement-cache-capacity",
     "statement_cache_size",
@@ -216,7 +218,7 @@ impl Database {
     ///
     /// # Errors
     /// The error, as text to follow `NAME: `.
-    pub fn parse(text: &str) -> Result<(Database, Vec<String>), String> {
+    pub fn parse(text: &str, defaults: TlsDefaults<'_>) -> Result<(Database, Vec<String>), String> {
         let schemes = ["postgres://", "postgresql://", "ecto://"];
         let url = schemes.iter().find_map(|scheme| text.strip_prefix(scheme));
         let pairs = match url {
@@ -228,6 +230,7 @@ impl Database {
         for (name, value) in pairs {
             options.take(&name, value)?;
         }
+        options.apply(defaults)?;
         let others = std::mem::take(&mut options.of_others);
         Ok((options.finish()?, others))
     }
@@ -352,6 +355,9 @@ struct Options {
     balances: bool,
     wanted: Option<WantedServer>,
     mode: Option<TlsMode>,
+    /// The mode that other options than `sslmode` ask for.
+    implied_mode: Option<TlsMode>,
+    is_strict: bool,
     authorities: Option<Authorities>,
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
@@ -392,11 +398,16 @@ impl Options {
             }
             "target_session_attrs" => self.wanted = word(name, &value, WANTED)?,
             "sslmode" => self.mode = word(name, &value, MODES)?,
-            // The option of Ecto and JDBC, and that of PostgreSQL before it had `sslmode`.
-            "ssl" | "requiressl" => {
-                if matches!(value.as_str(), "true" | "1") {
-                    self.mode = self.mode.or(Some(TlsMode::Require));
-                }
+            "ssl" => self.implied_mode = word(name, &value, SSL)?.flatten(),
+            // The option of PostgreSQL before it had `sslmode`.
+            "requiressl" if matches!(value.as_str(), "true" | "1") => {
+                self.implied_mode = self.implied_mode.or(Some(TlsMode::Require));
+            }
+            "requiressl" => {}
+            // Prisma's option, which it uses beside `sslmode=require`.
+            "sslaccept" => {
+                let words = [("strict", true), ("accept_invalid_certs", false)];
+                self.is_strict = word(name, &value, &words)?.unwrap_or_default();
             }
             "sslrootcert" => {
                 self.authorities = file().map(|file| match value.as_str() {
@@ -417,6 +428,17 @@ impl Options {
             "gssencmode" => {
                 word(name, &value, &[("disable", ()), ("prefer", ())])?;
             }
+            "sslidentity" => {
+                return Err(format!("its option {name} is not supported; use sslcert and sslkey"));
+            }
+            // Obeying these would move an archive, and ignoring them misplaces a new one.
+            "schema" | "currentSchema" | "search_path" if value != "public" => {
+                return Err(format!(
+                    "its option {name} is not supported; remove it, and for a new archive in that \
+                     schema write options=-csearch_path%3DSCHEMA"
+                ));
+            }
+            "schema" | "currentSchema" | "search_path" => self.of_others.push(name.to_owned()),
             _ if WITHOUT_EFFECT.contains(&name) => {}
             _ if OF_OTHERS.contains(&name) => self.of_others.push(name.to_owned()),
             _ if UNSUPPORTED.contains(&name) && value.is_empty() => {}
@@ -424,6 +446,21 @@ impl Options {
                 return Err(format!("its option {name} is not supported here; remove it"));
             }
             _ => return Err(format!("its option {name} is unknown, to PostgreSQL's clients too")),
+        }
+        Ok(())
+    }
+
+    /// Decides the TLS options that the connection string does not have.
+    fn apply(&mut self, defaults: TlsDefaults<'_>) -> Result<(), String> {
+        self.mode = self.mode.or(self.implied_mode);
+        if let (None, Some(mode)) = (self.mode, defaults.mode) {
+            self.mode = word(&format!("sslmode, which {} sets,", PGSSLMODE.name), mode, MODES)?;
+        }
+        if self.is_strict && self.mode != Some(TlsMode::Disable) {
+            self.mode = Some(TlsMode::VerifyFull);
+        }
+        if let (None, Some(file)) = (&self.authorities, defaults.root_certificate) {
+            self.take("sslrootcert", file.to_owned())?;
         }
         Ok(())
     }
@@ -544,6 +581,20 @@ const MODES: &[(&str, TlsMode)] = &[
     ("require", TlsMode::Require),
     ("verify-ca", TlsMode::VerifyCa),
     ("verify-full", TlsMode::VerifyFull),
+];
+/// The option `ssl`. With `true`, JDBC, node-postgres and Ecto verify the server. Other drivers
+/// take a mode there.
+const SSL: &[(&str, Option<TlsMode>)] = &[
+    ("true", Some(TlsMode::VerifyFull)),
+    ("1", Some(TlsMode::VerifyFull)),
+    ("false", None),
+    ("0", None),
+    ("disable", None),
+    ("prefer", None),
+    ("no-verify", Some(TlsMode::Require)),
+    ("require", Some(TlsMode::Require)),
+    ("verify-ca", Some(TlsMode::VerifyCa)),
+    ("verify-full", Some(TlsMode::VerifyFull)),
 ];
 /// The minor number of each version.
 const VERSIONS: &[(&str, u8)] = &[("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)];

@@ -90,8 +90,14 @@ pub(crate) struct ArchiveFlags {
 impl ArchiveFlags {
     pub(crate) fn settings(self) -> Result<ArchiveSettings, Failure> {
         let mut environment = settings::of_process()?;
+        // A flag that names a place overrules the archive of the environment.
+        let named = match (&self.archive_dir, &self.s3_bucket) {
+            (Some(_), None) => Some("local".to_owned()),
+            (None, Some(_)) => Some("s3".to_owned()),
+            (Some(_), Some(_)) | (None, None) => None,
+        };
         let flags: [(Variable, Option<String>); 6] = [
-            (config::ARCHIVE_ADAPTER, self.archive_adapter),
+            (config::ARCHIVE_ADAPTER, self.archive_adapter.or(named)),
             (config::ARCHIVE_DIR, self.archive_dir),
             (config::S3_BUCKET, self.s3_bucket),
             (config::S3_REGION, self.s3_region),
@@ -102,11 +108,7 @@ impl ArchiveFlags {
             environment.extend(value.map(|value| (variable.name.to_owned(), value)));
         }
 
-        let settings = ArchiveSettings::read(&environment)?;
-        if let Some(warning) = settings.adapter.endpoint_warning(&environment) {
-            output::note(&format!("warning: {warning}"));
-        }
-        Ok(settings)
+        Ok(ArchiveSettings::read(&environment)?)
     }
 }
 

@@ -85,14 +85,11 @@ impl Init {
     }
 
     fn create(&self) -> Result<String, Failure> {
-        let mut settings = self.settings()?;
+        let settings = self.settings()?;
         let (config, mut warnings) = ServeConfig::read(&settings, None).map_err(|problem| {
             let why = format!("{problem}; a file in --env-file can add settings");
             Failure::configuration(why)
         })?;
-        if matches!(config.archive.adapter, Adapter::Local { .. } | Adapter::S3(_)) {
-            settings.entry(config::ARCHIVE_LAYOUT.name.into()).or_insert_with(|| "packed".into());
-        }
         files::write(&self.directory, &self.files(settings, &config.cluster.nodes)?)?;
         warnings.extend(site::shared_address(&config.cluster.nodes));
         warnings.iter().for_each(|warning| output::note(warning));

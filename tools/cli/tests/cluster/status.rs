@@ -152,6 +152,8 @@ fn operators_see_the_archive_with_its_backlog_and_conflicts() {
     let archive = directory.path().join("archive");
     let settings = [
         ("STARCITE_ARCHIVE_ADAPTER", "local"),
+        // A packed archive keeps both sessions of an id.
+        ("STARCITE_ARCHIVE_LAYOUT", "v1"),
         ("STARCITE_ARCHIVE_DIR", archive.to_str().expect("a path in UTF-8")),
         ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100"),
     ];

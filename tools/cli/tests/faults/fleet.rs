@@ -90,6 +90,22 @@ impl Fleet {
         self.cluster.nodes[node].add_environment(variables);
     }
 
+    /// The directory of an archive for all nodes. It is deleted with theirs.
+    pub(crate) fn archive(&self) -> PathBuf {
+        self.nodes[0].directory().join("archive")
+    }
+
+    /// Gives a node that archive at its next start, without naming a layout.
+    pub(crate) fn add_archive(&mut self, node: usize) {
+        let archive = self.archive().display().to_string();
+        let settings = [
+            ("STARCITE_ARCHIVE_ADAPTER", "local"),
+            ("STARCITE_ARCHIVE_DIR", &archive),
+            ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "200"),
+        ];
+        self.configure(node, &settings);
+    }
+
     /// Starts all nodes and waits until all are ready.
     pub(crate) fn start(&mut self) {
         (0..self.nodes.len()).for_each(|node| self.spawn(node));

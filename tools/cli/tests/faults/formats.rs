@@ -1,4 +1,5 @@
-//! The formats of a node's files during an upgrade: the last release must read all of them.
+//! The formats of a node's files and of the archive during an upgrade: the last release must read
+//! all of them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -6,12 +7,14 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use histories::history::Stored;
 use serde_json::json;
 
 use crate::chats::Caller;
 use crate::fleet::{Fleet, SHARDS};
 use crate::harness::random::noise;
 use crate::harness::wait::until;
+use crate::stage::Stage;
 
 /// The format of the release's chunks.
 const PACKED: u8 = 2;
@@ -60,4 +63,25 @@ pub(crate) fn check_readable(fleet: &Fleet, node: usize, release: &Path) {
     assert!(output.status.success(), "{errors}");
     assert!(records.contains(" entry term "), "the log has entries");
     assert_eq!(records.lines().find(|line| line.contains("unreadable: ")), None);
+}
+
+/// Checks that the archive has only one layout, and that the release reads all events of the
+/// sessions' logs from it.
+pub(crate) fn check_archive(stage: &Stage, logs: &[Vec<Stored>], layout: &str, release: &Path) {
+    let archive = stage.fleet.archive();
+    let run = |words: &[&str]| {
+        let mut command = Command::new(release);
+        command.arg("archive").args(words).args(["--archive-adapter", "local", "--archive-dir"]);
+        let output = command.arg(&archive).output().expect("the binary can be started");
+        (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
+    };
+    for (id, log) in stage.record.ids.iter().zip(logs) {
+        until("the session is archived", || run(&["cat", id]).1.lines().count() == log.len());
+    }
+    until("the archive is intact", || run(&["verify"]).0);
+
+    let (_, status) = run(&["status"]);
+    assert!(status.contains(&format!(r#""layout":"{layout}""#)), "{status}");
+    let of_other_layout = if layout == "v1" { "packs" } else { "sessions" };
+    assert!(!archive.join(of_other_layout).exists());
 }

@@ -1,4 +1,5 @@
-//! A rolling upgrade under load, from the last release to the current one.
+//! A rolling upgrade under load, from the last release to the current one. The cluster has an
+//! archive in the layout `v1`, which no setting names.
 
 use std::path::Path;
 
@@ -7,7 +8,7 @@ use serde_json::json;
 use crate::chats::{Caller, Chats};
 use crate::doubling::double;
 use crate::fleet::{Fleet, NAMES};
-use crate::formats::{check_readable, write_chunk};
+use crate::formats::{check_archive, check_readable, write_chunk};
 use crate::ground::rest;
 use crate::harness::cluster::GROUPS;
 use crate::harness::http::Request;
@@ -58,7 +59,12 @@ fn upgrade(stage: &mut Stage, node: usize, inspect: impl FnOnce(&Fleet, usize)) 
 #[ignore = "needs the last release"]
 fn an_older_cluster_is_upgraded_node_by_node() {
     let old = services::released_binary();
-    let mut stage = Stage::of_binary("upgrade", &old);
+    let mut stage = Stage::prepared("upgrade", |fleet| {
+        for node in 0..NODES {
+            fleet.install(node, Some(&old));
+            fleet.add_archive(node);
+        }
+    });
     let chats = Chats::start();
     let is_readable = |fleet: &Fleet, node: usize| check_readable(fleet, node, &old);
     stage.phase("all are old", |stage| {
@@ -87,7 +93,7 @@ fn an_older_cluster_is_upgraded_node_by_node() {
         replace(stage, CRAMPED, Some(&old), is_readable);
     });
     chats.finish();
-    stage.finish();
+    stage.finish_with(|stage, logs| check_archive(stage, logs, "v1", &old));
 }
 
 /// A redaction reaches the nodes of both versions.

@@ -22,18 +22,25 @@ pub(crate) const CRAMPED: [(&str, &str); 4] = [
     ("STARCITE_ARCHIVE_READ_CACHE_MAX_SIZE", "1MB"),
 ];
 
-pub(crate) fn local(directory: &Directory) -> [(&'static str, String); 2] {
+/// An archive in a directory. This and [`s3`] have the layout `v1` unless a later setting names
+/// another, because it gives a session its own objects at the first flush.
+pub(crate) fn local(directory: &Directory) -> [(&'static str, String); 3] {
     let path = directory.path().join("archive").to_str().unwrap().to_owned();
-    [("STARCITE_ARCHIVE_ADAPTER", "local".to_owned()), ("STARCITE_ARCHIVE_DIR", path)]
+    [
+        ("STARCITE_ARCHIVE_ADAPTER", "local".to_owned()),
+        ("STARCITE_ARCHIVE_DIR", path),
+        ("STARCITE_ARCHIVE_LAYOUT", "v1".to_owned()),
+    ]
 }
 
-pub(crate) fn s3(bucket: &services::Bucket) -> [(&'static str, &str); 5] {
+pub(crate) fn s3(bucket: &services::Bucket) -> [(&'static str, &str); 6] {
     [
         ("STARCITE_ARCHIVE_ADAPTER", "s3"),
         ("STARCITE_S3_BUCKET", &bucket.name),
         ("STARCITE_S3_ENDPOINT", &bucket.endpoint),
         ("STARCITE_S3_ACCESS_KEY_ID", &bucket.access_key_id),
         ("STARCITE_S3_SECRET_ACCESS_KEY", &bucket.secret_access_key),
+        ("STARCITE_ARCHIVE_LAYOUT", "v1"),
     ]
 }
 

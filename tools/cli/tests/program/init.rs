@@ -79,12 +79,12 @@ fn the_files_are_private_and_never_overwritten() {
         "STARCITE_BIND=::",
         "STARCITE_OPS_BIND=127.0.0.1",
         "STARCITE_NUM_GROUPS=2048",
-        "STARCITE_ARCHIVE_LAYOUT=packed",
         "STARCITE_S3_PREFIX=chats",
         r#"STARCITE_S3_SECRET_ACCESS_KEY="a \"\$b\\""#,
     ] {
         assert!(settings.lines().any(|it| it == line), "{line}: {settings}");
     }
+    assert!(!settings.contains("STARCITE_ARCHIVE_LAYOUT"), "it would switch an existing archive");
     let secret = settings.lines().find_map(|line| line.strip_prefix("SECRET_KEY_BASE=")).unwrap();
     assert!(secret.len() == 64 && !printed.contains(secret));
 

@@ -1,5 +1,6 @@
 //! Committed events are archived while appends continue, through crashes and restarts.
 
+mod encoding;
 mod shared_database;
 
 use std::fs;

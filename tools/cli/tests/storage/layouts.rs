@@ -1,6 +1,7 @@
 //! What holds for an archive in each layout, and on the way from `v1` to `packed`.
 
 mod copies;
+mod defaults;
 mod deleting;
 mod evicting;
 mod owners;

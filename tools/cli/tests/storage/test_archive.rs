@@ -93,14 +93,18 @@ impl Archive {
     }
 
     fn new(mut environment: Vec<(&'static str, String)>, layout: &str, place: Place) -> Archive {
-        environment.push(("STARCITE_ARCHIVE_LAYOUT", layout.to_owned()));
         environment.push(("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "100".to_owned()));
-        Archive { environment, place }
+        Archive { environment, place }.set("STARCITE_ARCHIVE_LAYOUT", layout)
     }
 
-    pub(super) fn set(mut self, name: &'static str, value: &str) -> Archive {
+    pub(super) fn set(self, name: &'static str, value: &str) -> Archive {
+        let mut archive = self.unset(name);
+        archive.environment.push((name, value.to_owned()));
+        archive
+    }
+
+    pub(super) fn unset(mut self, name: &str) -> Archive {
         self.environment.retain(|(known, _)| *known != name);
-        self.environment.push((name, value.to_owned()));
         self
     }
 

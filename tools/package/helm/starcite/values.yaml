@@ -11,8 +11,7 @@ image:
   # Names of Secrets for the registry.
   pullSecrets: []
 
-# Environment variables of the server. STARCITE_AUTH_MODE is required. With STARCITE_S3_BUCKET or
-# STARCITE_ARCHIVE_DIR, the chart sets STARCITE_ARCHIVE_LAYOUT=packed unless you set a layout here.
+# Environment variables of the server. STARCITE_AUTH_MODE is required.
 # Write "on" and "off" in quotes, because YAML reads the bare words as true and false.
 settings: {}
 

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::config::ReadCacheSettings;
+use model::config::{ArchiveLayout, ReadCacheSettings};
 use model::ids::{Micros, Placement};
 use objects::Objects;
 use objects::archiver::reconcile::{self, Peer, PeerArchive, Start};
@@ -82,7 +82,8 @@ fn worker(
         WorkerSettings { wants_packed, check_pause, identity_age_max: check_pause, read_cache };
     let directory = NodeDirectory::in_memory(holder);
     let board = Arc::new(StatusBoard::new("s3", "simulated".to_owned(), CLUSTER, directory));
-    let store = Objects::new(way.clone(), 4);
+    let new_layout = if wants_packed { ArchiveLayout::Packed } else { ArchiveLayout::V1 };
+    let store = Objects::new(way.clone(), 4).with_new_layout(new_layout);
     (Worker::new(store, way.clone(), settings, Arc::clone(&board), threads), board)
 }
 

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use model::api::SessionRow;
 use model::archived::{EraseStep, Point};
+use model::config::ArchiveLayout;
 use model::ending::NumberedLife;
 use model::ids::{Micros, Seq, SessionId};
 use objects::Objects;
@@ -84,7 +85,8 @@ impl Rival {
     pub(crate) fn new(desk: Desk, contest: Rc<Contest>, seed: u64, session: SessionId) -> Rival {
         let mut dice = Dice::new(seed, Concern::Rival);
         let randoms = Dice::new(dice.bits(), Concern::Archive);
-        let objects = Objects::new(Way::new(desk.clone(), randoms), 4);
+        let objects =
+            Objects::new(Way::new(desk.clone(), randoms), 4).with_new_layout(ArchiveLayout::V1);
         Rival { desk, objects, contest, dice, session }
     }
 

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker};
 use histories::history::{Stored, stored};
 use histories::verdict::Kind;
 use model::api::{Reply, Unarchived};
+use model::config::ArchiveLayout;
 use model::health::Cause;
 use model::ids::{ArchiveId, Seq, SessionId};
 use model::limits::ARCHIVE_OBJECT_EVENTS;
@@ -378,7 +379,8 @@ impl World {
     }
 
     pub(super) fn first_layout(&self) -> Layout {
-        at_once(Objects::new(self.archive_store.frozen(), 1).layout()).unwrap_or(Layout::V1)
+        let objects = Objects::new(self.archive_store.frozen(), 1);
+        at_once(objects.with_new_layout(ArchiveLayout::V1).layout()).unwrap_or(Layout::V1)
     }
 }
 

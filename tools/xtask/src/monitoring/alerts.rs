@@ -84,6 +84,8 @@ fn alert(cause: Cause) -> Alert {
             "The node cannot use its archive; `starcite status` shows the store's error."),
         Cause::ArchiveStalled => ("StarciteArchiveStalled", CRITICAL, "5m",
             "Events wait far too long for the archive; `starcite status` shows the last cause."),
+        Cause::ArchiveUnsuitable => ("StarciteArchiveUnsuitable", WARNING, "5m",
+            "The archive cannot store every event; `starcite status` names the remedy."),
         Cause::ArchiveConflict => ("StarciteArchiveConflict", WARNING, "5m",
             "The archive holds other events of some sessions; `starcite status` names them."),
         Cause::ArchiveNotOwned => ("StarciteArchiveNotOwned", CRITICAL, "5m",

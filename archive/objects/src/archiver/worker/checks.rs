@@ -19,8 +19,9 @@ use crate::store::{Identity, Layout};
 
 /// The time between two checks while a claim is open.
 const CLAIM_PAUSE: Duration = Duration::from_millis(250);
-const NO_CONDITIONS: &str = "the store does not support conditional writes: only complete objects \
-     of 256 events are archived; set STARCITE_ARCHIVE_LAYOUT=packed to archive all events";
+const NO_CONDITIONS: &str = "the layout is v1 and the store lacks conditional writes, so up to 255 \
+    events of each session stay only on the nodes; restart the nodes with \
+    STARCITE_ARCHIVE_LAYOUT=packed, then run `starcite archive repack`";
 
 /// The known identity of the archive.
 #[derive(Debug, Default)]
@@ -53,12 +54,11 @@ impl<S: Backend, C: Clock> Worker<S, C> {
     }
 
     fn advise(&self) {
-        let identity = self.known.lock().identity;
-        let lacks_tails = identity.is_some_and(|it| !it.conditional && it.layout == Layout::V1);
-        let advice = (lacks_tails && !self.settings.wants_packed).then(|| NO_CONDITIONS.to_owned());
-        if identity.is_some() {
-            self.board.advise(advice.or_else(|| self.store.advice()));
-        }
+        let Some(identity) = self.known.lock().identity else { return };
+        let stays_v1 = identity.layout == Layout::V1 && !self.settings.wants_packed;
+        let lacks_tails = (stays_v1 && !identity.conditional).then(|| NO_CONDITIONS.to_owned());
+        self.board.set_defect(lacks_tails.or_else(|| self.store.defect()));
+        self.board.advise(self.store.advice());
     }
 
     async fn switch_layout(&self) -> ArchiveResult<()> {

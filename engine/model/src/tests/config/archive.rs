@@ -4,7 +4,8 @@ use std::path::Path;
 
 use super::{environment, reads, refuses, refuses_with, warnings};
 use crate::config::{
-    Adapter, ArchiveLayout, ArchiveSettings, FixedKeys, PostgresSettings, S3Credentials, S3Settings,
+    Adapter, ArchiveLayout, ArchiveSettings, Authorities, FixedKeys, Kind, PostgresSettings,
+    S3Credentials, S3Settings, TlsMode, used,
 };
 use crate::ids::ArchiveId;
 
@@ -54,7 +55,8 @@ fn which_archive_it_is_and_why() {
         assert_eq!(chosen(&[(name, "true"), DATABASE]), ("postgres", because(name, "on")));
         assert_eq!(chosen(&[(name, "off"), DATABASE]).0, "none");
         let both: Vec<_> = BUCKET.into_iter().chain([(name, "true"), DATABASE]).collect();
-        assert_eq!(chosen(&both).0, "s3");
+        refuses_with(&both, &["STARCITE_S3_BUCKET", name, "DATABASE_URL", adapter]);
+        assert_eq!(chosen(&[&BUCKET[..], &[(name, "true")]].concat()).0, "s3");
         let named: Vec<_> = both.into_iter().chain([(adapter, "postgres")]).collect();
         assert_eq!(chosen(&named), ("postgres", because(adapter, "set")));
     }
@@ -123,15 +125,12 @@ fn endpoints() {
 }
 
 #[test]
-fn the_endpoint_of_amazons_tools_is_named_and_not_followed() {
+fn the_endpoint_of_amazons_tools_is_neither_ignored_nor_followed() {
     let theirs = ("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:81");
     let alone = [&BUCKET[..], &[theirs]].concat();
-    assert_eq!(s3(&alone), s3(&BUCKET));
-    assert_eq!(
-        warnings(&alone),
-        ["AWS_ENDPOINT_URL_S3 has no effect: the archive is in Amazon S3, unless \
-          STARCITE_S3_ENDPOINT names another store."]
-    );
+    refuses_with(&alone, &[theirs.0, "set STARCITE_S3_ENDPOINT"]);
+    let named = [&alone[..], &[("STARCITE_ARCHIVE_ADAPTER", "s3")]].concat();
+    refuses_with(&named, &[theirs.0]);
 
     let beside_ours = [&alone[..], &[("STARCITE_S3_ENDPOINT", "http://127.0.0.1:82")]].concat();
     assert_eq!(warnings(&beside_ours), [""; 0]);
@@ -168,10 +167,10 @@ fn a_database() {
         &[enabled, mistaken],
         "DATABASE_URL: its option sslmod is unknown, to PostgreSQL's clients too",
     );
-    let shared = ("DATABASE_URL", "postgres://me:hunter2@db/x?schema=app&sslmode=require");
+    let shared = ("DATABASE_URL", "postgres://me:hunter2@db/x?pgbouncer=true&sslmode=require");
     assert_eq!(
         warnings(&[enabled, shared]),
-        ["The option schema of DATABASE_URL has no effect: it belongs to other programs."]
+        ["The option pgbouncer of DATABASE_URL has no effect: it belongs to other programs."]
     );
     let batch = ("STARCITE_ARCHIVE_DB_WRITE_BATCH_SIZE", "60000");
     assert_eq!(postgres(&[enabled, DATABASE, batch]).write_batch_rows, 5000);
@@ -199,12 +198,50 @@ fn no_secret_is_shown() {
 }
 
 #[test]
-fn settings_of_another_archive_are_named() {
+fn the_environment_decides_the_tls_that_a_url_leaves_open() {
+    let (mode, root) = (("PGSSLMODE", "verify-full"), ("PGSSLROOTCERT", "ca.pem"));
+    let adapter = ("STARCITE_ARCHIVE_ADAPTER", "postgres");
+    let tls = |query: &str| {
+        let url = format!("{}?{query}", DATABASE.1);
+        let tls = postgres(&[adapter, ("DATABASE_URL", &url), mode, root]).database.tls;
+        (tls.mode, tls.authorities)
+    };
+    let file = |name: &str| Authorities::File(name.into());
+    assert_eq!(tls(""), (TlsMode::VerifyFull, file("ca.pem")));
+    assert_eq!(tls("sslrootcert=own.pem"), (TlsMode::VerifyFull, file("own.pem")));
+    assert_eq!(tls("sslmode=disable").0, TlsMode::Disable);
+
+    let mistaken = ("PGSSLMODE", "verify");
+    refuses_with(&[adapter, DATABASE, mistaken], &["PGSSLMODE", "verify-full"]);
+    assert_eq!(warnings(&[mistaken, root]), [""; 0], "other programs read them too");
+}
+
+#[test]
+fn a_setting_of_an_archive_that_nobody_has_chosen_stops_the_start() {
+    let prefixes = ["S3_", "ARCHIVE_DIR", "ARCHIVE_LAYOUT", "ARCHIVE_DB_", "POSTGRES_"];
+    let of_archives = used().filter(|variable| {
+        let name = variable.name.split_once('_').map_or("", |(_, name)| name);
+        prefixes.iter().any(|prefix| name.starts_with(prefix)) && name != "S3_BUCKET"
+    });
+    let of_archives = Vec::from_iter(of_archives);
+    assert!(of_archives.len() > 10);
+    for variable in of_archives {
+        let value = if let Kind::Word(words) = variable.kind { words[0] } else { "1" };
+        let lone = (variable.name, value);
+        refuses_with(&[lone], &[variable.name, "set STARCITE_ARCHIVE_ADAPTER to"]);
+        let warning = format!("{} has no effect: the archive is none.", variable.name);
+        for choice in [("STARCITE_ARCHIVE_ADAPTER", "none"), ("STARCITE_ARCHIVER_ENABLED", "off")] {
+            assert_eq!(warnings(&[lone, choice]), [warning.as_str()]);
+        }
+    }
+
+    let two = [&BUCKET[..], &[("STARCITE_ARCHIVE_DIR", "a")]].concat();
+    refuses_with(&two, &["STARCITE_ARCHIVE_DIR", "the archive is s3", "to local"]);
+}
+
+#[test]
+fn settings_that_other_programs_may_read_stop_nothing() {
     assert_eq!(warnings(&[DATABASE]), ["DATABASE_URL has no effect: the archive is none."]);
-    assert_eq!(
-        warnings(&[&BUCKET[..], &[("STARCITE_ARCHIVE_DIR", "a")]].concat()),
-        ["STARCITE_ARCHIVE_DIR has no effect: the archive is s3."]
-    );
     assert!(warnings(&[("AWS_REGION", "eu-west-1")]).is_empty(), "other programs read it too");
     assert_eq!(reads(&[DATABASE]).archive.adapter, Adapter::None);
     assert!(!Path::new("a").exists(), "reading settings makes nothing");
@@ -213,10 +250,12 @@ fn settings_of_another_archive_are_named() {
 #[test]
 fn only_buckets_and_directories_have_a_layout() {
     let packed = [("STARCITE_ARCHIVE_LAYOUT", "packed")];
-    assert_eq!(reads(&BUCKET).archive.layout, ArchiveLayout::V1);
-    assert_eq!(reads(&[&BUCKET[..], &packed].concat()).archive.layout, ArchiveLayout::Packed);
+    let layout = |more: &[(&str, &str)]| reads(&[&BUCKET[..], more].concat()).archive.layout;
+    assert_eq!(layout(&[]), None);
+    assert_eq!(layout(&packed), Some(ArchiveLayout::Packed));
+    assert_eq!(layout(&[("STARCITE_ARCHIVE_LAYOUT", "v1")]), Some(ArchiveLayout::V1));
     let database = [("STARCITE_ARCHIVER_ENABLED", "true"), DATABASE, packed[0]];
-    assert_eq!(reads(&database).archive.layout, ArchiveLayout::V1);
+    assert_eq!(reads(&database).archive.layout, None);
     let warning = "STARCITE_ARCHIVE_LAYOUT has no effect: the archive is postgres.";
     assert_eq!(warnings(&database), [warning]);
     refuses_with(&[("STARCITE_ARCHIVE_LAYOUT", "v2")], &["STARCITE_ARCHIVE_LAYOUT", "packed"]);

@@ -1,11 +1,12 @@
 //! Connection strings that PostgreSQL's own clients take, and what is said of others.
 
 use crate::config::{
-    Authorities, ChannelBinding, Database, DatabaseServer, TlsMode, TlsVersions, WantedServer,
+    Authorities, ChannelBinding, Database, DatabaseServer, TlsDefaults, TlsMode, TlsVersions,
+    WantedServer,
 };
 
 fn read(text: &str) -> Database {
-    match Database::parse(text) {
+    match Database::parse(text, TlsDefaults::default()) {
         Ok((database, others)) if others.is_empty() => database,
         other => panic!("{text}: {other:?}"),
     }
@@ -60,8 +61,13 @@ fn how_it_is_spoken_to() {
     };
     let file = || Authorities::File("ca.pem".into());
     assert_eq!(tls(""), (TlsMode::Prefer, Authorities::System));
-    assert_eq!(tls("ssl=true"), (TlsMode::Require, Authorities::System));
-    assert_eq!(tls("sslmode=verify-full&ssl=true").0, TlsMode::VerifyFull);
+    for verifying in ["ssl=true", "ssl=1", "ssl=verify-full", "sslmode=require&sslaccept=strict"] {
+        assert_eq!(tls(verifying), (TlsMode::VerifyFull, Authorities::System), "{verifying}");
+    }
+    for trusting in ["ssl=true&sslmode=require", "sslmode=require&ssl=true", "requiressl=1"] {
+        assert_eq!(tls(trusting).0, TlsMode::Require, "{trusting}");
+    }
+    assert_eq!(tls("ssl=true&sslrootcert=ca.pem"), (TlsMode::VerifyFull, file()));
     assert_eq!(tls("sslmode=require&sslrootcert=ca.pem"), (TlsMode::VerifyCa, file()));
     assert_eq!(tls("sslmode=verify-full&sslrootcert=ca.pem"), (TlsMode::VerifyFull, file()));
     assert_eq!(tls("sslrootcert=system"), (TlsMode::VerifyFull, Authorities::System));
@@ -82,8 +88,8 @@ fn how_it_is_spoken_to() {
 
 #[test]
 fn options_of_other_programs_are_reported() {
-    let text = "postgres://me@db/x?schema=app&pgbouncer=true&connection_limit=5&sslmode=require";
-    let (database, others) = Database::parse(text).unwrap();
+    let text = "postgres://me@db/x?schema=public&pgbouncer=true&connection_limit=5&sslmode=require";
+    let (database, others) = Database::parse(text, TlsDefaults::default()).unwrap();
     assert_eq!(others, ["schema", "pgbouncer", "connection_limit"]);
     assert_eq!(database.tls.mode, TlsMode::Require);
 }
@@ -96,6 +102,9 @@ fn what_is_wrong_is_named_and_no_password_is() {
         (url("sslcrl=a"), "option sslcrl is not supported"),
         (url("sslmode=on"), "sslmode must be one of disable, allow, prefer, require"),
         (url("sslmode=require&sslrootcert=system"), "sslmode must be verify-full"),
+        (url("schema=app"), "options=-csearch_path%3D"),
+        (url("sslidentity=me.p12"), "sslcert and sslkey"),
+        (url("ssl=yes"), "ssl must be one of true"),
         (url("sslcert=me.crt"), "sslkey"),
         (url("connect_timeout=10s"), "connect_timeout must be a whole number, not \"10s\""),
         (url("ssl_max_protocol_version=TLSv1.1"), "ssl_max_protocol_version"),
@@ -111,7 +120,7 @@ fn what_is_wrong_is_named_and_no_password_is() {
         ("postgres://me:hunter2/x?y@db/x".to_owned(), "%2F"),
         ("password='hunter2".to_owned(), "quote"),
     ] {
-        let said = Database::parse(&text).unwrap_err();
+        let said = Database::parse(&text, TlsDefaults::default()).unwrap_err();
         assert!(said.contains(named) && !said.contains("hunter2"), "{text}: {said}");
     }
 }

@@ -114,6 +114,8 @@ fn own_keys_without_effect_are_named() {
         warnings(&with_bucket(&variables)),
         ["STARCITE_S3_ACCESS_KEY_ID has no effect: STARCITE_S3_CREDENTIALS is file."]
     );
+    let half = with_bucket(&[FILE, ("STARCITE_S3_SESSION_TOKEN", "token")]);
+    super::refuses_with(&half, &["STARCITE_S3_SESSION_TOKEN", "set STARCITE_S3_ACCESS_KEY_ID"]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ impl Lock {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let file = options.open(&place).map_err(|error| refused("open", &place, &error))?;
-        let mut lock = Lock::acquire(path, file)?;
+        let mut lock = Lock::acquire(path, file, FlockOperation::NonBlockingLockExclusive)?;
         match lock.0.set_len(0).and_then(|()| writeln!(lock.0, "{}", std::process::id())) {
             // Only people read the process id, and a server on a full disk must still serve reads.
             Err(error) if !no_space(&error) => Err(refused("write", &place, &error)),
@@ -38,15 +38,21 @@ impl Lock {
     /// If another process holds the lock, or the operating system refuses.
     pub(crate) fn existing(path: &Path) -> Result<Option<Lock>, OpenError> {
         let place = path.join(LOCK);
-        match File::open(&place) {
-            Ok(file) => Lock::acquire(path, file).map(Some),
+        // NFS grants an exclusive lock only on a file that is open for writing. A process that may
+        // only read takes a shared lock, which keeps a server out too.
+        let (opened, operation) = match OpenOptions::new().read(true).write(true).open(&place) {
+            Ok(file) => (Ok(file), FlockOperation::NonBlockingLockExclusive),
+            Err(_) => (File::open(&place), FlockOperation::NonBlockingLockShared),
+        };
+        match opened {
+            Ok(file) => Lock::acquire(path, file, operation).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(refused("open", &place, &error)),
         }
     }
 
-    fn acquire(path: &Path, file: File) -> Result<Lock, OpenError> {
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    fn acquire(path: &Path, file: File, operation: FlockOperation) -> Result<Lock, OpenError> {
+        match flock(&file, operation) {
             Ok(()) => Ok(Lock(file)),
             Err(Errno::WOULDBLOCK) => {
                 let mut holder = String::new();
@@ -78,6 +84,7 @@ impl Drop for Lock {
 
 #[cfg(test)]
 mod tests {
+    use rustix::fs::{OFlags, fcntl_getfl};
     use services::TempDir;
 
     use super::Lock;
@@ -90,5 +97,14 @@ mod tests {
         assert!(Lock::existing(directory.path()).is_err());
         drop(lock);
         assert!(Lock::existing(directory.path()).unwrap().is_some());
+    }
+
+    #[test]
+    fn an_exclusive_lock_is_on_a_file_that_is_open_for_writing_as_nfs_demands() {
+        let directory = TempDir::new();
+        drop(Lock::create(directory.path()).unwrap());
+        let lock = Lock::existing(directory.path()).unwrap().unwrap();
+        assert!(fcntl_getfl(&lock.0).unwrap().contains(OFlags::RDWR));
+        assert!(Lock::existing(directory.path()).is_err());
     }
 }

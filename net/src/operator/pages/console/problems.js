@@ -82,6 +82,10 @@ const CAUSES = {
     "Events wait too long for the archive",
     "Correct the last cause. Until then, only the nodes' disks have these events.",
   ],
+  archive_unsuitable: [
+    "The archive cannot store every event",
+    "Take the step that the problem names. Until then, only the nodes' disks have some events.",
+  ],
   archive_conflict: [
     "The archive holds different events",
     "Follow “Conflicts” in `docs/operating/archive-problems.md`.",

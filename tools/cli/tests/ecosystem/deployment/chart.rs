@@ -167,7 +167,7 @@ fn the_user_is_set_or_left_to_the_platform() {
 
 #[test]
 #[ignore = "needs other programs"]
-fn a_bucket_is_packed_unless_a_layout_is_set() {
+fn the_chart_switches_no_archive_to_another_layout() {
     let layouts = |overrides: &[&str]| -> Vec<String> {
         let release = Release::render(VALUES, overrides).unwrap();
         let variables = list(&release.container()["env"]).iter();
@@ -176,7 +176,7 @@ fn a_bucket_is_packed_unless_a_layout_is_set() {
     };
     let bucket = "settings.STARCITE_S3_BUCKET=events";
     assert!(layouts(&[]).is_empty());
-    assert_eq!(layouts(&[bucket]), ["packed"]);
+    assert!(layouts(&[bucket]).is_empty());
     assert_eq!(layouts(&[bucket, "settings.STARCITE_ARCHIVE_LAYOUT=v1"]), ["v1"]);
 }
 

@@ -18,14 +18,7 @@ const STUTTER_MS: (u64, u64) = (100, 800);
 
 /// Gives all nodes one archive, so that a pause can also interrupt a write to it.
 fn add_archive(fleet: &mut Fleet) {
-    let archive = fleet.nodes[0].directory().join("archive").display().to_string();
-    let settings = [
-        ("STARCITE_ARCHIVE_ADAPTER", "local"),
-        ("STARCITE_ARCHIVE_DIR", &archive),
-        ("STARCITE_ARCHIVE_LAYOUT", "packed"),
-        ("STARCITE_ARCHIVE_FLUSH_INTERVAL_MS", "200"),
-    ];
-    (0..NODES).for_each(|node| fleet.configure(node, &settings));
+    (0..NODES).for_each(|node| fleet.add_archive(node));
 }
 
 fn paused(stage: &mut Stage, nodes: &[usize], meanwhile: impl FnOnce(&mut Stage)) {

@@ -21,7 +21,7 @@ const APPLICATION: &str = "
 const OWN_SCHEMA: &str = "options=-csearch_path%3Dstarcite";
 
 /// Runs `serve --check`.
-fn check(archive: &Archive) -> Ended {
+pub(super) fn check(archive: &Archive) -> Ended {
     let directory = Directory::new();
     let mut command = serve(&directory.path().join("data"), free_port());
     Ended::of(command.arg("--check").envs(archive.settings()))

@@ -108,10 +108,6 @@ spec:
             - {name: STARCITE_DATA_DIR, value: /data}
             - {name: STARCITE_OPS_PORT, value: "4001"}
             - {name: STARCITE_CORES, value: {{ .Values.cores | quote }}}
-            {{- $hasObjects := or $settings.STARCITE_S3_BUCKET $settings.STARCITE_ARCHIVE_DIR }}
-            {{- if and $hasObjects (not (hasKey $settings "STARCITE_ARCHIVE_LAYOUT")) }}
-            - {name: STARCITE_ARCHIVE_LAYOUT, value: packed}
-            {{- end }}
             {{- range $variable, $value := $settings }}
             - name: {{ $variable | quote }}
               {{- /* toJson writes a large number without an exponent. */}}
