@@ -82,7 +82,7 @@ impl Archiver {
         cluster: u64,
         directory: NodeDirectory,
     ) -> Result<Archiver, String> {
-        let store = AnyStore::new(&settings.adapter, User::Server, threads)?;
+        let store = AnyStore::new(settings, User::Server, threads)?;
         let credentials = store.credentials();
         let versioning = store.versioning();
         let mut identity_age_max = Duration::ZERO;
@@ -95,8 +95,7 @@ impl Archiver {
         let board = Arc::new(StatusBoard::new(settings.adapter.name(), place, cluster, directory));
         let interval = Duration::from_millis(settings.flush_interval_ms);
         let settings = WorkerSettings {
-            wants_packed: settings.layout == ArchiveLayout::Packed
-                && !matches!(store, AnyStore::Postgres(_)),
+            wants_packed: settings.layout == Some(ArchiveLayout::Packed),
             check_pause: interval.clamp(Duration::from_secs(1), CHECK_MAX),
             identity_age_max,
             read_cache: settings.read_cache,
