@@ -138,7 +138,7 @@ impl Handler for Router {
         let is_read =
             method == Method::GET && !matches!(found, Ok(Found::Own(_) | Found::Operator(_)));
         let mut content = Content::Any;
-        let handled = if self.is_foreign(&request) {
+        let handled = if self.is_foreign(&request, summary) {
             Err(self.refuse_foreign(connection, &request))
         } else if method == Method::OPTIONS {
             Ok(reply::preflight(request.headers()))
@@ -216,11 +216,13 @@ impl Router {
 
     /// Whether a request comes from a web page that must not use this server.
     #[inline(always)]
-    fn is_foreign(&self, request: &Request) -> bool {
+    fn is_foreign(&self, request: &Request, summary: Summary) -> bool {
         let headers = request.headers();
         let has_allowed_origin = match &self.allowed_origins {
             AllowedOrigins::Any => true,
-            AllowedOrigins::LocalAnd(further) => origin::has_allowed_origin(headers, further),
+            AllowedOrigins::LocalAnd(further) => {
+                !summary.has_origin || origin::has_allowed_origin(headers, further)
+            }
         };
         !has_allowed_origin || (self.local_only && !origin::has_local_host(headers))
     }

@@ -5,7 +5,7 @@ pub mod trace;
 use hyper::header::{
     ACCEPT, ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH,
     CONTENT_TYPE, HOST, HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
-    UPGRADE, USER_AGENT,
+    ORIGIN, UPGRADE, USER_AGENT,
 };
 use hyper::{Request, Version};
 
@@ -27,18 +27,21 @@ pub struct Summary {
     pub has_trace: bool,
     /// Whether a header says when the request must have no effect.
     pub has_condition: bool,
+    /// Whether a web page has sent the request.
+    pub has_origin: bool,
 }
 
 impl Summary {
     pub fn of<B>(request: &Request<B>) -> Summary {
         let (mut hosts, mut has_other_accept, mut has_other_content) = (0, false, false);
-        let (mut has_trace, mut has_condition) = (false, false);
+        let (mut has_trace, mut has_condition, mut has_origin) = (false, false, false);
         for (name, value) in request.headers() {
             match *name {
                 HOST => hosts += 1,
                 ACCEPT => has_other_accept |= value != "*/*" && value != "application/json",
                 CONTENT_TYPE => has_other_content |= value != "application/json",
                 CONTENT_ENCODING => has_other_content = true,
+                ORIGIN => has_origin = true,
                 IF_MATCH | IF_NONE_MATCH | IF_UNMODIFIED_SINCE => has_condition = true,
                 // The usual headers are not compared with the names below.
                 ACCEPT_ENCODING | AUTHORIZATION | CONNECTION | CONTENT_LENGTH | USER_AGENT => {}
@@ -47,7 +50,14 @@ impl Summary {
             }
         }
         let names_one_host = hosts == 1 || (hosts == 0 && request.version() == Version::HTTP_10);
-        Summary { names_one_host, has_other_accept, has_other_content, has_trace, has_condition }
+        Summary {
+            names_one_host,
+            has_other_accept,
+            has_other_content,
+            has_trace,
+            has_condition,
+            has_origin,
+        }
     }
 }
 

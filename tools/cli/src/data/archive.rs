@@ -8,7 +8,7 @@ mod restore;
 mod takeover;
 mod verify;
 
-use archive::Browser;
+use archive::{Browser, Sessions};
 use clap::{Args, Subcommand};
 use model::api::SessionRow;
 use model::config::{self, ArchiveSettings, Variable};
@@ -118,6 +118,9 @@ impl Archive {
         let browser =
             Browser::new(&settings).map_err(|error| Failure::new(Fatal::Configuration, error))?;
         let given = |browser| GivenArchive::new(browser, &settings).map_err(Failure::failed);
+        if let Action::Ls | Action::Verify(_) | Action::Repack | Action::Restore(_) = self.action {
+            require_archive(&browser, &settings)?;
+        }
         match self.action {
             Action::Status => status(&browser, &settings),
             Action::Ls => sessions(&browser, list),
@@ -135,6 +138,20 @@ impl Archive {
             Action::Discard(discard) => discard.run(&given(browser)?),
         }
     }
+}
+
+/// Fails if a path is mistyped or a volume is missing, which would look like an archive without
+/// faults. A server's archive has an id even if it is empty, and the predecessor's has sessions.
+fn require_archive(browser: &Browser, settings: &ArchiveSettings) -> Result<(), Failure> {
+    if browser.id().map_err(Failure::failed)?.is_some() {
+        return Ok(());
+    }
+    let page = browser.sessions(None).map_err(Failure::failed)?;
+    if page == Sessions::default() {
+        let place = &settings.adapter;
+        return Err(Failure::failed(format!("there is no archive in {place}; check the place")));
+    }
+    Ok(())
 }
 
 /// Applies the flag `--created-at`.

@@ -260,7 +260,7 @@ fn keys_are_fetched_again_before_they_are_too_old() {
 /// What every kind of token allows, at every route, on any node.
 fn check_permissions(issuer: &Issuer, nodes: &[Api]) {
     let tenant_and = |other: Value| issuer.token("acme", &other);
-    let all = tenant_and(json!({"sub": "agent:planner"}));
+    let all = tenant_and(json!({"sub": "user:planner"}));
     let node = |n: usize| &nodes[n % nodes.len()];
     let post = |n: usize, token: &str, path: &str, body: &Value| -> Response {
         node(n).call(&with(token, Request::post(path)).json(body))
@@ -274,7 +274,7 @@ fn check_permissions(issuer: &Issuer, nodes: &[Api]) {
     );
     assert_eq!(
         row.expect(201)["creator_principal"],
-        json!({"tenant_id": "acme", "id": "planner", "type": "agent"}),
+        json!({"tenant_id": "acme", "id": "planner", "type": "user"}),
         "the token says who made it"
     );
     let foreign = issuer.token("other", &json!({}));
@@ -345,7 +345,7 @@ fn check_permissions(issuer: &Issuer, nodes: &[Api]) {
     let path = "/v1/sessions/mine/append";
     let said = |actor: &str| json!({"type": "t", "payload": {}, "producer_id": "q", "producer_seq": 1, "actor": actor});
     post(0, &all, path, &said("user:bob")).refused(400, "invalid_event");
-    post(0, &all, path, &said("agent:planner")).expect(201);
+    post(0, &all, path, &said("user:planner")).expect(201);
     post(0, &all, path, &json!({"type": "t", "payload": {}})).refused(400, "invalid_event");
     let only = tenant_and(json!({"session_id": "only"}));
     post(0, &only, "/v1/sessions", &json!({"id": "another"})).refused(403, "forbidden_session");

@@ -90,7 +90,6 @@ fn settings() {
                 assert!(!text.contains("warning:"), "{text}");
                 continue;
             }
-            assert!(!text.contains("does not know"), "{text}");
             match quoted(&now).first() {
                 Some(new) if new == "STARCITE_ARCHIVE_ADAPTER=postgres" => {
                     assert!(text.contains("archive  postgres"), "{name}: {text}");

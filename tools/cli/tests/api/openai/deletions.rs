@@ -34,7 +34,7 @@ fn all(api: &Api, items: &str, order: &str, limit: u64) -> Vec<Value> {
 
 fn delete(api: &Api, items: &str, item: &Value) -> u16 {
     let id = item["id"].as_str().expect("an id");
-    api.call(&Request::new("DELETE", &format!("{items}/{id}"))).status
+    api.call(&Request::new("DELETE", &format!("{items}/{id}?forks=false"))).status
 }
 
 #[test]

@@ -95,7 +95,7 @@ fn run(site: &mut Site, node: usize, line: &str, transcript: &mut Transcript) {
             site.start(node);
         }
         ("editor /etc/starcite/starcite.env", "name an empty archive") => site.change_archive(node),
-        ("apt install --allow-downgrades ./starcite_0.6.0*.deb", _) => site.downgrade(node),
+        ("apt install --allow-downgrades ./starcite_0.7.0*.deb", _) => site.downgrade(node),
         (command, _) => {
             let output = shell(site, node, command).output().expect("there is a shell");
             transcript.text += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat());

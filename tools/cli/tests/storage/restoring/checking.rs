@@ -25,6 +25,18 @@ fn filled(archive: &Archive) -> Server {
     server
 }
 
+#[test]
+fn a_directory_without_an_archive_is_no_empty_archive() {
+    let archive = Archive::local("packed");
+    fs::create_dir_all(archive.path()).unwrap();
+    for words in [&["ls"][..], &["verify"], &["repack"], &["restore", "--all"]] {
+        archive.command(words).says(1, "there is no archive in local, ");
+    }
+
+    let _server = archive.start(&[]);
+    until("the server has created it", || archive.command(&["verify"]).status == 0);
+}
+
 #[track_caller]
 fn assert_shows(archive: &Archive, events: &[Value]) {
     let printed = archive.command(&["cat", "s"]).says(0, "").output;
