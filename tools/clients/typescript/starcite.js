@@ -15,6 +15,12 @@ const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
 /** The JSON of an object without its braces. @param {object} named */
 const members = named => JSON.stringify(named).slice(1, -1)
 
+/** Gives events the numbers of a producer. @param {string[]} events @param {string} id @param {number} firstSeq */
+const numbered = (events, id, firstSeq) =>
+  events.map((json, index) => {
+    return `${json},"producer_id":${JSON.stringify(id)},"producer_seq":${firstSeq + index}`
+  })
+
 /** @type {TextEncoder | undefined} */ let encoder
 /** @param {string} text */
 const utf8 = text => (encoder ??= new TextEncoder()).encode(text)
@@ -76,7 +82,8 @@ export class StarciteError extends Error {
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
      * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
      * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server,
-     * `client_closed` after `close`.
+     * `client_closed` after `close`, `wrong_owner` if a session belongs to another than its `owner`,
+     * `model_failed` if a piped stream reports a failure.
      */
     this.code = code
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */
@@ -681,6 +688,17 @@ class Connection {
     return Nodes.of(this.#options.fetch ?? globalThis.fetch, this.#options.urls)
   }
 
+  /** The token of the next request, if the client has one. @internal */
+  async token() {
+    for (const tries = { count: 0 }; ;) {
+      try {
+        return (await this.#tokens.get()).token
+      } catch (error) {
+        await this.#recover(error, tries)
+      }
+    }
+  }
+
   /** Finds out in the background whether uploads stream, unless that is known. @param {string} path of an append @internal */
   probe(path) {
     this.streaming.probe(asked => {
@@ -704,6 +722,7 @@ class Connection {
    * @property {() => boolean} [isInAnswer] whether a stream expects the tokens of an answer
    * @property {string} [token] in place of the client's
    * @property {(createdAt?: string) => void} [onLife] gets the life that a response names
+   * @property {(status: number) => void} [onStatus] gets the status of each response
    */
   /**
    * Sends a request until it is answered, which must do no harm if it is carried out twice.
@@ -916,6 +935,7 @@ class Connection {
       response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
+      own.onStatus?.(response.status)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)
       const read = textReader(response)
       for (let piece; (piece = await within(read())) !== undefined;) {
@@ -1188,6 +1208,236 @@ class Lease {
 const isUnavailable = error =>
   error instanceof StarciteError && error.code !== "no_token" && isPassing(error)
 
+// src/core/owners.js
+// Keeps a backend, whose token reaches every session, from mixing up its users.
+
+/** @param {any} value */
+const isOwner = value => [value?.type, value?.id].every(part => typeof part === "string")
+
+/** @param {SessionRecord} record @param {options.Owner} owner */
+function belongsTo({ creator_principal: { tenant_id, type, id } }, owner) {
+  return owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id
+}
+
+/**
+ * JSON omits `undefined`, and the server takes `null` for absent. The session would then belong to
+ * the backend for good.
+ * @param {options.Owners} owners
+ */
+function checkOwners(owners) {
+  const { owner, acceptedOwners = [] } = owners
+  const invalid = (/** @type {string} */ message) =>
+    new StarciteError("invalid_session", message, "POST /v1/sessions")
+  if ("owner" in owners && !isOwner(owner)) {
+    throw invalid(`\`owner\` must have the strings \`type\` and \`id\`, and is ${kindOf(owner)}`)
+  }
+  if (!Array.isArray(acceptedOwners) || !acceptedOwners.every(isOwner)) {
+    throw invalid("`acceptedOwners` must be a list of owners, with the strings `type` and `id`")
+  }
+  if (!owner && acceptedOwners.length !== 0) throw invalid("`acceptedOwners` needs an `owner`")
+}
+
+// src/core/chunks.js
+// Understands the parts of an answer, which may be a provider's chunks.
+
+/** The types of chunks that carry no answer, although some have a text. */
+const NOT_ANSWER = new RegExp(
+  [
+    // Any provider's reasoning, and its calls of tools
+    "reasoning|thinking|thought|(^|[._-])(tool|function)",
+    // OpenAI's Responses, which repeat the whole text at their end
+    "^response\\.",
+    // Anthropic
+    "^(message_|content_block_)|^(ping|signature|citation|input_json)$",
+    // The AI SDK
+    "^(start|finish|abort|error|source|file|raw|data|text-start|text-end|message-metadata)(-|$)",
+  ].join("|"),
+)
+/** The members of Bedrock's events. */
+const BEDROCK_EVENTS = ["messageStart", "contentBlockStart", "contentBlockStop", "messageStop"]
+
+/**
+ * The text that a part adds to its answer; nothing if the part has an unknown form.
+ * @param {any} part @param {string[]} path of the text in a part of the application's own form
+ * @returns {string | undefined}
+ */
+function answerText(part, path) {
+  const { type, delta } = part
+  const own = asText(path.reduce((value, name) => value?.[name], part))
+  if (type === "response.output_text.delta" || type === "response.refusal.delta") {
+    return asText(delta)
+  }
+  if (type === "content_block_delta" && delta?.type === "text_delta") return asText(delta.text)
+  if (type === "text-delta") return asText(part.text ?? delta ?? part.textDelta) ?? own
+  // Anthropic's helper for Python repeats each delta with a snapshot.
+  if (type === "text" && "snapshot" in part) return ""
+  if (part.thought === true || (typeof type === "string" && NOT_ANSWER.test(type))) return ""
+  if (Array.isArray(part.candidates)) return textOfBlocks(first(part.candidates)?.content?.parts)
+  if (own !== undefined) return own
+
+  // Mistral's SDK wraps each chunk.
+  const choices = part.choices ?? part.data?.choices
+  if (Array.isArray(choices)) return textOfChoice(first(choices))
+  if (part.contentBlockDelta) return asText(part.contentBlockDelta.delta?.text) ?? ""
+  const names = Object.keys(part)
+  const isBlank = names.length === 0 || names.some(name => BEDROCK_EVENTS.includes(name))
+  return isBlank || part.metadata?.usage ? "" : undefined
+}
+
+/** The cause, if this chunk reports a failure within its stream. @param {any} part @returns {string | undefined} */
+function failureOf(part) {
+  if (part.type !== "error" && part.type !== "response.failed") return undefined
+  const { error = part.response?.error } = part
+  return asText(error?.message ?? error ?? part.message ?? part.errorText) ?? part.type
+}
+
+/** A chunk of Chat Completions. @param {any} choice */
+function textOfChoice(choice) {
+  if (!choice) return ""
+  if (!choice.delta) return asText(choice.text)
+  const { content, refusal } = choice.delta
+  return Array.isArray(content) ? textOfBlocks(content) : asText(content || refusal || "")
+}
+
+/** The parts of Gemini, or the blocks of Mistral. @param {any} blocks */
+function textOfBlocks(blocks) {
+  if (!Array.isArray(blocks)) return ""
+  return blocks.map(block => (block?.thought ? "" : (asText(block?.text) ?? ""))).join("")
+}
+
+/** A model can write several alternatives at once. @param {any[]} alternatives */
+const first = alternatives => alternatives.find(one => !one?.index)
+
+/** @param {unknown} value */
+const asText = value => (typeof value === "string" ? value : undefined)
+
+// src/core/keys.js
+// Stores a keyed append once, whichever run repeats it.
+//
+// The server remembers keys for the whole session, but counts an event's run as content. It refuses
+// a repetition in another run like a different event, and only the stored events tell them apart.
+
+/** The codes with which the server refuses a key that it knows. */
+const KEY_CONFLICTS = ["idempotency_conflict", "producer_replay_conflict", "producer_seq_conflict"]
+/** The events of one page in the search for a key. */
+const SEARCH_EVENTS = 100
+
+/**
+ * @typedef {object} Keyed
+ * @property {string} key
+ * @property {string[]} events their members, without the key
+ * @property {boolean} isBatch
+ * @property {number | undefined} run
+ * @property {boolean} hasToken
+ * @property {string} path the session's
+ * @property {(query: Query) => Promise<Page<any>>} read
+ * @property {() => Promise<number>} forkedAt the last seq that the session has inherited
+ * @property {(events: string[], marks: Record<string, unknown>) => Promise<any>} post
+ *   `marks` identify the first event
+ */
+
+/** Returns the server's response, or the receipts of the first append. @param {Keyed} append */
+async function appendKeyed(append) {
+  const { key, events, isBatch, run, post } = append
+  const withKey = `${events[0]},${members({ idempotency_key: key })}`
+
+  // Version 0.7.0 sent these keys as producers, so the server does not know them as keys.
+  const older = (isBatch || append.hasToken) && (await findAsProducer(append))
+  if (older) {
+    if (older.metadata?.starcite_run !== run) return firstReceipts(append, older)
+    const marks = { producer_id: key, producer_seq: 1 }
+    return post(numbered(isBatch ? events : [withKey], key, 1), marks)
+  }
+
+  // A key for each event would displace the session's other keys. All batches end at one number, so
+  // that a longer one cannot continue a stored one.
+  const rest = numbered(events.slice(1), key, BATCH_EVENTS + 2 - events.length)
+  try {
+    return await post([withKey, ...rest], { idempotency_key: key })
+  } catch (/** @type {any} */ error) {
+    if (!KEY_CONFLICTS.includes(error?.code)) throw error
+    const stored = await search(append, event => event.idempotency_key === key, Infinity)
+    if (!stored || stored.metadata?.starcite_run === run) throw error
+    return firstReceipts(append, stored)
+  }
+}
+
+/** @param {Keyed} append */
+async function findAsProducer(append) {
+  const isFirst = (/** @type {Event} */ event) =>
+    event.producer_id === append.key && event.producer_seq === 1
+  const found = await search(append, isFirst, SEARCH_EVENTS + append.events.length - 1)
+  // A fork inherits events, but no keys.
+  return found && found.seq > (await append.forkedAt()) ? found : undefined
+}
+
+/**
+ * The newest event that matches, among the last `count` of the first event's type.
+ * @param {Keyed} append @param {(event: Event) => boolean} matches @param {number} count
+ */
+async function search({ events, read }, matches, count) {
+  const { type } = JSON.parse(`{${events[0]}}`)
+  const types = /[,*]/.test(type) ? undefined : type
+  /** @type {Query} */ let place = { last: SEARCH_EVENTS }
+  for (let left = count; left > 0; left -= SEARCH_EVENTS) {
+    const page = await read({ ...place, types }).catch(error => {
+      // A token may lack the right to read. The append reports any other cause.
+      if (!(error instanceof StarciteError) || isPassing(error)) throw error
+    })
+    const found = page?.events.findLast(matches)
+    if (found || !page?.previous_cursor) return found
+    place = { before: page.previous_cursor, limit: SEARCH_EVENTS }
+  }
+}
+
+/** The receipts of the append that begins with `first`, if it has the same content. @param {Keyed} append @param {Event} first */
+async function firstReceipts({ key, events, read, path }, first) {
+  const [stored, end] = [[first], first.seq + events.length]
+  let page
+  // One more event shows whether the stored batch is longer.
+  do {
+    const cursor = stored[stored.length - 1].seq
+    page = await read({ cursor, limit: end - cursor })
+    stored.push(...page.events)
+  } while (page.next_cursor !== null && stored.length <= events.length)
+
+  const own = stored.filter(event => event === first || event.producer_id === key)
+  const isSame =
+    own.length === events.length &&
+    own.every((event, index) => hasContent(event, JSON.parse(`{${events[index]}}`)))
+  if (!isSame) {
+    const message = `The key "${key}" was already used with different content, at seq ${first.seq}`
+    throw new StarciteError("idempotency_conflict", message, `POST ${path}/append`, { status: 409 })
+  }
+  const { last_seq } = page
+  /** @type {Receipt[]} */
+  const receipts = own.map(({ seq }) => ({
+    seq,
+    last_seq,
+    deduped: true,
+    cursor: seq,
+    committed_cursor: 0,
+  }))
+  return { events: receipts }
+}
+
+/** Ignores who wrote the event, since the next run may have another worker. @param {Event} stored @param {any} sent */
+function hasContent(stored, sent) {
+  const content = (/** @type {any} */ { type, payload, source, refs, metadata }) => {
+    const own = Object.entries(metadata ?? {}).filter(([name]) => !name.startsWith("starcite_"))
+    return sortedJson([type, payload, source ?? null, refs ?? {}, Object.fromEntries(own)])
+  }
+  return content(stored) === content(sent)
+}
+
+/** @param {unknown} value */
+function sortedJson(value) {
+  return JSON.stringify(value, (_, one) => {
+    if (!one || typeof one !== "object" || Array.isArray(one)) return one
+    return Object.fromEntries(Object.entries(one).sort(([a], [b]) => (a < b ? -1 : 1)))
+  })
+}
+
 // src/core/upload.js
 // Collects the parts of an answer that share a request, and streams them.
 
@@ -1333,7 +1583,7 @@ class Writer {
    * @returns {Promise<Receipt>}
    */
   async append(type, payload = {}, { key, expectedSeq, close, signal, ...rest } = {}) {
-    const events = [members({ type, payload, ...rest, idempotency_key: key })]
+    const events = [members({ type, payload, ...rest })]
     const [receipt] = await this.#enqueue({ events, key, expectedSeq, close, signal })
     return receipt
   }
@@ -1525,20 +1775,32 @@ class Writer {
     }
   }
 
-  /** @param {Waiting[]} batch */
+  /** The server recognizes a retry by its key, or by the numbers of a producer. @param {Waiting[]} batch */
   async #post(batch) {
-    const [{ key, expectedSeq, close, isBatch }] = batch
-    // The server recognizes a request that comes again by the numbers of a producer, or by a key. With a token it wants a
-    // producer in any case, so all who use a key are the same one.
-    const producer =
-      key === undefined ? (this.#producer ??= { id: randomId(), seq: 1 }) : { id: key, seq: 1 }
-    const isNumbered = key === undefined || isBatch || this._connection.hasToken
-    const firstNumber = producer.seq
-    const number = () =>
-      `,"producer_id":${JSON.stringify(producer.id)},"producer_seq":${producer.seq++}`
-    const events = batch
-      .flatMap(call => call.events)
-      .map(json => (isNumbered ? json + number() : json))
+    const [call, events] = [batch[0], batch.flatMap(({ events }) => events)]
+    if (call.key === undefined || call.key === null) {
+      const { id, seq } = this.#producer ?? { id: randomId(), seq: 1 }
+      this.#producer = { id, seq: seq + events.length }
+      return this.#postEvents(call, numbered(events, id, seq), {
+        producer_id: id,
+        producer_seq: seq,
+      })
+    }
+    return appendKeyed({
+      key: call.key,
+      events,
+      isBatch: Boolean(call.isBatch),
+      run: this.#run,
+      hasToken: this._connection.hasToken,
+      path: this._path,
+      read: query => this._request("GET", "/events", { query }),
+      forkedAt: async () => (await this._request("GET", "")).forked_from?.seq ?? 0,
+      post: (events, marks) => this.#postEvents(call, events, marks),
+    })
+  }
+
+  /** @param {Call} call @param {string[]} events @param {Record<string, unknown>} marks identify the first event */
+  async #postEvents({ expectedSeq, close, isBatch }, events, marks) {
     const list = () => `"events":[${events.map(json => `{${json}}`)}]`
     const closing = close === undefined ? "" : `${members({ close })},`
     const run = this.#run === undefined ? "" : `"run":${this.#run},`
@@ -1552,10 +1814,7 @@ class Writer {
       const page = await this._request("GET", "/events", {
         query: { cursor: expectedSeq, limit: 1 },
       }).catch(() => Promise.reject(error))
-      const { producer_id, producer_seq, idempotency_key } = page.events[0] ?? {}
-      const isOurs = isNumbered
-        ? producer_id === producer.id && producer_seq === firstNumber
-        : idempotency_key === key
+      const isOurs = Object.entries(marks).every(([name, mark]) => page.events[0]?.[name] === mark)
       if (!isOurs) throw Object.assign(error, { isUnknown: false })
       return post()
     })
@@ -1589,9 +1848,11 @@ export class Run extends Writer {
   #lost = new AbortController()
   #over = new AbortController()
 
-  /** @param {Session} session @param {{ run: number, seq: number, ttlSeconds: number }} begun @internal */
-  constructor(session, { run, seq, ttlSeconds }) {
+  /** @param {Session} session @param {{ run: number, seq: number, ttlSeconds: number, isNew: boolean }} begun @internal */
+  constructor(session, { run, seq, ttlSeconds, isNew }) {
     super(session._connection, session._path, run)
+    /** Whether no earlier request with its key had begun it. @internal */
+    this._isNew = isNew
     this.id = run
     /** The seq of its `run.started` event. */
     this.seq = seq
@@ -1641,7 +1902,8 @@ export class Run extends Writer {
   /**
    * Appends the parts of a stream as they arrive: an object is a payload, a text becomes `{ text }`, and so do
    * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run. After a part that
-   * it could not store, it sends no later one, and throws.
+   * it could not store, it sends no later one, and throws. After a part whose `type` is `error` or
+   * `response.failed`, it throws `model_failed`.
    * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string | undefined }} [options]
    * @returns the concatenated text
    */
@@ -1668,6 +1930,10 @@ export class Run extends Writer {
           const stored = this._appendPart(type, payload, pipe)
           // The writer notes a failure in `pipe`.
           if (stored !== latest) sent = (latest = stored).catch(() => {})
+          const failure = failureOf(payload)
+          if (failure !== undefined) {
+            throw new StarciteError("model_failed", `The model has failed: ${failure}`, "pipe()")
+          }
           // A model that is faster than the server waits for it.
           if (++count % BATCH_EVENTS === 0) await flush()
         }
@@ -1698,6 +1964,11 @@ export class Run extends Writer {
       signal,
       this._request("POST", `/runs/${this.id}/end`, { body: { status, reason } }),
     )
+  }
+
+  /** Gives up the handle of a run that another caller writes. @internal */
+  _leave() {
+    this.#over.abort()
   }
 
   /** A run that is left without `end` was left by an exception. */
@@ -1782,7 +2053,7 @@ async function readTurns(session, options) {
   }
 
   // A question takes one event, and an answer usually two.
-  const limit = Math.min(2 * last + 2, TURN_EVENTS_MAX)
+  let limit = Math.min(2 * last + 2, TURN_EVENTS_MAX)
   const types = [questionType, answerType, "run.started"]
   const shown = { createdAt: options.createdAt, signal: options.signal }
   /** @type {Event<any>[]} */ let events = []
@@ -1794,7 +2065,8 @@ async function readTurns(session, options) {
 
     const newest = arrange(events, { questionType, answerType, join }).slice(-last)
     const isEnough = newest.length === last && newest.every(({ isPlaced }) => isPlaced)
-    if (isEnough || page.previous_cursor === null) return toChatTurns(session, newest)
+    if (isEnough || page.previous_cursor === null) return toChatTurns(session, newest, join)
+    limit = Math.min(4 * limit, TURN_EVENTS_MAX)
     place = { before: page.previous_cursor, limit }
   }
 }
@@ -1820,8 +2092,9 @@ async function splitQuestions(session, events, type, shown) {
 }
 
 /**
- * `isPlaced` is false for an answer that may have begun before the events.
- * @typedef {{ role: ChatTurn["role"], content: any, seq: number, isPlaced: boolean }} Draft
+ * `isPlaced` is false for an answer that may have begun before the events. `unknownSeq` is an answer's
+ * first part of an unknown form.
+ * @typedef {{ role: ChatTurn["role"], content: any, seq: number, isPlaced: boolean, unknownSeq?: number }} Draft
  */
 
 /**
@@ -1855,26 +2128,37 @@ function arrange(events, { questionType, answerType, join }) {
       // A run may store its own question before it answers.
       if (answers.get(run)?.content === "") beginAnswer(event, true)
     } else if (type === answerType) {
-      const text = path.reduce((value, name) => value?.[name], payload)
+      const text = answerText(payload, path)
       const answer = answers.get(run) ?? beginAnswer(event, run === undefined)
-      if (typeof text === "string") answer.content += text
+      if (text === undefined) answer.unknownSeq ??= seq
+      else answer.content += text
     }
   }
 
   const end = drafts.findLastIndex(({ role }) => role === "user") + 1
   return drafts
     .slice(0, end)
-    .filter(({ role, content }) => role === "user" || content.trim() !== "")
+    .filter(({ role, content, unknownSeq }) => role === "user" || content.trim() || unknownSeq)
 }
 
-/** @param {Session} session @param {Draft[]} drafts @returns {ChatTurn[]} */
-function toChatTurns(session, drafts) {
+/** @param {Session} session @param {Draft[]} drafts @param {string} join @returns {ChatTurn[]} */
+function toChatTurns(session, drafts, join) {
+  const invalid = (/** @type {string} */ message) =>
+    new StarciteError("invalid_event", message, `GET ${session._path}/events`)
   // Providers require the first turn to come from the user.
   const first = drafts.findIndex(({ role }) => role === "user")
-  return drafts.slice(first).map(({ role, content, seq }) => {
-    if (typeof content === "string") return { role, content }
-    const message = `The \`text\` of the question at seq ${seq} is ${kindOf(content)}, not a string`
-    throw new StarciteError("invalid_event", message, `GET ${session._path}/events`)
+  return drafts.slice(first).map(({ role, content, seq, unknownSeq }) => {
+    if (typeof content !== "string") {
+      throw invalid(
+        `The \`text\` of the question at seq ${seq} is ${kindOf(content)}, not a string`,
+      )
+    }
+    if (unknownSeq && !content.trim()) {
+      throw invalid(
+        `The answer at seq ${unknownSeq} has no text at \`${join}\`: name its path in \`join\``,
+      )
+    }
+    return { role, content }
   })
 }
 
@@ -1937,6 +2221,15 @@ export class Session extends Writer {
     return record
   }
 
+  /** Like `get`, but refuses the session of another owner. @param {options.Owners & options.Cancel} options @internal */
+  async _getOwned(options) {
+    const record = await this.get({ signal: options.signal })
+    if (this.#client._isOwned(record, options)) return record
+    // The message may reach the user, so it does not name the real owner.
+    const message = `The session "${this.id}" does not belong to ${options.owner?.type}:${options.owner?.id}`
+    throw new StarciteError("wrong_owner", message, `GET ${this._path}`, { status: 403 })
+  }
+
   /** Updates the record, and merges metadata by key. @param {options.UpdateOptions} changes @returns {Promise<SessionRecord>} */
   update({ signal, ...changes }) {
     return this._request("PATCH", "", { body: snake(changes), signal })
@@ -1971,7 +2264,8 @@ export class Session extends Writer {
    */
   async redact(from, to = from, { forks, createdAt, signal } = {}) {
     // A retry must not reach a later session with the same id.
-    const query = { forks, created_at: createdAt ?? (await this.#record(signal)).created_at }
+    const created_at = createdAt ?? (await this.#record(signal)).created_at
+    const query = { forks: forks ?? true, created_at }
     return this._request("POST", "/redact", { body: { from, to }, query, signal })
   }
 
@@ -2189,7 +2483,9 @@ export class Session extends Writer {
     const body = snake({ idempotencyKey: key ?? randomId(), ttlSeconds, ...about })
     // A run that starts after its caller has given up would lock the session. A caller with a key can still get that run.
     const needsResponse = key === undefined
-    const begun = this._request("POST", "/runs", { body, signal, needsResponse })
+    let isNew = false
+    const onStatus = (/** @type {number} */ status) => (isNew = status === 201)
+    const begun = this._request("POST", "/runs", { body, signal, needsResponse, onStatus })
     const { run, seq } = await unless(signal, begun).catch(error => {
       const end = { body: { status: "failed" } }
       if (needsResponse) {
@@ -2197,7 +2493,7 @@ export class Session extends Writer {
       }
       throw error
     })
-    return new Run(this, { run, seq, ttlSeconds })
+    return new Run(this, { run, seq, ttlSeconds, isNew })
   }
 
   /** Requests that the active run stop. Returns whether there is one. @param {options.StopOptions} [options] */
@@ -2282,6 +2578,7 @@ export class Session extends Writer {
 
 /** @param {Starcite} client @param {Connection} connection @param {options.CreateOptions} [options] */
 async function create(client, connection, { id, fork, signal, ...about } = {}) {
+  checkOwners(about)
   const session = client.session(id === undefined ? `ses_${randomId()}` : id)
   // A fork shares events only under an id that the server chooses, and the key makes a retry find
   // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
@@ -2298,7 +2595,7 @@ async function create(client, connection, { id, fork, signal, ...about } = {}) {
     if (error?.code !== "session_exists" || !error.isUnknown) throw error
     let made = await session.get({ signal })
     const seq = made.forked_from?.seq ?? 0
-    if (made.version !== 1 || seq < made.last_seq) throw error
+    if (made.version !== 1 || seq < made.last_seq || !client._isOwned(made, about)) throw error
     // It may still be getting the events of a fork.
     for (; made.last_seq < seq; made = await session.get({ signal })) await pause(200, signal)
     return session
@@ -2395,12 +2692,32 @@ export class Starcite {
     return create(this, this.#connection, options)
   }
 
-  /** Creates a session unless it exists. @param {string} id @param {options.OpenOptions} [options] */
-  async open(id, options) {
-    return this.create({ ...options, id }).catch(error => {
+  /**
+   * Creates a session unless it exists. With `owner` and a token, another owner's session fails with `wrong_owner`.
+   * @param {string} id @param {options.OpenOptions} [options]
+   */
+  async open(id, options = {}) {
+    checkOwners(options)
+    const wanted = { ...options, id }
+    delete wanted.acceptedOwners
+    return this.create(wanted).catch(async error => {
       if (error.code !== "session_exists") throw error
-      return this.session(id)
+      const session = this.session(id)
+      if (this._comparesOwner(options)) await session._getOwned(options)
+      return session
     })
+  }
+
+  /** A client without a token has no users to keep apart. @param {{ owner?: unknown }} owners @internal */
+  _comparesOwner({ owner }) {
+    return owner !== undefined && this.#connection.hasToken
+  }
+
+  /** @param {SessionRecord} record @param {options.Owners} owners @internal */
+  _isOwned(record, owners) {
+    if (!this._comparesOwner(owners)) return true
+    const accepted = [owners.owner, ...(owners.acceptedOwners ?? [])]
+    return accepted.some(owner => owner && belongsTo(record, owner))
   }
 
   /**
@@ -2411,9 +2728,7 @@ export class Starcite {
     const wanted = { order, archived, include, limit, ...listFilters(filters) }
     const { owner } = filters
     // A server of 0.3.0 ignores `owner`.
-    const isOwned = (/** @type {SessionRecord} */ { creator_principal: { tenant_id, type, id } }) =>
-      !owner ||
-      (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
+    const isOwned = (/** @type {SessionRecord} */ record) => !owner || belongsTo(record, owner)
     for (let page; page?.next_cursor !== null;) {
       const query = { ...wanted, cursor: page?.next_cursor }
       page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
@@ -2449,7 +2764,15 @@ export class Starcite {
   }
 
   /** Issues a token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
-  issueToken({ signal, ...wanted }) {
+  async issueToken({ signal, ...wanted }) {
+    // Without the list, the token would reach all sessions of its user.
+    if (
+      "sessionIds" in wanted &&
+      !(Array.isArray(wanted.sessionIds) && wanted.sessionIds.length > 0)
+    ) {
+      const message = "`sessionIds` must be a list of at least one id, or be left out"
+      throw new StarciteError("invalid_issue_request", message, "POST /v1/auth/issue")
+    }
     return this.#connection.request("POST", "/v1/auth/issue", { body: snake(wanted), signal })
   }
 }
@@ -2493,11 +2816,8 @@ function listFilters({ metadata = {}, ...others }) {
   /** @type {Record<string, string>} */ const query = {}
   for (const [name, value] of [...named, ...Object.entries(others)]) {
     if (name === "owner") {
-      const parts = [value?.type, value?.id]
-      if (!parts.every(part => typeof part === "string")) {
-        throw invalid(name, "must have the strings `type` and `id`")
-      }
-      query.owner = parts.join(":")
+      if (!isOwner(value)) throw invalid(name, "must have the strings `type` and `id`")
+      query.owner = `${value.type}:${value.id}`
       continue
     }
     if (name !== "forkedFrom" && !name.startsWith("metadata.")) {

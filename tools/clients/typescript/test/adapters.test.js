@@ -214,3 +214,16 @@ test("the cursors of adapters name the life of their session", async () => {
     code: "resume_invalidated",
   })
 })
+
+test("a resumed stream fails if its answer has failed", async () => {
+  const streams = createResumableStreamContext(starcite)
+  let model
+  const makeStream = () => new ReadableStream({ start: controller => void (model = controller) })
+  const first = await streams.resumableStream("failing", makeStream)
+  model.enqueue("Do not ")
+  const resumed = (await streams.resumeExistingStream("failing")).getReader()
+  assert.equal((await resumed.read()).value, "Do not ")
+  model.error(new Error("overloaded"))
+  await assert.rejects(take(first), /overloaded/)
+  await assert.rejects(resumed.read(), /ended as failed/)
+})

@@ -46,9 +46,9 @@ test("events are redacted, and readers pass them", async () => {
   const chat = await starcite.create()
   for (const text of "abc") await chat.append("message", { text })
   const fork = await chat.fork()
-  const { ranges, kept_by } = await chat.redact(1)
+  const { ranges, kept_by } = await chat.redact(1, 1, { forks: false })
   assert.deepEqual([ranges, kept_by], [[{ from: 1, to: 1 }], [fork.id]])
-  assert.equal((await chat.redact(1, 2, { forks: true })).kept_by, undefined)
+  assert.equal((await chat.redact(1, 2)).kept_by, undefined)
   const { events } = await fork.events({ limit: 3 })
   assert.deepEqual(
     events.map(({ type }) => type),

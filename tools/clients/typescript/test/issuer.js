@@ -5,7 +5,7 @@ import { createServer } from "node:http"
 import { serve } from "./server.js"
 
 /** A ready server that requires tokens. `sign` returns a token of the backend. */
-export async function serveWithTokens(test) {
+export async function serveWithTokens(test, env = {}) {
   const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 })
   const keys = JSON.stringify({
     keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1", use: "sig", alg: "RS256" }],
@@ -43,9 +43,11 @@ export async function serveWithTokens(test) {
       STARCITE_AUTH_MODE: "jwt",
       STARCITE_AUTH_JWT_ISSUER: "https://issuer.example",
       STARCITE_AUTH_JWT_AUDIENCE: "starcite-api",
+      STARCITE_AUTH_JWT_REACH: "own",
       STARCITE_AUTH_JWT_LEEWAY_SECONDS: "0",
       STARCITE_AUTH_JWKS_URL: `http://127.0.0.1:${issuer.address().port}/jwks.json`,
       SECRET_KEY_BASE: "0123456789abcdef0123456789abcdef0123456789abcdef",
+      ...env,
     },
   })
   await server.ready()

@@ -9,7 +9,7 @@ import { createResumableStreamContext } from "../src/stores/resumable-stream.js"
 import { Starcite } from "../starcite.js"
 import { example, run, user } from "./frameworks.js"
 import { serveWithTokens } from "./issuer.js"
-import { take } from "./server.js"
+import { serve, take } from "./server.js"
 
 const { server, sign } = await serveWithTokens({ after })
 const backend = new Starcite(server.url, { token: sign(3600) })
@@ -31,6 +31,52 @@ test("a backend creates chats and forks that belong to a user", async () => {
   await assert.rejects(user.create({ owner }), { code: "forbidden", status: 403 })
 })
 
+const [ann, bob] = ["ann", "bob"].map(id => ({ type: "user", id }))
+const WRONG_OWNER = { code: "wrong_owner", status: 403 }
+
+test("`open` refuses the chat of another owner", async t => {
+  const { id } = await backend.create({ owner: ann })
+  await backend.open(id, { owner: ann })
+  await backend.open(id, { owner: bob, acceptedOwners: [ann] })
+  for (const owner of [bob, { ...ann, type: "agent" }]) {
+    await assert.rejects(backend.open(id, { owner }), WRONG_OWNER)
+  }
+  await assert.rejects(backend.open((await backend.create()).id, { owner: ann }), WRONG_OWNER)
+  const blind = new Starcite(server.url, { token: sign(3600, { scopes: ["session:create"] }) })
+  await assert.rejects(blind.open(id, { owner: ann }), { code: "forbidden_scope" })
+
+  const local = await serve(t)
+  await local.ready()
+  for (const owner of [ann, bob]) await new Starcite(local.url).open("chat", { owner })
+})
+
+test("a lost response does not make another owner's empty chat ours", async () => {
+  const { id } = await backend.create({ owner: ann })
+  let requests = 0
+  const failing = (url, init) => (requests++ ? fetch(url, init) : Promise.reject(new Error("lost")))
+  const starcite = new Starcite(server.url, { token: sign(3600), fetch: failing })
+  await assert.rejects(starcite.open(id, { owner: bob }), WRONG_OWNER)
+})
+
+test("a missing value neither gives a chat to the backend nor widens a token", async () => {
+  const chat = await backend.create()
+  for (const owner of [undefined, null, { type: "user" }]) {
+    const calls = [
+      backend.create({ owner }),
+      backend.open(chat.id, { owner }),
+      chat.fork({ owner }),
+    ]
+    await Promise.all(calls.map(call => assert.rejects(call, { code: "invalid_session" })))
+  }
+  await assert.rejects(backend.open(chat.id, { acceptedOwners: [ann] }), /needs an `owner`/)
+  const wanted = { principal: { ...ann, tenant_id: "acme" }, scopes: ["session:read"] }
+  for (const sessionIds of [undefined, null, [], [undefined]]) {
+    await assert.rejects(backend.issueToken({ ...wanted, sessionIds }), {
+      code: "invalid_issue_request",
+    })
+  }
+})
+
 test("a list by owner has no other sessions, even if the server ignores the filter", async t => {
   const owner = { type: "user", id: "idp:7" }
   const chat = await backend.create({ owner })
@@ -43,7 +89,7 @@ test("a list by owner has no other sessions, even if the server ignores the filt
   }
   const send = fetch
   const { mock } = t.mock.method(globalThis, "fetch", (url, init) =>
-    send(String(url).replace("owner=", "unknown="), init),
+    send(String(url).replace(/owner=[^&]*/, ""), init),
   )
   assert.deepEqual(await listed(owner), [chat.id])
   assert.match(String(mock.calls[0].arguments[0]), /owner=user%3Aidp%3A7/)
@@ -76,7 +122,69 @@ const STORES = {
   },
 }
 
+/** The other calls of each store that name a chat. */
+const READS = {
+  claude(sessionId, options) {
+    const [store, key] = [createSessionStore(backend, options), { projectKey: "p", sessionId }]
+    return [store.load(key), store.delete(key)]
+  },
+  langgraph(thread_id, options) {
+    const saver = new StarciteSaver(backend, options)
+    const config = { configurable: { thread_id, checkpoint_ns: "subgraph" } }
+    const history = saver.getDeltaChannelHistory({ config, channels: ["channel"] })
+    return [saver.getTuple(config), take(saver.list(config)), history]
+  },
+  mcp: (id, options) => [createEventStore(backend, id, options).replayEventsAfter(`${id}/0/1`, {})],
+  resumable(id, options) {
+    const streams = createResumableStreamContext(backend, options)
+    const anew = streams.createNewResumableStream(id, () => ReadableStream.from([]))
+    return [streams.hasExistingStream(id), streams.resumeExistingStream(id), anew]
+  },
+  assistant(id, options) {
+    const store = createResumableStreamStore(backend, options)
+    const { signal } = new AbortController()
+    return [store.status(id), take(store.read(id, "", signal)), store.delete(id)]
+  },
+}
+
+test("a store lists only its owner's chats", async () => {
+  const options = { prefix: "listed", owner: ann }
+  const checkpoint = { v: 4, id: "1", channel_values: {}, channel_versions: {} }
+  for (const owner of [ann, bob]) {
+    await STORES.claude(owner.id, { ...options, owner })
+    const saver = new StarciteSaver(backend, { prefix: "threads", owner })
+    await saver.put({ configurable: { thread_id: owner.id } }, checkpoint, {}, {})
+  }
+  for (const [owners, ids] of [
+    [{ owner: ann }, ["ann"]],
+    [{ owner: () => bob }, ["bob"]],
+    [{ owner: ann, acceptedOwners: [bob] }, ["ann", "bob"]],
+  ]) {
+    const store = createSessionStore(backend, { ...options, ...owners })
+    assert.deepEqual(
+      (await store.listSessions("p")).map(({ sessionId }) => sessionId),
+      ids,
+    )
+    const tuples = await take(new StarciteSaver(backend, { prefix: "threads", ...owners }).list({}))
+    assert.deepEqual(tuples.map(({ config }) => config.configurable.thread_id).sort(), ids)
+  }
+  const saver = new StarciteSaver(backend, { prefix: "threads", owner: ann })
+  await assert.rejects(saver.deleteThread("bob"), WRONG_OWNER)
+})
+
 for (const [name, write] of Object.entries(STORES)) {
+  test(`the store for ${name} refuses the chat of another owner`, async () => {
+    await write("private", { owner: ann })
+    for (const owner of [bob, async () => bob]) {
+      const calls = [write("private", { owner }), ...READS[name]("private", { owner })]
+      await Promise.all(calls.map(call => assert.rejects(call, WRONG_OWNER)))
+    }
+    await assert.rejects(async () => write("private", { owner: undefined }), TypeError)
+    await write("team", { owner: bob })
+    const [read, ...others] = READS[name]("team", { owner: ann, acceptedOwners: [bob] })
+    await Promise.all([read, Promise.allSettled(others)])
+  })
+
   test(`the store for ${name} gives its chats an owner`, async () => {
     await write("fixed", { owner: { type: "user", id: name } })
     await write(name, { owner: async key => ({ type: "user", id: key.sessionId ?? key }) })

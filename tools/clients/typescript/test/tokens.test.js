@@ -35,7 +35,7 @@ describe("tokens", { concurrency: true }, () => {
       (await Promise.all([press(true), press(true)])).map(({ seq }) => seq),
       [1, 1],
     )
-    await assert.rejects(press(false), { code: "producer_replay_conflict" })
+    await assert.rejects(press(false), { code: "idempotency_conflict" })
     await chat.run(async run => {
       const [a, b] = await Promise.all(
         [1, 2].map(() => run.append("message", {}, { key: "answer" })),

@@ -121,3 +121,71 @@ test("other types and paths, and invalid input", async () => {
   await assert.rejects(chat.turns(), { code: "invalid_event", message: new RegExp(`seq ${seq} `) })
   for (const last of [0, 1.5, "3"]) await assert.rejects(chat.turns({ last }), RangeError)
 })
+
+const choice = (delta, index = 0) => ({ choices: [{ index, delta }] })
+const block = delta => ({ type: "content_block_delta", index: 0, delta })
+const candidate = (...parts) => ({ candidates: [{ content: { parts } }] })
+/** Each stream has the answer "Oslo", beside reasoning and a tool's input. */
+const STREAMS = {
+  "Chat Completions": [
+    choice({ role: "assistant", content: null, reasoning_content: "Hm" }),
+    ...["Os", "lo"].map(content => choice({ content })),
+    choice({ content: "Rome" }, 1),
+    choice({ tool_calls: [{ function: { arguments: "{}" } }] }),
+    { choices: [], usage: {} },
+  ],
+  Responses: [
+    { type: "response.reasoning_summary_text.delta", delta: "Hm" },
+    ...["Os", "lo"].map(delta => ({ type: "response.output_text.delta", delta })),
+    { type: "response.output_text.done", text: "Oslo" },
+    { type: "response.function_call_arguments.delta", delta: "{}" },
+  ],
+  Anthropic: [
+    { type: "message_start", message: {} },
+    block({ type: "thinking_delta", thinking: "Hm" }),
+    ...["Os", "lo"].map(text => block({ type: "text_delta", text })),
+    { type: "text", text: "lo", snapshot: "Oslo" },
+    block({ type: "input_json_delta", partial_json: "{}" }),
+  ],
+  "the AI SDK": [
+    { type: "reasoning-delta", id: "0", text: "Hm" },
+    { type: "text-delta", id: "1", text: "Os" },
+    { type: "text-delta", id: "1", delta: "lo" },
+    { type: "tool-input-delta", id: "2", delta: "{}" },
+  ],
+  Gemini: [candidate({ text: "Hm", thought: true }, { text: "Os" }), candidate({ text: "lo" })],
+  Mistral: [
+    { data: choice({ content: [{ type: "thinking", thinking: [{ text: "Hm" }] }] }) },
+    { data: choice({ content: [{ type: "text", text: "Os" }] }) },
+    { data: choice({ content: "lo" }) },
+  ],
+  Bedrock: [
+    { messageStart: { role: "assistant" } },
+    { contentBlockDelta: { delta: { reasoningContent: { text: "Hm" } } } },
+    ...["Os", "lo"].map(text => ({ contentBlockDelta: { delta: { text } } })),
+  ],
+}
+
+for (const [name, chunks] of Object.entries(STREAMS)) {
+  test(`the chunks of ${name} give their answer and nothing else`, async () => {
+    const chat = await starcite.create()
+    await ask(chat, "One")
+    await answer(chat, ...chunks)
+    // This one has stopped before its first word.
+    await answer(chat, name === "Gemini" ? candidate() : chunks[0])
+    await ask(chat, "Two")
+    for (const join of ["text", "delta", "delta.text"]) {
+      assert.deepEqual(await chat.turns({ join }), [user("One"), assistant("Oslo"), user("Two")])
+    }
+  })
+}
+
+test("an answer of an unknown form is an error, until `join` names its text", async () => {
+  const chat = await starcite.create()
+  await ask(chat, "One")
+  await answer(chat, { word: "Os" }, { word: "lo" }, { tokens: 2 })
+  await ask(chat, "Two")
+  await assert.rejects(chat.turns(), { code: "invalid_event", message: /seq 3 .*`join`/ })
+  assert.deepEqual(await chat.turns({ last: 1 }), [user("Two")])
+  assert.deepEqual((await chat.turns({ join: "word" }))[1], assistant("Oslo"))
+})

@@ -106,3 +106,21 @@ for (const [version, forward] of Object.entries({ newest: fetch, older: olderFet
     assert.equal((await (await client.session(chat.id).fork({ id })).get()).id, id)
   })
 }
+
+test("a chunk that reports a failure fails its run", async () => {
+  for (const failure of [
+    { type: "response.failed", response: { error: { message: "Overloaded" } } },
+    { type: "error", message: "Overloaded" },
+    { type: "error", error: { message: "Overloaded" } },
+    { type: "error", errorText: "Overloaded" },
+  ]) {
+    const chat = await starcite.create()
+    await assert.rejects(
+      chat.run(run => run.pipe(["Do not ", failure, "later"])),
+      { code: "model_failed", message: /Overloaded/ },
+    )
+    const [, ...payloads] = (await chat.events()).events.map(({ payload }) => payload)
+    assert.deepEqual(payloads.slice(0, -1), [{ text: "Do not " }, failure])
+    assert.equal(payloads[2].status, "failed")
+  }
+})

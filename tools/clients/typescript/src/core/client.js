@@ -7,6 +7,7 @@
 import { Connection } from "./connection.js"
 import { SUBSCRIPTIONS, StarciteError, kindOf } from "./errors.js"
 import { readFeed } from "./feed.js"
+import { belongsTo, checkOwners, isOwner } from "./owners.js"
 import { Session, create } from "./session.js"
 import { snake } from "./wire.js"
 
@@ -56,12 +57,32 @@ export class Starcite {
     return create(this, this.#connection, options)
   }
 
-  /** Creates a session unless it exists. @param {string} id @param {options.OpenOptions} [options] */
-  async open(id, options) {
-    return this.create({ ...options, id }).catch(error => {
+  /**
+   * Creates a session unless it exists. With `owner` and a token, another owner's session fails with `wrong_owner`.
+   * @param {string} id @param {options.OpenOptions} [options]
+   */
+  async open(id, options = {}) {
+    checkOwners(options)
+    const wanted = { ...options, id }
+    delete wanted.acceptedOwners
+    return this.create(wanted).catch(async error => {
       if (error.code !== "session_exists") throw error
-      return this.session(id)
+      const session = this.session(id)
+      if (this._comparesOwner(options)) await session._getOwned(options)
+      return session
     })
+  }
+
+  /** A client without a token has no users to keep apart. @param {{ owner?: unknown }} owners @internal */
+  _comparesOwner({ owner }) {
+    return owner !== undefined && this.#connection.hasToken
+  }
+
+  /** @param {SessionRecord} record @param {options.Owners} owners @internal */
+  _isOwned(record, owners) {
+    if (!this._comparesOwner(owners)) return true
+    const accepted = [owners.owner, ...(owners.acceptedOwners ?? [])]
+    return accepted.some(owner => owner && belongsTo(record, owner))
   }
 
   /**
@@ -72,9 +93,7 @@ export class Starcite {
     const wanted = { order, archived, include, limit, ...listFilters(filters) }
     const { owner } = filters
     // A server of 0.3.0 ignores `owner`.
-    const isOwned = (/** @type {SessionRecord} */ { creator_principal: { tenant_id, type, id } }) =>
-      !owner ||
-      (owner.type === type && owner.id === id && (owner.tenant_id ?? tenant_id) === tenant_id)
+    const isOwned = (/** @type {SessionRecord} */ record) => !owner || belongsTo(record, owner)
     for (let page; page?.next_cursor !== null;) {
       const query = { ...wanted, cursor: page?.next_cursor }
       page = await this.#connection.request("GET", "/v1/sessions", { query, signal })
@@ -110,7 +129,15 @@ export class Starcite {
   }
 
   /** Issues a token for a user or an agent. @param {options.TokenOptions} options @returns {Promise<IssuedToken>} */
-  issueToken({ signal, ...wanted }) {
+  async issueToken({ signal, ...wanted }) {
+    // Without the list, the token would reach all sessions of its user.
+    if (
+      "sessionIds" in wanted &&
+      !(Array.isArray(wanted.sessionIds) && wanted.sessionIds.length > 0)
+    ) {
+      const message = "`sessionIds` must be a list of at least one id, or be left out"
+      throw new StarciteError("invalid_issue_request", message, "POST /v1/auth/issue")
+    }
     return this.#connection.request("POST", "/v1/auth/issue", { body: snake(wanted), signal })
   }
 }
@@ -154,11 +181,8 @@ function listFilters({ metadata = {}, ...others }) {
   /** @type {Record<string, string>} */ const query = {}
   for (const [name, value] of [...named, ...Object.entries(others)]) {
     if (name === "owner") {
-      const parts = [value?.type, value?.id]
-      if (!parts.every(part => typeof part === "string")) {
-        throw invalid(name, "must have the strings `type` and `id`")
-      }
-      query.owner = parts.join(":")
+      if (!isOwner(value)) throw invalid(name, "must have the strings `type` and `id`")
+      query.owner = `${value.type}:${value.id}`
       continue
     }
     if (name !== "forkedFrom" && !name.startsWith("metadata.")) {

@@ -66,6 +66,17 @@ export class Connection {
     return Nodes.of(this.#options.fetch ?? globalThis.fetch, this.#options.urls)
   }
 
+  /** The token of the next request, if the client has one. @internal */
+  async token() {
+    for (const tries = { count: 0 }; ;) {
+      try {
+        return (await this.#tokens.get()).token
+      } catch (error) {
+        await this.#recover(error, tries)
+      }
+    }
+  }
+
   /** Finds out in the background whether uploads stream, unless that is known. @param {string} path of an append @internal */
   probe(path) {
     this.streaming.probe(asked => {
@@ -89,6 +100,7 @@ export class Connection {
    * @property {() => boolean} [isInAnswer] whether a stream expects the tokens of an answer
    * @property {string} [token] in place of the client's
    * @property {(createdAt?: string) => void} [onLife] gets the life that a response names
+   * @property {(status: number) => void} [onStatus] gets the status of each response
    */
   /**
    * Sends a request until it is answered, which must do no harm if it is carried out twice.
@@ -301,6 +313,7 @@ export class Connection {
       response = await within(opened, silenceMs + waitMs + ((upload ?? text)?.length ?? 0) / 50)
       this.#noteBody(response)
       if (accept && response.status === 200 && !hasBody(response)) throw noStreaming(request)
+      own.onStatus?.(response.status)
       onLife?.(response.headers.get("starcite-created-at") ?? undefined)
       const read = textReader(response)
       for (let piece; (piece = await within(read())) !== undefined;) {

@@ -32,7 +32,8 @@ export class StarciteError extends Error {
      * One of the server's codes; `no_answer` if the server gave none, `no_token` if the token's
      * function failed or gave no token, `no_streaming` if `fetch` cannot read a stream, `invalid_url`
      * if `fetch` cannot use the client's URL, `invalid_certificate` if it cannot verify the server,
-     * `client_closed` after `close`.
+     * `client_closed` after `close`, `wrong_owner` if a session belongs to another than its `owner`,
+     * `model_failed` if a piped stream reports a failure.
      */
     this.code = code
     /** What failed, such as `POST /v1/sessions/ses_1/append`. */

@@ -42,12 +42,21 @@ export interface About extends Cancel {
   expiresAt?: string | null | undefined
 }
 
-export interface OpenOptions extends About {
-  /** Whom a new session belongs to. Only a service may name an owner, in its own tenant. */
-  owner?: (Pick<Principal, "type" | "id"> & Partial<Principal>) | undefined
+/** Whom a session belongs to. */
+export type Owner = Pick<Principal, "type" | "id"> & Partial<Principal>
+
+export interface Owners {
+  /** Whom the session belongs to. Only a service may name an owner, in its own tenant. `undefined` or `null` is an error. */
+  owner?: Owner
+  /** Further owners that an existing session may have, such as the backend or a team. */
+  acceptedOwners?: readonly Owner[] | undefined
 }
 
-export interface CreateOptions extends OpenOptions {
+export interface OpenOptions extends About, Owners {}
+
+export interface CreateOptions extends About {
+  /** Whom the session belongs to. Only a service may name an owner, in its own tenant. `undefined` or `null` is an error. */
+  owner?: Owner
   /** Any string except `.` and `..`; a random one if absent. */
   id?: string | undefined
   /** The session begins with the events of this one, up to `seq` or all. */
@@ -72,7 +81,7 @@ export interface DeleteOptions extends Cancel {
 }
 
 export interface RedactOptions extends Cancel {
-  /** Whether the events are redacted in all forks that have them. */
+  /** Whether the events are redacted in all forks that have them; `true` if absent. */
   forks?: boolean | undefined
   /** The `created_at` of the session that the seqs belong to; the present session if absent. */
   createdAt?: string | undefined
@@ -104,7 +113,7 @@ export interface ListOptions extends Cancel {
   /** Only forks of this session. `undefined` or `null` is an error. */
   forkedFrom?: string
   /** Only sessions of this owner. `undefined` or `null` is an error. */
-  owner?: Pick<Principal, "type" | "id"> & Partial<Principal>
+  owner?: Owner
   /** `last_event` gives each session its newest event. */
   include?: "last_event" | undefined
   /** The number of sessions in one request. The loop continues with further requests. */
@@ -116,8 +125,8 @@ export interface TokenOptions extends Cancel {
   principal: Principal
   /** The permitted operations, such as `session:read`. */
   scopes: string[]
-  /** The token reaches exactly these sessions, instead of the user's own. An agent needs exactly one. */
-  sessionIds?: string[] | undefined
+  /** The token reaches exactly these sessions, instead of the user's own. An agent needs exactly one. `undefined`, `null` or `[]` is an error. */
+  sessionIds?: string[]
   /** The token also reaches the sessions of these owners. */
   ownerPrincipalIds?: string[] | undefined
   /** The token's lifetime; 600 if absent, and by default at most 900. */
@@ -127,10 +136,7 @@ export interface TokenOptions extends Cancel {
 export interface AppendOptions extends Cancel {
   /** The author, such as `user:7`. With a token, the server refuses any actor but the token's principal. */
   actor?: string | undefined
-  /**
-   * An idempotency key: appends with the same key and content store one event. With a token, they must be in one run or
-   * outside runs.
-   */
+  /** An idempotency key: appends with the same key and content store one event, also in different runs. */
   key?: string | undefined
   /** Your own data about the event. */
   metadata?: Members | undefined
@@ -152,7 +158,7 @@ export interface BatchEvent extends Pick<AppendOptions, "actor" | "metadata" | "
 }
 
 export interface BatchOptions extends Cancel {
-  /** An idempotency key: the server stores a batch once for each key, in one run or outside runs. */
+  /** An idempotency key: the server stores a batch once for each key, also in different runs. */
   key?: string | undefined
   /** The `last_seq` that the session must have before the first event. */
   expectedSeq?: number | undefined
@@ -194,7 +200,7 @@ export interface TurnOptions extends Cancel {
   questionType?: string | undefined
   /** The type of an answer's parts; `token` if absent. */
   answerType?: string | undefined
-  /** The path of the text in a part's payload; `text` if absent. */
+  /** The path of the text in parts of your own form; `text` if absent. The chunks of common providers need none. */
   join?: string | undefined
   /** The `created_at` that the session must have. Another session with its id is `resume_invalidated`. */
   createdAt?: string | undefined

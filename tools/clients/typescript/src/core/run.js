@@ -2,6 +2,7 @@
 /** @import * as options from "./options.js" */
 /** @import { Event, Session } from "./session.js" */
 /** @import { Pipe } from "./writer.js" */
+import { failureOf } from "./chunks.js"
 import { StarciteError, isPassing, kindOf } from "./errors.js"
 import { abortError, abortWith } from "./signals.js"
 import { unless } from "./waiting.js"
@@ -13,9 +14,11 @@ export class Run extends Writer {
   #lost = new AbortController()
   #over = new AbortController()
 
-  /** @param {Session} session @param {{ run: number, seq: number, ttlSeconds: number }} begun @internal */
-  constructor(session, { run, seq, ttlSeconds }) {
+  /** @param {Session} session @param {{ run: number, seq: number, ttlSeconds: number, isNew: boolean }} begun @internal */
+  constructor(session, { run, seq, ttlSeconds, isNew }) {
     super(session._connection, session._path, run)
+    /** Whether no earlier request with its key had begun it. @internal */
+    this._isNew = isNew
     this.id = run
     /** The seq of its `run.started` event. */
     this.seq = seq
@@ -65,7 +68,8 @@ export class Run extends Writer {
   /**
    * Appends the parts of a stream as they arrive: an object is a payload, a text becomes `{ text }`, and so do
    * bytes in UTF-8. Skips empty parts. Ends with the stream, or when a reader stops the run. After a part that
-   * it could not store, it sends no later one, and throws.
+   * it could not store, it sends no later one, and throws. After a part whose `type` is `error` or
+   * `response.failed`, it throws `model_failed`.
    * @param {AsyncIterable<any> | Iterable<any> | ReadableStream<any>} source @param {{ type?: string | undefined }} [options]
    * @returns the concatenated text
    */
@@ -92,6 +96,10 @@ export class Run extends Writer {
           const stored = this._appendPart(type, payload, pipe)
           // The writer notes a failure in `pipe`.
           if (stored !== latest) sent = (latest = stored).catch(() => {})
+          const failure = failureOf(payload)
+          if (failure !== undefined) {
+            throw new StarciteError("model_failed", `The model has failed: ${failure}`, "pipe()")
+          }
           // A model that is faster than the server waits for it.
           if (++count % BATCH_EVENTS === 0) await flush()
         }
@@ -122,6 +130,11 @@ export class Run extends Writer {
       signal,
       this._request("POST", `/runs/${this.id}/end`, { body: { status, reason } }),
     )
+  }
+
+  /** Gives up the handle of a run that another caller writes. @internal */
+  _leave() {
+    this.#over.abort()
   }
 
   /** A run that is left without `end` was left by an exception. */

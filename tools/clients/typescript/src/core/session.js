@@ -5,6 +5,7 @@
 /** @import { Connection, Query } from "./connection.js" */
 /** @import { ChatTurn } from "./turns.js" */
 import { StarciteError } from "./errors.js"
+import { checkOwners } from "./owners.js"
 import { Run, isInRun, isRunEvent } from "./run.js"
 import { throwIfAborted } from "./signals.js"
 import { readTurns } from "./turns.js"
@@ -68,6 +69,15 @@ export class Session extends Writer {
     return record
   }
 
+  /** Like `get`, but refuses the session of another owner. @param {options.Owners & options.Cancel} options @internal */
+  async _getOwned(options) {
+    const record = await this.get({ signal: options.signal })
+    if (this.#client._isOwned(record, options)) return record
+    // The message may reach the user, so it does not name the real owner.
+    const message = `The session "${this.id}" does not belong to ${options.owner?.type}:${options.owner?.id}`
+    throw new StarciteError("wrong_owner", message, `GET ${this._path}`, { status: 403 })
+  }
+
   /** Updates the record, and merges metadata by key. @param {options.UpdateOptions} changes @returns {Promise<SessionRecord>} */
   update({ signal, ...changes }) {
     return this._request("PATCH", "", { body: snake(changes), signal })
@@ -102,7 +112,8 @@ export class Session extends Writer {
    */
   async redact(from, to = from, { forks, createdAt, signal } = {}) {
     // A retry must not reach a later session with the same id.
-    const query = { forks, created_at: createdAt ?? (await this.#record(signal)).created_at }
+    const created_at = createdAt ?? (await this.#record(signal)).created_at
+    const query = { forks: forks ?? true, created_at }
     return this._request("POST", "/redact", { body: { from, to }, query, signal })
   }
 
@@ -320,7 +331,9 @@ export class Session extends Writer {
     const body = snake({ idempotencyKey: key ?? randomId(), ttlSeconds, ...about })
     // A run that starts after its caller has given up would lock the session. A caller with a key can still get that run.
     const needsResponse = key === undefined
-    const begun = this._request("POST", "/runs", { body, signal, needsResponse })
+    let isNew = false
+    const onStatus = (/** @type {number} */ status) => (isNew = status === 201)
+    const begun = this._request("POST", "/runs", { body, signal, needsResponse, onStatus })
     const { run, seq } = await unless(signal, begun).catch(error => {
       const end = { body: { status: "failed" } }
       if (needsResponse) {
@@ -328,7 +341,7 @@ export class Session extends Writer {
       }
       throw error
     })
-    return new Run(this, { run, seq, ttlSeconds })
+    return new Run(this, { run, seq, ttlSeconds, isNew })
   }
 
   /** Requests that the active run stop. Returns whether there is one. @param {options.StopOptions} [options] */
@@ -413,6 +426,7 @@ export class Session extends Writer {
 
 /** @param {Starcite} client @param {Connection} connection @param {options.CreateOptions} [options] */
 export async function create(client, connection, { id, fork, signal, ...about } = {}) {
+  checkOwners(about)
   const session = client.session(id === undefined ? `ses_${randomId()}` : id)
   // A fork shares events only under an id that the server chooses, and the key makes a retry find
   // that fork. Version 0.2.0 ignores `share` and the key, and copies the events under our id.
@@ -429,7 +443,7 @@ export async function create(client, connection, { id, fork, signal, ...about } 
     if (error?.code !== "session_exists" || !error.isUnknown) throw error
     let made = await session.get({ signal })
     const seq = made.forked_from?.seq ?? 0
-    if (made.version !== 1 || seq < made.last_seq) throw error
+    if (made.version !== 1 || seq < made.last_seq || !client._isOwned(made, about)) throw error
     // It may still be getting the events of a fork.
     for (; made.last_seq < seq; made = await session.get({ signal })) await pause(200, signal)
     return session

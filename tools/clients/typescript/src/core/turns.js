@@ -1,6 +1,7 @@
 // Reads a session as the questions and answers that a model takes.
 /** @import * as options from "./options.js" */
 /** @import { Event, Session } from "./session.js" */
+import { answerText } from "./chunks.js"
 import { StarciteError, kindOf } from "./errors.js"
 import { isRunEvent } from "./run.js"
 
@@ -23,7 +24,7 @@ export async function readTurns(session, options) {
   }
 
   // A question takes one event, and an answer usually two.
-  const limit = Math.min(2 * last + 2, TURN_EVENTS_MAX)
+  let limit = Math.min(2 * last + 2, TURN_EVENTS_MAX)
   const types = [questionType, answerType, "run.started"]
   const shown = { createdAt: options.createdAt, signal: options.signal }
   /** @type {Event<any>[]} */ let events = []
@@ -35,7 +36,8 @@ export async function readTurns(session, options) {
 
     const newest = arrange(events, { questionType, answerType, join }).slice(-last)
     const isEnough = newest.length === last && newest.every(({ isPlaced }) => isPlaced)
-    if (isEnough || page.previous_cursor === null) return toChatTurns(session, newest)
+    if (isEnough || page.previous_cursor === null) return toChatTurns(session, newest, join)
+    limit = Math.min(4 * limit, TURN_EVENTS_MAX)
     place = { before: page.previous_cursor, limit }
   }
 }
@@ -61,8 +63,9 @@ async function splitQuestions(session, events, type, shown) {
 }
 
 /**
- * `isPlaced` is false for an answer that may have begun before the events.
- * @typedef {{ role: ChatTurn["role"], content: any, seq: number, isPlaced: boolean }} Draft
+ * `isPlaced` is false for an answer that may have begun before the events. `unknownSeq` is an answer's
+ * first part of an unknown form.
+ * @typedef {{ role: ChatTurn["role"], content: any, seq: number, isPlaced: boolean, unknownSeq?: number }} Draft
  */
 
 /**
@@ -96,25 +99,36 @@ function arrange(events, { questionType, answerType, join }) {
       // A run may store its own question before it answers.
       if (answers.get(run)?.content === "") beginAnswer(event, true)
     } else if (type === answerType) {
-      const text = path.reduce((value, name) => value?.[name], payload)
+      const text = answerText(payload, path)
       const answer = answers.get(run) ?? beginAnswer(event, run === undefined)
-      if (typeof text === "string") answer.content += text
+      if (text === undefined) answer.unknownSeq ??= seq
+      else answer.content += text
     }
   }
 
   const end = drafts.findLastIndex(({ role }) => role === "user") + 1
   return drafts
     .slice(0, end)
-    .filter(({ role, content }) => role === "user" || content.trim() !== "")
+    .filter(({ role, content, unknownSeq }) => role === "user" || content.trim() || unknownSeq)
 }
 
-/** @param {Session} session @param {Draft[]} drafts @returns {ChatTurn[]} */
-function toChatTurns(session, drafts) {
+/** @param {Session} session @param {Draft[]} drafts @param {string} join @returns {ChatTurn[]} */
+function toChatTurns(session, drafts, join) {
+  const invalid = (/** @type {string} */ message) =>
+    new StarciteError("invalid_event", message, `GET ${session._path}/events`)
   // Providers require the first turn to come from the user.
   const first = drafts.findIndex(({ role }) => role === "user")
-  return drafts.slice(first).map(({ role, content, seq }) => {
-    if (typeof content === "string") return { role, content }
-    const message = `The \`text\` of the question at seq ${seq} is ${kindOf(content)}, not a string`
-    throw new StarciteError("invalid_event", message, `GET ${session._path}/events`)
+  return drafts.slice(first).map(({ role, content, seq, unknownSeq }) => {
+    if (typeof content !== "string") {
+      throw invalid(
+        `The \`text\` of the question at seq ${seq} is ${kindOf(content)}, not a string`,
+      )
+    }
+    if (unknownSeq && !content.trim()) {
+      throw invalid(
+        `The answer at seq ${unknownSeq} has no text at \`${join}\`: name its path in \`join\``,
+      )
+    }
+    return { role, content }
   })
 }

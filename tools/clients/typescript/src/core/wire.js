@@ -6,6 +6,12 @@ export const [BATCH_EVENTS, BATCH_LENGTH] = [1000, 2_600_000]
 /** The JSON of an object without its braces. @param {object} named */
 export const members = named => JSON.stringify(named).slice(1, -1)
 
+/** Gives events the numbers of a producer. @param {string[]} events @param {string} id @param {number} firstSeq */
+export const numbered = (events, id, firstSeq) =>
+  events.map((json, index) => {
+    return `${json},"producer_id":${JSON.stringify(id)},"producer_seq":${firstSeq + index}`
+  })
+
 /** @type {TextEncoder | undefined} */ let encoder
 /** @param {string} text */
 export const utf8 = text => (encoder ??= new TextEncoder()).encode(text)

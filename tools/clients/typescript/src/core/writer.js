@@ -3,9 +3,10 @@
 /** @import * as options from "./options.js" */
 /** @import { Asked, Connection } from "./connection.js" */
 import { StarciteError, isInvalid } from "./errors.js"
+import { appendKeyed } from "./keys.js"
 import { Upload } from "./upload.js"
 import { unless } from "./waiting.js"
-import { BATCH_EVENTS, BATCH_LENGTH, members, randomId } from "./wire.js"
+import { BATCH_EVENTS, BATCH_LENGTH, members, numbered, randomId } from "./wire.js"
 
 /** The time between two batches of parts, unless `streamUploads` is set. */
 const LINGER_MS = 100
@@ -53,7 +54,7 @@ export class Writer {
    * @returns {Promise<Receipt>}
    */
   async append(type, payload = {}, { key, expectedSeq, close, signal, ...rest } = {}) {
-    const events = [members({ type, payload, ...rest, idempotency_key: key })]
+    const events = [members({ type, payload, ...rest })]
     const [receipt] = await this.#enqueue({ events, key, expectedSeq, close, signal })
     return receipt
   }
@@ -245,20 +246,32 @@ export class Writer {
     }
   }
 
-  /** @param {Waiting[]} batch */
+  /** The server recognizes a retry by its key, or by the numbers of a producer. @param {Waiting[]} batch */
   async #post(batch) {
-    const [{ key, expectedSeq, close, isBatch }] = batch
-    // The server recognizes a request that comes again by the numbers of a producer, or by a key. With a token it wants a
-    // producer in any case, so all who use a key are the same one.
-    const producer =
-      key === undefined ? (this.#producer ??= { id: randomId(), seq: 1 }) : { id: key, seq: 1 }
-    const isNumbered = key === undefined || isBatch || this._connection.hasToken
-    const firstNumber = producer.seq
-    const number = () =>
-      `,"producer_id":${JSON.stringify(producer.id)},"producer_seq":${producer.seq++}`
-    const events = batch
-      .flatMap(call => call.events)
-      .map(json => (isNumbered ? json + number() : json))
+    const [call, events] = [batch[0], batch.flatMap(({ events }) => events)]
+    if (call.key === undefined || call.key === null) {
+      const { id, seq } = this.#producer ?? { id: randomId(), seq: 1 }
+      this.#producer = { id, seq: seq + events.length }
+      return this.#postEvents(call, numbered(events, id, seq), {
+        producer_id: id,
+        producer_seq: seq,
+      })
+    }
+    return appendKeyed({
+      key: call.key,
+      events,
+      isBatch: Boolean(call.isBatch),
+      run: this.#run,
+      hasToken: this._connection.hasToken,
+      path: this._path,
+      read: query => this._request("GET", "/events", { query }),
+      forkedAt: async () => (await this._request("GET", "")).forked_from?.seq ?? 0,
+      post: (events, marks) => this.#postEvents(call, events, marks),
+    })
+  }
+
+  /** @param {Call} call @param {string[]} events @param {Record<string, unknown>} marks identify the first event */
+  async #postEvents({ expectedSeq, close, isBatch }, events, marks) {
     const list = () => `"events":[${events.map(json => `{${json}}`)}]`
     const closing = close === undefined ? "" : `${members({ close })},`
     const run = this.#run === undefined ? "" : `"run":${this.#run},`
@@ -272,10 +285,7 @@ export class Writer {
       const page = await this._request("GET", "/events", {
         query: { cursor: expectedSeq, limit: 1 },
       }).catch(() => Promise.reject(error))
-      const { producer_id, producer_seq, idempotency_key } = page.events[0] ?? {}
-      const isOurs = isNumbered
-        ? producer_id === producer.id && producer_seq === firstNumber
-        : idempotency_key === key
+      const isOurs = Object.entries(marks).every(([name, mark]) => page.events[0]?.[name] === mark)
       if (!isOurs) throw Object.assign(error, { isUnknown: false })
       return post()
     })

@@ -2,19 +2,23 @@
  * A `ResumableStreamStore` of `assistant-stream`, the package beneath assistant-ui, that keeps streams in Starcite. A stream is
  * a session, and its producer a run, whose number is the lease.
  * @import { ResumableStreamStore } from "assistant-stream/resumable"
- * @import { OwnerOption } from "./owner.js"
+ * @import { OwnerOptions } from "./owner.js"
  * @import { Run, Session, Starcite } from "../../starcite.js"
  */
 import { ResumableStreamError } from "assistant-stream/resumable"
-import { ownerOf } from "./owner.js"
+import { Ownership } from "./owner.js"
 import { isRunEvent } from "../../starcite.js"
 
 /**
  * @param {Starcite} starcite
- * @param {{ prefix?: string | undefined, owner?: OwnerOption<string> | undefined }} [options] a stream is the session with `prefix` before its id
+ * @param {{ prefix?: string | undefined } & OwnerOptions<string>} [options] a stream is the session with `prefix` before its id
  * @returns {ResumableStreamStore}
  */
-export function createResumableStreamStore(starcite, { prefix = "assistant-stream:", owner } = {}) {
+export function createResumableStreamStore(
+  starcite,
+  { prefix = "assistant-stream:", ...owners } = {},
+) {
+  const ownership = new Ownership(starcite, owners)
   /** The producers that work here, by stream and by lease. @type {Map<string, Run>} */
   const runs = new Map()
   /** @param {string} streamId */
@@ -27,22 +31,27 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
       const made = await starcite.create({
         id: prefix + streamId,
         ttlSeconds,
-        owner: await ownerOf(owner, streamId),
+        ...(await ownership.ofNew(streamId)),
       })
       const run = await made.begin()
       const token = String(run.id)
       runs.set(streamId, run).set(token, run)
       return { role: "producer", lease: { token } }
     } catch (/** @type {any} */ error) {
-      if (["session_exists", "run_active"].includes(error.code)) return { role: "consumer" }
-      throw error
+      if (!["session_exists", "run_active"].includes(error.code)) throw error
+      await ownership.check(session(streamId), streamId)
+      return { role: "consumer" }
     }
   }
 
   /** @type {ResumableStreamStore["status"]} */
   const status = async streamId => {
     try {
-      const { run, last_seq, created_at: createdAt } = await session(streamId).get()
+      const {
+        run,
+        last_seq,
+        created_at: createdAt,
+      } = await ownership.get(session(streamId), streamId)
       // Its first event is that of the run, which follows at once.
       if (run || last_seq === 0) return "streaming"
       for (let before = /** @type {number | null} */ (last_seq + 1); before !== null;) {
@@ -101,7 +110,11 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
       try {
         // A cursor is a seq, and after `@` the life of the stream's id.
         const [seq, life] = cursor.split("@")
-        const { run, last_seq, forked_from, created_at } = await session(streamId).get({ signal })
+        const { run, last_seq, forked_from, created_at } = await ownership.get(
+          session(streamId),
+          streamId,
+          signal,
+        )
         const createdAt = life ?? created_at
         const wanted = { cursor: Number(seq), types: ["chunk", "run.ended"], createdAt, signal }
         // A run that a fork cut through has ended, and no event will say so.
@@ -126,6 +139,7 @@ export function createResumableStreamStore(starcite, { prefix = "assistant-strea
     },
 
     async delete(streamId) {
+      if (!(await ownership.check(session(streamId), streamId))) return
       await session(streamId)
         .delete()
         .catch(error => {

@@ -1,12 +1,12 @@
 /**
  * A `SessionStore` of the Claude Agent SDK: any host can resume a session that another host began.
  *
- * @import { OwnerOption } from "./owner.js"
+ * @import { OwnerOptions } from "./owner.js"
  * @import { Session, Starcite } from "../../starcite.js"
  * @typedef {{ projectKey: string, sessionId: string, subpath?: string | undefined }} SessionKey
  * @typedef {{ type: string, uuid?: string, [member: string]: unknown }} Entry
  */
-import { ownerOf } from "./owner.js"
+import { Ownership } from "./owner.js"
 import { PART_LENGTH, batches, isTooDeep, partsOf } from "./parts.js"
 import { Sessions, ignoreGone } from "./sessions.js"
 import { Ttl } from "./ttl.js"
@@ -19,9 +19,10 @@ const PAGE_EVENTS_MAX = 1000
  * `ttlSeconds` after its last entry.
  *
  * @param {Starcite} starcite
- * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, owner?: OwnerOption<SessionKey> | undefined }} [options]
+ * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined } & OwnerOptions<SessionKey>} [options]
  */
-export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, owner } = {}) {
+export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ...owners } = {}) {
+  const ownership = new Ownership(starcite, owners)
   const [sessions, ttl] = [new Sessions(starcite, prefix, ttlSeconds), new Ttl(ttlSeconds)]
   /** The latest unfinished `append` of each session. @type {Map<string, Promise<void>>} */
   const appending = new Map()
@@ -32,8 +33,9 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
     const send = async () => {
       for (const batch of batches(added)) await session.appendBatch(batch)
     }
+    const mayExist = await ownership.check(session, key)
     await ttl.applying(session, async () => {
-      if (await send().then(() => true, ignoreGone)) return
+      if (mayExist && (await send().then(() => true, ignoreGone))) return
       const { projectKey: project_key, sessionId: session_id, subpath } = key
       const metadata = {
         project_key,
@@ -41,7 +43,7 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
         subpath,
         transcript: subpath ? "subagent" : "main",
       }
-      await sessions.create(session, metadata, await ownerOf(owner, key))
+      await sessions.create(session, metadata, await ownership.of(key))
       await send()
     })
   }
@@ -49,14 +51,16 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
   /** @param {Record<string, string>} wanted */
   async function list(wanted) {
     const found = []
-    for await (const { id, metadata, last_event_at } of sessions.list(wanted)) {
+    for await (const record of sessions.list(wanted, ownership.filter)) {
+      const { id, metadata, last_event_at } = record
       const key = {
         projectKey: metadata.project_key,
         sessionId: metadata.session_id,
         subpath: metadata.subpath,
       }
       // A fork of a session inherits the metadata, but is no transcript.
-      if (id === sessions.id(names(key))) found.push({ key, changedAt: last_event_at })
+      if (id !== sessions.id(names(key))) continue
+      if (await ownership.accepts(record, key)) found.push({ key, changedAt: last_event_at })
     }
     return found
   }
@@ -88,7 +92,9 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
 
     /** @param {SessionKey} key @returns {Promise<Entry[] | null>} */
     async load(key) {
-      const entries = await lastCopies(read(sessions.get(names(key)))).catch(ignoreGone)
+      const session = sessions.get(names(key))
+      if (!(await ownership.check(session, key))) return null
+      const entries = await lastCopies(read(session)).catch(ignoreGone)
       return entries?.length ? entries : null
     },
 
@@ -107,8 +113,9 @@ export function createSessionStore(starcite, { prefix = "claude", ttlSeconds, ow
 
     /** @param {SessionKey} key @returns {Promise<void>} */
     async delete(key) {
+      const mayExist = await ownership.check(sessions.get(names(key)), key)
       // The main transcript goes last, so that an interrupted deletion stays visible.
-      const keys = key.subpath ? [key] : [...(await subagents(key)), key]
+      const keys = [...(key.subpath ? [] : await subagents(key)), ...(mayExist ? [key] : [])]
       for (const one of keys) await sessions.get(names(one)).delete().catch(ignoreGone)
     },
   }

@@ -5,7 +5,7 @@
  * @import * as langgraph from "@langchain/langgraph-checkpoint"
  * @import { Dumped, Serialized } from "./checkpoint-values.js"
  * @import { Event, Write } from "./checkpoints.js"
- * @import { OwnerOption } from "./owner.js"
+ * @import { OwnerOptions } from "./owner.js"
  * @import { Starcite } from "../../starcite.js"
  */
 import {
@@ -17,7 +17,7 @@ import {
 } from "@langchain/langgraph-checkpoint"
 import { decode, encode } from "./checkpoint-values.js"
 import { Append, CHECKPOINT, CheckpointReader, VALUES, WRITES, valueSeqs } from "./checkpoints.js"
-import { ownerOf } from "./owner.js"
+import { Ownership } from "./owner.js"
 import { StarciteError } from "../../starcite.js"
 import { Sessions, ignoreGone } from "./sessions.js"
 import { Ttl } from "./ttl.js"
@@ -41,28 +41,29 @@ export class StarciteSaver extends BaseCheckpointSaver {
   #sessions
   #ttl
   #compress
-  #owner
+  #ownership
 
   /**
    * @param {Starcite} starcite
-   * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, serde?: langgraph.SerializerProtocol | undefined, compress?: boolean | undefined,
-   *   owner?: OwnerOption<string> | undefined }} [options] an `owner` function gets the `thread_id`
+   * @param {{ prefix?: string | undefined, ttlSeconds?: number | undefined, serde?: langgraph.SerializerProtocol | undefined, compress?: boolean | undefined }
+   *   & OwnerOptions<string>} [options] an `owner` function gets the `thread_id`
    */
   constructor(
     starcite,
-    { prefix = "langgraph-js", ttlSeconds, serde, compress = false, owner } = {},
+    { prefix = "langgraph-js", ttlSeconds, serde, compress = false, ...owners } = {},
   ) {
     super(serde)
     this.#sessions = new Sessions(starcite, prefix, ttlSeconds)
     this.#ttl = new Ttl(ttlSeconds)
     this.#compress = compress
-    this.#owner = owner
+    this.#ownership = new Ownership(starcite, owners)
   }
 
   /** @param {RunnableConfig} config @returns {Promise<langgraph.CheckpointTuple | undefined>} */
   async getTuple(config) {
     if (config.configurable?.thread_id === undefined) return undefined
     const namespace = namespaceOf(config.configurable)
+    if (!(await this.#check(namespace))) return undefined
     const reader = new CheckpointReader(this.#session(namespace))
     // The thread may be deleted between two requests.
     const checkpoint = await reader.find(getCheckpointId(config)).catch(ignoreGone)
@@ -82,6 +83,7 @@ export class StarciteSaver extends BaseCheckpointSaver {
       ? [namespaceOf(config.configurable)]
       : await this.#namespaces(thread_id)) {
       if ((checkpoint_ns ?? namespace.checkpoint_ns) !== namespace.checkpoint_ns) continue
+      if (isOne && !(await this.#check(namespace))) continue
       const reader = new CheckpointReader(this.#session(namespace))
       const rest = this.#matches(reader, getCheckpointId(config), options)
       const { value: next } = await rest.next()
@@ -212,10 +214,9 @@ export class StarciteSaver extends BaseCheckpointSaver {
   async getDeltaChannelHistory({ config, channels }) {
     /** @type {Record<string, langgraph.DeltaChannelHistory>} */
     const histories = Object.fromEntries(channels.map(channel => [channel, { writes: [] }]))
-    const [reader, unseeded] = [
-      new CheckpointReader(this.#session(namespaceOf(config.configurable))),
-      new Set(channels),
-    ]
+    const namespace = namespaceOf(config.configurable)
+    if (!(await this.#check(namespace))) return histories
+    const [reader, unseeded] = [new CheckpointReader(this.#session(namespace)), new Set(channels)]
     let checkpoint = unseeded.size === 0 ? undefined : await reader.find(getCheckpointId(config))
     while (unseeded.size !== 0 && checkpoint?.payload.parent_id) {
       checkpoint = await reader.find(checkpoint.payload.parent_id)
@@ -241,12 +242,8 @@ export class StarciteSaver extends BaseCheckpointSaver {
   async #store(namespace, attempt) {
     const session = this.#session(namespace)
     for (let attempts = 0; attempts < PUT_ATTEMPTS_MAX; attempts++) {
-      if (await attempt().catch(ignoreGone)) return
-      await this.#sessions.create(
-        session,
-        namespace,
-        await ownerOf(this.#owner, namespace.thread_id),
-      )
+      if ((await this.#check(namespace)) && (await attempt().catch(ignoreGone))) return
+      await this.#sessions.create(session, namespace, await this.#ownership.of(namespace.thread_id))
     }
     const message = `The session was deleted during each of ${PUT_ATTEMPTS_MAX} attempts to store a step`
     throw new StarciteError(
@@ -255,6 +252,11 @@ export class StarciteSaver extends BaseCheckpointSaver {
       `POST /v1/sessions/${encodeURIComponent(session.id)}/append`,
       { status: 404 },
     )
+  }
+
+  /** Refuses another owner's thread. Returns false if it has found no session. @param {Namespace} namespace */
+  #check(namespace) {
+    return this.#ownership.check(this.#session(namespace), namespace.thread_id)
   }
 
   /** @param {Namespace} namespace */
@@ -268,13 +270,17 @@ export class StarciteSaver extends BaseCheckpointSaver {
    */
   async #namespaces(threadId) {
     const top = threadId === undefined ? undefined : namespaceOf({ thread_id: threadId })
-    // A fork of a session inherits the metadata, so a namespace can be listed twice.
-    /** @type {Map<string, Namespace>} */ const found = new Map(
-      top && [[this.#session(top).id, top]],
-    )
-    for await (const { metadata } of this.#sessions.list(top ? { thread_id: top.thread_id } : {})) {
-      const namespace = namespaceOf(metadata)
-      found.set(this.#session(namespace).id, namespace)
+    /** @type {Map<string, Namespace>} */ const found = new Map()
+    if (top && (await this.#check(top))) found.set(this.#session(top).id, top)
+    /** @type {Record<string, string>} */
+    const wanted = top ? { thread_id: top.thread_id } : {}
+    for await (const record of this.#sessions.list(wanted, this.#ownership.filter)) {
+      const namespace = namespaceOf(record.metadata)
+      // A fork of a session inherits the metadata, but is no namespace.
+      if (record.id !== this.#session(namespace).id) continue
+      if (await this.#ownership.accepts(record, namespace.thread_id)) {
+        found.set(record.id, namespace)
+      }
     }
     return [...found.values()].reverse()
   }

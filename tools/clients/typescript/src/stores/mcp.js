@@ -1,10 +1,10 @@
 /**
  * An `EventStore` of the Model Context Protocol: a client whose connection broke gets the messages that it has missed.
  *
- * @import { OwnerOption } from "./owner.js"
+ * @import { OwnerOptions } from "./owner.js"
  * @import { Session, Starcite } from "../../starcite.js"
  */
-import { ownerOf } from "./owner.js"
+import { Ownership } from "./owner.js"
 
 /**
  * The store of one MCP session. Make one for each, with its transport: some versions of the protocol's packages name streams
@@ -14,16 +14,17 @@ import { ownerOf } from "./owner.js"
  *
  * @param {Starcite} starcite
  * @param {string} sessionId what the transport's `sessionIdGenerator` returns
- * @param {{ ttlSeconds?: number | undefined, owner?: OwnerOption<string> | undefined }} [options] messages are kept for `ttlSeconds` after the last one
+ * @param {{ ttlSeconds?: number | undefined } & OwnerOptions<string>} [options] messages are kept for `ttlSeconds` after the last one
  */
-export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, owner } = {}) {
+export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, ...owners } = {}) {
+  const ownership = new Ownership(starcite, owners)
   const id = `mcp:${sessionId}`
   /** @type {Promise<{ session: Session, createdAt: string }> | undefined} */
   let opened
   /** @param {string} streamId */
   const typeOf = streamId => `mcp.${encodeURIComponent(streamId)}`
   const open = async () => {
-    const session = await starcite.open(id, { ttlSeconds, owner: await ownerOf(owner, sessionId) })
+    const session = await starcite.open(id, { ttlSeconds, ...(await ownership.of(sessionId)) })
     return { session, createdAt: (await session.get()).created_at }
   }
   /**
@@ -68,6 +69,7 @@ export function createEventStore(starcite, sessionId, { ttlSeconds = 86_400, own
       const last = place(lastEventId)
       if (!last) return ""
       const session = starcite.session(id)
+      await ownership.check(session, sessionId)
       for (let cursor = /** @type {number | null} */ (last.seq); cursor !== null;) {
         const page = await session.events({
           cursor,

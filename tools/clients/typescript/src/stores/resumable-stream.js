@@ -2,47 +2,47 @@
  * What the package `resumable-stream` offers, with Starcite in the place of Redis: an answer of a model goes on when its
  * reader has left, and can be read again from its beginning.
  *
- * @import { OwnerOption } from "./owner.js"
- * @import { Starcite } from "../../starcite.js"
+ * @import { OwnerOptions } from "./owner.js"
+ * @import { SessionRecord, Starcite } from "../../starcite.js"
  */
-import { ownerOf } from "./owner.js"
+import { Ownership } from "./owner.js"
+import { ignoreGone } from "./sessions.js"
 import { isRunEvent } from "../../starcite.js"
 
 const DAY_SECONDS = 86_400
 
 /**
  * @param {Starcite} starcite
- * @param {object} [options]
- * @param {((promise: Promise<unknown>) => void) | null | undefined} [options.waitUntil] keeps the program alive until a stream has ended
- * @param {string | undefined} [options.keyPrefix] a stream is the session with this before its id
- * @param {OwnerOption<string> | undefined} [options.owner] a function gets the stream's id
+ * @param {{ waitUntil?: ((promise: Promise<unknown>) => void) | null | undefined, keyPrefix?: string | undefined } & OwnerOptions<string>} [options]
+ *   `waitUntil` keeps the program alive until a stream has ended. A stream is the session with `keyPrefix` before its id.
  */
 export function createResumableStreamContext(
   starcite,
-  { waitUntil, keyPrefix = "resumable-stream", owner } = {},
+  { waitUntil, keyPrefix = "resumable-stream", ...owners } = {},
 ) {
+  const ownership = new Ownership(starcite, owners)
   /** @param {string} streamId */
   const idOf = streamId => `${keyPrefix}:${streamId}`
 
+  /** The record of a stream's session, if it has one. @param {string} streamId */
+  const find = streamId =>
+    ownership.get(starcite.session(idOf(streamId)), streamId).catch(ignoreGone)
+
   /** @param {string} streamId @returns {Promise<null | true | "DONE">} */
   async function hasExistingStream(streamId) {
-    try {
-      const { run, last_seq } = await starcite.session(idOf(streamId)).get()
-      // Its first event is that of the run, which follows at once.
-      return run || last_seq === 0 ? true : "DONE"
-    } catch (/** @type {any} */ error) {
-      if (error.code === "session_not_found") return null
-      throw error
-    }
+    const record = await find(streamId)
+    if (!record) return null
+    return isLive(record) ? true : "DONE"
   }
 
   /** @param {string} streamId @param {number} [skipCharacters] @returns {Promise<ReadableStream<string> | null | undefined>} */
   async function resumeExistingStream(streamId, skipCharacters = 0) {
-    const state = await hasExistingStream(streamId)
-    if (state !== true) return state === null ? undefined : null
+    const record = await find(streamId)
+    if (!record) return undefined
+    if (!isLive(record)) return null
     const reader = new AbortController()
-    const session = starcite.session(idOf(streamId))
-    const { run, created_at: createdAt } = await session.get()
+    const session = starcite.session(record.id)
+    const { run, created_at: createdAt } = record
     const types = ["token", "run.ended"]
     const events = session.follow({
       cursor: run?.seq,
@@ -61,7 +61,9 @@ export function createResumableStreamContext(
         const { done, value } = next
         if (done || value.type === "run.ended") {
           await events.return()
-          return controller.close()
+          const status = done ? "closed" : value.payload.status
+          if (status === "done") return controller.close()
+          throw new Error(`The stream ${streamId} was ended as ${status}`)
         }
         const text = String(value.payload.text)
         controller.enqueue(text.slice(left))
@@ -78,7 +80,7 @@ export function createResumableStreamContext(
   async function createNewResumableStream(streamId, makeStream) {
     const session = await starcite.open(idOf(streamId), {
       ttlSeconds: DAY_SECONDS,
-      owner: await ownerOf(owner, streamId),
+      ...(await ownership.of(streamId)),
     })
     const run = await session.begin({ takeover: true })
     /** The caller's, until it leaves. @type {ReadableStreamDefaultController<string> | undefined} */
@@ -121,7 +123,7 @@ export function createResumableStreamContext(
         await starcite.create({
           id: idOf(streamId),
           ttlSeconds: DAY_SECONDS,
-          owner: await ownerOf(owner, streamId),
+          ...(await ownership.ofNew(streamId)),
         })
       } catch (/** @type {any} */ error) {
         if (error.code !== "session_exists") throw error
@@ -130,4 +132,9 @@ export function createResumableStreamContext(
       return createNewResumableStream(streamId, makeStream)
     },
   }
+}
+
+/** A stream's first event is that of its run, which follows the creation at once. @param {SessionRecord} record */
+function isLive({ run, last_seq }) {
+  return Boolean(run) || last_seq === 0
 }

@@ -1,5 +1,5 @@
 /** How the stores for agent frameworks name and find their sessions. The package does not export this file. */
-/** @import { Owner } from "./owner.js" */
+/** @import { Owner, Owners } from "../core/options.js" */
 /** @import { Session, SessionRecord, Starcite } from "../../starcite.js" */
 
 /** The sessions whose handle a store keeps. Each handle is a producer, which the server must remember. */
@@ -39,22 +39,26 @@ export class Sessions {
 
   /**
    * Creates a session unless it exists.
-   * @param {Session} session @param {Record<string, unknown>} metadata @param {Owner} [owner]
+   * @param {Session} session @param {Record<string, unknown>} metadata @param {Owners} owners
    */
-  async create({ id }, metadata, owner) {
+  async create({ id }, metadata, owners) {
     await this.#starcite.open(id, {
       metadata: { ...metadata, store: this.#prefix },
       ttlSeconds: this.#ttlSeconds,
-      owner,
+      ...owners,
     })
   }
 
   /**
-   * @param {Record<string, string>} metadata
+   * @param {Record<string, string>} metadata @param {{ owner?: Owner }} filter
    * @returns {AsyncGenerator<SessionRecord & { metadata: Record<string, any> }, void, void>}
    */
-  list(metadata) {
-    return this.#starcite.list({ metadata: { ...metadata, store: this.#prefix }, archived: "all" })
+  list(metadata, filter) {
+    return this.#starcite.list({
+      ...filter,
+      metadata: { ...metadata, store: this.#prefix },
+      archived: "all",
+    })
   }
 }
 

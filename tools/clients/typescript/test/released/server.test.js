@@ -4,6 +4,8 @@ import { after, describe, test } from "node:test"
 import { Starcite } from "../../starcite.js"
 import { Scenario } from "../ai/random/scenario.js"
 import { answerUntil, recorder } from "../answers.js"
+import { serveWithTokens } from "../issuer.js"
+import { repeat } from "../keyed.js"
 import { serve, texts } from "../server.js"
 
 assert(process.env.DRILL_OLD_BINARY, "Name the released server's program in DRILL_OLD_BINARY")
@@ -72,3 +74,12 @@ describe(
     })
   },
 )
+
+test("a key of the last release's client stores nothing again", { timeout: 120_000 }, async t => {
+  const source = await (await fetch(`${released.url}/starcite.js`)).text()
+  const older = await import(`data:text/javascript,${encodeURIComponent(source)}`)
+  const { server, sign } = await serveWithTokens(t)
+  for (const [url, token] of [[released.url], [server.url, sign(3600)]]) {
+    await repeat(new older.Starcite(url, { token }), new Starcite(url, { token }))
+  }
+})
