@@ -35,7 +35,8 @@ const server = createServer(async (request, response) => {
   for await (const part of request) body.push(part)
   const result = await chat(new Request('http://app/', { method: 'POST', body: Buffer.concat(body) }))
   response.writeHead(result.status, Object.fromEntries(result.headers))
-  response.end(await result.text())
+  for await (const part of result.body) response.write(part)
+  response.end()
 })
 server.listen(process.env.PORT ?? 3000, '127.0.0.1', () => {
   console.log(`http://127.0.0.1:${server.address().port}/`)

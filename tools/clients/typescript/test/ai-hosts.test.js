@@ -1,5 +1,8 @@
 // Hosts that end a function with its response, new chats, and the connections of hidden tabs.
 import assert from "node:assert/strict"
+import { once } from "node:events"
+import { createServer } from "node:http"
+import { text } from "node:stream/consumers"
 import { after, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
 import { addMessage } from "../src/ai/index.js"
@@ -7,13 +10,32 @@ import { Starcite } from "../starcite.js"
 import { eventually } from "./ai/browser.js"
 import { idle, openPage, route, shows, textsOf, words } from "./ai/pages.js"
 import { DELTA, END, START, endsOf, queuedTexts, scripted } from "./ai/scripted.js"
-import { serve } from "./server.js"
+import { numbers, serve } from "./server.js"
 
 const server = await serve({ after })
 await server.ready()
 const starcite = new Starcite(server.url)
-const HOLD = { holdResponse: true }
-const message = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })
+const message = id => ({ id, role: "user", parts: [{ type: "text", text: id }] })
+
+/** Serves a route over HTTP. `open` has the bodies of the requests whose responses are open. */
+async function host(context, send, { isBuffering } = {}) {
+  const open = new Set()
+  const app = createServer(async (request, response) => {
+    const body = await text(request)
+    const members = JSON.parse(body)
+    open.add(members)
+    response.on("close", () => open.delete(members))
+    const result = await send("", { method: "POST", body })
+    response.writeHead(result.status, { connection: "close" })
+    if (isBuffering) return response.end(await result.text())
+    for await (const bytes of result.body) response.write(bytes)
+    response.end()
+  }).listen(0, "127.0.0.1")
+  await once(app, "listening")
+  context.after(() => app.close().closeAllConnections())
+  const url = `http://127.0.0.1:${app.address().port}`
+  return { open, fetch: (_, init) => fetch(url, init), close: () => once(app.close(), "close") }
+}
 
 /** What a host can do to a response. Each ends the function once the response has ended. */
 const HOSTS = {
@@ -25,7 +47,7 @@ const HOSTS = {
   buffers: async (response, end) => new Response(await response.text().finally(end), response),
 }
 
-for (const [name, host] of Object.entries(HOSTS)) {
+for (const [name, pass] of Object.entries(HOSTS)) {
   test(`a held answer is live and whole on a host that ${name} responses`, async context => {
     const functions = []
     const session = await starcite.create()
@@ -34,7 +56,7 @@ for (const [name, host] of Object.entries(HOSTS)) {
     const page = await openPage(context, starcite, session.id, async (url, init) => {
       const client = new Starcite(server.url)
       functions.push(client)
-      return host(await route(client, generate, HOLD)(url, init), () => client.close())
+      return pass(await route(client, generate)(url, init), () => client.close())
     })
 
     for (const [index, ask] of [() => page.ask("One"), () => page.regenerate()].entries()) {
@@ -52,20 +74,43 @@ for (const [name, host] of Object.entries(HOSTS)) {
   })
 }
 
-test("a response is held only for a page that asks, and the answer outlasts its reader", async context => {
-  const chat = await scripted(context, starcite, HOLD)
-  const post = members => {
-    const body = JSON.stringify({ id: chat.session.id, ...members })
-    return chat.send("", { method: "POST", body })
-  }
-  const released = await post({ messages: [message("One")], canDefer: true })
-  assert.deepEqual(await released.json(), { seq: 3 })
+test("a server that finishes its responses at a deploy finishes the answer", async context => {
+  const chat = await scripted(context, starcite)
+  const app = await host(context, chat.send)
+  const page = await chat.open({}, app.fetch)
+  void page.ask("One")
+  await chat.write(0, START, DELTA)
+  await shows(page, "streaming", "One", "a")
+  assert.equal(app.open.size, 1)
 
-  const held = await post({ messages: [message("Two")], canHold: true })
-  await held.body.cancel()
-  await chat.finish(1, "a")
-  await eventually(() => endsOf(chat.session), ["lost", "done"])
+  const ends = app.close().then(() => endsOf(chat.session))
+  ;(await chat.write(0, DELTA, END)).close()
+  assert.deepEqual(await ends, ["done"])
+  await shows(page, "ready", "One", "aa")
 })
+
+for (const isBuffering of [false, true]) {
+  const name = isBuffering ? "buffered" : "streamed"
+  test(`a document holds its newest three ${name} responses, and all answers go on`, async context => {
+    const chats = await Promise.all(numbers(5).map(() => scripted(context, starcite)))
+    const ids = chats.map(({ session }) => session.id)
+    const app = await host(context, chats[0].send, { isBuffering })
+    const pages = []
+    for (const chat of chats) {
+      pages.push(await chat.open({}, app.fetch))
+      void pages.at(-1).ask("One")
+      await chats[0].write(pages.length - 1, START, DELTA)
+      await shows(pages.at(-1), "streaming", "One", "a")
+    }
+    await eventually(() => [...app.open].map(({ id }) => id), ids.slice(2))
+
+    for (const [index, page] of pages.entries()) {
+      ;(await chats[0].write(index, END)).close()
+      await shows(page, "ready", "One", "a")
+    }
+    await eventually(() => app.open.size, 0)
+  })
+}
 
 const cutAfter = count => response => {
   const reader = response.body.getReader()
@@ -78,7 +123,7 @@ const cutAfter = count => response => {
 
 for (const [name, cut] of Object.entries({ before: cutAfter(0), after: cutAfter(1) })) {
   test(`a response that is cut ${name} its first line leaves no message unsent`, async context => {
-    const chat = await scripted(context, starcite, HOLD)
+    const chat = await scripted(context, starcite)
     // The page learns of the cut before its tail brings the message.
     const transform = async (bytes, out) => (await pause(100), out.enqueue(bytes))
     async function lagging(url, init) {

@@ -192,6 +192,17 @@ test("a retry keeps the later unsent messages, and waits for the answer in progr
   assert.deepEqual(await endsOf(chat.session), ["done", "done"])
 })
 
+test("a discarded message leaves the details at the next render", async context => {
+  const [page, network] = await openGated(await scripted(context, starcite), QUEUE)
+  network.isFailing = true
+  await page.ask("One")
+  await eventually(() => statusesOf(page), ["unsent"])
+  await settle()
+  page.messages = []
+  page.storedChat.connect(page)
+  assert.deepEqual(page.getState().details, {})
+})
+
 test("a queued edit is kept if its unsent original is stored after all", async context => {
   const chat = await scripted(context, starcite)
   let late
@@ -453,6 +464,41 @@ test("a stop cancels the continuation of an answer before an unsent message", as
   network.open()
   await settle()
   assert.equal(posts, 3)
+  await shows(page, "ready", "Book", "approval-requested", "Unsent")
+})
+
+/** A page whose approval has got these responses in place of the route's. */
+async function approveDuring(context, ...statuses) {
+  const chat = await scripted(context, starcite)
+  const failures = []
+  const page = await chat.open(QUEUE, (url, init) =>
+    failures.length === 0 ? chat.send(url, init) : new Response("", { status: failures.shift() }),
+  )
+  void page.ask("Book")
+  await writeAll(chat, 0, ...APPROVAL)
+  await shows(page, "ready", "Book", "approval-requested")
+  failures.push(...statuses)
+  const options = { body: { tone: "dry" } }
+  await page.addToolApprovalResponse({ id: "a", approved: true, options })
+  return { chat, page }
+}
+
+test("an approval is sent again after an outage of the route", async context => {
+  const { chat, page } = await approveDuring(context, 502, 503)
+  await writeAll(chat, 1, output("x", "Booked"))
+  await shows(page, "ready", "Book", "output-available")
+  assert.deepEqual([chat.calls.length, chat.calls[1].body.tone], [2, "dry"])
+})
+
+test("an approval that the route has refused waits for `sendMessage()`", async context => {
+  const { chat, page } = await approveDuring(context, 401)
+  await shows(page, "error", "Book", "approval-responded")
+  // The first retry would come after a second.
+  await pause(1500)
+  assert.deepEqual([page.status, chat.calls.length], ["error", 1])
+  void page.sendMessage()
+  await writeAll(chat, 1, output("x", "Booked"))
+  await shows(page, "ready", "Book", "output-available")
 })
 
 test("a stop that was pressed offline ends no later answer", async context => {

@@ -1,7 +1,5 @@
 // Chats of several users, with the real route, transport and `Chat`, on a server that requires tokens.
 import assert from "node:assert/strict"
-import { readFile } from "node:fs/promises"
-import { join } from "node:path"
 import { after, test } from "node:test"
 import {
   getToolName,
@@ -9,14 +7,14 @@ import {
   lastAssistantMessageIsCompleteWithApprovalResponses as hasApprovals,
   lastAssistantMessageIsCompleteWithToolCalls as hasOutputs,
 } from "ai"
-import { addMessage, loadMessages, redactMessage, respond } from "../src/ai/index.js"
+import { addMessage, loadMessages, redactMessage } from "../src/ai/index.js"
 import { Starcite } from "../starcite.js"
 import { eventually } from "./ai/browser.js"
 import { Script } from "./ai/model.js"
 import { fromGuide, generateWith, idle, openPage, route, shows, textsOf } from "./ai/pages.js"
-import { guides } from "./frameworks.js"
+import { user } from "./frameworks.js"
 import { serveWithTokens } from "./issuer.js"
-import { numbers, take } from "./server.js"
+import { numbers } from "./server.js"
 
 const { server, sign } = await serveWithTokens({ after })
 const backend = new Starcite(server.url, { token: sign(3600) })
@@ -29,7 +27,7 @@ const sendAutomaticallyWhen = state => hasApprovals(state) || hasOutputs(state)
 async function share(context) {
   const [session, script] = [await backend.create(), new Script()]
   async function open(user, { fetch, around = send => send(), ...options } = {}) {
-    const token = sign(3600, { sub: `user:${user}` })
+    const token = sign(3600, { sub: `user:${user}`, session_id: session.id })
     const send = route(new Starcite(server.url, { token, fetch }), generateWith(script))
     const post = (...request) => around(() => send(...request))
     return openPage(context, new Starcite(server.url, { token }), session.id, post, options)
@@ -124,6 +122,25 @@ test("an edit does not remove a message that was sent at the same time", async c
   assert.deepEqual(await stored(), ["First", "Answer 1", "Second", "Answer 2"])
 })
 
+test("a cut removes no question of another user, also at its retry", async context => {
+  const { open, stored } = await share(context)
+  const [ann, bob] = [await open("ann"), await open("bob")]
+  await bob.ask("First")
+  await ann.ask("Second")
+  const all = ["First", "Answer 1", "Second", "Answer 2"]
+  await shows(bob, "ready", ...all)
+  bob.messages = []
+  await bob.ask("Cleared")
+  await shows(bob, "error", "Cleared", ...all.slice(1))
+  await bob.regenerate({ messageId: bob.messages[0].id })
+  assert.deepEqual([bob.error.code, await stored()], ["forbidden_cut", all])
+
+  await shows(ann, "ready", ...all)
+  ann.messages = ann.messages.slice(0, 2)
+  await ann.ask("Edited")
+  assert.deepEqual(await stored(), ["First", "Answer 1", "Edited", "Answer 3"])
+})
+
 test("regenerating does not undo an edit that was sent at the same time", async context => {
   const { open, stored } = await share(context)
   const ann = await open("ann")
@@ -166,7 +183,10 @@ test("regenerating does not restore a deleted chat", async () => {
   const messages = [{ id: "q", role: "user", parts: [{ type: "text", text: "Secret" }] }]
   const trigger = "regenerate-message"
   const body = JSON.stringify({ id: "gone", trigger, messages, storedId: "q" })
-  assert.equal((await route(backend, assert.fail)("", { method: "POST", body })).status, 404)
+  assert.equal(
+    (await route(backend, assert.fail, { anyOwner: true })("", { method: "POST", body })).status,
+    404,
+  )
   await assert.rejects(backend.session("gone").get(), { code: "session_not_found" })
 })
 
@@ -218,7 +238,7 @@ test("the model learns that an interrupted tool may have taken effect", async co
 test("a page tool that was called while no page was open waits for its output", async context => {
   const { open, script, session } = await share(context)
   const messages = [{ id: "q", role: "user", parts: [{ type: "text", text: "Locate" }] }]
-  await route(backend, generateWith(script))("", {
+  await route(backend, generateWith(script), { anyOwner: true })("", {
     method: "POST",
     body: JSON.stringify({ id: session.id, messages }),
   })
@@ -324,24 +344,22 @@ test("live pages, reloaded pages and the backend have the same details", async c
   for (const page of [ann, bob, await open("eve")]) await eventually(() => detailsOf(page), all)
 })
 
-test("the guide's route tags a new chat with its user", async context => {
-  const guide = await readFile(join(guides, "use-chat.md"), "utf8")
-  const code = /```ts\n(const principal.*?)```/s.exec(guide)[1].replace(" as const", "")
-  const scope = {
-    backend,
-    Starcite,
-    respond,
-    url: server.url,
-    signedInUserId: "alice",
-    generate: generateWith(new Script()),
+test("the backend completes a removal that a user's token could not take to a fork", async context => {
+  const session = await backend.create({ owner: { type: "user", id: "ann" } })
+  const ann = await user(backend, server.url, "ann")
+  const page = await openPage(context, ann, session.id, route(ann, generateWith(new Script())))
+  await page.ask("Hello")
+  await idle(session)
+  const fork = await session.fork()
+  await page.regenerate()
+  await idle(session)
+
+  const { id } = page.lastMessage
+  await assert.rejects(redactMessage(ann.session(session.id), id), { status: 403 })
+  assert.equal((await redactMessage(session, id)).kept_by, undefined)
+  for (const chat of [session, fork]) {
+    assert.doesNotMatch(JSON.stringify(await chat.events()), /Answer/)
   }
-  const handle = new Function("request", ...Object.keys(scope), code)
-  const post = (_, init) => handle(new Request("http://app/", init), ...Object.values(scope))
-  await (await openPage(context, backend, "tagged", post)).ask("My diagnosis")
-  assert.deepEqual(
-    (await take(backend.list({ metadata: { user: "alice" } }))).map(({ id }) => id),
-    ["tagged"],
-  )
 })
 
 test("a fork that the caller cannot reach is named, and refuses the removal", async () => {
@@ -356,8 +374,8 @@ test("a fork that the caller cannot reach is named, and refuses the removal", as
     scopes: ["session:read", "session:delete"],
   })
   const own = new Starcite(server.url, { token }).session(session.id)
-  assert.deepEqual((await redactMessage(own, "a")).kept_by, [fork.id])
-  await assert.rejects(redactMessage(own, "b", { forks: true }), { status: 403 })
-  await redactMessage(session, "b", { forks: true })
+  assert.deepEqual((await redactMessage(own, "a", { forks: false })).kept_by, [fork.id])
+  await assert.rejects(redactMessage(own, "b"), { status: 403 })
+  await redactMessage(session, "b")
   assert.deepEqual(textsOf(await loadMessages(fork)), ["a"])
 })

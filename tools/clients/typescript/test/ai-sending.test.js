@@ -12,16 +12,15 @@ const server = await serve({ after })
 await server.ready()
 const starcite = new Starcite(server.url)
 const QUEUE = { settings: { queue: true } }
-const CUT = { settings: { editOnCut: true } }
 
 /** A chat whose model repeats the question in lower case. */
-async function echoing(context, questions, options) {
+async function echoing(context, questions) {
   const session = await starcite.create()
   const echo = ({ messages }) => {
     return ReadableStream.from(words(textsOf({ messages }).at(-1).toLowerCase()))
   }
   const open = options => openPage(context, starcite, session.id, route(starcite, echo), options)
-  const page = await open(options)
+  const page = await open()
   for (const question of questions) await page.ask(question)
   await eventually(() => page.getState().lastStatus, "done")
   return { session, page, open }
@@ -119,8 +118,8 @@ test("a full queue leaves the message unsent", async context => {
   page.leave()
 })
 
-test("a cut and a new message are an edit, if the option says so", async context => {
-  const { session, page, open } = await echoing(context, ["One", "Wrong", "Three"], CUT)
+test("a cut and a new message are an edit", async context => {
+  const { session, page, open } = await echoing(context, ["One", "Wrong", "Three"])
   const { id } = page.messages[2]
   page.messages = page.messages.slice(0, 2)
   await page.ask("Right")
@@ -133,11 +132,11 @@ test("a cut and a new message are an edit, if the option says so", async context
   await page.ask("Five")
   assert.equal((await storedTexts(session)).length, 8)
 
-  const plain = await open()
-  await eventually(() => plain.messages.length, 8)
-  plain.messages = []
-  await plain.ask("Six")
-  assert.equal((await storedTexts(session)).length, 10)
+  const other = await open()
+  await eventually(() => other.messages.length, 8)
+  other.messages = []
+  await other.ask("Six")
+  assert.deepEqual(await storedTexts(session), ["Six", "six"])
 })
 
 test("a cut cannot remove a question that the page has not shown", async context => {
@@ -146,7 +145,7 @@ test("a cut cannot remove a question that the page has not shown", async context
   const gate = new Promise(resolve => (release = resolve))
   const unused = route(starcite, () => assert.fail("the model was called"))
   const fetch = async (url, init) => (await gate, unused(url, init))
-  const late = await open({ settings: { editOnCut: true, fetch } })
+  const late = await open({ settings: { fetch } })
   await shows(late, "ready", "One", "one", "Two", "two")
   late.messages = late.messages.slice(0, 2)
   const editing = late.ask("Edit")

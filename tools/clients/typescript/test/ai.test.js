@@ -5,7 +5,7 @@ import { join } from "node:path"
 import { after, test } from "node:test"
 import { createUIMessageStream } from "ai"
 import { Transcript } from "../src/ai/transcript.js"
-import { addMessage, loadMessages, redactMessage, respond } from "../src/ai/index.js"
+import { addMessage, listVersions, loadMessages, redactMessage, respond } from "../src/ai/index.js"
 import { Starcite } from "../starcite.js"
 import { words } from "./ai/pages.js"
 import { guides } from "./frameworks.js"
@@ -46,6 +46,9 @@ async function post(body, output = words("Because"), options = {}) {
   await Promise.all(answers)
   return { ...result, status: response.status, ...(await response.json()) }
 }
+
+/** The body with which a page regenerates the answer to a question. */
+const regeneration = (id, message) => ({ id, messages: [message], storedId: message.id })
 
 /** The body with which a page continues the newest answer, after `change` to its last part. */
 async function continuation(id, change) {
@@ -122,7 +125,8 @@ test("`last` limits the history, and an edit still finds an older message", asyn
 test("pages of history skip replaced messages and thousands of chunks", async () => {
   const id = "pages"
   await post({ id, messages: [question("a")] }, words("first"))
-  for (const n of numbers(4)) await post({ id, messages: [question("b")] }, words(`try ${n}`))
+  await post({ id, messages: [question("b")] }, words("try 0"))
+  for (const n of [1, 2, 3]) await post(regeneration(id, question("b")), words(`try ${n}`))
   await post({ id, messages: [question("c")] }, words(...numbers(10_500).map(() => "x")))
   const transcript = await load(id, 1)
   while (transcript.hasOlder) await transcript.loadOlder(1)
@@ -163,6 +167,17 @@ test("an error of the app's function fails the run, and keeps the question", asy
     "a",
     "b",
   ])
+})
+
+test("an error chunk fails the answer, and the chunks after it are stored", async () => {
+  const chunks = [{ type: "error", errorText: "Overloaded" }, ...words("Because")]
+  const { errors } = await post({ id: "error-chunk", messages: [question("a")] }, chunks)
+  const session = starcite.session("error-chunk")
+  const { events } = await session.events({ types: ["ai.chunk"] })
+  assert.deepEqual(
+    [errors, events.map(({ payload }) => payload), (await loadMessages(session)).lastStatus],
+    [[], chunks, "failed"],
+  )
 })
 
 /** Asks a second question. `before` delays each of the route's requests. */
@@ -276,7 +291,9 @@ test("a removed answer takes the earlier answers in its place, and a replaced on
   const [id, ids] = ["versions", []]
   const session = starcite.session(id)
   for (const answer of ["Secret 1", "Secret 2", "Harmless"]) {
-    await post({ id, messages: [question("q")] }, words(answer))
+    const body =
+      ids.length === 0 ? { id, messages: [question("q")] } : regeneration(id, question("q"))
+    await post(body, words(answer))
     ids.push((await load(id)).messages[1].id)
   }
   const fork = await session.fork()
@@ -292,21 +309,23 @@ test("a removed answer takes the earlier answers in its place, and a replaced on
 test("the copies that forks have stored are named, or removed", async () => {
   for (const forks of [false, true]) {
     const session = await starcite.create()
-    const ask = ({ id }) => post({ id, messages: [question("q", "Secret")] })
+    const secret = question("q", "Secret")
+    const ask = ({ id }) => post({ id, messages: [secret] })
     await post({ id: session.id, messages: [question("a")] })
     const [early, clean] = [await session.fork(), await session.fork()]
     await ask(session)
     const middle = await session.fork()
     const orphan = await middle.fork()
-    for (const fork of [early, orphan]) await ask(fork)
+    await ask(early)
+    await post(regeneration(orphan.id, secret))
     await middle.delete()
     if (!forks) {
       assert.deepEqual(
-        (await redactMessage(session, "q")).kept_by.sort(),
+        (await redactMessage(session, "q", { forks })).kept_by.sort(),
         [early.id, orphan.id].sort(),
       )
     }
-    assert.equal((await redactMessage(session, "q", { forks: true })).kept_by, undefined)
+    assert.equal((await redactMessage(session, "q")).kept_by, undefined)
     for (const chat of [session, early, orphan]) {
       assert.deepEqual(
         [await hasSecret(chat), await stored(chat.id)],
@@ -317,27 +336,79 @@ test("the copies that forks have stored are named, or removed", async () => {
   }
 })
 
-test("a removal that fails at any request completes when it is repeated", async () => {
+test("forks lose the messages that an edit has replaced, and their own copies of them", async () => {
   const session = await starcite.create()
-  const output = async () => (await session.append("note"), streamOf(words("Secret")))
-  for (const id of "qrq") await post({ id: session.id, messages: [question(id, "Secret")] }, output)
-  let redactions = 0
-  const refuses = url => url.includes("/redact?") && redactions++ % 2 === 1
-  const client = new Starcite(server.url, {
-    retryMs: 0,
-    fetch: (url, init) => (refuses(url) ? Promise.reject("Offline") : fetch(url, init)),
-  })
-  for (const { id } of (await load(session.id)).messages) {
-    for (let receipt; !receipt;) {
-      receipt = await redactMessage(client.session(session.id), id).catch(({ code }) =>
-        assert.equal(code, "no_answer"),
-      )
-    }
+  const ask = ({ id }, message, answer) => post({ id, messages: [message] }, words(answer))
+  const later = question("c", "Secret 3")
+  await ask(session, question("a", "First"), "One")
+  await ask(session, question("b", "Secret 1"), "Secret 2")
+  await ask(session, later, "Secret 4")
+  const [shared, branch] = [await session.fork(), await session.fork()]
+  await post(regeneration(branch.id, later), words("Own"))
+  const twig = await branch.fork()
+  await ask(twig, question("c", "Reworded"), "Two")
+  await ask(session, question("b", "Harmless"), "Three")
+
+  assert.equal((await redactMessage(session, "b")).kept_by, undefined)
+  const chats = [session, shared, branch, twig]
+  assert.deepEqual(await Promise.all(chats.map(hasSecret)), [false, false, false, false])
+  assert.deepEqual(await Promise.all(chats.map(({ id }) => stored(id))), [
+    ["First", "One", "Three"],
+    ["First", "One"],
+    ["First", "One", "Own"],
+    ["First", "One", "Reworded", "Two"],
+  ])
+})
+
+test("a fork keeps the messages that its source still shows after a removal", async () => {
+  const session = await starcite.create()
+  const { id } = session
+  await post({ id, messages: [question("a", "Secret 1")] }, words("One"))
+  await post({ id, messages: [question("b", "Second")] }, words("Two"))
+  const fork = await session.fork()
+  await post({ id, messages: [question("a", "Secret 2")] }, words("Secret 3"))
+  const [{ id: versionId }] = await listVersions(session, "a")
+  const version = (await load(id)).newestSeq
+  await post({ id, trigger: "switch-version", messageId: "a", versionId, version, messages: [] })
+
+  await redactMessage(session, "a")
+  for (const chat of [session, fork]) {
+    assert.deepEqual(
+      [await hasSecret(chat), await stored(chat.id)],
+      [false, ["One", "Second", "Two"]],
+    )
   }
-  assert.deepEqual(
-    [4 < redactions, await hasSecret(session), await stored(session.id)],
-    [true, false, []],
-  )
+})
+
+test("a removal that fails at any request completes in all forks when it is repeated", async () => {
+  const output = turn => turn.session.append("note").then(() => streamOf(words("Secret")))
+  for (let [failing, hasFailed] = [0, true]; hasFailed; failing++) {
+    const session = await starcite.create()
+    const ask = ({ id }, message) => post({ id, messages: [message] }, output)
+    const later = question("r", "Secret")
+    for (const message of [question("q", "Secret"), later]) await ask(session, message)
+    const middle = await session.fork()
+    const orphan = await middle.fork()
+    await post(regeneration(orphan.id, later), words("Own"))
+    await middle.delete()
+    await post({ id: session.id, messages: [question("q", "Secret again")] })
+
+    let redactions = 0
+    const refuses = url => url.includes("/redact?") && redactions++ === failing
+    const client = new Starcite(server.url, {
+      retryMs: 0,
+      fetch: (url, init) => (refuses(url) ? Promise.reject("Offline") : fetch(url, init)),
+    })
+    const remove = () => redactMessage(client.session(session.id), "q")
+    await remove().catch(({ code }) => (assert.equal(code, "no_answer"), remove()))
+    hasFailed = failing < redactions
+    assert.deepEqual(
+      [await hasSecret(session), await hasSecret(orphan), await stored(session.id)],
+      [false, false, ["Because"]],
+      `request ${failing} fails`,
+    )
+    assert(hasFailed || 4 < redactions)
+  }
 })
 
 test("values are stored as JSON.stringify gives them", async () => {

@@ -5,6 +5,7 @@
  * @import { Usage } from "./entries.js"
  * @import { Output, Turn } from "./route.js"
  * @import { Started } from "./turn.js"
+ * @import { BatchEvent } from "../core/options.js"
  * @import { Run } from "../../starcite.js"
  */
 import { toUIMessageStream } from "ai"
@@ -41,10 +42,7 @@ export async function writeAnswer({ run, answerId, stored }, generate, onError) 
       held = await readUntilContent(next)
       if (held.some(hasContent)) stored = await stored()
       else {
-        await run.pipe(
-          held.filter(({ type }) => type === "error"),
-          { type: CHUNK_TYPE },
-        )
+        for (const chunk of held) if (chunk.type === "error") await run.append(CHUNK_TYPE, chunk)
       }
     }
     if (typeof stored !== "function") {
@@ -115,21 +113,22 @@ async function readUntilContent(next) {
 
 /** @param {Run} run @param {number} startSeq @param {WrittenChunks} written @param {NextChunk} next */
 async function writeChunks(run, startSeq, written, next) {
-  /** @type {ReturnType<WrittenChunks["takeSnapshot"]>} */ let snapshot
-  async function* untilSnapshot() {
-    for (
-      let chunk;
-      !snapshot && (chunk = await next());
-      snapshot = written.takeSnapshot(startSeq)
-    ) {
+  /** The events that end one call of `pipe`. @type {BatchEvent[] | undefined} */ let batch
+  async function* untilBatch() {
+    for (let chunk; !batch && (chunk = await next());) {
       written.add(chunk)
-      yield chunk
+      // `pipe` would throw at an error, but further chunks can follow it.
+      if (chunk.type === "error") batch = [{ type: CHUNK_TYPE, payload: chunk }]
+      else {
+        yield chunk
+        batch = written.takeSnapshot(startSeq)
+      }
     }
   }
-  for (; ; snapshot = undefined) {
-    await run.pipe(untilSnapshot(), { type: CHUNK_TYPE })
-    if (!snapshot || run.isStopped) return
-    await run.appendBatch(snapshot)
+  for (; ; batch = undefined) {
+    await run.pipe(untilBatch(), { type: CHUNK_TYPE })
+    if (!batch || run.isStopped) return
+    await run.appendBatch(batch)
   }
 }
 

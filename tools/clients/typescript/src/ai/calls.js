@@ -85,6 +85,19 @@ export function responsesOf(copy, { entries, activeAnswer, cursor }) {
   return { id: copy.id, role: copy.role, parts: [{ type: "step-start" }, ...calls] }
 }
 
+/**
+ * A page's copy of an answer, without the responses that an earlier copy had.
+ * @param {UIMessage | undefined} copy @param {UIMessage | undefined} earlier
+ */
+export function withoutResponses(copy, earlier) {
+  if (!copy || copy.id !== earlier?.id) return copy
+  const count = callsOf(earlier).length
+  const parts = callsOf(copy).map((call, position) =>
+    position < count ? reduceCall(call, false) : call,
+  )
+  return { ...copy, parts }
+}
+
 /** The least that the AI SDK accepts as a call. @param {any} call @param {boolean} isOpen @returns {Call} */
 function reduceCall({ type, toolName, toolCallId, state, approval, output, errorText }, isOpen) {
   const name = { type, toolName, toolCallId }

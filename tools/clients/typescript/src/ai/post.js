@@ -10,6 +10,7 @@
  * @import { SendOptions, TransportOptions } from "./transport.js"
  * @import { Session } from "../../starcite.js"
  */
+import { generateId } from "ai"
 import { throwIfAborted } from "../core/signals.js"
 import { responsesOf } from "./calls.js"
 import { MESSAGE_TYPE } from "./entries.js"
@@ -19,6 +20,11 @@ import { StarciteError } from "../../starcite.js"
 
 /** How long a page looks for its message in the stored chat, after a request without a response. */
 const LOOKUP_MS = 1000
+/** Over HTTP/1.1, a browser opens six connections to a host, and the page needs some for itself. */
+const HELD_RESPONSES_MAX = 3
+
+/** The open responses of all transports in this document, oldest first. @type {Set<AbortController>} */
+const heldResponses = new Set()
 
 /**
  * `seq` is that of the answer that the request has started, or else of the newest message. With
@@ -29,6 +35,7 @@ const LOOKUP_MS = 1000
  * @typedef {object} Hints
  * @property {number} version the seq of the newest message that the page showed
  * @property {string} [storedId] keeps the route from restoring that message after its removal
+ * @property {boolean} [isCut] whether the page has inferred the edit from a shorter list
  * @property {boolean} [canWait] whether the route must refuse to end an answer
  * @property {number} [seenSeq] the route must not end the calls of a later answer either
  */
@@ -58,11 +65,16 @@ export class RouteClient {
     const tail = this.#tail
     const members = membersOf(options, tail.transcript)
     const findAccepted = acceptanceFinder(members.messages.at(-1), tail)
-    const response = this.send({ ...members, ...hints, canDefer: true, canHold: true }, options)
+    // A route of version 0.7.0 needs `canDefer` and `canHold`.
+    const body = { ...members, ...hints, requestId: generateId(), canDefer: true, canHold: true }
+    const connection = new AbortController()
+    const response = this.send(body, options, connection)
 
     await tail.race(findAccepted, response)
     try {
-      return findAccepted() ?? (await response)
+      const accepted = findAccepted() ?? (await response)
+      hold(connection)
+      return accepted
     } catch (/** @type {any} */ error) {
       if (isRefusal(error)) throw error
       const isStored = error?.status === 202
@@ -74,8 +86,12 @@ export class RouteClient {
     }
   }
 
-  /** @param {object} members @param {ChatRequestOptions} options @returns {Promise<Accepted>} */
-  async send(members, options) {
+  /**
+   * @param {object} members @param {ChatRequestOptions} options
+   * @param {AbortController} connection closes the response, and aborts when that has ended
+   * @returns {Promise<Accepted>}
+   */
+  async send(members, options, connection = new AbortController()) {
     const { api, credentials, fetch = globalThis.fetch } = this.#options
     const { id, client } = this.#session
     const shared = await resolve(this.#options.body)
@@ -86,10 +102,18 @@ export class RouteClient {
 
     // The browser may have the next user's cookie by now.
     throwIfAborted(client.signal)
-    // The request has no signal: a stop must learn whether the route has started an answer.
-    const response = await fetch(api, { method: "POST", headers, body, credentials })
+    // A stop does not abort the request: it must learn whether the route has started an answer.
+    const { signal } = connection
+    const onEnd = () => connection.abort()
+    const request = async () => fetch(api, { method: "POST", headers, body, credentials, signal })
+    const response = await request().catch(error => {
+      onEnd()
+      throw error
+    })
     const { status } = response
-    const text = status === 202 ? await readFirstLine(response) : await response.text()
+    const text = await (status === 202
+      ? readFirstLine(response, onEnd)
+      : response.text().finally(onEnd))
     if (response.ok) announceChat(id)
 
     const { seq, run, error, message } = parseObject(text)
@@ -122,6 +146,18 @@ export class RouteClient {
     clearTimeout(timer)
     return seq
   }
+}
+
+/**
+ * Keeps the response of an accepted request open, in place of the oldest one if need be.
+ * @param {AbortController} connection
+ */
+function hold(connection) {
+  if (connection.signal.aborted) return
+  heldResponses.add(connection)
+  connection.signal.addEventListener("abort", () => heldResponses.delete(connection))
+  const [oldest] = heldResponses
+  if (HELD_RESPONSES_MAX < heldResponses.size) oldest.abort()
 }
 
 /** What a request says about the chat. @param {SendOptions} options @param {Transcript} transcript */
@@ -171,7 +207,7 @@ function findAnswer(question, cursor, { entries, answer }) {
 }
 
 /** Whether the route has surely not carried out the request. @param {unknown} error */
-function isRefusal(error) {
+export function isRefusal(error) {
   if (!(error instanceof StarciteError)) return false
   return error.code === "client_closed" || (error.status >= 400 && error.status < 500)
 }
@@ -179,12 +215,17 @@ function isRefusal(error) {
 /**
  * The start of a body, which is empty if the body was cut. Goes on reading, because a host may end
  * the route's function when the page closes a held response.
- * @param {Response} response @returns {Promise<string>}
+ * @param {Response} response @param {() => void} onEnd @returns {Promise<string>}
  */
-function readFirstLine(response) {
+function readFirstLine(response, onEnd) {
   // React Native's responses have only `text()`.
   const reader = response.body?.getReader?.()
-  if (!reader) return response.text().catch(() => "")
+  if (!reader) {
+    return response
+      .text()
+      .catch(() => "")
+      .finally(onEnd)
+  }
 
   return new Promise(resolve => {
     const decoder = new TextDecoder()
@@ -197,7 +238,7 @@ function readFirstLine(response) {
       }
     }
     const end = () => resolve(text)
-    readAll().then(end, end)
+    readAll().then(end, end).then(onEnd)
   })
 }
 

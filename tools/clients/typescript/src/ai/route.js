@@ -3,9 +3,10 @@
  *
  * @import { TextStreamPart, UIMessage, UIMessageChunk } from "ai"
  * @import { Usage } from "./entries.js"
- * @import { Members } from "../core/options.js"
+ * @import { Members, Owner } from "../core/options.js"
  * @import { Session, Starcite } from "../../starcite.js"
  */
+import { Access } from "./access.js"
 import { writeAnswer } from "./answer.js"
 import { findDefect } from "./messages.js"
 import { switchVersion } from "./switch.js"
@@ -38,11 +39,13 @@ const HELD_HEADERS = {
  */
 /**
  * @typedef {object} RespondOptions
+ * @property {Owner} [owner] the signed-in user, for a client with a backend's token. The request reaches only this owner's chats, and a new chat gets this owner.
+ * @property {readonly Owner[] | undefined} [acceptedOwners] further owners whose chats the request may reach, such as a team
+ * @property {boolean | undefined} [anyOwner] whether you have checked that the user may write to the chat, whoever owns it
  * @property {number | undefined} [last] the most messages to read for the model; all if absent
  * @property {Members | undefined} [metadata] the session's metadata, if the request creates it
  * @property {number | undefined} [ttlSeconds] how long pages wait for a crashed route; 30 if absent. It never deletes the chat.
- * @property {((answering: Promise<void>) => void) | undefined} [waitUntil] keeps a serverless function running
- * @property {boolean | undefined} [holdResponse] keeps the response open until the answer is stored, for a host that ends a function with its response
+ * @property {((answering: Promise<void>) => void) | undefined} [waitUntil] keeps the function running after the page has left
  * @property {((error: unknown) => void) | undefined} [onError] gets the errors of the answer; logs if absent
  */
 /**
@@ -51,8 +54,8 @@ const HELD_HEADERS = {
  */
 
 /**
- * Handles a request of `StarciteChatTransport`. Responds as soon as the page's message is stored,
- * and then writes the answer in the background. The page can reach every chat that `starcite` can.
+ * Handles a request of `StarciteChatTransport`. The response begins once the page's message is stored,
+ * and ends once the answer is. With a backend's token, it needs the option `owner` or `anyOwner`.
  *
  * @template {UIMessage} [Message=UIMessage]
  * @param {Starcite} starcite @param {Request} request
@@ -66,13 +69,14 @@ export async function respond(starcite, request, generate, options = {}) {
   try {
     const body = await readBody(request)
     const session = starcite.session(body.id)
+    const settings = { ...options, last, access: await Access.of(starcite, body.id, options) }
     if (body.trigger === "switch-version") {
-      return Response.json({ seq: await switchVersion(session, body, options) })
+      return Response.json({ seq: await switchVersion(session, body, settings) })
     }
     const started =
       questionOf(body) || body.trigger === "regenerate-message"
-        ? await startAnswer(starcite, body, { ...options, last })
-        : await continueAnswer(session, body, { ...options, last })
+        ? await startAnswer(session, body, settings)
+        : await continueAnswer(session, body, settings)
     if (typeof started === "number") return Response.json({ seq: started })
 
     const messages = /** @type {Message[]} */ (forModel(started.history, last))
@@ -82,9 +86,7 @@ export async function respond(starcite, request, generate, options = {}) {
     waitUntil?.(answering)
     const { run, stored } = started
     const place = typeof stored === "function" ? { seq: run.seq, run: run.id } : { seq: stored.seq }
-    // Pages before version 0.7.0 show nothing until the body has ended, and do not send `canHold`.
-    if (options.holdResponse && body.canHold === true) return heldResponse(place, answering)
-    return Response.json(place, { status: 202 })
+    return heldResponse(place, answering)
   } catch (error) {
     if (!(error instanceof StarciteError)) throw error
     // A browser would repeat the request after a proxy's 408.
@@ -103,8 +105,8 @@ export async function respond(starcite, request, generate, options = {}) {
 }
 
 /**
- * A response that ends once the answer is stored. The page acts on its first line, and only white
- * space follows. The answer continues if the page leaves.
+ * A response that ends once the answer is stored, since hosts stop a function or a process when its
+ * responses have ended. The page acts on its first line, and only white space follows.
  * @param {object} place @param {Promise<void>} answering
  */
 function heldResponse(place, answering) {

@@ -2,7 +2,8 @@
  * Switches a chat to another version of a message. The route stores copies of that version and of the
  * messages that followed it, so readers need no further rule.
  *
- * @import { Body, RespondOptions } from "./route.js"
+ * @import { Body } from "./route.js"
+ * @import { Options } from "./turn.js"
  * @import { Run, Session } from "../../starcite.js"
  */
 import { MESSAGE_TYPE } from "./entries.js"
@@ -12,10 +13,10 @@ import { VersionTree } from "./versions.js"
 import { batches } from "../stores/parts.js"
 
 /**
- * @param {Session} session @param {Body} body @param {RespondOptions} options
+ * @param {Session} session @param {Body} body @param {Options} options
  * @returns {Promise<number>} the seq of the newest message
  */
-export async function switchVersion(session, body, { ttlSeconds }) {
+export async function switchVersion(session, body, { ttlSeconds, access }) {
   if (
     typeof body.messageId !== "string" ||
     ![body.versionId, body.version].every(Number.isInteger)
@@ -24,7 +25,7 @@ export async function switchVersion(session, body, { ttlSeconds }) {
       "A switch needs a `messageId`, the `versionId` of a listed version, and `version`",
     )
   }
-  const tree = new VersionTree(session)
+  const tree = new VersionTree(session, { createdAt: await access.check() })
   await tree.catchUp()
   // A request that will be refused must not end the answer in progress.
   if (!findMissing(tree, body)) return newestSeq(tree)

@@ -82,6 +82,11 @@ export class Transcript {
     this.#session = session
   }
 
+  /** The `created_at` of the session that it has loaded. */
+  get createdAt() {
+    return this.#createdAt
+  }
+
   get activeAnswer() {
     return this.answer?.end ? undefined : this.answer
   }

@@ -15,9 +15,10 @@
 import { abortError, reasonOf, throwIfAborted } from "../core/signals.js"
 import { hasUnsentResponses, isAnswered, openCallKeys, shownCallKeys } from "./calls.js"
 import { hasSameParts, withDecisions } from "./messages.js"
-import { RouteClient } from "./post.js"
+import { RouteClient, isRefusal } from "./post.js"
 import { Queue } from "./queue.js"
 import { ChatRequest } from "./request.js"
+import { Resend } from "./resend.js"
 import { stopRun } from "./stop.js"
 import { awaitAnswer, chunksOf, toStream } from "./stream.js"
 import { ChatTail } from "./tail.js"
@@ -36,7 +37,6 @@ const BUSY_DELAY_MS = 200
  * @property {typeof fetch | undefined} [fetch] sends the requests to the route
  * @property {number | undefined} [pageSize] the messages in a page of history; 50 if absent
  * @property {boolean | undefined} [queue] whether a new message waits until the answer is complete, instead of ending it
- * @property {boolean | undefined} [editOnCut] whether a new message edits the first question that the page has cut from the end
  */
 /**
  * What the transport needs from a `Chat`, or from the result of `useChat` in React or Vue.
@@ -49,7 +49,7 @@ const BUSY_DELAY_MS = 200
 /**
  * @typedef {ChatRequestOptions & {
  *   trigger: string, chatId: string, messageId?: string | undefined, messages: UIMessage[],
- *   abortSignal?: AbortSignal | undefined
+ *   abortSignal?: AbortSignal | undefined, isCut?: boolean
  * }} SendOptions
  */
 /**
@@ -70,6 +70,7 @@ export class StarciteChatTransport {
   #route
   #view = new ChatView()
   #queue = new Queue()
+  #resend = new Resend()
   /** @type {ChatState<Message>} */
   #state = { isLoaded: false, hasOlder: false, details: {}, queued: [] }
   /** @type {Set<() => void>} */ #listeners = new Set()
@@ -91,7 +92,7 @@ export class StarciteChatTransport {
   #watchedSeq = 0
   /** The tail's cursor when the page sent the last message that the route told to wait. */
   #refusedCursor = -1
-  /** Whether the AI SDK may have ignored a response to a call, because the chat did not stream the run's end. */
+  /** Whether the AI SDK may have ignored a response to a call, because a call has not ended normally. */
   #mayHaveResponses = false
 
   /**
@@ -158,8 +159,10 @@ export class StarciteChatTransport {
   connect(chat) {
     this.#isMounted = true
     if (chat.sendMessage === this.#view.chat?.sendMessage) {
+      const { hasDiscarded, hasLateOutput } = this.#view.noteRender(chat)
       // The route takes no output for a call that has ended, so the page must not show one.
-      if (this.#view.noteRender(chat) && !this.#request) this.#markStale()
+      if (hasLateOutput && !this.#request) this.#markStale()
+      if (hasDiscarded) this.#publish()
     } else {
       // This page must not act on what was true when the last one left.
       if (!this.#tail.isActive && !this.#request) this.#tail.clear()
@@ -272,15 +275,16 @@ export class StarciteChatTransport {
     const isLate = (/** @type {UIMessage} */ stored) => isRetry && hasSameParts(stored, question)
     const entries = this.#transcript.entries.filter(({ message }) => !isLate(message))
     const isNew = (isAdded || unsent) && !view.wasStored(question.id, { entries })
-    if (!isNew || !view.chat) return this.#send(options)
+    if (!isNew || !view.chat) return this.#send({ ...options, isCut: isRetry && unsent.isCut })
 
-    const cutId = !unsent && this.#options.editOnCut && view.questions.findCut(messages)
+    const cutId = !unsent && view.questions.findCut(messages)
     if (cutId) {
       // The request that `sendMessage` makes for an edit, which keeps the id of its question.
       const edit = { ...question, id: cutId }
       view.replace(question.id, edit)
       return this.#send({
         ...options,
+        isCut: true,
         messageId: cutId,
         messages: [...messages.slice(0, -1), edit],
       })
@@ -328,7 +332,8 @@ export class StarciteChatTransport {
 
     // The AI SDK would add the chunks to another message, so the answer appears when it is complete.
     return this.#occupy(options, async request => {
-      await this.#post(continuation, request)
+      const accepted = await this.#post(continuation, request)
+      await awaitAnswer(this.#tail, accepted, request.signal, this.#route.request)
       throw abortError("The answer continues without a stream")
     })
   }
@@ -361,7 +366,9 @@ export class StarciteChatTransport {
       // Unmounting aborts a request just as `stop()` does, but must not stop the model.
       queueMicrotask(() => {
         const isStop = this.#isMounted && view.chat?.sendMessage === sender
-        if (isStop && request.runSeq) this.#stopRun(request.runSeq, streamedSeq)
+        if (!isStop || this.#closed.aborted) return
+        this.#cancelContinuation()
+        if (request.runSeq) this.#stopRun(request.runSeq, streamedSeq)
       })
     }
     const close = () => {
@@ -389,8 +396,7 @@ export class StarciteChatTransport {
     } catch (error) {
       // The AI SDK may have cut the list for an edit or a regeneration that has not happened.
       view.isStale = true
-      // The replaced answer may go on, and no call of the AI SDK then sees its end.
-      if (replaced && !request.signal.aborted) this.#mayHaveResponses = true
+      this.#mayHaveResponses = true
       await request.endWaitingCalls()
       close()
       throw error
@@ -428,8 +434,11 @@ export class StarciteChatTransport {
     const last = options.messages.at(-1)
     const messages = options.messages.filter(one => one === last || !view.outbox.has(one.id))
     const storedId = last && view.wasStored(last.id, this.#transcript) ? last.id : undefined
-    const hints = { version: view.version, storedId }
+    const hints = { version: view.version, storedId, isCut: options.isCut || undefined }
+    const isNamed = options.trigger === "regenerate-message" || options.messageId != null
+    const isDeliberate = isNamed && last?.role === "user" && !view.outbox.findUnsent(last.id)
     const delivery = view.outbox.track(last, queued?.seenCalls)
+    if (delivery) delivery.isCut = options.isCut
     const earlier = [this.#posting, this.#stop?.done]
     view.questions.retain(options.messages)
 
@@ -440,17 +449,24 @@ export class StarciteChatTransport {
       tail.start()
       await Promise.all(earlier)
       await tail.until(() => !tail.isLoading || request.signal.aborted)
+      if (isDeliberate) this.#noteShown(last, hints)
       const sent = { ...options, messages }
       return queued ? this.#postOrRequeue(sent, hints, queued) : this.#route.post(sent, hints)
     }
     const accepted = post()
     const recorded = accepted.then(
       ({ seq, isStarted }) => {
+        this.#resend.cancel()
         if (delivery) delivery.seq = seq
         if (delivery && this.#request === request) view.questions.append(delivery.message.id)
         return isStarted ? seq : undefined
       },
-      error => void (delivery && (delivery.error = error)),
+      error => {
+        if (delivery) delivery.error = error
+        else if (isRefusal(error)) this.#resend.cancel("refused")
+        else if (this.#isMounted) this.#resend.schedule(options, () => this.#scheduleIdle())
+        return undefined
+      },
     )
     const posting = recorded.then(() => {
       if (this.#posting === posting) this.#posting = undefined
@@ -464,6 +480,18 @@ export class StarciteChatTransport {
     await tail.race(() => request.signal.aborted, posting)
     throwIfAborted(request.signal)
     return accepted
+  }
+
+  /**
+   * The route must not take a regeneration for a repetition. The page can show a question before its
+   * stored copy: one that it has just sent, or one in the history from its server.
+   * @param {UIMessage} question @param {Hints} hints
+   */
+  #noteShown(question, hints) {
+    const stored = this.#transcript.entries.find(({ message }) => message.id === question.id)
+    if (!stored || !hasSameParts(stored.message, question)) return
+    hints.storedId = question.id
+    hints.version = Math.max(hints.version, stored.seq)
   }
 
   // The queue
@@ -514,22 +542,26 @@ export class StarciteChatTransport {
   #sendQueued() {
     // The cause of a refusal is in an event that the tail had not brought.
     const isInformed = this.#tail.isCurrent && this.#transcript.cursor > this.#refusedCursor
-    if (!isInformed || this.#posting || !this.#queue.mayEnd(this.#openCalls)) return
+    if (!isInformed || !this.#queue.mayEnd(this.#openCalls)) return
     const queued = this.#queue.shift()
     this.#call(options => this.#send(options, queued), queued)
   }
 
   // Stops
 
+  /** A stop takes back the responses that were due, so the page asks again. A later response counts. */
+  #cancelContinuation() {
+    const answer = this.#view.read().findLast(({ role }) => role === "assistant")
+    if (answer && isAnswered(answer)) this.#view.withdrawResponses(answer)
+    this.#mayHaveResponses = true
+    this.#scheduleIdle()
+  }
+
   /**
    * @param {number | Promise<number | undefined>} runSeq see `ChatRequest`
    * @param {number} streamedSeq of the answer that continues if the request starts no run
    */
   #stopRun(runSeq, streamedSeq) {
-    if (this.#closed.aborted) return
-    // A stop also cancels the continuation that was due. A later response still counts.
-    const answer = this.#view.read().findLast(({ role }) => role === "assistant")
-    this.#mayHaveResponses = !isAnswered(answer)
     const stopAwaited = async () => {
       const seq = (await runSeq) ?? streamedSeq
       if (!seq) return
@@ -603,12 +635,21 @@ export class StarciteChatTransport {
 
   /** Without a run, the page's responses go first, and then its queue. */
   #proceed() {
+    // Its end calls this again.
+    if (this.#posting) return
+    const [view, resend] = [this.#view, this.#resend]
+    const mayHaveResponses = this.#mayHaveResponses || resend.state !== "none"
     const hasResponses =
-      this.#mayHaveResponses && this.shouldContinue({ messages: this.#view.read() })
+      mayHaveResponses && this.#tail.isActive && this.shouldContinue({ messages: view.read() })
     this.#mayHaveResponses = false
+    if (!hasResponses) resend.cancel()
+
+    if (resend.state === "waiting") return
+    if (resend.state === "due") void view.chat?.sendMessage(undefined, resend.options)
     // After the normal end of a call, the AI SDK checks `sendAutomaticallyWhen`.
-    if (hasResponses) this.#call(options => this.#occupy(options, () => undefined))
-    else if (this.#queue.isEmpty) this.#pauseIfHidden()
+    else if (hasResponses && resend.state === "none") {
+      this.#call(options => this.#occupy(options, () => undefined))
+    } else if (this.#queue.isEmpty) this.#pauseIfHidden()
     else this.#sendQueued()
   }
 
@@ -673,7 +714,7 @@ export class StarciteChatTransport {
   /** Over HTTP/1.1, all tabs share six connections, and a stop needs one of them. */
   #pauseIfHidden() {
     const isHidden = globalThis.document?.visibilityState === "hidden"
-    const isIdle = this.#tail.isActive && this.#tail.isCurrent && !this.#posting
+    const isIdle = this.#tail.isActive && this.#tail.isCurrent
     if (isHidden && isIdle && this.#session._connection.isPlainHttp) this.#tail.pause()
   }
 
@@ -715,6 +756,7 @@ export class StarciteChatTransport {
     globalThis.document?.removeEventListener?.("visibilitychange", this.#onVisibilityChange)
     this.#tail.release()
     this.#view.detach()
+    this.#resend.cancel()
     this.#publish()
   }
 

@@ -3,9 +3,10 @@
  * earlier answer can write after its start.
  *
  * @import { UIMessage } from "ai"
+ * @import { Access } from "./access.js"
  * @import { Entry, Put } from "./entries.js"
  * @import { Body, RespondOptions } from "./route.js"
- * @import { Run, Session, Starcite } from "../../starcite.js"
+ * @import { Run, Session } from "../../starcite.js"
  */
 import { generateId } from "ai"
 import { openCallKeys } from "./calls.js"
@@ -18,8 +19,12 @@ import { StarciteError } from "../../starcite.js"
 
 /** How long a request waits for an active run to end or to store a message. */
 const [RUN_WAIT_MS, RUN_POLL_MS] = [10_000, 100]
+/** A page chooses the ids from which a run's key derives. */
+const KEY_LENGTH_MAX = 200
 /** Each round of simultaneous requests stores at least one of them. */
 export const ROUNDS_MAX = 20
+/** The end of a run whose work another request has done. */
+const SUPERSEDED = /** @type {const} */ ({ status: "stopped", reason: "superseded" })
 
 /**
  * @typedef {object} StoredStart
@@ -33,43 +38,59 @@ export const ROUNDS_MAX = 20
  * @property {string} answerId
  * @property {StoredStart | (() => Promise<StoredStart>)} stored a regeneration calls it at its first part
  */
-/** @typedef {RespondOptions & { last: number }} Options */
+/** @typedef {RespondOptions & { last: number, access: Access }} Options */
 
 /**
  * Starts a new answer. A user's message goes in place of the message with its id, or else at the
  * end of the chat. Without one, the answer replaces the answer that the request names. A page that
  * queues its messages sends `canWait`, and gets `run_active` in place of a takeover. With `seenSeq`,
  * it also gets that error instead of ending tool calls that were stored after that seq.
- * @param {Starcite} starcite @param {Body} body @param {Options} options
- * @returns {Promise<Started | number>} the seq of the answer, if another request has ended it
+ *
+ * A request can arrive twice. A later copy finds the stored message. A simultaneous one has the same
+ * key for its run, so it gets the first one's run, and leaves that alone.
+ * @param {Session} session @param {Body} body @param {Options} options
+ * @returns {Promise<Started | number>} the seq of the newest message, if another request has started
+ *   the answer or has ended it
  */
-export async function startAnswer(starcite, body, { last, ttlSeconds, metadata }) {
-  const session = starcite.session(body.id)
+export async function startAnswer(session, body, options) {
+  const { last, ttlSeconds, metadata, access } = options
   const question = questionOf(body)
-  const transcript = await load(session, last).catch(async error => {
+  const transcript = await load(session, options).catch(async error => {
     if (error.code !== "session_not_found" || !question || wasStored(body)) throw error
-    return load(await starcite.open(body.id, { metadata }), last)
+    await access.create(metadata)
+    return load(session, options)
   })
   /** @type {UIMessage} */ const answer = { id: generateId(), role: "assistant", parts: [] }
-  for (let round = 1; ; round++) {
+  const turn = { body, answer, last, author: access.author }
+  const name = question && !wasStored(body) ? question.id : (body.requestId ?? answer.id)
+  const firstKey = `ai ${name}`.slice(0, KEY_LENGTH_MAX)
+  for (let [round, key] = [1, firstKey]; ; round++) {
     // A request that will be refused must not end the answer in progress.
     const replaced = await findReplaced(transcript, body, last)
-    // The page has repeated a message, because it got no response.
-    if (replaced && body.canWait === true && question && hasSameParts(replaced.message, question)) {
-      return transcript.newestSeq
-    }
+    if (isRepetition(transcript, body)) return transcript.newestSeq
+    if (replaced && body.isCut === true) checkOwnCut(transcript.entries, replaced, access.actor)
+
+    const about = { takeover: body.canWait !== true, ttlSeconds, metadata: { answer: answer.id } }
+    const run = await session.begin({ ...about, key })
     try {
-      const run = await session.begin({ takeover: body.canWait !== true, ttlSeconds })
-      const chat = { session, run, transcript }
-      return await endOnError(run, () => startTurn(chat, body, answer, last))
+      if (await isOwnRun(session, run, answer)) {
+        const started = await endOnError(run, () => startTurn({ session, run, transcript }, turn))
+        if (started) return started
+        await run.end(SUPERSEDED)
+        return transcript.newestSeq
+      }
+      // The other copy stores a regeneration only at its first part, or never.
+      if (replaced && isRegenerated(replaced, question)) return transcript.newestSeq
     } catch (error) {
-      if (!isReplaced(error) || round === ROUNDS_MAX) throw error
+      if (!isReplaced(error)) throw error
     }
     await awaitRival(session)
     await transcript.catchUp()
     // An append whose response was lost may have stored the messages.
     const stored = transcript.entries.find(({ message }) => message.id === answer.id)
     if (stored) return stored.seq
+    if (round === ROUNDS_MAX) throw changed("Other requests keep replacing this one")
+    key = `${firstKey} ${run.id}`
   }
 }
 
@@ -79,11 +100,12 @@ export async function startAnswer(starcite, body, { last, ttlSeconds, metadata }
  * @param {Session} session @param {Body} body @param {Options} options
  * @returns {Promise<Started | number>} the seq of the newest message if the page is out of date
  */
-export async function continueAnswer(session, { messages, version }, { last, ttlSeconds }) {
+export async function continueAnswer(session, { messages, version }, options) {
+  const { ttlSeconds } = options
   if (!Number.isInteger(version)) {
     throw invalid("`version` must be the seq of the newest message; use StarciteChatTransport")
   }
-  const transcript = await load(session, last)
+  const transcript = await load(session, options)
   for (const deadline = Date.now() + RUN_WAIT_MS; transcript.newestSeq === version;) {
     const run = await session.begin({ ttlSeconds }).catch(error => {
       if (error.code !== "run_active" || deadline < Date.now()) throw error
@@ -99,7 +121,7 @@ export async function continueAnswer(session, { messages, version }, { last, ttl
       return storeContinuation({ session, run, transcript }, messages.at(-1))
     })
     if (started) return started
-    await run.end({ status: "stopped", reason: "superseded" })
+    await run.end(SUPERSEDED)
   }
   return transcript.newestSeq
 }
@@ -139,9 +161,62 @@ export const awaitPoll = () => new Promise(resolve => setTimeout(resolve, RUN_PO
 
 /**
  * Whatever `last` says, the route needs the newest answer and its question.
- * @param {Session} session @param {number} last
+ * @param {Session} session @param {Options} options
  */
-const load = (session, last) => Transcript.load(session, Math.max(last, 2))
+async function load(session, { last, access }) {
+  const createdAt = await access.check()
+  const transcript = await Transcript.load(session, Math.max(last, 2))
+  if (createdAt && createdAt !== transcript.createdAt) throw changed("The chat was deleted")
+  return transcript
+}
+
+/**
+ * Whether this request has begun the run, if only in an attempt whose response was lost.
+ * @param {Session} session @param {Run} run @param {UIMessage} answer
+ */
+async function isOwnRun(session, run, answer) {
+  let isOwn = run._isNew
+  try {
+    isOwn ||= (await readStart(session, run)).metadata?.answer === answer.id
+    return isOwn
+  } finally {
+    if (!isOwn) run._leave()
+  }
+}
+
+/** @param {Session} session @param {Run} run */
+const readStart = async (session, run) =>
+  (await session.events({ cursor: run.seq - 1, limit: 1 })).events[0]
+
+/** Whether a request keeps the stored message's text. @param {Entry} replaced @param {UIMessage} [question] */
+const isRegenerated = (replaced, question) => !question || hasSameParts(replaced.message, question)
+
+/**
+ * Whether the chat has the request's question with an answer, and the page did not show that copy.
+ * An edit and a regeneration store a new copy, so this covers their repetitions too.
+ * @param {Transcript} transcript @param {Body} body
+ */
+function isRepetition({ entries }, body) {
+  const question = questionOf(body)
+  const stored = entries.slice(0, -1).find(({ message }) => message.id === question?.id)
+  if (!stored || !isRegenerated(stored, question)) return false
+  return !wasStored(body) || (body.version ?? Infinity) < stored.seq
+}
+
+/**
+ * A page that hides messages must not remove what other people have asked.
+ * @param {Entry[]} entries @param {Entry} first that the cut removes @param {string | undefined} actor
+ */
+function checkOwnCut(entries, first, actor) {
+  const other = entries
+    .slice(entries.indexOf(first))
+    .filter(({ message }) => message.role === "user")
+    .map(({ details }) => details.author)
+    .find(author => author?.startsWith("user:") && author !== actor)
+  if (!other) return
+  const cause = `The page has cut a question of ${other} from its list; only an explicit edit removes it`
+  throw new StarciteError("forbidden_cut", cause, "POST", { status: 403 })
+}
 
 /**
  * Waits until the request that has taken over has stored its message. Two requests could otherwise
@@ -178,8 +253,10 @@ async function findReplaced(transcript, body, last) {
   if (!question && replaced === entries[0]) {
     throw invalid(`The answer ${id} cannot be regenerated, because no message precedes it`)
   }
-  const isEdit = question && !hasSameParts(replaced.message, question)
-  checkShown(entries.slice(entries.indexOf(replaced) + (isEdit ? 0 : 1)), body)
+  // A repetition removes nothing.
+  if (isRepetition(transcript, body)) return replaced
+  const firstRemoved = entries.indexOf(replaced) + (isRegenerated(replaced, question) ? 1 : 0)
+  checkShown(entries.slice(firstRemoved), body)
   return replaced
 }
 
@@ -206,19 +283,27 @@ export function checkShown(removed, body) {
  * @property {Transcript} transcript
  * @property {number} [expectedSeq] the `last_seq` that the session must have for the append
  */
+/**
+ * @typedef {object} NewTurn
+ * @property {Body} body
+ * @property {UIMessage} answer without parts
+ * @property {number} last
+ * @property {string} [author] of the new messages, unless that is their events' actor
+ */
 
 /**
  * A regeneration stores nothing before its first part, so an early failure leaves the chat unchanged.
- * Pages of version 0.4.0 need the seq of the answer at once, and do not send `canDefer`.
- * @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last
- * @returns {Promise<Started>}
+ * @param {LockedChat} chat @param {NewTurn} turn
+ * @returns {Promise<Started | undefined>} nothing for a repetition
  */
-async function startTurn(chat, body, answer, last) {
-  const added = await addQuestion(chat, body, answer, last)
+async function startTurn(chat, turn) {
+  const { body, answer } = turn
+  const added = await addQuestion(chat, turn)
   if (added) return added
   await chat.transcript.catchUp()
-  let plan = await planTurn(chat, body, answer, last)
-  const isDeferred = plan.isRegeneration && body.canDefer === true
+  if (isRepetition(chat.transcript, body)) return undefined
+  let plan = await planTurn(chat, turn)
+  const isDeferred = plan.isRegeneration
   // A run does not lock out a redaction, so a stored question is written again only if no event has
   // arrived since the route checked it.
   let expectedSeq = wasStored(body) || isDeferred ? chat.run.seq : undefined
@@ -231,7 +316,7 @@ async function startTurn(chat, body, answer, last) {
       }
       expectedSeq = (await chat.session.get()).last_seq
       await chat.transcript.catchUp()
-      plan = await planTurn(chat, body, answer, last)
+      plan = await planTurn(chat, turn)
     }
   }
   const stored = isDeferred ? store : await store()
@@ -240,25 +325,24 @@ async function startTurn(chat, body, answer, last) {
 
 /**
  * Stores a new question at once, if it copies nothing and the route has read up to its run.
- * @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last
- * @returns {Promise<Started | undefined>}
+ * @param {LockedChat} chat @param {NewTurn} turn @returns {Promise<Started | undefined>}
  */
-async function addQuestion(chat, body, answer, last) {
-  const [{ run, transcript }, question] = [chat, questionOf(body)]
+async function addQuestion(chat, turn) {
+  const [{ run, transcript }, question] = [chat, questionOf(turn.body)]
   const isNew = question && transcript.entries.every(({ message }) => message.id !== question.id)
   if (!isNew || transcript.cursor + 1 !== run.seq) return undefined
-  const { puts, history } = await planTurn(chat, body, answer, last)
+  const { puts, history } = await planTurn(chat, turn)
   if (puts[0].message !== question) return undefined
   // The read fails if the id was reused. The model must not get the deleted chat's history.
   const requests = /** @type {const} */ ([storeStart(chat, puts), transcript.catchUp()])
   // A retry must not read into the transcript while this read does.
   await Promise.allSettled(requests)
   const [stored] = await Promise.all(requests)
-  return { run, history, answerId: answer.id, stored }
+  return { run, history, answerId: turn.answer.id, stored }
 }
 
-/** @param {LockedChat} chat @param {Body} body @param {UIMessage} answer @param {number} last */
-async function planTurn(chat, body, answer, last) {
+/** @param {LockedChat} chat @param {NewTurn} turn */
+async function planTurn(chat, { body, answer, last, author }) {
   const { transcript } = chat
   const replaced = await findReplaced(transcript, body, last)
   const { entries } = transcript
@@ -269,14 +353,16 @@ async function planTurn(chat, body, answer, last) {
     if (message !== newest.message) puts.push(copyOf(newest, message))
   }
   let position = replaced?.position ?? (newest ? newest.position + 1 : 0)
-  const isRepeated = replaced && (!question || hasSameParts(replaced.message, question))
+  const isKept = replaced && isRegenerated(replaced, question)
   if (question) {
     const edit = replaced && {
       firstSeq: replaced.firstSeq,
       version: versionAfter(replaced, newest),
     }
     // A question keeps its author and time when somebody regenerates its answer.
-    puts.push(isRepeated ? copyOf(replaced, question) : { position, message: question, ...edit })
+    puts.push(
+      isKept ? copyOf(replaced, question) : { position, message: question, author, ...edit },
+    )
     position++
   }
   const kept = entries.filter(entry => entry.position < (puts[0]?.position ?? position))
@@ -284,10 +370,14 @@ async function planTurn(chat, body, answer, last) {
     ...kept.map(entry => copyOf(entry, entry.message)),
     ...puts,
   ])
-  const removed = isRepeated ? entries.filter(entry => position <= entry.position) : []
+  const removed = isKept ? entries.filter(entry => position <= entry.position) : []
   const version = removed[0]?.position === position ? versionAfter(removed[0], newest) : undefined
   const isRegeneration = removed.some(({ message }) => 0 < message.parts.length)
-  return { puts: [...puts, { position, message: answer, version }], history, isRegeneration }
+  return {
+    puts: [...puts, { position, message: answer, author, version }],
+    history,
+    isRegeneration,
+  }
 }
 
 /** An empty answer at the end of a chat is no version. @param {Entry} replaced @param {Entry} [newest] */
@@ -329,7 +419,7 @@ async function takeResponses({ session, run, transcript: { askedBy } }, newest, 
   const message = withToolResponses(decided, copy)
   if (message === decided || !askedBy) return { message, isRefused: false }
   // Only the server knows whose token the route has. A service acts for every user.
-  const [{ actor }] = (await session.events({ cursor: run.seq - 1, limit: 1 })).events
+  const { actor } = await readStart(session, run)
   const isRefused = actor !== askedBy && !actor?.startsWith("service:")
   return { message: isRefused ? decided : message, isRefused }
 }

@@ -46,7 +46,7 @@ const TYPES = [MESSAGE_TYPE, METADATA_TYPE, REDACTION_TYPE, "run.ended"]
  * @returns {Promise<MessageVersion<Message>[]>}
  */
 export async function listVersions(session, messageId, { signal } = {}) {
-  const tree = new VersionTree(session, signal)
+  const tree = new VersionTree(session, { signal })
   await tree.catchUp()
   const current = tree.find(messageId)
   if (!current) throw notFound(session, messageId)
@@ -65,10 +65,10 @@ export class VersionTree {
   /** @type {{ createdAt?: string, signal?: AbortSignal }} */ #options
   #session
 
-  /** @param {Session} session @param {AbortSignal} [signal] */
-  constructor(session, signal) {
+  /** @param {Session} session @param {{ createdAt?: string, signal?: AbortSignal }} options */
+  constructor(session, options) {
     this.#session = session
-    this.#options = { signal }
+    this.#options = { ...options }
   }
 
   /** Reads the new events, or all again after a redaction. @returns {Promise<number>} a seq that it covers */

@@ -5,7 +5,7 @@
  * @import { Transcript } from "./transcript.js"
  * @import { ChatHelpers } from "./transport.js"
  */
-import { failedCallKeys, outputCallKeys } from "./calls.js"
+import { failedCallKeys, outputCallKeys, withoutResponses } from "./calls.js"
 import { completesDecisions, withToolResponses } from "./messages.js"
 import { Outbox } from "./outbox.js"
 import { ShownQuestions } from "./questions.js"
@@ -23,6 +23,8 @@ export class ChatView {
   /** The ids of the stored messages at that version. @type {Set<string>} */ #shownIds = new Set()
   /** The calls that had failed or were interrupted at that version. @type {Set<string>} */
   #failedCalls = new Set()
+  /** The page's copy of an answer, whose responses the next `show` drops. @type {UIMessage | undefined} */
+  #withdrawn
 
   /** Svelte's `Chat` has an older AI SDK than the other frameworks. */
   get isSvelte() {
@@ -33,16 +35,21 @@ export class ChatView {
   /**
    * Takes the helpers of a render, and notices what the page has changed without a request. It looks
    * at the rendered list first, because a `read` after each render would never end.
-   * @param {ChatHelpers<any>} chat @returns whether a tool's output has come after its call had ended
+   * @param {ChatHelpers<any>} chat
+   * @returns whether an unsent message is discarded, and whether an output has come after its call had ended
    */
   noteRender(chat) {
     this.chat = chat
-    if (!("messages" in chat)) return false
+    if (!("messages" in chat)) return { hasDiscarded: false, hasLateOutput: false }
     const rendered = Array.isArray(chat.messages) ? chat.messages : chat.messages.value
-    if (this.outbox.unsentIds.some(id => !findIn(rendered, id))) this.#forgetRemoved()
+    const missing = this.outbox.unsentIds.filter(id => !findIn(rendered, id))
+    if (missing.length > 0) this.#forgetRemoved()
 
-    if (this.#failedCalls.size === 0) return false
-    return rendered.flatMap(outputCallKeys).some(key => this.#failedCalls.has(key))
+    const outputs = this.#failedCalls.size === 0 ? [] : rendered.flatMap(outputCallKeys)
+    return {
+      hasDiscarded: missing.some(id => !this.outbox.has(id)),
+      hasLateOutput: outputs.some(key => this.#failedCalls.has(key)),
+    }
   }
 
   /** A new chat gets the messages that the previous one has not stored. @param {ChatHelpers<any>} chat */
@@ -88,13 +95,23 @@ export class ChatView {
     this.outbox.prune(transcript)
 
     const last = structuredClone(messages.pop())
+    const withdrawn = this.#withdrawn
+    this.#withdrawn = undefined
     let newest = last
     this.update(shown => {
       // The user may have responded to only some of the calls so far.
-      if (last && !activeAnswer) newest = withResponses(last, findIn(shown, last.id))
+      if (last && !activeAnswer) {
+        newest = withResponses(last, withoutResponses(findIn(shown, last.id), withdrawn))
+      }
       return this.outbox.merge(newest ? [...messages, newest] : [], shown)
     })
     return Boolean(isNew && last && newest && completesDecisions(last, newest))
+  }
+
+  /** @param {UIMessage} answer the page's copy */
+  withdrawResponses(answer) {
+    this.#withdrawn = structuredClone(answer)
+    this.isStale = true
   }
 
   /**

@@ -60,7 +60,8 @@ const server = createServer(async (incoming, outgoing) => {
     new Request(`http://app${url}`, { method, headers, body, duplex: "half" }),
   )
   outgoing.writeHead(response.status, Object.fromEntries(response.headers))
-  outgoing.end(await response.text())
+  for await (const bytes of response.body) outgoing.write(bytes)
+  outgoing.end()
 })
 // A busy process could close an idle connection on which a request has just arrived.
 server.keepAliveTimeout = 0

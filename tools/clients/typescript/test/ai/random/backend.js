@@ -19,7 +19,7 @@ export const CALLS = {
   travel: ["locate", "book"],
   search: ["search"],
 }
-const FAULTS = ["request", "gateway", "response", "cut"]
+const FAULTS = ["request", "gateway", "response", "cut", "repetition"]
 const USAGE = { inputTokens: { total: 1 }, outputTokens: { total: 1 } }
 
 export class Backend {
@@ -33,7 +33,7 @@ export class Backend {
 
   constructor(scenario) {
     this.#scenario = scenario
-    this.host = scenario.choose(["plain", "plain", "holding", "buffering"])
+    this.isBuffering = scenario.choose([false, false, false, true])
   }
 
   get isIdle() {
@@ -54,9 +54,12 @@ export class Backend {
       if (fault === "request") throw new TypeError("Failed to fetch")
       if (fault === "gateway") return new Response("Bad Gateway", { status: 502 })
 
-      const response = await this.#respond(tab, body, init)
+      // A proxy repeats a request, at once or later, and passes the second response on.
+      const first = fault === "repetition" && this.#respond(tab, body, init)
+      if (first) await pause(scenario.choose([0, 0, 5, 40, 300]))
+      const [response] = await Promise.all([this.#respond(tab, body, init), first])
       scenario.note(`${name} gets ${response.status}`)
-      if (this.host === "buffering") await response.clone().text()
+      if (this.isBuffering) await response.clone().text()
       await scenario.delay()
       if (fault === "response") throw new TypeError("Failed to fetch")
       if (fault !== "cut") return response
@@ -75,7 +78,7 @@ export class Backend {
       if (isStart) await scenario.delay()
       const beganAt = isStart && scenario.note(`the route begins a run for ${describe(body)}`)
       const response = await fetch(url, request)
-      if (isStart && response.ok) {
+      if (isStart && response.status === 201) {
         this.runs.set((await response.clone().json()).run, { ...origin, beganAt })
         const isNew = ["send", "retry"].includes(body.action?.kind)
         if (isNew && scenario.usesQueue && JSON.parse(request.body).takeover) {
@@ -91,7 +94,6 @@ export class Backend {
     }
     return respond(starcite, new Request("http://app/", init), turn => this.#generate(turn), {
       waitUntil,
-      holdResponse: this.host !== "plain",
       onError: error => scenario.violations.push(`the route reports ${error.stack}`),
     })
   }

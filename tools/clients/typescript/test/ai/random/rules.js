@@ -33,9 +33,7 @@ export function checkTab(tab, stored, { typed, responses }) {
   const texts = [shown, expected].map(lines => lines.join("\n"))
   assert.deepEqual(shown, expected, `${tab.name} shows\n${texts.join("\nand not\n")}`)
 
-  // A page that has all responses sends them, unless that has failed or the user has stopped it.
-  const isStuck = tab.transport.shouldContinue(tab.chat) && !tab.hasInterruptedResponse
-  assert(!isStuck, `${tab.name} has not sent its responses`)
+  assert(!tab.transport.shouldContinue(tab.chat), `${tab.name} has not sent its responses`)
 }
 
 /** Replays the stored messages, and accounts for everything that a user has typed. */

@@ -18,6 +18,7 @@ const ACTIONS = Object.entries({
   retry: 4,
   stop: 3,
   edit: 1,
+  cut: 1,
   regenerate: 1,
   remove: 1,
   resume: 1,
@@ -31,8 +32,6 @@ export class Tab {
   chat
   /** Identifies the time between two reloads. */
   page
-  /** Whether an error or a Stop has come after the user's last response to a call. */
-  hasInterruptedResponse = false
   #scenario
   #client
   #helpers
@@ -66,10 +65,7 @@ export class Tab {
       transport: { sendMessages: options => this.#sendMessages(transport, options) },
       sendAutomaticallyWhen: transport.shouldContinue,
       onToolCall: ({ toolCall }) => void this.#runTool(chat, toolCall),
-      onError: error => {
-        this.hasInterruptedResponse = true
-        this.#note(`shows the error ${error.code ?? error.message}`)
-      },
+      onError: error => this.#note(`shows the error ${error.code ?? error.message}`),
     })
     this.chat = chat
     this.#helpers = {
@@ -100,6 +96,18 @@ export class Tab {
     const text = this.#type({ isEdit: true })
     const options = this.#begin("edit", `${textOf(message)} to ${text}`)
     void this.chat.sendMessage({ text, messageId: message.id }, options)
+  }
+
+  /** Edits as assistant-ui does. */
+  cut() {
+    const message = this.#pick(this.withStatus("done").filter(({ role }) => role === "user"))
+    if (!message) return false
+    this.#noteCut(message)
+    const text = this.#type({ isEdit: true })
+    const options = this.#begin("edit", `${textOf(message)} to ${text}, by a cut`)
+    options.body.action.cutId = message.id
+    this.#helpers.setMessages(shown => shown.slice(0, shown.indexOf(message)))
+    void this.chat.sendMessage({ text }, options)
   }
 
   regenerate() {
@@ -148,7 +156,6 @@ export class Tab {
       .map(({ id }) => id)
       .filter(id => !queued.some(message => message.id === id))
     this.page.stops.push({ pressedAt: this.#note("presses Stop"), awaitedIds })
-    this.hasInterruptedResponse = true
     void this.chat.stop()
   }
 
@@ -217,7 +224,7 @@ export class Tab {
   /** Records which calls of the AI SDK have no answer yet. */
   async #sendMessages(transport, options) {
     const { calls } = this.page
-    const ids = [options.messages.at(-1)?.id, options.messageId]
+    const ids = [options.messages.at(-1)?.id, options.messageId, options.body?.action?.cutId]
     // The AI SDK names the last message when it continues an answer, even if that one is unsent.
     if (options.trigger === "submit-message") {
       const { details } = transport.getState()
@@ -274,7 +281,6 @@ export class Tab {
   #noteResponse(toolCallId, response) {
     const { responses } = this.#scenario
     responses.set(toolCallId, [...(responses.get(toolCallId) ?? []), response])
-    this.hasInterruptedResponse = false
     this.#note(`responds to ${toolCallId}: ${response}`)
   }
 
